@@ -2,7 +2,6 @@ using System.Net;
 using System.Runtime.CompilerServices;
 using System.Security.Cryptography;
 using BenchmarkDotNet.Attributes;
-using Dpwa.Hosting;
 using Dpwa.Methods.AdPsgd;
 using Microsoft.Extensions.Logging;
 
@@ -87,8 +86,5 @@ public class ExchangeBenchmarks
             _nodes[1 - i].AddPeer(names[i] with { Port = ((IPEndPoint)_nodes[i].ListenEndPoint).Port });
     }
 
-    private static bool IsIdle(DpwaConnection node) => ((AdPsgdMethod)RuntimeOf(node).Worker.Model!.Method).Exchange.IsIdle;
-
-    [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "_runtime")]
-    private static extern ref WorkerRuntime RuntimeOf(DpwaConnection connection);
+    private static bool IsIdle(DpwaConnection node) => ((AdPsgdMethod)node.Worker.Parts.Model!.Method).Exchange.IsIdle;
 }

@@ -1,6 +1,5 @@
 using System.Runtime.CompilerServices;
 using BenchmarkDotNet.Attributes;
-using Dpwa.Hosting;
 using Dpwa.Methods.OneWay;
 using Dpwa.Methods.Sparse;
 using Dpwa.Run.Replicas;
@@ -47,7 +46,7 @@ public class SparseBenchmarks
         _blocks = [.. _model.Layout.Pieces.SelectMany(piece => piece.Cut(WeightBlock.MaxLength))];
         _messages = [.. _blocks.Select(block => MessageFor(block.Count, random))];
         (_anchor, _changes) = (_model.ToSnapshot(), new(_blocks.Length, long.MaxValue));
-        _block = new(_changes, new(isOn: true, _model.Layout.Tensors.Length), new(RuntimeOf(_worker).Worker.Model!.Parts), random);
+        _block = new(_changes, new(isOn: true, _model.Layout.Tensors.Length), new(_worker.Worker.Parts.Model!.Parts), random);
         _method.Reset(_blocks.Length);
     }
 
@@ -87,7 +86,4 @@ public class SparseBenchmarks
         int[] indices = [.. Enumerable.Range(0, length).Where(index => index == 0 || random.Next(Gap) == 0)];
         return new SparseCodec().Encode(length, indices, [.. indices.Select(_ => random.Next(-64, 64))], step: 1f / 128).ToArray();
     }
-
-    [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "_runtime")]
-    private static extern ref WorkerRuntime RuntimeOf(DpwaConnection connection);
 }

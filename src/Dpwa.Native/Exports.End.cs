@@ -20,7 +20,7 @@ internal static unsafe partial class Exports
         if (!own.Memory.IsAvailable)
             return Status.Tensors;
         own.IsInStep = false;
-        if (own.Connection.FinalMerge(loss, wait < 0 ? null : TimeSpan.FromSeconds(wait), Limit(maxWait), isLeaving != 0) is not { } done)
+        if (own.Worker.Merge(wait < 0 ? null : TimeSpan.FromSeconds(wait), Limit(maxWait), isLeaving != 0) is not { } done)
             return Status.Pending;
         *merge = Interlocked.Increment(ref s_lastMerge);
         Merges[*merge] = done;

@@ -24,7 +24,7 @@ internal static unsafe partial class Exports
     public static Status BeginPlan(long worker, NativePlan* plan) => Call(worker, null, 0, own =>
     {
         PlanRequest request = NativePlan.Read(plan);
-        own.Connection.BeginPlan(request);
+        own.Worker.BeginPlan(request);
         own.IsLoopNew = request.Length > 0;
         return Status.Ok;
     });
@@ -43,12 +43,12 @@ internal static unsafe partial class Exports
         long worker, TensorMemory* tensors, int count, int maxWait, int* continues) => Call(worker, tensors, count, own =>
     {
         ArgumentNullException.ThrowIfNull(continues);
-        if (!own.Memory.IsAvailable && own.Connection.NeedsModel)
+        if (!own.Memory.IsAvailable && own.Worker.NeedsModel)
             return Status.Tensors;
-        if (own.Connection.Continues(Limit(maxWait)) is not { } answer)
+        if (own.Worker.Continues(Limit(maxWait)) is not { } answer)
             return Status.Pending;
         if (own.IsLoopNew && !answer && !own.Connection.IsEnding)
-            own.Connection.Log.LoopIsEmpty();
+            own.Worker.Log.LoopIsEmpty();
         (*continues, own.IsLoopNew) = (answer ? 1 : 0, false);
         return Status.Ok;
     });
@@ -124,7 +124,7 @@ internal static unsafe partial class Exports
         own.Enter(mayUseModel: false);
         try
         {
-            TrainingLoop loop = own.Connection.TrainingLoop;
+            TrainingLoop loop = own.Worker.Loop;
             function(own, loop.Request is null ? throw new InvalidOperationException("Call dpwa_begin_plan first.") : loop);
             return Status.Ok;
         }

@@ -21,7 +21,7 @@ internal static unsafe partial class Exports
     [UnmanagedCallersOnly(EntryPoint = "dpwa_publish_schedules")]
     public static Status PublishSchedules(long worker, byte* state) => Call(() =>
     {
-        NativeWorker.Of(worker).Connection.Schedules.Publish(Texts.Read(state) ?? "");
+        NativeWorker.Of(worker).Worker.Schedules.Publish(Texts.Read(state) ?? "");
         return Status.Ok;
     });
 
@@ -29,7 +29,7 @@ internal static unsafe partial class Exports
     public static Status TakeSchedules(long worker, byte** state) => Call(() =>
     {
         ArgumentNullException.ThrowIfNull(state);
-        *state = Texts.Return(NativeWorker.Of(worker).Connection.Schedules.Take());
+        *state = Texts.Return(NativeWorker.Of(worker).Worker.Schedules.Take());
         return Status.Ok;
     });
 }

@@ -16,20 +16,20 @@ internal static unsafe partial class Exports
         if (!own.Memory.IsAvailable)
             return Status.Tensors;
         DpwaConnection connection = own.Connection;
-        CountBatches(connection.TrainingLoop, step);
+        CountBatches(connection.Worker.Loop, step);
         if (own.IsInStep)
         {
-            if (connection.UpdateWait(step->Loss, Limit(maxWait)) is null)
+            if (connection.Worker.Wait(step->Loss, Limit(maxWait)) is null)
                 return Status.Pending;
             own.IsInStep = false;
         }
 
-        if (connection.Continues(Limit(maxWait)) is not { } continues)
+        if (connection.Worker.Continues(Limit(maxWait)) is not { } continues)
             return Status.Pending;
         step->Set(connection, continues);
 
         // The program saves its checkpoints after this call, when the clock has already counted the next step.
-        own.StateAfterStep = connection.ExportState();
+        own.StateAfterStep = connection.Worker.ExportState();
         if (continues)
         {
             connection.UpdateSend(step->Loss);
@@ -44,7 +44,7 @@ internal static unsafe partial class Exports
     public static Status DescribeData(long worker, NativeHashes* hashes) => Call(() =>
     {
         DataHashes read = NativeHashes.Read(hashes);
-        NativeWorker.Of(worker).Connection.DescribeData(_ => read);
+        NativeWorker.Of(worker).Worker.DescribeData(_ => read);
         return Status.Ok;
     });
 

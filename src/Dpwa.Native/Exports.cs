@@ -81,8 +81,8 @@ internal static unsafe partial class Exports
     [UnmanagedCallersOnly(EntryPoint = "dpwa_update_send")]
     public static Status UpdateSend(
         long worker, TensorMemory* tensors, int count, double loss, int maxWait) => Call(worker, tensors, count, own =>
-        !own.Memory.IsAvailable && own.Connection.SendReadsModel ? Status.Tensors
-        : own.Connection.UpdateSend(loss, Limit(maxWait)) ? Status.Ok
+        !own.Memory.IsAvailable && (own.Worker.NeedsModel || own.Worker.Steps.SendReadsModel) ? Status.Tensors
+        : own.Worker.TrySend(loss, Limit(maxWait)) ? Status.Ok
         : Status.Pending);
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_update_wait")]
@@ -91,9 +91,9 @@ internal static unsafe partial class Exports
         Call(worker, tensors, count, own =>
     {
         NativeResult.Check(result);
-        if (!own.Memory.IsAvailable && own.Connection.WaitReadsModel)
+        if (!own.Memory.IsAvailable && own.Worker.Steps.WaitReadsModel)
             return Status.Tensors;
-        if (own.Connection.UpdateWait(loss, Limit(maxWait), hasModel: own.Memory.IsAvailable) is not { } done)
+        if (own.Worker.Wait(loss, Limit(maxWait), hasModel: own.Memory.IsAvailable) is not { } done)
             return Status.Pending;
         result->Set(done, own.Connection.Clock);
         return Status.Ok;
@@ -102,7 +102,7 @@ internal static unsafe partial class Exports
     [UnmanagedCallersOnly(EntryPoint = "dpwa_weights_loaded")]
     public static Status WeightsLoaded(long worker, TensorMemory* tensors, int count) => Call(worker, tensors, count, own =>
     {
-        if (!own.Memory.IsAvailable && own.Connection.WeightsLoadedReadsModel)
+        if (!own.Memory.IsAvailable && own.Worker.Steps.WeightsLoadedReadsModel)
             return Status.Tensors;
         own.Connection.WeightsLoaded();
         return Status.Ok;
@@ -122,7 +122,7 @@ internal static unsafe partial class Exports
         NativeResult.Check(result);
         if (!own.Memory.IsAvailable)
             return Status.Tensors;
-        if (own.Connection.Bootstrap(wait: null, Limit(maxWait)) is not { } done)
+        if (own.Worker.Join(wait: null, Limit(maxWait)) is not { } done)
             return Status.Pending;
         result->Set(done);
         return Status.Ok;
@@ -145,8 +145,8 @@ internal static unsafe partial class Exports
         // A worker that rolls back keeps its clock. Otherwise, it would look stale and copy the discarded model back from a
         // peer.
         WorkerState state = SavedState.Read(buffer, length);
-        if (!own.Connection.HasBegun)
-            own.Connection.ImportState(state);
+        if (!own.Worker.Runtime.HasBegun)
+            own.Worker.ImportState(state);
         return Status.Ok;
     });
 

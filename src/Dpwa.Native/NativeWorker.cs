@@ -1,4 +1,5 @@
 using System.Collections.Concurrent;
+using Dpwa.Hosting;
 using Dpwa.Run.Replicas;
 using Dpwa.Tensors.Selection;
 
@@ -8,12 +9,16 @@ namespace Dpwa.Native;
 internal sealed unsafe class NativeWorker : IDisposable
 {
     private static readonly ConcurrentDictionary<long, NativeWorker> All = new();
+    private const long MuchMemory = 16 << 20;
+
     private static long s_last;
 
     private readonly Lock _call = new();
     private WorkerState? _stateBeforeCall;
 
     public required DpwaConnection Connection { get; init; }
+
+    public Worker Worker => Connection.Worker;
 
     public required CallerMemory Memory { get; init; }
 
@@ -48,7 +53,7 @@ internal sealed unsafe class NativeWorker : IDisposable
             Memory = memory,
             Filter = filter,
         };
-        worker.Connection.Log.WarnOf(selection);
+        worker.Worker.Log.WarnOf(selection);
         uses.Clear();
         foreach (SelectedTensor selected in selection.Model)
             uses[indices[selected.Tensor]] = TensorUse.Exchanged;
@@ -80,7 +85,7 @@ internal sealed unsafe class NativeWorker : IDisposable
         try
         {
             if (mayUseModel && Memory.HasStaging)
-                _stateBeforeCall = StateAfterStep ?? Connection.ExportState();
+                _stateBeforeCall = StateAfterStep ?? Worker.ExportState();
             if (mayUseModel)
                 StateAfterStep = null;
         }
@@ -106,7 +111,7 @@ internal sealed unsafe class NativeWorker : IDisposable
         Enter(mayUseModel: false);
         try
         {
-            return StateAfterStep ?? Connection.ExportState();
+            return StateAfterStep ?? Worker.ExportState();
         }
         catch (InvalidOperationException) when (_stateBeforeCall is not null)
         {
@@ -119,7 +124,14 @@ internal sealed unsafe class NativeWorker : IDisposable
         }
     }
 
-    public void Dispose() => Connection.Dispose();
+    public void Dispose()
+    {
+        Connection.Dispose();
+
+        // Model-sized arrays are freed only by a full collection, which would never happen, because the caller allocates elsewhere.
+        if (Worker.Parts is { Endpoint.Memory: null, Model.Parts.Replica.Bytes: >= MuchMemory })
+            GC.Collect(GC.MaxGeneration, GCCollectionMode.Aggressive, blocking: true, compacting: true);
+    }
 
     private void ThrowIfInCallback()
     {

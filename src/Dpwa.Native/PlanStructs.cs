@@ -73,7 +73,7 @@ internal struct NativeProgress
     public void Set(DpwaConnection connection)
     {
         (IsEnding, Clock, Progress) = (connection.IsEnding ? 1 : 0, connection.Clock, connection.Progress ?? -1);
-        (Steps, Metrics) = (connection.TrainingLoop.PlannedSteps, new(connection.Metrics));
+        (Steps, Metrics) = (connection.Worker.Loop.PlannedSteps, new(connection.Metrics));
     }
 }
 
@@ -99,10 +99,11 @@ internal struct NativeStep
 
     public void Set(DpwaConnection connection, bool continues)
     {
-        (Continues, IsMain, IsFirst) = (continues ? 1 : 0, connection.IsMain ? 1 : 0, connection.IsFirst ? 1 : 0);
-        (Clock, Progress, Steps) = (connection.Clock, connection.Progress ?? -1, connection.TrainingLoop.PlannedSteps);
+        (Continues, IsMain, IsFirst) =
+            (continues ? 1 : 0, connection.IsMain ? 1 : 0, connection.Worker.Parts.Heartbeats.View.IsFirstTrainer ? 1 : 0);
+        (Clock, Progress, Steps) = (connection.Clock, connection.Progress ?? -1, connection.Worker.Loop.PlannedSteps);
         (RelativeSize, AdamFactor) = (connection.RelativeSize, connection.AdamFactor);
-        (Metrics, HasSchedules) = (new(connection.Metrics), connection.Schedules.HasCopy ? 1 : 0);
+        (Metrics, HasSchedules) = (new(connection.Metrics), connection.Worker.Schedules.HasCopy ? 1 : 0);
     }
 }
 

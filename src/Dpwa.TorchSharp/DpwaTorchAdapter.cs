@@ -157,7 +157,7 @@ public sealed class DpwaTorchAdapter : IDisposable, IAsyncDisposable
         try
         {
             Connection = join(_parameters);
-            _parameters.Log = Connection.Log;
+            _parameters.Log = Connection.Worker.Log;
             _comparison = new(net, new(torchOptions?.Include ?? [], torchOptions?.Exclude ?? []), Connection);
             WeightsLoaded();
         }
@@ -423,7 +423,7 @@ public sealed class DpwaTorchAdapter : IDisposable, IAsyncDisposable
     private void WarnOfFrozen(IReadOnlyList<string> changed)
     {
         if (changed.Count > 0)
-            Connection.Log.FrozenParametersChange(NameFilter.List(changed, most: 5));
+            Connection.Worker.Log.FrozenParametersChange(NameFilter.List(changed, most: 5));
     }
 
     /// <summary>Several networks as one module. Never dispose it: that would dispose the networks.</summary>

@@ -258,7 +258,7 @@ public abstract class DpwaTraining : IDisposable
     private protected IEnumerable<int> Turns()
     {
         // The batches of an earlier loop that took no step were only looked at.
-        Begun().Connection.TrainingLoop.Discard(includingConsumed: true);
+        Begun().Connection.Worker.Loop.Discard(includingConsumed: true);
         (int epoch, long before, _batches) = (_epoch, StepsTaken, 0);
         try
         {
@@ -304,7 +304,7 @@ public abstract class DpwaTraining : IDisposable
         if (_hasBegun)
             return this;
         _hasBegun = true;
-        Connection.BeginPlan(_request);
+        Connection.Worker.BeginPlan(_request);
         Data.Describe(Connection);
         _rates.Publish();
         Follow();
@@ -323,9 +323,9 @@ public abstract class DpwaTraining : IDisposable
 
     private void Follow()
     {
-        bool continues = Connection.Continues(Timeout.InfiniteTimeSpan)!.Value;
+        bool continues = Connection.Worker.Continues(Timeout.InfiniteTimeSpan)!.Value;
         RunMetrics now = Connection.Metrics;
-        long steps = Connection.TrainingLoop.PlannedSteps;
+        long steps = Connection.Worker.Loop.PlannedSteps;
         (_metrics, _isMain) = (steps > 0 ? now with { Step = Math.Min(now.Step, steps - 1) } : now, Connection.IsMain);
         if (!continues)
             Finish();

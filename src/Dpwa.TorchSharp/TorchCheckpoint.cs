@@ -50,7 +50,7 @@ public static class TorchCheckpoint
         IReadOnlyDictionary<string, string>? notes = null)
     {
         ArgumentNullException.ThrowIfNull(net);
-        Dictionary<string, string> worker = adapter is null ? [] : WorkerTexts.Of(adapter.Connection.ExportState());
+        Dictionary<string, string> worker = adapter is null ? [] : WorkerTexts.Of(adapter.Connection.Worker.ExportState());
         SavedOptimizer? saved = optimizer is null ? null : new(optimizer, net);
         LiveTensor[] tensors = [.. TorchTensors.Of(net), .. saved?.Tensors ?? [], TorchTensors.Random()];
         CheckpointFile.Write(path, tensors, [.. worker, .. saved?.Texts ?? []], notes);
@@ -80,7 +80,7 @@ public static class TorchCheckpoint
 
         // A worker that rolls back keeps its clock. Otherwise, it would look stale and copy the discarded model back from a
         // peer.
-        WorkerState? worker = adapter is { Connection.HasBegun: false } ? WorkerTexts.Read(file) : null;
+        WorkerState? worker = adapter is { Connection.Worker.Runtime.HasBegun: false } ? WorkerTexts.Read(file) : null;
         SavedOptimizer? saved = optimizer is null ? null : new(optimizer, net);
         TorchTensors.CheckRandom(file);
         file.Load([.. TorchTensors.Of(net), .. saved?.Check(file) ?? [], TorchTensors.Random()]);
@@ -89,7 +89,7 @@ public static class TorchCheckpoint
         if (optimizer is not null)
             adapter?.Schedulers.Loaded(optimizer, rates);
         if (worker is not null)
-            adapter!.Connection.ImportState(worker);
+            adapter!.Connection.Worker.ImportState(worker);
         adapter?.WeightsLoaded();
         return file.Notes;
     }

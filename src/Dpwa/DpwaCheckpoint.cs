@@ -29,7 +29,7 @@ public static class DpwaCheckpoint
         string path, DpwaConnection connection, ReadOnlyMemory<float> parameters, IReadOnlyDictionary<string, string>? notes = null)
     {
         ArgumentNullException.ThrowIfNull(connection);
-        CheckpointFile.Write(path, [Flat(MemoryMarshal.AsMemory(parameters))], WorkerTexts.Of(connection.ExportState()), notes);
+        CheckpointFile.Write(path, [Flat(MemoryMarshal.AsMemory(parameters))], WorkerTexts.Of(connection.Worker.ExportState()), notes);
     }
 
     /// <summary>Saves the connection's parameter set and the worker's training state.</summary>
@@ -39,7 +39,7 @@ public static class DpwaCheckpoint
     public static void Save(string path, DpwaConnection connection, IReadOnlyDictionary<string, string>? notes = null)
     {
         IParameterSet set = SetOf(connection);
-        WorkerState state = connection.ExportState();
+        WorkerState state = connection.Worker.ExportState();
         set.Load();
         CheckpointFile.Write(path, LiveTensor.Of(set), WorkerTexts.Of(state), notes);
     }
@@ -80,12 +80,12 @@ public static class DpwaCheckpoint
     private static IReadOnlyDictionary<string, string> Load(string path, DpwaConnection connection, LiveTensor[] tensors)
     {
         using var file = new CheckpointFile(path);
-        WorkerState? state = connection.HasBegun ? null : WorkerTexts.Read(file);
+        WorkerState? state = connection.Worker.Runtime.HasBegun ? null : WorkerTexts.Read(file);
         file.Load(tensors);
         if (state is null)
             connection.WeightsLoaded();
         else
-            connection.ImportState(state);
+            connection.Worker.ImportState(state);
         return file.Notes;
     }
 

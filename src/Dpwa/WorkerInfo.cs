@@ -207,7 +207,7 @@ public sealed class WorkerInfo
         string name = WorkerNames.NameOf(task.Index);
         options = options with
         {
-            Workers = task.Index == 0 ? [first with { Listen = LaunchEnvironment.AllAddresses }] : [first, here.OwnWorker(name)],
+            Workers = task.Index == 0 ? [first with { Listen = OwnAddress.AllAddresses }] : [first, here.OwnWorker(name)],
             Discovery = new() { Gossip = task.Count },
         };
         string description = $"{Introduce(name, task.Index, task.Count, task.By)}. The rendezvous address is {first.Address}";

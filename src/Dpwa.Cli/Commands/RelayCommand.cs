@@ -5,7 +5,6 @@ using Dpwa.Cli.Join;
 using Dpwa.Cli.Output;
 using Dpwa.Cli.Run;
 using Dpwa.Cli.Watch;
-using Dpwa.Cluster.Launchers;
 using Dpwa.Cluster.Rendezvous;
 using Dpwa.Transport.Security;
 using Dpwa.Transport.Sockets;
@@ -48,7 +47,7 @@ internal sealed class RelayCommand : DpwaCommand
         RememberCompletion(relay.Admission, token.Cluster);
         try
         {
-            host.Listen(new(Relay.Name, LaunchEnvironment.AllAddresses, port), relay.Endpoint.Connections.AcceptedAsync);
+            host.Listen(new(Relay.Name, OwnAddress.AllAddresses, port), relay.Endpoint.Connections.AcceptedAsync);
         }
         catch (DpwaBindException e)
         {

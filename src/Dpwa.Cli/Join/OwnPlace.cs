@@ -1,6 +1,5 @@
 using System.Net;
 using Dpwa.Cli.Run.Machine;
-using Dpwa.Cluster.Launchers;
 using Dpwa.Configuration;
 using Dpwa.Transport.Sockets;
 
@@ -30,7 +29,7 @@ internal sealed record OwnPlace(WorkerAddress First, IReadOnlyList<WorkerAddress
 
         int? chosen = request.Port ?? address?.Port ?? (request.Token is null ? HostAndPort.DefaultPort : null);
         int port = ChoosePort(chosen, earlierPort, count, address?.Port ?? 0);
-        var first = new WorkerAddress("", OwnAddress.Find(), port) { Listen = LaunchEnvironment.AllAddresses, ListenPort = port };
+        var first = new WorkerAddress("", OwnAddress.Find(), port) { Listen = OwnAddress.AllAddresses, ListenPort = port };
         first = address?.Of(first) ?? first;
 
         // The address of a router often works only from outside.

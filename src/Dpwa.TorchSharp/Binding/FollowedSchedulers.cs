@@ -59,7 +59,7 @@ internal sealed class FollowedSchedulers
 
         foreach (FollowedScheduler schedule in _schedules)
         {
-            if (!schedule.IsFitted && connection.TrainingLoop is var loop)
+            if (!schedule.IsFitted && connection.Worker.Loop is var loop)
                 schedule.Fit(new(loop.PlannedSteps, loop.PlannedEpochs, Stretch: 1, Accumulation: 1), hasEpochs: loop.PlannedEpochs > 0);
             schedule.Follow(connection);
         }

@@ -29,7 +29,7 @@ internal sealed class TensorComparison(nn.Module net, NameFilter filter, DpwaCon
             return;
         (uint trained, Dictionary<string, uint> frozen) = Read();
         StableHash stable = SampleHashes.OfStable([frozenBefore], [frozen]);
-        connection.DescribeData(own => own with { FirstBatches = trained == trainedBefore ? 0 : trained, Frozen = stable });
+        connection.Worker.DescribeData(own => own with { FirstBatches = trained == trainedBefore ? 0 : trained, Frozen = stable });
         (_isDone, _before) = (true, null);
     }
 
@@ -37,7 +37,7 @@ internal sealed class TensorComparison(nn.Module net, NameFilter filter, DpwaCon
     {
         using DisposeScope scope = NewDisposeScope();
         using IDisposable noGradients = no_grad();
-        HashSet<string> averaged = [.. connection.Layout!.Tensors.Select(tensor => tensor.Name)];
+        HashSet<string> averaged = [.. connection.Worker.Parts.Layout!.Tensors.Select(tensor => tensor.Name)];
         (string Name, Tensor Tensor, TensorKind Kind)[] all =
             [.. ModuleTensors.Of(net).Where(one => one.Tensor.is_floating_point() && !one.Tensor.is_sparse && filter.Accepts(one.Name))];
         IEnumerable<double> norms = all.Where(one => one.Kind == TensorKind.Parameter && averaged.Contains(one.Name))

@@ -40,7 +40,7 @@ internal sealed class LoaderSource<TSample, TBatch>(DataLoader<TSample, TBatch> 
         _isDivided = options.DivideData;
         if (!_isDivided && steps is not null)
             throw new ArgumentException("If each worker has its own data set, the length must be given in epochs.", nameof(steps));
-        return DpwaConnection.RequestFor(
+        return PlanRequest.Of(
             _isDivided ? DataKind.Divided : DataKind.Own, samples, loader.batch_size * options.Accumulation, epochs, steps, options.Seed);
     }
 
@@ -49,13 +49,13 @@ internal sealed class LoaderSource<TSample, TBatch>(DataLoader<TSample, TBatch> 
         if (!_isDivided || connection.WorldSize == 1)
             return;
         StableHash content = SampleHashes.OfTwoReads(() => Enumerable.Range(0, IBatchSource.Probed).Select(Read), mustVary: false);
-        connection.DescribeData(own => own with { Order = _shuffles ? 1u : 2u, Content = content });
+        connection.Worker.DescribeData(own => own with { Order = _shuffles ? 1u : 2u, Content = content });
     }
 
     public IEnumerable<TBatch> Next(DpwaConnection connection)
     {
-        long[] indices = EpochOrder.IndicesOf<long>(connection.TrainingLoop.Draw(loader.batch_size), samples, _shuffles);
-        connection.TrainingLoop.Consume();
+        long[] indices = EpochOrder.IndicesOf<long>(connection.Worker.Loop.Draw(loader.batch_size), samples, _shuffles);
+        connection.Worker.Loop.Consume();
 
         // Only a worker without peers gets a short batch, at the end of an epoch. Dropping it would leave its samples unread.
         IEnumerable<long> filling = Enumerable.Range(0, loader.drop_last ? loader.batch_size - indices.Length : 0)

@@ -20,7 +20,7 @@ internal sealed class StreamSource<TItem, TBatch>(
     {
         long samples = shards.All(shard => shard.TryGetNonEnumeratedCount(out _)) ? shards.Sum(shard => (long)shard.Count()) : 0;
         PlanRequest request =
-            DpwaConnection.RequestFor(DataKind.Stream, samples, batchSize * options.Accumulation, epochs, steps, options.Seed);
+            PlanRequest.Of(DataKind.Stream, samples, batchSize * options.Accumulation, epochs, steps, options.Seed);
         if (options.DivideData)
             return request with { Shards = shards.Count };
         if (epochs is not null)
@@ -35,13 +35,13 @@ internal sealed class StreamSource<TItem, TBatch>(
             return;
         StableHash content = SampleHashes.OfTwoReads(
             () => Open(0, 1).Take(IBatchSource.Probed).Select(item => SampleHashes.FieldsOf(item)), mustVary: true);
-        connection.DescribeData(own => own with { Content = content });
-        _share = new(Open, differs: () => connection.DescribeData(own => own with { Content = default }));
+        connection.Worker.DescribeData(own => own with { Content = content });
+        _share = new(Open, differs: () => connection.Worker.DescribeData(own => own with { Content = default }));
     }
 
     public IEnumerable<TBatch> Next(DpwaConnection connection)
     {
-        TrainingLoop loop = connection.TrainingLoop;
+        TrainingLoop loop = connection.Worker.Loop;
         IReadOnlyList<TItem>? items;
         while ((items = Read(loop.DrawInOrder(batchSize), out long length)) is null)
             loop.ShardEnded(length);

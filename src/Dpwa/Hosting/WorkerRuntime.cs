@@ -32,24 +32,24 @@ internal sealed class WorkerRuntime
         Random random = options.Seed is { } seed ? new Random(HashSeed(seed, self.Name)) : new Random();
         _endpoint = new(
             self, options, new(WorkerNames.AllWorkers(options)), random, (ulong)_started.UtcTicks, network, WorkerLog.Of(options));
-        Worker = new(_endpoint, start, waiter);
+        Parts = new(_endpoint, start, waiter);
         _sketches = new SketchCache(options.TimeProvider);
         StepHistory = new StepHistory(options.TimeProvider);
-        Worker.Status = StatusFor;
+        Parts.Status = StatusFor;
         EndPoints = WorkerListener.Open(network, self, options, Log, _endpoint.Connections.AcceptedAsync);
         Log.Listening(self.Name, string.Join(" and ", EndPoints));
-        Worker.Addresses?.Begin(self.Port == 0 ? self with { Port = ((IPEndPoint)EndPoints[0]).Port } : self);
-        Worker.Begin();
+        Parts.Addresses?.Begin(self.Port == 0 ? self with { Port = ((IPEndPoint)EndPoints[0]).Port } : self);
+        Parts.Begin();
         _observed = DpwaMeter.Observe(() => Status(after: ulong.MaxValue));
     }
 
-    public WorkerParts Worker { get; }
+    public WorkerParts Parts { get; }
 
     /// <summary>The calls of the training loop; null until the layout of the model is known.</summary>
     public StepCoordinator? Steps { get; private set; }
 
     /// <summary>Lets the training thread wait for the worker.</summary>
-    public IWaiter Waiter => Worker.Waiter;
+    public IWaiter Waiter => Parts.Waiter;
 
     /// <summary>The addresses on which the worker listens.</summary>
     public IReadOnlyList<EndPoint> EndPoints { get; }
@@ -59,13 +59,13 @@ internal sealed class WorkerRuntime
     /// <summary>The results of the steps.</summary>
     public StepHistory StepHistory { get; }
 
-    public double Clock => Worker.Clock.Version.Clock;
+    public double Clock => Parts.Clock.Version.Clock;
 
     public IReadOnlyList<PeerStatus> Peers
     {
         get
         {
-            HashSet<string> live = [.. Worker.Heartbeats.View.Live.Where(peer => peer.Heartbeat > 0).Select(peer => peer.Name)];
+            HashSet<string> live = [.. Parts.Heartbeats.View.Live.Where(peer => peer.Heartbeat > 0).Select(peer => peer.Name)];
             return [.. _endpoint.Peers.Statuses(_endpoint.Now).Select(peer => peer with { IsAlive = live.Contains(peer.Name) })];
         }
     }
@@ -76,7 +76,7 @@ internal sealed class WorkerRuntime
         : WorkerPhase.Starting;
 
     /// <summary>Whether the worker has made a step, or has taken a clock from a peer or a checkpoint.</summary>
-    public bool HasBegun => Worker.Clock.Round != 0 || Clock != 0;
+    public bool HasBegun => Parts.Clock.Round != 0 || Clock != 0;
 
     /// <summary>Throws if it is too late to restore a state.</summary>
     /// <exception cref="InvalidOperationException">Training has started, also if that was in an earlier run or by a peer.
@@ -85,15 +85,15 @@ internal sealed class WorkerRuntime
     {
         if (HasBegun)
             throw new InvalidOperationException(
-                $"Training has already started (round {Worker.Clock.Round}, clock {Clock:0.###}). Restore a state before the first "
+                $"Training has already started (round {Parts.Clock.Round}, clock {Clock:0.###}). Restore a state before the first "
                     + "UpdateSend of a new connection, and before you copy the model of a peer.");
     }
 
     /// <summary>Sets the live model, once its layout is known.</summary>
     public void Bind(IParameterSet parameters)
     {
-        Worker.Bind(parameters, ShareMemory(parameters.Layout));
-        Steps = new(Worker);
+        Parts.Bind(parameters, ShareMemory(parameters.Layout));
+        Steps = new(Parts);
     }
 
     /// <summary>
@@ -117,7 +117,7 @@ internal sealed class WorkerRuntime
     /// <summary>Returns the status, without a sketch and without the exchanges that the caller already has.</summary>
     public WorkerStatus Status(ulong after)
     {
-        using Snapshot? newest = Worker.Model?.Parts.Replica.LeaseNewest();
+        using Snapshot? newest = Parts.Model?.Parts.Replica.LeaseNewest();
         var status = new WorkerStatus
         {
             Name = _self.Name,
@@ -128,21 +128,21 @@ internal sealed class WorkerRuntime
             Now = _options.TimeProvider.GetUtcNow(),
             Phase = Phase,
             Clock = Clock,
-            Round = Worker.Clock.Round,
+            Round = Parts.Clock.Round,
             BytesSent = _endpoint.Upload.Bytes,
-            Fingerprint = Worker.Layout?.Fingerprint ?? 0,
-            Elements = Worker.Layout?.Elements ?? 0,
+            Fingerprint = Parts.Layout?.Fingerprint ?? 0,
+            Elements = Parts.Layout?.Elements ?? 0,
             SnapshotBytes = newest?.Length ?? 0,
-            PublishedRound = newest is { IsMutable: true } ? Worker.Clock.Round : (long?)newest?.Round,
+            PublishedRound = newest is { IsMutable: true } ? Parts.Clock.Round : (long?)newest?.Round,
             DuplicateNames = _endpoint.DuplicateNames(),
             Peers = Peers,
-            Decisions = Worker.Model is { } model ? model.Method.Describe(model.Parts.Decisions.Status()) : new(),
-            Progress = Worker.Loop.Progress,
-            SecondsLeft = Worker.Loop.TimeLeft?.TotalSeconds,
-            AdamFactor = Worker.Loop.AdamFactor,
-            RunLoss = Worker.Loop.RecentLoss,
-            RunSamples = Worker.Loop.Samples,
-            IsMain = Worker.Heartbeats.View.IsMain,
+            Decisions = Parts.Model is { } model ? model.Method.Describe(model.Parts.Decisions.Status()) : new(),
+            Progress = Parts.Loop.Progress,
+            SecondsLeft = Parts.Loop.TimeLeft?.TotalSeconds,
+            AdamFactor = Parts.Loop.AdamFactor,
+            RunLoss = Parts.Loop.RecentLoss,
+            RunSamples = Parts.Loop.Samples,
+            IsMain = Parts.Heartbeats.View.IsMain,
         };
         return StepHistory.Complete(status, after);
     }
@@ -151,15 +151,15 @@ internal sealed class WorkerRuntime
     public async ValueTask CloseAsync(WaitUntil wait, WaitForTask finish)
     {
         Steps?.Merge.Close();
-        byte[] record = Worker.Heartbeats.Close();
+        byte[] record = Parts.Heartbeats.Close();
         _observed.Dispose();
-        Worker.Model?.Method.Close();
+        Parts.Model?.Method.Close();
 
         // Let running calls finish, so that peers see a clean shutdown instead of a failure.
         long start = Waiter.Time.GetTimestamp();
         while (!_endpoint.TryClose(record) && Waiter.Time.GetElapsedTime(start) < TimeToFinish)
             await wait(static () => false, TimeToFinish / 40).ConfigureAwait(false);
-        Worker.Close();
+        Parts.Close();
         await finish(_network.DisposeAsync()).ConfigureAwait(false);
         Log.Closed(_self.Name);
     }
@@ -172,7 +172,7 @@ internal sealed class WorkerRuntime
     {
         WorkerStatus status = Status(after: request.After);
         bool hasSketch = request.WithSketch && Phase == WorkerPhase.Training;
-        using Snapshot? snapshot = hasSketch ? Worker.Model!.Parts.Replica.LeaseNewest() : null;
+        using Snapshot? snapshot = hasSketch ? Parts.Model!.Parts.Replica.LeaseNewest() : null;
         return (snapshot is null ? status : status with { Sketch = _sketches.Of(snapshot) }).Encode();
     }
 

@@ -1,33 +1,60 @@
+using System.Buffers;
+
 namespace Dpwa.Tensors;
 
-/// <summary>
-/// The vector that the caller passes with each call, split into the tensors of its layout. Its memory is pinned for that
-/// call.
-/// </summary>
-internal sealed unsafe class FlatVector : IParameterSet
+/// <summary>The vector that a program passes with each call, as a parameter set. Its memory is lent for that call only.</summary>
+/// <param name="bind">Called with this object in the first call, when the layout becomes known.</param>
+internal sealed unsafe class FlatVector(Action<IParameterSet> bind) : IParameterSet
 {
-    private float* _values;
+    private nint _values;
     private ParameterLayout? _layout;
 
     public ParameterLayout Layout => _layout ?? throw new InvalidOperationException("No vector has been passed yet.");
 
-    public Span<byte> Segment(int index) => _values is null
+    /// <summary>Whether a vector has been passed.</summary>
+    public bool HasLayout => _layout is not null;
+
+    public Span<byte> Segment(int index) => _values == 0
         ? throw new InvalidOperationException("The parameter vector can be used only during the call that passed it.")
         : new((byte*)_values + Layout.Offset(index), checked((int)Layout.Tensors[index].ByteLength));
 
-    /// <summary>Sets the memory for one call.</summary>
+    /// <inheritdoc cref="Lend(float*, int)"/>
+    public Loan Lend(in MemoryHandle parameters, int length) => Lend((float*)parameters.Pointer, length);
+
+    /// <summary>Lends pinned memory until the result is disposed.</summary>
     /// <exception cref="ArgumentException">The vector is empty, or its length has changed.</exception>
-    public void Use(float* parameters, int length)
+    /// <exception cref="InvalidOperationException">Another thread has lent a vector.</exception>
+    public Loan Lend(float* parameters, int length)
     {
         if (length == 0)
             throw new ArgumentException("The parameter vector is empty.", nameof(parameters));
-        _layout ??= ParameterLayout.Flat(length);
-        if (_layout.Elements != length)
+        if (_layout is not null && _layout.Elements != length)
             throw new ArgumentException(
                 $"The vector has {length} parameters; the previous call had {_layout.Elements}.", nameof(parameters));
-        _values = parameters;
+        if (Interlocked.CompareExchange(ref _values, (nint)parameters, 0) != 0)
+            throw new InvalidOperationException(
+                "Another thread is already in UpdateSend or UpdateWait. Use a connection from one thread at a time.");
+
+        try
+        {
+            if (_layout is null)
+            {
+                _layout = ParameterLayout.Flat(length);
+                bind(this);
+            }
+
+            return new(this);
+        }
+        catch
+        {
+            (_values, _layout) = (0, null);
+            throw;
+        }
     }
 
-    /// <summary>Forgets the memory after a call.</summary>
-    public void Release() => _values = null;
+    /// <summary>The time for which a vector is lent.</summary>
+    internal readonly struct Loan(FlatVector vector) : IDisposable
+    {
+        public void Dispose() => Volatile.Write(ref vector._values, 0);
+    }
 }

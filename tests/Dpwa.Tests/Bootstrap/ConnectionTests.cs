@@ -91,7 +91,7 @@ public class ConnectionTests
         using VirtualMesh mesh = Trained([1, 2, 3], steps: 110, Quiet);
         var set = new Set([7, 7, 7]);
         DpwaConnection resumed = mesh.Connect(1, set);
-        resumed.ImportState(new WorkerState(Clock: clock, Round: 5));
+        resumed.Worker.ImportState(new WorkerState(Clock: clock, Round: 5));
         resumed.UpdateSend(1);
         Assert.Equal(isOutdated ? [1f, 2f, 3f] : [7f, 7f, 7f], set.Values);
         Assert.Equal(isOutdated ? 111 : clock + 1, resumed.Clock);
@@ -126,7 +126,7 @@ public class ConnectionTests
         {
             DpwaConnection back = mesh.Connect(worker, new Set(new float[Large]));
             back.RemovePeer($"w{4 - worker}");
-            back.ImportState(new WorkerState(Clock: 5, Round: 5));
+            back.Worker.ImportState(new WorkerState(Clock: 5, Round: 5));
             BootstrapResult result = back.Bootstrap();
             Assert.EndsWith("is not newer", result.Reason, StringComparison.Ordinal);
             Assert.InRange(result.Waited, TimeSpan.Zero, TimeSpan.FromMilliseconds(10));

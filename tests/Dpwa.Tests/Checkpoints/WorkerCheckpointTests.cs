@@ -22,7 +22,7 @@ public sealed class WorkerCheckpointTests : IDisposable
         {
             for (int i = 0; i < 5; i++)
                 Step(node, x);
-            Assert.Equal((5, 5), (node.Clock, node.ExportState().Round));
+            Assert.Equal((5, 5), (node.Clock, node.Worker.ExportState().Round));
             DpwaCheckpoint.Save(_scratch.Path, node, x, new Dictionary<string, string> { ["epoch"] = "2" });
         }
 
@@ -32,7 +32,7 @@ public sealed class WorkerCheckpointTests : IDisposable
         Assert.Equal(x, back);
         Assert.Equal(5, next.Clock);
         Step(next, back);
-        Assert.Equal((6, 6), (next.Clock, next.ExportState().Round));
+        Assert.Equal((6, 6), (next.Clock, next.Worker.ExportState().Round));
     }
 
     [Theory]
@@ -41,12 +41,12 @@ public sealed class WorkerCheckpointTests : IDisposable
     public async Task Numbers_of_a_state_are_kept_exactly(double clock, long round)
     {
         await using var node = new DpwaConnection("w1", Alone);
-        WorkerState state = node.ExportState() with { Clock = clock, Round = round };
-        node.ImportState(state);
+        WorkerState state = node.Worker.ExportState() with { Clock = clock, Round = round };
+        node.Worker.ImportState(state);
         DpwaCheckpoint.Save(_scratch.Path, node, new float[1]);
         await using var next = new DpwaConnection("w1", Alone);
         DpwaCheckpoint.Load(_scratch.Path, next, new float[1]);
-        Assert.Equal(state, next.ExportState());
+        Assert.Equal(state, next.Worker.ExportState());
     }
 
     [Fact]

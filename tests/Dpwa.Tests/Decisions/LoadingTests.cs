@@ -108,7 +108,7 @@ public sealed class LoadingTests
             worker.Dpwa.UpdateSend(1);
             Mask(worker);
             training.Cluster.Run(Scenario.StepTime / 10);
-            worker.Dpwa.FinalMerge(1, wait: 10 * Scenario.StepTime, limit: TimeSpan.Zero);
+            worker.Dpwa.Worker.Merge(wait: 10 * Scenario.StepTime, limit: TimeSpan.Zero);
         }
 
         training.Merge();

@@ -207,7 +207,7 @@ public sealed class DiscoveryWatchTests : IDisposable
         var own = new VirtualModel(ParameterLayout.Flat(1));
         await using DpwaConnection back = new("back", options with { Workers = [new("back", "127.0.0.1", 0)] }, own);
         var wait = TimeSpan.FromDays(1);
-        Assert.Null(back.Bootstrap(wait, limit: TimeSpan.Zero));
+        Assert.Null(back.Worker.Join(wait, limit: TimeSpan.Zero));
 
         File.WriteAllLines(
             $"{list}.new",

@@ -1,5 +1,6 @@
 using System.Net;
 using System.Net.Sockets;
+using Dpwa.Hosting;
 using Dpwa.Monitoring;
 using Dpwa.Tests.Support;
 using Dpwa.Transport.Rpc;
@@ -25,7 +26,7 @@ public class WorkerListenerTests
     public async Task A_worker_waits_until_its_name_is_known_and_says_so_once(SocketError error)
     {
         using var logs = new RecordingLogs();
-        await using var node = new DpwaConnection("w1", Options(logs), parameters: null, new LateName(error, failures: 30));
+        await using var node = new DpwaConnection(new Worker("w1", Options(logs), new LateName(error, failures: 30)), parameters: null);
         LogEntry entry = Assert.Single(logs.Of(nameof(LogMessages.WaitingForOwnName)));
         Assert.Equal(("60", "the name is not ready"), (entry["Seconds"], entry["Why"]));
     }
@@ -35,7 +36,7 @@ public class WorkerListenerTests
     {
         using var logs = new RecordingLogs();
         var network = new LateName(SocketError.HostNotFound, failures: int.MaxValue);
-        Assert.Throws<DpwaBindException>(() => new DpwaConnection("w1", Options(logs), parameters: null, network));
+        Assert.Throws<DpwaBindException>(() => new DpwaConnection(new Worker("w1", Options(logs), network), parameters: null));
         Assert.Equal(61, network.Tries);
     }
 
@@ -46,7 +47,7 @@ public class WorkerListenerTests
     {
         using var logs = new RecordingLogs();
         var network = new LateName(error, failures: int.MaxValue);
-        Assert.Throws<DpwaBindException>(() => new DpwaConnection("w1", Options(logs, host), parameters: null, network));
+        Assert.Throws<DpwaBindException>(() => new DpwaConnection(new Worker("w1", Options(logs, host), network), parameters: null));
         Assert.Equal((1, 0), (network.Tries, logs.Of(nameof(LogMessages.WaitingForOwnName)).Length));
     }
 

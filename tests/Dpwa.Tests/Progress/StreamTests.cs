@@ -112,14 +112,14 @@ public sealed class StreamTests
     private IEnumerable<int> Items(DpwaConnection dpwa, PlanRequest request, StableHash? content = null)
     {
         using var share = new StreamShare<int>((shard, shards) => Open(dpwa.Rank, shard, shards), () => Assert.Fail("A pass differs."));
-        dpwa.BeginPlan(request);
-        dpwa.DescribeData(own => own with { Content = content ?? new(1, 1) });
-        while (dpwa.Continues(Timeout.InfiniteTimeSpan)!.Value)
+        dpwa.Worker.BeginPlan(request);
+        dpwa.Worker.DescribeData(own => own with { Content = content ?? new(1, 1) });
+        while (dpwa.Worker.Continues(Timeout.InfiniteTimeSpan)!.Value)
         {
             List<int>? items;
-            while ((items = share.TryRead(dpwa.TrainingLoop.DrawInOrder(Batch), out long length)) is null)
-                dpwa.TrainingLoop.ShardEnded(length);
-            dpwa.TrainingLoop.Consume();
+            while ((items = share.TryRead(dpwa.Worker.Loop.DrawInOrder(Batch), out long length)) is null)
+                dpwa.Worker.Loop.ShardEnded(length);
+            dpwa.Worker.Loop.Consume();
             Assert.Equal(Batch, items.Count);
             items.ForEach(item => _reads[item]++);
             yield return 0;

@@ -275,13 +275,13 @@ public sealed class OutageTests : IDisposable
 
         private async ValueTask RunAsync()
         {
-            Dpwa.BeginPlan(new(DataKind.Counted, LengthUnit.Steps, Steps, Samples: 0, Batch: 1));
-            while (await PauseAsync(TimeSpan.Zero) && Dpwa.Continues(TimeSpan.Zero) is not false and var continues)
+            Dpwa.Worker.BeginPlan(new(DataKind.Counted, LengthUnit.Steps, Steps, Samples: 0, Batch: 1));
+            while (await PauseAsync(TimeSpan.Zero) && Dpwa.Worker.Continues(TimeSpan.Zero) is not false and var continues)
                 await (continues is null ? PauseAsync(StepTime) : StepAsync());
             HasTrained = true;
             try
             {
-                while (await PauseAsync(StepTime) && (Result = Dpwa.FinalMerge(0, wait: null, TimeSpan.Zero)) is null)
+                while (await PauseAsync(StepTime) && (Result = Dpwa.Worker.Merge(wait: null, TimeSpan.Zero)) is null)
                 {
                 }
             }
@@ -293,11 +293,11 @@ public sealed class OutageTests : IDisposable
 
         private async Task StepAsync()
         {
-            Dpwa.TrainingLoop.Draw(1);
-            Dpwa.TrainingLoop.Consume();
+            Dpwa.Worker.Loop.Draw(1);
+            Dpwa.Worker.Loop.Consume();
             Dpwa.UpdateSend(1);
             (Weights[Rank], StepsTaken) = (Weights[Rank] + 1, StepsTaken + 1);
-            while (await PauseAsync(StepTime) && Dpwa.UpdateWait(1, TimeSpan.Zero) is null)
+            while (await PauseAsync(StepTime) && Dpwa.Worker.Wait(1, TimeSpan.Zero) is null)
             {
             }
         }

@@ -151,7 +151,7 @@ internal sealed class SimulatedRun : IDisposable
     public void Stepped(SimulatedWorker worker)
     {
         if (Scenario.HasFaults && _random.Next(50) == 0)
-            _checkpoints[worker.Rank] = ([.. worker.Weights], worker.Dpwa.ExportState());
+            _checkpoints[worker.Rank] = ([.. worker.Weights], worker.Dpwa.Worker.ExportState());
     }
 
     public void Finished()

@@ -65,7 +65,7 @@ internal sealed class SimulatedWorker(SimulatedRun run, int rank, int batch, dou
         if (checkpoint is var (weights, state))
         {
             Weights = [.. weights];
-            Dpwa.ImportState(state);
+            Dpwa.Worker.ImportState(state);
         }
 
         run.Cluster.Events.Watch(RunAsync());
@@ -101,7 +101,7 @@ internal sealed class SimulatedWorker(SimulatedRun run, int rank, int batch, dou
     {
         try
         {
-            return (Result = Dpwa.FinalMerge(0, wait: null, TimeSpan.Zero)) is not null;
+            return (Result = Dpwa.Worker.Merge(wait: null, TimeSpan.Zero)) is not null;
         }
         catch (DpwaCutOffException)
         {
@@ -113,28 +113,28 @@ internal sealed class SimulatedWorker(SimulatedRun run, int rank, int batch, dou
     {
         PlanRequest? request = run.RequestOf(rank, batch);
         if (request is not null)
-            Dpwa.BeginPlan(request);
+            Dpwa.Worker.BeginPlan(request);
         while (await GoesOnAsync(TimeSpan.Zero)
-            && (request is null ? !Dpwa.UpdateSend(1, TimeSpan.Zero) : Dpwa.Continues(TimeSpan.Zero) is null))
+            && (request is null ? !Dpwa.Worker.TrySend(1, TimeSpan.Zero) : Dpwa.Worker.Continues(TimeSpan.Zero) is null))
             await GoesOnAsync(SimulatedRun.StepTime / 4);
 
         Queue<DrawnBatch> prefetched = [];
-        while (IsRunning && !IsLeaving && (request is null ? Dpwa.Clock < run.Scenario.Steps : Dpwa.Continues(TimeSpan.Zero)!.Value))
+        while (IsRunning && !IsLeaving && (request is null ? Dpwa.Clock < run.Scenario.Steps : Dpwa.Worker.Continues(TimeSpan.Zero)!.Value))
         {
             while (request is not null && prefetched.Count <= request.Prefetch)
-                prefetched.Enqueue(Dpwa.TrainingLoop.Draw(batch));
+                prefetched.Enqueue(Dpwa.Worker.Loop.Draw(batch));
             (double position, float depth) = (Dpwa.Progress ?? 0, Weights[Depth]);
             Dpwa.UpdateSend(1);
             if (!await GoesOnAsync(SimulatedRun.StepTime * slowdown))
                 return;
             Train(prefetched.TryDequeue(out DrawnBatch? next) ? next : null);
-            while (Dpwa.UpdateWait(1, TimeSpan.Zero) is null)
+            while (Dpwa.Worker.Wait(1, TimeSpan.Zero) is null)
             {
                 if (!await GoesOnAsync(SimulatedRun.StepTime / 20))
                     return;
             }
 
-            Dpwa.TrainingLoop.Refresh();
+            Dpwa.Worker.Loop.Refresh();
             Jumps.Add((Dpwa.Progress ?? 0) - position);
             Setback = Math.Max(Setback, depth - Weights[Depth]);
             run.Stepped(this);
@@ -144,7 +144,7 @@ internal sealed class SimulatedWorker(SimulatedRun run, int rank, int batch, dou
     private void Train(DrawnBatch? drawn)
     {
         Weights[Depth]++;
-        Dpwa.TrainingLoop.Consume();
+        Dpwa.Worker.Loop.Consume();
         foreach ((long first, int count) in drawn?.Samples ?? [])
         {
             Samples += count;

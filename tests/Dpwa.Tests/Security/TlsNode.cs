@@ -1,3 +1,4 @@
+using Dpwa.Hosting;
 using Dpwa.Monitoring;
 using Dpwa.Tests.Shared;
 using Dpwa.Tests.Support;
@@ -25,7 +26,7 @@ internal sealed class TlsNode : IAsyncDisposable
             LoggerFactory = Logs,
         };
         options = change?.Invoke(options) ?? options;
-        Node = new DpwaConnection(name, options, parameters: null, new SocketHost(options, identity));
+        Node = new DpwaConnection(new Worker(name, options, new SocketHost(options, identity)), parameters: null);
         Node.UpdateSend(_values, 1);
         Node.UpdateWait(_values, 1);
     }

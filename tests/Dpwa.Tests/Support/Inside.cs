@@ -23,22 +23,22 @@ internal static class Inside
         ? SnapshotsOf(StoreOf(state)).Count(s => Volatile.Read(ref LeasesOf(s)) > (s.IsMutable && s == state.Newest ? 1 : 0))
         : 0;
 
-    public static WorkerParts PartsOf(DpwaConnection connection) => RuntimeOf(connection).Worker;
+    public static WorkerParts PartsOf(DpwaConnection connection) => connection.Worker.Parts;
 
-    public static Replica? StateOf(DpwaConnection connection) => RuntimeOf(connection).Worker.Model?.Parts.Replica;
+    public static Replica? StateOf(DpwaConnection connection) => connection.Worker.Parts.Model?.Parts.Replica;
 
-    public static WorkerPolicies PoliciesOf(DpwaConnection connection) => RuntimeOf(connection).Worker.Model!.Parts.Policies;
+    public static WorkerPolicies PoliciesOf(DpwaConnection connection) => connection.Worker.Parts.Model!.Parts.Policies;
 
-    public static Heartbeats RecordOf(DpwaConnection connection) => RuntimeOf(connection).Worker.Heartbeats;
+    public static Heartbeats RecordOf(DpwaConnection connection) => connection.Worker.Parts.Heartbeats;
 
-    public static Link[] LinksOf(DpwaConnection connection) => RuntimeOf(connection).Worker.Endpoint.Connections.All();
+    public static Link[] LinksOf(DpwaConnection connection) => connection.Worker.Parts.Endpoint.Connections.All();
 
     /// <summary>Returns the number of connections that the worker still serves.</summary>
-    public static int Open(DpwaConnection connection) => RuntimeOf(connection).Worker.Endpoint.Connections.All().Length;
+    public static int Open(DpwaConnection connection) => connection.Worker.Parts.Endpoint.Connections.All().Length;
 
     /// <summary>Returns true if no exchange of the worker is under way, its own or a peer's; otherwise, false.</summary>
     /// <remarks>A one-way method has no exchanges.</remarks>
-    public static bool IsIdle(DpwaConnection connection) => RuntimeOf(connection).Worker.Model?.Method switch
+    public static bool IsIdle(DpwaConnection connection) => connection.Worker.Parts.Model?.Method switch
     {
         AutoMethod auto => auto.AdPsgd.Exchange.IsIdle,
         AdPsgdMethod swaps => swaps.Exchange.IsIdle,
@@ -49,7 +49,7 @@ internal static class Inside
     /// <summary>Returns true if a connection to a peer is in use, as it is for a moment after an exchange; otherwise, false.</summary>
     public static bool HasBusyLink(DpwaConnection connection)
     {
-        Connections connections = RuntimeOf(connection).Worker.Endpoint.Connections;
+        Connections connections = connection.Worker.Parts.Endpoint.Connections;
         lock (LockOf(connections))
             return HasBusy(OwnLinksOf(connections)) || HasBusy(AcceptedLinksOf(connections));
 
@@ -67,7 +67,7 @@ internal static class Inside
     }
 
     /// <summary>Returns true if a trainer is inside of a call; otherwise, false.</summary>
-    public static bool IsInUse(DpwaConnection connection) => Volatile.Read(ref InUseOf(connection)) != 0;
+    public static bool IsInUse(DpwaConnection connection) => Volatile.Read(ref InUseOf(GuardOf(connection.Worker))) != 0;
 
     /// <summary>Returns the lock that the worker holds while it averages.</summary>
     public static Lock WriterOf(DpwaConnection connection) => WriterOf(StateOf(connection)!);
@@ -79,10 +79,10 @@ internal static class Inside
     private static extern ref Lock LockOf(Connections connections);
 
     [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "_inUse")]
-    private static extern ref int InUseOf(DpwaConnection connection);
+    private static extern ref int InUseOf(CallGuard guard);
 
-    [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "_runtime")]
-    private static extern ref WorkerRuntime RuntimeOf(DpwaConnection connection);
+    [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "_guard")]
+    private static extern ref CallGuard GuardOf(Worker worker);
 
     [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "_mine")]
     private static extern ref Dictionary<ulong, Link> OwnLinksOf(Connections connections);

@@ -1,4 +1,5 @@
 using System.Reflection;
+using Dpwa.Hosting;
 using Dpwa.Run.Replicas;
 using TorchSharp;
 using TorchSharp.Modules;
@@ -135,7 +136,7 @@ public sealed class ResumeTests : IDisposable
 
             using Tensor random = torch.random.get_rng_state();
             bits.Write(random.bytes);
-            WorkerState node = Worker.Connection.ExportState();
+            WorkerState node = Worker.Connection.Worker.ExportState();
             bits.Write(BitConverter.GetBytes(node.Clock));
             bits.Write(BitConverter.GetBytes(node.Round));
             return bits.ToArray();

@@ -2,7 +2,6 @@ using System.ComponentModel;
 using System.Diagnostics;
 using System.Globalization;
 using System.Net;
-using Dpwa.Cluster.Launchers;
 using Dpwa.Configuration;
 using Dpwa.Transport.Sockets;
 
@@ -78,7 +77,8 @@ internal sealed class FolderDiscovery(string path) : IDiscovery
             }
             catch (Exception e) when (e is IOException or UnauthorizedAccessException)
             {
-                throw LaunchEnvironment.Wrong(
+                throw ErrorList.Fatal(
+                    default,
                     $"cannot write to the discovery folder {path}: {e.Message} Start all workers in a shared, writable folder, or set one "
                         + "with 'discovery' in dpwa.yaml");
             }
@@ -183,7 +183,7 @@ internal sealed class CommandDiscovery(string command) : IDiscovery
         {
             IReadOnlyList<WorkerAddress> workers = new CommandDiscovery(command).Read(default);
             return workers.FirstOrDefault(worker => worker.Name == name) is { } own
-                ? own with { Listen = LaunchEnvironment.AllAddresses }
+                ? own with { Listen = OwnAddress.AllAddresses }
                 : null;
         }
         catch (Exception e) when (e is IOException or Win32Exception)

@@ -1,5 +1,4 @@
 using System.Text;
-using Dpwa.Cluster.Launchers;
 using Dpwa.Configuration;
 
 namespace Dpwa.Cluster.Discovery;
@@ -133,7 +132,8 @@ internal sealed class NameReservation : IDisposable
         return "in another process";
     }
 
-    private static DpwaConfigurationException Taken(string folder, string name, string owner) => LaunchEnvironment.Wrong(
+    private static DpwaConfigurationException Taken(string folder, string name, string owner) => ErrorList.Fatal(
+        default,
         $"a worker named {Words.Quote(name)} is already running {owner}, and uses the discovery folder {folder}. Two experiments that "
             + "share a folder would average each other's models. Give each experiment its own folder in 'discovery', or stop the other "
             + "worker");

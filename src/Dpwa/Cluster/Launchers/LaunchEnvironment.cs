@@ -21,9 +21,6 @@ internal sealed record LaunchEnvironment
     /// <summary>The end of messages about workers that cannot be found.</summary>
     public const string ToTrainAlone = $"set {WorldSizeVariable}=1 to train alone";
 
-    /// <summary>The address to listen on for all network interfaces. "::" includes all IPv4 addresses.</summary>
-    public static string AllAddresses { get; } = Socket.OSSupportsIPv6 ? "::" : "0.0.0.0";
-
     public Func<string, string?> Variable { get; init; } = Environment.GetEnvironmentVariable;
 
     public string Directory { get; init; } = Environment.CurrentDirectory;
@@ -95,13 +92,13 @@ internal sealed record LaunchEnvironment
     }
 
     /// <summary>Returns this worker's address for a run with discovery. The worker listens on any free port.</summary>
-    public WorkerAddress OwnWorker(string name) => new(name, Address(), 0) { Listen = AllAddresses };
+    public WorkerAddress OwnWorker(string name) => new(name, Address(), 0) { Listen = OwnAddress.AllAddresses };
 
     /// <summary>Returns this worker's address for discovery by DNS. DNS provides no names, so the address is also the name.</summary>
     public WorkerAddress OwnWorker(int port)
     {
         string address = Address();
-        return new(address, address, port) { Listen = AllAddresses };
+        return new(address, address, port) { Listen = OwnAddress.AllAddresses };
     }
 
     private DpwaConfigurationException Missing(string variable, string because) =>

@@ -1,5 +1,6 @@
 using System.Net.Sockets;
 using Dpwa.Configuration;
+using Dpwa.Transport.Sockets;
 
 namespace Dpwa.Cluster.Launchers;
 
@@ -205,7 +206,7 @@ internal sealed record LaunchedTask(string By, string Name, int Index, int Count
 
             // Not ordered by SLURM_PROCID, whose assignment to machines depends on --distribution.
             Workers = [.. hosts.SelectMany((host, i) => Enumerable.Range(0, tasks[i])
-                .Select(task => new WorkerAddress($"{host}-{task}", host, port + task) { Listen = LaunchEnvironment.AllAddresses }))],
+                .Select(task => new WorkerAddress($"{host}-{task}", host, port + task) { Listen = OwnAddress.AllAddresses }))],
         };
     }
 
@@ -275,7 +276,7 @@ internal sealed record LaunchedTask(string By, string Name, int Index, int Count
         {
             Workers =
                 [.. names.Select(name =>
-                    new WorkerAddress(name, $"{name}.{parts[1]}", PodPort) { Listen = LaunchEnvironment.AllAddresses })],
+                    new WorkerAddress(name, $"{name}.{parts[1]}", PodPort) { Listen = OwnAddress.AllAddresses })],
         };
     }
 

@@ -13,6 +13,18 @@ namespace Dpwa.Run.Progress;
 /// <param name="Batch">The number of samples in one step of this worker, including gradient accumulation.</param>
 internal sealed record PlanRequest(DataKind Data, LengthUnit Unit, double Length, long Samples, int Batch)
 {
+    /// <summary>Checks the arguments of a loop, and returns its request. A stream needs no number of samples.</summary>
+    public static PlanRequest Of(DataKind data, long samples, int batchSize, int? epochs, long? steps, long seed)
+    {
+        ArgumentOutOfRangeException.ThrowIfLessThan(samples, data == DataKind.Stream ? 0 : 1);
+        ArgumentOutOfRangeException.ThrowIfGreaterThan(samples, TrainingPlan.MaxSamples);
+        ArgumentOutOfRangeException.ThrowIfLessThan(batchSize, 1);
+        if (epochs is null == steps is null)
+            throw new ArgumentException("Pass either epochs or steps, but not both.", nameof(epochs));
+        ArgumentOutOfRangeException.ThrowIfNegative(epochs ?? steps!.Value, epochs is null ? nameof(steps) : nameof(epochs));
+        return new(data, epochs is null ? LengthUnit.Steps : LengthUnit.Epochs, epochs ?? steps!.Value, samples, batchSize) { Seed = seed };
+    }
+
     /// <summary>
     /// The minimum number of steps in a chunk, so that peers learn that a chunk has been started before it is finished.
     /// </summary>

@@ -1,8 +1,8 @@
 namespace Dpwa.Run.Replicas;
 
 /// <summary>
-/// The state of a worker besides its model. Save it with a checkpoint of the model and restore both together
-/// (<see cref="DpwaConnection.ImportState"/>). It contains nothing about peers: a restarted worker learns that again.
+/// The state of a worker besides its model. Save it with a checkpoint of the model and restore both together.
+/// It contains nothing about peers: a restarted worker learns that again.
 /// </summary>
 /// <param name="Clock">The clock: finite, at least 0.</param>
 /// <param name="Round">The number of steps that have started, from 0 to 2^53. It determines local steps.</param>

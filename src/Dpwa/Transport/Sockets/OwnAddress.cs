@@ -7,6 +7,9 @@ namespace Dpwa.Transport.Sockets;
 /// <summary>The address at which other machines reach this one.</summary>
 internal static class OwnAddress
 {
+    /// <summary>The address to listen on for all network interfaces. "::" includes all IPv4 addresses.</summary>
+    public static string AllAddresses { get; } = Socket.OSSupportsIPv6 ? "::" : "0.0.0.0";
+
     /// <summary>
     /// Returns the address that the machine's host name resolves to. If that is a loopback address, as on Debian,
     /// returns the address of the network interface with a gateway; without a network, 127.0.0.1.

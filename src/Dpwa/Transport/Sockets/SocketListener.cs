@@ -1,7 +1,6 @@
 using System.Diagnostics.CodeAnalysis;
 using System.Net;
 using System.Net.Sockets;
-using Dpwa.Cluster.Launchers;
 
 namespace Dpwa.Transport.Sockets;
 
@@ -85,7 +84,7 @@ internal sealed class SocketListener : IDisposable
     /// come first.
     /// </summary>
     internal static IPAddress[] AddressesFor(IPAddress[] ofName) => ofName.Contains(DebianOwnName) && ofName.All(IPAddress.IsLoopback)
-        ? [IPAddress.Parse(LaunchEnvironment.AllAddresses)]
+        ? [IPAddress.Parse(OwnAddress.AllAddresses)]
         : [.. SocketConnector.InOrder(ofName).Distinct().OrderBy(IPAddress.IsLoopback)];
 
     public void Dispose()

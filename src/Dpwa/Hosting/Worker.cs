@@ -1,0 +1,293 @@
+using System.Net;
+using Dpwa.Cluster.Discovery;
+using Dpwa.Cluster.Launchers;
+using Dpwa.Cluster.Membership;
+using Dpwa.Monitoring;
+using Dpwa.Run.Checkpoints;
+using Dpwa.Run.Progress;
+using Dpwa.Run.Replicas;
+using Dpwa.Run.StateTransfer;
+using Dpwa.Run.Training;
+using Dpwa.Transport.Rpc;
+using Microsoft.Extensions.Logging;
+
+namespace Dpwa.Hosting;
+
+/// <summary>
+/// The calls of a training loop, in the order in which it makes them: join, step, merge and close. The public API, the TorchSharp adapter
+/// and the C interface are facades over this class.
+/// </summary>
+/// <remarks>A call with a <c>limit</c> returns null or false when that expires, and continues when it is repeated.</remarks>
+internal sealed class Worker
+{
+    /// <summary>The public names of the calls that can be left unfinished.</summary>
+    private const string Joining = "Bootstrap", Merging = "FinalMerge";
+
+    private static readonly TimeSpan LongestWait = TimeSpan.FromDays(10);
+
+    /// <summary>How long the final merge waits for peers after a stop signal.</summary>
+    private static readonly TimeSpan TimeToLeave = TimeSpan.FromSeconds(2);
+
+    /// <summary>How long the final merge waits for peers once the plan is complete. A peer may be running a long evaluation.</summary>
+    private static readonly TimeSpan TimeToEnd = TimeSpan.FromMinutes(10);
+
+    private readonly WorkerAddress _self;
+    private readonly TrainingSeries _series;
+    private readonly DiscoveryWatch? _discovery;
+    private readonly CallGuard _guard;
+    private readonly WaitUntil _block;
+    private bool _hasAskedForModel;
+    private long? _waitingSince;
+
+    /// <summary>Starts to listen for peers. The optional arguments replace the threads, runs and rank of this process.</summary>
+    public Worker(
+        string name, DpwaOptions options, INetwork network, IWaiter? waiter = null, TrainingSeries? series = null, DataShard? shard = null)
+    {
+        options.Validate();
+        (_self, Options, _series) = (options.Worker(name), options, series ?? TrainingSeries.OfThisProcess);
+        if (options.Discovery is { Folder: { } folder })
+            FolderDiscovery.Reserve(folder, name);
+        StopSignal.EndProcessOne();
+
+        WorkerStart start = _series.Next(options, _self, shard ?? DataShard.Of(options, name));
+        Runtime = new(_self, options, network, start, waiter ?? new ThreadWaiter());
+        (_guard, Reporter, _block) = (new(() => Runtime.Steps?.Dispose()), new(name, options.TimeProvider, Runtime), Runtime.Waiter.Block);
+        if (options.Discovery is not { Gossip: null } discovery)
+            return;
+        _discovery = new(
+            IDiscovery.Of(discovery),
+            _self with { Port = ((IPEndPoint)Runtime.EndPoints[0]).Port },
+            discovery.Workers,
+            Parts.Endpoint.AddPeer,
+            peer => Parts.Endpoint.RemovePeer(peer),
+            why => Log.DiscoveryFailed(discovery.ToString(), why),
+            options.TimeProvider);
+    }
+
+    public DpwaOptions Options { get; }
+
+    public WorkerRuntime Runtime { get; }
+
+    public StepReporter Reporter { get; }
+
+    /// <summary>The file through which <c>dpwa status</c> finds this run, or null. It is removed when the worker shuts down.</summary>
+    public RunFile? RunFile { get; set; }
+
+    public WorkerParts Parts => Runtime.Parts;
+
+    /// <summary>The loop that draws the plan's batches.</summary>
+    public TrainingLoop Loop => Parts.Loop;
+
+    /// <summary>The steps of the method. The model must be known.</summary>
+    public StepCoordinator Steps => Runtime.Steps!;
+
+    /// <summary>Passes learning rates to and from peers along with a copy of the model.</summary>
+    public ScheduleTransfer Schedules => Parts.Model!.Parts.Schedules;
+
+    /// <summary>The log for important messages.</summary>
+    public ILogger Log => Runtime.Log.Visible;
+
+    /// <summary>Whether this worker still has to check if a peer has a model that is further ahead.</summary>
+    public bool NeedsModel => Options.Bootstrap != BootstrapSource.None && !_hasAskedForModel;
+
+    private TimeProvider Time => Runtime.Waiter.Time;
+
+    private RescueCheckpoint Rescue => new(Parts, Parts.Model!.Parts.Live.Parameters);
+
+    /// <summary>Sets the live model, once.</summary>
+    public void Bind(IParameterSet model)
+    {
+        using CallGuard.Scope call = _guard.Enter();
+        Runtime.Bind(model);
+    }
+
+    /// <summary>Returns the clock, the round and the ledger. Save them with the model of the same moment, between two steps.</summary>
+    public WorkerState ExportState()
+    {
+        using CallGuard.Scope call = _guard.Enter();
+        return RunCheckpoint.Export(Parts.Clock, Parts.Heartbeats);
+    }
+
+    /// <summary>Continues from an exported state. Without peers, training goes on bit for bit as if it had not been interrupted.</summary>
+    /// <exception cref="InvalidOperationException">Training has started.</exception>
+    /// <exception cref="ArgumentException">A number is out of range. Nothing was changed.</exception>
+    public void ImportState(WorkerState state)
+    {
+        if (RunCheckpoint.ProblemOf(state) is { } problem)
+            throw new ArgumentException($"The worker state is invalid: {problem}.", nameof(state));
+        using CallGuard.Scope call = _guard.Enter();
+        Runtime.ThrowIfBegun();
+        RunCheckpoint.Import(state, Parts.Clock, Parts.Heartbeats);
+    }
+
+    /// <summary>Changes the hashes of this worker's data that the peers compare; see <see cref="DataCheck"/>.</summary>
+    public void DescribeData(Func<DataHashes, DataHashes> change) =>
+        Parts.Heartbeats.Publish(self => self with { Data = change(self.Data) });
+
+    /// <summary>Declares the plan of a loop. After a final merge, that begins a new run.</summary>
+    public void BeginPlan(PlanRequest request)
+    {
+        using CallGuard.Scope call = _guard.Enter();
+        Runtime.Steps?.Merge.Resume();
+        Loop.Begin(request);
+    }
+
+    /// <summary>Copies the model of a peer that is already training; see <see cref="DpwaConnection.Bootstrap(TimeSpan?)"/>.</summary>
+    /// <param name="wait">How long to wait without any progress.</param>
+    /// <param name="limit">The limit of this call.</param>
+    /// <param name="isOptional">true to copy only a model that is far ahead, and not to wait for peers that have not started.</param>
+    public BootstrapResult? Join(TimeSpan? wait, TimeSpan limit, bool isOptional = false)
+    {
+        if (wait < TimeSpan.Zero || wait > LongestWait)
+            throw new ArgumentOutOfRangeException(nameof(wait), wait, $"The wait time must be between 0 and {LongestWait.Days} days.");
+        using CallGuard.Scope call = _guard.Enter(Joining);
+        if (_guard.Unfinished is null && Steps.HasTrained)
+        {
+            throw new InvalidOperationException(
+                "Training has already started. Copy a peer's model before the first UpdateSend of a new connection.");
+        }
+
+        if (_guard.Unfinished is null && !_hasAskedForModel)
+            Rescue.Restore();
+
+        long start = _waitingSince ??= Time.GetTimestamp();
+        TimeSpan longest = wait ?? (isOptional ? Options.Timeout : Parts.Endpoint.Deadline);
+        if (!WaitForDiscovery(longest - Time.GetElapsedTime(start), limit)
+            || ResultOf(Steps.JoinAsync(longest, isOptional, _block, limit)) is not { } joined)
+        {
+            _guard.Unfinished = Joining;
+            return null;
+        }
+
+        (_guard.Unfinished, _waitingSince, _hasAskedForModel) = (null, null, true);
+        if (!joined.HasModel && !isOptional)
+            Runtime.Log.NotBootstrapped(joined.Reason!);
+        return joined with { Waited = Time.GetElapsedTime(start) };
+    }
+
+    /// <summary>Returns true if the loop should take another step. Before the first, a late joiner copies a peer's model.</summary>
+    public bool? Continues(TimeSpan limit)
+    {
+        if (!TryJoin(limit))
+            return null;
+        Parts.Watch.Begin();
+        return Loop.Continues();
+    }
+
+    /// <summary>Starts a step. Before the first, a late joiner copies a peer's model.</summary>
+    public bool TrySend(double loss, TimeSpan limit)
+    {
+        bool hasJoined = TryJoin(limit);
+        if (hasJoined)
+            Send(loss);
+        return hasJoined;
+    }
+
+    /// <summary>Starts a step with the model as it is.</summary>
+    public void Send(double loss)
+    {
+        using CallGuard.Scope call = _guard.Enter();
+        _waitingSince = null;
+        Reporter.Sent();
+        Steps.UpdateSend(loss);
+    }
+
+    /// <summary>Ends a step. <paramref name="hasModel"/> may be false unless <see cref="StepCoordinator.WaitReadsModel"/>.</summary>
+    public UpdateResult? Wait(double loss, TimeSpan limit, bool hasModel = true) => ResultOf(WaitAsync(loss, _block, limit, hasModel));
+
+    /// <summary>Ends a step without blocking the thread. The token cancels the wait, but not the exchange.</summary>
+    public async ValueTask<UpdateResult> WaitAsync(double loss, CancellationToken ct)
+    {
+        return (await WaitAsync(loss, Cancelable, Timeout.InfiniteTimeSpan, hasModel: true).ConfigureAwait(false))!.Value;
+
+        // Finite waits come after the result has been computed, so cancelling them would lose it.
+        ValueTask<bool> Cancelable(Func<bool> holds, TimeSpan limit) =>
+            Runtime.Waiter.WaitAsync(holds, limit, limit == Timeout.InfiniteTimeSpan ? ct : CancellationToken.None);
+    }
+
+    /// <inheritdoc cref="StepCoordinator.WeightsLoaded"/>
+    public void WeightsLoaded()
+    {
+        using CallGuard.Scope call = _guard.Enter();
+        Steps.WeightsLoaded();
+    }
+
+    /// <summary>Ends the run on this worker; see <see cref="DpwaConnection.FinalMerge(double, TimeSpan?)"/>.</summary>
+    /// <remarks><paramref name="isLeaving"/> stands for a <see cref="StopSignal"/> in programs that handle signals themselves.</remarks>
+    public MergeResult? Merge(TimeSpan? wait, TimeSpan limit, bool isLeaving = false)
+    {
+        using CallGuard.Scope call = _guard.Enter(Merging);
+
+        // A worker that finishes early must not end the run, so it waits as long as its peers train.
+        Loop.Refresh();
+        TimeSpan deadline = Parts.Endpoint.Deadline, atEnd = TimeToEnd > deadline ? TimeToEnd : deadline;
+        TimeSpan? longest = Bounded(wait) ?? (Parts.Watch.IsEnding || Loop.IsComplete ? atEnd : Loop.Request is null ? deadline : null);
+
+        // A worker that was told to stop has little time left. If all workers were told, they all arrive within moments.
+        isLeaving |= StopSignal.HasCome;
+        if (isLeaving && !(longest < TimeToLeave))
+            longest = TimeToLeave;
+
+        MergeResult? result = ResultOf(Steps.MergeAsync(new(longest, isLeaving), _block, limit));
+        _guard.Unfinished = result is null ? Merging : null;
+        return Steps.Merge.CutOffFrom is [_, ..] peers ? throw Rescue.Save(peers) : result;
+    }
+
+    /// <summary>Tells the peers that this worker shuts down, and ends its connections.</summary>
+    public ValueTask CloseAsync() => CloseAsync((holds, limit) => Runtime.Waiter.WaitAsync(holds, limit), static task => task);
+
+    /// <summary>Does the same as <see cref="CloseAsync()"/>, without the thread pool.</summary>
+    public void Close() => CloseAsync(_block, Block).AsTask().Wait();
+
+    private static ValueTask Block(ValueTask task)
+    {
+        task.AsTask().Wait();
+        return default;
+    }
+
+    /// <summary>Returns the result of an asynchronous call that used a blocking wait, and so has completed synchronously.</summary>
+    private static T ResultOf<T>(ValueTask<T> call) => call.IsCompleted
+        ? call.Result
+        : throw new InvalidOperationException("Internal error: a blocking call returned before its result was ready.");
+
+    /// <summary>Clamps a wait to the valid range. Throwing here would cost the program its trained model.</summary>
+    private static TimeSpan? Bounded(TimeSpan? wait) =>
+        wait == Timeout.InfiniteTimeSpan || wait > LongestWait ? LongestWait : wait < TimeSpan.Zero ? TimeSpan.Zero : wait;
+
+    private bool TryJoin(TimeSpan limit) => !NeedsModel || Join(wait: null, limit, isOptional: true) is not null;
+
+    /// <summary>Waits until the peers have been discovered. Returns false if <paramref name="limit"/> expires first.</summary>
+    private bool WaitForDiscovery(TimeSpan left, TimeSpan limit)
+    {
+        if (_discovery is null || left <= TimeSpan.Zero)
+            return true;
+        bool isLast = limit < TimeSpan.Zero || left <= limit;
+        return _discovery.FirstRead.Wait(isLast ? left : limit) || isLast;
+    }
+
+    private async ValueTask<UpdateResult?> WaitAsync(double loss, WaitUntil wait, TimeSpan limit, bool hasModel)
+    {
+        using CallGuard.Scope call = _guard.Enter();
+        long start = _waitingSince ??= Time.GetTimestamp();
+        if (await Steps.UpdateWaitAsync(loss, wait, limit, hasModel).ConfigureAwait(false) is not { } ended)
+            return null;
+
+        _waitingSince = null;
+        UpdateResult result = ended with { Waited = Time.GetElapsedTime(start) };
+        Reporter.Waited(result, loss);
+        return result;
+    }
+
+    private async ValueTask CloseAsync(WaitUntil wait, WaitForTask finish)
+    {
+        if (!_guard.TryBeginClose())
+            return;
+        if (_discovery is not null)
+            await finish(_discovery.DisposeAsync()).ConfigureAwait(false);
+        RunFile?.Dispose();
+        if (Runtime.Steps is { } steps && (steps.HasTrained || steps.Merge.HasEndedRun))
+            _series.Closed(Options, _self, Parts.Heartbeats.Id, steps.Merge.HasEndedRun);
+        await Runtime.CloseAsync(wait, finish).ConfigureAwait(false);
+        _guard.EndClose();
+    }
+}
