@@ -14,6 +14,7 @@
 - { name: GPUs, href: gpus.md }
 - { name: DDP or FSDP inside a worker, href: islands.md }
 - { name: Tuning, href: choosing-a-method.md }
+- { name: Write your own method, href: your-own-method.md }
 - { name: Troubleshooting, href: troubleshooting.md }
 
 - name: Deployment guides

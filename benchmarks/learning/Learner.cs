@@ -1,4 +1,4 @@
-using Dpwa.Simulation.Training;
+using Dpwa.Simulation;
 using TorchSharp;
 using static TorchSharp.torch;
 

@@ -1,8 +1,6 @@
 using System.Globalization;
 using Dpwa.Cluster.Rendezvous;
-using Dpwa.Simulation.Network;
-using Dpwa.Simulation.Runs;
-using Dpwa.Simulation.Training;
+using Dpwa.Simulation;
 using TorchSharp;
 using static TorchSharp.torch;
 
@@ -179,7 +177,7 @@ internal sealed record Trial(string Problem, int Workers)
         var settings = new TrainingSettings
         {
             Options = options,
-            Stragglers = Slowdown > 1 ? new Stragglers(1, Slowdown) : null,
+            Speeds = Slowdown > 1 ? [1.0 / Slowdown] : [],
             StepTime = TimeSpan.FromMilliseconds(StepTime),
             Network = new() { BytesPerSecond = Bandwidth * 1e6 / 8 * scale, Latency = 0.0001 },
             Seed = Seed,

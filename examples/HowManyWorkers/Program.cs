@@ -10,7 +10,7 @@ using Dpwa;
 using Dpwa.Examples.Vision.Data;
 using Dpwa.Examples.Vision.Models;
 using Dpwa.Examples.Vision.Training;
-using Dpwa.Simulation.Training;
+using Dpwa.Simulation;
 using Dpwa.TorchSharp;
 using TorchSharp;
 using TorchSharp.Modules;
@@ -25,7 +25,7 @@ for (int workers = 1; workers <= most; workers *= 2)
     foreach ((string method, DpwaOptions? options) in new[] { ("all-reduce", null), ("gossip", new DpwaOptions()) })
     {
         LeNet[] nets = [.. Enumerable.Range(0, workers).Select(_ => NewNet())];
-        var settings = new TrainingSettings { Options = options, Stragglers = workers > 1 ? new(Count: 1, Slowdown: 5) : null };
+        var settings = new TrainingSettings { Options = options, Speeds = workers > 1 ? [0.2] : [] };
         var simulation = new TrainingSimulation(settings, [.. nets.Select((net, i) => Trainer(net, new DataShard(i, workers)))]);
         int? steps = simulation.StepsUntil(() => Evaluation.Accuracy(nets[^1], test) >= 0.9, every: 10, maxSteps: 500);
         Console.WriteLine(

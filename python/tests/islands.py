@@ -20,6 +20,7 @@ from torch import nn
 from torch.utils.data import DataLoader, DistributedSampler
 
 import dpwa
+from dpwa._process.identity import current_training, rank_in_island
 
 SAMPLES, EPOCHS, BATCH, RATE = 481, 2, 4, 0.02
 
@@ -68,9 +69,9 @@ class Net(nn.Module):
 
     def _before_batch(self, numbers):
         self.batches += 1
-        island, rank = self.island, dpwa.launch.rank_in_island()
+        island, rank = self.island, rank_in_island()
         if self.batches == 1:
-            self.notes.update(first_progress=dpwa.launch._training.progress, random=torch.rand(()).item())
+            self.notes.update(first_progress=current_training().progress, random=torch.rand(()).item())
         if self.is_restarted:
             Path("restarted").touch()
         elif self.batches <= island.together:
@@ -95,7 +96,7 @@ def train(island):
         # NCCL needs a GPU for each rank.
         dist.init_process_group("nccl" if devices.DEVICE == "cuda" and island.ranks <= torch.cuda.device_count() else "gloo")
     if devices.DEVICE == "cuda":
-        torch.cuda.set_device(dpwa.launch.rank_in_island() % torch.cuda.device_count())
+        torch.cuda.set_device(rank_in_island() % torch.cuda.device_count())
     net, data = Net(island), [{"number": number} for number in range(SAMPLES)]
     if net.is_restarted:
         wait_for("ahead")
@@ -103,7 +104,7 @@ def train(island):
     report = dict(net.notes, weights=[whole(one).tolist() for one in net.parameters()], summary=training.summary, is_main=training.is_main,
                   is_main_worker=training.is_main_worker, state=training.state_dict(), steps=training.steps_taken)
     devices.assert_no_races()
-    Path(f"report-{net.name}-{dpwa.launch.rank_in_island()}").write_bytes(pickle.dumps(report))
+    Path(f"report-{net.name}-{rank_in_island()}").write_bytes(pickle.dumps(report))
     training.close()
     if dist.is_initialized():
         dist.destroy_process_group()
@@ -258,7 +259,7 @@ def _with_lightning(net, data, island):
             self.net = net
 
         def prepare_data(self):
-            Path(f"prepared-{net.name}-{dpwa.launch.rank_in_island()}").touch()
+            Path(f"prepared-{net.name}-{rank_in_island()}").touch()
 
         def configure_model(self):
             if island.is_sharded:

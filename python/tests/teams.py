@@ -115,7 +115,7 @@ class Settings:
     follows: int = 0  #: it takes one batch for so many of the other worker's, however busy this machine is
     seconds_per_batch: float = 0  #: a lower bound, for rules of the engine that depend on the step time
     stop_at: int = 0  #: the step after which it stops early
-    #: an event, and the batch before which it happens: "kill", "terminate", "suspend", or "meet" for a barrier of all workers
+    #: an event, and the batch before which it happens: "kill", "terminate", or "meet" for a barrier of all workers
     events: tuple = ()
 
 
@@ -200,7 +200,7 @@ class Net(nn.Module):
             if event == "meet":
                 self.me.barrier.wait(TIMEOUT)
             else:
-                os.kill(os.getpid(), {"kill": signal.SIGKILL, "terminate": signal.SIGTERM, "suspend": signal.SIGSTOP}[event])
+                os.kill(os.getpid(), {"kill": signal.SIGKILL, "terminate": signal.SIGTERM}[event])
         if self.settings.seconds_per_batch:
             time.sleep(self.settings.seconds_per_batch)
         while self.settings.follows and not self._is_due():

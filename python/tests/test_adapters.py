@@ -26,7 +26,7 @@ import torch
 from torch import nn
 
 import dpwa
-from dpwa._native.callback import Range
+from dpwa._native.staging import Range
 from dpwa.adapters.numpy import DpwaNumpyAdapter
 from dpwa.adapters.pytorch import DpwaPyTorchAdapter
 

@@ -14,7 +14,8 @@ from teams import TIMEOUT, InFolder, Net, Settings, needs, weights_in
 from torch.utils.data import DataLoader
 
 import dpwa
-from dpwa.integrations import auto, versions
+from dpwa._patches import versions
+from dpwa.integrations import auto
 
 ANNOUNCEMENT = "Dpwa was applied automatically"
 

@@ -70,6 +70,17 @@ class Scripts(InFolder):
         output = self.run_python("-m", "torch.distributed.run", "--master-port", str(free_ports(1)[0]), "--nproc-per-node", "2", "train.py")
         self.assertGreater(float(re.search(ACCURACY, output)[1]), 90)
 
+    @needs("matplotlib")
+    def test_the_tutorial_on_your_own_method(self):
+        page = (REPOSITORY / "docs" / "your-own-method.md").read_text("utf-8")
+        blocks = re.findall(r"```python\n(.*?)```", page, re.DOTALL)
+        self.assertEqual(code_of("elastic_gossip.py").split(), "".join(blocks).split())
+
+        losses = dict(re.findall(r"(\S+): evaluation ([\d.]+)", self.run_python(str(EXAMPLES / "elastic_gossip.py"), "simulate")))
+        self.assertLess(float(losses["ElasticGossip"]), min(float(losses["alone"]), float(losses["all-reduce"])))
+        self.assertTrue((self.folder / "curves.png").exists())
+        self.assertLess(float(self.run_example("elastic_gossip.py", r"Test loss: ([\d.]+)", "model.pt")), 0.4)
+
     @needs("safetensors")
     def test_the_other_blocks_of_the_guides(self):
         self.run_python(str(Path(__file__).with_name("guides.py")))

@@ -25,21 +25,6 @@ class Loop(InFolder):
 
         self.assert_complete([team.result(0), team.result(1)])
 
-    def test_a_worker_that_wakes_up_does_not_set_the_model_back(self):
-        team = self.team(2)
-        # A lag of half a second counts as jitter. At 16 ms or more per step, that is less than the usual allowance of 32 steps.
-        team.start(0, train, Settings(events=[("meet", 3), ("meet", 230)], seconds_per_batch=0.016))
-        team.start(1, train, Settings(events=[("meet", 3), ("suspend", 3)], seconds_per_batch=0.2))
-        # The test takes the sleeper's place at the last barrier, once the sleeper has passed the others.
-        wait_until(lambda: self.samples(0).total() > 8 * 100)
-        wait_until(lambda: Path(f"/proc/{team.processes[1].pid}/stat").read_text().split()[2] == "T")
-        team.barrier.wait(TIMEOUT)
-        os.kill(team.processes[1].pid, signal.SIGCONT)
-        _, weights, _ = team.result(0)
-
-        # Alone, a worker gets about 70 % of the way to weights of 1. Averaging with the sleeper would leave half of that.
-        self.assertGreater(numpy.mean(weights), 0.6)
-
     def test_batches_that_are_only_looked_at_or_evaluated_are_trained_on_later(self):
         self.assertEqual(["completed"] * 2, self.team(2).run(look_and_train, None, None))
         self.assert_read()

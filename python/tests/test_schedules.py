@@ -8,7 +8,7 @@ from teams import needs
 from test_adapters import Warnings
 from torch.optim import lr_scheduler as lr
 
-from dpwa._schedules import RunLength, Schedule
+from dpwa.schedules._follow import RunLength, Schedule
 
 STEPS = 192  # per worker
 

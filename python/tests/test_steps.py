@@ -11,7 +11,7 @@ from torch import nn
 from torch.utils.data import DataLoader
 
 import dpwa
-from dpwa._rates import StepRates
+from dpwa.schedules._factor import StepRates
 
 # Each word is an iteration of a GAN, and each letter a step of its generator or its critic. A bar is the end of a step of the training.
 ORDERS = {

@@ -5,7 +5,7 @@ using System.Text.RegularExpressions;
 using Dpwa;
 using Dpwa.Cli;
 using Dpwa.Cli.Output;
-using Dpwa.Simulation;
+using Dpwa.Simulation.Machines;
 
 // Otherwise, consoles of Windows replace what is not in their old code page. Workers started here use the same encoding.
 if (OperatingSystem.IsWindows())

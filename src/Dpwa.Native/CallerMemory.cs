@@ -149,12 +149,12 @@ internal sealed unsafe class CallerMemory(IReadOnlyList<TensorInfo> tensors) : I
         fixed (NativeRange* first = _ranges)
         {
             _staging->Ranges = first;
-            (_staging->RangeCount, _staging->Request, _staging->Answer) = (count, request, StagingAnswer.None);
+            (_staging->RangeCount, _staging->Request, _staging->Answer) = (count, request, CallerAnswer.None);
             _staging->Copy(_staging);
         }
 
-        if (_staging->Answer == StagingAnswer.Done || (_staging->Answer, request) is (StagingAnswer.Refused, StagingRequest.Queue))
-            return _staging->Answer == StagingAnswer.Done;
+        if (_staging->Answer == CallerAnswer.Done || (_staging->Answer, request) is (CallerAnswer.Refused, StagingRequest.Queue))
+            return _staging->Answer == CallerAnswer.Done;
         throw new InvalidOperationException($"The staging callback failed to {request.ToString().ToLowerInvariant()} the tensors.");
     }
 

@@ -16,17 +16,19 @@ internal static unsafe class CallerWorker
     }
 
     /// <summary>Joins the cluster.</summary>
-    public static DpwaConnection Join(in NativeOptions options, CallerMemory memory)
+    public static DpwaConnection Join(in NativeOptions options, CallerMemory memory, CallerMethod? method)
     {
         UseEnvironment(options.Environment);
         if (Inline(options) is var (name, parsed))
-            return new(name, Adjusted(parsed, options), memory);
+            return new(name, Adjusted(parsed, options, method), memory);
         WorkerInfo info = Launched(options);
-        return new(info.With(Adjusted(info.Options, options)), memory);
+        return new(info.With(Adjusted(info.Options, options, method)), memory);
     }
 
-    private static DpwaOptions Adjusted(DpwaOptions configured, in NativeOptions options) => configured with
+    private static DpwaOptions Adjusted(DpwaOptions configured, in NativeOptions options, CallerMethod? method) => configured with
     {
+        Method = Texts.Read(options.Method) ?? configured.Method,
+        CustomMethod = method is null ? null : () => method,
         LoggerFactory = CallerLog.Instance,
         Ranks = options.Ranks == 0 ? 1 : options.Ranks,
         Bootstrap = options.StartsFromFirst != 0 && configured.Bootstrap == BootstrapSource.Peer

@@ -1,7 +1,6 @@
 using System.Runtime.InteropServices;
 using System.Text;
 using Dpwa.Run.Replicas;
-using Dpwa.Tensors.Selection;
 using Dpwa.Transport.Sockets;
 using Microsoft.Extensions.Logging;
 
@@ -10,7 +9,7 @@ namespace Dpwa.Native;
 /// <summary>Implements the functions of <c>dpwa.h</c>. Exceptions never reach the caller.</summary>
 internal static unsafe partial class Exports
 {
-    private const int Version = 11;
+    private const int Version = 12;
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_abi")]
     public static int Abi() => Version;
@@ -32,17 +31,9 @@ internal static unsafe partial class Exports
     [UnmanagedCallersOnly(EntryPoint = "dpwa_open")]
     public static Status Open(NativeOptions* options, NativeTensor* tensors, int count, TensorUse* uses, long* worker) => Call(() =>
     {
-        if (tensors is null || count < 1 || uses is null || worker is null)
+        if (uses is null || worker is null)
             throw new ArgumentException("An argument is missing.");
-
-        // Structures of a later version may be longer.
-        uint size = tensors->Size;
-        if (size < sizeof(NativeTensor))
-            throw new ArgumentException("The size of the first tensor's structure is not set.");
-        var read = new ModelTensor[count];
-        for (int i = 0; i < count; i++)
-            read[i] = ((NativeTensor*)((byte*)tensors + i * (long)size))->Read(i);
-        *worker = NativeWorker.Open(NativeOptions.Checked(options), read, new(uses, count));
+        *worker = NativeWorker.Open(NativeOptions.Checked(options), NativeTensor.ReadAll(tensors, count), new(uses, count));
         return Status.Ok;
     });
 
@@ -122,7 +113,7 @@ internal static unsafe partial class Exports
         NativeResult.Check(result);
         if (!own.Memory.IsAvailable)
             return Status.Tensors;
-        if (own.Worker.Join(wait: null, Limit(maxWait)) is not { } done)
+        if (own.Worker.Join(timeout: null, Limit(maxWait)) is not { } done)
             return Status.Pending;
         result->Set(done);
         return Status.Ok;

@@ -24,6 +24,8 @@ internal sealed unsafe class NativeWorker : IDisposable
 
     public required NameFilter Filter { get; init; }
 
+    public CallerMethod? Method { get; init; }
+
     /// <summary>Whether a plan has begun, and its loop has not asked for a step yet.</summary>
     public bool IsLoopNew { get; set; }
 
@@ -47,9 +49,11 @@ internal sealed unsafe class NativeWorker : IDisposable
         var indices = new Dictionary<ModelTensor, int>(
             tensors.Select(KeyValuePair.Create<ModelTensor, int>), ReferenceEqualityComparer.Instance);
         var memory = new CallerMemory(selection.Tensors);
+        CallerMethod? method = options.CustomMethod is null ? null : new(options.CustomMethod, instance: 0);
         var worker = new NativeWorker
         {
-            Connection = CallerWorker.Join(options, memory),
+            Connection = CallerWorker.Join(options, memory, method),
+            Method = method,
             Memory = memory,
             Filter = filter,
         };
@@ -127,6 +131,7 @@ internal sealed unsafe class NativeWorker : IDisposable
     public void Dispose()
     {
         Connection.Dispose();
+        Method?.Close();
 
         // Model-sized arrays are freed only by a full collection, which would never happen, because the caller allocates elsewhere.
         if (Worker.Parts is { Endpoint.Memory: null, Model.Parts.Replica.Bytes: >= MuchMemory })

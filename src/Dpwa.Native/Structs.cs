@@ -40,8 +40,23 @@ internal unsafe struct NativeTensor
     public byte* Problem;
     public int HasOptimizer;
 
-    /// <exception cref="ArgumentException">A member is invalid.</exception>
-    public readonly ModelTensor Read(int index)
+    /// <exception cref="ArgumentException">There is no tensor, or a member is invalid.</exception>
+    public static ModelTensor[] ReadAll(NativeTensor* tensors, int count)
+    {
+        if (tensors is null || count < 1)
+            throw new ArgumentException("The model has no tensors.");
+
+        // Structures of a later version may be longer.
+        uint size = tensors->Size;
+        if (size < sizeof(NativeTensor))
+            throw new ArgumentException("The size of the first tensor's structure is not set.");
+        var read = new ModelTensor[count];
+        for (int i = 0; i < count; i++)
+            read[i] = ((NativeTensor*)((byte*)tensors + i * (long)size))->Read(i);
+        return read;
+    }
+
+    private readonly ModelTensor Read(int index)
     {
         const int maxRank = 64;
         if (Name is null || Type is null || Rank is < 0 or > maxRank || (Shape is null && Rank > 0) || Kind is < 1 or > 5)
@@ -92,6 +107,8 @@ internal unsafe struct NativeOptions
     public byte** Environment;
     public int StartsFromFirst;
     public int Ranks;
+    public byte* Method;
+    public NativeMethod* CustomMethod;
 
     /// <exception cref="ArgumentException">There is no structure, or its size is too small.</exception>
     public static ref readonly NativeOptions Checked(NativeOptions* options)
@@ -123,7 +140,7 @@ internal enum StagingRequest
 }
 
 /// <summary><c>enum dpwa_answer</c></summary>
-internal enum StagingAnswer
+internal enum CallerAnswer
 {
     None,
     Done,
@@ -141,7 +158,7 @@ internal unsafe struct NativeStaging
     public NativeRange* Ranges;
     public int RangeCount;
     public StagingRequest Request;
-    public StagingAnswer Answer;
+    public CallerAnswer Answer;
     public int WantsBuffers;
     public long BufferBytes;
     public byte** Buffers;

@@ -35,6 +35,9 @@ internal static unsafe class Texts
         return copy;
     }
 
+    /// <summary>Returns a string as null-terminated bytes.</summary>
+    public static byte[] Terminated(string text) => Encoding.UTF8.GetBytes(text + '\0');
+
     /// <summary>Frees the texts that the last function returned.</summary>
     public static void Free()
     {

@@ -8,7 +8,7 @@
  * - A worker is identified by a number instead of a pointer, so using a closed worker is an error, not a crash.
  * - Strings are UTF-8. A returned string is valid until the same thread calls another function, except dpwa_error and
  *   dpwa_log.
- * - Use a worker from one thread at a time. The library calls back into your code only if you use dpwa_set_staging.
+ * - Use a worker from one thread at a time. The library calls back into your code only through callbacks that you set.
  * - On Linux, do not reset the handler of SIGRTMIN, because the library's garbage collector needs it.
  * - Do not call any function in the child of a fork(), which has none of the library's threads. See dpwa_sockets.
  * - Set the `size` member of each structure to its sizeof. Later versions add members only at the end. */
@@ -19,7 +19,7 @@
 extern "C" {
 #endif
 
-#define DPWA_ABI 11
+#define DPWA_ABI 12
 
 enum dpwa_status {
   DPWA_OK = 0,
@@ -87,6 +87,39 @@ typedef struct dpwa_tensor {
   int32_t has_optimizer;  /* 1: an optimizer trains it; used only to warn about master weights */
 } dpwa_tensor;
 
+enum dpwa_answer { DPWA_DONE = 1, DPWA_REFUSED };
+enum dpwa_event { DPWA_RESET, DPWA_VISIT, DPWA_RECEIVE };
+enum dpwa_recipients { DPWA_TO_ALL, DPWA_TO_ONE, DPWA_TO_NAMED };
+
+/* One call of a method. The pointers are valid only during the call. */
+typedef struct dpwa_call {
+  int32_t event;      /* dpwa_event */
+  int32_t index;      /* the block, which is the same in all workers */
+  int32_t length;     /* the values in the block, up to 4,096; with DPWA_RESET, the number of blocks */
+  int32_t workers;    /* the connected workers, including this one */
+  int32_t steps;      /* with DPWA_VISIT, the steps since the block's last visit */
+  int32_t bytes;      /* the size of data */
+  double budget;      /* with DPWA_VISIT, the bytes that the links can carry for this block */
+  int64_t seed;       /* a seed for this worker's random numbers; the same in all calls except DPWA_RESET */
+  const char *tensor; /* the name of the tensor that the block is part of */
+  const char *peer;   /* with DPWA_RECEIVE, the name of the sender */
+  const void *data;   /* with DPWA_VISIT, the weights as float32; with DPWA_RECEIVE, the message */
+} dpwa_call;
+
+/* A gossip method of your own, as OneWayMethod in .NET. The library calls it from several threads, one call at a time.
+ * Within a call, use only the dpwa_block functions. The structure must stay valid until dpwa_close returns. */
+typedef struct dpwa_method {
+  uint32_t size;
+  int32_t visit_interval;        /* the steps in which each block should be visited once */
+  int32_t requires_common_model; /* 1: a worker that is far behind copies a peer's anchor */
+  int32_t answer;                /* set it to DPWA_REFUSED in the callback if a message is malformed */
+  const char *name;              /* workers average only if their names are equal */
+  void (*call)(struct dpwa_method *method);
+  void *context;                 /* for your own use */
+  int64_t instance;              /* set by the library: 0, or in a simulation a new number for each process */
+  dpwa_call current;             /* set by the library */
+} dpwa_method;
+
 typedef struct dpwa_options {
   uint32_t size;
   int32_t include_frozen;
@@ -98,6 +131,8 @@ typedef struct dpwa_options {
                                      If NULL, background threads read the environment, so do not call setenv afterwards. */
   int32_t starts_from_first;      /* 1: `bootstrap: first` instead of `bootstrap: peer` */
   int32_t ranks;                  /* the number of processes or GPUs in this worker (an island); 0 means 1 */
+  const char *method;             /* the name of a built-in method; NULL: as in the configuration */
+  dpwa_method *custom_method;     /* a method of your own, or NULL */
 } dpwa_options;
 
 /* The elements of a tensor in host memory, in row-major order. */
@@ -107,7 +142,6 @@ typedef struct dpwa_memory {
 } dpwa_memory;
 
 enum dpwa_request { DPWA_LOAD, DPWA_STORE, DPWA_SYNCHRONIZE, DPWA_QUEUE, DPWA_REPAIR };
-enum dpwa_answer { DPWA_DONE = 1, DPWA_REFUSED };
 
 /* An asynchronous operation on a range x in device memory and its values b in a host buffer. */
 enum dpwa_action {
@@ -263,6 +297,57 @@ typedef struct dpwa_schedule {
   int32_t is_by_epoch;  /* set by the library: 1 if it counts epochs, and 0 if it counts global steps */
   double rate;          /* set by the library: its steps for each of those; 0 if that is unclear */
 } dpwa_schedule;
+
+enum dpwa_task { DPWA_CREATE, DPWA_TRAIN, DPWA_EVALUATE };
+
+/* A period in which a simulated worker does not run, in seconds. The end may be infinite. */
+typedef struct dpwa_outage {
+  int32_t rank;
+  int32_t is_pause; /* 1: its process is suspended; 0: it is killed, and a new one starts at the end */
+  double start;
+  double end;
+} dpwa_outage;
+
+/* A measurement of all running workers in a simulation. */
+typedef struct dpwa_point {
+  double time;               /* in seconds of virtual time */
+  int64_t steps;             /* the steps of all workers */
+  double loss;               /* the mean since the previous point */
+  double evaluation;         /* the mean over the workers */
+  double consensus_distance; /* the root mean square of the models' distances from their average */
+  int64_t bytes_sent;
+} dpwa_point;
+
+/* The settings of dpwa_simulate, and the arguments of its callback. Times are in seconds. */
+typedef struct dpwa_simulation {
+  uint32_t size;
+  int32_t workers;
+  int32_t points;             /* the measurements after the one at the start */
+  int32_t seed;
+  double duration;
+  double step_time;
+  double bytes_per_second;    /* each worker's link in each direction; 0: unlimited */
+  double latency;
+  double message_loss;        /* a probability */
+  const double *speeds;       /* the relative speeds of the first workers */
+  const dpwa_outage *outages;
+  int32_t speed_count;
+  int32_t outage_count;
+  const char *config;         /* YAML settings without workers, or NULL */
+  const char *method;         /* a built-in method, "all-reduce" or "alone"; with custom_method, the name in warnings */
+  dpwa_method *custom_method; /* a method of your own, or NULL */
+  void (*call)(struct dpwa_simulation *simulation);
+  void *context;              /* for your own use */
+  int32_t task;               /* set by the library: a dpwa_task */
+  int32_t rank;               /* set by the library */
+  int32_t world_size;         /* set by the library */
+  int32_t answer;             /* set it to DPWA_DONE in the callback; otherwise, the simulation ends with DPWA_STATE */
+  double progress;            /* set by the library: the fraction of the duration that has passed */
+  double value;               /* set it to the loss with DPWA_TRAIN, and to the result with DPWA_EVALUATE */
+  const dpwa_tensor *tensors; /* set it with DPWA_CREATE: the tensors to average, all of a floating-point type */
+  const dpwa_memory *memory;  /* set it with DPWA_CREATE: their memory, which must stay valid until dpwa_simulate returns */
+  int32_t count;              /* set it with DPWA_CREATE: their number */
+} dpwa_simulation;
 
 /* Returns the DPWA_ABI of the library. */
 int32_t dpwa_abi(void);
@@ -445,6 +530,29 @@ int32_t dpwa_samples(int64_t worker, int32_t samples, int64_t seed, int32_t epoc
 
 /* Returns the status of the worker and of its peers as JSON. */
 int32_t dpwa_status(int64_t worker, const char **json);
+
+/* Copies the anchor of a method's current block: the worker's copy of the model that late joiners get. */
+int32_t dpwa_block_anchor(float *values, int32_t count);
+
+/* Sets the anchor of the current block. */
+int32_t dpwa_block_set_anchor(const float *values, int32_t count);
+
+/* Queues x += change for the weights of the current block. */
+int32_t dpwa_block_add(const float *change, int32_t count);
+
+/* Queues x[indices[i]] = scale * x[indices[i]] + offsets[i] for the weights of the current block. scale is from 0 to 1. */
+int32_t dpwa_block_update(const int32_t *indices, float scale, const float *offsets, int32_t count);
+
+/* Sends a message of up to 64 KiB about the current block. recipients is a dpwa_recipients, and peer is used only with
+ * DPWA_TO_NAMED. Sets *is_sent to 0 if there is no such peer. */
+int32_t dpwa_block_send(int32_t recipients, const char *peer, const void *message, int32_t length, int32_t *is_sent);
+
+/* Sets *is_outlier to 1 if the largest change that a peer proposes is far larger than usual for the current block's tensor. */
+int32_t dpwa_block_is_outlier(float change, int32_t *is_outlier);
+
+/* Trains a model with one method in virtual time, on your thread. The callback creates the model of a rank, trains it on
+ * one batch, or evaluates it. Writes simulation->points + 2 points: the start, each measurement, and the final merge. */
+int32_t dpwa_simulate(dpwa_simulation *simulation, dpwa_point *points);
 
 /* Returns the next log message from any worker in this process, or NULL if there is none. The last 1000 messages are
  * kept.

@@ -75,6 +75,9 @@ public enum FailureKind
     /// The peer belongs to a different run, or its training loop has different settings, such as the number of epochs.
     /// </summary>
     OtherRun,
+
+    /// <summary>The peer uses a different gossip method.</summary>
+    OtherMethod,
 }
 
 /// <summary>A failure and its description.</summary>
@@ -125,6 +128,7 @@ internal readonly record struct Failure(FailureKind Kind, string Text)
         FailureKind.BadState =>
             "The peer's training has diverged, or it passes something other than the loss to UpdateSend. Check its loss",
         FailureKind.OtherModel => "Use the same model, moving averages (ema=), include and exclude patterns, and method in every worker",
+        FailureKind.OtherMethod => "They do not average during training. Use the same method in every worker",
         FailureKind.OtherCluster =>
             "Set the same 'cluster' for all workers that train together, and use different ports for different clusters",
         FailureKind.NotAPeer =>

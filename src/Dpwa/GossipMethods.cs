@@ -64,21 +64,22 @@ public static class GossipMethods
         if (factor is not null && options.Method != Pull)
             yield return (factor, $"{factor} applies only to the method dpwa; remove it, or set 'method: dpwa'");
         if (options is { CustomMethod: not null, Method: not Auto })
-            yield return ("method", $"CustomMethod cannot be combined with 'method: {options.Method}'; remove one of them");
+            yield return ("method", $"a custom method cannot be combined with 'method: {options.Method}'; remove one of them");
         if (options.CustomMethod is null && options.Method is not (Sparse or GoSgd))
             yield break;
-        foreach ((string, string) conflict in OneWayConflicts(options, options.CustomMethod is null ? options.Method : "CustomMethod"))
+        foreach ((string, string) conflict in OneWayConflicts(options, options.CustomMethod is null ? options.Method : null))
             yield return conflict;
     }
 
     /// <summary>Returns the settings that a one-way method cannot follow. With any of them, <c>auto</c> stays with AD-PSGD.</summary>
-    internal static IEnumerable<(string Key, string Message)> OneWayConflicts(DpwaOptions options, string method)
+    internal static IEnumerable<(string Key, string Message)> OneWayConflicts(DpwaOptions options, string? method)
     {
+        string subject = method is null ? "a custom method" : $"the method {method}";
         if (options.Transport == TransportChoice.SharedMemory)
-            yield return ("transport", $"the method {method} does not support shared_memory; use 'transport: auto'");
+            yield return ("transport", $"{subject} does not support shared_memory; use 'transport: auto'");
         if (method == Sparse && options is not { Topology: Topology.Random, Rule: null })
             yield return ("topology", "the method sparse sends to all peers, so it cannot follow a topology or a Rule; remove that");
         if (Math.Max(options.Workers.Count, options.Discovery?.Workers ?? 0) > MaxOneWayWorkers)
-            yield return ("method", $"the method {method} supports at most {MaxOneWayWorkers} workers; use 'method: ad-psgd'");
+            yield return ("method", $"{subject} supports at most {MaxOneWayWorkers} workers; use 'method: ad-psgd'");
     }
 }

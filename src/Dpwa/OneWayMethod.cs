@@ -14,6 +14,11 @@ namespace Dpwa;
 /// </remarks>
 public abstract class OneWayMethod
 {
+    /// <summary>
+    /// The name that <c>dpwa status</c> shows. Workers average only if their names are equal. The default is the class's.
+    /// </summary>
+    public virtual string Name => GetType().Name;
+
     /// <summary>The number of steps in which each block should be visited once, at least 1. The default is 1.</summary>
     /// <remarks>The engine takes longer if visits would slow training down; see <see cref="WeightBlock.Steps"/>.</remarks>
     public virtual int VisitInterval => 1;
@@ -28,7 +33,9 @@ public abstract class OneWayMethod
     /// Resets the method's own state. It is called before all other calls, and whenever the model has been replaced, such as by a load.
     /// </summary>
     /// <param name="blocks">The number of blocks.</param>
-    public abstract void Reset(int blocks);
+    public virtual void Reset(int blocks)
+    {
+    }
 
     /// <summary>Visits a block of this worker's model, to send messages about it.</summary>
     /// <remarks>

@@ -154,6 +154,14 @@ public sealed class WeightBlock
     /// <exception cref="ArgumentException">The message is longer than <see cref="MaxMessageBytes"/>.</exception>
     public bool SendToOne(ReadOnlySpan<byte> message) => _publisher.ToOne(Index, Checked(message));
 
+    /// <summary>Sends a message about this block to a peer, such as the sender of the message that you are receiving.</summary>
+    /// <param name="peer">The name of the peer.</param>
+    /// <param name="message">The message.</param>
+    /// <returns>false if that peer is not directly connected, so that the message is not sent; otherwise, true.</returns>
+    /// <exception cref="ArgumentException">The message is longer than <see cref="MaxMessageBytes"/>.</exception>
+    public bool SendTo(string peer, ReadOnlySpan<byte> message) =>
+        _publisher.To(peer ?? throw new ArgumentNullException(nameof(peer)), Index, Checked(message));
+
     /// <summary>
     /// Judges a change that a peer proposes. Returns true if it is far larger than usual for this tensor, so that the message should be
     /// ignored; otherwise, false. The engine logs such a rejection, and ends it if large changes keep coming.
@@ -175,8 +183,10 @@ public sealed class WeightBlock
 
     private static void ThrowUnlessFinite(ReadOnlySpan<float> values, int count)
     {
-        if (values.Length != count || (count > 0 && !TensorPrimitives.IsFiniteAll(values)))
-            throw new ArgumentException($"Expected {count} finite values.", nameof(values));
+        if (values.Length != count)
+            throw new ArgumentException($"Expected {count} values, but got {values.Length}.", nameof(values));
+        if (count > 0 && !TensorPrimitives.IsFiniteAll(values))
+            throw new ArgumentException("The values contain a NaN or an infinity.", nameof(values));
     }
 
     private static ReadOnlySpan<byte> Checked(ReadOnlySpan<byte> message) => message.Length <= MaxMessageBytes

@@ -1,4 +1,4 @@
-using Dpwa.Simulation;
+using Dpwa.Simulation.Machines;
 
 namespace Dpwa.Fuzz;
 

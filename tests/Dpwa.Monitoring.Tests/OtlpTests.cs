@@ -27,7 +27,7 @@ public sealed class OtlpTests : IDisposable
     [Fact(Timeout = 60_000)]
     public async Task The_exporter_of_OpenTelemetry_sends_the_meter_and_the_traces_to_a_collector()
     {
-        await using var collector = new Collector();
+        await using var collector = new MergeCollector();
         Environment.SetEnvironmentVariable(Endpoint, collector.Address);
         Environment.SetEnvironmentVariable(Protocol, "http/protobuf");
         await using var workers = new Workers(2);
@@ -45,13 +45,13 @@ public sealed class OtlpTests : IDisposable
     }
 
     /// <summary>Accepts every request and reports success.</summary>
-    private sealed class Collector : IAsyncDisposable
+    private sealed class MergeCollector : IAsyncDisposable
     {
         private readonly HttpListener _listener = new();
         private readonly ConcurrentQueue<(string Path, string Body)> _received = new();
         private readonly Task _taking;
 
-        public Collector()
+        public MergeCollector()
         {
             Address = $"http://127.0.0.1:{FreePorts.FindRange(IPAddress.Loopback, 1, new Random())}/";
             _listener.Prefixes.Add(Address);

@@ -1,5 +1,5 @@
 using Dpwa.Monitoring;
-using Dpwa.Simulation.Training;
+using Dpwa.Simulation;
 using Dpwa.Tests.Support;
 using TorchSharp;
 using TorchSharp.Modules;

@@ -1,4 +1,4 @@
-using Dpwa.Simulation;
+using Dpwa.Simulation.Machines;
 using TorchSharp;
 using TorchSharp.Modules;
 using static TorchSharp.torch;

@@ -1,7 +1,5 @@
 using Dpwa.Configuration;
-using Dpwa.Simulation.Network;
-using Dpwa.Simulation.Runs;
-using Dpwa.Simulation.Training;
+using Dpwa.Simulation;
 
 namespace Dpwa.Benchmarks.Learning.Transformer;
 
@@ -61,7 +59,7 @@ internal static class GossipTraining
             Options = options,
             Network = network,
             StepTime = StepTime,
-            Stragglers = recipe.Slowdown > 1 ? new Stragglers(1, recipe.Slowdown) : null,
+            Speeds = recipe.Slowdown > 1 ? [1.0 / recipe.Slowdown] : [],
             Seed = recipe.Seed,
         };
     }

@@ -65,7 +65,7 @@ internal sealed class TextLearner : ILearner
         }
 
         if (_recipe.Optimizer == OptimizerKind.RampedAdamW)
-            ((FusedAdamW)_optimizer).RateFactor = AdamRamp.FactorAt((double)time / _recipe.Steps, _recipe.Workers);
+            ((FusedAdamW)_optimizer).RateFactor = LearningRateFactor.FactorAt((double)time / _recipe.Steps, _recipe.Workers);
         _weights.Update(() => _optimizer.Step(_recipe.RateAt(time)));
         return sum;
     }

@@ -3,16 +3,20 @@ from importlib import import_module, metadata
 from typing import TYPE_CHECKING, Any
 
 from ._native.engine import ConfigurationError
-from .launch import WorkerInfo, init, is_main_process, main_process_first, worker_info
+from ._process.identity import WorkerInfo, is_main_process, main_process_first, worker_info
+from .launch import init
+from .methods import OneWayMethod, WeightBlock
 from .metrics import Metrics
 from .result import MergeResult, RunSummary, WorkerShare
+from .simulation import CurvePoint, LearningCurve, SimulatedWorker, simulate
 from .worker import UpdateResult, Worker
 
 if TYPE_CHECKING:
     from .training import Training, join
 
-__all__ = ["ConfigurationError", "MergeResult", "Metrics", "RunSummary", "Training", "UpdateResult", "Worker", "WorkerInfo",
-           "WorkerShare", "init", "is_main_process", "join", "main_process_first", "worker_info"]
+__all__ = ["ConfigurationError", "CurvePoint", "LearningCurve", "MergeResult", "Metrics", "OneWayMethod", "RunSummary", "SimulatedWorker",
+           "Training", "UpdateResult", "WeightBlock", "Worker", "WorkerInfo", "WorkerShare", "init", "is_main_process", "join",
+           "main_process_first", "simulate", "worker_info"]
 
 
 def __getattr__(name: str) -> Any:

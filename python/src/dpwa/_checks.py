@@ -2,21 +2,17 @@
 from __future__ import annotations
 
 import cmath
-import ctypes
 import zlib
 from collections.abc import Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Callable
+from typing import Any, Callable
 
 import torch
 
-from ._hashes import Fields, StableHash, fields_of, stable_hash
-from ._native.engine import LOGGER
-from ._native.library import Hashes
+from ._native.abi import Hashes
 from .adapters._changes import Hook
-
-if TYPE_CHECKING:
-    from .adapters.pytorch import DpwaPyTorchAdapter
-    from .data import Feed
+from .adapters.pytorch import DpwaPyTorchAdapter
+from .data import Feed
+from .data._hashes import Fields, StableHash, fields_of, stable_hash
 
 # The frozen tensors are read before the first step and after this one. Those that have changed by then are meant to.
 FROZEN_STEP = 2
@@ -27,9 +23,6 @@ HASHED = 4096
 # The number of gradients that are hashed if no input is seen. Some may be zero, because layers are often initialized to zero.
 HASHED_GRADIENTS = 32
 
-# This many different learning rates in consecutive steps indicate a schedule.
-CHANGING_RATES = 4
-
 # torch.compile must not trace the hook. Before PyTorch 2.3, the function has another name.
 _is_compiling = getattr(torch.compiler, "is_compiling", None) or torch._utils.is_compiling
 
@@ -39,7 +32,7 @@ class Comparison:
 
     def __init__(self, worker: DpwaPyTorchAdapter, feed: Feed, models: Sequence[torch.nn.Module]) -> None:
         self._worker, self._feed, self._steps = worker, feed, 0
-        self._hashes = Hashes(ctypes.sizeof(Hashes))
+        self._hashes = Hashes()
         self._frozen: Fields = {}
         self._is_active = False
         self.batches = FirstBatches(models, lambda digest: self._publish(first_batches=digest))
@@ -123,24 +116,6 @@ class FirstBatches:
             if self._hashes[0] != self._hashes[1]:
                 self._report(zlib.crc32(repr(self._hashes).encode()))
             self._report = None
-
-
-class OwnSchedule:
-    """Warns if the script changes the learning rate in every step without reading the progress of the run."""
-
-    def __init__(self) -> None:
-        self.is_possible = True
-        self._rates: list[float] = []
-
-    def before_step(self, optimizer: torch.optim.Optimizer) -> None:
-        if not self.is_possible:
-            return
-        self._rates.append(float(optimizer.param_groups[0].get("lr") or 0))
-        self.is_possible = len(self._rates) < CHANGING_RATES
-        if len(set(self._rates)) == CHANGING_RATES:
-            LOGGER.warning("The learning rate schedule follows this worker's own step count, but workers take different numbers of "
-                           "steps, so the schedule will not end when the run does. Pass scheduler= to dpwa.join() or dpwa.Training(), "
-                           "or compute the learning rate from training.progress.")
 
 
 def hash_of(batch: Any) -> int:

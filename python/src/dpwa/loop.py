@@ -77,7 +77,7 @@ class Loader:
             # After a break, start the next epoch here. Otherwise, it would consist only of the rest of this one.
             if training.steps_taken > steps:
                 per_epoch = self._feed.steps_per_epoch
-                self._end_epoch(math.ceil(training._clock) / per_epoch if per_epoch else training._metrics.epoch)
+                self._end_epoch(math.ceil(training._position.clock) / per_epoch if per_epoch else training._position.metrics.epoch)
             raise
         finally:
             self.is_active = was_active
@@ -104,7 +104,7 @@ class Loader:
     def _end_epoch(self, position: float) -> None:
         if self._feed.epochs:
             training = self.training
-            self._epochs, self._ended = position, max(self._ended + 1, training._run_epoch * training._is_done)
+            self._epochs, self._ended = position, max(self._ended + 1, training._position.epoch * training._is_done)
             training._schedules.move_epoch(self._ended)
 
     def _has_reached(self, epoch: float) -> bool:
@@ -112,7 +112,8 @@ class Loader:
         epochs, per_epoch = self._feed.epochs, self._feed.steps_per_epoch
         if not epochs or epoch >= epochs:
             return False
-        return self.training._clock + 1 > epoch * per_epoch + 1e-6 if per_epoch else self.training._metrics.epoch >= epoch - 1e-9
+        position = self.training._position
+        return position.clock + 1 > epoch * per_epoch + 1e-6 if per_epoch else position.metrics.epoch >= epoch - 1e-9
 
     def _catch_up(self) -> None:
         """Skips to the run's current epoch. Catching up with single-batch epochs could trigger the script's early stopping."""

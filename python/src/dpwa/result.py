@@ -11,7 +11,7 @@ import weakref
 from dataclasses import dataclass, field
 from typing import Any, Callable, NamedTuple
 
-from ._native import engine, library
+from ._native import abi, engine
 from ._native.engine import PIECE_MS, check, pass_messages
 
 
@@ -202,7 +202,7 @@ class Merge:
         """Begins a save. Returns ``True`` if this worker must write it, and ``False`` once another worker has."""
         check(engine.load().dpwa_begin_save(self.number, os.fsencode(path)))
         is_due = ctypes.c_int32()
-        while (status := engine.load().dpwa_await_saver(self.number, PIECE_MS, is_due)) == library.PENDING:
+        while (status := engine.load().dpwa_await_saver(self.number, PIECE_MS, is_due)) == abi.PENDING:
             pass_messages()
         return check(status, lambda: bool(is_due.value))
 

@@ -2,11 +2,9 @@
 from __future__ import annotations
 
 import atexit
-import base64
 import contextlib
 import functools
 import json
-import logging
 import math
 import os
 import sys
@@ -16,23 +14,28 @@ from typing import Any
 
 import torch
 
-from . import _island, _machine, _notebook, launch
-from ._checks import Comparison, OwnSchedule
-from ._native import library
-from ._native.engine import LOGGER, tell
+from . import launch
+from ._checks import Comparison
+from ._native import abi
+from ._native.engine import LOGGER
 from ._native.signals import TerminationWatch
-from ._randomness import seed_all
-from ._rates import StepRates, outermost
-from ._schedules import Pace, RunLength, Schedules
-from .adapters._island import IslandAdapter
+from ._position import Position
+from ._process import identity, machine, notebook
+from ._process.randomness import seed_all
+from ._resumption import Resumption
 from .adapters.pytorch import DpwaPyTorchAdapter
 from .data import Feed, divide, length_of
+from .islands._adapter import IslandAdapter
+from .islands._group import current_island
 from .loop import Loader
+from .methods import OneWayMethod
 from .metrics import Metrics
 from .result import MergeResult, RunSummary
+from .schedules._factor import StepRates, outermost
+from .schedules._follow import Pace, RunLength, Schedules
+from .schedules._own import OwnSchedule
 
-# The step count that stands for an unlimited run, and the seconds for which such a run waits in the final merge.
-ENDLESS = 2 ** 53
+# The seconds for which an unlimited run waits in the final merge.
 ENDLESS_WAIT = 10 * 24 * 3600
 
 # A prefetching loader or an unfinished inner loop can explain up to this many steps after the merge.
@@ -94,6 +97,8 @@ class Training:
         include: Patterns for the names of the tensors to average, such as ``"encoder.*"``. Default: all.
         exclude: Patterns for the names of tensors that are not averaged.
         include_frozen: Whether to also average parameters that currently have ``requires_grad=False``.
+        method: The gossip method: the name of a built-in one, such as ``"sparse"``, or an instance of your own
+            :class:`dpwa.OneWayMethod`. Default: the ``method`` of the configuration, which is ``"auto"``.
         name: The name of this worker in the configuration. Default: taken from the launcher's environment variables.
         config_file: The path of the configuration file. Default: ``$DPWA_CONFIG``, or else ``dpwa.yaml``. Without a
             file and without a launcher, the worker trains alone.
@@ -132,9 +137,10 @@ class Training:
                  loader: Any = None, epochs: int | None = None, scheduler: Any = None, scheduler_interval: Any = None,
                  accumulation: int = 1, steps_done: int = 0, divide_data: bool | None = None, seed: int = 0, scale_lr: bool | None = None,
                  ema: Any = None, include: Iterable[str] = (), exclude: Iterable[str] = (), include_frozen: bool = False,
-                 name: str | None = None, config_file: str | os.PathLike[str] | None = None) -> None:
+                 method: str | OneWayMethod | None = None, name: str | None = None,
+                 config_file: str | os.PathLike[str] | None = None) -> None:
         launch.require_no_group_of_workers()
-        self._island = _island.current()
+        self._island = current_island()
         self._models = _listed(model)
         self._optimizers = [_unwrap(one) for one in _listed(optimizer)]
         self._optimizer = self._optimizers[-1]
@@ -143,57 +149,62 @@ class Training:
                                "DpwaPyTorchAdapter.")
         if (steps is None) == (epochs is None) or (epochs is not None and loader is None):
             raise TypeError("Specify the length of the run: pass either steps, or both loader and epochs.")
-        info = launch.worker_info(name, config_file)
+        info = identity.worker_info(name, config_file)
         self.rank: int = info.rank
         self.world_size: int = info.world_size
         self.steps_taken = self.tokens = 0
         self.loss: Any = None
+        steps_before = float(steps_done)
 
-        whole = None if isinstance(loader, Feed) else loader.whole if isinstance(loader, Loader) else loader
-        self.feed: Feed = loader if isinstance(loader, Feed) else Feed()
-        if whole is not None:
+        self._is_declared = False  #: the engine has the plan
+        self._has_begun = False  #: this worker has joined, and its first step is open
+        self._is_merging = False  #: without a result, the final merge was interrupted and is retried
+        self._result: MergeResult | None = None  #: set by the final merge
+        self._is_released = False  #: the hooks are removed, which is possible at any stage
+
+        whole = None  # the script's loader over the whole dataset
+        if loader is None or isinstance(loader, Feed):
+            self.feed: Feed = loader or Feed()
+        else:
+            whole = loader.whole if isinstance(loader, Loader) else loader
             divided = divide(whole, info, divide_data=divide_data, seed=seed)
             self.feed = Feed(divided, epochs=epochs, accumulation=accumulation, is_own=divide_data is False,
                              steps_after_pass=hasattr(whole, "base_dataloader"), steps_per_epoch=_steps_per_epoch(divided, accumulation))
-        self.steps: int = self._planned_steps(steps, epochs)
-        self._has_plan = self.steps < ENDLESS or self.feed.epochs is not None
+        self._position = Position(self.feed, steps, epochs)
+        self.steps: int = self._position.steps
         self._loader = None if whole is None else Loader(self, whole)
 
         # When a notebook cell is run again, the previous Training still holds the port and the hooks.
         for key, earlier in list(_open.items()):
             if earlier._is_done or key == (name, config_file):
                 earlier.close()
-        self._schedules, self._own_schedule, self._has_begun = Schedules(self._optimizers), OwnSchedule(), False
+        self._schedules, self._own_schedule = Schedules(self._optimizers), OwnSchedule()
         adapter = functools.partial(IslandAdapter, self._island) if self._island.world else DpwaPyTorchAdapter
         try:
             self._follow_all(_listed(scheduler), scheduler_interval, whole)
             self.worker: DpwaPyTorchAdapter = adapter(model, name, config_file, include=include, exclude=exclude, same_start=True,
-                                                      include_frozen=include_frozen, optimizer=self._optimizers, ema=_listed(ema))
+                                                      include_frozen=include_frozen, optimizer=self._optimizers, ema=_listed(ema),
+                                                      method=method)
         except BaseException:
             self._schedules.release()
             raise
-        _open[name, config_file] = self
 
-        self._metrics, self._clock_before, self._steps_done = Metrics(), 0.0, float(steps_done)
+        self._resumption = Resumption(self.worker, self.feed, self._position, self._schedules, self.world_size, steps_before)
         self._steps_before_iteration = self._steps_without_batch = self._epoch_of_schedules = 0
         self._stepped: list[torch.optim.Optimizer] = []  #: the optimizers that have stepped in the current step
         self._has_batches = loader is not None
-        self._is_declared = self._is_merging = self._is_released = False
         self._is_main = self._is_first = self.rank == 0
         self._seed, self._process = torch.initial_seed(), os.getpid()
-        self._saved: dict[str, Any] | None = None
-        self._saved_clock = 0.0  #: the global step that the checkpoint showed, which may be a little ahead of its ledger
-        self._terms: dict[str, Any] = {}
-        self._result: MergeResult | None = None
         self._termination: TerminationWatch | None = None
         self._comparison = Comparison(self.worker, self.feed, self._models if self.world_size > 1 else [])
 
         # The order matters: the rates are changed last before a step, and restored first after it.
-        scales = divide_data is not False if scale_lr is None else scale_lr
+        scales = (divide_data is not False) if scale_lr is None else scale_lr
         self._hooks = [one.register_step_pre_hook(outermost(self._before_step)) for one in self._optimizers]
         self._rates = StepRates(self._optimizers, is_scaled=scales and self.world_size > 1)
         self._hooks += [one.register_step_post_hook(outermost(self._after_step)) for one in self._optimizers]
         self._hooks.append(self._optimizer.register_state_dict_post_hook(self._add_state))
+        _open[name, config_file] = self
 
     def __enter__(self) -> Training:
         return self
@@ -221,7 +232,7 @@ class Training:
         """The global step of the run, from 0 to :attr:`steps`. In an unlimited run, it is the workers' mean step count."""
         self.begin()
         self._own_schedule.is_possible = False
-        return self._clock
+        return self._position.clock
 
     @property
     def progress(self) -> float:
@@ -231,7 +242,7 @@ class Training:
         """
         self.begin()
         self._own_schedule.is_possible = False
-        return self._progress
+        return self._position.progress
 
     @property
     def epoch(self) -> int:
@@ -241,14 +252,14 @@ class Training:
         joins late.
         """
         self.begin()
-        epoch = self._run_epoch if self.feed.epochs else 0
+        epoch = self._position.epoch if self.feed.epochs else 0
         return epoch if self._loader is None else self._loader._reach(epoch)
 
     @property
     def metrics(self) -> Metrics:
         """The global step and epoch, and the loss, samples and tokens of all workers, as of this worker's last step."""
         self.begin()
-        return self._metrics
+        return self._position.metrics
 
     def every(self, steps: int) -> int:
         """Returns the multiple of ``steps`` that the run has passed in this worker's last step, or 0 if it has passed none.
@@ -262,21 +273,7 @@ class Training:
                 writer.add_scalar("loss", training.metrics.loss_since(logged), step)
                 logged = training.metrics
         """
-        multiple = int(self._clock + 1e-6) // steps * steps
-        return multiple if multiple > self._clock_before + 1e-6 else 0
-
-    @property
-    def _clock(self) -> float:
-        return self._metrics.step
-
-    @property
-    def _run_epoch(self) -> int:
-        """The number of whole epochs that the run has completed. The tolerance covers the rounding of the progress."""
-        return int(self._metrics.epoch + 1e-6)
-
-    @property
-    def _progress(self) -> float:
-        return self._metrics.epoch / self.feed.epochs if self.feed.epochs and self.steps == ENDLESS else self._clock / self.steps
+        return self._position.passed_multiple(steps)
 
     @property
     def done(self) -> bool:
@@ -359,14 +356,11 @@ class Training:
         worker's checkpoint, with any number of workers.
         """
         if not self._has_begun:
-            return {"run": json.dumps(self._saved)}
+            return {"run": json.dumps(self._resumption.loaded)}
         if not self._is_released and not self._is_done:
-            self._keep_worker_state()
-        return {"run": json.dumps({
-            **self._terms, "steps": self.steps, "world_size": self.world_size, "progress": self._progress,
-            "epochs": None if self._loader is None else self._loader._epochs,
-            "schedules": [schedule.state() for schedule in self._schedules.all], "stream": self.feed._stream_state(),
-            "is_finished": self._result is not None and self._result.summary.outcome in ("completed", "finished", "stopped")})}
+            self._resumption.read_worker()
+        is_finished = self._result is not None and self._result.summary.outcome in ("completed", "finished", "stopped")
+        return {"run": self._resumption.write(None if self._loader is None else self._loader._epochs, is_finished)}
 
     def load_state_dict(self, state: Mapping[str, str]) -> None:
         """Resumes the run from a checkpoint.
@@ -380,7 +374,7 @@ class Training:
         if self._has_begun:
             raise RuntimeError("Cannot load the state because the run has already started. Call load_state_dict() before the first "
                                "step, and before you read progress, epoch or clock.")
-        self._saved = json.loads(state["run"])
+        self._resumption.loaded = json.loads(state["run"])
 
     def begin(self) -> None:
         """Joins the run, and copies the model from a peer if the run is already well under way.
@@ -420,17 +414,16 @@ class Training:
         self._begin(will_train=False)
         if self._result is None:
             self._is_merging = True
-            self._result = self.worker.final_merge(wait=None if self._has_plan else ENDLESS_WAIT, leaving=self.is_terminated)
+            self._result = self.worker.final_merge(wait=None if self._position.has_plan else ENDLESS_WAIT, leaving=self.is_terminated)
             summary = self._result.summary
-            if self._has_plan:
-                totals = self.worker._metrics()
-                share = summary.samples_read / summary.planned_samples if summary.planned_samples else 0
-                self._move(max(self._clock, self.steps * share if self.steps < ENDLESS else totals.step), totals)
-            self._keep_worker_state()
-            self._end_steps()
+            if self._position.has_plan:
+                self._position.move_to_end(summary, self.worker._metrics())
+                self._move_schedules()
+            self._resumption.read_worker()
+            self._leave_training()
             self._rates.freeze(torch.nn.ModuleList(self._models))
             self.worker._linger()
-            _notebook.report(is_complete=summary.outcome != "left")
+            notebook.report(is_complete=summary.outcome != "left")
         return self._result
 
     def finish(self) -> MergeResult:
@@ -455,20 +448,10 @@ class Training:
         """
         if self._has_begun and not self._is_done and not self._is_released:
             with contextlib.suppress(RuntimeError):  # in a signal handler, or after the adapter was closed
-                self._keep_worker_state()
-            self._end_steps()
+                self._resumption.read_worker()
+            self._leave_training()
         self._release()
         self.worker.close()
-
-    def _planned_steps(self, steps: float | None, epochs: int | None) -> int:
-        if epochs is not None and self.feed.steps_per_epoch is None and not self.feed.is_common_stream:
-            raise TypeError("Cannot compute the steps per epoch because the loader has no length. Pass steps instead of epochs.")
-        if epochs is not None:
-            steps = epochs * (math.inf if self.feed.steps_per_epoch is None else self.feed.steps_per_epoch)
-        if steps is None or not steps >= 1:
-            raise ValueError(f"The run must have at least one step, but it has {steps}. Check steps, epochs and the length of the "
-                             "loader.")
-        return math.ceil(min(steps, ENDLESS))
 
     def _follow_all(self, schedulers: list[Any], intervals: Any, whole: Any) -> None:
         intervals = intervals if isinstance(intervals, (list, tuple)) else [intervals] * len(schedulers)
@@ -476,7 +459,7 @@ class Training:
             raise ValueError(f"There are {len(schedulers)} schedulers, but scheduler_interval has {len(intervals)} entries.")
         alone = None if whole is None or self.feed.epochs is None else _steps_per_epoch(whole, self.feed.accumulation)
         stretch = alone / self.feed.steps_per_epoch if alone and self.feed.steps_per_epoch else 1
-        if whole is not None and self.feed.epochs and self.steps == ENDLESS:
+        if whole is not None and self.feed.epochs and not self._position.known_steps:
             stretch = self.world_size
         for scheduler, interval in zip(schedulers, intervals):
             self._follow(scheduler, interval, stretch)
@@ -488,7 +471,7 @@ class Training:
                 workers = stretch if self.feed.epochs else self.world_size
                 interval, stretch = interval or "step", workers * (1 if scheduler.split_batches else self._island.size)
             scheduler = scheduler.scheduler
-        steps, per_epoch = self.steps if self.steps < ENDLESS else 0, self.feed.steps_per_epoch
+        steps, per_epoch = self._position.known_steps or 0, self.feed.steps_per_epoch
         length = RunLength(steps, self.feed.epochs or (steps / per_epoch if per_epoch else 0), stretch, self.feed.accumulation)
         if interval == "epoch" and not length.epochs and not self.feed.is_common_stream:
             raise TypeError("A scheduler that is stepped once per epoch needs a loader, so that Dpwa knows the run's epochs. Pass a "
@@ -500,11 +483,11 @@ class Training:
                            "may diverge.", type(scheduler).__name__)
         if schedule and self._has_begun:
             schedule.require_pace()
-            schedule.begin(self._clock, self._scheduled_epoch())
+            schedule.begin(self._position.clock, self._scheduled_epoch())
 
     def _scheduled_epoch(self) -> float:
         """Returns the epoch for schedulers. The loop of :attr:`loader` ends its epochs itself, within a step of the run's."""
-        return self._loader._ended if self._loader is not None and self.feed.epochs else self._run_epoch
+        return self._loader._ended if self._loader is not None and self.feed.epochs else self._position.epoch
 
     def _begin(self, will_train: bool) -> None:
         """Starts the run. This happens as late as possible, because scripts load their checkpoints in any order."""
@@ -516,85 +499,44 @@ class Training:
         if not self._is_declared:  # a retry after an interrupted state transfer must not declare it again
             # The loaders of sharded checkpoints may give the state to rank 0 only.
             text = self._optimizer.param_groups[0].pop("dpwa", None)
-            self._declare_plan(self._island.lead(self._terms_of_ranks(), lambda: self._state_to_resume(text, will_train)))
+            saved = self._island.lead(self._terms_of_ranks(), lambda: self._resumption.choose(text, self._optimizer, will_train))
+            epochs = self._resumption.declare_plan(saved)
+            if self._loader is not None:
+                self._loader._epochs = epochs
             self._is_declared = True
         self._termination = self._termination or TerminationWatch()
         if isinstance(self.worker, IslandAdapter):
             self.worker.termination = self._termination
-        launch.set_training(self)
-        _notebook.report(is_complete=False)
-        _machine.end_preparation()
-        self._own_schedule.is_possible &= self.world_size > 1 and self._has_plan
+        identity.set_training(self)
+        notebook.report(is_complete=False)
+        machine.end_preparation()
+        self._own_schedule.is_possible &= self.world_size > 1 and self._position.has_plan
         if self.world_size > 1 or self.feed.draws:
             self._comparison.begin()
         self._publish_schedules()
         step = self.worker._step(None, 0, 0, 0)
-        self._take(step)
-        self._has_begun, self._clock_before = True, self._clock
+        self._apply_step_state(step)
+        self._has_begun, self._position.clock_before = True, self._position.clock
         self._schedules.copy(self.worker._take_schedules() if step.has_schedules else "", catch_up=self._begin_schedules)
         self._publish_schedules()
 
         # Reseed: a checkpoint gives all workers the same RNG state, and a restarted worker must not repeat its numbers.
         # Ranks of an island differ only if the script seeded them differently, because LayerDrop needs them equal.
         if self.world_size > 1:
-            seed_all(self._seed + 10_007 * self.rank + 1_000_003 * int(self._clock))
+            seed_all(self._seed + 10_007 * self.rank + 1_000_003 * int(self._position.clock))
         if not step.continues:
             self.merge()
 
     def _begin_schedules(self) -> None:
         if self._loader is not None and self.feed.epochs:
-            self._loader._begin(self._run_epoch)
+            self._loader._begin(self._position.epoch)
         for schedule in self._schedules.all:
-            schedule.begin(self._clock, self._scheduled_epoch())
+            schedule.begin(self._position.clock, self._scheduled_epoch())
 
     def _terms_of_ranks(self) -> str:
         """Describes the settings that must be equal in all ranks of an island."""
         data = self.feed._describe() if self._island.size > 1 else ""
         return f"train {self.steps} steps as worker {self.rank} of {self.world_size}{data}"
-
-    def _state_to_resume(self, text: object, will_train: bool) -> dict[str, Any]:
-        saved = self._saved or (json.loads(text) if isinstance(text, str) else None)
-        if saved is None:
-            steps = max([_steps_of(self._optimizer), *(one.scheduler.last_epoch for one in self._schedules.all if one.is_restored)])
-            if steps and not self._steps_done:
-                LOGGER.warning("The optimizer or its scheduler has already taken %d steps, but no Dpwa state was loaded, so the run "
-                               "starts at step 0. To resume from a checkpoint that was written without Dpwa, pass steps_done= to "
-                               "dpwa.join() or dpwa.Training(). If you saved training.state_dict() separately, call "
-                               "training.load_state_dict().", steps)
-            return {}
-        is_resume = self._saved or self._steps_done or not will_train or any(schedule.is_restored for schedule in self._schedules.all)
-        if saved["is_finished"] and not is_resume:
-            tell(logging.INFO, "The optimizer state comes from a finished run, so this worker starts a new run.")
-            return {}
-        tell(logging.INFO, "This worker resumes the run from its checkpoint, at %.0f%%.", 100 * saved["progress"])
-        return saved
-
-    def _declare_plan(self, saved: dict[str, Any]) -> None:
-        steps, is_resumed = self.steps if self.steps < ENDLESS else None, bool(saved or self._steps_done)
-        plan = self.feed._create_plan(steps, self.world_size, saved.get("data"), is_resumed) if self._has_plan else None
-        self._terms = {"data": plan and plan.data, "length": plan and plan.length}
-        is_same_length, steps_done = saved.get("length") == self._terms["length"], self._steps_done
-        if saved.get("data") and plan and saved["data"] != plan.data:
-            # A single worker's checkpoint has only a sample count, so the new plan starts at the same fraction.
-            steps_done = saved["progress"] * (self.steps if is_same_length else saved["steps"] / self.world_size)
-        elif saved:
-            self.worker._load_state(base64.b64decode(saved["worker"]))
-            if saved["world_size"] != self.world_size and self.feed.epochs is None and plan:
-                LOGGER.warning("The checkpoint was saved with a world size of %d, and the run keeps its total number of samples. With "
-                               "a world size of %d, each worker therefore takes %.2g times as many of the remaining steps.",
-                               saved["world_size"], self.world_size, saved["world_size"] / self.world_size)
-        for schedule, state in zip(self._schedules.all, saved.get("schedules", ()) if is_same_length else ()):
-            schedule.resume(state)
-        for schedule in self._schedules.all:
-            schedule.require_pace()
-            if steps_done and not saved:
-                schedule.resume_without_state(steps_done)
-        if self._loader is not None:
-            self._loader._epochs = saved.get("epochs") or steps_done * (self.feed.epochs or 0) // self.steps
-        self._saved_clock = saved["progress"] * self.steps if saved and is_same_length and steps else 0
-        if plan:
-            plan.steps_done = steps_done
-            self.feed._begin(self.worker, plan, saved.get("stream"))
 
     def _before_step(self, optimizer: torch.optim.Optimizer, *_: Any) -> None:
         if torch.cuda.is_initialized() and torch.cuda.is_current_stream_capturing():
@@ -642,44 +584,38 @@ class Training:
                            "over the loader that dpwa.join() returns, or over training.loader.", MANY_OPTIMIZER_STEPS)
         self._comparison.stepped()
         self._publish_schedules()
-        tokens, self.tokens, self._clock_before = self.tokens, 0, self._clock
+        self._position.clock_before = self._position.clock
+        tokens, self.tokens = self.tokens, 0
         step = self.worker._step(self.loss, *self.feed._end_step(), int(tokens))
-        self._take(step)
+        self._apply_step_state(step)
         if step.has_schedules:
             self._schedules.copy(self.worker._take_schedules())
         if not step.continues:
             self.merge()
 
-    def _take(self, step: library.Step) -> None:
+    def _apply_step_state(self, step: abi.StepState) -> None:
         """Updates the progress after the engine has ended a step and started the next."""
-        # The engine counts steps at the first worker's batch size. This worker's may differ, so convert via the progress.
-        clock = step.clock if not self._has_plan else step.progress * self.steps if self.steps < ENDLESS else step.metrics.step
-        clock = round(clock) if abs(clock - round(clock)) < 1e-6 else clock
         self._is_main, self._is_first = bool(step.is_main), bool(step.is_first)
         self._rates.scale(step.adam_factor, step.relative_size)
-        self._move(min(clock, self.steps - 1) if step.continues else clock, step.metrics)
+        self._position.move_to_step(step)
+        self._move_schedules()
 
-    def _move(self, clock: float, totals: library.Metrics) -> None:
-        epoch = clock / self.feed.steps_per_epoch if self.feed.steps_per_epoch else totals.epoch
-        self._metrics = Metrics(float(clock), epoch, totals.samples, totals.tokens, totals.loss_steps, totals.loss_sum)
-        self._schedules.move(clock, self._progress, ends_step=self._has_begun and not self._is_merging)
-        if (self._loader is None or not self.feed.epochs) and self._run_epoch > self._epoch_of_schedules:
-            self._epoch_of_schedules = self._run_epoch
+    def _move_schedules(self) -> None:
+        self._schedules.move(self._position.clock, self._position.progress, ends_step=self._has_begun and not self._is_merging)
+        if (self._loader is None or not self.feed.epochs) and self._position.epoch > self._epoch_of_schedules:
+            self._epoch_of_schedules = self._position.epoch
             self._schedules.move_epoch(self._epoch_of_schedules)
 
     def _publish_schedules(self) -> None:
         if self.world_size > 1 and (state := self._schedules.changed_state()):
             self.worker._publish_schedules(state)
 
-    def _keep_worker_state(self) -> None:
-        self._terms["worker"] = base64.b64encode(self.worker._save_state()).decode()
-
     def _add_state(self, _: Any, saved: dict[str, Any]) -> None:
         # An extra key in a parameter group survives load_state_dict(), even if that runs before this object exists.
         if self._has_begun:
             saved["param_groups"][0]["dpwa"] = self.state_dict()["run"]
 
-    def _end_steps(self) -> None:
+    def _leave_training(self) -> None:
         self.feed._end()
         self._comparison.end()
         if self._termination:
@@ -725,8 +661,8 @@ class Training:
 def join(model: torch.nn.Module | Sequence[torch.nn.Module], optimizer: Any, loader: Any, epochs: int | None = None, *,
          steps: int | None = None, scheduler: Any = None, scheduler_interval: Any = None, accumulation: int = 1, steps_done: int = 0,
          divide_data: bool | None = None, seed: int = 0, scale_lr: bool | None = None, ema: Any = None,
-         include: Iterable[str] = (), exclude: Iterable[str] = (), include_frozen: bool = False, name: str | None = None,
-         config_file: str | os.PathLike[str] | None = None) -> Loader:
+         include: Iterable[str] = (), exclude: Iterable[str] = (), include_frozen: bool = False, method: str | OneWayMethod | None = None,
+         name: str | None = None, config_file: str | os.PathLike[str] | None = None) -> Loader:
     """Turns an existing PyTorch training loop into a worker, and returns the loader to iterate over.
 
     Replace your ``DataLoader`` with the returned loader, and call its :meth:`~dpwa.loop.Loader.finish` method after the
@@ -763,7 +699,8 @@ def join(model: torch.nn.Module | Sequence[torch.nn.Module], optimizer: Any, loa
     """
     return Training(model, optimizer, steps, loader=loader, epochs=epochs, scheduler=scheduler, scheduler_interval=scheduler_interval,
                     accumulation=accumulation, steps_done=steps_done, divide_data=divide_data, seed=seed, scale_lr=scale_lr, ema=ema,
-                    include=include, exclude=exclude, include_frozen=include_frozen, name=name, config_file=config_file).loader
+                    include=include, exclude=exclude, include_frozen=include_frozen, method=method, name=name,
+                    config_file=config_file).loader
 
 
 @atexit.register
@@ -773,7 +710,7 @@ def _warn_of_unfinished() -> None:
         if is_left_open and training.world_size > 1 and training._process == os.getpid() and not hasattr(sys, "last_value"):
             LOGGER.warning("The script exited at %.0f%% of the run without calling finish(), so this worker's model was not merged "
                            "with the others. Call finish() after your loop and before you save the model.",
-                           100 * training._progress)
+                           100 * training._position.progress)
 
 
 def _listed(value: Any) -> list[Any]:
@@ -788,8 +725,3 @@ def _unwrap(optimizer: Any) -> Any:
 
 def _steps_per_epoch(loader: Any, accumulation: int) -> int | None:
     return None if (length := length_of(loader)) is None else math.ceil(length / accumulation)
-
-
-def _steps_of(optimizer: torch.optim.Optimizer) -> int:
-    state: Any = next(iter(optimizer.state.values()), {})
-    return int(state.get("step", 0)) if isinstance(state, dict) else 0

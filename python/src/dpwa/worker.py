@@ -11,10 +11,12 @@ import weakref
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, Callable, NamedTuple, TypeVar
 
-from ._native import engine, library, signals
-from ._native.callback import Range, Request, StagingCallback
+from ._native import abi, engine, library, signals
+from ._native.abi import COUNTED, DIVIDED, EPOCHS, OWN_DATA, STEPS, Memory, Plan
 from ._native.engine import PIECE_MS, check, pass_messages, raise_if_failed
-from ._native.library import COUNTED, DIVIDED, EPOCHS, OWN_DATA, STEPS, Memory, Plan
+from ._native.library import ModelTensor, create_plan
+from ._native.staging import Range, Request, StagingCallback
+from .methods import MethodCallback, OneWayMethod
 from .result import Merge, MergeResult
 
 OUTCOMES = ("averaged", "skipped", "no_peer", "timed_out", "rejected", "in_progress", "unreachable")
@@ -78,20 +80,6 @@ class Drawn(NamedTuple):
     first_unread: int  #: the first position that the model lacks
 
 
-class ModelTensor(NamedTuple):
-    """The description of a model's tensor that is passed to the engine."""
-
-    name: str
-    kind: int
-    type: str
-    shape: Sequence[int]
-    strides: Sequence[int]
-    address: int
-    is_frozen: bool = False
-    problem: str | None = None  #: why it cannot be averaged, such as "is sparse"
-    has_optimizer: bool = False  #: whether one of the adapter's optimizers trains it
-
-
 class Worker:
     """The base class of the adapters, which connects one model to the other workers of a run.
 
@@ -104,33 +92,36 @@ class Worker:
     """
 
     _ranks = 1  #: the number of processes that compute each step of this worker together
+    _method: MethodCallback | None = None
 
     def __init__(self, tensors: Sequence[ModelTensor], name: str | None, config_file: str | os.PathLike[str] | None,
-                 include: Iterable[str] = (), exclude: Iterable[str] = (), include_frozen: bool = False, same_start: bool = False) -> None:
+                 include: Iterable[str] = (), exclude: Iterable[str] = (), include_frozen: bool = False, same_start: bool = False,
+                 method: str | OneWayMethod | None = None) -> None:
         self._loaded = engine.load()
         signals.reinstall()
         for finished in list(_lingering):
             finished.close()
         self._process, self._is_closing = os.getpid(), False
-        described = (library.Tensor * len(tensors))(*(
-            library.Tensor(ctypes.sizeof(library.Tensor), t.kind, t.name.encode(), t.type.encode(), _longs(t.shape), _longs(t.strides),
-                           len(t.shape), t.is_frozen, t.address, t.problem and t.problem.encode(), t.has_optimizer)
-            for t in tensors))
         options = library.options(name, config_file, engine.environment())
         options.include, options.exclude = _lines(include).encode(), _lines(exclude).encode()
         options.include_frozen, options.starts_from_first, options.ranks = include_frozen, same_start, self._ranks
+        if isinstance(method, str):
+            options.method = method.encode()
+        elif method is not None:
+            self._method = MethodCallback(method)
+            options.custom_method = ctypes.pointer(self._method.request)
         uses, number = (ctypes.c_uint8 * len(tensors))(), ctypes.c_int64()
-        self._open(number, options, described, len(tensors), uses, number)
+        self._open(number, options, library.describe(tensors), len(tensors), uses, number)
         self._number = number.value
         self._last_merge, self._state_buffer = ctypes.c_int64(), bytearray()
         self._merge_before: int | None = None  #: the id of the previous merge, while a merge is in progress
-        self._finalizer = weakref.finalize(self, _close, self._engine, self._number, self._process)
+        self._finalizer = weakref.finalize(self, _close, self._engine, self._number, self._process, self._method)
         _close_at_exit_of_child(self._finalizer)
-        self._names = [t.name for t, use in zip(tensors, uses) if use == library.EXCHANGED]
-        self._frozen_names = [t.name for t, use in zip(tensors, uses) if use == library.FROZEN]
+        self._names = [t.name for t, use in zip(tensors, uses) if use == abi.EXCHANGED]
+        self._frozen_names = [t.name for t, use in zip(tensors, uses) if use == abi.FROZEN]
         self._memory = (Memory * len(self._names))()
-        self._result = library.Result(ctypes.sizeof(library.Result))
-        self._step_state = library.Step(ctypes.sizeof(library.Step))
+        self._result = abi.Result()
+        self._step_state = abi.StepState()
         self._callback = StagingCallback(self._memory, self._copy)
         check(self._engine.dpwa_set_staging(self._number, self._callback.request))
 
@@ -225,7 +216,7 @@ class Worker:
         Yields:
             The global step, which is ``progress * steps`` rounded down. Use it to compute the learning rate.
         """
-        self._begin_plan(Plan(COUNTED, STEPS, min(steps, 2 ** 53), 0, 1))
+        self._begin_plan(create_plan(COUNTED, STEPS, min(steps, 2 ** 53), 0, 1))
         while self._continues():
             self._count(1)
             position = self._position()
@@ -251,7 +242,7 @@ class Worker:
         if (epochs is None) == (steps is None):
             raise ValueError("Pass exactly one of epochs and steps.")
         unit, length = (STEPS, steps or 0) if epochs is None else (EPOCHS, epochs)
-        return self._batches(Plan(DIVIDED, unit, length, samples, batch_size, seed))
+        return self._batches(create_plan(DIVIDED, unit, length, samples, batch_size, seed))
 
     def own_batches(self, samples: int, batch_size: int, *, epochs: float, seed: int = 0) -> Iterator[list[int]]:
         """Like :meth:`batches`, for workers that each have their own dataset. The datasets can differ in size.
@@ -265,7 +256,7 @@ class Worker:
             epochs: The number of epochs.
             seed: The seed for shuffling.
         """
-        return self._batches(Plan(OWN_DATA, EPOCHS, epochs, samples, batch_size, seed))
+        return self._batches(create_plan(OWN_DATA, EPOCHS, epochs, samples, batch_size, seed))
 
     def weights_loaded(self) -> None:
         """Tells Dpwa that you have overwritten the weights, for example to roll back to a checkpoint.
@@ -314,10 +305,12 @@ class Worker:
         # The merge may have completed just before an interrupt, or in a signal handler. Calling the engine again would
         # then start a new run.
         def merge(*arguments: Any) -> int:
-            return self._engine.dpwa_final_merge(*arguments) if self._last_merge.value == before else library.OK
+            return self._engine.dpwa_final_merge(*arguments) if self._last_merge.value == before else abi.OK
 
         self._call(merge, _number(loss), seconds, leaving, PIECE_MS, self._last_merge)
         self._merge_before = None
+        if self._method:
+            self._method.log_error()
         return Merge(self._last_merge.value, self).result()
 
     def bootstrap(self) -> UpdateResult:
@@ -366,7 +359,7 @@ class Worker:
         """Disconnects from the other workers and frees this worker's memory. The model keeps its parameters."""
         _lingering.discard(self)
         # A signal handler may call this during a call to the engine, which must return first.
-        self._is_closing = self._callback.is_running
+        self._is_closing = self._callback.is_running or (self._method is not None and self._method.is_running_here)
         if not self._is_closing:
             self._finalizer()
             self._free()
@@ -390,7 +383,7 @@ class Worker:
         def open_worker() -> None:
             status = self._engine.dpwa_open(*arguments)
             results.append((status, self._engine.dpwa_error().decode()))
-            if is_interrupted.is_set() and status == library.OK:
+            if is_interrupted.is_set() and status == abi.OK:
                 self._engine.dpwa_close(number)
 
         thread = threading.Thread(target=open_worker, daemon=True)
@@ -412,8 +405,8 @@ class Worker:
         check(self._engine.dpwa_rank(self._number, rank, world_size))
         return rank.value, world_size.value
 
-    def _position(self) -> library.Position:
-        position = library.Position(ctypes.sizeof(library.Position))
+    def _position(self) -> abi.Position:
+        position = abi.Position()
         check(self._engine.dpwa_progress(self._number, position))
         return position
 
@@ -435,7 +428,7 @@ class Worker:
 
     def _draw(self, count: int) -> Drawn:
         positions = (ctypes.c_int64 * count)()
-        batch = library.Batch(ctypes.sizeof(library.Batch), 0, positions)
+        batch = abi.Batch(0, positions)
         check(self._engine.dpwa_draw(self._number, count, batch))
         return Drawn(positions[:batch.count], *(getattr(batch, name) for name in Drawn._fields[1:]))
 
@@ -453,7 +446,7 @@ class Worker:
         check(self._engine.dpwa_draw(self._number, samples, None))
         check(self._engine.dpwa_consume(self._number))
 
-    def _step(self, loss: Any, consumed: int, counted: int, tokens: int) -> library.Step:
+    def _step(self, loss: Any, consumed: int, counted: int, tokens: int) -> abi.StepState:
         """Ends a step and starts the next. This takes one call to the engine, unless it has to wait or has log messages."""
         step = self._step_state
         step.loss, step.consumed, step.counted = self._read_loss(loss, ends_step=True), step.consumed + consumed, step.counted + counted
@@ -461,10 +454,10 @@ class Worker:
         self._call(self._engine.dpwa_step, PIECE_MS, step, is_quiet=lambda: not step.has_messages)
         return step
 
-    def _metrics(self) -> library.Metrics:
+    def _metrics(self) -> abi.Metrics:
         return self._position().metrics
 
-    def _describe_data(self, hashes: library.Hashes) -> None:
+    def _describe_data(self, hashes: abi.Hashes) -> None:
         check(self._engine.dpwa_describe_data(self._number, hashes))
 
     def _publish_schedules(self, state: str) -> None:
@@ -484,14 +477,14 @@ class Worker:
         return _number(loss)
 
     def _copy(self, request: Request) -> bool:
-        if request.kind == library.QUEUE:
+        if request.kind == abi.QUEUE:
             return self._queue(request)
-        if request.kind == library.SYNCHRONIZE:
+        if request.kind == abi.SYNCHRONIZE:
             self._synchronize(request)
-        elif request.kind == library.REPAIR:
+        elif request.kind == abi.REPAIR:
             self._repair_optimizers()
         else:
-            (self._store if request.kind == library.STORE else self._load)(request.ranges)
+            (self._store if request.kind == abi.STORE else self._load)(request.ranges)
         return True
 
     def _synchronize(self, request: Request) -> None:
@@ -530,14 +523,17 @@ class Worker:
               is_quiet: Callable[[], bool] = lambda: False) -> Any:
         """Calls an engine function that may request tensors, repeats it while it is pending, and returns the result of ``read``."""
         try:
-            status = library.PENDING
-            while status == library.PENDING:
+            status = abi.PENDING
+            while status == abi.PENDING:
                 status = self._callback.call(function, self._number, None, 0, *arguments)
-                if status == library.PENDING:
+                if status == abi.PENDING:
                     pass_messages()  # such as the progress of a long merge
                     if self._is_closing:
                         self.close()
-            return read() if status == library.OK and is_quiet() else check(status, read)
+            result = read() if status == abi.OK and is_quiet() else check(status, read)
+            if self._method and self._merge_before is None:  # in the final merge, an exception would cost the script its model
+                self._method.raise_error()
+            return result
         finally:
             if self._is_closing:
                 self.close()
@@ -555,17 +551,17 @@ def _number(loss: Any) -> float:
     return float(loss.detach() if hasattr(loss, "detach") else loss)
 
 
-def _longs(numbers: Sequence[int]) -> ctypes.Array[ctypes.c_int64]:
-    return (ctypes.c_int64 * len(numbers))(*numbers)
-
-
 def _lines(patterns: str | Iterable[str]) -> str:
     return patterns if isinstance(patterns, str) else "\n".join(patterns)
 
 
-def _close(loaded: ctypes.CDLL, number: int, process: int) -> None:
-    # A forked child, such as a worker of a DataLoader, has none of the engine's threads.
-    if os.getpid() == process:
+def _close(loaded: ctypes.CDLL, number: int, process: int, method: MethodCallback | None) -> None:
+    if os.getpid() != process:
+        return  # a forked child, such as a worker of a DataLoader, has none of the engine's threads
+    if method is not None and method.is_running_here:
+        # The garbage collector runs inside the method, for which closing would wait.
+        threading.Thread(target=_close, args=(loaded, number, process, method)).start()
+    else:
         loaded.dpwa_close(number)
 
 

@@ -3,7 +3,6 @@ using Dpwa.Cli.Output;
 using Dpwa.Cli.Simulate;
 using Dpwa.Configuration;
 using Dpwa.Simulation;
-using Dpwa.Simulation.Network;
 using Dpwa.Simulation.Problems;
 using Dpwa.Simulation.Runs;
 using static Dpwa.Cli.CommonOptions;

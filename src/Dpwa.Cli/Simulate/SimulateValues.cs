@@ -2,7 +2,7 @@ using System.CommandLine;
 using System.CommandLine.Parsing;
 using System.Globalization;
 using System.Text.RegularExpressions;
-using Dpwa.Simulation.Network;
+using Dpwa.Simulation;
 using Dpwa.Simulation.Runs;
 
 namespace Dpwa.Cli.Simulate;

@@ -1,3 +1,5 @@
+using Dpwa.Simulation.Machines;
+
 namespace Dpwa.Simulation.Network;
 
 /// <summary>

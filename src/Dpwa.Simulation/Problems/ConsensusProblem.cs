@@ -1,4 +1,5 @@
 using System.Numerics;
+using Dpwa.Simulation.Machines;
 
 namespace Dpwa.Simulation.Problems;
 

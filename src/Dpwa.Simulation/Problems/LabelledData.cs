@@ -1,4 +1,5 @@
 using System.Globalization;
+using Dpwa.Simulation.Machines;
 
 namespace Dpwa.Simulation.Problems;
 

@@ -1,3 +1,4 @@
+using Dpwa.Simulation.Machines;
 using Dpwa.Simulation.Network;
 using Dpwa.Simulation.Problems;
 

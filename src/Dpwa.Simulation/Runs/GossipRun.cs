@@ -1,3 +1,4 @@
+using Dpwa.Simulation.Machines;
 using Dpwa.Simulation.Problems;
 
 namespace Dpwa.Simulation.Runs;

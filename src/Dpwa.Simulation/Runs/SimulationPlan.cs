@@ -1,4 +1,5 @@
 using System.Diagnostics;
+using Dpwa.Simulation.Machines;
 using Dpwa.Simulation.Problems;
 
 namespace Dpwa.Simulation.Runs;

@@ -1,3 +1,5 @@
+using Dpwa.Simulation.Machines;
+
 namespace Dpwa.Simulation.Runs;
 
 /// <summary>The result of one repetition.</summary>

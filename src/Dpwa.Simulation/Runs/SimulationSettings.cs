@@ -1,4 +1,3 @@
-using Dpwa.Simulation.Network;
 using Dpwa.Simulation.Problems;
 
 namespace Dpwa.Simulation.Runs;
@@ -6,7 +5,7 @@ namespace Dpwa.Simulation.Runs;
 /// <summary>Makes the first <paramref name="Count"/> workers of a simulation slower than the others.</summary>
 /// <param name="Count">The number of slow workers.</param>
 /// <param name="Slowdown">The factor by which their steps take longer, at least 1.</param>
-public sealed record Stragglers(int Count, double Slowdown);
+internal sealed record Stragglers(int Count, double Slowdown);
 
 /// <summary>Kills running workers at random, and restarts them with the model that they had.</summary>
 /// <param name="Rate">The chance in [0, 1] that a worker is killed in a round.</param>

@@ -1,5 +1,5 @@
 using System.Globalization;
-using Dpwa.Simulation.Network;
+using Dpwa.Simulation.Machines;
 using Dpwa.Simulation.Problems;
 
 namespace Dpwa.Simulation.Runs;

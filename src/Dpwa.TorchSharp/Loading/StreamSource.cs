@@ -19,7 +19,7 @@ internal sealed class StreamSource<TItem, TBatch>(
     public PlanRequest RequestFor(int? epochs, long? steps, DpwaTrainingOptions options)
     {
         long samples = shards.All(shard => shard.TryGetNonEnumeratedCount(out _)) ? shards.Sum(shard => (long)shard.Count()) : 0;
-        PlanRequest request =
+        var request =
             PlanRequest.Of(DataKind.Stream, samples, batchSize * options.Accumulation, epochs, steps, options.Seed);
         if (options.DivideData)
             return request with { Shards = shards.Count };

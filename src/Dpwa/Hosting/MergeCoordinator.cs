@@ -99,7 +99,7 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
 
         RunEnd end = model.End = model.NewEnd(worker.Watch);
         _hasBegun = _isActive = true;
-        _endpoint.Start(async () =>
+        _endpoint.RunInBackground(async () =>
         {
             try
             {

@@ -1,6 +1,7 @@
 using Dpwa.Cluster.Discovery;
 using Dpwa.Cluster.Membership;
 using Dpwa.Cluster.Rendezvous;
+using Dpwa.Methods;
 using Dpwa.Run.Replicas;
 using Dpwa.Run.StateTransfer;
 using Dpwa.Transport.Rpc;
@@ -35,7 +36,9 @@ internal sealed class RequestHandler(RpcEndpoint endpoint, Heartbeats heartbeats
     public void Heard(Link link) => link.Record?.Reached(RunStamp.Of(link).Round, endpoint.Now);
 
     /// <inheritdoc/>
-    public Failure? ExplainRefusal(Link link) => heartbeats.Stamp.Explain(RunStamp.Of(link), link.PeerName);
+    public Failure? ExplainRefusal(Link link) => link.Theirs.Reason == RefusalReason.OtherMethod && _model is { } model
+        ? MethodMismatch.Explain(link, model.Method.Name)
+        : heartbeats.Stamp.Explain(RunStamp.Of(link), link.PeerName);
 
     /// <inheritdoc/>
     public void Notified(Link link) => heartbeats.Received(link);

@@ -67,7 +67,7 @@ internal sealed class StepCoordinator(WorkerParts worker) : IDisposable
             Begin(hasStepped: false);
             var joined = new TaskCompletionSource<BootstrapResult>();
             _join = joined.Task;
-            worker.Endpoint.Start(async () =>
+            worker.Endpoint.RunInBackground(async () =>
             {
                 try
                 {

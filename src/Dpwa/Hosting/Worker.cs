@@ -17,13 +17,16 @@ namespace Dpwa.Hosting;
 /// The calls of a training loop, in the order in which it makes them: join, step, merge and close. The public API, the TorchSharp adapter
 /// and the C interface are facades over this class.
 /// </summary>
-/// <remarks>A call with a <c>limit</c> returns null or false when that expires, and continues when it is repeated.</remarks>
-internal sealed class Worker
+/// <remarks>
+/// A call with a <c>limit</c> returns null or false when that expires, and continues when it is repeated, so that Python can handle Ctrl-C
+/// in between. A <c>timeout</c> spans all those repetitions.
+/// </remarks>
+internal sealed class Worker : IDisposable, IAsyncDisposable
 {
     /// <summary>The public names of the calls that can be left unfinished.</summary>
     private const string Joining = "Bootstrap", Merging = "FinalMerge";
 
-    private static readonly TimeSpan LongestWait = TimeSpan.FromDays(10);
+    public static readonly TimeSpan LongestWait = TimeSpan.FromDays(10);
 
     /// <summary>How long the final merge waits for peers after a stop signal.</summary>
     private static readonly TimeSpan TimeToLeave = TimeSpan.FromSeconds(2);
@@ -51,17 +54,11 @@ internal sealed class Worker
 
         WorkerStart start = _series.Next(options, _self, shard ?? DataShard.Of(options, name));
         Runtime = new(_self, options, network, start, waiter ?? new ThreadWaiter());
-        (_guard, Reporter, _block) = (new(() => Runtime.Steps?.Dispose()), new(name, options.TimeProvider, Runtime), Runtime.Waiter.Block);
-        if (options.Discovery is not { Gossip: null } discovery)
-            return;
-        _discovery = new(
-            IDiscovery.Of(discovery),
-            _self with { Port = ((IPEndPoint)Runtime.EndPoints[0]).Port },
-            discovery.Workers,
-            Parts.Endpoint.AddPeer,
-            peer => Parts.Endpoint.RemovePeer(peer),
-            why => Log.DiscoveryFailed(discovery.ToString(), why),
-            options.TimeProvider);
+        Reporter = new(name, options.TimeProvider, Runtime);
+        _guard = new(release: () => Runtime.Steps?.Dispose());
+        _block = Runtime.Waiter.Block;
+        if (options.Discovery is { Gossip: null } discovery)
+            _discovery = WatchPeers(discovery);
     }
 
     public DpwaOptions Options { get; }
@@ -133,13 +130,12 @@ internal sealed class Worker
     }
 
     /// <summary>Copies the model of a peer that is already training; see <see cref="DpwaConnection.Bootstrap(TimeSpan?)"/>.</summary>
-    /// <param name="wait">How long to wait without any progress.</param>
+    /// <param name="timeout">How long to wait without any progress.</param>
     /// <param name="limit">The limit of this call.</param>
     /// <param name="isOptional">true to copy only a model that is far ahead, and not to wait for peers that have not started.</param>
-    public BootstrapResult? Join(TimeSpan? wait, TimeSpan limit, bool isOptional = false)
+    public BootstrapResult? Join(TimeSpan? timeout, TimeSpan limit, bool isOptional = false)
     {
-        if (wait < TimeSpan.Zero || wait > LongestWait)
-            throw new ArgumentOutOfRangeException(nameof(wait), wait, $"The wait time must be between 0 and {LongestWait.Days} days.");
+
         using CallGuard.Scope call = _guard.Enter(Joining);
         if (_guard.Unfinished is null && Steps.HasTrained)
         {
@@ -151,7 +147,7 @@ internal sealed class Worker
             Rescue.Restore();
 
         long start = _waitingSince ??= Time.GetTimestamp();
-        TimeSpan longest = wait ?? (isOptional ? Options.Timeout : Parts.Endpoint.Deadline);
+        TimeSpan longest = timeout ?? (isOptional ? Options.Timeout : Parts.Endpoint.Deadline);
         if (!WaitForDiscovery(longest - Time.GetElapsedTime(start), limit)
             || ResultOf(Steps.JoinAsync(longest, isOptional, _block, limit)) is not { } joined)
         {
@@ -214,30 +210,29 @@ internal sealed class Worker
 
     /// <summary>Ends the run on this worker; see <see cref="DpwaConnection.FinalMerge(double, TimeSpan?)"/>.</summary>
     /// <remarks><paramref name="isLeaving"/> stands for a <see cref="StopSignal"/> in programs that handle signals themselves.</remarks>
-    public MergeResult? Merge(TimeSpan? wait, TimeSpan limit, bool isLeaving = false)
+    public MergeResult? Merge(TimeSpan? timeout, TimeSpan limit, bool isLeaving = false)
     {
         using CallGuard.Scope call = _guard.Enter(Merging);
-
-        // A worker that finishes early must not end the run, so it waits as long as its peers train.
         Loop.Refresh();
-        TimeSpan deadline = Parts.Endpoint.Deadline, atEnd = TimeToEnd > deadline ? TimeToEnd : deadline;
-        TimeSpan? longest = Bounded(wait) ?? (Parts.Watch.IsEnding || Loop.IsComplete ? atEnd : Loop.Request is null ? deadline : null);
+        TimeSpan? longest = Bounded(timeout) ?? DefaultMergeTimeout();
 
         // A worker that was told to stop has little time left. If all workers were told, they all arrive within moments.
         isLeaving |= StopSignal.HasCome;
-        if (isLeaving && !(longest < TimeToLeave))
+        if (isLeaving && (longest is null || longest > TimeToLeave))
             longest = TimeToLeave;
 
         MergeResult? result = ResultOf(Steps.MergeAsync(new(longest, isLeaving), _block, limit));
         _guard.Unfinished = result is null ? Merging : null;
-        return Steps.Merge.CutOffFrom is [_, ..] peers ? throw Rescue.Save(peers) : result;
+        if (Steps.Merge.CutOffFrom is [_, ..] peers)
+            throw Rescue.Save(peers);
+        return result;
     }
 
     /// <summary>Tells the peers that this worker shuts down, and ends its connections.</summary>
-    public ValueTask CloseAsync() => CloseAsync((holds, limit) => Runtime.Waiter.WaitAsync(holds, limit), static task => task);
+    public ValueTask DisposeAsync() => CloseAsync((holds, limit) => Runtime.Waiter.WaitAsync(holds, limit), static task => task);
 
-    /// <summary>Does the same as <see cref="CloseAsync()"/>, without the thread pool.</summary>
-    public void Close() => CloseAsync(_block, Block).AsTask().Wait();
+    /// <summary>Does the same as <see cref="DisposeAsync"/>, without the thread pool.</summary>
+    public void Dispose() => CloseAsync(_block, Block).AsTask().Wait();
 
     private static ValueTask Block(ValueTask task)
     {
@@ -254,7 +249,27 @@ internal sealed class Worker
     private static TimeSpan? Bounded(TimeSpan? wait) =>
         wait == Timeout.InfiniteTimeSpan || wait > LongestWait ? LongestWait : wait < TimeSpan.Zero ? TimeSpan.Zero : wait;
 
-    private bool TryJoin(TimeSpan limit) => !NeedsModel || Join(wait: null, limit, isOptional: true) is not null;
+    private DiscoveryWatch WatchPeers(DiscoveryOptions discovery) => new(
+        IDiscovery.Of(discovery),
+        _self with { Port = ((IPEndPoint)Runtime.EndPoints[0]).Port },
+        discovery.Workers,
+        Parts.Endpoint.AddPeer,
+        peer => Parts.Endpoint.RemovePeer(peer),
+        why => Log.DiscoveryFailed(discovery.ToString(), why),
+        Options.TimeProvider);
+
+    /// <summary>Returns how long the final merge waits for peers by default; null for no limit.</summary>
+    private TimeSpan? DefaultMergeTimeout()
+    {
+        TimeSpan deadline = Parts.Endpoint.Deadline;
+        if (Parts.Watch.IsEnding || Loop.IsComplete)
+            return TimeToEnd > deadline ? TimeToEnd : deadline;
+
+        // A worker that finishes early must not end a planned run, so it waits as long as its peers train.
+        return Loop.Request is null ? deadline : null;
+    }
+
+    private bool TryJoin(TimeSpan limit) => !NeedsModel || Join(timeout: null, limit, isOptional: true) is not null;
 
     /// <summary>Waits until the peers have been discovered. Returns false if <paramref name="limit"/> expires first.</summary>
     private bool WaitForDiscovery(TimeSpan left, TimeSpan limit)

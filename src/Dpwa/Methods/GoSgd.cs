@@ -25,6 +25,8 @@ internal sealed class GoSgd : OneWayMethod
     private readonly byte[] _message = new byte[sizeof(float) + sizeof(double) * WeightBlock.MaxLength];
     private float[] _weights = [];
 
+    public override string Name => GossipMethods.GoSgd;
+
     public override int VisitInterval => 2;
 
     /// <summary>A push-sum gives an old model less weight by itself, and averages any two models.</summary>

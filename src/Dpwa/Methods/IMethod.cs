@@ -1,7 +1,6 @@
 using Dpwa.Run.Ending;
 using Dpwa.Run.StateTransfer;
 using Dpwa.Transport.Rpc;
-using Dpwa.Transport.Wire;
 
 namespace Dpwa.Methods;
 
@@ -9,13 +8,16 @@ namespace Dpwa.Methods;
 /// <remarks>The training thread calls the members that read or change the live model. Any thread may call the others.</remarks>
 internal interface IMethod : IPeerUpdates, IDisposable
 {
+    /// <summary>The name of the method that is in use.</summary>
+    string Name { get; }
+
     /// <summary>Whether the next <see cref="BeginStep"/> reads the model.</summary>
     bool SendReadsModel => true;
 
     /// <summary>Whether the next <see cref="EndStepAsync"/> may read the model.</summary>
     bool WaitReadsModel => true;
 
-    /// <summary>Starts a training step, and counts it with <see cref="StepSchedule.Begin"/>.</summary>
+    /// <summary>Starts a training step, and counts it with <see cref="LocalSteps.Begin"/>.</summary>
     void BeginStep(double loss);
 
     /// <summary>
@@ -39,10 +41,10 @@ internal interface IMethod : IPeerUpdates, IDisposable
     LastModel? TryFinish();
 
     /// <summary>Answers an offer or a stream request.</summary>
-    ValueTask AnswerAsync(Link link) => link.RefuseAsync(RefusalReason.Unsupported);
+    ValueTask AnswerAsync(Link link) => MethodMismatch.RefuseAsync(link, Name);
 
     /// <summary>Adds the method's name and state to the status.</summary>
-    WorkerDecisions Describe(WorkerDecisions decisions);
+    WorkerDecisions Describe(WorkerDecisions decisions) => decisions with { Method = Name };
 
     /// <summary>Ends the method's own connections, because the worker shuts down.</summary>
     void Close()

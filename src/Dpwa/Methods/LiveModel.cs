@@ -49,7 +49,7 @@ internal sealed class LiveModel(RpcEndpoint endpoint, Replica replica, WorkerPol
     public CopyPlan Plan => field ??= Samples.CreatePlan();
 
     /// <summary>Watches a sample of the weights in every step, for the policies.</summary>
-    public StepSampler Samples { get; } = new(model.Layout, policies.Learned);
+    public WeightSampler Samples { get; } = new(model.Layout, policies.Learned);
 
     private ParameterLayout Layout => replica.Layout;
 

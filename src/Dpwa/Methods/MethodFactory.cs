@@ -16,13 +16,13 @@ internal static class MethodFactory
     {
         DpwaOptions options = parts.Endpoint.Options;
         if (options.CustomMethod?.Invoke() is { } custom)
-            return new OneWayHost(parts, custom.GetType().Name, custom);
+            return new OneWayHost(parts, custom);
         switch (options.Method)
         {
             case GossipMethods.Pull:
                 return new PullMethod(parts);
             case GossipMethods.GoSgd:
-                return new OneWayHost(parts, GossipMethods.GoSgd, new GoSgd());
+                return new OneWayHost(parts, new GoSgd());
             case GossipMethods.Sparse:
                 // Peers with 'method: auto' follow.
                 parts.Heartbeats.SwitchMethod();
@@ -34,7 +34,7 @@ internal static class MethodFactory
                 return new AdPsgdMethod(parts);
         }
 
-        OneWayHost CreateSparse() => new(parts, GossipMethods.Sparse, new SparseGossip());
+        OneWayHost CreateSparse() => new(parts, new SparseGossip());
     }
 
     /// <summary>Returns true if the method may read the snapshots of peers on the same machine from their memory.</summary>

@@ -40,7 +40,7 @@ internal sealed class MethodParts
 
     public LiveModel Live { get; }
 
-    public StepSchedule Steps { get; }
+    public LocalSteps Steps { get; }
 
     public PeerContacts Contacts { get; }
 

@@ -1,7 +1,8 @@
 using System.Runtime.InteropServices;
 using Dpwa.Monitoring;
 using Dpwa.Run.Replicas;
-using Dpwa.Simulation;
+using Dpwa.Simulation.Machines;
+using Dpwa.Simulation.Network;
 using Dpwa.Tests.Support;
 using Dpwa.Transport.Wire;
 

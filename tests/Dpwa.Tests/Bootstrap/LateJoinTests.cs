@@ -1,6 +1,7 @@
 using System.Runtime.InteropServices;
 using Dpwa.Run.Replicas;
-using Dpwa.Simulation;
+using Dpwa.Simulation.Machines;
+using Dpwa.Simulation.Network;
 
 namespace Dpwa.Tests.Bootstrap;
 

@@ -108,7 +108,7 @@ public sealed class LoadingTests
             worker.Dpwa.UpdateSend(1);
             Mask(worker);
             training.Cluster.Run(Scenario.StepTime / 10);
-            worker.Dpwa.Worker.Merge(wait: 10 * Scenario.StepTime, limit: TimeSpan.Zero);
+            worker.Dpwa.Worker.Merge(timeout: 10 * Scenario.StepTime, limit: TimeSpan.Zero);
         }
 
         training.Merge();

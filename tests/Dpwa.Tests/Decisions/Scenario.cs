@@ -1,6 +1,6 @@
 using Dpwa.Cluster.Rendezvous;
 using Dpwa.Simulation;
-using Dpwa.Simulation.Network;
+using Dpwa.Simulation.Machines;
 using Dpwa.Tests.Simulation;
 using Dpwa.Tests.Support;
 

@@ -1,4 +1,4 @@
-using Dpwa.Simulation.Network;
+using Dpwa.Simulation;
 using Dpwa.Tests.Support;
 
 namespace Dpwa.Tests.Devices;

@@ -1,5 +1,5 @@
 using Dpwa.Simulation;
-using Dpwa.Simulation.Network;
+using Dpwa.Simulation.Machines;
 using Dpwa.Tests.Simulation;
 
 namespace Dpwa.Tests.Devices;

@@ -1,5 +1,5 @@
 using System.Runtime.InteropServices;
-using Dpwa.Simulation;
+using Dpwa.Simulation.Machines;
 using Dpwa.Tensors.Staging;
 
 namespace Dpwa.Tests.Devices;

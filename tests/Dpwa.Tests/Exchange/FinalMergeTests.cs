@@ -1,5 +1,5 @@
 using Dpwa.Monitoring;
-using Dpwa.Simulation;
+using Dpwa.Simulation.Machines;
 using Dpwa.Tests.Simulation;
 using Dpwa.Tests.Support;
 

@@ -1,4 +1,5 @@
-using Dpwa.Simulation;
+using Dpwa.Simulation.Machines;
+using Dpwa.Simulation.Network;
 using Dpwa.Tests.Support;
 using Dpwa.Transport.Rpc;
 using Dpwa.Transport.Wire;

@@ -1,6 +1,7 @@
 using Dpwa.Cluster.Rendezvous;
 using Dpwa.Methods;
 using Dpwa.Simulation;
+using Dpwa.Simulation.Machines;
 using Dpwa.Simulation.Network;
 using Dpwa.Tests.Support;
 

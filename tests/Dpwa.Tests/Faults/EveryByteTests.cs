@@ -1,5 +1,6 @@
 using Dpwa.Monitoring;
-using Dpwa.Simulation;
+using Dpwa.Simulation.Machines;
+using Dpwa.Simulation.Network;
 using Dpwa.Tests.Simulation;
 using Dpwa.Tests.Support;
 using Dpwa.Transport.Wire;

@@ -1,6 +1,6 @@
 using Dpwa.Monitoring;
 using Dpwa.Run.Policies;
-using Dpwa.Simulation;
+using Dpwa.Simulation.Machines;
 using Dpwa.Tests.Faults.Judges;
 
 namespace Dpwa.Tests.Faults;

@@ -4,7 +4,7 @@ using Dpwa.Methods.Auto;
 using Dpwa.Monitoring;
 using Dpwa.Run.Policies;
 using Dpwa.Run.Progress;
-using Dpwa.Simulation;
+using Dpwa.Simulation.Machines;
 using Dpwa.Tests.Faults.Judges;
 
 namespace Dpwa.Tests.Faults;

@@ -1,5 +1,5 @@
 using Dpwa.Monitoring;
-using Dpwa.Simulation;
+using Dpwa.Simulation.Machines;
 using Dpwa.Tests.Support;
 
 namespace Dpwa.Tests.Hostile;

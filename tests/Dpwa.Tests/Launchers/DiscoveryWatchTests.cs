@@ -1,7 +1,7 @@
 using System.Collections.Concurrent;
 using System.Net;
 using Dpwa.Cluster.Discovery;
-using Dpwa.Simulation;
+using Dpwa.Simulation.Machines;
 using Dpwa.Tests.Support;
 using Microsoft.Extensions.Time.Testing;
 

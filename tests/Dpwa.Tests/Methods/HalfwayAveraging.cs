@@ -3,13 +3,9 @@ using System.Runtime.InteropServices;
 
 namespace Dpwa.Tests.Methods;
 
-/// <summary>The example of docs/methods.md. It sends whole blocks to one peer, which moves halfway towards them.</summary>
+/// <summary>Sends whole blocks to one peer, which moves halfway towards them.</summary>
 internal class HalfwayAveraging : OneWayMethod
 {
-    public override void Reset(int blocks)
-    {
-    }
-
     public override void Visit(WeightBlock block, ReadOnlySpan<float> weights)
     {
         block.SetAnchor(weights);

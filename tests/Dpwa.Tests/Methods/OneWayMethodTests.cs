@@ -1,4 +1,4 @@
-using Dpwa.Tests.Configuration;
+using System.Runtime.InteropServices;
 
 namespace Dpwa.Tests.Methods;
 
@@ -19,11 +19,22 @@ public class OneWayMethodTests
     }
 
     [Fact]
-    public void The_guide_shows_that_method()
+    public void A_method_can_answer_each_sender()
     {
-        string source = File.ReadAllText(Configs.RepositoryFile("tests", "Dpwa.Tests", "Methods", $"{nameof(HalfwayAveraging)}.cs"));
-        string guide = File.ReadAllText(Configs.RepositoryFile("docs", "methods.md"));
-        Assert.Contains(source[source.IndexOf("internal class", StringComparison.Ordinal)..], guide, StringComparison.Ordinal);
+        using var run = new NoisyQuadratic(4)
+        {
+            Options = new() { CustomMethod = static () => new Answering(), Bootstrap = BootstrapSource.None },
+        };
+        foreach (NoisyQuadratic.Worker worker in run.Workers)
+        {
+            worker.Rate = 0;
+            Array.Fill(worker.Weights, worker.Index * worker.Index);
+        }
+
+        run.Train(200);
+
+        // Only if each answer reaches the worker that has asked do the changes add up to 0.
+        Assert.All(run.Workers.SelectMany(worker => worker.Weights), weight => Assert.Equal(3.5, weight, 0.001));
     }
 
     [Fact]
@@ -41,7 +52,8 @@ public class OneWayMethodTests
         run.Train(50);
 
         Assert.Equal(NoisyQuadratic.LossAlone(50), run[0].Loss);
-        Assert.Contains("method", Assert.Single(run[0].Logs.Warnings).ToString(), StringComparison.Ordinal);
+        string warning = Assert.Single(run[0].Logs.Warnings).ToString();
+        Assert.Contains("uses the method gosgd, but this worker uses sparse", warning, StringComparison.Ordinal);
     }
 
     [Fact]
@@ -57,6 +69,29 @@ public class OneWayMethodTests
         run.Train(100);
 
         Assert.All(run.Workers.SelectMany(worker => worker.Weights), weight => Assert.Equal(3.5, weight, 0.001));
+    }
+
+    /// <summary>Sends its weights to all peers. Each moves a little towards them, and answers with the opposite change.</summary>
+    private sealed class Answering : OneWayMethod
+    {
+        public override bool RequiresCommonModel => false;
+
+        public override void Visit(WeightBlock block, ReadOnlySpan<float> weights)
+        {
+            block.SetAnchor(weights);
+            block.SendToAll(MemoryMarshal.AsBytes<float>([0, weights[0]]));
+        }
+
+        public override bool Receive(string peer, WeightBlock block, ReadOnlySpan<byte> message)
+        {
+            ReadOnlySpan<float> values = MemoryMarshal.Cast<byte, float>(message);
+            float change = values[0] == 0 ? (values[1] - block.Anchor[0]) / 16 : values[1];
+            if (values[0] == 0 && !block.SendTo(peer, MemoryMarshal.AsBytes<float>([1, -change])))
+                return true;
+            Assert.False(block.SendTo("nobody", message));
+            block.Add([.. Enumerable.Repeat(change, block.Length)]);
+            return true;
+        }
     }
 
     private sealed class Throwing : HalfwayAveraging

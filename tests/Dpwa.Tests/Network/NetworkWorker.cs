@@ -1,6 +1,6 @@
 using Dpwa.Hosting;
 using Dpwa.Methods.AdPsgd;
-using Dpwa.Simulation;
+using Dpwa.Simulation.Machines;
 using Dpwa.Tests.Support;
 using Dpwa.Transport.Peers;
 using Dpwa.Transport.Rpc;

@@ -1,5 +1,5 @@
 using Dpwa.Monitoring;
-using Dpwa.Simulation.Network;
+using Dpwa.Simulation;
 using Dpwa.Tests.Decisions;
 
 namespace Dpwa.Tests.Progress;

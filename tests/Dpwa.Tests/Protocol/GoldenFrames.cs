@@ -35,7 +35,7 @@ internal static class GoldenFrames
     public static readonly ParameterLayout Layout = FrameBytes.Layout;
 
     private static readonly RunTerms Terms = new(DataKind.Divided, LengthUnit.Epochs, Samples: 50_000, Length: 2);
-    private static readonly Seal Sealed = new(Progress: 0.5, Contributors: 2, Collector: 0, Nonce: 0x61626364, EndsRun: false);
+    private static readonly Seal Sealed = new(Progress: 0.5, Contributors: 2, MergeCollector: 0, Nonce: 0x61626364, EndsRun: false);
 
     private static readonly WireMessage Asking = new()
     {

@@ -4,7 +4,7 @@ using Dpwa.Cluster.Membership;
 using Dpwa.Cluster.Rendezvous;
 using Dpwa.Monitoring;
 using Dpwa.Simulation;
-using Dpwa.Simulation.Network;
+using Dpwa.Simulation.Machines;
 using Dpwa.Tests.Simulation;
 using Dpwa.Tests.Support;
 
@@ -281,7 +281,7 @@ public sealed class OutageTests : IDisposable
             HasTrained = true;
             try
             {
-                while (await PauseAsync(StepTime) && (Result = Dpwa.Worker.Merge(wait: null, TimeSpan.Zero)) is null)
+                while (await PauseAsync(StepTime) && (Result = Dpwa.Worker.Merge(timeout: null, TimeSpan.Zero)) is null)
                 {
                 }
             }

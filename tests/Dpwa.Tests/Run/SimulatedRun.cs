@@ -2,6 +2,7 @@ using Dpwa.Cluster.Membership;
 using Dpwa.Run.Progress;
 using Dpwa.Run.Replicas;
 using Dpwa.Simulation;
+using Dpwa.Simulation.Machines;
 using Dpwa.Simulation.Network;
 using Dpwa.Tests.Simulation;
 using Dpwa.Tests.Support;
@@ -245,7 +246,7 @@ internal sealed class SimulatedRun : IDisposable
         SimulatedWorker[] running = [.. Running];
         SimulatedWorker[] leaders = [.. running.Where(
             worker => Inside.RecordOf(worker.Dpwa).View.Self is var self
-                && (self.Stage == RunStage.Collecting || self.Saves || (self.Seal.Exists && self.Seal.Collector == self.Rank)))];
+                && (self.Stage == RunStage.Collecting || self.Saves || (self.Seal.Exists && self.Seal.MergeCollector == self.Rank)))];
         if (running.Length == 0)
             return;
         (SimulatedWorker victim, int later) = (Choose(leaders.Length > 0 ? leaders : running), Choose([5, 30, 100, 400]));

@@ -1,7 +1,7 @@
 using System.Runtime.InteropServices;
 using Dpwa.Run.Progress;
 using Dpwa.Run.Replicas;
-using Dpwa.Simulation;
+using Dpwa.Simulation.Machines;
 using Dpwa.Tests.Support;
 
 namespace Dpwa.Tests.Run;
@@ -101,7 +101,7 @@ internal sealed class SimulatedWorker(SimulatedRun run, int rank, int batch, dou
     {
         try
         {
-            return (Result = Dpwa.Worker.Merge(wait: null, TimeSpan.Zero)) is not null;
+            return (Result = Dpwa.Worker.Merge(timeout: null, TimeSpan.Zero)) is not null;
         }
         catch (DpwaCutOffException)
         {

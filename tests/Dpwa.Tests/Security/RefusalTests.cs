@@ -122,8 +122,13 @@ public class RefusalTests
             {
                 await visit.Send(
                     Frames.Of(
-                        new WireMessage { Type =
-                            MessageType.Refusal, Reason = RefusalReason.NotAuthenticated, Fault = (IdentityFault)fault }));
+                        new WireMessage
+                        {
+                            Type =
+                            MessageType.Refusal,
+                            Reason = RefusalReason.NotAuthenticated,
+                            Fault = (IdentityFault)fault
+                        }));
                 await visit.UntilClosed();
             });
             await using var client = new TlsNode("w2", identity: null, 1);

@@ -1,5 +1,4 @@
 using Dpwa.Methods;
-using Dpwa.Simulation.Network;
 using Dpwa.Simulation.Runs;
 using Dpwa.Transport.Peers;
 using Dpwa.Transport.Wire;

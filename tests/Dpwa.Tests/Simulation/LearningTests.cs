@@ -1,6 +1,6 @@
 using System.Runtime.InteropServices;
 using Dpwa.Simulation;
-using Dpwa.Simulation.Network;
+using Dpwa.Simulation.Machines;
 
 namespace Dpwa.Tests.Simulation;
 

@@ -1,5 +1,6 @@
 using Dpwa.Configuration;
 using Dpwa.Simulation;
+using Dpwa.Simulation.Machines;
 using Dpwa.Simulation.Network;
 using Dpwa.Simulation.Problems;
 using Dpwa.Simulation.Runs;

@@ -1,5 +1,5 @@
 using System.Runtime.InteropServices;
-using Dpwa.Simulation.Training;
+using Dpwa.Simulation;
 
 namespace Dpwa.Tests.Simulation;
 
@@ -65,7 +65,8 @@ public sealed class TrainingSimulationTests
     public void Slow_workers_take_nothing_from_what_the_others_learn(int count, double slowdown)
     {
         Model[] models = Models(8, _ => 0);
-        TrainingSimulation simulation = Simulation(new() { Options = Gossip, Stragglers = new(count, slowdown) }, models);
+        TrainingSimulation simulation =
+            Simulation(new() { Options = Gossip, Speeds = [.. Enumerable.Repeat(1 / slowdown, count)] }, models);
         simulation.Advance(200);
 
         double speed = Enumerable.Range(0, 8).Average(simulation.StepsOf) / 200;
@@ -79,7 +80,7 @@ public sealed class TrainingSimulationTests
     public void Without_options_all_workers_take_the_mean_step_at_the_pace_of_the_slowest()
     {
         Model[] models = Models(4, optimum: i => i);
-        var settings = new TrainingSettings { Stragglers = new(1, 10), StepTime = TimeSpan.FromSeconds(1), Jitter = 0 };
+        var settings = new TrainingSettings { Speeds = [0.1], StepTime = TimeSpan.FromSeconds(1), Jitter = 0 };
         TrainingSimulation simulation = Simulation(settings, models);
         simulation.Advance(100);
 
@@ -107,7 +108,7 @@ public sealed class TrainingSimulationTests
     {
         // Without exchanges, each model depends only on its own steps.
         Model[] models = Models(5, optimum: i => 10 * i);
-        var settings = new TrainingSettings { Options = Gossip with { FetchProbability = 0 }, Stragglers = new(1, slowdown) };
+        var settings = new TrainingSettings { Options = Gossip with { FetchProbability = 0 }, Speeds = [1 / slowdown] };
         TrainingSimulation simulation = Simulation(settings, models);
         simulation.Advance(20);
         TimeSpan trained = simulation.Time;

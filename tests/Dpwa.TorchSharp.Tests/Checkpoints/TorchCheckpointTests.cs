@@ -1,6 +1,6 @@
 using System.Diagnostics;
 using Dpwa.Run.Checkpoints;
-using Dpwa.Simulation;
+using Dpwa.Simulation.Machines;
 using TorchSharp;
 using TorchSharp.Modules;
 using static TorchSharp.torch;

@@ -1,5 +1,5 @@
 using Dpwa.Simulation;
-using Dpwa.Simulation.Training;
+using Dpwa.Simulation.Machines;
 
 namespace Dpwa.TorchSharp.Tests.Docs;
 

@@ -1,6 +1,5 @@
 using System.Diagnostics;
 using System.IO.Compression;
-using Dpwa.Simulation.Training;
 using Microsoft.Extensions.Logging;
 using TorchSharp;
 using TorchSharp.Modules;
@@ -217,15 +216,6 @@ internal static class Snippets
     private static void TorchSharpFilter()
     {
         var options = new DpwaTrainingOptions { Tensors = new() { Exclude = ["head.*"] } };
-    }
-
-    private static void ChoosingAMethodSimulation(nn.Module[] nets, Func<nn.Module, double> Train, Func<nn.Module, double> Accuracy)
-    {
-        VirtualTrainer[] trainers = [.. nets.Select(net => new VirtualTrainer(new ModuleParameterSet(net), () => Train(net)))];
-        var settings = new TrainingSettings { Options = GossipMethods.Options("ad-psgd"), Stragglers = new(Count: 1, Slowdown: 10) };
-        var simulation = new TrainingSimulation(settings, trainers);
-        int? steps = simulation.StepsUntil(() => Accuracy(nets[^1]) >= 0.965, every: 25, maxSteps: 2000);
-        Console.WriteLine($"{steps} steps, {simulation.Time.TotalSeconds} s");
     }
 
     private static void OwnRule(nn.Module net)

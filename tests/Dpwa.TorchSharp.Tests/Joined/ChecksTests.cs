@@ -1,5 +1,5 @@
 using Dpwa.Monitoring;
-using Dpwa.Simulation;
+using Dpwa.Simulation.Machines;
 using Dpwa.TorchSharp.Binding;
 using TorchSharp.Modules;
 using TorchSharp.Utils;

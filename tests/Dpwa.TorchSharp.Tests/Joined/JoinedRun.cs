@@ -1,4 +1,4 @@
-using Dpwa.Simulation;
+using Dpwa.Simulation.Machines;
 using Dpwa.Tests.Support;
 using TorchSharp;
 using TorchSharp.Modules;

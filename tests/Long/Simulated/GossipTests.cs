@@ -1,6 +1,6 @@
 using Dpwa.Methods.AdPsgd;
 using Dpwa.Simulation;
-using Dpwa.Simulation.Network;
+using Dpwa.Simulation.Machines;
 using Dpwa.Tests;
 using Dpwa.Tests.Simulation;
 

@@ -1,5 +1,5 @@
 using Dpwa.Hosting;
-using Dpwa.Simulation;
+using Dpwa.Simulation.Machines;
 using Dpwa.Tests;
 using Dpwa.Tests.Simulation;
 

@@ -1,4 +1,3 @@
-using Dpwa.Simulation;
 using Dpwa.Simulation.Runs;
 using Dpwa.Tests;
 using Dpwa.Tests.Simulation;

@@ -2,7 +2,7 @@ using System.Numerics.Tensors;
 using Dpwa.Monitoring;
 using Dpwa.Run.Progress;
 using Dpwa.Run.StateTransfer;
-using Dpwa.Simulation.Network;
+using Dpwa.Simulation;
 using Dpwa.Tests.Devices;
 using Dpwa.Tests.Support;
 using Dpwa.Transport.Rpc;

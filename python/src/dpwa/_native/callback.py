@@ -1,53 +1,32 @@
-"""The callback through which the engine reads and writes ranges of the model's tensors."""
+"""Lets the engine call Python, and preserves the exceptions, which ctypes would print and discard."""
 from __future__ import annotations
 
 import ctypes
 import weakref
-from collections.abc import Generator, Sequence
-from typing import Any, Callable, NamedTuple
+from collections.abc import Generator
+from typing import Any, Callable
 
-from . import library
+from . import abi
 
-# A copy is retried because an exception from a signal handler must not leave the engine's step half done. A real error
+# A request is retried because an exception from a signal handler must not leave the engine's step half done. A real error
 # occurs again, so the attempts are limited.
 ATTEMPTS = 3
 
 
-class Range(NamedTuple):
-    """Consecutive elements of a tensor, in row-major order."""
-
-    tensor: int  #: an index into the exchanged tensors
-    start: int  #: in bytes
-    length: int  #: in bytes
-    action: int = library.READ  #: action and buffer are used only by asynchronous staging
-    buffer: int = 0
-    offset: int = 0  #: in bytes, within that buffer or within a pack of synchronous staging
-
-
-class Request(NamedTuple):
-    """A staging request from the engine; see ``dpwa_set_staging`` in dpwa.h."""
-
-    kind: int
-    ranges: Sequence[Range]
-    ticket: int = 0
-    wants_buffers: bool = False
-
-
-class StagingCallback:
-    """Lets the engine call a Python method, and preserves its exceptions, which ctypes would print and discard.
+class Callback:
+    """The base class of the callbacks. The engine passes its arguments in a structure, and expects a nonzero ``answer`` there.
 
     If a signal arrives while the engine is running, Python raises KeyboardInterrupt on entry to the callback, before a
     function could enter a ``try`` block. The callback is therefore the ``send`` method of a generator that is suspended
     inside a ``try`` block.
 
     Args:
-        copy: Handles a request, or returns ``False`` to refuse it. It may be interrupted and retried. Only a weak
-            reference to its object is kept.
+        member: The member of ``request`` that points to the callback.
     """
 
-    def __init__(self, memory: ctypes.Array[library.Memory], copy: Callable[[Request], bool]) -> None:
-        self.request = library.Staging(ctypes.sizeof(library.Staging), len(memory), memory)
-        self._copy = weakref.WeakMethod(copy)
+    def __init__(self, request: ctypes.Structure, member: str) -> None:
+        self.request: Any = request
+        self._member = member
         self._errors: list[BaseException] = []
         self._start()
 
@@ -55,10 +34,6 @@ class StagingCallback:
     def is_running(self) -> bool:
         """Whether the engine is waiting for the callback."""
         return self._generator.gi_running
-
-    def set_buffers(self, addresses: Sequence[int], size: int) -> None:
-        """Offers host buffers for asynchronous staging; a size of 0 withdraws them."""
-        self.request.buffers, self.request.buffer_bytes = (ctypes.c_void_p * library.BUFFERS)(*addresses), size
 
     def call(self, function: Any, *arguments: Any) -> int:
         """Calls a function of the engine, and then re-raises any exception from the callback."""
@@ -69,39 +44,38 @@ class StagingCallback:
         try:
             return function(*arguments)
         finally:
-            if self._errors:
-                raise self._take_error()
+            self.raise_error()
 
-    def _start(self) -> None:
-        self.request.answer = library.DONE
-        # The request keeps the generator alive, so the generator gets a view that does not own it.
-        self._generator: Any = _serve(library.Staging.from_address(ctypes.addressof(self.request)), self._copy, self._errors)
-        next(self._generator)
-        self.request.copy = library.Copy(self._generator.send)
-
-    def _take_error(self) -> BaseException:
-        """Returns the first exception, giving priority to KeyboardInterrupt and SystemExit."""
+    def raise_error(self) -> None:
+        """Raises the first exception since the last call, giving priority to KeyboardInterrupt and SystemExit."""
+        if not self._errors:
+            return
         try:
-            return min(self._errors, key=lambda error: isinstance(error, Exception))
+            raise min(self._errors, key=lambda error: isinstance(error, Exception))
         finally:
             self._errors.clear()
 
+    def _answer(self, request: Any) -> None:
+        """Handles a request. It is called again after an exception, unless it has already set the answer."""
+        raise NotImplementedError
 
-def _serve(request: library.Staging, copy: Callable[[], Any], errors: list[BaseException]) -> Generator[None, Any, None]:
+    def _start(self) -> None:
+        self.request.answer = abi.DONE
+        # The request keeps the generator alive, so the generator owns neither the request nor this object.
+        view = type(self.request).from_address(ctypes.addressof(self.request))
+        self._generator: Any = _serve(view, weakref.WeakMethod(self._answer), self._errors)
+        next(self._generator)
+        setattr(self.request, self._member, abi.Callback(self._generator.send))
+
+
+def _serve(request: Any, answer: Callable[[], Any], errors: list[BaseException]) -> Generator[None, Any, None]:
     while True:
         try:
             while True:
                 if not request.answer and len(errors) < ATTEMPTS:
-                    request.answer = library.DONE if copy()(_read(request)) else library.REFUSED
+                    answer()(request)
                 yield
         except GeneratorExit:
             return
         except BaseException as error:
             errors.append(error)
-
-
-def _read(request: library.Staging) -> Request:
-    width = len(Range._fields)
-    numbers = request.ranges[:width * request.range_count] if request.range_count else []
-    ranges = list(map(Range, *(numbers[field::width] for field in range(width))))
-    return Request(request.request, ranges, request.ticket, bool(request.wants_buffers))

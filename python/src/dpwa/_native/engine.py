@@ -12,7 +12,7 @@ import threading
 from collections.abc import Iterable
 from typing import Any, Callable
 
-from . import library, signals
+from . import abi, library, signals
 
 
 class _BesideBars(logging.LoggerAdapter):
@@ -85,15 +85,15 @@ def environment() -> dict[str, str]:
 def check(status: int, read: Callable[[], Any] = lambda: None) -> Any:
     """Logs the engine's pending messages, and then returns the result of ``read``, or raises an error if the call failed."""
     # Read the results first: a logging handler may call the engine, which invalidates the strings of this call.
-    result, error = (read(), "") if status == library.OK else (None, load().dpwa_error().decode())
+    result, error = (read(), "") if status == abi.OK else (None, load().dpwa_error().decode())
     pass_messages()
     raise_if_failed(status, error)
     return result
 
 
 def raise_if_failed(status: int, error: str) -> None:
-    kinds = {library.CONFIGURATION: ConfigurationError, library.ADDRESS: OSError, library.ARGUMENT: ValueError}
-    if status != library.OK:
+    kinds = {abi.CONFIGURATION: ConfigurationError, abi.ADDRESS: OSError, abi.ARGUMENT: ValueError}
+    if status != abi.OK:
         raise kinds.get(status, RuntimeError)(error)
 
 
@@ -125,9 +125,9 @@ def _without_bars() -> Any:
 
 def _close_sockets_after_fork(loaded: ctypes.CDLL) -> None:
     """Closes the engine's sockets in forked children, which would otherwise keep the port of a killed worker open."""
-    address, count = ctypes.c_void_p(), ctypes.c_int32()
+    address, count = ctypes.POINTER(ctypes.c_uint8)(), ctypes.c_int32()
     loaded.dpwa_sockets(address, count)
-    table = (ctypes.c_uint8 * count.value).from_address(address.value or 0)
+    table = (ctypes.c_uint8 * count.value).from_address(ctypes.addressof(address.contents))
 
     # The child must not call the engine, so it only reads the engine's memory.
     def close() -> None:

@@ -9,7 +9,7 @@ from typing import Any
 import torch
 import torch.distributed as dist
 
-from .._native.callback import Range
+from .._native.staging import Range
 from ._shards import is_distributed, shard_of
 
 # Ranges are copied in packs of up to this size, because each copy blocks and, in an island, is a collective.

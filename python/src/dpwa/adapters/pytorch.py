@@ -10,18 +10,20 @@ from typing import Any
 
 import torch
 
-from .._native.callback import Range, Request
+from .._native.abi import BUFFER, FOREIGN, MOVING_AVERAGE, OK, PARAMETER, STATE, Memory, StepState
 from .._native.engine import LOGGER
-from .._native.library import BUFFER, FOREIGN, MOVING_AVERAGE, OK, PARAMETER, STATE, Memory, Step
+from .._native.library import ModelTensor
+from .._native.staging import Range, Request
+from ..methods import OneWayMethod
 from ..result import MergeResult
-from ..worker import ModelTensor, Worker
+from ..worker import Worker
+from ._async_staging import AsyncStaging
 from ._averages import MovingAverages
 from ._changes import FrozenWatch, LoadHooks
 from ._names import find, named_parameters, plain_name, unwrap
 from ._optimizers import Optimizers
 from ._shards import shard_of
 from ._staging import Staging
-from ._streams import AsyncStaging
 
 # The model is scanned for changes at steps 1, 2, 4 and so on, and then at this interval. A scan of a large model takes
 # 20 ms.
@@ -56,6 +58,8 @@ class DpwaPyTorchAdapter(Worker):
             an object with a ``shadow_params`` list. Pass the same ones in all workers.
         optimizer: The model's optimizer, or a list of optimizers. Dpwa repairs its state after a NaN. The state is
             never sent to peers, so workers can use different optimizers.
+        method: The gossip method: the name of a built-in one, such as ``"sparse"``, or an instance of your own
+            :class:`dpwa.OneWayMethod`. Default: the ``method`` of the configuration, which is ``"auto"``.
 
     Raises:
         ConfigurationError: If the configuration or a pattern is invalid.
@@ -81,7 +85,8 @@ class DpwaPyTorchAdapter(Worker):
     def __init__(self, net: torch.nn.Module | Sequence[torch.nn.Module], name: str | None = None,
                  config_file: str | os.PathLike[str] | None = None, *, include: Iterable[str] = (), exclude: Iterable[str] = (),
                  include_frozen: bool = False, same_start: bool = False, ema: Sequence[Any] = (),
-                 optimizer: torch.optim.Optimizer | Sequence[torch.optim.Optimizer] | None = None) -> None:
+                 optimizer: torch.optim.Optimizer | Sequence[torch.optim.Optimizer] | None = None,
+                 method: str | OneWayMethod | None = None) -> None:
         self._net = torch.nn.ModuleList(map(unwrap, net)) if isinstance(net, (list, tuple)) else unwrap(net)
         self._steps = 0
         self._seen: list[tuple[str, int, bool, torch.Size]] = []
@@ -97,7 +102,7 @@ class DpwaPyTorchAdapter(Worker):
                   for n, t in tensors.items()]
         listed = _with_metal_addresses(listed, tensors)
         foreign = [ModelTensor("", FOREIGN, "float32", [t.numel()], [1], 0) for t in self._optimizers.foreign]
-        super().__init__(listed + foreign, name, config_file, include, exclude, include_frozen, same_start)
+        super().__init__(listed + foreign, name, config_file, include, exclude, include_frozen, same_start, method)
         if not self._is_island:
             _warn_of_all_reduce(net, self.world_size)
         self._known = set(tensors)
@@ -161,7 +166,7 @@ class DpwaPyTorchAdapter(Worker):
         saved = state["worker"].cpu().contiguous()
         self._load_state(ctypes.string_at(saved.data_ptr(), saved.numel()))
 
-    def _step(self, loss: Any, consumed: int, counted: int, tokens: int) -> Step:
+    def _step(self, loss: Any, consumed: int, counted: int, tokens: int) -> StepState:
         self._count_step()
         step = super()._step(loss, consumed, counted, tokens)
         self._warn_of_frozen(self._frozen.step())

@@ -9,13 +9,14 @@ from typing import Any
 
 from torch.utils.data import DataLoader
 
-from .. import _island
-from .._hashes import StableHash, fields_of, stable_hash
+from .._native.abi import COUNTED, DIVIDED, EPOCHS, OWN_DATA, STEPS, STREAM, Plan
 from .._native.engine import LOGGER
-from .._native.library import COUNTED, DIVIDED, EPOCHS, OWN_DATA, STEPS, STREAM, Plan
-from .._randomness import Generators
-from ..launch import WorkerInfo
+from .._native.library import create_plan
+from .._process.identity import WorkerInfo
+from .._process.randomness import Generators
+from ..islands._group import current_island
 from ..worker import Drawn, Worker
+from ._hashes import StableHash, fields_of, stable_hash
 from ._loaders import divide, innermost, install, processes_of, share_of
 from ._orders import INSPECTED, ComputedOrder
 from ._streams import PROBED, StreamOrder
@@ -49,9 +50,9 @@ class Feed:
         self._share = share_of(loader) if is_read_fully else None
         self._stream = order if isinstance(order := self._share and self._share.order, StreamOrder) else None
         self._is_own = is_own or (self._share is not None and self._share.is_own)
-        self._steps_after_pass, self._island = steps_after_pass, _island.current()
+        self._steps_after_pass, self._island = steps_after_pass, current_island()
         self._worker: Worker | None = None
-        self._plan = Plan(COUNTED, STEPS, 0, 0, 0)
+        self._plan = create_plan(COUNTED, STEPS, 0, 0, 0)
         self._consumed = self._batches = 0
         self._has_drawn = self._is_exhausted = False
 
@@ -106,7 +107,8 @@ class Feed:
         self.draws = share is not None and (world_size > 1 and epochs is not None if self._is_own else is_common)
         size = share.samples_per_batch if share else 1 if inner is None else _batch_size(inner) * self._island.size
         data = OWN_DATA if self._is_own and epochs is not None else COUNTED if not self.draws else STREAM if self._stream else DIVIDED
-        plan = Plan(data, STEPS if epochs is None else EPOCHS, (steps or 0) if epochs is None else epochs, 0, size * self.accumulation)
+        unit, length = (STEPS, steps or 0) if epochs is None else (EPOCHS, epochs)
+        plan = create_plan(data, unit, length, 0, size * self.accumulation)
         if self.draws and share:
             plan.samples, plan.seed, plan.shards = share.order.samples, share.seed, self._stream.shards if self._stream else 0
             plan.prefetch = math.ceil(inner.num_workers * (inner.prefetch_factor or 0) / self.accumulation)

@@ -9,10 +9,9 @@ from typing import Any
 import torch
 from torch.utils.data import BatchSampler, DataLoader, IterableDataset, _DatasetKind
 
-from .. import _island
-from .._island import Island
 from .._native.engine import LOGGER
-from ..launch import WorkerInfo
+from .._process.identity import WorkerInfo
+from ..islands._group import Island, current_island
 from ._orders import ComputedOrder, Order, SamplerOrder
 from ._ranks import replace, sizes_of, undivided
 from ._share import Batching, Share
@@ -42,7 +41,7 @@ def divide(loader: Any, info: WorkerInfo, *, divide_data: bool | None = None, se
         TypeError: If the loader must be sharded but is not a ``DataLoader`` or has already started to iterate, or if
             its sampler shards among the ranks of an island in a way that Dpwa does not recognize.
     """
-    island, loader = _island.current(), getattr(loader, "__dict__", {}).get("_dpwa_whole", loader)
+    island, loader = current_island(), getattr(loader, "__dict__", {}).get("_dpwa_whole", loader)
     if island.size > 1 and divide_data is False:
         return loader  # the script shards the worker's own dataset among its ranks
     if problem := _problem_of(loader):

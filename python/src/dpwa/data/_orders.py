@@ -14,7 +14,7 @@ import torch
 from torch.utils.data import DistributedSampler, RandomSampler, SequentialSampler
 
 from .._native import engine
-from .._randomness import Generators
+from .._process.randomness import Generators
 from ..worker import Drawn
 from ._reader import Reader
 

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any, Protocol
 
-from ..launch import WorkerInfo
+from .._process.identity import WorkerInfo
 from ..worker import Drawn
 from ._orders import Order
 from ._reader import EndOfShard

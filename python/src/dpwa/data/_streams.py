@@ -13,9 +13,9 @@ import torch
 from torch.utils._pytree import tree_map
 from torch.utils.data import DataLoader
 
-from .._hashes import StableHash, fields_of, stable_hash
-from .._randomness import Generators
+from .._process.randomness import Generators
 from ..worker import Drawn
+from ._hashes import StableHash, fields_of, stable_hash
 from ._orders import Order, generators_of
 from ._reader import Reader
 

@@ -14,6 +14,7 @@ from typing import Any, Callable
 
 from .. import launch
 from .._native.engine import ConfigurationError, tell
+from .._process import identity
 
 # A program that has imported one of these uses Dpwa itself, and is not patched.
 OWN_USE = ("dpwa.transformers", "dpwa.lightning", "dpwa.adapters.pytorch", "dpwa.adapters.numpy")
@@ -96,14 +97,14 @@ def _lightning_arguments(package: str, given: dict[str, Any]) -> dict[str, Any]:
     strategy, strategies = given.get("strategy", "auto"), sys.modules[f"{package}.strategies"]
     is_ddp = strategy.startswith("ddp") if isinstance(strategy, str) else type(strategy) is strategies.DDPStrategy
     has_gpus = given.get("accelerator") != "cpu" and given.get("devices") not in (1, "1") and torch.cuda.device_count() > 1
-    if not (launch.is_island() or has_gpus):
+    if not (identity.is_island() or has_gpus):
         if not (is_ddp or strategy == "auto"):
             raise RuntimeError(f"dpwa run replaces only Lightning's strategies 'auto' and 'ddp', but this Trainer has {strategy!r}. Change "
                                "it, or pass a DpwaStrategy yourself.")
         return {"strategy": lightning.DpwaStrategy(**options()), "devices": 1, "num_nodes": 1}
     if isinstance(strategy, str):
         strategy = strategies.StrategyRegistry.get("ddp" if strategy == "auto" else strategy)
-    devices = given.get("devices", "auto") if launch.is_island() else "auto"
+    devices = given.get("devices", "auto") if identity.is_island() else "auto"
     return {"strategy": lightning.DpwaStrategy(strategy, **options()), "devices": devices, "num_nodes": 1}
 
 
@@ -119,7 +120,7 @@ def _applies() -> bool:
 
 @functools.cache
 def _announce(what: str) -> None:
-    if launch.rank_in_island() == 0:
+    if identity.rank_in_island() == 0:
         tell(logging.INFO, "Dpwa was applied automatically: %s. To turn that off, set DPWA_AUTO=0.", what)
 
 

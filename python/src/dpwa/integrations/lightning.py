@@ -15,10 +15,12 @@ from torch.optim.swa_utils import AveragedModel
 from torch.utils.data import DistributedSampler, IterableDataset, RandomSampler, SequentialSampler
 
 from .. import launch
-from .._schedules import Pace
+from .._patches import versions
+from .._process import identity
 from ..data import Feed, divide, length_of, share_of, unsharded
+from ..methods import OneWayMethod
+from ..schedules._follow import Pace
 from ..training import Training
-from . import versions
 from .counters import make_plain
 from .lightning_loops import USED, RunLoops
 from .lightning_ranks import AllRanks, OneProcess
@@ -78,17 +80,18 @@ class DpwaStrategy:
 
     def __init__(self, strategy: Any = None, *, divide_data: bool | None = None, seed: int = 0, scale_lr: bool | None = None,
                  ema: Any = None, include: Iterable[str] = (), exclude: Iterable[str] = (), include_frozen: bool = False,
-                 name: str | None = None, config_file: str | os.PathLike[str] | None = None) -> None:
+                 method: str | OneWayMethod | None = None, name: str | None = None,
+                 config_file: str | os.PathLike[str] | None = None) -> None:
         base = _base_for(strategy)
         launch.require_no_group_of_workers()
-        kinds: tuple[type, ...] = type(self), AllRanks if launch.is_island() else OneProcess, type(base)
+        kinds: tuple[type, ...] = type(self), AllRanks if identity.is_island() else OneProcess, type(base)
         self.__class__ = _derived(*kinds)
         vars(self).update(vars(base))
         self.training: Any = None
         self._base: Any = super()
-        self._info, self._divide_data, self._seed = launch.worker_info(name, config_file), divide_data, seed
+        self._info, self._divide_data, self._seed = identity.worker_info(name, config_file), divide_data, seed
         self._options: dict[str, Any] = dict(divide_data=divide_data, scale_lr=scale_lr, ema=ema, include=include, exclude=exclude,
-                                             include_frozen=include_frozen, name=name, config_file=config_file)
+                                             include_frozen=include_frozen, method=method, name=name, config_file=config_file)
         self._rank_zero_only = importlib.import_module(f"{_package()}.utilities").rank_zero_only
         self._set_ranks()
         self._launcher = _Launcher(self._info.world_size, self._prepare_data)
@@ -158,11 +161,11 @@ class DpwaStrategy:
         if self._state:
             training.load_state_dict(self._state)
         has_epochs = feed.steps_per_epoch is not None or (feed.is_common_stream and self._info.world_size > 1)
-        for config in self.lr_scheduler_configs if training._has_plan else []:
+        for config in self.lr_scheduler_configs if training._position.has_plan else []:
             if config.interval == "step" or has_epochs:
                 training._follow(config.scheduler, None, pace=Pace(config.interval == "epoch", 1 / config.frequency))
         training.begin()
-        is_shown = training._has_plan and (self._info.world_size > 1 or feed.draws)
+        is_shown = training._position.has_plan and (self._info.world_size > 1 or feed.draws)
         self._loops = RunLoops(trainer, training, feed.loader, (self._steps_before, self._epochs_before), is_shown)
         trainer.fit_loop.max_epochs, trainer.fit_loop.epoch_loop.max_steps = self._limits
         self._follow_training()
@@ -323,7 +326,7 @@ def _base_for(strategy: Any) -> Any:
     """Returns the Lightning strategy that ``DpwaStrategy`` extends."""
     strategies = importlib.import_module(f"{_package()}.strategies")
     if strategy is None:
-        return strategies.DDPStrategy() if launch.is_island() else strategies.SingleDeviceStrategy()
+        return strategies.DDPStrategy() if identity.is_island() else strategies.SingleDeviceStrategy()
     is_known = isinstance(strategy, (strategies.DDPStrategy, strategies.ModelParallelStrategy))
     if not is_known or isinstance(strategy, strategies.DeepSpeedStrategy) or getattr(strategy, "_start_method", "popen") != "popen":
         raise TypeError(f"An island cannot use the strategy {strategy!r}. Pass a DDPStrategy with the default start_method, or a "

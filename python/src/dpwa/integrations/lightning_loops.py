@@ -35,7 +35,7 @@ class RunLoops:
         self._steps_before, self._epochs_before = before
         self._loop, self._per_epoch = trainer.fit_loop.epoch_loop, training.feed.steps_per_epoch
         self._has_epochs = is_shown and (self._per_epoch is not None or (training.feed.is_common_stream and training.feed.draws))
-        resumed = min(trainer.global_step - self._steps_before, int(training._saved_clock + 1e-6))
+        resumed = min(trainer.global_step - self._steps_before, int(training._resumption.clock + 1e-6))
         self._step = self._step_before = self._epoch_start = max(int(training.clock + 1e-6), resumed)
         self._epoch = self._run_epoch()
         self._is_validation_due = False

@@ -6,8 +6,8 @@ from typing import Any, Callable
 
 import torch
 
-from .. import _machine, launch
 from .._native.engine import LOGGER
+from .._process import identity, machine
 
 
 class OneProcess:
@@ -16,7 +16,7 @@ class OneProcess:
     strategy_name = "dpwa"
     parallel_devices: list[torch.device] | None = None  # the Trainer sets them
 
-    _info: launch.WorkerInfo
+    _info: identity.WorkerInfo
     _rank_zero_only: Any
     _root_device: torch.device
     _is_in_step: bool
@@ -59,13 +59,13 @@ class OneProcess:
             finally:
                 self._rank_zero_only.rank = rank
 
-        _machine.run_once(as_rank_zero)
+        machine.run_once(as_rank_zero)
 
 
 class AllRanks:
     """Keeps the ranks and collectives of the user's parallel strategy, which span the island."""
 
-    _info: launch.WorkerInfo
+    _info: identity.WorkerInfo
     _rank_zero_only: Any
     _launcher: Any
     _state: dict[str, str] | None
@@ -105,7 +105,7 @@ class AllRanks:
         # prepare_data contains a barrier, so whole islands take turns on a machine, not individual ranks.
         rank, self._rank_zero_only.rank = self._rank_zero_only.rank, self.global_rank
         try:
-            with _machine.turn() if self.local_rank == 0 else contextlib.nullcontext():
+            with machine.turn() if self.local_rank == 0 else contextlib.nullcontext():
                 prepare()
         finally:
             self._rank_zero_only.rank = rank

@@ -6,9 +6,9 @@ from typing import Any
 
 from transformers.trainer_callback import CallbackHandler
 
-from .._schedules import Pace
 from ..data import Feed, length_of
 from ..metrics import Metrics
+from ..schedules._follow import Pace
 from ..training import Training
 from .counters import moved
 
@@ -39,7 +39,7 @@ class RunEvents(CallbackHandler):
 
         # A checkpoint that was written without Dpwa has tokens that the run's totals lack.
         self._tokens_before = max(0, state.num_input_tokens_seen - training.metrics.tokens)
-        self._step = min(max(int(training.clock + 1e-6), min(state.global_step, int(training._saved_clock + 1e-6))), training.steps)
+        self._step = min(max(int(training.clock + 1e-6), min(state.global_step, int(training._resumption.clock + 1e-6))), training.steps)
         self._logged, self._flos = training.metrics, self.trainer.current_flos
         self._is_in_epoch = self._is_epoch_over = False
         self._show(state)

@@ -12,9 +12,12 @@ from typing import Any, TypeVar
 
 from transformers import Trainer
 
-from .. import _island, launch
+from .. import launch
+from .._patches import patch_frameworks, versions
+from .._process import identity
 from ..data import divide, length_of
-from . import main_process, versions
+from ..islands._group import current_island
+from ..methods import OneWayMethod
 from .trainer_checkpoints import RUN, EarlierRun, best_so_far, choose_checkpoint, list_checkpoints, move_aside, next_step
 from .trainer_events import Passes, RunEvents
 
@@ -28,7 +31,8 @@ OVERRIDDEN = ("is_world_process_zero", "train", "hyperparameter_search", "get_tr
 
 
 def prepare_trainer(trainer: T, *, divide_data: bool | None = None, scale_lr: bool | None = None, ema: Any = None,
-                    include: Iterable[str] = (), exclude: Iterable[str] = (), include_frozen: bool = False, name: str | None = None,
+                    include: Iterable[str] = (), exclude: Iterable[str] = (), include_frozen: bool = False,
+                    method: str | OneWayMethod | None = None, name: str | None = None,
                     config_file: str | os.PathLike[str] | None = None) -> T:
     """Turns a Hugging Face ``Trainer`` into a worker.
 
@@ -68,9 +72,9 @@ def prepare_trainer(trainer: T, *, divide_data: bool | None = None, scale_lr: bo
     versions.require("transformers", trainer, OVERRIDDEN)
     versions.require("transformers", sys.modules[Trainer.__module__], ["skip_first_batches"])
     launch.require_no_group_of_workers()
-    info = launch.worker_info(name, config_file)
+    info = identity.worker_info(name, config_file)
     if info.world_size > 1:
-        main_process.patch_frameworks(info)
+        patch_frameworks(info)
         if trainer.args.save_on_each_node:
             raise ValueError("Dpwa does not support save_on_each_node. Remove it: a worker that has no checkpoint copies the model "
                              "from a peer.")
@@ -81,7 +85,7 @@ def prepare_trainer(trainer: T, *, divide_data: bool | None = None, scale_lr: bo
         handler = trainer.callback_handler
         handler.__class__, handler.trainer = type(type(handler).__name__, (RunEvents, type(handler)), {}), trainer
     options = dict(divide_data=divide_data, scale_lr=scale_lr, ema=ema, include=include, exclude=exclude, include_frozen=include_frozen,
-                   name=name, config_file=config_file)
+                   method=method, name=name, config_file=config_file)
     trainer._become_worker(info, options)
     return trainer
 
@@ -93,8 +97,8 @@ class _Worker(Trainer):
     _loader: Any = None
     _is_setting_up = _is_after_epoch = _has_final_checkpoint = _has_written_last = False
 
-    def _become_worker(self, info: launch.WorkerInfo, options: dict[str, Any]) -> None:
-        self._info, self._options, self._island = info, options, _island.current()
+    def _become_worker(self, info: identity.WorkerInfo, options: dict[str, Any]) -> None:
+        self._info, self._options, self._island = info, options, current_island()
         self._earlier = EarlierRun()
         self.state.is_world_process_zero = info.rank == self._island.rank == 0
 

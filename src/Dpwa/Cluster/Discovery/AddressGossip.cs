@@ -77,7 +77,7 @@ internal sealed class AddressGossip(RpcEndpoint endpoint)
         // Many addresses are those of machines behind NAT, and no step should wait for them.
         endpoint.ConnectsAhead = true;
         Announce([self]);
-        endpoint.Start(RunAsync);
+        endpoint.RunInBackground(RunAsync);
     }
 
     /// <summary>Records the addresses of workers, and passes them on from now on.</summary>
@@ -149,7 +149,7 @@ internal sealed class AddressGossip(RpcEndpoint endpoint)
         while (!endpoint.IsClosing)
         {
             foreach (PeerRecord peer in ChoosePeers())
-                endpoint.Start(() => AskAsync(peer));
+                endpoint.RunInBackground(() => AskAsync(peer));
             if (FailureToMeet is { } failure && endpoint.Now > LongSearch && endpoint.Peers.Count > 0)
                 endpoint.Log.Visible.Once("no members")?.DiscoveryFailed("gossip", $"{failure.Text}. It will keep trying");
             await endpoint.PauseAsync(NextPause()).ConfigureAwait(false);

@@ -25,16 +25,19 @@ internal sealed class Heartbeats
 
     private readonly Lock _lock = new();
     private readonly RpcEndpoint _endpoint;
-    private readonly HeartbeatRoutes _routes;
+    private readonly HeartbeatTargets _targets;
     private readonly Alarm _alarm;
     private readonly int _rank;
     private RunRecord _record;
     private RecordView? _view;
     private RunId _id;
     private RunTerms _terms;
-    private int _expected;
-    private bool _isStarted, _isClosed, _hasNews, _hasFinished, _awaitsSilent;
+    private int _expectedWorkers;
+    private bool _isStarted, _isClosed, _awaitsSilent;
     private volatile bool _hasSwitchedMethod;
+
+    /// <summary>Requests to the next round: to send the record to all peers at once, and to dial them without a back-off.</summary>
+    private bool _hasNews, _mustRedial;
 
     /// <summary>The last heartbeat of the previous run, for peers that are still waiting for that run to end.</summary>
     private (RunId Run, byte[] Message)? _farewell;
@@ -45,7 +48,7 @@ internal sealed class Heartbeats
     /// <param name="isReturning">true if the worker has been restarted.</param>
     public Heartbeats(RpcEndpoint endpoint, int rank, byte number, bool isReturning)
     {
-        (_endpoint, _rank, _alarm, _routes) = (endpoint, rank, new(endpoint), new(endpoint, Announce));
+        (_endpoint, _rank, _alarm, _targets) = (endpoint, rank, new(endpoint), new(endpoint, Announce));
         (_record, _id) = (NewRecord(), NewId(number) with { Standing = isReturning ? RunStanding.Returning : RunStanding.Drawn });
     }
 
@@ -174,7 +177,7 @@ internal sealed class Heartbeats
         WorkerEntry before = record.Self, after = change(before);
         if (after == before || _isClosed)
             return false;
-        _hasFinished |= before.Stage == RunStage.Training && after.Stage != RunStage.Training;
+        _mustRedial |= before.Stage == RunStage.Training && after.Stage != RunStage.Training;
         record.Publish(after);
         _id = after.Seal.Exists ? _id with { Standing = RunStanding.Sealed } : _id;
         return true;
@@ -207,7 +210,7 @@ internal sealed class Heartbeats
             ExpectPeers();
         }
 
-        foreach (Link link in _routes.Open())
+        foreach (Link link in _targets.Open())
             link.Notify(last, expectsReply: false);
     }
 
@@ -221,21 +224,20 @@ internal sealed class Heartbeats
         lock (_lock)
         {
             RunId? id = _id.Meet(theirs.Run, _record.Knows(message.Sender, message.Incarnation));
-            RefusalReason? refusal =
-                id is null ? RefusalReason.OtherRun
-                : Fingerprint != 0 && theirs.Fingerprint != 0 && Fingerprint != theirs.Fingerprint ? RefusalReason.OtherModel
-                : _terms.ConflictWith(theirs.Terms) ? RefusalReason.OtherTerms
-                : null;
-            _id = refusal is null ? id!.Value : _id;
-            if (refusal is null && theirs.HasSwitchedMethod)
-                SwitchMethod();
-            if (refusal is null && _isStarted && _record.Restarted(message.Sender, message.Incarnation))
-                _view = null;
+            RefusalReason? refusal = id is null ? RefusalReason.OtherRun : ConflictWith(theirs);
+            if (refusal is null)
+            {
+                _id = id!.Value;
+                if (theirs.HasSwitchedMethod)
+                    SwitchMethod();
+                if (_isStarted && _record.TryMarkRestarted(message.Sender, message.Incarnation))
+                    _view = null;
+            }
 
             // Wait for a peer that is still in the previous trial of a sweep. Otherwise, it would never catch up with this
             // worker.
             if (theirs.Run.Number != 0 && theirs.Run.NextNumber == _id.Number && message.Type != MessageType.Goodbye)
-                _record.IsComing(message.Sender);
+                _record.MarkComing(message.Sender);
             if (refusal is RefusalReason.OtherModel or RefusalReason.OtherTerms)
             {
                 _record.Exclude(message.Sender);
@@ -265,7 +267,10 @@ internal sealed class Heartbeats
                 ?? throw new TransportException(new(FailureKind.Protocol, $"{link.PeerName} sent an invalid heartbeat"));
             Start();
             lock (_lock)
-                (_hasNews, _view) = (_hasNews | record.Merge(theirs), null);
+            {
+                _hasNews |= record.Merge(theirs);
+                _view = null;
+            }
         }
 
         if (refusal is not null)
@@ -297,7 +302,7 @@ internal sealed class Heartbeats
             ExpectPeers();
         }
 
-        _endpoint.Start(RunAsync);
+        _endpoint.RunInBackground(RunAsync);
     }
 
     private async Task RunAsync()
@@ -318,12 +323,12 @@ internal sealed class Heartbeats
     /// </summary>
     private int Beat(bool isTick)
     {
-        Link[] links = _routes.Open();
+        Link[] links = _targets.Open();
         byte[] message;
         int entries;
         HashSet<ulong> heard;
         long tick;
-        bool hasNews, hasFinished;
+        bool hasNews, mustRedial;
         lock (_lock)
         {
             bool wasStalled = _record.Self.IsStalled;
@@ -335,19 +340,21 @@ internal sealed class Heartbeats
                 _record.HeardDirectly(link.Peer, link.Record?.Incarnation ?? 0);
             _record.Judge(EvidenceOf, IsUnanswered());
             RecordMessage record = _record.ToMessage();
-            (hasNews, _hasNews, _view, entries) = (_hasNews, false, null, record.Entries.Count);
+            _view = null;
+            (hasNews, _hasNews) = (_hasNews, false);
+            (mustRedial, _mustRedial) = (_mustRedial, false);
             message = links.Length > 0 && (hasNews || isTick) ? Encode(MessageType.Heartbeat, record) : [];
-            (tick, heard, hasFinished, _hasFinished) = (_record.Ticks, _record.RecentlyHeard(), _hasFinished, false);
+            (tick, heard, entries) = (_record.Ticks, _record.RecentlyHeard(), record.Entries.Count);
         }
 
-        Link[] due = hasNews ? links : isTick ? _routes.Next(links, Fanout, quietSince: _endpoint.Now - Interval / 2) : [];
+        Link[] due = hasNews ? links : isTick ? _targets.Next(links, Fanout, quietSince: _endpoint.Now - Interval / 2) : [];
         foreach (Link link in due)
             link.Notify(message, expectsReply: true);
         if (isTick)
-            _routes.CloseSilent(links, FailureDetector.Timeout / 2);
-        if (hasFinished)
-            _routes.RetryAll();
-        _routes.Dial(tick, heard, needsAny: links.Length < Fanout);
+            _targets.CloseSilent(links, FailureDetector.Timeout / 2);
+        if (mustRedial)
+            _targets.RetryAll();
+        _targets.Dial(tick, heard, needsAny: links.Length < Fanout);
         Changed?.Invoke();
         return hasNews ? entries : 0;
     }
@@ -414,16 +421,21 @@ internal sealed class Heartbeats
         Changed?.Invoke();
     }
 
+    private RefusalReason? ConflictWith(in RunStamp theirs) =>
+        Fingerprint != 0 && theirs.Fingerprint != 0 && Fingerprint != theirs.Fingerprint ? RefusalReason.OtherModel
+        : _terms.ConflictWith(theirs.Terms) ? RefusalReason.OtherTerms
+        : null;
+
     /// <summary>Assumes that newly discovered peers are alive. Otherwise, a short run could end without waiting for them.</summary>
     private void ExpectNewPeers()
     {
-        if (_isStarted && _endpoint.Peers.WorkerCount != _expected)
+        if (_isStarted && _endpoint.Peers.WorkerCount != _expectedWorkers)
             ExpectPeers();
     }
 
     private void ExpectPeers()
     {
-        _expected = _endpoint.Peers.WorkerCount;
+        _expectedWorkers = _endpoint.Peers.WorkerCount;
         foreach ((int rank, string name) in _endpoint.Peers.Names.Take(RecordFormat.MaxEntries).Index())
             _record.Expect(name, rank);
         _view = null;

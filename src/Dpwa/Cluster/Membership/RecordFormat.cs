@@ -80,7 +80,7 @@ internal static class RecordFormat
         if (!seal.Exists)
             return;
         writer.Fixed(seal.Progress);
-        writer.Number(seal.Collector);
+        writer.Number(seal.MergeCollector);
         writer.Fixed(seal.Nonce);
         writer.Number(seal.EndsRun ? 1 : 0);
     }

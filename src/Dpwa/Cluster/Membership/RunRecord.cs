@@ -133,7 +133,7 @@ internal sealed class RunRecord(WorkerEntry self, Func<long>? bytesSent = null, 
     /// <summary>
     /// Marks a restarted peer as training before its first heartbeat arrives. Returns true if the incarnation is new.
     /// </summary>
-    public bool Restarted(ulong peer, ulong incarnation)
+    public bool TryMarkRestarted(ulong peer, ulong incarnation)
     {
         if (_peers.GetValueOrDefault(peer) is not { } old || incarnation <= old.Incarnation)
             return false;
@@ -143,7 +143,7 @@ internal sealed class RunRecord(WorkerEntry self, Func<long>? bytesSent = null, 
     }
 
     /// <summary>Records a sign of life of an expected peer that has not reached this run yet.</summary>
-    public void IsComing(ulong peer)
+    public void MarkComing(ulong peer)
     {
         if (_peers.GetValueOrDefault(peer) is { Heartbeat: 0 })
             _detector.Heard(peer);
@@ -283,5 +283,5 @@ internal sealed class RunRecord(WorkerEntry self, Func<long>? bytesSent = null, 
         (IsLive(peer), peer.Heartbeat > 0, peer.Saves || peer.Stage == RunStage.Collecting || IsFirstHolder(peer),
             -(int)peer.Stage, peer.Stage == RunStage.Ready ? peer.Reach : 0, -peer.Rank, peer.Id);
 
-    private static bool IsFirstHolder(WorkerEntry peer) => peer.Seal.Exists && peer.Seal.Collector == peer.Rank;
+    private static bool IsFirstHolder(WorkerEntry peer) => peer.Seal.Exists && peer.Seal.MergeCollector == peer.Rank;
 }

@@ -40,10 +40,10 @@ internal enum RunStage : byte
 /// </summary>
 /// <param name="Progress">The part of the plan that the model contains; without a plan, its steps.</param>
 /// <param name="Contributors">The number of workers whose models are in it.</param>
-/// <param name="Collector">The rank of the worker that has computed it. The lower one wins.</param>
+/// <param name="MergeCollector">The rank of the worker that has computed it. The lower one wins.</param>
 /// <param name="Nonce">A number that breaks ties.</param>
 /// <param name="EndsRun">Whether the plan is complete or was stopped, so that training on would add nothing.</param>
-internal readonly record struct Seal(double Progress, int Contributors, int Collector, uint Nonce, bool EndsRun) : IComparable<Seal>
+internal readonly record struct Seal(double Progress, int Contributors, int MergeCollector, uint Nonce, bool EndsRun) : IComparable<Seal>
 {
     public bool Exists => Contributors > 0;
 
@@ -56,7 +56,8 @@ internal readonly record struct Seal(double Progress, int Contributors, int Coll
     public static bool operator <=(Seal one, Seal other) => one.CompareTo(other) <= 0;
 
     public int CompareTo(Seal other) =>
-        (Progress, Contributors, -Collector, Nonce).CompareTo((other.Progress, other.Contributors, -other.Collector, other.Nonce));
+        (Progress, Contributors, -MergeCollector, Nonce).CompareTo(
+            (other.Progress, other.Contributors, -other.MergeCollector, other.Nonce));
 }
 
 /// <summary>A hash of those parts of something that were equal in two local reads. <c>default</c> means that none were.</summary>

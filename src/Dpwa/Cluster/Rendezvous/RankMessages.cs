@@ -51,7 +51,8 @@ internal readonly record struct RankRequest(RankAction Action, int? Rank = null,
     public static RankRequest? TryRead(Link link, int workers)
     {
         WireReader fields = link.TheirFields;
-        (var action, int rank) = ((RankAction)fields.Number((long)RankAction.Complete), (int)fields.Number(workers) - 1);
+        var action = (RankAction)fields.Number((long)RankAction.Complete);
+        int rank = (int)fields.Number(workers) - 1;
         var request = new RankRequest(action, rank < 0 ? null : rank, fields.Fixed<ulong>());
         return fields.IsComplete && (rank >= 0 || action <= RankAction.Acquire) ? request : null;
     }

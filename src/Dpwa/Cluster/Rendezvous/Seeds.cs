@@ -25,7 +25,7 @@ internal sealed class Seeds(RpcEndpoint endpoint, AddressGossip addresses, Heart
     public void Start()
     {
         foreach (Seed seed in _all)
-            endpoint.Start(seed.RunAsync);
+            endpoint.RunInBackground(seed.RunAsync);
     }
 
     /// <summary>Tries the relays in the order of the token, so that a second one carries nothing while the first works.</summary>

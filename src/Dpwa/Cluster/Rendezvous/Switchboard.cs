@@ -14,7 +14,7 @@ internal sealed class Switchboard(RpcEndpoint endpoint, Admission admission)
     private readonly Dictionary<ulong, Line> _lines = [];
 
     /// <summary>The bytes that the circuits have forwarded.</summary>
-    public long BytesForwarded => endpoint.BytesSent;
+    public long BytesForwarded => endpoint.PayloadBytesSent;
 
     /// <summary>The names of the workers that are connected.</summary>
     public string[] Connected

@@ -40,6 +40,8 @@ internal sealed class AdPsgdMethod : IMethod
         Swaps.Applied = () => _staging.Refresh(_job);
     }
 
+    public string Name => GossipMethods.AdPsgd;
+
     public ModelSwap Swaps { get; }
 
     public StepExchange Exchange { get; }
@@ -114,9 +116,7 @@ internal sealed class AdPsgdMethod : IMethod
     public void Accept(bool accepts) => Swaps.Accept(accepts);
 
     public ValueTask AnswerAsync(Link link) =>
-        link.Theirs.Type == MessageType.Offer ? Swaps.AnswerAsync(link) : link.RefuseAsync(RefusalReason.Unsupported);
-
-    public WorkerDecisions Describe(WorkerDecisions decisions) => decisions with { Method = GossipMethods.AdPsgd };
+        link.Theirs.Type == MessageType.Offer ? Swaps.AnswerAsync(link) : MethodMismatch.RefuseAsync(link, Name);
 
     public void Dispose() => _job?.Drop(isLost: false);
 

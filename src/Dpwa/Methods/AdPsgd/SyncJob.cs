@@ -11,7 +11,7 @@ namespace Dpwa.Methods.AdPsgd;
 internal sealed class SyncJob : IDeviceJob
 {
     private readonly MethodParts _parts;
-    private readonly StepSampler _samples;
+    private readonly WeightSampler _samples;
     private readonly HostBuffer _read, _correction;
     private readonly DeviceTransfer[] _correctAndRead, _readOnly;
     private readonly Ledger _ledger = new();

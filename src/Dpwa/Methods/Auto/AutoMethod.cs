@@ -49,6 +49,8 @@ internal sealed class AutoMethod : IMethod
     /// <summary>The method that runs now.</summary>
     public IMethod Current => (IMethod?)_sparse ?? AdPsgd;
 
+    public string Name => Current.Name;
+
     public bool SendReadsModel => Current.SendReadsModel;
 
     public bool WaitReadsModel => Current.WaitReadsModel;
@@ -110,7 +112,8 @@ internal sealed class AutoMethod : IMethod
     public ValueTask AnswerAsync(Link link) =>
         link.Theirs.Type == MessageType.Offer ? AdPsgd.AnswerAsync(link)
         : _sparse is { } sparse ? sparse.AnswerAsync(link)
-        : link.RefuseAsync(_parts.Heartbeats.HasSwitchedMethod ? RefusalReason.Busy : RefusalReason.Unsupported);
+        : _parts.Heartbeats.HasSwitchedMethod ? link.RefuseAsync(RefusalReason.Busy)
+        : MethodMismatch.RefuseAsync(link, Name);
 
     public WorkerDecisions Describe(WorkerDecisions decisions) => Current.Describe(decisions);
 

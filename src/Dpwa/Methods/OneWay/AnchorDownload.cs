@@ -69,7 +69,7 @@ internal sealed class AnchorDownload(MethodParts parts, MethodRunner runner)
             Start(request);
         }
 
-        _endpoint.Start(async () =>
+        _endpoint.RunInBackground(async () =>
         {
             (ModelInfo own, TimeSpan began) = (parts.Clock.Info, _endpoint.Now);
             Response<ModelInfo> copied = await RunAsync(peer, request).ConfigureAwait(false);

@@ -18,8 +18,15 @@ internal delegate bool ChangeSink(int block, BlockChange change);
 /// the outgoing messages.
 /// </summary>
 /// <remarks>
-/// The worker's true weights are the live model with the pending changes applied. Each operation on a block keeps them consistent with the
-/// anchor, so the lock is held only for one block or one packet.
+/// <para>
+/// The anchor is the copy of the model that the method shares. The worker's true weights are the live model with the pending changes
+/// applied. Each operation on a block keeps the two consistent, so the lock is held only for one block or one packet.
+/// </para>
+/// <para>
+/// A run starts with <see cref="Begin"/> or <see cref="Adopt"/>. Each step calls <see cref="NextRound"/>, <see cref="BeginRound"/>,
+/// <see cref="Update"/> or <see cref="VisitCopy"/> for its blocks, and <see cref="EndRound"/>. The run ends with <see cref="Finish"/>.
+/// <see cref="Receive"/> runs concurrently with all of these.
+/// </para>
 /// </remarks>
 internal sealed class MethodRunner
 {
@@ -33,8 +40,11 @@ internal sealed class MethodRunner
     private readonly ChangeFilter _filter;
     private readonly Publisher _publisher;
     private readonly VisitSchedule _schedule;
+
+    // The selected block, and its weights and residual as float32. They are valid only under the lock.
     private readonly WeightBlock _block;
     private readonly float[] _weights = new float[WeightBlock.MaxLength], _residual = new float[WeightBlock.MaxLength];
+
     private Snapshot? _anchor;
 
     /// <summary>The end of the part of the anchor that has arrived, in bytes of the payload.</summary>
@@ -43,7 +53,7 @@ internal sealed class MethodRunner
     private double _budgetPerValue;
     private (int Visits, double Residual, double Size) _cycle;
     private (string Tensor, double Times)? _discarded;
-    private volatile bool _isWhole, _hasFoundNotFinite;
+    private volatile bool _hasWholeAnchor, _hasFoundNotFinite;
     private ExceptionDispatchInfo? _error;
 
     public MethodRunner(MethodParts parts, OneWayMethod method)
@@ -60,7 +70,7 @@ internal sealed class MethodRunner
     public Piece[] Blocks { get; }
 
     /// <summary>Whether the worker has a whole anchor. It has none before its first step, while it copies one, and after the run.</summary>
-    public bool HasAnchor => _isWhole;
+    public bool HasAnchor => _hasWholeAnchor;
 
     /// <summary>Whether a visit has found a NaN or an infinity in a parameter since the last <see cref="ResetAll"/>.</summary>
     public bool HasFoundNotFinite { get => _hasFoundNotFinite; set => _hasFoundNotFinite = value; }
@@ -136,7 +146,7 @@ internal sealed class MethodRunner
     {
         lock (_lock)
         {
-            (Snapshot? anchor, _anchor, _anchorEnd, _isWhole) = (_anchor, null, 0, false);
+            (Snapshot? anchor, _anchor, _anchorEnd, _hasWholeAnchor) = (_anchor, null, 0, false);
             return anchor;
         }
     }
@@ -163,7 +173,7 @@ internal sealed class MethodRunner
     public VisitRound NextRound(TimeSpan time, Func<int, bool>? tryClaim = null)
     {
         lock (_lock)
-            return _isWhole ? _schedule.Next(_publisher.HasRoom, time, tryClaim) : default;
+            return _hasWholeAnchor ? _schedule.Next(_publisher.HasRoom, time, tryClaim) : default;
     }
 
     /// <summary>Divides the budget of the links, up to a number of bytes for each peer, among the blocks of a round.</summary>
@@ -188,7 +198,7 @@ internal sealed class MethodRunner
         lock (_lock)
         {
             _schedule.Measured(round, duration);
-            if (_isWhole)
+            if (_hasWholeAnchor)
                 _publisher.EndRound();
             if (_cycle.Visits >= Blocks.Length)
             {
@@ -260,7 +270,7 @@ internal sealed class MethodRunner
         lock (_lock)
         {
             _pending[block]?.ApplyTo(copy, Blocks[block].Tensor);
-            return _isWhole && !_pending.Resets(block) ? Compare(block, copy) : 0;
+            return _hasWholeAnchor && !_pending.Resets(block) ? SelectAndMeasure(block, copy) : 0;
         }
     }
 
@@ -278,8 +288,8 @@ internal sealed class MethodRunner
         {
             if (takesChanges)
                 _pending[block]?.ApplyTo(copy, Blocks[block].Tensor);
-            if (_isWhole && !_pending.Resets(block) && IsFinite(block, Compare(block, copy))
-                && (Workers == 1 || IsEdited(block) || !HasDiverged()))
+            bool isUsable = _hasWholeAnchor && !_pending.Resets(block) && CheckFinite(block, SelectAndMeasure(block, copy));
+            if (isUsable && (Workers == 1 || IsEdited(block) || !JudgeDivergence()))
                 copy.CopyTo(_block.Elements);
             _pending.Reset(block);
         }
@@ -293,7 +303,8 @@ internal sealed class MethodRunner
         string peer = _parts.Endpoint.NameOf(origin);
         lock (_lock)
         {
-            (Reception reception, int sent) = (new(IsApplied: _isWhole), _publisher.Messages);
+            var reception = new Reception(IsApplied: _hasWholeAnchor);
+            int sent = _publisher.Messages;
             while (_anchor is not null && !messages.Rest.IsEmpty)
             {
                 ReadOnlySpan<byte> message = PacketFormat.ReadMessage(ref messages, Blocks.Length, out int block);
@@ -315,14 +326,26 @@ internal sealed class MethodRunner
     private void Replace(Snapshot anchor, long end)
     {
         if (anchor != _anchor)
-            _method.Reset(Blocks.Length);
+            ResetMethod();
         _anchor?.Dispose();
-        (_anchor, _anchorEnd, _isWhole, _hasFoundNotFinite) = (anchor, end, end == anchor.Length, false);
+        (_anchor, _anchorEnd, _hasWholeAnchor, _hasFoundNotFinite) = (anchor, end, end == anchor.Length, false);
+    }
+
+    private void ResetMethod()
+    {
+        try
+        {
+            _method.Reset(Blocks.Length);
+        }
+        catch (Exception e)
+        {
+            _error ??= ExceptionDispatchInfo.Capture(e);
+        }
     }
 
     private bool Apply(int block, Span<byte> elements)
     {
-        if (!_isWhole || !_pending.Affects(block))
+        if (!_hasWholeAnchor || !_pending.Affects(block))
             return false;
         if (_pending[block] is { } change)
             change.ApplyTo(elements, Blocks[block].Tensor);
@@ -334,11 +357,12 @@ internal sealed class MethodRunner
 
     private void Visit(int block, ReadOnlySpan<byte> elements)
     {
-        (int steps, _cycle.Visits) = (_schedule.Visit(block), _cycle.Visits + 1);
-        if (!_isWhole || _hasFoundNotFinite || _pending.Resets(block))
+        int steps = _schedule.Visit(block);
+        _cycle.Visits++;
+        if (!_hasWholeAnchor || _hasFoundNotFinite || _pending.Resets(block))
             return;
-        double squared = Compare(block, elements);
-        if (!IsFinite(block, squared))
+        double squared = SelectAndMeasure(block, elements);
+        if (!CheckFinite(block, squared))
             return;
         _filter.Saw(Math.Abs(TensorPrimitives.MaxMagnitude(_block.Anchor)));
         if (IsEdited(block))
@@ -348,7 +372,7 @@ internal sealed class MethodRunner
             return;
         }
 
-        if (HasDiverged())
+        if (JudgeDivergence())
         {
             // Without peers, the worker trains as it would alone, and only its anchor waits.
             if (Workers > 1)
@@ -394,7 +418,7 @@ internal sealed class MethodRunner
     }
 
     /// <summary>Selects a block, and computes its residual. Returns the squared norm of that.</summary>
-    private double Compare(int block, ReadOnlySpan<byte> elements)
+    private double SelectAndMeasure(int block, ReadOnlySpan<byte> elements)
     {
         Select(block, source: 0);
         TensorPrimitives.Subtract(NarrowTypes.AsFloats(elements, _block.Tensor.Type, _weights), _block.Anchor, _residual);
@@ -404,7 +428,7 @@ internal sealed class MethodRunner
     /// <summary>
     /// One bad batch can make a running variance non-finite. Then only the statistic is restored, and not the whole model.
     /// </summary>
-    private bool IsFinite(int block, double squared)
+    private bool CheckFinite(int block, double squared)
     {
         if (double.IsFinite(squared))
             return true;
@@ -419,7 +443,7 @@ internal sealed class MethodRunner
         && _filter.IsEdit(Blocks[block].Index, _block.Anchor, _residual.AsSpan(0, _block.Length));
 
     /// <summary>Judges the residual of the selected block.</summary>
-    private bool HasDiverged()
+    private bool JudgeDivergence()
     {
         if (_block.Tensor.Role != TensorRole.Parameter
             || !_block.IsOutlier(Math.Abs(TensorPrimitives.MaxMagnitude<float>(_residual.AsSpan(0, _block.Length)))))

@@ -21,7 +21,6 @@ internal sealed class OneWayHost : IMethod
     private static readonly Pool<Ledger> Ledgers = new(static () => new());
 
     private readonly MethodParts _parts;
-    private readonly string _name;
     private readonly bool _requiresCommonModel;
     private readonly MethodRunner _runner;
     private readonly HostStaging _host;
@@ -33,11 +32,13 @@ internal sealed class OneWayHost : IMethod
 
     private bool _isInStep, _isLocal, _mayBeLoaded;
 
-    public OneWayHost(MethodParts parts, string name, OneWayMethod method)
+    public OneWayHost(MethodParts parts, OneWayMethod method)
     {
-        (_parts, _name, _requiresCommonModel, _runner) = (parts, name, method.RequiresCommonModel, new(parts, method));
+        (_parts, Name, _requiresCommonModel, _runner) = (parts, method.Name, method.RequiresCommonModel, new(parts, method));
         (_host, _download) = (new(parts, _runner), new(parts, _runner));
     }
+
+    public string Name { get; }
 
     private double MissedShare => _mesh?.Sequences.MissedShare ?? 0;
 
@@ -55,7 +56,7 @@ internal sealed class OneWayHost : IMethod
 
         if (_mesh is not null || _parts.Endpoint.IsClosing)
             return;
-        var mesh = new StreamMesh(_parts.Endpoint, _parts.Contacts, _name, Receive) { Opened = RepeatLastLedger };
+        var mesh = new StreamMesh(_parts.Endpoint, _parts.Contacts, Name, Receive) { Opened = RepeatLastLedger };
         _runner.Connect(mesh.Neighbors);
         (_mesh = mesh).Start();
     }
@@ -141,13 +142,13 @@ internal sealed class OneWayHost : IMethod
     }
 
     public ValueTask AnswerAsync(Link link) =>
-        link.Theirs.Type != MessageType.StreamRequest ? link.RefuseAsync(RefusalReason.Unsupported)
+        link.Theirs.Type != MessageType.StreamRequest ? MethodMismatch.RefuseAsync(link, Name)
         : _mesh is { } mesh ? mesh.AnswerAsync(link)
         : link.RefuseAsync(RefusalReason.Busy);
 
     public WorkerDecisions Describe(WorkerDecisions decisions) => decisions with
     {
-        Method = _name,
+        Method = Name,
         IsNonIid = false,
         WaitsForExchanges = false,
         StepsPerVisit = _runner.StepsPerVisit,

@@ -14,10 +14,11 @@ internal sealed class Publisher(MethodParts parts)
     private const int MinOverheads = 8;
 
     private readonly Ledger _ledger = new();
-    private readonly Packet _toAll = new(), _toOne = new();
+    private readonly Packet _toAll = new(peer: 0);
+    private readonly List<Packet> _toPeers = [];
 
-    /// <summary>The peer of the packet for one peer: 0 if none is available, and null until one has been drawn.</summary>
-    private ulong? _peer;
+    /// <summary>The peer that the topology has selected: 0 if none is available, and null until one has been drawn.</summary>
+    private ulong? _drawn;
 
     private int _overhead = Frame.HeaderSize;
     private (long Round, long Bytes) _last;
@@ -52,27 +53,24 @@ internal sealed class Publisher(MethodParts parts)
             Send(_toAll);
     }
 
-    public bool ToOne(int block, ReadOnlySpan<byte> message)
-    {
-        if ((_peer ??= DrawPeer()) == 0)
-            return false;
-        if (Append(_toOne, block, message) >= FullPacket)
-            Send(_toOne);
-        return true;
-    }
+    public bool ToOne(int block, ReadOnlySpan<byte> message) => (_drawn ??= DrawPeer()) != 0 && To(_drawn.Value, block, message);
+
+    public bool To(string peer, int block, ReadOnlySpan<byte> message) =>
+        Envelope.IdOf(peer) is var id && IsConnected(id) && To(id, block, message);
 
     /// <summary>Sends the messages so far.</summary>
     public void Flush()
     {
         Send(_toAll);
-        Send(_toOne);
-        _peer = null;
+        foreach (Packet packet in _toPeers)
+            Send(packet);
+        _drawn = null;
     }
 
     /// <summary>Ends a round of visits. Without a message, it still sends the ledger, which peers need to divide the samples.</summary>
     public void EndRound()
     {
-        if (_toAll.Length + _toOne.Length == 0 && _peer is null)
+        if (_toAll.Length == 0 && _drawn is null)
             Begin(_toAll);
         Flush();
         double seconds = Interval.TotalSeconds;
@@ -80,12 +78,39 @@ internal sealed class Publisher(MethodParts parts)
         _last = (parts.Clock.Round, 0);
     }
 
+    private bool IsConnected(ulong peer) => Neighbors?.StateOf(peer).SendsSince is not null;
+
+    private bool To(ulong peer, int block, ReadOnlySpan<byte> message)
+    {
+        Packet packet = PacketFor(peer);
+        if (Append(packet, block, message) >= FullPacket)
+            Send(packet);
+        return true;
+    }
+
+    /// <summary>Reuses an empty packet, so that a method with one peer at a time needs only one buffer.</summary>
+    private Packet PacketFor(ulong peer)
+    {
+        Packet? empty = null;
+        foreach (Packet packet in _toPeers)
+        {
+            if (packet.Peer == peer)
+                return packet;
+            empty ??= packet.Length == 0 ? packet : null;
+        }
+
+        if (empty is null)
+            _toPeers.Add(empty = new(peer));
+        empty.Peer = peer;
+        return empty;
+    }
+
     private ulong DrawPeer()
     {
         ulong exchange = parts.Contacts.NextExchange();
         for (int tries = 0; tries < parts.Endpoint.Peers.Count && parts.Contacts.Draw(exchange, out _) is { } peer; tries++)
         {
-            if (Neighbors?.StateOf(peer.Id).SendsSince is not null)
+            if (IsConnected(peer.Id))
                 return peer.Id;
         }
 
@@ -116,13 +141,15 @@ internal sealed class Publisher(MethodParts parts)
         if (packet == _toAll)
             Neighbors?.Broadcast(packet.Bytes);
         else
-            Neighbors?.Send(_peer!.Value, packet.Bytes);
+            Neighbors?.Send(packet.Peer, packet.Bytes);
         (_last.Bytes, packet.Length) = (_last.Bytes + packet.Length, 0);
     }
 
-    private sealed class Packet
+    private sealed class Packet(ulong peer)
     {
         private byte[] _buffer = [];
+
+        public ulong Peer { get; set; } = peer;
 
         public int Length { get; set; }
 

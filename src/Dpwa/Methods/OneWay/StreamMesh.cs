@@ -62,7 +62,7 @@ internal sealed class StreamMesh(RpcEndpoint endpoint, PeerContacts contacts, st
     public Action? Opened { get; init; }
 
     /// <summary>Starts to open streams.</summary>
-    public void Start() => endpoint.Start(async () =>
+    public void Start() => endpoint.RunInBackground(async () =>
     {
         while (!_isClosed && !endpoint.IsClosing)
         {
@@ -89,7 +89,7 @@ internal sealed class StreamMesh(RpcEndpoint endpoint, PeerContacts contacts, st
         var request = StreamRequest.Read(link);
         if (request.Method != method || link.Record is not { } peer)
         {
-            link.Refuse(RefusalReason.Unsupported);
+            await MethodMismatch.RefuseAsync(link, method).ConfigureAwait(false);
             return;
         }
 
@@ -120,7 +120,7 @@ internal sealed class StreamMesh(RpcEndpoint endpoint, PeerContacts contacts, st
             _notBefore[id] = TimeSpan.MaxValue;
         }
 
-        endpoint.Start(() => DialAsync(peer, sends: sendsSince is null));
+        endpoint.RunInBackground(() => DialAsync(peer, sends: sendsSince is null));
     }
 
     private async Task DialAsync(PeerRecord peer, bool sends)

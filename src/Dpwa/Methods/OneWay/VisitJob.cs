@@ -18,7 +18,7 @@ internal sealed class VisitJob : IDeviceJob
     private readonly MethodParts _parts;
     private readonly IDeviceQueue _device;
     private readonly MethodRunner _runner;
-    private readonly StepSampler _samples;
+    private readonly WeightSampler _samples;
     private readonly Piece[] _blocks;
     private readonly int _dense, _sparse;
     private readonly DeviceTransfer[] _before, _after;

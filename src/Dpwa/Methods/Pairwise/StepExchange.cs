@@ -56,7 +56,7 @@ internal sealed class StepExchange(RpcEndpoint endpoint, IExchange method, PeerC
                 return;
         }
 
-        endpoint.Start(async () =>
+        endpoint.RunInBackground(async () =>
         {
             TimeSpan began = endpoint.Now;
             Failure failure = (await new Ping().SendAsync(endpoint, peer).ConfigureAwait(false)).Failure;

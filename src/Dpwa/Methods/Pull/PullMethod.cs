@@ -37,6 +37,8 @@ internal sealed class PullMethod : IMethod, IExchange
         parts.Server.MaxVersions = int.MaxValue;
     }
 
+    public string Name => GossipMethods.Pull;
+
     public StepExchange Exchange { get; }
 
     public bool SendReadsModel => _parts.Steps.ExchangesNext;
@@ -100,8 +102,6 @@ internal sealed class PullMethod : IMethod, IExchange
 
     /// <summary>Drops the parameters of a last pull, which the final model supersedes.</summary>
     public void Accept(bool accepts) => Dispose();
-
-    public WorkerDecisions Describe(WorkerDecisions decisions) => decisions with { Method = GossipMethods.Pull };
 
     public void Dispose() => Interlocked.Exchange(ref _fetched, null)?.Dispose();
 

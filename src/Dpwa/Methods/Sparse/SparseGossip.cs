@@ -54,6 +54,8 @@ internal sealed class SparseGossip : OneWayMethod
     /// <summary>The size of the recent messages, and the number of values in them.</summary>
     private (double Bytes, double Values) _sent = (2, 1);
 
+    public override string Name => GossipMethods.Sparse;
+
     public override int VisitInterval => 8;
 
     public override void Reset(int blocks) => _heard = new int[blocks];

@@ -46,7 +46,7 @@ internal static class Reachability
         (Alarm alarm, int left) = (new Alarm(endpoint), peers.Length);
         foreach ((int index, PeerRecord peer) in peers.Index())
         {
-            endpoint.Start(async () =>
+            endpoint.RunInBackground(async () =>
             {
                 try
                 {

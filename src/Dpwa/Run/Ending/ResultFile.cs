@@ -115,6 +115,6 @@ internal sealed class ResultFile(string worker, uint run, Seal seal, Action paus
         note.SetLength(0);
         using var writer = new StreamWriter(note, leaveOpen: true);
         writer.Write(
-            string.Create(CultureInfo.InvariantCulture, $"{run} {seal.Progress:R} {seal.Contributors} {seal.Collector} {seal.Nonce}"));
+            string.Create(CultureInfo.InvariantCulture, $"{run} {seal.Progress:R} {seal.Contributors} {seal.MergeCollector} {seal.Nonce}"));
     }
 }

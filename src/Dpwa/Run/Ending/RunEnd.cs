@@ -28,7 +28,7 @@ internal sealed record EndRequest(TimeSpan? Wait, bool IsLeaving = false)
 /// <param name="collector">Computes the mean, if this worker is elected.</param>
 /// <param name="seals">Fetches it otherwise.</param>
 internal sealed class RunEnd(
-    RpcEndpoint endpoint, Heartbeats heartbeats, RunWatch watch, Replica replica, IPeerUpdates method, Collector collector,
+    RpcEndpoint endpoint, Heartbeats heartbeats, RunWatch watch, Replica replica, IPeerUpdates method, MergeCollector collector,
         SealTransfer seals)
 {
     private static readonly TimeSpan ShortPause = TimeSpan.FromMilliseconds(10), ReportAfter = TimeSpan.FromSeconds(3);

@@ -39,7 +39,7 @@ internal sealed class ScheduleTransfer(RpcEndpoint endpoint)
     public void BeginFetch(ulong peer)
     {
         if (_own.Length > 0)
-            endpoint.Start(() => FetchAsync(peer));
+            endpoint.RunInBackground(() => FetchAsync(peer));
     }
 
     public ValueTask AnswerAsync(Link link) => _own is { Length: > 0 } state

@@ -32,7 +32,7 @@ internal sealed class TrainingLoop(RpcEndpoint endpoint, Heartbeats heartbeats, 
     private readonly Ledger _ahead = new();
     private (TrainingPlan Plan, long Work, long Samples)? _aheadOf;
     private readonly RemainingTime _remaining = new();
-    private readonly AdamRamp _adam = new();
+    private readonly LearningRateFactor _adam = new();
     private SampleSelector? _selector;
     private SchedulePosition _position = new();
     private double? _ownGain;
@@ -70,7 +70,7 @@ internal sealed class TrainingLoop(RpcEndpoint endpoint, Heartbeats heartbeats, 
         _ => (_ledger.Stream?.Sum ?? Request.Samples) is > 0 and var samples ? (double)_ledger.Total / samples : 0,
     };
 
-    /// <inheritdoc cref="AdamRamp.Factor"/>
+    /// <inheritdoc cref="LearningRateFactor.Factor"/>
     public double AdamFactor => _adam.Factor;
 
     /// <summary>The plan, as of the last call of <see cref="Continues"/>.</summary>

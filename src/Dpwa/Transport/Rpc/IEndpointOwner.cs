@@ -3,6 +3,7 @@ using Dpwa.Transport.Wire;
 namespace Dpwa.Transport.Rpc;
 
 /// <summary>The worker behind an endpoint. A tool has none.</summary>
+/// <remarks>Each link calls it on its own thread, so the calls run concurrently. They must not wait for the training.</remarks>
 internal interface IEndpointOwner
 {
     /// <summary>Answers the request that has just arrived on a link.</summary>

@@ -60,7 +60,7 @@ internal static class MessageChecks
     {
         RefusalReason.Busy => link.Busy,
         RefusalReason.NothingNewer => new(FailureKind.NothingNewer, "the peer has no newer parameters"),
-        RefusalReason.OtherRun or RefusalReason.OtherTerms =>
+        RefusalReason.OtherRun or RefusalReason.OtherTerms or RefusalReason.OtherMethod =>
             link.Endpoint.Owner?.ExplainRefusal(link) ?? new(FailureKind.OtherRun, $"{link.PeerName} belongs to a different run"),
         RefusalReason.NotReady => new(FailureKind.NotReady, $"{link.PeerName} has not shared any parameters yet"),
         RefusalReason.Isolated => new(FailureKind.Busy, "only one of the two workers has loaded weights, so they do not average yet"),
@@ -74,7 +74,7 @@ internal static class MessageChecks
         RefusalReason.NotShared => new(FailureKind.NotShared,
             $"{link.PeerName} accepts only shared memory, which is not set up between the two workers yet"),
         RefusalReason.Leaving => new(FailureKind.Leaving, $"{link.PeerName} is shutting down"),
-        _ => new(FailureKind.Protocol, $"{link.PeerName} does not support this kind of exchange; all workers must use the same 'method'"),
+        _ => new(FailureKind.Protocol, $"{link.PeerName} does not support this kind of exchange"),
     };
 
     private static TransportException Corrupted(IDuplex from) =>

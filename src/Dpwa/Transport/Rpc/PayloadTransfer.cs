@@ -91,7 +91,7 @@ internal sealed class PayloadTransfer
         }
 
         if (outgoing is IPublishedPayload)
-            _link.Endpoint.Sent(_link.Record, range.Length);
+            _link.Endpoint.CountPayload(_link.Record, range.Length);
         return incoming is null ? default : Validate(incoming, IsIntact());
     }
 

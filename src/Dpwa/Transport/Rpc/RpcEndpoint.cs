@@ -5,6 +5,11 @@ using Dpwa.Transport.Wire;
 namespace Dpwa.Transport.Rpc;
 
 /// <summary>One end of the wire protocol: an identity, its peers and the connections to them. It knows nothing about models.</summary>
+/// <remarks>
+/// <see cref="Dialer"/> opens links, <see cref="Connections"/> keeps them, <see cref="Client"/> sends requests on them, and
+/// <see cref="Owner"/> answers those of peers. <see cref="Upload"/> paces the bytes, and <see cref="Dispatcher"/> keeps that work off the
+/// training thread.
+/// </remarks>
 internal sealed class RpcEndpoint
 {
     private readonly long _start;
@@ -69,8 +74,8 @@ internal sealed class RpcEndpoint
     public TimeSpan Deadline => Options.DeadlineFor(PayloadBytes);
 
     /// <summary>
-    /// Whether a connection attempt has timed out, so that this worker now opens connections in the background before it
-    /// needs them.
+    /// Whether this worker opens connections in the background before it needs them, because an attempt has timed out, or peers may be
+    /// behind NAT.
     /// </summary>
     public bool ConnectsAhead { get; set; }
 
@@ -83,7 +88,7 @@ internal sealed class RpcEndpoint
     public bool IsClosing { get => _isClosing; set => _isClosing = value; }
 
     /// <summary>The bytes of published payloads that this worker has sent.</summary>
-    public long BytesSent => Interlocked.Read(ref _bytesSent);
+    public long PayloadBytesSent => Interlocked.Read(ref _bytesSent);
 
     /// <summary>Returns a number that differs between workers, their starts and the counts, and is repeatable in a simulation.</summary>
     public uint Nonce(ulong count) => (uint)((Incarnation + Id + count) * 0x9E3779B97F4A7C15 >> 32);
@@ -111,10 +116,10 @@ internal sealed class RpcEndpoint
     }
 
     /// <summary>Starts work in the background, and returns at its first wait. An exception of it is logged.</summary>
-    public void Start(Func<Task> work) => Dispatcher.Run((this, work), static state => _ = state.Item1.GuardAsync(state.work));
+    public void RunInBackground(Func<Task> work) => Dispatcher.Run((this, work), static state => _ = state.Item1.GuardAsync(state.work));
 
     /// <summary>Records that a payload has been sent to a peer.</summary>
-    public void Sent(PeerRecord? peer, long bytes)
+    public void CountPayload(PeerRecord? peer, long bytes)
     {
         Interlocked.Add(ref _bytesSent, bytes);
         peer?.Sent(bytes);
@@ -142,15 +147,17 @@ internal sealed class RpcEndpoint
         TimeSpan now = Now;
         peer?.MessageReceived(now, message.Incarnation, link.Duplex.IsRelayed);
         Owner?.Heard(link);
-        bool isOwnName = message.HasDuplicateName && message.Receiver == Id;
-        if (isOwnName)
+        if (message.HasDuplicateName && message.Receiver == Id)
         {
             lock (_lock)
                 _toldOfDuplicateName = now;
+            Log.Once("duplicate", Name)?.TwoProcesses(Name);
         }
-
-        if ((isOwnName ? Name : peer?.HasDuplicateName(now) is true ? NameOf(message.Sender) : null) is { } duplicate)
-            Log.Once("duplicate", duplicate)?.TwoProcesses(duplicate);
+        else if (peer?.HasDuplicateName(now) is true)
+        {
+            string name = NameOf(message.Sender);
+            Log.Once("duplicate", name)?.TwoProcesses(name);
+        }
     }
 
     /// <summary>Returns the names that two processes use at the same time, as far as this worker knows.</summary>

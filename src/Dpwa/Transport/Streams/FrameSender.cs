@@ -65,7 +65,7 @@ internal sealed class FrameSender(RpcEndpoint endpoint, IDuplex duplex, PeerReco
             if (moved == default)
                 return false;
             endpoint.Upload.Sent(moved.Sent);
-            endpoint.Sent(peer, moved.Sent);
+            endpoint.CountPayload(peer, moved.Sent);
             rest = rest[moved.Sent..];
             confirmed += _receipts.AsSpan(0, moved.Received).Count(Frame.Receipt);
         }

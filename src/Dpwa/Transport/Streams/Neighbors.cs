@@ -140,10 +140,7 @@ internal sealed class Neighbors(RpcEndpoint endpoint)
         }
     }
 
-    /// <summary>
-    /// Returns the size of the next packet in bytes: the median over the neighbors, so that a single slow one does not slow the others
-    /// down, but two equal sites follow the link between them.
-    /// </summary>
+    /// <summary>Returns the size of the next packet in bytes; see <see cref="SendingRate"/>.</summary>
     /// <param name="interval">The expected time until the packet after that.</param>
     public double Budget(TimeSpan interval)
     {
@@ -159,8 +156,7 @@ internal sealed class Neighbors(RpcEndpoint endpoint)
                     budgets[count++] = neighbor.Outbox.Budget(endpoint.Now, interval) / (1 + neighbor.Routes.Wanted.Length);
             }
 
-            budgets[..count].Sort();
-            return count == 0 ? 0 : budgets[count / 2];
+            return SendingRate.BudgetForAll(budgets[..count]);
         }
     }
 

@@ -143,4 +143,7 @@ internal enum RefusalReason : byte
 
     /// <summary>The two workers have plans with different terms.</summary>
     OtherTerms = 14,
+
+    /// <summary>The request belongs to a method that the receiver does not use.</summary>
+    OtherMethod = 15,
 }

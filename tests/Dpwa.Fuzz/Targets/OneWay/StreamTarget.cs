@@ -5,7 +5,7 @@ using Dpwa.Methods.OneWay;
 using Dpwa.Methods.Sparse;
 using Dpwa.Run.Progress;
 using Dpwa.Run.Replicas;
-using Dpwa.Simulation;
+using Dpwa.Simulation.Machines;
 using Dpwa.Tensors;
 using Dpwa.Transport.Rpc;
 using Dpwa.Transport.Streams;

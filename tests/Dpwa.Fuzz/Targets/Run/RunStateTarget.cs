@@ -2,7 +2,7 @@ using Dpwa.Fuzz.Targets.Frames;
 using Dpwa.Hosting;
 using Dpwa.Run.Checkpoints;
 using Dpwa.Run.Replicas;
-using Dpwa.Simulation;
+using Dpwa.Simulation.Machines;
 
 namespace Dpwa.Fuzz.Targets.Run;
 

@@ -1,6 +1,6 @@
 using Dpwa.Fuzz.Targets.Frames;
 using Dpwa.Hosting;
-using Dpwa.Simulation;
+using Dpwa.Simulation.Machines;
 using Dpwa.Tensors;
 using static Dpwa.Fuzz.FuzzTarget;
 

@@ -2,7 +2,7 @@ using Dpwa.Monitoring;
 using Dpwa.Run.Policies;
 using Dpwa.Run.Progress;
 using Dpwa.Run.Replicas;
-using Dpwa.Simulation;
+using Dpwa.Simulation.Machines;
 using Dpwa.Tests.Support;
 
 namespace Dpwa.Tests.Faults.Judges;

@@ -1,6 +1,6 @@
 using Dpwa.Run.Progress;
 using Dpwa.Run.Replicas;
-using Dpwa.Simulation;
+using Dpwa.Simulation.Machines;
 
 namespace Dpwa.Tests.Faults.Judges;
 

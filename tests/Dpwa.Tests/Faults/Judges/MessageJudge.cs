@@ -1,5 +1,5 @@
 using Dpwa.Run.Progress;
-using Dpwa.Simulation;
+using Dpwa.Simulation.Machines;
 
 namespace Dpwa.Tests.Faults.Judges;
 

@@ -2,7 +2,7 @@ using Dpwa.Methods.Pull;
 using Dpwa.Run.Policies;
 using Dpwa.Run.Progress;
 using Dpwa.Run.Replicas;
-using Dpwa.Simulation;
+using Dpwa.Simulation.Machines;
 
 namespace Dpwa.Tests.Faults.Judges;
 

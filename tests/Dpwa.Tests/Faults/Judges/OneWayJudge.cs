@@ -4,7 +4,7 @@ using Dpwa.Methods.Auto;
 using Dpwa.Methods.OneWay;
 using Dpwa.Methods.Sparse;
 using Dpwa.Run.Progress;
-using Dpwa.Simulation;
+using Dpwa.Simulation.Machines;
 
 namespace Dpwa.Tests.Faults.Judges;
 

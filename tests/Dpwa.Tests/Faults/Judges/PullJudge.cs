@@ -1,5 +1,5 @@
 using Dpwa.Monitoring;
-using Dpwa.Simulation;
+using Dpwa.Simulation.Machines;
 
 namespace Dpwa.Tests.Faults.Judges;
 

@@ -1,0 +1,65 @@
+"""The length of a run, and how much of it the workers have completed."""
+from __future__ import annotations
+
+import math
+
+from ._native import abi
+from .data import Feed
+from .metrics import Metrics
+from .result import RunSummary
+
+# The step count that stands for an unlimited run.
+ENDLESS = 2 ** 53
+
+# Covers the rounding of the progress, from which steps and epochs are computed.
+TOLERANCE = 1e-6
+
+
+class Position:
+    """The position of the run as of this worker's last step. It has one measure, the global step; the others follow from it."""
+
+    def __init__(self, feed: Feed, steps: float | None, epochs: int | None) -> None:
+        if epochs is not None and feed.steps_per_epoch is None and not feed.is_common_stream:
+            raise TypeError("Cannot compute the steps per epoch because the loader has no length. Pass steps instead of epochs.")
+        if epochs is not None:
+            steps = epochs * (math.inf if feed.steps_per_epoch is None else feed.steps_per_epoch)
+        if steps is None or not steps >= 1:
+            raise ValueError(f"The run must have at least one step, but it has {steps}. Check steps, epochs and the length of the "
+                             "loader.")
+        self.steps = math.ceil(min(steps, ENDLESS))
+        self.known_steps = self.steps if self.steps < ENDLESS else None
+        self.has_plan = self.known_steps is not None or feed.epochs is not None
+        self.metrics = Metrics()
+        self.clock_before = 0.0  #: the global step before this worker's last step
+        self._feed = feed
+
+    @property
+    def clock(self) -> float:
+        return self.metrics.step
+
+    @property
+    def epoch(self) -> int:
+        """The number of whole epochs."""
+        return int(self.metrics.epoch + TOLERANCE)
+
+    @property
+    def progress(self) -> float:
+        return self.metrics.epoch / self._feed.epochs if self._feed.epochs and not self.known_steps else self.clock / self.steps
+
+    def passed_multiple(self, steps: int) -> int:
+        multiple = int(self.clock + TOLERANCE) // steps * steps
+        return multiple if multiple > self.clock_before + TOLERANCE else 0
+
+    def move_to_step(self, step: abi.StepState) -> None:
+        # The engine counts steps at the first worker's batch size. This worker's may differ, so convert via the progress.
+        clock = step.clock if not self.has_plan else step.progress * self.steps if self.known_steps else step.metrics.step
+        clock = round(clock) if abs(clock - round(clock)) < TOLERANCE else clock
+        self._move(min(clock, self.steps - 1) if step.continues else clock, step.metrics)
+
+    def move_to_end(self, summary: RunSummary, totals: abi.Metrics) -> None:
+        share = summary.samples_read / summary.planned_samples if summary.planned_samples else 0
+        self._move(max(self.clock, self.steps * share if self.known_steps else totals.step), totals)
+
+    def _move(self, clock: float, totals: abi.Metrics) -> None:
+        epoch = clock / self._feed.steps_per_epoch if self._feed.steps_per_epoch else totals.epoch
+        self.metrics = Metrics(float(clock), epoch, totals.samples, totals.tokens, totals.loss_steps, totals.loss_sum)

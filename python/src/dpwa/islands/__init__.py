@@ -1,0 +1,1 @@
+"""Process groups that act as one worker. See :func:`dpwa.init`."""

@@ -1,0 +1,204 @@
+"""Methods that are written in Python: their blocks and their errors in virtual time, and on real workers."""
+import gc
+import traceback
+import unittest
+
+import numpy
+from test_adapters import Warnings, cluster, together
+from test_simulation import quadratic, square
+
+import dpwa
+from dpwa.adapters.numpy import DpwaNumpyAdapter
+
+MOST_STEPS = 1_000_000
+
+
+class Halfway(dpwa.OneWayMethod):
+    def visit(self, block, weights):
+        block.set_anchor(weights)
+        if block.random.random() * weights.nbytes < block.budget:
+            block.send_to_one(weights)
+
+    def receive(self, peer, block, message):
+        change = (numpy.frombuffer(message, numpy.float32) - block.anchor) / 2
+        block.add(change)
+        block.set_anchor(block.anchor + change)
+
+
+class Scripted(dpwa.OneWayMethod):
+    """Calls functions, which the copies of a simulation share."""
+
+    def __init__(self, visit=lambda *_: None, receive=lambda *_: None):
+        self._visit, self._receive = visit, receive
+
+    def visit(self, block, weights):
+        self._visit(block, weights)
+
+    def receive(self, peer, block, message):
+        return self._receive(peer, block, message)
+
+
+def resting(_):
+    return {"first": numpy.zeros(5000, numpy.float32), "second": numpy.ones(3)}, float
+
+
+def simulate(method, create=resting, **options):
+    return dpwa.simulate(create, [method], **{"workers": 2, "duration": 2, **options})[method.name]
+
+
+def my_mistake(*_):
+    raise LookupError("my mistake")
+
+
+class Simulated(unittest.TestCase):
+    def test_a_method_averages_through_a_kill_and_a_late_join_with_the_same_result_for_the_same_seed(self):
+        def run():
+            return dpwa.simulate(quadratic, [Halfway(), Scripted()], duration=20, outages=[(0, 0, 5), (1, 8, 12)], evaluate=square)
+
+        curves = run()
+        self.assertLess(curves["Halfway"].consensus_distance[-1], 0.7 * curves["Scripted"].consensus_distance[-1])
+        self.assertEqual(repr(curves), repr(run()))
+
+    def test_each_process_has_its_own_copy_which_is_reset_first(self):
+        calls = []
+
+        class Counting(Scripted):
+            visit_interval = 4
+
+            def reset(self, blocks):
+                self.blocks = blocks
+
+            def visit(self, block, weights):
+                calls.append((self, self.blocks, block.steps))
+
+        method = Counting()
+        simulate(method, duration=10, outages=[(1, 3, 4)])
+
+        self.assertEqual((3, {3}, 4), (len({id(one[0]) for one in calls}), {one[1] for one in calls}, calls[-1][2]))
+        self.assertFalse(hasattr(method, "blocks"))
+
+    def test_a_visit_gets_each_block_and_may_keep_its_weights(self):
+        seen = {}
+        simulate(Scripted(lambda block, weights: seen.update({block.index: (block.tensor, block.length, block.workers, weights)})))
+
+        self.assertEqual([("first", 2500, 2, {0}), ("first", 2500, 2, {0}), ("second", 3, 2, {1})],
+                         [(*seen[index][:3], set(seen[index][3])) for index in range(3)])
+
+    def test_updates_and_parts_of_the_anchor(self):
+        anchors = []
+
+        def visit(block, weights):
+            if block.tensor == "second":
+                block.update([2, 0], 0, [1.25, 0.75])
+                block.set_anchor([1.25, 0.75], [2, 0])
+                anchors.append(block.anchor.tolist())
+
+        self.assertEqual([0.75, 1, 1.25], simulate(Scripted(visit)).model["second"].tolist())
+        self.assertEqual([0.75, 1, 1.25], anchors[-1])
+
+    def test_an_answer_goes_to_the_sender(self):
+        answers = set()
+
+        def receive(peer, block, message):
+            if message == b"?":
+                self.assertFalse(block.send_to("nobody", b""))
+                block.send_to(peer, peer.encode())
+            else:
+                answers.add((peer, message.decode()))
+
+        simulate(Scripted(lambda block, _: block.send_to_all(b"?"), receive), workers=3)
+
+        self.assertEqual({(f"w{one}", f"w{other}") for one in (1, 2, 3) for other in (1, 2, 3) if one != other}, answers)
+
+    def test_a_malformed_message_is_logged(self):
+        with Warnings() as warnings:
+            simulate(Scripted(lambda block, _: block.send_to_all(b""), lambda *_: numpy.bool_(False)))
+
+        self.assertRegex("".join(warnings), "Simulating Scripted, at .* sent a malformed message")
+
+    def test_mistakes_with_a_block(self):
+        kept = []
+        for error, text, visit in [
+            (ValueError, "Expected \\d+ values, but got 2", lambda block, _: block.add([1, 2])),
+            (ValueError, "NaN", lambda block, weights: block.set_anchor(weights + numpy.nan)),
+            (ValueError, "indices must be", lambda block, _: block.update([2 ** 32], 1, [0])),
+            (ValueError, "integer indices", lambda block, _: block.update([0.5], 1, [0])),
+            (ValueError, "limit is 65536", lambda block, _: block.send_to_all(bytes(65537))),
+            (TypeError, "must be bytes", lambda block, _: block.send_to_all("text")),
+            (ValueError, "read-only", lambda _, weights: weights.fill(0)),
+            (RuntimeError, "only during the call", lambda block, _: kept.append(block) or kept[0].anchor),
+        ]:
+            with self.subTest(text), self.assertRaisesRegex(error, text):
+                simulate(Scripted(visit))
+
+    def test_a_class_is_no_method(self):
+        with self.assertRaisesRegex(TypeError, r"Pass Halfway\(\)"):
+            dpwa.simulate(resting, [Halfway])
+
+
+class Real(unittest.TestCase):
+    def join(self, *methods):
+        config, self.weights = cluster(2, "timeout_ms: 60000\n"), numpy.zeros((2, 5000), numpy.float32)
+        self.workers = [DpwaNumpyAdapter(self.weights[i], f"w{i + 1}", config, method=method) for i, method in enumerate(methods)]
+        for worker in self.workers:
+            self.addCleanup(worker.close)
+            worker.update_send()
+
+    def train_until(self, condition):
+        for _ in range(MOST_STEPS):
+            self.weights[0] += 1e-3
+            for worker in self.workers:
+                worker.step()
+            if condition():
+                return
+        self.fail("the condition was never true")
+
+    def test_two_workers_average_and_merge(self):
+        self.join(Halfway(), Halfway())
+        self.train_until(lambda: self.weights[1].min() > 0.01)
+
+        self.assertEqual(["Halfway"] * 2, [worker.status()["decisions"]["method"] for worker in self.workers])
+        together(*(worker.final_merge for worker in self.workers))
+        self.assertEqual(*self.weights.tolist())
+
+    def test_a_name_replaces_the_method_of_the_configuration(self):
+        self.join("gosgd", "gosgd")
+        self.train_until(lambda: self.weights[1].min() > 0)
+
+        self.assertEqual("gosgd", self.workers[0].status()["decisions"]["method"])
+        with self.assertRaisesRegex(dpwa.ConfigurationError, "ad-psgd"):
+            DpwaNumpyAdapter(numpy.zeros(1), "w1", cluster(1, ""), method="gossip")
+
+    def test_an_exception_reaches_the_loop_with_its_traceback(self):
+        for method in Scripted(my_mistake), Scripted(lambda block, _: block.send_to_all(b""), my_mistake):
+            self.join(Scripted(lambda block, _: block.send_to_all(b"")), method)
+            try:
+                self.train_until(lambda: False)
+            except LookupError as error:
+                self.assertEqual("my_mistake", traceback.extract_tb(error.__traceback__)[-1].name)
+
+            # The model is not lost.
+            together(*(worker.final_merge for worker in self.workers))
+            self.assertEqual(*self.weights.tolist())
+
+    def test_workers_with_different_methods_are_told_so(self):
+        for other, name in (Scripted(), "Scripted"), (None, "ad-psgd"):
+            with Warnings() as warnings:
+                self.join(Halfway(), other)
+                texts = [f"uses the method {name}, but this worker uses Halfway", f"uses the method Halfway, but this worker uses {name}"]
+                self.train_until(lambda: all(text in "".join(warnings) for text in texts))
+            self.assertEqual({0}, set(self.weights[1]))
+
+    def test_a_worker_can_be_collected_inside_its_method(self):
+        config, workers = cluster(2, ""), []
+
+        def drop(*_):
+            workers.clear()
+            gc.collect()
+
+        workers.append(DpwaNumpyAdapter(numpy.zeros(3), "w1", config, method=Scripted(receive=drop)))
+        workers[0].update_send()
+        with DpwaNumpyAdapter(numpy.zeros(3), "w2", config, method=Scripted(lambda block, _: block.send_to_all(b""))) as sender:
+            self.workers, self.weights = [sender], numpy.zeros(1)
+            sender.update_send()
+            self.train_until(lambda: not workers and sender.step().outcome == "no_peer")

@@ -1,0 +1,156 @@
+"""dpwa.simulate, and what the methods do with stragglers, slow links and outages. All of it runs in virtual time."""
+import math
+import random
+import signal
+import unittest
+
+import numpy
+import torch
+from devices import DEVICE
+from torch import nn
+
+import dpwa
+
+METHODS = ["auto", "ad-psgd", "sparse", "gosgd", "dpwa", "all-reduce", "alone"]
+
+
+def quadratic(worker):
+    """A noisy quadratic with the optimum 0. The ranks start from different weights, which the simulation must replace."""
+    weights = numpy.full(5000, 1.0 + worker.rank, numpy.float32)
+
+    def step():
+        weights[:] -= 0.1 * (weights + numpy.random.standard_normal(weights.size))
+        return square(weights)
+
+    return weights, step
+
+
+def square(weights):
+    return numpy.square(weights).mean()
+
+
+def classifier(worker, dtype=torch.float32):
+    net = nn.Sequential(nn.Linear(4, 16), nn.BatchNorm1d(16), nn.Dropout(0.1), nn.Linear(16, 2)).to(DEVICE, dtype)
+    net[0].weight = nn.Parameter(net[0].weight.detach().t().contiguous().t())
+    optimizer = torch.optim.AdamW(net.parameters())
+
+    def step():
+        optimizer.param_groups[0]["lr"] = 0.02 * (1 - worker.progress)
+        optimizer.zero_grad()
+        (loss := loss_of(net, torch.randn(16, 4))).backward()
+        optimizer.step()
+        return loss
+
+    return net, step
+
+
+def loss_of(net, inputs=None):
+    inputs = torch.arange(400.0).view(100, 4).sin() if inputs is None else inputs
+    return nn.functional.cross_entropy(net(inputs.to(net[0].bias)).float(), (inputs.sum(1) > 0).long().to(DEVICE))
+
+
+class Curves(unittest.TestCase):
+    def test_every_method_starts_from_the_same_weights_and_ends_with_one_model(self):
+        curves = dpwa.simulate(quadratic, METHODS, duration=10, points=10, evaluate=square)
+
+        self.assertEqual(METHODS, list(curves))
+        for name, curve in curves.items():
+            self.assertEqual(list(range(11)), curve.time)
+            self.assertEqual((0, 1, 0), (curve.steps[0], curve.evaluation[0], curve.consensus_distance[0]))
+            self.assertEqual((0, square(curve.model)), (curve.merged.consensus_distance, curve.merged.evaluation))
+            if name != "alone":
+                self.assertLess(curve.merged.evaluation, 0.7 * curves["alone"].merged.evaluation, name)
+
+    def test_the_same_seed_gives_the_same_curves_and_the_script_keeps_its_random_numbers(self):
+        def run(seed):
+            curves = dpwa.simulate(classifier, ["sparse", "ad-psgd"], duration=4, bandwidth=0.1, outages=[(1, 1, 2)], seed=seed, evaluate=loss_of)
+            return repr(curves), [curve.model[0].weight.tolist() for curve in curves.values()]
+
+        def states():
+            return random.getstate(), numpy.random.get_state()[1].tolist(), torch.get_rng_state().tolist()
+
+        before, first = states(), run(1)
+        self.assertEqual(before, states())
+        torch.manual_seed(99)
+        self.assertEqual(first, run(1))
+        self.assertNotEqual(first, run(2))
+
+    def test_modules_of_any_dtype_learn_and_average_their_statistics(self):
+        for dtype in torch.float32, torch.bfloat16:
+            nets = []
+
+            def create(worker):
+                nets.append(classifier(worker, dtype))
+                return nets[-1]
+
+            curve = dpwa.simulate(create, ["sparse"], workers=2, duration=10, evaluate=loss_of)["sparse"]
+
+            self.assertLess(curve.merged.evaluation, curve.evaluation[0] / 2)
+            self.assertEqual(*([net[1].running_var.tolist(), net[0].weight.tolist(), net.training] for net, _ in nets))
+
+
+class Machines(unittest.TestCase):
+    def test_a_straggler_slows_only_an_all_reduce_down(self):
+        curves = dpwa.simulate(quadratic, ["sparse", "all-reduce", "alone"], duration=20, speeds=[0.25], latency=0)
+
+        numpy.testing.assert_allclose([curve.steps[-1] for curve in curves.values()], [650, 200, 200], rtol=0.03)
+
+    def test_the_bandwidth_limits_the_bytes_and_not_the_steps(self):
+        curve, unlimited = (dpwa.simulate(quadratic, ["gosgd"], duration=30, bandwidth=bandwidth)["gosgd"] for bandwidth in (0.2, None))
+
+        self.assertTrue(0 < curve.bytes_sent[-1] <= 4 * 30 * 25_000 < unlimited.bytes_sent[-1], (curve, unlimited))
+        self.assertGreater(curve.steps[-1], 1180)
+
+    def test_a_worker_takes_no_step_in_its_outage_and_returns_with_the_model_of_its_peers(self):
+        for method in "sparse", "ad-psgd", "all-reduce":
+            steps = []
+
+            def create(worker):
+                weights, step = quadratic(worker)
+                return weights, lambda: steps.append((worker.rank, 60 * worker.progress, square(weights))) or step()
+
+            dpwa.simulate(create, [method], workers=3, outages=[(0, 0, 30), (1, 40, None)])
+
+            _, joined, loss = next(step for step in steps if step[0] == 0)
+            self.assertTrue(30 < joined < 32 and loss < 0.1, (method, joined, loss))
+            self.assertAlmostEqual(40, max(time for rank, time, _ in steps if rank == 1), delta=0.2)
+
+    def test_a_worker_that_wakes_up_does_not_set_the_model_back(self):
+        def create(_):
+            weights = numpy.zeros(100, numpy.float32)
+            return weights, lambda: numpy.add(weights, 0.01, out=weights)[0]
+
+        # Alone, a worker gets to 3. Averaging with the sleeper would leave half of that, and an all-reduce waits for it.
+        curves = dpwa.simulate(create, ["ad-psgd", "sparse", "all-reduce"], workers=2, duration=30, pauses=[(1, 1, 28)])
+        numpy.testing.assert_allclose([curve.model[0] for curve in curves.values()], [3, 3, 0.3], rtol=0.1)
+
+    def test_the_configuration_applies_to_the_gossip_methods(self):
+        usual, rare = (dpwa.simulate(quadratic, ["ad-psgd"], duration=10, config=config)["ad-psgd"] for config in (None, "exchange_every: 10"))
+
+        self.assertLess(rare.bytes_sent[-1], usual.bytes_sent[-1] / 4)
+
+
+class Mistakes(unittest.TestCase):
+    def test_arguments(self):
+        for error, text, options in [
+            (ValueError, "Unknown method 'ddp'", dict(methods=["sparse", "ddp"])),
+            (ValueError, "Two methods", dict(methods=["sparse", "sparse"])),
+            (ValueError, "must be positive", dict(duration=math.nan)),
+            (ValueError, "number of workers", dict(workers=0)),
+            (ValueError, "speeds", dict(speeds=[1] * 5)),
+            (ValueError, "All workers are down", dict(workers=1, outages=[(0, 1, 2)])),
+            (dpwa.ConfigurationError, "no_such_key", dict(config="no_such_key: 1")),
+            (TypeError, "must return a model", dict(create_worker=lambda _: nn.Linear(1, 1))),
+            (ValueError, "share their weights", dict(create_worker=lambda _, net=nn.Linear(1, 1): (net, float))),  # noqa: B008
+            (ValueError, "differs", dict(create_worker=lambda worker: (nn.Linear(1, 1 + worker.rank), float))),
+        ]:
+            with self.subTest(text), self.assertRaisesRegex(error, text):
+                dpwa.simulate(**{"create_worker": quadratic, "methods": ["sparse"], **options})
+
+    def test_an_exception_or_an_interrupt_in_a_step_ends_the_simulation_at_once(self):
+        for error, fail in (ZeroDivisionError, lambda: 1 / 0), (KeyboardInterrupt, lambda: signal.raise_signal(signal.SIGINT)):
+            self.addCleanup(signal.signal, signal.SIGINT, signal.signal(signal.SIGINT, signal.default_int_handler))
+            steps = []
+            with self.assertRaises(error):
+                dpwa.simulate(lambda _: (numpy.zeros(3), lambda: steps.append(1) or fail()), ["sparse"])
+            self.assertEqual([1], steps)

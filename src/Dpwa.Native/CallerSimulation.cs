@@ -1,0 +1,64 @@
+using Dpwa.Cluster.Launchers;
+using Dpwa.Cluster.Rendezvous;
+using Dpwa.Configuration;
+using Dpwa.Simulation;
+using Dpwa.Tensors.Selection;
+
+namespace Dpwa.Native;
+
+/// <summary>A <see cref="MethodComparison"/> of one method, whose trainers the C caller implements with a callback.</summary>
+internal sealed unsafe class CallerSimulation(NativeSimulation* simulation)
+{
+    private long _methods;
+
+    public LearningCurve Run()
+    {
+        DpwaOptions options = Texts.Read(simulation->Config) is { } yaml
+            ? ConfigurationReader.Parse(yaml, file: null, [new("w1", "virtual", 1)]) with { Workers = [] }
+            : new();
+        var network = new VirtualNetworkSettings
+        {
+            Latency = simulation->Latency,
+            BytesPerSecond = simulation->BytesPerSecond > 0 ? (Distribution)simulation->BytesPerSecond : null,
+            MessageLoss = simulation->MessageLoss,
+        };
+        var comparison = new MethodComparison
+        {
+            Workers = simulation->Workers,
+            Duration = TimeSpan.FromSeconds(simulation->Duration),
+            Points = simulation->Points,
+            Outages = [.. new ReadOnlySpan<NativeOutage>(simulation->Outages, simulation->OutageCount).ToArray().Select(one => one.Read())],
+            Settings = new()
+            {
+                Options = options with { LoggerFactory = CallerLog.Instance },
+                StepTime = TimeSpan.FromSeconds(simulation->StepTime),
+                Speeds = [.. new ReadOnlySpan<double>(simulation->Speeds, simulation->SpeedCount)],
+                Network = network,
+                Seed = simulation->Seed,
+            },
+        };
+        string name = Texts.Read(simulation->Method) ?? "";
+        return comparison.Run(CreateTrainer, simulation->CustomMethod is null ? new SimulatedMethod(name) : new(CreateMethod, name))[0];
+    }
+
+    private CallerMethod CreateMethod() => new(simulation->CustomMethod, _methods++);
+
+    private VirtualTrainer CreateTrainer(SimulatedWorker worker)
+    {
+        Ask(TrainerTask.Create, worker);
+        ModelTensor[] tensors = NativeTensor.ReadAll(simulation->Tensors, simulation->Count);
+        var memory = new CallerMemory(new TensorSelector(new([], []), includesFrozen: true).Select(tensors).Tensors);
+        memory.Use(simulation->Memory, simulation->Count);
+        return new(memory, () => Ask(TrainerTask.Train, worker)) { Evaluate = () => Ask(TrainerTask.Evaluate, worker) };
+    }
+
+    private double Ask(TrainerTask task, SimulatedWorker worker)
+    {
+        (simulation->Task, simulation->Rank, simulation->WorldSize) = (task, worker.Rank, worker.WorldSize);
+        (simulation->Progress, simulation->Value, simulation->Answer) = (worker.Progress, double.NaN, CallerAnswer.None);
+        simulation->Call(simulation);
+        return simulation->Answer == CallerAnswer.Done
+            ? simulation->Value
+            : throw new InvalidOperationException("The simulation's callback has failed.");
+    }
+}

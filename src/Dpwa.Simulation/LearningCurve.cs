@@ -1,0 +1,46 @@
+namespace Dpwa.Simulation;
+
+/// <summary>A measurement of all running workers in a <see cref="MethodComparison"/>.</summary>
+/// <param name="Time">The virtual time.</param>
+/// <param name="Steps">The steps that all workers together have taken.</param>
+/// <param name="Loss">The mean loss of the steps since the previous point; NaN if there were none.</param>
+/// <param name="Evaluation">The mean of the workers' <see cref="VirtualTrainer.Evaluate"/>; NaN without that function.</param>
+/// <param name="ConsensusDistance">The root mean square of the models' Euclidean distances from their average.</param>
+/// <param name="BytesSent">The bytes that all workers together have sent.</param>
+public readonly record struct CurvePoint(
+    TimeSpan Time, long Steps, double Loss, double Evaluation, double ConsensusDistance, long BytesSent);
+
+/// <summary>The result of one method in a <see cref="MethodComparison"/>.</summary>
+public sealed class LearningCurve
+{
+    internal LearningCurve(string method, IReadOnlyList<CurvePoint> points, CurvePoint merged) =>
+        (Method, Points, Merged) = (method, points, merged);
+
+    /// <summary>The name of the method.</summary>
+    public string Method { get; }
+
+    /// <summary>The measurements from the start to the end of the training. All curves of a comparison have the same times.</summary>
+    public IReadOnlyList<CurvePoint> Points { get; }
+
+    /// <summary>The measurement after the final merge, whose model a real run would save.</summary>
+    public CurvePoint Merged { get; }
+
+    /// <summary>Returns the points of curves as CSV, with a header, and a row for each point. The time is in seconds.</summary>
+    public static string ToCsv(IEnumerable<LearningCurve> curves) => string.Concat(curves
+        .SelectMany(curve => curve.Points.Select(point => Row(curve.Method, point)))
+        .Prepend("method,time,steps,loss,evaluation,consensus_distance,bytes_sent\n"));
+
+    /// <summary>Returns a line with the method's result.</summary>
+    public override string ToString()
+    {
+        string result = double.IsNaN(Merged.Evaluation)
+            ? FormattableString.Invariant($"loss {Points[^1].Loss:G4}")
+            : FormattableString.Invariant($"evaluation {Merged.Evaluation:G4}");
+        return FormattableString.Invariant(
+            $"{Method}: {result} after {Points[^1].Steps:N0} steps, {Points[^1].BytesSent / 1e6:N1} MB sent");
+    }
+
+    private static string Row(string method, CurvePoint p) => FormattableString.Invariant(
+        $"\"{method.Replace("\"",
+            "\"\"")}\",{p.Time.TotalSeconds},{p.Steps},{p.Loss},{p.Evaluation},{p.ConsensusDistance},{p.BytesSent}\n");
+}
