@@ -88,6 +88,13 @@ class Curves(unittest.TestCase):
             self.assertLess(curve.merged.evaluation, curve.evaluation[0] / 2)
             self.assertEqual(*([net[1].running_var.tolist(), net[0].weight.tolist(), net.training] for net, _ in nets))
 
+    def test_frozen_weights_are_equal_in_all_workers(self):
+        nets = []
+        dpwa.simulate(lambda _: (nets.append(nn.Sequential(nn.Linear(2, 2).requires_grad_(False), nn.Linear(2, 2))) or nets[-1], float),
+                      ["sparse", "alone"], duration=1, outages=[(1, 0, 0.5)])
+
+        self.assertEqual([nets[0][0].weight.tolist()] * 6, [net[0].weight.tolist() for net in nets])
+
 
 class Machines(unittest.TestCase):
     def test_a_straggler_slows_only_an_all_reduce_down(self):
@@ -139,6 +146,7 @@ class Mistakes(unittest.TestCase):
             (ValueError, "number of workers", dict(workers=0)),
             (ValueError, "speeds", dict(speeds=[1] * 5)),
             (ValueError, "All workers are down", dict(workers=1, outages=[(0, 1, 2)])),
+            (ValueError, "All workers are down", dict(workers=2, outages=[(0, 0, 30), (1, 30, None)])),
             (dpwa.ConfigurationError, "no_such_key", dict(config="no_such_key: 1")),
             (TypeError, "must return a model", dict(create_worker=lambda _: nn.Linear(1, 1))),
             (ValueError, "share their weights", dict(create_worker=lambda _, net=nn.Linear(1, 1): (net, float))),  # noqa: B008

@@ -30,6 +30,9 @@ internal sealed unsafe class CallerMethod : OneWayMethod
     public static WeightBlock Block =>
         s_block ?? throw new InvalidOperationException("A block can be used only during the call that has passed it, and on its thread.");
 
+    /// <summary>Whether this thread is inside the callback.</summary>
+    public bool IsCalling => _lock.IsHeldByCurrentThread;
+
     public override string Name { get; }
 
     public override int VisitInterval { get; }

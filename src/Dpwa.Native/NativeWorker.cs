@@ -140,6 +140,8 @@ internal sealed unsafe class NativeWorker : IDisposable
 
     private void ThrowIfInCallback()
     {
+        if (Method is { IsCalling: true })
+            throw new InvalidOperationException("The worker cannot be used from within its own method.");
         if (_call.IsHeldByCurrentThread)
         {
             throw new InvalidOperationException(

@@ -136,9 +136,10 @@ public sealed class TrainingSimulation
         Run(() => isReached, ct);
     }
 
-    /// <summary>Ends the process of a worker.</summary>
-    internal void Kill(int worker)
+    /// <summary>Ends the process of a worker at the time that the simulation has reached. A synchronous step starts again.</summary>
+    internal void Kill(int worker, TimeSpan time)
     {
+        _time = time;
         _trainers[worker] = null;
         _cluster?.Kill(worker);
     }

@@ -15,10 +15,10 @@ public sealed record WorkerOutage(int Rank, TimeSpan From, TimeSpan? To = null)
     /// </summary>
     public bool IsPause { get; init; }
 
-    /// <summary>Returns the kills and the starts in their order. At the same time, starts come first.</summary>
+    /// <summary>Returns the kills and the starts in their order. At the same time, kills come first.</summary>
     internal static IEnumerable<Change> ChangesOf(IReadOnlyList<WorkerOutage> outages) => outages
-        .Where(outage => outage.To is not null).Select(outage => new Change(outage.To!.Value, outage, Starts: true))
-        .Concat(outages.Select(outage => new Change(outage.From, outage, Starts: false)))
+        .Select(outage => new Change(outage.From, outage, Starts: false))
+        .Concat(outages.Where(outage => outage.To is not null).Select(outage => new Change(outage.To!.Value, outage, Starts: true)))
         .OrderBy(change => change.Time);
 
     internal static string? ProblemOf(IReadOnlyList<WorkerOutage> outages, int workers, TimeSpan duration)

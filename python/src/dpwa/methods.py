@@ -4,7 +4,7 @@ from __future__ import annotations
 import abc
 import copy
 import ctypes
-import threading
+import math
 from typing import TYPE_CHECKING, Any
 
 from ._native import abi, engine
@@ -215,14 +215,11 @@ class MethodCallback(Callback):
             raise ValueError(f"The visit_interval of {method.name} must be a positive integer, but is {method.visit_interval!r}.")
         import numpy.random  # noqa: F401 (fails here if NumPy is missing, and not in a thread of the engine)
 
-        self._method, self._is_copied, self._thread = method, is_copied, 0
+        self._method, self._is_copied = method, is_copied
         self._methods: dict[int, OneWayMethod] = {}
         self._generators: dict[int, Generator] = {}
-        super().__init__(abi.Method(method.visit_interval, method.requires_common_model, name=method.name.encode()), "call")
-
-    @property
-    def is_running_here(self) -> bool:
-        return self.is_running and self._thread == threading.get_ident()
+        super().__init__(abi.Method(method.visit_interval, method.requires_common_model, name=method.name.encode()), "call",
+                         attempts=math.inf)
 
     def log_error(self) -> None:
         """Logs an exception of the method with its traceback, in place of :meth:`raise_error`."""
@@ -232,7 +229,7 @@ class MethodCallback(Callback):
             engine.LOGGER.exception("The method %s failed after this worker's last step.", self._method.name)
 
     def _answer(self, request: abi.Method) -> None:
-        request.answer, self._thread = abi.DONE, threading.get_ident()  # a call that has failed is not repeated
+        request.answer = abi.DONE  # a call that has failed is not repeated
         call, instance = request.current, request.instance
         if instance not in self._methods:
             self._methods[instance] = copy.deepcopy(self._method) if self._is_copied else self._method

@@ -163,6 +163,7 @@ class _Trainers(Callback):
         self._method: MethodCallback | None = None
         self._workers: dict[int, tuple[SimulatedWorker, SimulatedModel, Callable[[], Any]]] = {}
         self._models: list[SimulatedModel] = []  #: including those of killed workers, whose memory the engine may still use
+        self._constants: dict[str, Any] = {}
         self._last_evaluated = 0
 
     def run(self, name: str, method: str | MethodCallback) -> LearningCurve:
@@ -208,6 +209,7 @@ class _Trainers(Callback):
         model = wrap_model(created[0])
         if any(model.addresses & other.addresses for other in self._models):
             raise ValueError("Two simulated workers share their weights. Create a new model in each call of create_worker.")
+        model.share_constants(self._constants)
         self._models.append(model)
         self._workers[worker.rank] = worker, model, created[1]
         request.tensors, request.memory, request.count = library.describe(model.tensors), model.memory, len(model.tensors)

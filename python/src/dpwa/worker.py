@@ -93,6 +93,7 @@ class Worker:
 
     _ranks = 1  #: the number of processes that compute each step of this worker together
     _method: MethodCallback | None = None
+    _caller: int | None = None  #: the thread that is in the engine, and may be running the method
 
     def __init__(self, tensors: Sequence[ModelTensor], name: str | None, config_file: str | os.PathLike[str] | None,
                  include: Iterable[str] = (), exclude: Iterable[str] = (), include_frozen: bool = False, same_start: bool = False,
@@ -359,10 +360,12 @@ class Worker:
         """Disconnects from the other workers and frees this worker's memory. The model keeps its parameters."""
         _lingering.discard(self)
         # A signal handler may call this during a call to the engine, which must return first.
-        self._is_closing = self._callback.is_running or (self._method is not None and self._method.is_running_here)
+        self._is_closing = self._callback.is_running or (self._method is not None and self._caller == threading.get_ident())
         if not self._is_closing:
             self._finalizer()
             self._free()
+            if self._method:
+                self._method.log_error()
 
     def __enter__(self: T) -> T:
         return self
@@ -394,6 +397,8 @@ class Worker:
                 pass_messages()
         except BaseException:
             is_interrupted.set()
+            if results and results[0][0] == abi.OK:
+                self._engine.dpwa_close(number)  # the thread may have missed the flag; a second close does nothing
             raise
         raise_if_failed(*results[0])
 
@@ -525,7 +530,11 @@ class Worker:
         try:
             status = abi.PENDING
             while status == abi.PENDING:
-                status = self._callback.call(function, self._number, None, 0, *arguments)
+                caller, self._caller = self._caller, threading.get_ident()
+                try:
+                    status = self._callback.call(function, self._number, None, 0, *arguments)
+                finally:
+                    self._caller = caller
                 if status == abi.PENDING:
                     pass_messages()  # such as the progress of a long merge
                     if self._is_closing:
@@ -558,11 +567,9 @@ def _lines(patterns: str | Iterable[str]) -> str:
 def _close(loaded: ctypes.CDLL, number: int, process: int, method: MethodCallback | None) -> None:
     if os.getpid() != process:
         return  # a forked child, such as a worker of a DataLoader, has none of the engine's threads
-    if method is not None and method.is_running_here:
-        # The garbage collector runs inside the method, for which closing would wait.
-        threading.Thread(target=_close, args=(loaded, number, process, method)).start()
-    else:
-        loaded.dpwa_close(number)
+    if loaded.dpwa_close(number) == abi.STATE and method is not None:
+        # The garbage collector runs inside the method. Another thread can wait for that, and keeps the callback alive.
+        threading.Thread(target=lambda _: loaded.dpwa_close(number), args=[method]).start()
 
 
 def _close_at_exit_of_child(close: weakref.finalize) -> None:

@@ -61,7 +61,7 @@ internal sealed class CurveRecorder
                 _simulation.Pause(rank, end!.Value);
                 break;
             case { Outage.IsPause: false, Starts: false }:
-                _simulation.Kill(rank);
+                _simulation.Kill(rank, change.Time);
                 break;
             case { Outage.IsPause: false, Starts: true }:
                 _joining.Add(rank);

@@ -61,6 +61,18 @@ public class MethodComparisonTests
         Assert.Equal([325, 100, 100], comparison.Run(Trainer, "sparse", "all-reduce", "alone").Select(curve => curve.Points[^1].Steps));
     }
 
+    [Fact]
+    public void An_all_reduce_speeds_up_only_when_its_straggler_is_killed()
+    {
+        MethodComparison comparison = Usual with
+        {
+            Settings = new() { Speeds = [0.01], Jitter = 0, Network = new() { Latency = 0 } },
+            Outages = [new(0, Seconds(9))],
+        };
+
+        Assert.Equal(3 * 10, comparison.Run(Trainer, "all-reduce")[0].Points[^1].Steps);
+    }
+
     [Theory]
     [InlineData("sparse")]
     [InlineData("ad-psgd")]

@@ -22,11 +22,12 @@ class Callback:
 
     Args:
         member: The member of ``request`` that points to the callback.
+        attempts: The number of pending exceptions at which requests are no longer answered.
     """
 
-    def __init__(self, request: ctypes.Structure, member: str) -> None:
+    def __init__(self, request: ctypes.Structure, member: str, attempts: float = ATTEMPTS) -> None:
         self.request: Any = request
-        self._member = member
+        self._member, self._attempts = member, attempts
         self._errors: list[BaseException] = []
         self._start()
 
@@ -39,8 +40,6 @@ class Callback:
         """Calls a function of the engine, and then re-raises any exception from the callback."""
         if self.is_running:
             return function(*arguments)  # the engine rejects the reentrant call with an error message
-        if self._generator.gi_frame is None:
-            self._start()  # a second signal interrupted the handling of the first
         try:
             return function(*arguments)
         finally:
@@ -48,6 +47,8 @@ class Callback:
 
     def raise_error(self) -> None:
         """Raises the first exception since the last call, giving priority to KeyboardInterrupt and SystemExit."""
+        if self._generator.gi_frame is None:
+            self._start()  # a second signal interrupted the handling of the first
         if not self._errors:
             return
         try:
@@ -63,19 +64,20 @@ class Callback:
         self.request.answer = abi.DONE
         # The request keeps the generator alive, so the generator owns neither the request nor this object.
         view = type(self.request).from_address(ctypes.addressof(self.request))
-        self._generator: Any = _serve(view, weakref.WeakMethod(self._answer), self._errors)
+        self._generator: Any = _serve(view, weakref.WeakMethod(self._answer), self._errors, self._attempts)
         next(self._generator)
         setattr(self.request, self._member, abi.Callback(self._generator.send))
 
 
-def _serve(request: Any, answer: Callable[[], Any], errors: list[BaseException]) -> Generator[None, Any, None]:
+def _serve(request: Any, answer: Callable[[], Any], errors: list[BaseException], attempts: float) -> Generator[None, Any, None]:
     while True:
         try:
             while True:
-                if not request.answer and len(errors) < ATTEMPTS:
+                if not request.answer and len(errors) < attempts:
                     answer()(request)
                 yield
         except GeneratorExit:
             return
         except BaseException as error:
-            errors.append(error)
+            if len(errors) < ATTEMPTS or not isinstance(error, Exception):
+                errors.append(error)

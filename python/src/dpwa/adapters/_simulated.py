@@ -31,6 +31,9 @@ class SimulatedModel:
     def evaluate(self, function: Callable[[Any], Any]) -> Any:
         return function(self.load())
 
+    def share_constants(self, first: dict[str, Any]) -> None:
+        """Copies the tensors that the engine does not know, such as frozen ones, from the first model, or fills ``first`` with them."""
+
 
 class _Arrays(SimulatedModel):
     def __init__(self, model: Any) -> None:
@@ -80,6 +83,13 @@ class _Module(SimulatedModel):
         finally:
             for module, is_training in modes:
                 module.training = is_training
+
+    def share_constants(self, first: dict[str, Any]) -> None:
+        for name, tensor in self._live().items():
+            if name not in self._copies and name not in first:
+                first[name] = tensor.detach().to("cpu", copy=True)
+            elif name in first and first[name].shape == tensor.shape:
+                tensor.data.copy_(first[name])
 
     def _live(self) -> dict[str, Any]:
         return dict([*self.model.named_parameters(), *self.model.named_buffers()])
