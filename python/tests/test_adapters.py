@@ -14,6 +14,7 @@ import signal
 import socket
 import subprocess
 import sys
+import tempfile
 import threading
 import unittest
 import warnings
@@ -26,6 +27,7 @@ import torch
 from torch import nn
 
 import dpwa
+from dpwa._native import abi
 from dpwa._native.staging import Range
 from dpwa.adapters.numpy import DpwaNumpyAdapter
 from dpwa.adapters.pytorch import DpwaPyTorchAdapter
@@ -103,6 +105,17 @@ def train(net, optimizer, step=0, scale=1.0):
     (net(inputs).square().sum() * scale).backward()
     optimizer.step()
     return 0
+
+
+class WorkingDirectory(unittest.TestCase):
+    def test_a_deleted_working_directory_is_no_obstacle(self):
+        self.addCleanup(os.chdir, os.getcwd())
+        with tempfile.TemporaryDirectory() as folder:
+            os.chdir(folder)
+        for arguments in (), ("w1", cluster(1, DEFAULT)):
+            with DpwaPyTorchAdapter(nn.Linear(1, 1), *arguments) as worker:
+                worker.step()
+                self.assertEqual(0, worker.final_merge().merged)
 
 
 class Averaging(unittest.TestCase):
@@ -711,7 +724,8 @@ class Callbacks(unittest.TestCase):
         # The C library's raise leaves the signal pending. Like the engine, map then calls back without any Python code in between.
         callback, libc = self.worker._callback, ctypes.CDLL(None)
         numbers = (ctypes.c_int64 * 6)(*elements(0, 0, 4))
-        callback.request.ranges, callback.request.range_count, callback.request.request, callback.request.answer = numbers, 1, 0, 0
+        ranges = ctypes.cast(numbers, ctypes.POINTER(abi.Range))
+        callback.request.ranges, callback.request.range_count, callback.request.request, callback.request.answer = ranges, 1, 0, 0
         calls = [functools.partial(libc["raise"], signal.SIGINT), functools.partial(callback.request.copy, None)]
         filled(self.mine, 5)
         with self.assertRaises(KeyboardInterrupt):

@@ -57,7 +57,7 @@ class Simulated(unittest.TestCase):
 
         curves = run()
         self.assertLess(curves["Halfway"].consensus_distance[-1], 0.7 * curves["Scripted"].consensus_distance[-1])
-        self.assertEqual(repr(curves), repr(run()))
+        self.assertEqual(curves, run())
 
     def test_each_process_has_its_own_copy_which_is_reset_first(self):
         calls = []
@@ -109,6 +109,13 @@ class Simulated(unittest.TestCase):
         simulate(Scripted(lambda block, _: block.send_to_all(b"?"), receive), workers=3)
 
         self.assertEqual({(f"w{one}", f"w{other}") for one in (1, 2, 3) for other in (1, 2, 3) if one != other}, answers)
+
+    def test_a_ring(self):
+        edges = set()
+        simulate(Scripted(lambda block, _: block.send_to(block.names[(block.rank + 1) % len(block.names)], b""),
+                          lambda peer, block, _: edges.add((peer, block.rank))), workers=3)
+
+        self.assertEqual({("w1", 1), ("w2", 2), ("w3", 0)}, edges)
 
     def test_a_malformed_message_is_logged(self):
         with Warnings() as warnings:

@@ -64,7 +64,7 @@ class Curves(unittest.TestCase):
     def test_the_same_seed_gives_the_same_curves_and_the_script_keeps_its_random_numbers(self):
         def run(seed):
             curves = dpwa.simulate(classifier, ["sparse", "ad-psgd"], duration=4, bandwidth=0.1, outages=[(1, 1, 2)], seed=seed, evaluate=loss_of)
-            return repr(curves), [curve.model[0].weight.tolist() for curve in curves.values()]
+            return curves, [curve.model[0].weight.tolist() for curve in curves.values()]
 
         def states():
             return random.getstate(), numpy.random.get_state()[1].tolist(), torch.get_rng_state().tolist()

@@ -64,6 +64,7 @@ internal sealed unsafe class CallerMethod : OneWayMethod
                 Index = block.Index,
                 Length = block.Length,
                 Workers = block.Workers,
+                Rank = block.Rank,
                 Steps = block.Steps,
                 Bytes = data.Length,
                 Budget = block.Budget,

@@ -5,6 +5,14 @@ namespace Dpwa.Native;
 // The functions that a method's callback uses on its current block.
 internal static unsafe partial class Exports
 {
+    [UnmanagedCallersOnly(EntryPoint = "dpwa_block_names")]
+    public static Status GetNames(byte** names) => Call(() =>
+    {
+        ArgumentNullException.ThrowIfNull(names);
+        *names = Texts.Return(string.Join('\n', CallerMethod.Block.Names));
+        return Status.Ok;
+    });
+
     [UnmanagedCallersOnly(EntryPoint = "dpwa_block_anchor")]
     public static Status GetAnchor(float* values, int count) => Caught(() =>
     {

@@ -23,6 +23,7 @@ internal unsafe struct NativeCall
     public int Index;
     public int Length;
     public int Workers;
+    public int Rank;
     public int Steps;
     public int Bytes;
     public double Budget;

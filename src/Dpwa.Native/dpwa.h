@@ -97,9 +97,10 @@ typedef struct dpwa_call {
   int32_t index;      /* the block, which is the same in all workers */
   int32_t length;     /* the values in the block, up to 4,096; with DPWA_RESET, the number of blocks */
   int32_t workers;    /* the connected workers, including this one */
+  int32_t rank;       /* the index of this worker in dpwa_block_names */
   int32_t steps;      /* with DPWA_VISIT, the steps since the block's last visit */
   int32_t bytes;      /* the size of data */
-  double budget;      /* with DPWA_VISIT, the bytes that the links can carry for this block */
+  double budget;      /* with DPWA_VISIT, the bytes that you can send to each peer for this block */
   int64_t seed;       /* a seed for this worker's random numbers; the same in all calls except DPWA_RESET */
   const char *tensor; /* the name of the tensor that the block is part of */
   const char *peer;   /* with DPWA_RECEIVE, the name of the sender */
@@ -530,6 +531,9 @@ int32_t dpwa_samples(int64_t worker, int32_t samples, int64_t seed, int32_t epoc
 
 /* Returns the status of the worker and of its peers as JSON. */
 int32_t dpwa_status(int64_t worker, const char **json);
+
+/* Returns the names of all workers in rank order, one per line. Call it from a method's callback. */
+int32_t dpwa_block_names(const char **names);
 
 /* Copies the anchor of a method's current block: the worker's copy of the model that late joiners get. */
 int32_t dpwa_block_anchor(float *values, int32_t count);

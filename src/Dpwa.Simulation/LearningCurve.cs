@@ -25,22 +25,27 @@ public sealed class LearningCurve
     /// <summary>The measurement after the final merge, whose model a real run would save.</summary>
     public CurvePoint Merged { get; }
 
-    /// <summary>Returns the points of curves as CSV, with a header, and a row for each point. The time is in seconds.</summary>
+    /// <summary>
+    /// Returns curves as CSV. The time is in seconds, and the last row of each method, after the merge, has 1 in "merged".
+    /// </summary>
     public static string ToCsv(IEnumerable<LearningCurve> curves) => string.Concat(curves
-        .SelectMany(curve => curve.Points.Select(point => Row(curve.Method, point)))
-        .Prepend("method,time,steps,loss,evaluation,consensus_distance,bytes_sent\n"));
+        .SelectMany(curve => curve.Points.Select(point => Row(curve.Method, point, 0)).Append(Row(curve.Method, curve.Merged, 1)))
+        .Prepend("method,time,steps,loss,evaluation,consensus_distance,bytes_sent,merged\n"));
 
     /// <summary>Returns a line with the method's result.</summary>
     public override string ToString()
     {
         string result = double.IsNaN(Merged.Evaluation)
             ? FormattableString.Invariant($"loss {Points[^1].Loss:G4}")
-            : FormattableString.Invariant($"evaluation {Merged.Evaluation:G4}");
+            : FormattableString.Invariant($"final evaluation {Merged.Evaluation:G4}");
         return FormattableString.Invariant(
             $"{Method}: {result} after {Points[^1].Steps:N0} steps, {Points[^1].BytesSent / 1e6:N1} MB sent");
     }
 
-    private static string Row(string method, CurvePoint p) => FormattableString.Invariant(
-        $"\"{method.Replace("\"",
-            "\"\"")}\",{p.Time.TotalSeconds},{p.Steps},{p.Loss},{p.Evaluation},{p.ConsensusDistance},{p.BytesSent}\n");
+    private static string Row(string method, CurvePoint point, int merged)
+    {
+        (TimeSpan time, long steps, double loss, double evaluation, double distance, long bytes) = point;
+        string name = method.Replace("\"", "\"\"", StringComparison.Ordinal);
+        return FormattableString.Invariant($"\"{name}\",{time.TotalSeconds},{steps},{loss},{evaluation},{distance},{bytes},{merged}\n");
+    }
 }

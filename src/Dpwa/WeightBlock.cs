@@ -2,6 +2,7 @@ using System.Numerics.Tensors;
 using Dpwa.Methods.OneWay;
 using Dpwa.Run.Replicas;
 using Dpwa.Tensors;
+using Dpwa.Transport.Peers;
 
 namespace Dpwa;
 
@@ -28,13 +29,14 @@ public sealed class WeightBlock
     private readonly PendingChanges _changes;
     private readonly ChangeFilter _filter;
     private readonly Publisher _publisher;
+    private readonly PeerTable _peers;
     private readonly float[] _widened = new float[MaxLength];
     private Snapshot _anchor = null!;
     private Piece _piece;
     private bool _isWidened;
 
-    internal WeightBlock(PendingChanges changes, ChangeFilter filter, Publisher publisher, Random random) =>
-        (_changes, _filter, _publisher, Random) = (changes, filter, publisher, random);
+    internal WeightBlock(PendingChanges changes, ChangeFilter filter, Publisher publisher, PeerTable peers, Random random) =>
+        (_changes, _filter, _publisher, _peers, Random) = (changes, filter, publisher, peers, random);
 
     /// <summary>The index of the block, which is the same on all workers.</summary>
     public int Index { get; private set; }
@@ -48,12 +50,18 @@ public sealed class WeightBlock
     /// <summary>The number of workers that are connected, including this one.</summary>
     public int Workers { get; internal set; }
 
+    /// <summary>The names of all workers of the run in rank order, including this one and those that are not connected.</summary>
+    public IReadOnlyList<string> Names => _peers.Names;
+
+    /// <summary>The rank of this worker, which is its index in <see cref="Names"/>.</summary>
+    public int Rank => _peers.Self;
+
     /// <summary>In a visit, the number of steps since the block's last visit; otherwise, 0.</summary>
     public int Steps { get; internal set; }
 
     /// <summary>
-    /// In a visit, the number of bytes that the links to most peers can carry for this block; otherwise, 0. Keep to it on average, or
-    /// messages are delayed and then dropped.
+    /// In a visit, the number of bytes that you can send to each peer for this block; otherwise, 0. A message to all counts once, and
+    /// an answer counts towards the visits. Keep to it on average, or messages are delayed and then dropped.
     /// </summary>
     public double Budget { get; internal set; }
 

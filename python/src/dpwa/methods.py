@@ -102,16 +102,25 @@ class WeightBlock:
         length (int): The number of values in the block.
         tensor (str): The name of the tensor that the block is part of.
         workers (int): The number of workers that are connected, including this one.
+        rank (int): The rank of this worker, which is its index in :attr:`names`.
         steps (int): In a visit, the number of steps since the block's last visit; otherwise, 0.
-        budget (float): In a visit, the number of bytes that the links to most peers can carry for this block; otherwise, 0.
-            Keep to it on average, or messages are delayed and then dropped.
+        budget (float): In a visit, the number of bytes that you can send to each peer for this block; otherwise, 0. A message
+            to all counts once, and an answer counts towards the visits. Keep to it on average, or messages are delayed and then
+            dropped.
         random (numpy.random.Generator): This worker's random number generator. Use it to keep simulations reproducible.
     """
 
     def __init__(self, call: abi.Call, random: Generator) -> None:
         self.index, self.length, self.tensor = call.index, call.length, call.tensor.decode()
-        self.workers, self.steps, self.budget, self.random = call.workers, call.steps, call.budget, random
+        self.workers, self.rank, self.steps, self.budget, self.random = call.workers, call.rank, call.steps, call.budget, random
         self._engine: Any = engine.load()  #: None after the call
+
+    @property
+    def names(self) -> list[str]:
+        """The names of all workers of the run in rank order, including this one and those that are not connected."""
+        text = ctypes.c_char_p()
+        self._call("names", text)
+        return (text.value or b"").decode().splitlines()
 
     @property
     def anchor(self) -> ndarray:

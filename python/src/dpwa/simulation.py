@@ -82,7 +82,7 @@ class LearningCurve:
     model: Any = field(repr=False, compare=False)
 
     def __str__(self) -> str:
-        result = f"loss {self.loss[-1]:.4g}" if math.isnan(self.merged.evaluation) else f"evaluation {self.merged.evaluation:.4g}"
+        result = f"loss {self.loss[-1]:.4g}" if math.isnan(self.merged.evaluation) else f"final evaluation {self.merged.evaluation:.4g}"
         return f"{self.method}: {result} after {self.steps[-1]:,} steps, {self.bytes_sent[-1] / 1e6:,.1f} MB sent"
 
 
@@ -175,7 +175,7 @@ class _Trainers(Callback):
         if self._method:
             self._method.raise_error()
 
-        *measured, merged = (CurvePoint(*(getattr(point, column) for column in CurvePoint._fields)) for point in points)
+        *measured, merged = (_read(point) for point in points)
         columns: Any = map(list, zip(*measured))
         model = self._workers[self._last_evaluated][1].load()  # the last request was for a running worker, after the merge
         return LearningCurve(name, **dict(zip(CurvePoint._fields, columns)), merged=merged, model=model)
@@ -213,6 +213,12 @@ class _Trainers(Callback):
         self._models.append(model)
         self._workers[worker.rank] = worker, model, created[1]
         request.tensors, request.memory, request.count = library.describe(model.tensors), model.memory, len(model.tensors)
+
+
+def _read(point: abi.Point) -> CurvePoint:
+    """Uses one object for NaN, so that equal curves compare equal."""
+    values = (getattr(point, name) for name in CurvePoint._fields)
+    return CurvePoint._make(math.nan if math.isnan(value) else value for value in values)
 
 
 def _by_name(methods: Any) -> dict[str, str | MethodCallback]:

@@ -46,7 +46,8 @@ public class StallingPeerTests
                 WireMessage offer = await peer.Header();
                 await PauseBefore("answer", peer);
                 WireMessage acceptance = Frames.Reply(offer, MessageType.Acceptance, Liar);
-                peer.Send(Frames.Of(acceptance with { Clock = offer.Clock, Lineage = offer.Lineage, InitialWeights = offer.InitialWeights }));
+                peer.Send(
+                    Frames.Of(acceptance with { Clock = offer.Clock, Lineage = offer.Lineage, InitialWeights = offer.InitialWeights }));
                 await SwapSlowly(peer);
             }
         });

@@ -30,7 +30,7 @@ public sealed partial class ElasticGossipTests : IDisposable
 
         double[] losses = [.. Loss().Matches(output).Select(line => double.Parse(line.Groups[1].Value, CultureInfo.InvariantCulture))];
         Assert.True(losses is [var own, _, var allReduce, var alone] && own < Math.Min(allReduce, alone), output);
-        Assert.Equal(1 + 4 * 21, File.ReadLines(Path.Combine(_folder.FullName, "curves.csv")).Count());
+        Assert.Equal(1 + 4 * 22, File.ReadLines(Path.Combine(_folder.FullName, "curves.csv")).Count());
     }
 
     [Fact]

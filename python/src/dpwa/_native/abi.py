@@ -73,8 +73,8 @@ class Tensor(Sized):
 
 
 class Call(ctypes.Structure):
-    _fields_ = [("event", c_int32), ("index", c_int32), ("length", c_int32), ("workers", c_int32), ("steps", c_int32), ("bytes", c_int32),
-                ("budget", c_double), ("seed", c_int64), ("tensor", c_char_p), ("peer", c_char_p), ("data", c_void_p)]
+    _fields_ = [("event", c_int32), ("index", c_int32), ("length", c_int32), ("workers", c_int32), ("rank", c_int32), ("steps", c_int32),
+                ("bytes", c_int32), ("budget", c_double), ("seed", c_int64), ("tensor", c_char_p), ("peer", c_char_p), ("data", c_void_p)]
 
 
 class Method(Sized):
@@ -211,6 +211,7 @@ FUNCTIONS: Any = {
     "dpwa_rank": (c_int32, [c_int64, POINTER(c_int32), POINTER(c_int32)]),
     "dpwa_samples": (c_int32, [c_int64, c_int32, c_int64, c_int32, POINTER(c_int32), POINTER(c_int32)]),
     "dpwa_status": (c_int32, [c_int64, POINTER(c_char_p)]),
+    "dpwa_block_names": (c_int32, [POINTER(c_char_p)]),
     "dpwa_block_anchor": (c_int32, [POINTER(c_float), c_int32]),
     "dpwa_block_set_anchor": (c_int32, [POINTER(c_float), c_int32]),
     "dpwa_block_add": (c_int32, [POINTER(c_float), c_int32]),

@@ -23,7 +23,7 @@ internal sealed record LaunchEnvironment
 
     public Func<string, string?> Variable { get; init; } = Environment.GetEnvironmentVariable;
 
-    public string Directory { get; init; } = Environment.CurrentDirectory;
+    public string Directory { get; init; } = WorkingDirectory.OrEmpty;
 
     /// <summary>
     /// The folder in which the program was started, if it has moved to a folder below since then, as Hydra does;

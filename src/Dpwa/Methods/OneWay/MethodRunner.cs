@@ -64,7 +64,7 @@ internal sealed class MethodRunner
         (_filter, _publisher) = (new(parts.Endpoint.Options.Policies.OutlierFilter, layout.Tensors.Length), new(parts));
         var random = new Random(parts.Endpoint.Peers.NextRandom(int.MaxValue));
         _schedule = new(Blocks, Math.Max(1, method.VisitInterval), first: random.Next(Blocks.Length));
-        _block = new(_pending, _filter, _publisher, random);
+        _block = new(_pending, _filter, _publisher, parts.Endpoint.Peers, random);
     }
 
     public Piece[] Blocks { get; }

@@ -21,7 +21,7 @@ internal sealed class EndedRuns(string folder, string scope)
     {
         string data = Environment.GetFolderPath(
             Environment.SpecialFolder.LocalApplicationData, Environment.SpecialFolderOption.DoNotVerify);
-        return data.Length == 0 ? null : new(Path.Combine(data, "dpwa", "ended"), $"{options.Cluster}\n{Environment.CurrentDirectory}");
+        return data.Length == 0 ? null : new(Path.Combine(data, "dpwa", "ended"), $"{options.Cluster}\n{WorkingDirectory.OrEmpty}");
     }
 
     /// <summary>Writes a marker for each absent worker.</summary>
