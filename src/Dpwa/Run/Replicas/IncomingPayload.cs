@@ -42,8 +42,12 @@ internal class IncomingPayload(Snapshot memory) : IPayloadSink, IDisposable
     /// <summary>Takes the parameters from memory instead of a connection.</summary>
     public void Read(IPayload source)
     {
-        foreach (Piece piece in memory.Layout.PiecesOf(Range))
-            IsFinite &= Read(piece.Within(Range), piece.Within(Range).In(source));
+        foreach (ref readonly Piece whole in memory.Layout.PiecesOf(Range))
+        {
+            Piece piece = whole.Within(Range);
+            IsFinite &= Read(piece, piece.In(source));
+        }
+
         FiniteCopy.Fence();
     }
 
