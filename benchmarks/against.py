@@ -4,7 +4,7 @@
 Two processes, each pinned to a core, exchange a model over TCP, TLS and shared memory (swap/Program.cs). The table shows the median
 ratio new / old, followed by both medians in milliseconds. The two versions alternate every few steps, because a machine's speed
 drifts, and are restarted for each run. Times are comparable only if each exchange sends the whole model, so the last column counts
-the measurements in which it did. Requires Linux and two idle cores.
+the measurements in which both did. Requires Linux and two idle cores.
 
     python3 benchmarks/against.py HEAD~1
 """
@@ -35,11 +35,11 @@ def build(tree):
     return tree / "benchmarks/swap/bin/Release/net10.0/Swap.dll"
 
 
-def start(stack, program, port, transport, size):
+def start(stack, program, port, transport, size, settings=""):
     """Starts two workers, and returns the one that measures."""
     configuration = stack.enter_context(tempfile.NamedTemporaryFile("w", suffix=".yaml"))
     workers = ", ".join(f"{{name: w{i}, host: 127.0.0.1, port: {port + i}}}" for i in (1, 2))
-    print(f"workers: [{workers}]\nmethod: ad-psgd\n{TRANSPORTS[transport]}", file=configuration, flush=True)
+    print(f"workers: [{workers}]\nmethod: ad-psgd\n{TRANSPORTS[transport]}\n{settings}", file=configuration, flush=True)
     peer = []
     for name, core in zip(("w2", "w1"), os.sched_getaffinity(0)):
         command = ["taskset", "-c", str(core), "dotnet", program, configuration.name, name, str(size), *peer]
@@ -59,11 +59,13 @@ def compare(old, new, transport, size):
     for run in range(options.runs):
         with ExitStack() as stack:
             programs = (old, new) if run % 2 else (new, old)
-            workers = {program: start(stack, program, 26600 + 2 * i, transport, size) for i, program in enumerate(programs)}
+            workers = {program: start(stack, program, 26600 + 2 * i, transport, size, options.old_settings * (program == old))
+                       for i, program in enumerate(programs)}
             for program in programs * options.pairs:
                 print(file=workers[program].stdin, flush=True)
                 runs[program].append([float(word) for word in read(workers[program]).split()])
-    *times, (_, allocated), (_, received) = zip(zip(*runs[old]), zip(*runs[new]))
+    *times, (_, allocated), both = zip(zip(*runs[old]), zip(*runs[new]))
+    received = list(map(min, *both))
     cells = [f"{median(n / o for o, n in zip(olds, news)):.2f} ({median(news):.3g} / {median(olds):.3g})" for olds, news in times]
     return [*cells, f"{median(allocated):.0f}", f"{sum(count >= size for count in received)} of {len(received)}"]
 
@@ -75,6 +77,7 @@ if __name__ == "__main__":
     parser.add_argument("--pairs", type=int, default=10, help="pairs of measurements per run")
     parser.add_argument("--megabytes", type=int, nargs="+", default=[45, 1])
     parser.add_argument("--transports", nargs="+", choices=TRANSPORTS, default=TRANSPORTS)
+    parser.add_argument("--old-settings", default="", help="a line of YAML for the earlier commit, such as to make it send whole models")
     options = parser.parse_args()
 
     with tempfile.TemporaryDirectory() as folder:

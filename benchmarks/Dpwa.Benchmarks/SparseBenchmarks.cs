@@ -1,5 +1,6 @@
 using System.Runtime.CompilerServices;
 using BenchmarkDotNet.Attributes;
+using Dpwa.Methods;
 using Dpwa.Methods.OneWay;
 using Dpwa.Methods.Sparse;
 using Dpwa.Run.Replicas;
@@ -46,7 +47,8 @@ public class SparseBenchmarks
         _blocks = [.. _model.Layout.Pieces.SelectMany(piece => piece.Cut(WeightBlock.MaxLength))];
         _messages = [.. _blocks.Select(block => MessageFor(block.Count, random))];
         (_anchor, _changes) = (_model.ToSnapshot(), new(_blocks.Length, long.MaxValue));
-        _block = new(_changes, new(isOn: true, _model.Layout.Tensors.Length), new(_worker.Worker.Parts.Model!.Parts), random);
+        MethodParts parts = _worker.Worker.Parts.Model!.Parts;
+        _block = new(_changes, new(isOn: true, _model.Layout.Tensors.Length), new(parts), parts.Endpoint.Peers, random);
         _method.Reset(_blocks.Length);
     }
 
