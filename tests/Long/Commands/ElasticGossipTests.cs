@@ -60,6 +60,7 @@ public sealed partial class ElasticGossipTests : IDisposable
         var start = new ProcessStartInfo("dotnet", ["run", "-c", "Release", .. build, "--project", Project, "--", mode])
         {
             WorkingDirectory = _folder.FullName,
+            UseShellExecute = false,
             RedirectStandardOutput = true,
         };
         using Process process = Process.Start(start)!;

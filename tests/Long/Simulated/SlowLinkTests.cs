@@ -77,7 +77,7 @@ public class SlowLinkTests
         RpcEndpoint asking = Inside.PartsOf(cluster[1].Dpwa).Endpoint;
         Response<ModelInfo>? pong = null;
 
-        asking.Start(async () => pong = await new Ping().SendAsync(asking, asking.Peers.Record(asking.Peers.Ids.Single())!));
+        asking.RunInBackground(async () => pong = await new Ping().SendAsync(asking, asking.Peers.Record(asking.Peers.Ids.Single())!));
         cluster.Cluster.Run(10 * StepTime);
 
         Assert.True(pong?.IsSuccess);
