@@ -49,6 +49,11 @@ def loss_of(net, inputs=None):
     return nn.functional.cross_entropy(net(inputs.to(net[0].bias)).float(), (inputs.sum(1) > 0).long().to(DEVICE))
 
 
+def unfreezing(net):
+    net.weight.requires_grad_(False)
+    return net, lambda: net.weight.requires_grad_().sum()
+
+
 class Curves(unittest.TestCase):
     def test_every_method_starts_from_the_same_weights_and_ends_with_one_model(self):
         curves = dpwa.simulate(quadratic, METHODS, duration=10, points=10, evaluate=square)
@@ -74,6 +79,12 @@ class Curves(unittest.TestCase):
         torch.manual_seed(99)
         self.assertEqual(first, run(1))
         self.assertNotEqual(first, run(2))
+
+    def test_an_evaluation_that_draws_random_numbers_does_not_change_the_training(self):
+        few, many = (dpwa.simulate(quadratic, ["sparse"], duration=2, points=points, evaluate=lambda _: numpy.random.rand())["sparse"]
+                     for points in (1, 5))
+
+        self.assertEqual(few.model.tolist(), many.model.tolist())
 
     def test_modules_of_any_dtype_learn_and_average_their_statistics(self):
         for dtype in torch.float32, torch.bfloat16:
@@ -150,6 +161,8 @@ class Mistakes(unittest.TestCase):
             (dpwa.ConfigurationError, "no_such_key", dict(config="no_such_key: 1")),
             (TypeError, "must return a model", dict(create_worker=lambda _: nn.Linear(1, 1))),
             (ValueError, "share their weights", dict(create_worker=lambda _, net=nn.Linear(1, 1): (net, float))),  # noqa: B008
+            (ValueError, "'weight' is trained", dict(create_worker=lambda _: unfreezing(nn.Linear(1, 1)))),
+            (TypeError, "list in rank order", dict(speeds={1: 0.5})),
             (ValueError, "differs", dict(create_worker=lambda worker: (nn.Linear(1, 1 + worker.rank), float))),
         ]:
             with self.subTest(text), self.assertRaisesRegex(error, text):

@@ -5,6 +5,7 @@ import abc
 import copy
 import ctypes
 import math
+import numbers
 from typing import TYPE_CHECKING, Any
 
 from ._native import abi, engine
@@ -27,6 +28,7 @@ class OneWayMethod(abc.ABC):
     intact. An exception in a call is raised again in your training loop, at the end of the current or the next step.
 
     Attributes:
+        name: The name that ``dpwa status`` shows. Workers average only if their names are equal. Default: the name of the class.
         visit_interval: The number of steps in which each block should be visited once. Dpwa takes longer if visits would slow
             training down; see :attr:`dpwa.WeightBlock.steps`. Default: 1.
         requires_common_model: Whether the method needs all workers to have nearly the same model. If so, a worker that is far
@@ -48,11 +50,11 @@ class OneWayMethod(abc.ABC):
 
     visit_interval: int = 1
     requires_common_model: bool = True
+    name: str = ""
 
-    @property
-    def name(self) -> str:
-        """The name that ``dpwa status`` shows. Workers average only if their names are equal. Default: the name of the class."""
-        return type(self).__name__
+    def __init_subclass__(cls, **options: Any) -> None:
+        super().__init_subclass__(**options)
+        cls.name = vars(cls).get("name", cls.__name__)
 
     def reset(self, blocks: int) -> None:  # noqa: B027 (a method without state needs none)
         """Resets the method's own state. It is called before all other calls, and whenever the model has been replaced.
@@ -180,6 +182,8 @@ class WeightBlock:
         Returns:
             ``False`` if that peer is not directly connected, so that the message is not sent.
         """
+        if not isinstance(peer, str):
+            raise TypeError(f"A peer must be a name, but got {peer!r}. For a rank, pass block.names[rank].")
         return self._send(abi.TO_NAMED, peer.encode(), message)
 
     def is_outlier(self, change: float) -> bool:
@@ -220,7 +224,7 @@ class MethodCallback(Callback):
         if not isinstance(method, OneWayMethod):
             advice = f"Pass {method.__name__}() instead of the class." if isinstance(method, type) else f"Got {type(method).__name__}."
             raise TypeError(f"A method must be a name, or an instance of a subclass of dpwa.OneWayMethod. {advice}")
-        if not (isinstance(method.visit_interval, int) and 1 <= method.visit_interval < 2 ** 31):
+        if not (isinstance(method.visit_interval, numbers.Integral) and 1 <= method.visit_interval < 2 ** 31):
             raise ValueError(f"The visit_interval of {method.name} must be a positive integer, but is {method.visit_interval!r}.")
         import numpy.random  # noqa: F401 (fails here if NumPy is missing, and not in a thread of the engine)
 

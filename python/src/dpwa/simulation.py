@@ -4,6 +4,7 @@ from __future__ import annotations
 import contextlib
 import ctypes
 import math
+import operator
 import random
 import sys
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -98,7 +99,8 @@ def simulate(create_worker: Callable[[SimulatedWorker], tuple[Any, Callable[[], 
     starts from the same weights. The global random number generators of Python, NumPy and PyTorch are seeded for each
     method and restored afterwards, so the same arguments give the same curves.
 
-    Unlike :func:`dpwa.join`, it neither shards your data nor scales your learning rate.
+    Unlike :func:`dpwa.join`, it does not shard your data, scale your learning rate, or repair your optimizer after a NaN. It
+    averages the parameters that are trainable from the start, and the running statistics.
 
     Args:
         create_worker: A function that takes a :class:`dpwa.SimulatedWorker`, and returns a new model and a function that
@@ -141,6 +143,9 @@ def simulate(create_worker: Callable[[SimulatedWorker], tuple[Any, Callable[[], 
     """
     if not (0 <= latency < 1e9 and (bandwidth is None or bandwidth > 0) and 0 < duration < 1e9 and 0 < step_time < 1e9 and points >= 1):
         raise ValueError("The duration, step_time, bandwidth and points must be positive, and the latency at least 0.")
+    if isinstance(speeds, Mapping) or not isinstance(config, (str, type(None))):
+        raise TypeError("speeds must be a list in rank order, and config must be YAML text.")
+    seed = operator.index(seed)
     periods = [abi.Outage(rank, is_pause, start, math.inf if end is None else end)
                for is_pause, listed in enumerate((outages, pauses)) for rank, start, end in listed]
     settings = dict(workers=workers, points=points, seed=seed, duration=duration, step_time=step_time, latency=latency,
@@ -198,7 +203,8 @@ class _Trainers(Callback):
             engine.pass_messages()
             self._last_evaluated = request.rank
             if self._evaluate:
-                request.value = _number(self._workers[request.rank][1].evaluate(self._evaluate))
+                with _seeded(request.seed):  # so that the number of points does not change the training
+                    request.value = _number(self._workers[request.rank][1].evaluate(self._evaluate))
         request.answer = abi.DONE
 
     def _start_worker(self, request: abi.Simulation) -> None:

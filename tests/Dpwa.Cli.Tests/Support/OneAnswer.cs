@@ -1,5 +1,6 @@
 using System.Net;
 using System.Net.Sockets;
+using Dpwa.Transport.Wire;
 
 namespace Dpwa.Cli.Tests.Support;
 
@@ -32,7 +33,7 @@ internal sealed class OneAnswer : IAsyncDisposable
             using TcpClient client = await _listener.AcceptTcpClientAsync();
             // Read the request first: closing a socket with unread data resets the connection, and the answer may be
             // lost.
-            await client.GetStream().ReadExactlyAsync(new byte[128]);
+            _ = await client.GetStream().ReadAtLeastAsync(new byte[4096], Envelope.Size);
             await client.GetStream().WriteAsync(answer);
         }
     }

@@ -45,7 +45,7 @@ public class SentenceTests
     private static readonly FailureKind[] OnTheirOwn =
     [
         FailureKind.None, FailureKind.Unreachable, FailureKind.ConnectTimedOut, FailureKind.NotShared, FailureKind.OtherModel,
-        FailureKind.NothingNewer, FailureKind.NoRoute,
+        FailureKind.NothingNewer, FailureKind.NoRoute, FailureKind.OtherMethod,
     ];
 
     public static TheoryData<FailureKind> Kinds => [.. Enum.GetValues<FailureKind>().Except(OnTheirOwn)];

@@ -32,14 +32,18 @@ public class TransportTests
         }
     }
 
+    /// <summary>
+    /// GoSGD covers large frames. Sparse gossip gets a small model, because it sends only a few weights per step if the system delays each
+    /// receipt by a whole step, as Wine does on one CPU.
+    /// </summary>
     [Theory]
-    [InlineData("sparse", false)]
-    [InlineData("sparse", true)]
-    [InlineData("gosgd", false)]
-    [InlineData("gosgd", true)]
-    public async Task A_one_way_method_carries_a_change_of_every_weight(string method, bool encrypts)
+    [InlineData("sparse", false, 5001)]
+    [InlineData("sparse", true, 5001)]
+    [InlineData("gosgd", false, Large)]
+    [InlineData("gosgd", true, Large)]
+    public async Task A_one_way_method_carries_a_change_of_every_weight(string method, bool encrypts, int length)
     {
-        float[][] models = [Filled(Large, 1), Filled(Large, 1)];
+        float[][] models = [Filled(length, 1), Filled(length, 1)];
         DpwaOptions options = Options(TransportChoice.Tcp, encrypts, method);
         await using var mesh = Mesh.Published(2, i => models[i], options);
         await Eventually.Is(() => Step(drift: 1e-4f) && !models[1].AsSpan().Contains(1), "every weight has moved");

@@ -100,7 +100,6 @@ public sealed class TorchCheckpointTests : IDisposable
         Assert.All(Enumerable.Range(0, set.Layout.Tensors.Length), i => Assert.All(set.Floats(i).ToArray(), v => Assert.Equal(3, v)));
     }
 
-    /// <summary>Does the same as the code in docs/slurm.md.</summary>
     [Theory]
     [InlineData(true, 2)]
     [InlineData(false, 1)]

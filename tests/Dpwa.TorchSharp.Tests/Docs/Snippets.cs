@@ -1,5 +1,4 @@
 using System.Diagnostics;
-using System.IO.Compression;
 using Microsoft.Extensions.Logging;
 using TorchSharp;
 using TorchSharp.Modules;
@@ -103,25 +102,6 @@ internal static class Snippets
         dpwa.FinalMerge().Save("model.dat", path => net.save(path));
     }
 
-    private static Tensor[] TorchSharpMnist()
-    {
-        Tensor inputs = Images("train-images-idx3-ubyte.gz"), labels = Labels("train-labels-idx1-ubyte.gz");
-        Tensor testImages = Images("t10k-images-idx3-ubyte.gz"), testLabels = Labels("t10k-labels-idx1-ubyte.gz");
-
-        static Tensor Images(string path) => Idx(path, 16).view(-1, 784).to(float32) / 255;
-        static Tensor Labels(string path) => Idx(path, 8).to(int64);
-
-        static Tensor Idx(string path, int header)
-        {
-            using var file = new GZipStream(File.OpenRead(path), CompressionMode.Decompress);
-            using var bytes = new MemoryStream();
-            file.CopyTo(bytes);
-            return tensor(bytes.ToArray()[header..]);
-        }
-
-        return [inputs, labels, testImages, testLabels];
-    }
-
     public static optim.Optimizer TorchSharpTiedWeights(nn.Module net)
     {
         var parameters = net.named_parameters().Where(p => p.name != "output.weight").Select(p => p.parameter);
@@ -129,33 +109,10 @@ internal static class Snippets
         return optimizer;
     }
 
-    private static void TorchSharpValidation(
-        DpwaTraining training, nn.Module<Tensor, Tensor> net, Tensor validationInputs, Tensor validationLabels)
-    {
-        net.eval();
-        using (NewDisposeScope())
-        using (no_grad())
-        {
-            Tensor loss = nn.functional.cross_entropy(net.forward(validationInputs), validationLabels);
-            Console.WriteLine($"rank {training.Rank}: validation loss {loss.item<float>():F4}");
-        }
-        net.train();
-    }
-
     private static DpwaOptions Configuration(ILoggerFactory loggers)
     {
         DpwaOptions options = DpwaOptions.Load("dpwa.yaml") with { Seed = 1, LoggerFactory = loggers };
         return options;
-    }
-
-    private static void TorchSharpTest(nn.Module<Tensor, Tensor> net, Tensor testImages, Tensor testLabels)
-    {
-        net.eval();
-        using (no_grad())
-        {
-            Tensor correct = net.forward(testImages).argmax(1).eq(testLabels);
-            Console.WriteLine($"test accuracy: {correct.to(float32).mean().item<float>():0.0 %}");
-        }
     }
 
     private static void SlurmStopSignal(DpwaTorchAdapter dpwa, IEnumerable<Tensor> batches)
@@ -175,12 +132,6 @@ internal static class Snippets
         using var dpwa = new DpwaTorchAdapter(net, worker);
     }
 
-    private static void SlurmCheckpoint(DpwaTorchAdapter dpwa, nn.Module net, OptimizerHelper optimizer, string checkpoint)
-    {
-        if (File.Exists(checkpoint))                // one file per worker
-            TorchCheckpoint.Load(checkpoint, net, optimizer, dpwa);
-    }
-
     private static async Task Checkpoint()
     {
         float[] x = new float[1_000];
@@ -194,23 +145,12 @@ internal static class Snippets
         DpwaCheckpoint.Save(checkpoint, connection, x);
     }
 
-    private static void TorchSharpOptions(nn.Module net, OptimizerHelper optimizer)
-    {
-        WorkerInfo worker = WorkerInfo.Find(options => options with { ExchangeEvery = 2 });
-        using var dpwa = new DpwaTorchAdapter(net, worker, new DpwaTorchOptions { Optimizer = optimizer });
-    }
-
     private static void Gpus(nn.Module net)
     {
         WorkerInfo worker = WorkerInfo.Find();
         net.to(new Device(DeviceType.CUDA, worker.LocalRank % cuda.device_count()));
         using var optimizer = optim.Adam(net.parameters());
         using var dpwa = new DpwaTorchAdapter(net, worker, new DpwaTorchOptions { Optimizer = optimizer });
-    }
-
-    private static void ByLabel(DpwaTorchAdapter dpwa, Tensor labels)
-    {
-        var samples = ShardedSampler.ByLabel(dpwa.Shard, labels.to(int32).data<int>().ToArray());
     }
 
     private static void TorchSharpFilter()

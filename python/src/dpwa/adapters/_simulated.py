@@ -72,6 +72,9 @@ class _Module(SimulatedModel):
 
     def store(self) -> None:
         live = self._live()
+        for name in (name for name, one in live.items() if name not in self._copies and one.requires_grad and one.numel()):
+            raise ValueError(f"The parameter '{name}' is trained, but the simulation does not average it. It must be a real "
+                             "floating-point tensor, and have requires_grad=True when create_worker returns.")
         for name, values in self._copies.items():
             values.copy_(live[name].data)
 
