@@ -113,7 +113,7 @@ public sealed class CheckTests : CommandTest
     private static byte[] Answer(double clock, byte? version)
     {
         var envelope =
-            new Envelope { Type = MessageType.Greeting, Cluster = Envelope.IdOf(""), Sender = Envelope.IdOf("broken"), Request = 1 };
+            new Envelope { Type = MessageType.Greeting, Cluster = Envelope.IdOf("ours"), Sender = Envelope.IdOf("broken"), Request = 1 };
         using var encoded = EncodedMessage.Of(envelope, sender: null, new Greeting("broken", clock));
         byte[] bytes = encoded.Bytes.ToArray();
         bytes[4] = version ?? bytes[4];

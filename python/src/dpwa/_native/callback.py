@@ -80,4 +80,5 @@ def _serve(request: Any, answer: Callable[[], Any], errors: list[BaseException],
             return
         except BaseException as error:
             if len(errors) < ATTEMPTS or not isinstance(error, Exception):
-                errors.append(error)
+                # Without this frame, because traceback.clear_frames() would close the generator.
+                errors.append(error.with_traceback(error.__traceback__ and error.__traceback__.tb_next))
