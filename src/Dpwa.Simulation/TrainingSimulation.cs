@@ -79,9 +79,7 @@ public sealed class TrainingSimulation
         StartTrainers();
     }
 
-    /// <summary>
-    /// The number of steps that the last worker has completed.
-    /// </summary>
+    /// <summary>The number of steps that the last worker has completed.</summary>
     public int Steps => _steps[^1];
 
     /// <summary>The virtual time since the start of the simulation.</summary>
