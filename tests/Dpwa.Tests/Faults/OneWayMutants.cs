@@ -55,7 +55,7 @@ internal static class OneWayMutants
         ["a push keeps its weight"] = ("gosgd", module =>
             EachResult(Method(module, typeof(GoSgd), "Push"), nameof(WeightBlock.SendToOne), 0)),
         ["a push goes to a peer without a stream"] = ("gosgd", module =>
-            EachResult(Method(module, typeof(Publisher), "DrawPeer"), "get_HasValue", 1)),
+            EachResult(Method(module, typeof(Publisher), "DrawPeer"), "IsConnected", 1)),
         ["the switch does not spread"] = ("auto", SwitchIsNotSent),
         ["a slow link goes unnoticed"] = ("auto", module =>
             Returns(Method(module, typeof(SlowSwapDetector), nameof(SlowSwapDetector.Swapped)), null)),
@@ -64,7 +64,7 @@ internal static class OneWayMutants
     };
 
     private static void SwitchIsNotSent(ModuleDefinition module) => After(
-        Method(module, typeof(Heartbeats), nameof(Heartbeats.Stamp)),
+        Method(module, typeof(Heartbeats), $"get_{nameof(Heartbeats.Stamp)}"),
         Loads("_hasSwitchedMethod"),
         Instruction.Create(OpCodes.Pop),
         Instruction.Create(OpCodes.Ldc_I4_0));
