@@ -1,3 +1,5 @@
+using System.Collections.Concurrent;
+using System.Runtime.InteropServices;
 using Dpwa.Tests.Support;
 
 namespace Dpwa.Tests.Exchange;
@@ -32,18 +34,29 @@ public class TransportTests
         }
     }
 
-    /// <summary>
-    /// GoSGD covers large frames. Sparse gossip gets a small model, because it sends only a few weights per step if the system delays each
-    /// receipt by a whole step, as Wine does on one CPU.
-    /// </summary>
+    /// <summary>The method ignores the budget, which depends on how promptly the system runs the threads.</summary>
     [Theory]
-    [InlineData("sparse", false, 5001)]
-    [InlineData("sparse", true, 5001)]
-    [InlineData("gosgd", false, Large)]
-    [InlineData("gosgd", true, Large)]
-    public async Task A_one_way_method_carries_a_change_of_every_weight(string method, bool encrypts, int length)
+    [InlineData(false)]
+    [InlineData(true)]
+    public async Task A_stream_carries_a_whole_model(bool encrypts)
     {
-        float[][] models = [Filled(length, 1), Filled(length, 1)];
+        float[][] models = [Filled(Large, 1), Filled(Large, 1)];
+        var arrived = new ConcurrentDictionary<int, int>();
+        DpwaOptions options = Options(TransportChoice.Tcp, encrypts, "auto") with { CustomMethod = () => new UntilArrived(arrived) };
+        await using var mesh = Mesh.Published(2, i => models[i], options);
+
+        await Eventually.Is(() => StepBoth(mesh, models) && arrived.Values.Sum() == Large, "every block has arrived");
+    }
+
+    /// <summary>The model is small, because little is sent if the system delays each receipt by a step, as Wine does on one CPU.</summary>
+    [Theory]
+    [InlineData("sparse", false)]
+    [InlineData("sparse", true)]
+    [InlineData("gosgd", false)]
+    [InlineData("gosgd", true)]
+    public async Task A_one_way_method_carries_a_change_of_every_weight(string method, bool encrypts)
+    {
+        float[][] models = [Filled(501, 1), Filled(501, 1)];
         DpwaOptions options = Options(TransportChoice.Tcp, encrypts, method);
         await using var mesh = Mesh.Published(2, i => models[i], options);
         await Eventually.Is(() => Step(drift: 1e-4f) && !models[1].AsSpan().Contains(1), "every weight has moved");
@@ -53,11 +66,7 @@ public class TransportTests
         {
             foreach (ref float value in models[0].AsSpan())
                 value += drift;
-            return mesh.Workers.Zip(models).All(pair =>
-            {
-                pair.First.UpdateSend(pair.Second, 1);
-                return !pair.First.UpdateWait(pair.Second, 1).ModelWasReplaced;
-            });
+            return StepBoth(mesh, models);
         }
     }
 
@@ -100,4 +109,27 @@ public class TransportTests
     }
 
     private static float[] Filled(int length, float value) => [.. Enumerable.Repeat(value, length)];
+
+    private static bool StepBoth(Mesh mesh, float[][] models) => mesh.Workers.Zip(models).All(pair =>
+    {
+        pair.First.UpdateSend(pair.Second, 1);
+        return !pair.First.UpdateWait(pair.Second, 1).ModelWasReplaced;
+    });
+
+    /// <summary>Sends each block until a peer has received it intact, and records its length then.</summary>
+    private sealed class UntilArrived(ConcurrentDictionary<int, int> arrived) : OneWayMethod
+    {
+        public override void Visit(WeightBlock block, ReadOnlySpan<float> weights)
+        {
+            if (!arrived.ContainsKey(block.Index))
+                block.SendToAll(MemoryMarshal.AsBytes(weights));
+        }
+
+        public override bool Receive(string peer, WeightBlock block, ReadOnlySpan<byte> message)
+        {
+            Assert.Equal(MemoryMarshal.AsBytes(block.Anchor), message);
+            arrived[block.Index] = block.Length;
+            return true;
+        }
+    }
 }
