@@ -5,7 +5,6 @@ import abc
 import copy
 import ctypes
 import math
-import numbers
 from typing import TYPE_CHECKING, Any
 
 from ._native import abi, engine
@@ -224,7 +223,7 @@ class MethodCallback(Callback):
         if not isinstance(method, OneWayMethod):
             advice = f"Pass {method.__name__}() instead of the class." if isinstance(method, type) else f"Got {type(method).__name__}."
             raise TypeError(f"A method must be a name, or an instance of a subclass of dpwa.OneWayMethod. {advice}")
-        if not (isinstance(method.visit_interval, numbers.Integral) and 1 <= method.visit_interval < 2 ** 31):
+        if not (hasattr(method.visit_interval, "__index__") and 1 <= method.visit_interval < 2 ** 31):
             raise ValueError(f"The visit_interval of {method.name} must be a positive integer, but is {method.visit_interval!r}.")
         import numpy.random  # noqa: F401 (fails here if NumPy is missing, and not in a thread of the engine)
 
