@@ -1,5 +1,3 @@
-using Dpwa.Cluster.Launchers;
-using Dpwa.Cluster.Rendezvous;
 using Dpwa.Configuration;
 using Dpwa.Simulation;
 using Dpwa.Tensors.Selection;

@@ -1,4 +1,3 @@
-using Dpwa.Configuration;
 using Dpwa.Simulation.Comparisons;
 using Dpwa.Simulation.Machines;
 

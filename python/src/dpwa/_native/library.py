@@ -9,6 +9,9 @@ from typing import NamedTuple
 
 from . import abi
 
+#: the endings of the names of the buffers that are averaged, as for DPWA_BUFFER in dpwa.h
+STATISTICS = ("running_mean", "running_var")
+
 
 class ModelTensor(NamedTuple):
     """The description of a model's tensor that is passed to the engine."""

@@ -7,6 +7,7 @@ from typing import Any, Callable
 
 import torch
 
+from .._native.library import STATISTICS
 from ._names import named_parameters, plain_name
 
 # The attributes in which the EMA classes of PyTorch, timm and ema-pytorch keep their copy of the model.
@@ -61,7 +62,7 @@ def _shadow(average: Any, index: int) -> torch.Tensor:
 def _statistics_of(average: Any) -> Iterator[tuple[str, Getter]]:
     if (module := module_of(average)) is not None:
         for name, _ in module.named_buffers():
-            if name.endswith(("running_mean", "running_var")):
+            if name.endswith(STATISTICS):
                 yield plain_name(module, name), functools.partial(module.get_buffer, name)
 
 

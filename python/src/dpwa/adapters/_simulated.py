@@ -6,9 +6,7 @@ from collections.abc import Mapping
 from typing import Any, Callable
 
 from .._native import abi
-from .._native.library import ModelTensor
-
-STATISTICS = ("running_mean", "running_var")
+from .._native.library import STATISTICS, ModelTensor
 
 
 class SimulatedModel:
@@ -72,9 +70,10 @@ class _Module(SimulatedModel):
 
     def store(self) -> None:
         live = self._live()
-        for name in (name for name, one in live.items() if name not in self._copies and one.requires_grad and one.numel()):
-            raise ValueError(f"The parameter '{name}' is trained, but the simulation does not average it. It must be a real "
-                             "floating-point tensor, and have requires_grad=True when create_worker returns.")
+        for name, tensor in live.items():
+            if name not in self._copies and tensor.requires_grad and tensor.numel():
+                raise ValueError(f"The parameter '{name}' is trained, but the simulation does not average it. It must be a real "
+                                 "floating-point tensor, and have requires_grad=True when create_worker returns.")
         for name, values in self._copies.items():
             values.copy_(live[name].data)
 

@@ -10,6 +10,7 @@ from typing import Any, Callable
 import torch
 
 from .._native.engine import LOGGER
+from .._native.library import STATISTICS
 
 # In this function, torch.distributed.checkpoint calls step() with lr=0 to create the optimizer state. That call is not
 # a training step.
@@ -65,7 +66,7 @@ class StepRates:
         """Makes further steps no-ops. Each one also restores the running statistics that the forward pass has changed."""
         self.is_frozen, self.frozen_steps = True, 0
         self._statistics = [(buffer, buffer.clone()) for name, buffer in model.named_buffers()
-                            if name.endswith(("running_mean", "running_var"))]
+                            if name.endswith(STATISTICS)]
 
     def remove(self) -> None:
         self._restore()

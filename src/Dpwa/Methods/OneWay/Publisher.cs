@@ -47,16 +47,24 @@ internal sealed class Publisher(MethodParts parts)
     /// <summary>The time since the last round of visits, without pauses of the training.</summary>
     private TimeSpan Interval => parts.Policies.Step * Math.Clamp(parts.Clock.Round - _last.Round, 1, 1000);
 
-    public void ToAll(int block, ReadOnlySpan<byte> message)
+    public void ToAll(int block, ReadOnlySpan<byte> message) => Queue(_toAll, block, message);
+
+    public bool ToOne(int block, ReadOnlySpan<byte> message)
     {
-        if (Append(_toAll, block, message) >= FullPacket)
-            Send(_toAll);
+        if ((_drawn ??= DrawPeer()) == 0)
+            return false;
+        Queue(PacketFor(_drawn.Value), block, message);
+        return true;
     }
 
-    public bool ToOne(int block, ReadOnlySpan<byte> message) => (_drawn ??= DrawPeer()) != 0 && To(_drawn.Value, block, message);
-
-    public bool To(string peer, int block, ReadOnlySpan<byte> message) =>
-        Envelope.IdOf(peer) is var id && IsConnected(id) && To(id, block, message);
+    public bool To(string peer, int block, ReadOnlySpan<byte> message)
+    {
+        ulong id = Envelope.IdOf(peer);
+        if (!IsConnected(id))
+            return false;
+        Queue(PacketFor(id), block, message);
+        return true;
+    }
 
     /// <summary>Sends the messages so far.</summary>
     public void Flush()
@@ -80,12 +88,10 @@ internal sealed class Publisher(MethodParts parts)
 
     private bool IsConnected(ulong peer) => Neighbors?.StateOf(peer).SendsSince is not null;
 
-    private bool To(ulong peer, int block, ReadOnlySpan<byte> message)
+    private void Queue(Packet packet, int block, ReadOnlySpan<byte> message)
     {
-        Packet packet = PacketFor(peer);
         if (Append(packet, block, message) >= FullPacket)
             Send(packet);
-        return true;
     }
 
     /// <summary>Reuses an empty packet, so that a method with one peer at a time needs only one buffer.</summary>
