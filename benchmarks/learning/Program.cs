@@ -19,8 +19,8 @@ using static TorchSharp.torch;
 
 string[] names =
 [
-    LinkTable.Name, BeforeAfterTable.Name, AdamTable.Name, IslandTable.Name, .. Table.All.Select(table => table.Name).Distinct(),
-    PolicyTable.Name,
+    LinkTable.Name, EndTable.Name, BeforeAfterTable.Name, AdamTable.Name, IslandTable.Name,
+    .. Table.All.Select(table => table.Name).Distinct(), PolicyTable.Name,
 ];
 Argument<string[]> chosen = new("tables") { Description = $"The tables: {string.Join(", ", names)}", DefaultValueFactory = _ => names };
 chosen.AcceptOnlyFromAmong(names);
@@ -61,13 +61,13 @@ Option<string[]> methods = new("--methods")
 methods.AcceptOnlyFromAmong([.. LinkTable.Methods.Union(DpwaMethods.Names)]);
 Option<string[]> rows = new("--rows")
 {
-    Description = "Table before-after: only the rows whose headings contain one of these words",
+    Description = "Tables end and before-after: only the rows whose headings contain one of these words",
     DefaultValueFactory = _ => [""],
     AllowMultipleArgumentsPerToken = true,
 };
 Option<bool> again = new("--again")
 {
-    Description = "Tables transformer, before-after, adam and islands: train Dpwa again, and replace its results",
+    Description = "Tables transformer, end, before-after, adam and islands: train Dpwa again, and replace its results",
 };
 Option<bool> check = new("--check") { Description = "Run a short training, and fail if gossip averaging needs more steps than it should" };
 
@@ -88,6 +88,8 @@ root.SetAction(parsed =>
     };
     if (parsed.GetValue(chosen)!.Contains(LinkTable.Name, StringComparer.Ordinal))
         Console.WriteLine(LinkTable.Run(study, parsed.GetValue(workers)!, parsed.GetValue(links)!, parsed.GetValue(methods)!));
+    if (parsed.GetValue(chosen)!.Contains(EndTable.Name, StringComparer.Ordinal))
+        Console.WriteLine(EndTable.Run(study, parsed.GetValue(rows)!));
     if (parsed.GetValue(chosen)!.Contains(BeforeAfterTable.Name, StringComparer.Ordinal))
         Console.WriteLine(BeforeAfterTable.Run(study, parsed.GetValue(rows)!, parsed.GetValue(methods)!));
     if (parsed.GetValue(chosen)!.Contains(AdamTable.Name, StringComparer.Ordinal))

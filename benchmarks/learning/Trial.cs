@@ -139,7 +139,7 @@ internal sealed record Trial(string Problem, int Workers)
         double worstAccuracy = copy.unbind().Skip(Diverges ? 1 : 0).Min(model => test.Accuracy(model));
         var worst = new Learned(FixedSteps, simulation.Time.TotalSeconds, worstAccuracy);
         simulation.FinalMerge();
-        using Tensor merged = models[^1].Copy();
+        using Tensor merged = models[0].Copy();
         return new(new(FixedSteps, simulation.Time.TotalSeconds, test.Accuracy(merged)), worst);
     }
 

@@ -5,9 +5,9 @@
 
 Four workers train nanoGPT's model for a CPU (0.8 M parameters, batches of 12 × 64 characters) on Tiny Shakespeare, which is FOLDER's
 input.txt. Each machine is a network namespace with 268 kbit/s in each direction and 10 ms of latency, so sending the float32 model takes
-128 steps. Every method trains for the time of 600 steps, and has a small grid of settings (settings.py). Dpwa's final merge and
-PostLocalSGD's last average come after that, and are reported. The curves show the first worker's own model, with one seed, on a
-fixed quarter of the validation set.
+128 steps. Every method trains for the time of 600 steps, and has a small grid of settings (settings.py). The clock runs from the
+command to the saved file. The speed-up is the time that one worker needs for the same loss, divided by that. DDP also runs on loopback, as
+the limit. The curves show the first worker's own model, with one seed, on a fixed quarter of the validation set.
 
 A forward and backward pass takes about 0.1 s, and is padded with sleep to 0.75 s, so that all workers fit on two cores. The optimizer and
 all communication come on top of that. DDP therefore cannot overlap its all-reduce with the backward pass, which could save it up to two
@@ -53,6 +53,8 @@ def launch(stack, run, network, folder, text):
             role = ["--join", token] if token else ["--invite", "--workers", WORKERS]
             command = [sys.executable, "-m", "dpwa", "run", "--no-pin", *role, "--local", WORKERS // len(network.machines),
                        "--address", f"{machine.address}:{PORT}", "--", *train]
+        elif run.method == "unlimited":
+            command, machine, variables = train, network.machines[0], {**variables, "RANK": str(i), "GLOO_SOCKET_IFNAME": "lo"}
         else:
             command, variables = train, {**variables, "RANK": str(i), "GLOO_SOCKET_IFNAME": DEVICE}
         with open(home / "log", "w") as log:
@@ -70,12 +72,17 @@ def launch(stack, run, network, folder, text):
 
 
 def measure(run, text):
-    """Makes a run, and returns its entry for results.json. Times are in seconds since the common start."""
+    """Makes a run, and returns its entry for results.json.
+
+    "start" is the seconds from the command to the first step of any worker, and the other times count from that step. "joined" is the
+    mean time of the workers' first steps, and "ended" is that of the saved file.
+    """
     machines = 1 if run.method == "alone" else 2 if run.layout == "2 + 2" else WORKERS
     folder, deadline = Path(tempfile.mkdtemp(prefix="slow-link-")), time.monotonic() + (2 * run.budget + 20 * CROSSING) * STEP
     print(f"{run.name}: started, with logs in {folder}", file=sys.stderr)
     with contextlib.ExitStack() as stack:
         network = Network(stack, [run.layout == "NAT" and i > 0 for i in range(machines)], BYTES_PER_SECOND, LATENCY)
+        launched = time.monotonic()
         processes = launch(stack, run, network, folder, text)
         while (codes := {process.poll() for process in processes}) != {0}:
             if codes - {0, None} or time.monotonic() > deadline:
@@ -83,12 +90,13 @@ def measure(run, text):
             if interrupted.wait(1):
                 raise KeyboardInterrupt
     workers = [json.loads(path.read_text()) for path in sorted(folder.glob("*.json"))]
-    if len({worker["checksum"] for worker in workers}) > 1:
-        raise RuntimeError(f"The workers ended with different models. See the logs in {folder}.")
+    print((folder / "machine1" / "log").read_text(), end="", file=sys.stderr)
     shutil.rmtree(folder)
-    trained, ended = (max(worker[key] for worker in workers) for key in ("trained", "ended"))
-    sent = [(when - workers[0]["started"], size) for when, size in network.sent]
-    return {"trained": round(trained, 1), "ended": round(ended, 1), "step": round(max(worker["step"] for worker in workers), 3),
+    started, ended = workers[0]["started"], workers[0]["ended"]
+    trained, joined = max(worker["trained"] for worker in workers), sum(worker["first_step"] for worker in workers) / len(workers)
+    sent = [(when - started, size) for when, size in network.sent]
+    return {"start": round(started - launched, 1), "joined": round(joined - started, 1),
+            "trained": round(trained, 1), "ended": round(ended, 1), "step": round(max(worker["step"] for worker in workers), 3),
             "updates": workers[0]["updates"], "samples": BATCH * sum(worker["steps"] for worker in workers),
             "bytes_in_training": sum(size for when, size in sent if 0 < when <= trained),
             "bytes_in_merge": sum(size for when, size in sent if trained < when <= ended), "curve": workers[0]["curve"]}

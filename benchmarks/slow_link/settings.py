@@ -33,7 +33,10 @@ class Run(NamedTuple):
 
 RUNS = [
     *(Run("alone", lr) for lr in (0.001, 0.002, 0.004, 0.008, 0.016)),
-    *(Run("alone", lr, budget=2 * BUDGET) for lr in (0.002, 0.008)),  # A single worker could keep training while the others merge.
+    Run("alone", 0.008, budget=3 * BUDGET // 2),  # The speed-ups are read off between these lengths.
+    *(Run("alone", lr, budget=2 * BUDGET) for lr in (0.002, 0.004, 0.008)),
+    *(Run("alone", lr, budget=4 * BUDGET) for lr in (0.004, 0.008)),
+    *(Run("unlimited", lr) for lr in (0.004, 0.008)),
     Run("ddp", 0.001, accumulation=8),
     Run("ddp", 0.003, accumulation=8),
     Run("ddp", 0.001, accumulation=40),
@@ -44,7 +47,6 @@ RUNS = [
     *(Run("localsgd", 0.002, averages=averages) for averages in (1, 2, 3)),
     *(Run("localsgd", 0.008, averages=averages) for averages in (1, 3)),
     Run("dpwa", 0.004),
-    Run("dpwa", 0.008),
     Run("dpwa", 0.004, layout="2 + 2"),
     Run("dpwa", 0.004, layout="NAT"),
 ]

@@ -16,6 +16,7 @@ from torch.distributed.algorithms.model_averaging.averagers import PeriodicModel
 from torch.distributed.optim import PostLocalSGDOptimizer
 
 LAYERS, WIDTH, HEADS, VOCABULARY = 4, 128, 4, 65
+MODEL = "model.pt"
 WARMUP = 0.1  #: share of the schedule
 USABLE = 0.98  #: the share of the budget that a fixed number of steps may fill, because the optimizer takes time too
 ALL_REDUCE = 1.08 * 2 * (WORKERS - 1) / WORKERS * CROSSING  #: the steps that a ring all-reduce of the model takes, with headers
@@ -66,10 +67,11 @@ class Worker:
         self.overrun = 0.0  #: seconds by which earlier steps were too slow, and which the next ones make up for
 
     def start(self):
-        """Starts the clock when all workers are ready."""
-        self.store.set(f"ready {self.rank}", "")
-        self.store.wait([f"ready {rank}" for rank in range(self.world_size)])
-        self.started = self.common_time("start")
+        """Starts the clock of the training. The ranks of a process group begin together, and Dpwa's workers wait for nobody."""
+        if dist.is_initialized():
+            self.store.set(f"ready {self.rank}", "")
+            self.store.wait([f"ready {rank}" for rank in range(self.world_size)])
+        self.started, self.first_step = self.common_time("start"), time.monotonic()
         self.snapshots.append((0.0, self._weights()))
 
     def common_time(self, event):
@@ -78,7 +80,9 @@ class Worker:
 
     def backward(self, model, accumulation=1):
         self._step_began = time.monotonic()
-        (model(self.training_set[torch.randint(len(self.training_set), (BATCH,), generator=self.random)]) / accumulation).backward()
+        loss = model(self.training_set[torch.randint(len(self.training_set), (BATCH,), generator=self.random)])
+        (loss / accumulation).backward()
+        return loss.item()
 
     def pad(self):
         """Sleeps for the rest of the step. Communication comes after this, so the padding never hides it."""
@@ -103,14 +107,16 @@ class Worker:
         if self.ended - self.snapshots[-1][0] > interval:
             self.snapshots.append((self.ended, self._weights()))
 
+    def save(self, path):
+        torch.save(self._weights(), path)
+        self.ended = time.monotonic() - self.started
+
     def report(self):
-        """Returns the measurements. The first worker evaluates its snapshots now, so that this takes no training time."""
-        ends_with_average = self.run.method in ("localsgd", "dpwa")
-        snapshots = dict([*self.snapshots, *[self._before_update] * ends_with_average, (self.ended, self._weights())])
-        return {"started": self.started, "trained": self._before_update[0] if ends_with_average else self.ended, "ended": self.ended,
+        """Returns the measurements. The first worker evaluates its snapshots and its file now, so that this takes no training time."""
+        snapshots = dict([*self.snapshots, self._before_update, (self.ended, torch.load(MODEL))]) if self.rank == 0 else {}
+        return {"started": self.started, "first_step": self.first_step, "trained": self._before_update[0], "ended": self.ended,
                 "steps": len(self.step_times), "updates": self.updates, "step": sum(self.step_times) / len(self.step_times),
-                "checksum": self._weights().double().sum().item(),
-                "curve": [(round(when, 1), round(self._loss(snapshots[when]), 4)) for when in sorted(snapshots) if self.rank == 0]}
+                "curve": [(round(when, 1), round(self._loss(snapshots[when]), 4)) for when in sorted(snapshots)]}
 
     def _weights(self):
         return nn.utils.parameters_to_vector(self.model.parameters()).detach()
@@ -169,6 +175,10 @@ def ddp(worker):
     train_synchronously(worker, distribute(worker, None, default_hooks.fp16_compress_hook))
 
 
+def unlimited(worker):
+    train_synchronously(worker, distribute(worker, None, default_hooks.allreduce_hook))
+
+
 def powersgd(worker):
     # PyTorch insists on two uncompressed updates, because DDP rebuilds its buckets after the first. They take a third of this short
     # budget, but would not matter in a long run. So most runs skip them, which is safe because our DDP keeps its buckets.
@@ -198,9 +208,10 @@ def gossip(worker):
     with dpwa.Training(worker.model, worker.optimizer, int(USABLE * worker.run.budget), scheduler=schedule) as training:
         worker.start()
         while not training.done:
-            worker.backward(worker.model)
+            training.loss = worker.backward(worker.model)
             worker.pad()
             worker.update(worker.optimizer)  # The last one includes the final merge.
+        training.finish().save(MODEL, worker.save)
 
 
 def main(run, folder, text):
@@ -213,7 +224,9 @@ def main(run, folder, text):
     else:
         rank = int(os.environ["RANK"])
     worker = Worker(run, folder, text, rank)
-    {"alone": alone, "ddp": ddp, "powersgd": powersgd, "localsgd": localsgd, "dpwa": gossip}[run.method](worker)
+    {"alone": alone, "ddp": ddp, "unlimited": unlimited, "powersgd": powersgd, "localsgd": localsgd, "dpwa": gossip}[run.method](worker)
+    if rank == 0 and run.method != "dpwa":
+        worker.save(MODEL)
     (folder / f"{rank}.json").write_text(json.dumps(worker.report()))
     if dist.is_initialized():
         dist.barrier()  # A rank that exits takes its unsent data with it.

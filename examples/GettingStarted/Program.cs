@@ -28,7 +28,7 @@ foreach (int epoch in training.Epochs)
     }
 }
 
-// All workers now have the same model. One of them saves it.
+// The models are now merged. One worker saves the result.
 training.Finish().Save("model.dat", path => net.save(path));
 
 Tensor predictions = net.forward(inputs).argmax(1);

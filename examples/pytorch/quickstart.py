@@ -38,7 +38,7 @@ for epoch in range(loader.training.epoch, EPOCHS):
         losses.append(loss.item())
     print(f"Epoch {epoch + 1}: {len(losses)} batches, loss {sum(losses) / len(losses):.3f}")
 
-# All workers now have the same model, and one of them saves it.
+# The models are now merged, and one worker saves the result.
 result = loader.finish()
 result.save("model.pt", lambda path: torch.save(model.state_dict(), path))
 

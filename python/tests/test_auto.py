@@ -71,6 +71,26 @@ class Unchanged(InFolder):
             self.assertEqual(1, run.returncode)
             self.assertIn("never joined the run", run.stdout)
 
+    def test_workers_build_their_model_with_one_seed_and_train_with_their_own(self):
+        program = """if True:
+            import json, os, random, sys, numpy, torch
+            from dpwa.adapters.numpy import DpwaNumpyAdapter
+            if sys.argv[1:]:
+                numpy.random.seed(0)
+            draw = lambda: [torch.rand(1).item(), random.random(), numpy.random.rand()]
+            building = draw()
+            with DpwaNumpyAdapter(numpy.zeros(1, "f4")), open(os.environ["DPWA_NAME"], "w") as file:
+                json.dump(building + draw(), file)"""
+
+        def equal_draws(*arguments, **variables):
+            run = self.launch("-c", program, *arguments, **variables)
+            self.assertEqual(0, run.returncode, run.stdout)
+            return [one == other for one, other in zip(*(json.loads((self.folder / name).read_text()) for name in ("w1", "w2")))]
+
+        self.assertEqual([True] * 3 + [False] * 3, equal_draws())
+        self.assertEqual([True] * 3 + [False, False, True], equal_draws("with its own seed for NumPy"))
+        self.assertEqual([False] * 6, equal_draws(DPWA_COMMON_SEED="0"))
+
     def test_an_invalid_option_is_an_error(self):
         with mock.patch.dict(os.environ, DPWA_SCALE_LR="0", DPWA_INCLUDE="a.*, b"):
             self.assertEqual({"scale_lr": False, "include": ["a.*", "b"]}, auto.options())

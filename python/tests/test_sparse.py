@@ -13,7 +13,8 @@ from dpwa.adapters._updates import Update, apply_updates
 from dpwa.adapters.pytorch import DpwaPyTorchAdapter
 
 DTYPES = torch.float32, torch.float64, torch.bfloat16, torch.float16
-SPARSE, MOST_STEPS = "method: sparse\ntransport: tcp\ntimeout_ms: 60000\npolicies: {outlier_filter: false}\n", 100_000
+MOST_STEPS = 100_000
+SPARSE = "method: sparse\nfinal_model: all\ntransport: tcp\ntimeout_ms: 60000\npolicies: {outlier_filter: false}\n"
 
 
 def random_update(tensor, start=0):
@@ -108,7 +109,7 @@ class Pairs(unittest.TestCase):
         self.assertEqual(*([one.tolist() for one in net] for net in nets))
         self.assertGreater(min(share.bytes_sent for share in shares), 2 * signs.numel())
 
-    def test_statistics_are_averaged_during_training_and_moving_averages_only_at_the_end(self):
+    def test_statistics_are_averaged_during_training_and_moving_averages_are_those_of_the_saver(self):
         nets = [nn.BatchNorm1d(5000).to(DEVICE) for _ in range(2)]
         averages = [types.SimpleNamespace(shadow_params=[torch.zeros_like(one) for one in net.parameters()]) for net in nets]
         self.join(nets, averages=[[one] for one in averages])
@@ -123,8 +124,10 @@ class Pairs(unittest.TestCase):
 
         self.assertLessEqual(nets[0].running_var.max(), 3)
         self.assertEqual([{0}, {2 * steps}], [set(one.shadow_params[0].tolist()) for one in averages])
+        for worker in self.workers * 50:  # after steps without a connection, the merge would be dense
+            worker.step()
         self.merge()
-        self.assertEqual([{steps}] * 2, [set(one.shadow_params[0].tolist()) for one in averages])
+        self.assertEqual([{0}] * 2, [set(one.shadow_params[0].tolist()) for one in averages])
 
     def test_a_large_model_uses_sparse_gossip_by_default(self):
         nets = [nn.ParameterList([torch.zeros(13_000_000, device=DEVICE)]) for _ in range(2)]

@@ -54,6 +54,14 @@ internal static unsafe partial class Exports
         return Status.Ok;
     });
 
+    [UnmanagedCallersOnly(EntryPoint = "dpwa_take_final_model")]
+    public static Status TakeFinalModel(long worker, TensorMemory* tensors, int count, int maxWait) => Call(worker, tensors, count, own =>
+        !own.Memory.IsAvailable ? Status.Tensors : own.Worker.TryTakeFinalModel(Limit(maxWait)) ? Status.Ok : Status.Pending);
+
+    [UnmanagedCallersOnly(EntryPoint = "dpwa_linger")]
+    public static Status Linger(long worker, int maxWait) =>
+        Caught(() => NativeWorker.Of(worker).Worker.TryLinger(Limit(maxWait)) ? Status.Ok : Status.Pending);
+
     [UnmanagedCallersOnly(EntryPoint = "dpwa_temporary_path")]
     public static Status TemporaryPath(long merge, byte* path, byte** temporary) => Call(() =>
     {

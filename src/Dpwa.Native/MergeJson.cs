@@ -11,6 +11,7 @@ internal static class MergeJson
         ["merged"] = result.Merged,
         ["missing"] = new JsonArray([.. result.Missing.Select(name => JsonValue.Create(name))]),
         ["saves"] = result.Saves,
+        ["has_final_model"] = result.HasFinalModel,
         ["summary"] = Of(result.Summary),
     }.ToJsonString();
 
@@ -25,6 +26,9 @@ internal static class MergeJson
         ["why_coverage_is_unknown"] = summary.WhyCoverageIsUnknown,
         ["samples_read_twice"] = summary.SamplesReadTwice,
         ["merge_time"] = summary.MergeTime.TotalSeconds,
+        ["duration"] = summary.Duration.TotalSeconds,
+        ["loss"] = summary.Loss,
+        ["relative_throughput"] = summary.RelativeThroughput,
         ["workers"] = new JsonArray([.. summary.Workers.Select(Of)]),
         ["saved_by"] = summary.SavedBy,
         ["saved_to"] = summary.SavedTo,
@@ -38,6 +42,8 @@ internal static class MergeJson
         ["samples"] = share.Samples,
         ["contribution"] = NameOf(share.Contribution),
         ["bytes_sent"] = share.BytesSent,
+        ["host"] = share.Host,
+        ["idle_time"] = share.IdleTime.TotalSeconds,
     };
 
     private static string NameOf<T>(T value)

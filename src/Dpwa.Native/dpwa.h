@@ -19,7 +19,7 @@
 extern "C" {
 #endif
 
-#define DPWA_ABI 12
+#define DPWA_ABI 13
 
 enum dpwa_status {
   DPWA_OK = 0,
@@ -485,7 +485,8 @@ int32_t dpwa_final_merge(int64_t worker, const dpwa_memory *tensors, int32_t cou
                          int32_t is_leaving, int32_t max_wait_ms, int64_t *merge);
 
 /* Returns the result of a merge as JSON, without blocking. "merged" is the number of other workers in the average,
- * "missing" lists the workers that are not in it, "saves" is true in the one worker that saves the model, and "summary"
+ * "missing" lists the workers that are not in it, "saves" is true in the one worker that saves the model,
+ * "has_final_model" is false in a worker that has kept its own weights, and "summary"
  * has the statistics of the run, with a readable report in "text". */
 int32_t dpwa_merge_result(int64_t merge, const char **json);
 
@@ -496,6 +497,14 @@ int32_t dpwa_begin_save(int64_t merge, const char *path);
 /* Waits until another worker has confirmed the save (*is_due is 0), or until this worker must write it (1). That is
  * the case at once in the elected worker, and in the next one if that fails, exits or takes more than ten minutes. */
 int32_t dpwa_await_saver(int64_t merge, int32_t max_wait_ms, int32_t *is_due);
+
+/* Call it before a save that is due if "has_final_model" is false. The worker then computes the final model in place of
+ * the one that has failed, and writes it to the tensors, unless you have changed them since dpwa_final_merge. */
+int32_t dpwa_take_final_model(int64_t worker, const dpwa_memory *tensors, int32_t count, int32_t max_wait_ms);
+
+/* Waits while peers still need this worker for the final model. dpwa_close does that without a limit, unless you have
+ * called this function since the merge. */
+int32_t dpwa_linger(int64_t worker, int32_t max_wait_ms);
 
 /* Returns a temporary path next to path, to which you write the model first. */
 int32_t dpwa_temporary_path(int64_t merge, const char *path, const char **temporary);

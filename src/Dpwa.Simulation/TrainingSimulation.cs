@@ -88,6 +88,12 @@ public sealed class TrainingSimulation
     /// <summary>The number of bytes that all workers have sent to other machines.</summary>
     public long BytesSent => _cluster?.Network.BytesBetweenHosts ?? (long)_allReduceBytes;
 
+    /// <summary>The workers and their network; null in synchronous training.</summary>
+    internal VirtualCluster? Cluster => _cluster;
+
+    /// <summary>The time at which the last final merge has returned in the worker that saves.</summary>
+    internal TimeSpan SavedAt { get; private set; }
+
     /// <summary>The ranks of the workers that have not been killed.</summary>
     internal IEnumerable<int> Running => Enumerable.Range(0, _trainers.Length).Where(worker => _trainers[worker] is not null);
 
@@ -242,7 +248,7 @@ public sealed class TrainingSimulation
         if (trainer is null)
             return;
         DpwaOptions options = simulated.Worker.Endpoint.Options;
-        if (isLate && options.Bootstrap != BootstrapSource.None)
+        if ((isLate || simulated.Steps.Merge.OtherSaver is not null) && options.Bootstrap != BootstrapSource.None)
         {
             trainer.Parameters.Load();
             await simulated.Steps.JoinAsync(options.Timeout, isOptional: true, simulated.Wait, NoLimit).ConfigureAwait(false);
@@ -272,6 +278,8 @@ public sealed class TrainingSimulation
         trainer.Parameters.Load();
         _merged![worker] = await simulated.Steps.MergeAsync(new(Wait: null), simulated.Wait, NoLimit).ConfigureAwait(false);
         trainer.Parameters.Store();
+        if (_merged[worker]!.Saves)
+            SavedAt = Time;
     }
 
     private void StepTogether()

@@ -383,7 +383,8 @@ public sealed class DpwaTorchAdapter : IDisposable, IAsyncDisposable
     /// <remarks>
     /// Call this method once on every worker, after the last <see cref="UpdateWait"/>. It waits for workers that are still
     /// training, but not for failed ones. Stale models and outliers are left out of the mean. If this worker's model cannot
-    /// be merged because it is not finite, the worker keeps it and logs the reason.
+    /// be merged because it is not finite, the worker keeps it and logs the reason. With sparse gossip, only the worker that saves
+    /// may get the final model; see <see cref="MergeResult.HasFinalModel"/>.
     /// </remarks>
     /// <param name="loss">The last loss. It does not affect the result.</param>
     /// <param name="wait">

@@ -166,6 +166,12 @@ public sealed record DpwaOptions
     /// </summary>
     public BootstrapSource Bootstrap { get; init; } = BootstrapSource.Peer;
 
+    /// <summary>
+    /// Specifies which workers get the final model with sparse gossip (<c>final_model</c>). With other methods, all do. The default is
+    /// <see cref="FinalModelScope.Auto"/>.
+    /// </summary>
+    public FinalModelScope FinalModel { get; init; }
+
     /// <summary>Enables or disables the worker's automatic decisions (<c>policies</c>). All are enabled by default.</summary>
     public PolicyOptions Policies { get; init; } = new();
 

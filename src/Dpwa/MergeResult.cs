@@ -15,26 +15,36 @@ namespace Dpwa;
 /// </example>
 public sealed class MergeResult(int merged, IReadOnlyList<string> missing)
 {
-    private readonly RunSummary _summary = new() { Outcome = RunOutcome.Finished };
+    private RunSummary _summary = new() { Outcome = RunOutcome.Finished };
 
-    /// <summary>The number of other workers whose models are in the mean. All models have the same weight.</summary>
+    /// <summary>The number of other workers whose work is in the final model.</summary>
     public int Merged => merged;
 
     /// <summary>The names of the workers whose models are not in the mean. <see cref="Summary"/> gives the reasons.</summary>
     public IReadOnlyList<string> Missing => missing;
 
+    /// <summary>Whether this worker's weights are the final model.</summary>
+    /// <remarks>
+    /// With sparse gossip and shared data, that is true only in the worker that saves, and the others keep their own, nearly equal
+    /// weights. To change that, set <see cref="DpwaOptions.FinalModel"/>.
+    /// </remarks>
+    public bool HasFinalModel { get; internal set; } = true;
+
     /// <summary>The summary of the run. It includes the worker that saves the model and the path, once they are known.</summary>
     public RunSummary Summary
     {
         get => Saving?.Saver is var (worker, path) ? _summary with { SavedBy = worker, SavedTo = path } : _summary;
-        internal init => _summary = value;
+        internal set => _summary = value;
     }
 
-    /// <summary>Whether this worker has been elected to save the model: it is the live worker with the lowest rank that has it.</summary>
+    /// <summary>Whether this worker has been elected to save the model: it is the live worker with the lowest rank.</summary>
     internal bool Saves => Saving?.Saves ?? false;
 
-    /// <summary>This worker's part in the saving; null if it does not have the final model.</summary>
+    /// <summary>This worker's part in the saving; null if the run has ended without it.</summary>
     internal Saving? Saving { get; init; }
+
+    /// <summary>Gives this worker the final model before it saves in place of another.</summary>
+    internal Action? TakeFinalModel { get; set; }
 
     /// <summary>Saves the final model on one worker. Call it on every worker, before you dispose the connection.</summary>
     /// <remarks>
@@ -59,6 +69,8 @@ public sealed class MergeResult(int merged, IReadOnlyList<string> missing)
             return null;
         try
         {
+            if (!HasFinalModel)
+                TakeFinalModel?.Invoke();
             string temporary = saving.TemporaryFor(path);
             Directory.CreateDirectory(Path.GetDirectoryName(temporary)!);
             write(temporary);

@@ -72,6 +72,9 @@ public sealed class ParameterLayout : IEquatable<ParameterLayout>
     /// <summary>The pieces in which a model of this layout is processed.</summary>
     internal ImmutableArray<Piece> Pieces => field.IsDefault ? field = Piece.Of(this) : field;
 
+    /// <summary>The pieces, cut into the blocks of one-way methods and of the final merge.</summary>
+    internal Piece[] Blocks => field ??= [.. Pieces.SelectMany(piece => piece.Cut(WeightBlock.MaxLength))];
+
     /// <summary>The largest piece, in bytes: a multiple of 64. The default fits into the second-level cache.</summary>
     internal int PieceSize { get; init; } = 256 * 1024;
 

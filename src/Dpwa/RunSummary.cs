@@ -1,5 +1,4 @@
-using System.Globalization;
-using System.Text;
+using Dpwa.Run.Ending;
 
 namespace Dpwa;
 
@@ -57,6 +56,12 @@ public enum Contribution
     /// The worker fell silent without exiting. If only its network failed, it may have finished the run too, and saved its own model.
     /// </summary>
     Silent,
+
+    /// <summary>
+    /// With sparse gossip, the updates that the worker has published are included, but not its last residual. The final merge takes only
+    /// those of a few workers.
+    /// </summary>
+    Published,
 }
 
 /// <summary>
@@ -81,6 +86,16 @@ public sealed record WorkerShare(string Name, long Steps, long Samples, Contribu
     /// memory and the overhead of TCP and TLS are not included.
     /// </summary>
     public long BytesSent { get; init; }
+
+    /// <summary>The name of the worker's machine, or an empty string if it is not known.</summary>
+    public string Host { get; init; } = "";
+
+    /// <summary>
+    /// The part of <see cref="RunSummary.Duration"/> outside the worker's training loop: its start, its end and any absence.
+    /// </summary>
+    public TimeSpan IdleTime { get; init; }
+
+    internal bool IsMissing => Contribution is not (Contribution.Merged or Contribution.Published);
 }
 
 /// <summary>
@@ -91,9 +106,6 @@ public sealed record WorkerShare(string Name, long Steps, long Samples, Contribu
 /// </remarks>
 public sealed record RunSummary
 {
-    /// <summary>The maximum number of workers that <see cref="ToString"/> lists.</summary>
-    private const int MaxListed = 16;
-
     /// <summary>The outcome of the run.</summary>
     public RunOutcome Outcome { get; init; }
 
@@ -129,6 +141,22 @@ public sealed record RunSummary
 
     /// <summary>The time that this worker has spent in the final merge after all workers had finished training.</summary>
     public TimeSpan MergeTime { get; init; }
+
+    /// <summary>
+    /// The time from the start of the first worker to the final model. Under <c>dpwa run</c>, it includes the start of the program. After
+    /// a resume, it includes the time up to the checkpoint.
+    /// </summary>
+    public TimeSpan Duration { get; init; }
+
+    /// <summary>The mean training loss of the last 32 or more steps of all workers, or null if it is not known.</summary>
+    public double? Loss { get; init; }
+
+    /// <summary>
+    /// The run's useful samples per second over its <see cref="Duration"/>, divided by those of its fastest worker while that trained,
+    /// or null if it is not known. Samples that were read twice count once.
+    /// </summary>
+    /// <remarks>This is throughput. Several workers usually need more samples than one to reach the same loss.</remarks>
+    public double? RelativeThroughput { get; init; }
 
     /// <summary>The work of each worker, in rank order. Step and sample counts are available for at most 128 workers.</summary>
     public IReadOnlyList<WorkerShare> Workers { get; init; } = [];
@@ -167,103 +195,22 @@ public sealed record RunSummary
 
     /// <summary>The warning that a silent worker may have saved another model; null if no worker is silent.</summary>
     internal string? SilenceWarning =>
-        Workers.Where(worker => worker.Contribution == Contribution.Silent).Take(MaxListed).Select(worker => worker.Name).ToArray()
+        Workers.Where(worker => worker.Contribution == Contribution.Silent).Select(worker => worker.Name).ToArray()
             is { Length: > 0 } names
-            ? $"If only the network has failed, {string.Join(", ", names)} may have finished the run too, and saved a different model."
+            ? $"If only the network has failed, {SummaryText.List(names)} may have finished the run too, and saved a different model."
             : null;
 
-    private long Unattributed => SamplesRead - Workers.Sum(worker => worker.Samples);
+    /// <summary>Whether the workers other than the saver keep their own weights.</summary>
+    internal bool IsOnlyInSaver { get; init; }
 
     private string WhyIncomplete =>
         HasLostOwnData ? "the data of the missing workers was not fully read"
         : HasLostFinalModel ? "the workers that held the complete model exited before they could send it"
         : "all remaining workers left their training loops or were shut down";
 
-    private string AtProgress => PlannedSamples == 0 ? "" : Text(
+    private string AtProgress => PlannedSamples == 0 ? "" : FormattableString.Invariant(
         $" at {Math.Floor(100.0 * SamplesRead / PlannedSamples)} % of the planned training");
 
     /// <summary>Returns the summary as multi-line text, as it appears in the log.</summary>
-    public override string ToString()
-    {
-        var text = new StringBuilder(Headline);
-        if (Outcome is RunOutcome.Left or RunOutcome.AlreadyEnded)
-            return text.ToString();
-        AppendSamples(text);
-
-        AppendWorkers(text);
-        AppendUnattributed(text);
-        if (MergeTime.TotalSeconds >= 10)
-            text.Append(Text($"\n  The final merge took {MergeTime.TotalSeconds:N0} s."));
-        if (SavedBy is not null)
-            text.Append($"\n  {SavedBy} " + (SavedTo is null ? "saves the final model." : $"has saved the final model to {SavedTo}"));
-        return text.Append(SilenceWarning is null ? "" : $"\n  {SilenceWarning}").ToString();
-    }
-
-    private static string Text(FormattableString text) => text.ToString(CultureInfo.InvariantCulture);
-
-    private static string Counted(long count, string unit) => Text($"{count:N0} {unit}{(count == 1 ? ' ' : 's')}");
-
-    private static string Sent(long bytes) => bytes < 1e9 ? Text($"{bytes / 1e6:0.0} MB sent") : Text($"{bytes / 1e9:N1} GB sent");
-
-    private static string InWords(Contribution contribution) => contribution switch
-    {
-        Contribution.Merged => "included in the final model",
-        Contribution.Gone => "exited before the end",
-        Contribution.NotCollected => "left out: still training or unreachable",
-        Contribution.Stale => "left out: its weights were stale",
-        Contribution.Outlier => "left out as an outlier",
-        Contribution.Silent => "left out: it stopped responding",
-        _ => "never joined",
-    };
-
-    private void AppendSamples(StringBuilder text)
-    {
-        if (PlannedSamples == 0 && SamplesRead == 0)
-            return;
-        string done = PlannedSamples == 0 ? Text($"{SamplesRead:N0}") : Text($"{SamplesRead:N0} of {PlannedSamples:N0}");
-        string why = WhyCoverageIsUnknown ?? "the end of the stream was not reached";
-        string twice = Unattributed > 0 ? "" : Text($", {SamplesReadTwice:N0} read twice");
-        text.Append(
-            CountsSteps ? Text($"\n  Steps: {done} taken, {PlannedSamples - SamplesRead:N0} missing, {SamplesReadTwice:N0} extra")
-            : SamplesUnread is { } unread ? Text($"\n  Samples: {done} read, {unread:N0} unread{twice}")
-            : $"\n  Samples: {done} counted; coverage is unknown, because {why}");
-    }
-
-    /// <summary>If there are many workers, those that are missing in the result are listed first.</summary>
-    private void AppendWorkers(StringBuilder text)
-    {
-        bool hasSamples = PlannedSamples + SamplesRead > 0 && !CountsSteps, hasIslands = Workers.Any(worker => worker.Ranks > 1);
-        bool hasTraffic = Workers.Any(worker => worker.BytesSent >= 100_000);
-        double all = Math.Max(1, Workers.Sum(worker => hasSamples ? worker.Samples : worker.Steps));
-        string[][] rows =
-        [
-            .. Workers.OrderBy(worker => Workers.Count > MaxListed && worker.Contribution == Contribution.Merged).Take(MaxListed)
-                .Select(worker => new[]
-                {
-                    worker.Name, hasIslands && worker.Contribution != Contribution.Absent ? Counted(worker.Ranks, "rank") : "",
-                    Counted(worker.Steps, "step"), hasSamples ? Counted(worker.Samples, "sample") : "",
-                    Text($"{100 * (hasSamples ? worker.Samples : worker.Steps) / all:0} %"), hasTraffic ? Sent(worker.BytesSent) : "",
-                    InWords(worker.Contribution),
-                }),
-        ];
-        foreach (string[] row in rows)
-        {
-            IEnumerable<string> numbers = Enumerable.Range(1, 5).Select(i => row[i].PadLeft(Width(i))).Where(cell => cell.Length > 0);
-            text.Append(CultureInfo.InvariantCulture, $"\n  {row[0].PadRight(Width(0))}  {string.Join("  ", numbers)}  {row[^1]}");
-        }
-
-        if (Workers.Count > MaxListed)
-            text.Append(Text($"\n  and {Workers.Count - MaxListed:N0} more workers"));
-
-        int Width(int column) => rows.Max(row => row[column].Length);
-    }
-
-    /// <summary>Explains why the counts of the workers add up to less than the total, as they can after a resume.</summary>
-    private void AppendUnattributed(StringBuilder text)
-    {
-        if (Unattributed <= 0 || Workers.Count > MaxListed)
-            return;
-        string unit = CountsSteps ? "steps" : "samples";
-        text.Append(Text($"\n  The total also includes {Unattributed:N0} {unit} from before the run was resumed or a worker exited."));
-    }
+    public override string ToString() => string.Join("\n  ", SummaryText.Lines(this));
 }

@@ -1,5 +1,6 @@
 using System.Numerics.Tensors;
 using Dpwa.Methods.OneWay;
+using Dpwa.Run.Ending;
 using Dpwa.Run.Replicas;
 using Dpwa.Tensors;
 using Dpwa.Transport.Peers;
@@ -86,6 +87,9 @@ public sealed class WeightBlock
     /// <summary>How many times larger than usual the change was if <see cref="IsOutlier"/> has rejected one; otherwise, 0.</summary>
     internal double TimesUsual { get; private set; }
 
+    /// <summary>The residual after the last step; null before that, and if the workers share no anchor.</summary>
+    internal Residual? Residual { get; set; }
+
     internal Span<byte> Elements => _piece.In(_anchor);
 
     private ElementType Type => _piece.Tensor.Type;
@@ -111,6 +115,7 @@ public sealed class WeightBlock
         (ElementType type, float largest) = (Type, Type.MaxValue());
         ThrowUnlessFinite(values, indices.Length);
         _isWidened = false;
+        Residual?.Clear(Index, indices);
         for (int i = 0; i < indices.Length; i++)
         {
             NarrowTypes.Set(elements, type, indices[i], Math.Clamp(values[i], -largest, largest));

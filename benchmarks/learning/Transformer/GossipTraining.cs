@@ -18,12 +18,15 @@ internal static class GossipTraining
         TimeSpan trained = simulation.Time;
         double utilization = (double)simulation.BytesSent / recipe.Workers / modelBytes * recipe.Link / (trained / StepTime);
         double ownLoss = learners[^1].ValidationLoss();
-        MergeResult merge = simulation.FinalMerge()[^1];
+        var mean = new ExactMean(simulation.Cluster!);
+        (int saver, MergeResult merge) = simulation.FinalMerge().Index().Single(worker => worker.Item.Saves);
 
         // The loss is still what a user would get, so it counts.
         if (merge.Missing.Count > 0)
             Console.Error.WriteLine($"Warning: {recipe}: {merge}");
-        return new(learners[^1].ValidationLoss(), ownLoss, (simulation.Time - trained) / StepTime, utilization);
+        double loss = learners[saver].ValidationLoss();
+        mean.CopyTo(learners[saver].Parameters);
+        return new(loss, ownLoss, (simulation.SavedAt - trained) / StepTime, utilization, learners[saver].ValidationLoss());
 
         VirtualTrainer Trainer(ILearner learner, int worker)
         {

@@ -29,11 +29,15 @@ internal static class LinkTable
         Recipe[] columns = [.. Columns.Where(column => workers.Contains(column.Workers) && links.Contains(column.Link))];
         Recipe[][] rows = [.. methods.Select(method => columns.Select(column => Tuned(study, column, method)).ToArray())];
         var text = new StringBuilder();
+        var speedUp = new SpeedUp(study);
+        Add("Speed-up over one tuned worker, end included", recipe => Median(recipe, one => speedUp.Of(one, Reference.Steps), "0.0"));
         Add("Validation loss of the merged model after the time of 1,000 steps", recipe => study.Cell(recipe));
         Add("Validation loss of a worker's own model at that time", recipe => Median(recipe, figures => figures.OwnLoss, "0.000"));
         Add("Duration of the merge in steps", recipe => Median(recipe, figures => figures.MergeTime, "0"));
         Add("Utilization of the links", recipe => Median(recipe, figures => figures.Utilization, "0 %"));
         Add("Learning rate, gain, momentum and interval", recipe => string.Join(", ", recipe.ToString().Split(',')[^5..^1]));
+        foreach ((int steps, double loss) in speedUp.Alone)
+            text.Append(CultureInfo.InvariantCulture, $"One worker, {steps:N0} steps: {loss:0.000}\n");
         return text.ToString();
 
         void Add(string title, Func<Recipe, string> cell)

@@ -7,21 +7,23 @@ namespace Dpwa.Benchmarks.Learning.Transformer;
 /// <summary>The result of a training.</summary>
 /// <param name="Loss">The validation loss of the final model.</param>
 /// <param name="OwnLoss">That of a fast worker's own model when the time is up, before the models are merged.</param>
-/// <param name="MergeTime">The duration of the merge in steps.</param>
+/// <param name="MergeTime">The steps from the end of the training until the worker that saves has the final model.</param>
 /// <param name="Utilization">The share of the links' capacity that the training has used.</param>
-internal sealed record Figures(double Loss, double OwnLoss, double MergeTime = 0, double Utilization = 0)
+/// <param name="MeanLoss">The validation loss of the exact mean of all workers' last models, if that is not the final model.</param>
+internal sealed record Figures(double Loss, double OwnLoss, double MergeTime = 0, double Utilization = 0, double MeanLoss = double.NaN)
 {
-    public const string Columns = "loss,own loss,merge time,utilization";
+    public const string Columns = "loss,own loss,merge time,utilization,mean loss";
 
     /// <summary>Reads figures from their cells. Those that were not measured are empty.</summary>
     public static Figures Parse(string text)
     {
         double[] cells = [.. text.Split(',').Select(cell => cell == "" ? double.NaN : double.Parse(cell, CultureInfo.InvariantCulture))];
-        return new(cells[0], cells[1], cells[2], cells[3]);
+        return new(cells[0], cells[1], cells[2], cells[3], cells[4]);
     }
 
     public override string ToString() =>
-        string.Create(CultureInfo.InvariantCulture, $"{Loss:0.0000},{OwnLoss:0.0000},{MergeTime:0},{Utilization:0.00}");
+        string.Create(CultureInfo.InvariantCulture, $"{Loss:0.0000},{OwnLoss:0.0000},{MergeTime:0},{Utilization:0.00},")
+        + (double.IsNaN(MeanLoss) ? "" : MeanLoss.ToString("0.0000", CultureInfo.InvariantCulture));
 }
 
 /// <summary>Trains by recipes, and keeps the results in a CSV file, so that no training runs twice.</summary>

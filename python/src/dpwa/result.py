@@ -23,12 +23,15 @@ class WorkerShare:
         name: The name of the worker, such as ``"w1"``.
         steps: The number of steps that the worker took.
         samples: The number of samples that it trained on, or 0 if the run had no planned length.
-        contribution: ``"merged"`` if its last model is part of the final average. Otherwise, the reason why not:
+        contribution: ``"merged"`` if its last model is part of the final average, and ``"published"`` if the final
+            model of a sparse run has all its updates but the last unsent ones. Otherwise, the reason why it is missing:
             ``"gone"`` (it failed or left), ``"not_collected"`` (it was still training or was unreachable), ``"stale"``
             (it lagged far behind), ``"outlier"``, ``"absent"`` (it never joined), or ``"silent"`` (it stopped responding
             without exiting, and may have finished the run alone).
         bytes_sent: The number of bytes that it has sent since its last restart, as of its last heartbeat. Transfers
             through shared memory and the overhead of TCP and TLS are not included.
+        host: The name of its machine, or ``""`` if that is not known.
+        idle_time: The seconds of the run that it has spent outside its training loop: its start, its end and any absence.
     """
 
     name: str
@@ -36,6 +39,8 @@ class WorkerShare:
     samples: int
     contribution: str
     bytes_sent: int
+    host: str
+    idle_time: float
 
 
 @dataclass(frozen=True)
@@ -65,6 +70,11 @@ class RunSummary:
             workers' data.
         samples_read_twice: The number of samples that were read by two workers, or read again after work was lost.
         merge_time: The seconds that this worker has spent in the final merge after all workers had finished training.
+        duration: The seconds from the start of the first worker to the final model. Under ``dpwa run``, they include the
+            start of the program. After a resume, they include the time up to the checkpoint.
+        loss: The mean training loss of the last 32 or more steps of all workers, if they report one.
+        relative_throughput: The run's useful samples per second over its ``duration``, divided by those of its fastest
+            worker while that trained, if known. Several workers usually need more samples than one for the same loss.
         workers: The work of each worker, ordered by rank.
         saved_by: The name of the worker that saves the model, if known.
         saved_to: The first path to which that worker has written the model, once a write has returned.
@@ -80,6 +90,9 @@ class RunSummary:
     why_coverage_is_unknown: str | None
     samples_read_twice: int
     merge_time: float
+    duration: float
+    loss: float | None
+    relative_throughput: float | None
     workers: tuple[WorkerShare, ...]
     saved_by: str | None
     saved_to: str | None
@@ -95,18 +108,27 @@ class _Counts(NamedTuple):
 
 
 class MergeResult(_Counts):
-    """The result of the final merge, after which the workers hold the same model.
+    """The result of the final merge.
 
     It is returned by :meth:`dpwa.Training.finish` and :meth:`dpwa.Worker.final_merge`. Use :meth:`save` to write the
     model exactly once, even if a worker fails while saving.
 
     Attributes:
-        merged (int): The number of other workers whose models are in the average.
+        merged (int): The number of other workers whose work is in the final model.
         missing (list[str]): The names of the workers whose models are not in the average.
     """
 
     _merge: Merge
     _collective: Merge  #: used with all_ranks=True in an island
+
+    @property
+    def has_final_model(self) -> bool:
+        """Whether this worker's weights are the final model.
+
+        With sparse gossip and shared data, that is ``True`` only in the worker that saves, and the others keep their
+        own, nearly equal weights. To change that, set ``final_model: all`` in the configuration.
+        """
+        return self._merge.read()["has_final_model"]
 
     @property
     def summary(self) -> RunSummary:
@@ -155,6 +177,7 @@ class MergeResult(_Counts):
             return None
         temporary = None
         try:
+            merge.take_final_model()
             temporary = merge.temporary_for(text)
             os.makedirs(os.path.dirname(temporary), exist_ok=True)
             write(temporary)
@@ -170,6 +193,7 @@ class MergeResult(_Counts):
         if not merge.await_turn(name):
             return None
         try:
+            merge.take_final_model()
             return merge.confirm(write() or "", None)
         except BaseException:
             merge.fail()
@@ -179,7 +203,7 @@ class MergeResult(_Counts):
 class Merge:
     """A handle to a final merge in the engine. A pickled copy keeps only its description."""
 
-    def __init__(self, number: int, worker: object) -> None:
+    def __init__(self, number: int, worker: Any) -> None:
         # Keep the worker alive: collecting it would close it, and its peers would save the model instead.
         self.number, self._worker = number, worker
         self._description: dict[str, Any] | None = None
@@ -205,6 +229,11 @@ class Merge:
         while (status := engine.load().dpwa_await_saver(self.number, PIECE_MS, is_due)) == abi.PENDING:
             pass_messages()
         return check(status, lambda: bool(is_due.value))
+
+    def take_final_model(self) -> None:
+        """Computes the final model if this worker has kept its own weights. In an island, that needs all ranks."""
+        if not self.read()["has_final_model"] and self._worker._ranks == 1:
+            self._worker._take_final_model()
 
     def temporary_for(self, path: str) -> str:
         return self._path(engine.load().dpwa_temporary_path, os.fsencode(path))

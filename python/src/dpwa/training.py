@@ -20,7 +20,7 @@ from ._native import abi
 from ._native.engine import LOGGER
 from ._native.signals import TerminationWatch
 from ._position import Position
-from ._process import identity, machine, notebook
+from ._process import common_seed, identity, machine, notebook
 from ._process.randomness import seed_all
 from ._resumption import Resumption
 from .adapters.pytorch import DpwaPyTorchAdapter
@@ -52,7 +52,7 @@ class Training:
     """Trains one model together with the other workers, by hooking into your optimizer.
 
     Each ``optimizer.step()`` averages the model with a peer in the background. The last step of the run performs the
-    final merge, after which all workers have the same model. As with DDP, all workers start from the weights of rank 0.
+    final merge, which gives the saver the final model. As with DDP, all workers start from the weights of rank 0.
     Dpwa then reseeds each worker, so that dropout and data augmentation differ between them.
 
     If you pass a ``loader``, iterate over :attr:`dpwa.Training.loader`. Otherwise, pass ``steps``, shard the data
@@ -140,6 +140,7 @@ class Training:
                  method: str | OneWayMethod | None = None, name: str | None = None,
                  config_file: str | os.PathLike[str] | None = None) -> None:
         launch.require_no_group_of_workers()
+        common_seed.end()
         self._island = current_island()
         self._models = _listed(model)
         self._optimizers = [_unwrap(one) for one in _listed(optimizer)]

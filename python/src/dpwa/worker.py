@@ -16,6 +16,7 @@ from ._native.abi import COUNTED, DIVIDED, EPOCHS, OWN_DATA, STEPS, Memory, Plan
 from ._native.engine import PIECE_MS, check, pass_messages, raise_if_failed
 from ._native.library import ModelTensor, create_plan
 from ._native.staging import Range, Request, StagingCallback
+from ._process import common_seed
 from .methods import MethodCallback, OneWayMethod
 from .result import Merge, MergeResult
 
@@ -100,6 +101,7 @@ class Worker:
                  method: str | OneWayMethod | None = None) -> None:
         self._loaded = engine.load()
         signals.reinstall()
+        common_seed.diverge()
         for finished in list(_lingering):
             finished.close()
         self._process, self._is_closing = os.getpid(), False
@@ -276,7 +278,9 @@ class Worker:
         check(self._engine.dpwa_add_samples(self._number, count))
 
     def final_merge(self, *, loss: Any = 0.0, wait: float | None = None, leaving: bool = False) -> MergeResult:
-        """Replaces the model with the average of all workers' models. Call it in every worker after the last batch.
+        """Averages the workers' models into the final model. Call it in every worker after the last batch.
+
+        With sparse gossip, only the worker that saves may get that model; see :attr:`dpwa.MergeResult.has_final_model`.
 
         It waits for workers that are still training and keeps averaging with them, so a worker that finishes early does
         not end the run. It does not wait for workers that have exited. For one that is silent, as in a network outage, it
@@ -357,7 +361,10 @@ class Worker:
         return check(self._engine.dpwa_status(self._number, text), lambda: json.loads(text.value or b"{}"))
 
     def close(self) -> None:
-        """Disconnects from the other workers and frees this worker's memory. The model keeps its parameters."""
+        """Disconnects from the other workers and frees this worker's memory. The model keeps its parameters.
+
+        The worker that has saved first waits until its peers have the result of the run.
+        """
         _lingering.discard(self)
         # A signal handler may call this during a call to the engine, which must return first.
         self._is_closing = self._callback.is_running or (self._method is not None and self._caller == threading.get_ident())
@@ -401,6 +408,9 @@ class Worker:
                 self._engine.dpwa_close(number)  # the thread may have missed the flag; a second close does nothing
             raise
         raise_if_failed(*results[0])
+
+    def _take_final_model(self) -> None:
+        self._call(self._engine.dpwa_take_final_model, PIECE_MS)
 
     def _update_wait(self, loss: float) -> UpdateResult:
         return self._call(self._engine.dpwa_update_wait, loss, PIECE_MS, self._result, read=self._read_result)
@@ -567,9 +577,13 @@ def _lines(patterns: str | Iterable[str]) -> str:
 def _close(loaded: ctypes.CDLL, number: int, process: int, method: MethodCallback | None) -> None:
     if os.getpid() != process:
         return  # a forked child, such as a worker of a DataLoader, has none of the engine's threads
-    if loaded.dpwa_close(number) == abi.STATE and method is not None:
-        # The garbage collector runs inside the method. Another thread can wait for that, and keeps the callback alive.
-        threading.Thread(target=lambda _: loaded.dpwa_close(number), args=[method]).start()
+    try:
+        while loaded.dpwa_linger(number, PIECE_MS) == abi.PENDING:
+            pass_messages()
+    finally:
+        if loaded.dpwa_close(number) == abi.STATE and method is not None:
+            # The garbage collector runs inside the method. Another thread can wait for that, and keeps the callback alive.
+            threading.Thread(target=lambda _: loaded.dpwa_close(number), args=[method]).start()
 
 
 def _close_at_exit_of_child(close: weakref.finalize) -> None:

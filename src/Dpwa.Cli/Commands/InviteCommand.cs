@@ -34,7 +34,7 @@ internal sealed class InviteCommand : DpwaCommand
             ?? throw new LaunchException($"No run started with --invite or --join is using {logs}. "
                 + "Start one with 'dpwa run --invite --workers N -- COMMAND'.");
         RunRecord? run = RunDirectory.ActiveRun(logs);
-        var invitation = new Invitation(token, run?.Command ?? ["COMMAND"], run?.GpusPerWorker);
+        var invitation = new Invitation(token, run?.Command ?? ["COMMAND"], run?.GpusPerWorker, run?.Method);
         if (arguments.GetValue(_json)) Json.Print(invitation.ToJson());
         else invitation.Print();
         return Task.FromResult(ExitCode.Ok);

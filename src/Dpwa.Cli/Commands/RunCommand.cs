@@ -37,6 +37,12 @@ internal sealed class RunCommand : DpwaCommand
     private readonly Option<int?> _gpus = Value<int?>(
         "--gpus-per-worker", "N",
         "Number of GPUs to reserve for each worker, such as one per torchrun rank. [default: 1, shared if there are too few]").AtLeast(1);
+    private readonly Option<string?> _method = Value<string?>(
+        "--method", "NAME", $"Averaging method: {string.Join(", ", GossipMethods.Names)}. Overrides the configuration. [default: auto]")
+        .AcceptOnlyFromAmong([.. GossipMethods.Names]);
+    private readonly Option<double?> _maxUpload = Value<double?>(
+        "--max-upload", "MBIT", "Upload limit of each worker, in Mbit/s. Overrides the configuration. [default: no limit]")
+        .AtLeast(0.001).AtMost(1e6);
     private readonly JoinOptions _joining;
     private readonly Option<bool> _detach = Flag("--detach", "Run in the background. Use 'dpwa stop' to end the run.");
     private readonly Option<bool> _background = new("--background") { Hidden = true };
@@ -67,8 +73,8 @@ internal sealed class RunCommand : DpwaCommand
         (_all, _joining) = (all, new(_workers, _names));
         _command.Validators.Add(RequireDashes);
         Add(_command);
-        AddOptions(
-            [_config, _workers, _names, _gpus, .. _joining.All, _detach, _background, _logs, _restart, _grace, _noPin, _logFormat, _json]);
+        AddOptions([_config, _workers, _names, _gpus, _method, _maxUpload, .. _joining.All]);
+        AddOptions([_detach, _background, _logs, _restart, _grace, _noPin, _logFormat, _json]);
         Validators.Add(result =>
         {
             if (_joining.Problem(result) is { } problem) result.AddError(problem);
@@ -116,7 +122,8 @@ internal sealed class RunCommand : DpwaCommand
         };
         using CancellationTokenRegistration marking = group.Stopping.Register(directory.MarkStopping);
         using var signals = new StopSignals(group);
-        if (joined?.Invitation is { } token) show(new RunInvites(new(token, request.Command, request.GpusPerWorker)));
+        if (joined?.Invitation is { } token)
+            show(new RunInvites(new(token, request.Command, request.GpusPerWorker, request.Overrides.Method)));
         if (inBackground)
         {
             show(new RunPlanned(plan));
@@ -145,10 +152,10 @@ internal sealed class RunCommand : DpwaCommand
         // Validate first, so that a typo does not use up a rank.
         RunPlan.FindProgram(request.Command[0]);
         request.Gpus.Check(joining.Local ?? 1, request.GpusPerWorker, request.Command);
-        directory.UseCommand(request.Command, request.GpusPerWorker);
+        directory.UseCommand(request.Command, request.GpusPerWorker, request.Overrides.Method);
         try
         {
-            return await JoinedRun.EnterAsync(joining, request.Command, request.Config, directory, text => show(new RunWaits(text)));
+            return await JoinedRun.EnterAsync(joining, request, directory, text => show(new RunWaits(text)));
         }
         catch (RunCompletedException e)
         {
@@ -210,6 +217,7 @@ internal sealed class RunCommand : DpwaCommand
         return new(command, config, launched, workers, names, Pin: !arguments.GetValue(_noPin), AsJson(arguments))
         {
             Gpus = GpuList.Own(),
+            Overrides = new(arguments.GetValue(_method), arguments.GetValue(_maxUpload)),
             GpusPerWorker = arguments.GetValue(_gpus),
         };
     }

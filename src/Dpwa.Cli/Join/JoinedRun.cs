@@ -82,19 +82,17 @@ internal sealed class JoinedRun : IAsyncDisposable
 
     /// <summary>Gets ranks for this machine, which may mean waiting for the run, and writes the configuration.</summary>
     /// <param name="request">The request.</param>
-    /// <param name="command">The program of the workers, and its arguments.</param>
-    /// <param name="file">The user's configuration, whose other settings apply; null for the default one, if it exists.</param>
+    /// <param name="run">The program of the workers, and the user's configuration, whose other settings apply.</param>
     /// <param name="directory">The log directory of the run.</param>
     /// <param name="say">Receives the messages for the user while this machine waits.</param>
     /// <exception cref="LaunchException">This machine cannot take part.</exception>
     /// <exception cref="RunCompletedException">The run is complete.</exception>
     /// <exception cref="DpwaConfigurationException">The user's configuration is invalid.</exception>
-    public static async Task<JoinedRun> EnterAsync(
-        JoinRequest request, IReadOnlyList<string> command, string? file, RunDirectory directory, Action<string> say)
+    public static async Task<JoinedRun> EnterAsync(JoinRequest request, RunRequest run, RunDirectory directory, Action<string> say)
     {
-        file ??= File.Exists(RunPlan.DefaultConfig) ? RunPlan.DefaultConfig : null;
-        DpwaOptions settings = file is null ? new() : ConfigurationReader.Load(file, workers: []);
-        (SavedRun saved, string? note) = RunChoice.Make(request, command, directory.Record.Logs!);
+        string? file = run.Config ?? (File.Exists(RunPlan.DefaultConfig) ? RunPlan.DefaultConfig : null);
+        DpwaOptions settings = run.Overrides.ApplyTo(file is null ? new() : ConfigurationReader.Load(file, workers: []));
+        (SavedRun saved, string? note) = RunChoice.Make(request, run.Command, directory.Record.Logs!);
         JoinedRun? joined = null;
         try
         {

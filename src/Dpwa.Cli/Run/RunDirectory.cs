@@ -178,8 +178,8 @@ internal sealed class RunDirectory : IDisposable
     }
 
     /// <summary>Notes the command that other machines should run. It is recorded with the configuration.</summary>
-    public void UseCommand(IReadOnlyList<string> command, int? gpusPerWorker) =>
-        Record = Record with { Command = command, GpusPerWorker = gpusPerWorker };
+    public void UseCommand(IReadOnlyList<string> command, int? gpusPerWorker, string? method) =>
+        Record = Record with { Command = command, GpusPerWorker = gpusPerWorker, Method = method };
 
     /// <summary>Returns the files through which the workers report; null if this run has no writable state.</summary>
     public LauncherFiles? OpenLauncherFiles() => _state?.Folder is { } folder ? new(Path.Combine(folder, $"workers-{Record.RunId}")) : null;

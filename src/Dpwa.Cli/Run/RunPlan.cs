@@ -27,6 +27,8 @@ internal sealed record RunRequest(
     /// <summary>The number of GPUs that each worker needs for itself; null for one, which workers may share.</summary>
     public int? GpusPerWorker { get; init; }
 
+    public SettingOverrides Overrides { get; init; }
+
     /// <summary>Whether the ports are known to be free, or held by this process for its workers.</summary>
     public bool ArePortsChecked { get; init; }
 
@@ -63,9 +65,10 @@ internal sealed record RunPlan(string Config, IReadOnlyList<WorkerSpec> Workers,
         if (request.Launched is { } launched) return UnderScheduler(request, launched, directory, notes);
 
         string file = FindConfig(request, directory, notes);
-        string config = Path.GetFullPath(file);
+        var configured = DpwaOptions.Load(file);
+        DpwaOptions options = request.Overrides.ApplyTo(configured);
+        string config = options == configured ? Path.GetFullPath(file) : WriteConfig(options, directory);
         directory.UseConfig(config);
-        var options = DpwaOptions.Load(file);
         WorkerAddress[] chosen = await ChooseAsync(request, file, options, notes, ct);
 
         // If some workers failed at once, the others would train alone, on a part of the data.
@@ -106,21 +109,11 @@ internal sealed record RunPlan(string Config, IReadOnlyList<WorkerSpec> Workers,
     /// </summary>
     private static RunPlan UnderScheduler(RunRequest request, WorkerInfo launched, RunDirectory directory, List<string> notes)
     {
-        DpwaOptions options = launched.Options;
+        DpwaOptions options = request.Overrides.ApplyTo(launched.Options);
         // A worker that trains alone listens on any port, but 'dpwa status' has to know it.
         if (options is { Discovery: null, Workers: [{ Port: 0 } only] })
             options = options with { Workers = [only with { Port = FreePorts.FindRange(IPAddress.Loopback, 1, new Random()) }] };
-        string config = directory.TemporaryConfig;
-        try
-        {
-            RunFile.Write(config, options);
-        }
-        catch (Exception e) when (e is IOException or UnauthorizedAccessException)
-        {
-            throw new LaunchException($"Cannot write {config}, which the workers need: {LogFile.Reason(e)}. "
-                + "Set XDG_DATA_HOME to a directory that you can write to.", e);
-        }
-
+        string config = WriteConfig(options, directory);
         directory.UseConfig(config);
         notes.Add($"{launched.Description}. Monitor the run with 'dpwa top'.");
         string? gpu = GpusUnderScheduler(request, launched, notes);
@@ -128,6 +121,22 @@ internal sealed record RunPlan(string Config, IReadOnlyList<WorkerSpec> Workers,
             ?? (request.Ranks > 1 ? Environment.ProcessorCount : null);
         WorkerSpec worker = Worker(request, config, launched.Name, launched.Shard.Rank, launched.Shard.WorldSize, threads, gpu);
         return new(config, [worker with { LogFile = directory.WorkerLogs([launched.Name])[0] }], notes);
+    }
+
+    /// <summary>Writes the configuration for the workers of this run, and returns its path.</summary>
+    private static string WriteConfig(DpwaOptions options, RunDirectory directory)
+    {
+        options.Validate();
+        try
+        {
+            RunFile.Write(directory.TemporaryConfig, options);
+            return directory.TemporaryConfig;
+        }
+        catch (Exception e) when (e is IOException or UnauthorizedAccessException)
+        {
+            throw new LaunchException($"Cannot write {directory.TemporaryConfig}, which the workers need: {LogFile.Reason(e)}. "
+                + "Set XDG_DATA_HOME to a directory that you can write to.", e);
+        }
     }
 
     /// <summary>Returns the GPUs of a scheduler's task; null if there is nothing to choose from.</summary>

@@ -41,6 +41,9 @@ internal sealed record RunRecord(string RunId, ProcessIdentity Supervisor, doubl
     /// <summary>Gets the value of <c>--gpus-per-worker</c> for <c>dpwa invite</c>; null if it was not given.</summary>
     public int? GpusPerWorker { get; init; }
 
+    /// <summary>The value of <c>--method</c>, which other machines need too.</summary>
+    public string? Method { get; init; }
+
     /// <summary>Gets whether the run is on another machine. Then only that machine knows whether it still runs.</summary>
     [JsonIgnore]
     public bool IsElsewhere => Machine != Environment.MachineName;

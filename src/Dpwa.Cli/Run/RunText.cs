@@ -83,7 +83,9 @@ internal sealed class RunText
                 if (!_common.IsRepeated(output)) Write(output);
                 break;
             case GroupFinished finished:
-                Summarize(finished.Results);
+                // The summary has a table of all workers, to which that of the local processes adds nothing if all went well.
+                if (finished.Summaries is [] || finished.Results.Any(one => one.Outcome != WorkerOutcome.Succeeded || one.Restarts > 0))
+                    Summarize(finished.Results);
                 foreach (string line in finished.Summaries.SelectMany(text => text.Split('\n'))) Console.Out.WriteLine(_out.Foreign(line));
                 if (finished.Summaries.Count == 0 && _lastProgress is { Done: < 1 } last)
                     Console.Out.WriteLine($"The workers ended without a final merge. The last progress seen was {last.Percent}.");

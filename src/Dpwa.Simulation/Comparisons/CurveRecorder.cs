@@ -44,11 +44,12 @@ internal sealed class CurveRecorder
             while (changes.TryPeek(out WorkerOutage.Change next) && next.Time <= time && next.Time < _comparison.Duration)
                 Apply(changes.Dequeue(), ct);
             _simulation.AdvanceTo(time, ct);
-            points.Add(Measure(time));
+            points.Add(Measure(time, _simulation.Running.Except(_joining)));
         }
 
-        _simulation.FinalMerge(ct);
-        return new(_method.Name, points, Measure(Time > _comparison.Duration ? Time : _comparison.Duration));
+        IReadOnlyList<MergeResult> results = _simulation.FinalMerge(ct);
+        IEnumerable<int> holders = _simulation.Running.Where((_, index) => results[index].HasFinalModel);
+        return new(_method.Name, points, Measure(Time > _comparison.Duration ? Time : _comparison.Duration, holders));
     }
 
     private void Apply(WorkerOutage.Change change, CancellationToken ct)
@@ -83,10 +84,9 @@ internal sealed class CurveRecorder
         return loss;
     }
 
-    private CurvePoint Measure(TimeSpan time)
+    private CurvePoint Measure(TimeSpan time, IEnumerable<int> ranks)
     {
-        IEnumerable<int> ranks = _simulation.Running.Except(_joining).DefaultIfEmpty(_simulation.Running.First());
-        VirtualTrainer[] trainers = [.. ranks.Select(_simulation.TrainerOf)];
+        VirtualTrainer[] trainers = [.. ranks.DefaultIfEmpty(_simulation.Running.First()).Select(_simulation.TrainerOf)];
         (double loss, _trained) = (_trained.Sum / _trained.Losses, (_trained.Steps, 0, 0));
         double evaluation = trainers.Average(trainer => trainer.Evaluate?.Invoke() ?? double.NaN);
         double distance = Models.ConsensusDistance([.. trainers.Select(trainer => trainer.Parameters)]);

@@ -39,7 +39,7 @@ internal static class Models
         Span<float> buffer = new float[WeightBlock.MaxLength], differences = new float[WeightBlock.MaxLength];
         Span<float> means = new float[WeightBlock.MaxLength];
         double squared = 0;
-        foreach (Piece block in models[0].Layout.Pieces.SelectMany(piece => piece.Cut(WeightBlock.MaxLength)))
+        foreach (Piece block in models[0].Layout.Blocks)
         {
             // Welford's algorithm gives exactly 0 for equal models.
             Span<float> mean = means[..block.Count], difference = differences[..block.Count];

@@ -60,6 +60,9 @@ internal static class Settings
         new EnumSetting<BootstrapSource>("bootstrap", ["none", "peer", "first"], o => o.Bootstrap, (o, v) => o with { Bootstrap = v },
             "With `peer`, a worker that joins late copies a peer's model. With `first`, all workers also start from the weights of rank 0.")
         { Default = "`peer`; with `dpwa.Training`, `first`", More = "decisions.md#state-transfer" },
+        new EnumSetting<FinalModelScope>("final_model", ["auto", "saver", "all"], o => o.FinalModel, (o, v) => o with { FinalModel = v },
+            "Which workers get the final model with sparse gossip. `auto` means `saver` with shared data, and `all` otherwise.")
+        { More = "run.md#which-workers-get-the-final-model" },
         new MapSetting<DpwaOptions, PolicyOptions>(
             "policies", "a map such as {outlier_filter: off}",
             new(

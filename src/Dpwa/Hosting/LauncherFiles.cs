@@ -25,6 +25,9 @@ internal sealed class LauncherFiles(string folder)
     /// <summary>The environment variable with which the launcher names the folder.</summary>
     public const string Variable = "DPWA_LAUNCHER_FILES";
 
+    /// <summary>The environment variable with the time at which the launcher has started the process, in Unix milliseconds.</summary>
+    public const string StartVariable = "DPWA_STARTED_AT";
+
     /// <summary>The folder of the launcher that has started this process, or null.</summary>
     public static LauncherFiles? OfThisProcess { get; } =
         Environment.GetEnvironmentVariable(Variable) is { Length: > 0 } set ? new(set) : null;

@@ -3,6 +3,7 @@ using Dpwa.Methods;
 using Dpwa.Monitoring;
 using Dpwa.Run.Ending;
 using Dpwa.Run.Training;
+using Dpwa.Tensors;
 using Dpwa.Transport.Rpc;
 
 namespace Dpwa.Hosting;
@@ -10,14 +11,12 @@ namespace Dpwa.Hosting;
 /// <summary>The training thread's side of the end of a run: it publishes the last model, waits, takes the final one, and reports.</summary>
 internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
 {
-    /// <summary>The pause after which memory for another snapshot, or a file lock, may be free.</summary>
-    private static readonly TimeSpan ShortPause = TimeSpan.FromMilliseconds(10);
-
     private readonly RpcEndpoint _endpoint = worker.Endpoint;
     private readonly Heartbeats _heartbeats = worker.Heartbeats;
     private volatile bool _isActive;
     private bool _hasBegun;
     private double _beganAt;
+    private TimeSpan _endedAt;
 
     /// <summary>
     /// The final model that the background task obtained, and the one applied to the live model. They differ if a shutdown
@@ -25,6 +24,13 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
     /// </summary>
     private SealedModel? _reached, _final;
     private Saving? _saving;
+    private MergeResult? _result;
+
+    /// <summary>The file with the final model that this worker keeps until the main worker has saved it, or null.</summary>
+    private volatile string? _rescueFile;
+
+    /// <summary>The workers that have been left a marker of the ended run; null if the run gets none.</summary>
+    private HashSet<string>? _marked;
 
     /// <summary>Whether this worker waits for the final model.</summary>
     public bool IsActive => _isActive;
@@ -34,6 +40,10 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
     /// left.
     /// </summary>
     public bool HasEndedRun { get; private set; }
+
+    /// <summary>The worker that has the final model if this one has kept its own weights; otherwise, null.</summary>
+    public string? OtherSaver =>
+        _result is { HasFinalModel: false, Saving.Saver.Worker: var saver } && saver != _endpoint.Name ? saver : null;
 
     /// <summary>The peers because of which the last merge has given up; empty if it has not.</summary>
     public string[] CutOffFrom { get; private set; } = [];
@@ -49,13 +59,14 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
             Resume();
             if (model.Method.TryFinish() is not { } last)
             {
-                await wait(static () => false, ShortPause).ConfigureAwait(false);
+                await wait(static () => false, RunEnd.ShortPause).ConfigureAwait(false);
                 if (limit != Timeout.InfiniteTimeSpan)
                     return null;
                 continue;
             }
 
             (_endpoint.IsEnding, _reached, _final, _beganAt) = (true, null, null, worker.Clock.Version.Clock);
+            worker.Loop.StepBeganAt = null;
 
             // The caller is about to save the model, so log instead of throwing.
             if (last == LastModel.NotFinite)
@@ -74,12 +85,60 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
         return End(endsRun: _final is not null || (!request.IsLeaving && CutOffFrom is []));
     }
 
+    /// <summary>
+    /// Computes the final model in a worker that has kept its own weights and now saves in place of another. Returns false after
+    /// <paramref name="limit"/>, and the next call continues. Weights that the program has changed since the merge are left as they are.
+    /// </summary>
+    public bool TryTakeFinalModel(TimeSpan limit)
+    {
+        if (_result is not { HasFinalModel: false, Saves: true } result || model.End is not { } end)
+            return true;
+        if (!_hasBegun)
+        {
+            if (!IsModelUnchanged())
+                return true;
+            RunInBackground(end.CollectAgainAsync);
+        }
+
+        if (!Block(() => !_isActive || _endpoint.IsClosing, limit))
+            return false;
+        _hasBegun = false;
+        if (_isActive)
+            return true;
+        model.Parts.Live.TakeMergedModel();
+        _final = end.Seals.Accepted;
+        result.HasFinalModel = end.Seals.HoldsModel;
+        result.Summary = Summarize(_heartbeats.ViewWithCounts(), endedBy: null);
+        return true;
+    }
+
+    /// <summary>Waits while peers still need this worker for the final model. Returns false if <paramref name="limit"/> expires.</summary>
+    public async ValueTask<bool> LingerAsync(WaitUntil wait, TimeSpan limit)
+    {
+        // Only heartbeats can end the wait, so it lasts only as long as they run.
+        for (long beat = -1; !IsFree() && beat < (beat = _heartbeats.View.Self.Heartbeat);)
+        {
+            if (_endpoint.Now > _endedAt + _endpoint.Options.Timeout)
+                _endpoint.Log.Visible.Once("lingers")?.StaysForPeers();
+            if (limit != Timeout.InfiniteTimeSpan)
+                return await WatchAsync(wait, IsFree, limit).ConfigureAwait(false);
+            await WatchAsync(wait, IsFree, 2 * _endpoint.Options.Timeout).ConfigureAwait(false);
+        }
+
+        return true;
+
+        bool IsFree() => _saving is null || model.End is not { IsNeeded: true } || StopSignal.HasCome;
+    }
+
     /// <summary>Starts a new run if the worker trains again after a final merge. Does nothing otherwise.</summary>
     public void Resume()
     {
         if (!_endpoint.IsEnding)
             return;
-        _saving?.End();
+        Close();
+        model.Parts.LastSaver = OtherSaver;
+        model.Parts.Hashes.Initial = [];
+        (_result, _marked, _rescueFile) = (null, null, null);
         _heartbeats.AwaitSilent(false);
         if (HasEndedRun)
             _heartbeats.BeginNextRun();
@@ -90,20 +149,50 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
         model.Method.Accept(true);
     }
 
-    /// <summary>Ends the saving of a worker that shuts down.</summary>
-    public void Close() => _saving?.End();
+    /// <summary>Ends the saving of a worker that shuts down or trains on.</summary>
+    public void Close()
+    {
+        MarkEnded(except: []);
+        _saving?.End();
+    }
 
     private void Begin(EndRequest request)
     {
-        model.Parts.Replica.BeginMerge();
+        bool isNonIid = _heartbeats.Stamp.Terms.Data == DataKind.Own || model.Parts.Policies.IsNonIid;
 
-        RunEnd end = model.End = model.NewEnd(worker.Watch);
+        // A flat vector cannot be changed later, as a save in place of another worker or the next run would need.
+        IParameterSet live = model.Parts.Live.Parameters;
+        bool wantsModel = _endpoint.Options.FinalModel == FinalModelScope.Auto
+            ? isNonIid || live is FlatVector || live.Layout.PayloadLength <= SealTransfer.SmallModel
+            : _endpoint.Options.FinalModel == FinalModelScope.All;
+        request = request with { IsNonIid = isNonIid, WantsModel = wantsModel, Step = model.Parts.Policies.Step };
+        RunEnd end = model.End = model.NewEnd(worker.Watch, request);
+        end.StoodIn += () => _rescueFile = new RescueCheckpoint(worker, live).TrySaveFinal(model.Parts.Replica);
+        RunInBackground(async () => _reached = await end.RunAsync().ConfigureAwait(false));
+    }
+
+    /// <summary>A flat vector is out of reach between calls, and a program may have converted or freed its tensors.</summary>
+    private bool IsModelUnchanged()
+    {
+        try
+        {
+            return model.Parts.Live.IsUnchanged();
+        }
+        catch (InvalidOperationException)
+        {
+            return false;
+        }
+    }
+
+    private void RunInBackground(Func<Task> merge)
+    {
+        model.Parts.Replica.BeginMerge();
         _hasBegun = _isActive = true;
         _endpoint.RunInBackground(async () =>
         {
             try
             {
-                _reached = await end.RunAsync(request).ConfigureAwait(false);
+                await merge().ConfigureAwait(false);
             }
             finally
             {
@@ -119,6 +208,7 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
         model.Method.Accept(false);
         model.Parts.Results.Take(otherwise: default);
         HasEndedRun = endsRun;
+        _endedAt = _endpoint.Now;
 
         RecordView record = _heartbeats.ViewWithCounts();
         DataCheck.Compare(record, _endpoint.Log.Visible);
@@ -126,47 +216,71 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
         string? endedBy = worker.Watch.EndedBy ?? (record.Self.Stage == RunStage.Returned && _final is null ? record.Saved?.Worker : null);
         if (_final is null)
             _heartbeats.Publish(self => self with { Stage = RunStage.Left });
-        RunSummary summary = Summaries.Of(record, _endpoint.Peers.Names, worker.Clock.LiveLedger(new()), _final, endedBy) with
-        {
-            MergeTime = _endpoint.Now - model.End?.MergeBegan ?? TimeSpan.Zero,
-        };
-        string[] missing = [.. summary.Workers.Where(share => share.Contribution != Contribution.Merged).Select(share => share.Name)];
+        RunSummary summary = Summarize(record, endedBy);
+        string[] missing = [.. summary.Workers.Where(share => share.IsMissing).Select(share => share.Name)];
         if (_final is null)
-            return Reported(new(0, [.. missing.Except([_endpoint.Name])]) { Summary = summary });
+            return Reported(new(0, [.. missing.Except([_endpoint.Name])]) { Summary = summary, HasFinalModel = false });
 
-        string[] away = [.. _endpoint.Peers.Names.Union(record.All.Select(entry => entry.Name)).Except(Holders(record, _final))];
-        _saving = NewSaving(record, mayHaveRival: away.Length > 0);
-        if (summary.Outcome is not RunOutcome.Incomplete || summary.HasLostOwnData)
-            worker.Start.EndedRuns?.Write(away, _heartbeats.Id.Value, _saving.Saver.Worker);
+        _saving = NewSaving(record);
+        if (_rescueFile is { } rescue)
+            _saving.Confirmed += () => ResultFile.TryDelete(rescue);
+        _marked = summary.Outcome is not RunOutcome.Incomplete || summary.HasLostOwnData ? [] : null;
+        MarkEnded(except: record.Live);
         WarnIfEndedApart();
-        return Reported(new(_final.Contributors.Count(name => name != _endpoint.Name), missing) { Summary = summary, Saving = _saving });
+        return Reported(_result = new(summary.Workers.Count(share => !share.IsMissing && share.Name != _endpoint.Name), missing)
+        {
+            Summary = summary,
+            Saving = _saving,
+            HasFinalModel = model.End!.Seals.HoldsModel,
+        });
     }
 
-    /// <summary>
-    /// Returns the workers that have the final model. Contributors that a large cluster's record omits are assumed to have
-    /// it.
-    /// </summary>
-    private static IEnumerable<string> Holders(RecordView record, SealedModel final) => record.All
-        .Where(entry => entry.Seal == final.Seal).Select(entry => entry.Name)
-        .Concat(final.Contributors.Except(record.All.Select(entry => entry.Name)));
-
-    private Saving NewSaving(RecordView record, bool mayHaveRival)
-    {
-        bool hasPeers = _endpoint.Peers.Count > 0 || worker.Start.Shard.WorldSize > 1;
-        var file = new ResultFile(_endpoint.Name, _heartbeats.Id.Value, _final!.Seal, () => Block(static () => false, ShortPause))
+    private RunSummary Summarize(RecordView record, string? endedBy) =>
+        Summaries.Of(record, _endpoint.Peers.Names, _final?.Ledger ?? worker.Clock.LiveLedger(new()), _final, endedBy, _heartbeats.Age) with
         {
-            MayHaveRival = mayHaveRival,
+            MergeTime = _endpoint.Now - model.End?.MergeBegan ?? TimeSpan.Zero,
+            Loss = worker.Loop.RecentLoss,
+            IsOnlyInSaver = model.End is { IsForAll: false },
+        };
+
+    /// <summary>Returns the workers that lack the seal. Contributors that a large cluster's record omits are assumed to have it.</summary>
+    private IEnumerable<string> Away(SealedModel final)
+    {
+        WorkerEntry[] known = [.. _heartbeats.View.All];
+        return _endpoint.Peers.Names.Except(final.Contributors).Except(known.Select(entry => entry.Name))
+            .Concat(known.Where(entry => entry.Seal != final.Seal).Select(entry => entry.Name));
+    }
+
+    /// <summary>Leaves a marker for each worker that is away, so that it does not train again when it returns.</summary>
+    private void MarkEnded(WorkerEntry[] except)
+    {
+        if (_marked is null)
+            return;
+        string[] away = [.. Away(_final!).Except(except.Select(peer => peer.Name)).Where(_marked.Add)];
+        worker.Start.EndedRuns?.Write(away, _heartbeats.Id.Value, _saving!.Saver.Worker);
+    }
+
+    private Saving NewSaving(RecordView record)
+    {
+        SealedModel final = _final!;
+        bool hasPeers = _endpoint.Peers.Count > 0 || worker.Start.Shard.WorldSize > 1;
+        var file = new ResultFile(_endpoint.Name, _heartbeats.Id.Value, final.Seal, () => Block(static () => false, RunEnd.ShortPause))
+        {
+            MayHaveRival = () => Away(final).Any(),
             HasMetNobody = hasPeers && !record.Live.Concat(record.Gone).Any(peer => peer.Heartbeat > 0),
         };
         return new(_endpoint, _heartbeats, file, Block);
     }
 
-    private bool Block(Func<bool> holds, TimeSpan limit)
+    private bool Block(Func<bool> holds, TimeSpan limit) => WatchAsync(worker.Waiter.Block, holds, limit).AsTask().Result;
+
+    /// <summary>Waits for a condition that depends on the record.</summary>
+    private async ValueTask<bool> WatchAsync(WaitUntil wait, Func<bool> holds, TimeSpan limit)
     {
         _heartbeats.Changed += worker.Waiter.Changed;
         try
         {
-            return worker.Waiter.Block(holds, limit).AsTask().Result;
+            return await wait(holds, limit).ConfigureAwait(false);
         }
         finally
         {
@@ -196,13 +310,12 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
             _endpoint.Log.Visible.RunEnded(text);
         return result;
 
-        bool IsMissed(WorkerShare share) =>
-            share.Contribution != Contribution.Merged && (share.Contribution != Contribution.Absent || !_endpoint.Options.HasToken);
+        bool IsMissed(WorkerShare share) => share.IsMissing && (share.Contribution != Contribution.Absent || !_endpoint.Options.HasToken);
     }
 
     private static string Briefly(RunSummary summary, string[] missed) =>
         $"{summary.Headline} {summary.SavedBy} saves the final model"
-        + (missed is [] ? "." : $", which does not include the last steps of {string.Join(", ", missed.Take(8))}.")
+        + (missed is [] ? "." : $", which does not include the last steps of {SummaryText.List(missed)}.")
         + (summary.SilenceWarning is null ? "" : $" {summary.SilenceWarning}");
 
     private void WarnIfEndedApart()

@@ -15,12 +15,12 @@ internal sealed class ModelParts(MethodParts parts)
     public RunEnd? End { get; set; }
 
     /// <summary>Creates the end of a run.</summary>
-    public RunEnd NewEnd(RunWatch watch) => new(
-        parts.Endpoint,
-        parts.Heartbeats,
-        watch,
-        parts.Replica,
-        Method,
-        new(parts.Endpoint, parts.Heartbeats, parts.Replica, parts.Transfer, parts.Comparison, parts.Decisions),
-        new(parts.Endpoint, parts.Heartbeats, parts.Replica, parts.Transfer, parts.Comparison, parts.Server));
+    public RunEnd NewEnd(RunWatch watch, EndRequest request)
+    {
+        var own = new OwnContribution(parts.Replica, Method.Residual);
+        var judge = new ProfileJudge(parts.Endpoint, parts.Replica, parts.Comparison, parts.Decisions);
+        var collector = new MergeCollector(parts.Endpoint, parts.Heartbeats, parts.Replica, parts.Transfer, judge, own);
+        var seals = new SealTransfer(parts.Endpoint, parts.Heartbeats, parts.Replica, parts.Transfer, parts.Comparison, parts.Server);
+        return new(parts.Endpoint, parts.Heartbeats, watch, parts.Replica, Method, own, collector, seals, request);
+    }
 }

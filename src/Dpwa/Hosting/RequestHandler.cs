@@ -53,10 +53,11 @@ internal sealed class RequestHandler(RpcEndpoint endpoint, Heartbeats heartbeats
         return link.Theirs.Type switch
         {
             MessageType.Offer or MessageType.StreamRequest => model!.Method.AnswerAsync(link),
-            MessageType.Fetch => AnswerFetchAsync(link, model!),
+            MessageType.Fetch => model!.Parts.Server.AnswerAsync(link, FetchRequest.Read(link)),
             MessageType.MapRequest => MemorySharing.AnswerAsync(endpoint, link),
             MessageType.ScheduleRequest => model!.Parts.Schedules.AnswerAsync(link),
             MessageType.SealRequest when model!.End is { } end => end.Seals.AnswerAsync(link),
+            MessageType.ProfileRequest or MessageType.BlocksRequest when model!.End is { } end => end.Own.AnswerAsync(link),
             MessageType.LayoutRequest => link.AnswerAsync(new RawMessage(MessageType.Layout), model!.Parts.Replica.Layout.Encode()),
             MessageType.Ping => AnswerPingAsync(link, model),
             MessageType.GreetingRequest => link.AnswerAsync(new Greeting(endpoint.Name, clock.Version.Clock)),
@@ -94,19 +95,6 @@ internal sealed class RequestHandler(RpcEndpoint endpoint, Heartbeats heartbeats
         if (type != MessageType.Fetch && !isPeer)
             return endpoint.Options.Discovery is null ? RefusalReason.NotAPeer : RefusalReason.Busy;
         return null;
-    }
-
-    private ValueTask AnswerFetchAsync(Link link, ModelParts model)
-    {
-        var request = FetchRequest.Read(link);
-        if (request.Purpose == FetchPurpose.Merge)
-        {
-            if (request.Sequence == 0 && heartbeats.View.Self.Stage is not (RunStage.Finished or RunStage.Ready))
-                return link.RefuseAsync(RefusalReason.NotReady);
-            model.End?.WasCollected = true;
-        }
-
-        return model.Parts.Server.AnswerAsync(link, request);
     }
 
     private ValueTask AnswerPingAsync(Link link, ModelParts? model)

@@ -34,6 +34,26 @@ internal sealed class RescueCheckpoint(WorkerParts worker, IParameterSet model)
             + $"the relay or the worker that connected them does not respond. {TrySave()} {remedy}");
     }
 
+    /// <summary>Saves the final model while the main worker downloads it. Returns the path, or null if nothing was written.</summary>
+    public string? TrySaveFinal(Replica replica)
+    {
+        using Snapshot? final = replica.LeaseNewest();
+        if (final is null || File is null)
+            return null;
+        try
+        {
+            string path = Path.GetFullPath(Path.ChangeExtension(File, ".final.safetensors"));
+            CheckpointFile.Write(path, LiveTensor.Of(final), [], null);
+            worker.Endpoint.Log.Visible.KeepsRescueFile(path);
+            return path;
+        }
+        catch (DpwaCheckpointException e)
+        {
+            worker.Endpoint.Log.Visible.KeepsRescueFile($"memory only ({e.Message})");
+            return null;
+        }
+    }
+
     /// <summary>Continues from the checkpoint of this run, if there is one. Call it before the first step.</summary>
     public void Restore()
     {

@@ -1,6 +1,8 @@
 using Dpwa.Methods;
+using Dpwa.Monitoring;
 using Dpwa.Run.Ending;
 using Dpwa.Run.Progress;
+using Dpwa.Run.StateTransfer;
 
 namespace Dpwa.Hosting;
 
@@ -44,7 +46,10 @@ internal sealed class StepCoordinator(WorkerParts worker) : IDisposable
         worker.Watch.Check();
         (_parts.Live.Loss, HasTrained) = (loss, true);
         _parts.Server.Frozen.ReleaseExpired(worker.Heartbeats);
+        _parts.LastSaver = null;
         _method.BeginStep(loss);
+        if (worker.Loop.StepBeganAt is null)
+            BeginTraining();
     }
 
     /// <inheritdoc cref="IMethod.EndStepAsync"/>
@@ -65,6 +70,9 @@ internal sealed class StepCoordinator(WorkerParts worker) : IDisposable
         if (_join is null)
         {
             Begin(hasStepped: false);
+            Merge.Resume();
+            if (worker.Endpoint.Peers.Count > 0)
+                _parts.Live.PrepareDownload();
             var joined = new TaskCompletionSource<BootstrapResult>();
             _join = joined.Task;
             worker.Endpoint.RunInBackground(async () =>
@@ -84,6 +92,7 @@ internal sealed class StepCoordinator(WorkerParts worker) : IDisposable
         if (!await wait(() => _join.IsCompleted, limit).ConfigureAwait(false))
             return null;
         (BootstrapResult result, _join) = (await _join.ConfigureAwait(false), null);
+        _parts.LastSaver = null;
         if (result.HasModel)
             _method.TakeJoinedModel();
         return result;
@@ -102,7 +111,7 @@ internal sealed class StepCoordinator(WorkerParts worker) : IDisposable
         if (_hasBegun)
             _method.WeightsLoaded();
         else
-            _created = _parts.Live.Hash();
+            _created = PieceHashes.OfParameters(_parts.Replica.Layout, _parts.Live.Hashes());
     }
 
     /// <summary>Frees the snapshots.</summary>
@@ -123,7 +132,19 @@ internal sealed class StepCoordinator(WorkerParts worker) : IDisposable
         _hasBegun = true;
         if (worker.Clock.Round > 0)
             return;
-        uint first = hasStepped ? _created : _parts.Live.Hash();
+        ulong[] hashes = hasStepped ? [] : _parts.Live.Hashes();
+        uint first = hasStepped ? _created : PieceHashes.OfParameters(_parts.Replica.Layout, hashes);
         worker.Clock.Begin(new InitialWeights(_created == 0 ? first : _created, first), isFirstWorker: worker.Start.Shard.Rank == 0);
+        _parts.Hashes.Initial = hashes;
+        _parts.LastSaver = worker.Start.LastSaver;
+    }
+
+    /// <summary>Logs the plan. Workers often share a terminal, but only <c>dpwa run</c> shows their equal lines once.</summary>
+    private void BeginTraining()
+    {
+        worker.Loop.StepBeganAt = worker.Endpoint.Now;
+        bool speaks = worker.Start.Launcher is not null || worker.Start.Shard.Rank == 0;
+        if (speaks && worker.Loop.Request is not null && worker.Endpoint.Peers.Count > 0)
+            worker.Endpoint.Log.Visible.Plan(worker.Loop.DescribePlan(), _method.Description);
     }
 }

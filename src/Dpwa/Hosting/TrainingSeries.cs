@@ -1,5 +1,6 @@
 using System.Collections.Concurrent;
 using Dpwa.Cluster.Membership;
+using Dpwa.Run.StateTransfer;
 using Dpwa.Run.Training;
 
 namespace Dpwa.Hosting;
@@ -17,6 +18,15 @@ internal sealed record WorkerStart
 
     /// <summary>Whether this process left a run without a final merge and is now rejoining it.</summary>
     public bool IsRejoining { get; init; }
+
+    /// <inheritdoc cref="LateJoin.Saver"/>
+    public string? LastSaver { get; init; }
+
+    /// <summary>The name of the machine; empty in a simulation.</summary>
+    public string Host { get; init; } = "";
+
+    /// <summary>For the first run under <c>dpwa run</c>, the time that the program has taken to get here; otherwise, zero.</summary>
+    public TimeSpan Uptime { get; init; }
 
     /// <summary>The markers of runs that have ended, or null.</summary>
     public EndedRuns? EndedRuns { get; init; }
@@ -39,8 +49,8 @@ internal sealed class TrainingSeries(bool isRestarted = false, Func<DpwaOptions,
 {
     private static readonly string[] RestartCounts = ["DPWA_RESTART_COUNT", "SLURM_RESTART_COUNT", "TORCHELASTIC_RESTART_COUNT"];
 
-    /// <summary>For each worker that has trained, the number of its next run, and whether that is the same one.</summary>
-    private readonly ConcurrentDictionary<(string Cluster, string Worker), (byte Number, bool IsRejoining)> _next = new();
+    /// <summary>For each worker that has trained, how its next run starts.</summary>
+    private readonly ConcurrentDictionary<(string Cluster, string Worker), WorkerStart> _next = new();
 
     public static TrainingSeries OfThisProcess { get; } = new(
         RestartCounts.Any(name => Environment.GetEnvironmentVariable(name) is not (null or "" or "0")), EndedRuns.OfThisUser)
@@ -55,13 +65,12 @@ internal sealed class TrainingSeries(bool isRestarted = false, Func<DpwaOptions,
     public WorkerStart Next(DpwaOptions options, WorkerAddress self, DataShard shard)
     {
         // A token belongs to one run, so a machine that arrives at its very end does not begin another one.
-        bool isFirst = !_next.TryGetValue(Key(options, self), out (byte Number, bool IsRejoining) next);
-        return new()
+        WorkerStart next = _next.GetValueOrDefault(Key(options, self))
+            ?? new() { IsReturning = isRestarted || options.HasToken, Uptime = UptimeAt(options.TimeProvider.GetUtcNow()) };
+        return next with
         {
             Shard = shard,
-            RunNumber = next.Number,
-            IsRejoining = next.IsRejoining,
-            IsReturning = next.IsRejoining || (isFirst && (isRestarted || options.HasToken)),
+            Host = this == OfThisProcess ? Environment.MachineName : "",
             EndedRuns = endedRuns?.Invoke(options),
             Launcher = this == OfThisProcess ? LauncherFiles.OfThisProcess : null,
             RescueFolder = RescueFolder,
@@ -69,12 +78,20 @@ internal sealed class TrainingSeries(bool isRestarted = false, Func<DpwaOptions,
     }
 
     /// <summary>Records that a worker's connection has been closed.</summary>
-    public void Closed(DpwaOptions options, WorkerAddress self, RunId run, bool hasMerged)
+    public void Closed(DpwaOptions options, WorkerAddress self, RunId run, bool hasMerged, string? saver)
     {
         // Without a fixed port or discovery, there is no way to tell whether the next connection is the same worker.
-        if (self.Port != 0 || options.Discovery is not null)
-            _next[Key(options, self)] = hasMerged ? (run.NextNumber, false) : (run.Number, true);
+        if (self.Port == 0 && options.Discovery is null)
+            return;
+        _next[Key(options, self)] = hasMerged
+            ? new() { RunNumber = run.NextNumber, LastSaver = saver }
+            : new() { RunNumber = run.Number, IsRejoining = true, IsReturning = true };
     }
+
+    private TimeSpan UptimeAt(DateTimeOffset now) =>
+        this == OfThisProcess && long.TryParse(Environment.GetEnvironmentVariable(LauncherFiles.StartVariable), out long started)
+            ? TimeSpan.FromMilliseconds(Math.Clamp(now.ToUnixTimeMilliseconds() - started, 0, int.MaxValue))
+            : TimeSpan.Zero;
 
     private static (string, string) Key(DpwaOptions options, WorkerAddress self) => (options.Cluster, $"{self} {options.Discovery}");
 }

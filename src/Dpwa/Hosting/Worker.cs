@@ -24,7 +24,7 @@ namespace Dpwa.Hosting;
 internal sealed class Worker : IDisposable, IAsyncDisposable
 {
     /// <summary>The public names of the calls that can be left unfinished.</summary>
-    private const string Joining = "Bootstrap", Merging = "FinalMerge";
+    private const string Joining = "Bootstrap", Merging = "FinalMerge", Saving = "Save";
 
     public static readonly TimeSpan LongestWait = TimeSpan.FromDays(10);
 
@@ -39,7 +39,7 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
     private readonly DiscoveryWatch? _discovery;
     private readonly CallGuard _guard;
     private readonly WaitUntil _block;
-    private bool _hasAskedForModel;
+    private bool _hasAskedForModel, _hasLingered;
     private long? _waitingSince;
 
     /// <summary>Starts to listen for peers. The optional arguments replace the threads, runs and rank of this process.</summary>
@@ -85,7 +85,10 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
     public ILogger Log => Runtime.Log.Visible;
 
     /// <summary>Whether this worker still has to check if a peer has a model that is further ahead.</summary>
-    public bool NeedsModel => Options.Bootstrap != BootstrapSource.None && !_hasAskedForModel;
+    public bool NeedsModel => Options.Bootstrap != BootstrapSource.None && (!_hasAskedForModel || FollowsSaver);
+
+    /// <summary>Whether the next step begins another run, and only a peer has the final model of the last one.</summary>
+    private bool FollowsSaver => (Runtime.Steps?.Merge.OtherSaver ?? Parts.Model?.Parts.LastSaver) is not null;
 
     private TimeProvider Time => Runtime.Waiter.Time;
 
@@ -125,6 +128,7 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
     public void BeginPlan(PlanRequest request)
     {
         using CallGuard.Scope call = _guard.Enter();
+        TryLinger(Timeout.InfiniteTimeSpan);
         Runtime.Steps?.Merge.Resume();
         Loop.Begin(request);
     }
@@ -135,9 +139,8 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
     /// <param name="isOptional">true to copy only a model that is far ahead, and not to wait for peers that have not started.</param>
     public BootstrapResult? Join(TimeSpan? timeout, TimeSpan limit, bool isOptional = false)
     {
-
         using CallGuard.Scope call = _guard.Enter(Joining);
-        if (_guard.Unfinished is null && Steps.HasTrained)
+        if (_guard.Unfinished is null && Steps.HasTrained && !FollowsSaver)
         {
             throw new InvalidOperationException(
                 "Training has already started. Copy a peer's model before the first UpdateSend of a new connection.");
@@ -183,6 +186,7 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
     public void Send(double loss)
     {
         using CallGuard.Scope call = _guard.Enter();
+        TryLinger(Timeout.InfiniteTimeSpan);
         _waitingSince = null;
         Reporter.Sent();
         Steps.UpdateSend(loss);
@@ -225,7 +229,25 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
         _guard.Unfinished = result is null ? Merging : null;
         if (Steps.Merge.CutOffFrom is [_, ..] peers)
             throw Rescue.Save(peers);
+        result?.TakeFinalModel = () => TryTakeFinalModel(Timeout.InfiniteTimeSpan);
+        _hasLingered = false;
         return result;
+    }
+
+    /// <inheritdoc cref="MergeCoordinator.TryTakeFinalModel"/>
+    public bool TryTakeFinalModel(TimeSpan limit)
+    {
+        using CallGuard.Scope call = _guard.Enter(Saving);
+        _guard.Unfinished = Steps.Merge.TryTakeFinalModel(limit) ? null : Saving;
+        return _guard.Unfinished is null;
+    }
+
+    /// <inheritdoc cref="MergeCoordinator.LingerAsync"/>
+    /// <remarks>Closing the worker does this too, unless the caller has tried it and given up.</remarks>
+    public bool TryLinger(TimeSpan limit)
+    {
+        _hasLingered = true;
+        return !Parts.Endpoint.IsEnding || ResultOf(Steps.Merge.LingerAsync(_block, limit));
     }
 
     /// <summary>Tells the peers that this worker shuts down, and ends its connections.</summary>
@@ -297,11 +319,13 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
     {
         if (!_guard.TryBeginClose())
             return;
+        if (!_hasLingered && Parts.Endpoint.IsEnding)
+            await Steps.Merge.LingerAsync(wait, Timeout.InfiniteTimeSpan).ConfigureAwait(false);
         if (_discovery is not null)
             await finish(_discovery.DisposeAsync()).ConfigureAwait(false);
         RunFile?.Dispose();
         if (Runtime.Steps is { } steps && (steps.HasTrained || steps.Merge.HasEndedRun))
-            _series.Closed(Options, _self, Parts.Heartbeats.Id, steps.Merge.HasEndedRun);
+            _series.Closed(Options, _self, Parts.Heartbeats.Id, steps.Merge.HasEndedRun, steps.Merge.OtherSaver);
         await Runtime.CloseAsync(wait, finish).ConfigureAwait(false);
         _guard.EndClose();
     }

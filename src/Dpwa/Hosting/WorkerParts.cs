@@ -22,7 +22,8 @@ internal sealed class WorkerParts
         (Endpoint, Start, Waiter) = (endpoint, start, waiter);
         int counter = (int)((start.Shard.WorldSize > 1 ? (ulong)start.Shard.Rank : endpoint.Id) % Ledger.Counters);
         Clock = new(endpoint.Incarnation, counter);
-        Heartbeats = new(endpoint, start.Shard.Rank, start.RunNumber, start.IsReturning);
+        Heartbeats = new(endpoint, start.Shard.Rank, start.RunNumber, start.IsReturning, start.Host);
+        Heartbeats.Backdate(start.Uptime);
         Addresses = endpoint.Options.Discovery?.Gossip is null ? null : new(endpoint);
         Watch = new(endpoint, Heartbeats, start.EndedRuns);
         Loop = new(endpoint, Heartbeats, Clock, Watch, start.Shard);

@@ -11,6 +11,9 @@ internal interface IMethod : IPeerUpdates, IDisposable
     /// <summary>The name of the method that is in use.</summary>
     string Name { get; }
 
+    /// <summary>The name for the plan of the run, which says if it may change.</summary>
+    string Description => Name;
+
     /// <summary>Whether the next <see cref="BeginStep"/> reads the model.</summary>
     bool SendReadsModel => true;
 

@@ -1,6 +1,7 @@
 using Dpwa.Monitoring;
 using Dpwa.Run.Policies;
 using Dpwa.Run.Replicas;
+using Dpwa.Run.StateTransfer;
 using Dpwa.Tensors;
 using Dpwa.Tensors.Averaging;
 using Dpwa.Tensors.Staging;
@@ -156,11 +157,39 @@ internal sealed class LiveModel(RpcEndpoint endpoint, Replica replica, WorkerPol
         Close();
     }
 
-    /// <summary>Returns a hash of the trained parameters, which is not 0.</summary>
-    public uint Hash()
+    /// <summary>Returns the hash of each piece.</summary>
+    public ulong[] Hashes()
     {
         Plan.Begin(Layout.Whole).Load(model);
-        return ModelUpdate.Hash(model);
+        return [.. Layout.Pieces.Select(piece => PieceHashes.Of(piece.In(model)))];
+    }
+
+    /// <summary>Copies the model into the memory that the next download gets, so that it can skip the pieces that are equal.</summary>
+    public void PrepareDownload()
+    {
+        using IncomingPayload? spare = replica.Newest is null ? replica.TryRent() : null;
+        if (spare is null)
+            return;
+        Plan.Begin(Layout.Whole).Load(model);
+        foreach (Piece piece in Layout.Pieces)
+            piece.In(model).CopyTo(piece.In(spare));
+    }
+
+    /// <summary>Returns true if the program has left the model as the final merge has returned it; otherwise, false.</summary>
+    public bool IsUnchanged()
+    {
+        using Snapshot? returned = replica.LeaseNewest();
+        bool isEqual = returned is not null;
+        for (long start = 0; isEqual && start < Layout.PayloadLength; start += MaxPartBytes)
+        {
+            var part = new ByteRange(start, Math.Min(start + MaxPartBytes, Layout.PayloadLength));
+            Open(Plan.Begin(part));
+            foreach (Piece piece in Layout.PiecesOf(part))
+                isEqual &= piece.In(model).SequenceEqual(piece.In(returned!));
+            Close();
+        }
+
+        return isEqual;
     }
 
     /// <summary>Returns the name of the first tensor with a value that is not finite.</summary>

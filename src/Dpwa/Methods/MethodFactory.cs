@@ -34,7 +34,7 @@ internal static class MethodFactory
                 return new AdPsgdMethod(parts);
         }
 
-        OneWayHost CreateSparse() => new(parts, new SparseGossip());
+        OneWayHost CreateSparse() => new(parts, new SparseGossip(), sharesAnchor: true);
     }
 
     /// <summary>Returns true if the method may read the snapshots of peers on the same machine from their memory.</summary>

@@ -20,7 +20,9 @@ internal sealed class MethodParts
         Live = new(endpoint, Replica, Policies, model);
         (Steps, Contacts) = (new(endpoint, clock, Policies), new(endpoint, model.Layout, clock, Results));
         Comparison = new(endpoint, heartbeats, clock, Policies);
-        (Transfer, Server) = (new(endpoint, heartbeats, Replica, clock, Comparison), new(endpoint, Replica, clock));
+        Hashes = new(clock);
+        Transfer = new(endpoint, heartbeats, Replica, clock, Comparison, Hashes);
+        Server = new(endpoint, Replica, clock, Hashes);
         Schedules = new(endpoint);
     }
 
@@ -46,6 +48,8 @@ internal sealed class MethodParts
 
     public ModelComparison Comparison { get; }
 
+    public PieceHashes Hashes { get; }
+
     public ModelTransfer Transfer { get; }
 
     public SnapshotServer Server { get; }
@@ -55,13 +59,17 @@ internal sealed class MethodParts
     /// <summary>Discovers the addresses of peers by gossip, or null if the options use another discovery method.</summary>
     public required AddressGossip? Addresses { get; init; }
 
+    /// <inheritdoc cref="LateJoin.Saver"/>
+    public string? LastSaver { get; set; }
+
     /// <summary>Wakes the training thread if it waits for an exchange.</summary>
     public required Action ExchangeEnded { get; init; }
 
     /// <summary>Creates a late join that copies a model with a function, or as an immutable snapshot.</summary>
     public LateJoin NewLateJoin(CopyModel? copy = null, Func<ModelInfo, bool>? catchesUpWith = null) =>
-        new(Endpoint, Addresses, Clock, Decisions, Schedules, copy ?? Transfer.CopyAsync)
+        new(Endpoint, Heartbeats, Addresses, Clock, Decisions, Schedules, copy ?? Transfer.CopyAsync)
         {
+            Saver = LastSaver,
             CatchesUpWith = catchesUpWith ?? (static _ => false),
         };
 }

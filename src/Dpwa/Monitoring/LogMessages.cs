@@ -280,7 +280,7 @@ internal static partial class LogMessages
     [LoggerMessage(
         118,
         LogLevel.Information,
-        "This worker is downloading the model from {Peer} {Purpose}: {Percent:0}% of {Megabytes:0.#} MB, about {Seconds:0} s left.")]
+        "This worker is downloading from {Peer} {Purpose}: {Percent:0}% of {Megabytes:0.#} MB, about {Seconds:0} s left.")]
     public static partial void Downloading(
         this ILogger logger, string peer, string purpose, double percent, double megabytes, double seconds);
 
@@ -391,7 +391,8 @@ internal static partial class LogMessages
         148,
         LogLevel.Warning,
         "{Peer}'s frozen parameters or constant buffers differ from this worker's, and they are not averaged, so the averaged layers will "
-            + "fit neither. Seed the random number generator before you create the model, or load the same weights on every worker.")]
+            + "fit neither. Seed the random number generator before you create the model, or load the same weights on every worker. If an "
+            + "earlier run of this program has trained them, set 'final_model: all'.")]
     public static partial void HasOtherFrozenTensors(this ILogger logger, string peer);
 
     [LoggerMessage(
@@ -460,4 +461,43 @@ internal static partial class LogMessages
 
     [LoggerMessage(159, LogLevel.Warning, "This worker does not continue from the checkpoint that it wrote when it was cut off. {Why}")]
     public static partial void CannotResumeAfterCutOff(this ILogger logger, string why);
+
+    [LoggerMessage(160, LogLevel.Information, "Plan: {Length}, method {Method}.")]
+    public static partial void Plan(this ILogger logger, string length, string method);
+
+    [LoggerMessage(161, LogLevel.Warning, "The final merge leaves out {Peer}, because it has sent malformed data.")]
+    public static partial void MergeRejectsMalformed(this ILogger logger, string peer);
+
+    [LoggerMessage(
+        162,
+        LogLevel.Information,
+        "The final merge needs the whole model of {Workers}, because one side has lately trained alone, missed updates, or changed its "
+            + "weights outside a step.")]
+    public static partial void MergeNeedsWeights(this ILogger logger, string workers);
+
+    [LoggerMessage(
+        163,
+        LogLevel.Information,
+        "This worker has computed the final model in place of the main process. Until that has saved it, a copy is kept in {Path}")]
+    public static partial void KeepsRescueFile(this ILogger logger, string path);
+
+    [LoggerMessage(
+        164,
+        LogLevel.Warning,
+        "This worker has saved its own weights, without the last unsent updates of its peers, because the program has changed them "
+            + "since the final merge or they could not be replaced. To give every worker the final model, set 'final_model: all'.")]
+    public static partial void SavesOwnWeights(this ILogger logger);
+
+    [LoggerMessage(165, LogLevel.Information, "This worker stays until its peers have the result of the run.")]
+    public static partial void StaysForPeers(this ILogger logger);
+
+    [LoggerMessage(166, LogLevel.Information, "This worker waits for {Saver}, to start from the final model of the last run.")]
+    public static partial void WaitsForSavedWeights(this ILogger logger, string saver);
+
+    [LoggerMessage(
+        167,
+        LogLevel.Warning,
+        "{Saver} has the final model of the last run, but has not joined this one, so this worker starts from its own weights. To give "
+            + "every worker the final model, set 'final_model: all'.")]
+    public static partial void StartsWithoutSavedWeights(this ILogger logger, string saver);
 }

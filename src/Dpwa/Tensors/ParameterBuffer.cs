@@ -9,4 +9,10 @@ internal class ParameterBuffer(ParameterLayout layout, Func<long, int, Memory<by
     : ChunkedPayload(layout.PayloadLength, memoryAt)
 {
     public ParameterLayout Layout { get; } = layout;
+
+    public void CopyTo(ParameterBuffer other)
+    {
+        foreach (Piece piece in other == this ? [] : Layout.Pieces)
+            piece.In(this).CopyTo(piece.In(other));
+    }
 }

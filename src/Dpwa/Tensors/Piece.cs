@@ -32,6 +32,9 @@ internal readonly record struct Piece(int Index, TensorInfo Tensor, int Start, l
     /// <summary>The offset in a payload after the last byte.</summary>
     public long End => Offset + Length;
 
+    /// <summary>The bytes of the piece in a payload, with the padding after it.</summary>
+    public ByteRange Padded => new(Offset, ParameterLayout.Aligned(End));
+
     /// <summary>The number of elements.</summary>
     public int Count => Length / Tensor.Type.Size();
 

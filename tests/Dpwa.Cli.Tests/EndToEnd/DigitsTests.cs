@@ -17,7 +17,7 @@ public sealed class DigitsTests : CommandTest
         JsonElement[] results = await DigitsRun.RunAsync(Folder, setting: "", pause: 0, steps: 100, run =>
         {
             Assert.Matches(@"\nThe run [^\n]*\n(  [^\n]*\n)*  No worker has reported a path of the final model\.\s*$", run.OutputText);
-            Assert.DoesNotContain("included in the final model", run.ErrorText);
+            Assert.DoesNotContain("B  included", run.ErrorText);
         });
 
         Assert.All(results, result => Assert.InRange(result.GetProperty("labels").GetInt32(), 1, 4));

@@ -30,6 +30,19 @@ public sealed class RunTests : CommandTest
     }
 
     [Fact(Timeout = TestLimits.Milliseconds)]
+    public async Task Method_and_upload_limit_override_the_configuration_without_changing_the_file()
+    {
+        TestLimits.NeedsLinux();
+        string config = WriteConfig(2), before = File.ReadAllText(config);
+
+        Command dpwa = await RunAsync("--method", "sparse", "--max-upload", "2.5", "--", "cat", "{config}");
+
+        var options = DpwaOptions.Parse(string.Join('\n', Of(dpwa, "w2")));
+        Assert.Equal(("sparse", 2.5, 2), (options.Method, options.MaxUpload, options.Workers.Count));
+        Assert.Equal(before, File.ReadAllText(config));
+    }
+
+    [Fact(Timeout = TestLimits.Milliseconds)]
     public async Task Workers_share_the_cpus_and_have_as_many_threads()
     {
         TestLimits.NeedsLinux();

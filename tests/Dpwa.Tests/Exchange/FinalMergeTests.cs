@@ -43,7 +43,7 @@ public class FinalMergeTests
                     mean[k] += cluster.Model(i).Values()[k] / (double)nodes;
             }
 
-            // Each worker publishes its own parameters, and then each mean that it has fetched.
+            // Each worker publishes its own parameters, and then only the final mean.
             int[] fetches = [.. Enumerable.Repeat(-1, nodes)];
             var results = new MergeResult?[nodes];
             for (int i = 0; i < nodes; i++)
@@ -59,7 +59,7 @@ public class FinalMergeTests
             Assert.All(Enumerable.Range(0, nodes), i =>
                 Assert.Equal(cluster.Model(0).Values().ToArray(), cluster.Model(i).Values().ToArray()));
             Assert.All(Enumerable.Range(0, Length), k => Assert.Equal(mean[k], cluster.Model(0).Values()[k], 1e-7));
-            Assert.Equal(2 * (nodes - 1), fetches.Sum());
+            Assert.All(fetches, count => Assert.Equal(nodes > 1 ? 1 : 0, count));
         }
     }
 

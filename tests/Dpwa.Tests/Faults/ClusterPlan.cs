@@ -32,6 +32,7 @@ internal sealed class ClusterPlan
             Workers = [.. Enumerable.Range(0, Workers).Select(i => new WorkerAddress($"w{i}", "virtual", 45_000 + i))],
             Timeout = TimeSpan.FromSeconds(1),
             LoggerFactory = Logs,
+            FinalModel = Workers % 2 == 0 ? FinalModelScope.Saver : FinalModelScope.All,
             Bootstrap = !hasFaults || OneIn(4) ? BootstrapSource.None : IsOneWay(method) && OneIn(2) ? BootstrapSource.First
                 : BootstrapSource.Peer,
             ExchangeEvery = OneIn(4) ? Random.Next(2, 4) : 1,

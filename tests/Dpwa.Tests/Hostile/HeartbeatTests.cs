@@ -111,6 +111,7 @@ public class HeartbeatTests
         var entry = new WorkerEntry(new(letter, length), int.MaxValue) { Ranks = DpwaOptions.MaxRanks, Reach = int.MaxValue, Seal = seal };
         entry = entry with { Heartbeat = 1L << 53, Steps = 1L << 53, Samples = 1L << 53, OwnSamples = 1L << 53 };
         entry = entry with { BytesSent = 1L << 53, Data = new(uint.MaxValue, uint.MaxValue, new(uint.MaxValue, 1), new(uint.MaxValue, 1)) };
+        entry = entry with { Host = new('h', RecordFormat.MaxHost), TrainingTime = TimeSpan.MaxValue, Recency = 1L << 53, Abstentions = 2 };
         (string text, uint[] saves) = (new('語', 5000), new uint[SavedResult.MaxSaves]);
         byte[] record = RecordFormat.Encode(
             new([.. Enumerable.Repeat((entry, 0), RecordFormat.MaxEntries)], new(entry.Name, text), new(seal, entry.Name, text, saves)));

@@ -65,7 +65,7 @@ public class PacingTests
         double healthy = run[0].Loss;
         run.Cluster.Network.SetRate(3, NoisyQuadratic.RateOf(stepsPerModel: 1));
         Assert.Equal(["w4"], run.Merge()[0].Missing);
-        Assert.InRange(run.WorstLoss, 0, healthy);
+        Assert.InRange(run[0].Loss, 0, healthy);
     }
 
     [Fact]

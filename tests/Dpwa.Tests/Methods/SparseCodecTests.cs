@@ -1,4 +1,4 @@
-using Dpwa.Methods.Sparse;
+using Dpwa.Tensors;
 
 namespace Dpwa.Tests.Methods;
 

@@ -7,11 +7,13 @@ public class SparseTests
 {
     private static readonly DpwaOptions Sparse = new() { Method = GossipMethods.Sparse };
 
+    private static readonly DpwaOptions ForAll = Sparse with { FinalModel = FinalModelScope.All };
+
     [Theory]
     [MemberData(nameof(Scenario.Types), MemberType = typeof(Scenario))]
     public void Workers_of_every_element_type_learn_together_and_end_with_the_same_model(ElementType type)
     {
-        using var run = new Scenario(4) { Options = Sparse, Type = type, UsesAdam = true };
+        using var run = new Scenario(4) { Options = ForAll, Type = type, UsesAdam = true };
         using var alone = new Scenario(1) { Type = type, UsesAdam = true };
 
         // The last worker learns only from its peers.
@@ -45,9 +47,8 @@ public class SparseTests
             using var run = new NoisyQuadratic(workers) { Network = NoisyQuadratic.Links(stepsPerModel: 32) };
             run.Train(200);
             run.Merge();
-            Assert.Equal(0, run.Spread);
             Assert.Empty(run.Warnings);
-            return run.WorstLoss;
+            return run[0].Loss;
         }
     }
 
@@ -89,7 +90,7 @@ public class SparseTests
     [Fact]
     public void The_merge_completes_although_no_connection_carries_a_whole_model_and_reports_its_time()
     {
-        using var run = new NoisyQuadratic(3) { Network = NoisyQuadratic.Links(stepsPerModel: 64) };
+        using var run = new NoisyQuadratic(3) { Options = ForAll, Network = NoisyQuadratic.Links(stepsPerModel: 64) };
         run.Cluster.Faults = random => new() { CutAt = random.Next(4_000, 24_000) };
         run.Train(50);
         TimeSpan began = run.Cluster.Now;
@@ -100,7 +101,7 @@ public class SparseTests
         Assert.All(results, result => Assert.Equal(2, result.Merged));
         RunSummary slowest = results.Select(result => result.Summary).MaxBy(summary => summary.MergeTime)!;
         Assert.InRange(slowest.MergeTime, 3 * 64 * NoisyQuadratic.StepTime, run.Cluster.Now - began);
-        Assert.Contains($"The final merge took {slowest.MergeTime.TotalSeconds:0} s.", slowest.ToString(), StringComparison.Ordinal);
+        Assert.Contains($"the final merge took {slowest.MergeTime.TotalSeconds:0.0} s", slowest.ToString(), StringComparison.Ordinal);
     }
 
     [Fact]

@@ -67,7 +67,7 @@ internal static class GoldenFrames
     /// <summary>Each message as the library has it, and with fields that are encoded by hand.</summary>
     public static ImmutableArray<GoldenFrame> All { get; } =
     [
-        new("fetch", Asking, new FetchRequest(FetchPurpose.Copy, 4, new(64, 192)), [2, .. Bytes(4L), .. Bytes(64L), .. Bytes(192L)]),
+        new("fetch", Asking, new FetchRequest(FetchPurpose.Copy, 4, new(64, 192)), [1, .. Bytes(4L), .. Bytes(64L), .. Bytes(192L), 0]),
         new("snapshot", Published, new SnapshotMessage(InfoOf(Published), LedgerOf("snapshot")), [2, 4, 4, 0], SnapshotBody()),
         new("refusal", Answering with { Reason = RefusalReason.NotReady }, new RawMessage(MessageType.Refusal)),
         new("nothing-newer", Answering with { Reason = RefusalReason.NothingNewer }, new RawMessage(MessageType.Refusal)),
@@ -94,8 +94,21 @@ internal static class GoldenFrames
         new("stream", Answering with { HasSwitchedMethod = true }, new RawMessage(MessageType.Stream)),
         new("status-request", Asking, new StatusRequest(After: 7, WithSketch: true), [.. Bytes(7L), 1, .. Bytes(0L)]),
         new("status", Answering, new RawMessage(MessageType.Status), Body: StatusBody()),
-        new("seal-request", Asking, new RawMessage(MessageType.SealRequest)),
-        new("seal", Answering, new SealMessage(4), Bytes(4L), new SealedModel(Sealed, ["w1", "w2"], ["w3"], ["w4"]).Encode()),
+        new("seal-request", Asking, new SealRequest(WantsModel: true), [1]),
+        new(
+            "seal",
+            Answering,
+            new SealMessage(4, IsSparse: true, LedgerOf("snapshot")),
+            [.. Bytes(4L), 1, 2, 4, 4, 0],
+            new SealedModel(Sealed, ["w1", "w2"], ["w3"], ["w4"]).Encode()),
+        new("profile-request", Asking, new RawMessage(MessageType.ProfileRequest)),
+        new(
+            "profile",
+            Published,
+            new ModelProfile(InfoOf(Published), LedgerOf("snapshot"), HasResidual: true, Size: 4, [2, .. new float[255]]),
+            [2, 4, 4, 0, 1, .. Bytes(4.0), .. Bytes(2f), .. new byte[4 * 255]]),
+        new("blocks-request", Asking, new BlocksRequest(4, IsResidual: true, First: 0, End: 1, Bytes: 100), [.. Bytes(4L), 1, 0, 1, 100]),
+        new("blocks", Answering, new RawMessage(MessageType.Blocks), Body: [0]),
         new("address-request", Asking, new AddressRequest(0x3132333435363738), Bytes(0x3132333435363738)),
         new("addresses", Answering, new RawMessage(MessageType.Addresses)),
         new("rank-request", Asking, new RankRequest(RankAction.Run, Rank: 2, Lease), [3, 3, .. Bytes(Lease)]),

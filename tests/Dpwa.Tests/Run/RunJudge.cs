@@ -1,3 +1,4 @@
+using System.Numerics.Tensors;
 using Dpwa.Monitoring;
 using Dpwa.Run.StateTransfer;
 
@@ -18,7 +19,7 @@ internal static class RunJudge
             return hasGivenUp ? [] : ["nobody has saved"];
         if (run.Scenario.HasOneModel && run.Saves.DistinctBy(save => save.Seal).Count() > 1)
             return [$"there are several final models: {string.Join("; ", run.Saves.Select(save => save.Summary))}"];
-        return [.. run.Saves.SelectMany(save => OfSamples(run, save)), .. OfEnd(run), .. OfTraining(run)];
+        return [.. run.Saves.SelectMany(save => OfSamples(run, save).Concat(OfContent(run, save))), .. OfEnd(run), .. OfTraining(run)];
     }
 
     /// <summary>Returns the samples that the summary counts as read, but that are not in the weights.</summary>
@@ -54,9 +55,38 @@ internal static class RunJudge
         // With AD-PSGD, a worker in two exchanges at once can give both halves of its last steps away.
         bool isOneWay = run.Method is not ("ad-psgd" or "dpwa");
         int dropped = run.Deaths + run.Workers.Sum(CopiesOf) + summary.Workers.Count(share => share.Contribution != Contribution.Merged);
-        if (LostIn(save) > dropped * (isOneWay ? run.Total / 4 : 8))
+
+        // A residual is quantized, and lacks the updates that were published but lost. OfContent limits the size of both errors.
+        float[][] sources = [save.Worker.Weights, .. run.Method is "sparse" or "auto" ? LastModelsIn(run, save) : []];
+        long found = Enumerable.Range(0, sources[0].Length).Skip(SimulatedWorker.FirstSample).Count(i => sources.Any(x => x[i] != 0));
+        if (summary.SamplesRead - found > dropped * (isOneWay ? run.Total / 4 : 8))
             yield return $"the weights lack {LostIn(save)} samples of the ledger: {summary}";
     }
+
+    /// <summary>The saved weights must be the mean of the workers that the summary names, as closely as residuals allow.</summary>
+    private static IEnumerable<string> OfContent(SimulatedRun run, Save save)
+    {
+        if (!save.Worker.Result!.HasFinalModel)
+            yield return "a worker has saved its own weights instead of the final model";
+
+        // A worker that has returned to a sealed run, or has been restarted, has had several last models.
+        if (run.WasCutOff || run.Workers.DistinctBy(worker => worker.Rank).Count() < run.Workers.Count)
+            yield break;
+        float[][] models = LastModelsIn(run, save);
+        float[] mean = [.. models[0].Select((_, i) => models.Average(model => model[i]))];
+        double spread = run.Workers.Max(worker => worker.LastWeights is { } last ? TensorPrimitives.Distance(last, mean) : 0);
+        double error = TensorPrimitives.Distance(save.Worker.Weights, mean);
+        if (error > 1e-3 + (run.Method is "sparse" or "auto" ? 1.5 * spread : 0))
+            yield return $"the saved model is {error} from the mean, and the workers at most {spread}: {save.Summary}";
+    }
+
+    private static float[][] LastModelsIn(SimulatedRun run, Save save) =>
+    [
+        .. from share in save.Summary.Workers
+           join worker in run.Workers on share.Name equals $"w{worker.Rank + 1}"
+           where share.Contribution == Contribution.Merged && worker.LastWeights is not null
+           select worker.LastWeights,
+    ];
 
     private static IEnumerable<string> OfEnd(SimulatedRun run)
     {
@@ -68,8 +98,9 @@ internal static class RunJudge
                 yield return "the file is not the greatest model that was saved";
         }
 
-        SimulatedWorker[] holders = [.. run.Workers.Where(worker => worker.Result?.Saving is not null)];
-        if (!run.WasCutOff && holders.Any(worker => !worker.Weights.SequenceEqual(holders[^1].Weights) && !worker.WasKilled))
+        SimulatedWorker[] holders = [.. run.Workers.Where(worker => worker is { Result.Saving: not null, WasKilled: false })
+            .Where(worker => !worker.Result!.Summary.IsOnlyInSaver)];
+        if (!run.WasCutOff && holders.Any(worker => !worker.Weights.SequenceEqual(holders[^1].Weights)))
             yield return "connected workers have ended with different models";
         if (!run.WasCutOff && run.Workers.Any(worker => worker.Logs.Of(nameof(LogMessages.SealNotDelivered)).Length > 0))
             yield return "a connected worker has waited in vain for a sealed model";
@@ -77,10 +108,14 @@ internal static class RunJudge
             yield break;
         if (run.Saves is not [{ Worker.Rank: 0 } only])
             yield return $"the savers are {string.Join(", ", run.Saves.Select(save => $"w{save.Worker.Rank + 1}"))}";
-        else if (only.Summary.Workers.Any(share => share.Contribution is not (Contribution.Merged or Contribution.Stale)))
+        else if (only.Summary.Workers.Any(share => share is { IsMissing: true, Contribution: not Contribution.Stale }))
             yield return $"workers were left out: {only.Summary}";
-        else if (only.Summary.Workers.Sum(share => share.Samples) != run.Workers.Sum(worker => worker.Samples))
+        else if (only.Summary.Workers.Zip(run.Workers.OrderBy(worker => worker.Rank)).Any(IsMiscounted))
             yield return $"the workers have read {run.Workers.Sum(worker => worker.Samples)} samples: {only.Summary}";
+
+        // The saver does not wait for the last step of a straggler.
+        bool IsMiscounted((WorkerShare Share, SimulatedWorker Worker) one) => one.Share.Samples != one.Worker.Samples
+            && !(run.Scenario.HasStraggler && one.Share.Contribution == Contribution.Published);
     }
 
     private static IEnumerable<string> OfTraining(SimulatedRun run)

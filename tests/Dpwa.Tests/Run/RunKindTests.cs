@@ -151,9 +151,13 @@ public sealed class RunKindTests : IDisposable
         Assert.Equal(
             """
             The run ended at 20 % of the planned training, because all remaining workers left their training loops or were shut down.
+              Worker  Steps  Samples  Share   Idle    Sent  In the final model
+              w1         30      240   50 %  0.0 s  0.1 MB  included
+              w2         30      240   50 %  0.0 s  0.1 MB  included
               Samples: 480 of 2,400 read, 1,920 unread, 0 read twice
-              w1  30 steps  240 samples  50 %  0.1 MB sent  included in the final model
-              w2  30 steps  240 samples  50 %  0.1 MB sent  included in the final model
+              Training loss: 1 in the last steps
+              Time: 3.0 s, of which the final merge took 0.0 s
+              Throughput: 2.0 × the useful samples per second of the fastest worker, start and end included
               w1 saves the final model.
             """.ReplaceLineEndings("\n"),
             Assert.Single(training[0].Logs.Warnings).AssertIs(nameof(LogMessages.RunEndedShort))["Summary"]);
@@ -168,7 +172,7 @@ public sealed class RunKindTests : IDisposable
         training.RunLoops();
 
         Assert.Equal((0.25, 1), (training[0].Dpwa.RelativeSize, training[1].Dpwa.RelativeSize));
-        Assert.Matches(@"w1  1 rank   \d.*\n  w2  4 ranks  \d.*\n  w3  7 ranks .*\n  w4 +0 steps", training[0].Merged!.Summary.ToString());
+        Assert.Matches(@"Ranks.*\n  w1 +1 .*\n  w2 +4 .*\n  w3 +7 .*\n  w4 never joined", training[0].Merged!.Summary.ToString());
     }
 
     [Fact]

@@ -81,6 +81,8 @@ internal sealed record RunScenario
         ["partition"] = new() { IsUnequal = true, Faults = [RunFault.Partition] },
         ["crash at end"] = new() { Shapes = [NetworkShape.Mesh, NetworkShape.Mesh, NetworkShape.Star], EndFaults = [RunFault.Crash] },
         ["crash at slow end"] = new() { WorldSize = 3, Steps = 40, TransferSteps = 4, EndFaults = [RunFault.Crash] },
+        ["kills at each stage"] =
+            new() { WorldSize = 5, Steps = 60, TransferSteps = 10, KillsAtStages = true, Methods = ["sparse", "sparse", "ad-psgd"] },
         ["everything"] = new()
         {
             IsUnequal = true,
@@ -158,7 +160,10 @@ internal sealed record RunScenario
     /// <summary>Whether the faults must not lead to two final models.</summary>
     public bool HasOneModel { get; init; }
 
-    public bool HasFaults => Faults.Length + EndFaults.Length > 0;
+    /// <summary>Whether two workers are killed, each just when the main worker enters a stage of the final merge.</summary>
+    public bool KillsAtStages { get; init; }
+
+    public bool HasFaults => Faults.Length + EndFaults.Length > 0 || KillsAtStages;
 
     /// <summary>Whether a worker may copy a model although nothing fails, as after it has waited for a silent address.</summary>
     public bool MayCopy { get; init; }

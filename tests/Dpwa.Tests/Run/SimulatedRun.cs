@@ -1,3 +1,4 @@
+using System.Runtime.InteropServices;
 using Dpwa.Cluster.Membership;
 using Dpwa.Run.Progress;
 using Dpwa.Run.Replicas;
@@ -27,6 +28,7 @@ internal sealed class SimulatedRun : IDisposable
     private readonly List<NetworkPartition> _partitions = [];
     private readonly Dictionary<int, (float[], WorkerState)> _checkpoints = [];
     private readonly (int Batch, double Slowdown, int OwnSamples)[] _machines;
+    private readonly List<RunStage> _fatalStages;
     private readonly DpwaOptions _options;
     private readonly NetworkShape _shape;
     private readonly int _hub;
@@ -42,6 +44,8 @@ internal sealed class SimulatedRun : IDisposable
         if (scenario.HasStraggler)
             _machines[_random.Next(_worldSize)].Slowdown = 100;
         (_shape, _hub) = (Choose(scenario.Shapes), _random.Next(_worldSize));
+        _fatalStages = !Scenario.KillsAtStages ? []
+            : [.. _random.GetItems([RunStage.Finished, RunStage.Ready, RunStage.Collecting, RunStage.Sealed, RunStage.Returned], 2)];
 
         // A plan in steps is twice as long if the worker with the largest batches founds it.
         int padded = (int)(scenario.TransferSteps * StepTime.TotalSeconds * SlowBytesPerSecond / sizeof(float));
@@ -51,6 +55,7 @@ internal sealed class SimulatedRun : IDisposable
         {
             // The distances between the marks of the samples are nothing like those of a training.
             Policies = new() { OutlierFilter = false },
+            FinalModel = seed % 4 == 3 ? FinalModelScope.All : FinalModelScope.Saver,
             ExchangeEvery = scenario.ExchangeEvery,
             OutageTimeout = 600 * StepTime,
         };
@@ -164,6 +169,24 @@ internal sealed class SimulatedRun : IDisposable
         // Without faults, the end takes about a step, and a few transfers.
         for (int left = Scenario.EndFaults.Length == 0 ? 0 : _random.Next(1, 3); left > 0; left--)
             After(_random.NextDouble() * Choose([0.3, 1, 8]) * (1 + Scenario.TransferSteps), () => Strike(Choose(Scenario.EndFaults)));
+    }
+
+    /// <summary>Called whenever the record of a worker has changed.</summary>
+    public void Reached(SimulatedWorker worker, RunStage stage)
+    {
+        if (stage > RunStage.Finished && worker.Dpwa.Worker.Parts.Model!.Parts.Replica.Newest is { } last)
+            worker.LastWeights ??= [.. MemoryMarshal.Cast<byte, float>(last.Slice(0, sizeof(float) * Layout.Elements).Span)];
+        if (!worker.IsRunning || Running.Any(other => other.Rank < worker.Rank) || !_fatalStages.Remove(stage))
+            return;
+
+        // A kill may have to wait for a part of the transfer that the stage begins. Most hit the worker that is to save.
+        SimulatedWorker victim = _random.Next(4) == 0 ? Choose([.. Running]) : worker;
+        After(Choose([0, 0, 0.1]) * _random.NextDouble() * Scenario.TransferSteps, () =>
+        {
+            History.Add($"{Cluster.Now.TotalSeconds:0.###} s: kill of w{victim.Rank + 1} when w{worker.Rank + 1} is {stage}");
+            if (Running.Count() > 1)
+                Cluster.Kill(victim.Rank, silently: _random.Next(2) == 0);
+        });
     }
 
     public void Save(SimulatedWorker worker)

@@ -50,6 +50,9 @@ internal sealed class SimulatedWorker(SimulatedRun run, int rank, int batch, dou
     /// <summary>The result, once the worker has got it.</summary>
     public MergeResult? Result { get; private set; }
 
+    /// <summary>The weights with which the worker has entered the final merge; null before that.</summary>
+    public float[]? LastWeights { get; set; }
+
     /// <summary>The most steps by which one step has set the model back.</summary>
     public double Setback { get; private set; }
 
@@ -68,6 +71,7 @@ internal sealed class SimulatedWorker(SimulatedRun run, int rank, int batch, dou
             Dpwa.Worker.ImportState(state);
         }
 
+        Inside.RecordOf(Dpwa).Changed += () => run.Reached(this, Inside.RecordOf(Dpwa).View.Self.Stage);
         run.Cluster.Events.Watch(RunAsync());
     }
 
@@ -86,6 +90,8 @@ internal sealed class SimulatedWorker(SimulatedRun run, int rank, int batch, dou
         {
             saving.Begin("model.dat");
             while (await GoesOnAsync(TimeSpan.Zero) && !saving.TryAwaitTurn(TimeSpan.Zero))
+                await GoesOnAsync(SimulatedRun.StepTime / 4);
+            while (saving.IsDue && await GoesOnAsync(TimeSpan.Zero) && !Dpwa.Worker.TryTakeFinalModel(TimeSpan.Zero))
                 await GoesOnAsync(SimulatedRun.StepTime / 4);
             if (saving.IsDue && await GoesOnAsync(4 * SimulatedRun.StepTime))
                 run.Save(this);

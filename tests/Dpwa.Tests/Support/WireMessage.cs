@@ -51,7 +51,8 @@ internal readonly record struct WireMessage
     /// <summary>The fields after the description of a model, or all fields if there is none; null for zeros and an empty ledger.</summary>
     public byte[]? Rest { get; init; }
 
-    private bool HasModel => Type is MessageType.Offer or MessageType.Acceptance or MessageType.Snapshot or MessageType.Pong;
+    private bool HasModel =>
+        Type is MessageType.Offer or MessageType.Acceptance or MessageType.Snapshot or MessageType.Pong or MessageType.Profile;
 
     private byte[] DefaultRest => new byte[Type switch
     {
@@ -60,7 +61,7 @@ internal readonly record struct WireMessage
         MessageType.AddressRequest or MessageType.CircuitRequest => 8,
         MessageType.RankRequest => 10,
         MessageType.StatusRequest => 17,
-        MessageType.Fetch => 25,
+        MessageType.Fetch => 26,
         _ => 0,
     }];
 
@@ -134,7 +135,7 @@ internal readonly record struct WireMessage
         byte[] content = [.. stamp, .. Type == MessageType.Acceptance ? Bytes(Action) : [], .. model, .. Rest ?? DefaultRest];
         byte[] envelope =
         [
-            .. "DPWA"u8, 15, (byte)Type, (byte)Reason, (byte)Fault, .. Bytes(HasDuplicateName),
+            .. "DPWA"u8, 16, (byte)Type, (byte)Reason, (byte)Fault, .. Bytes(HasDuplicateName),
             (byte)stamp.Length, .. Bytes((ushort)content.Length),
             .. Bytes(Cluster), .. Bytes(Sender), .. Bytes(Receiver), .. Bytes(Incarnation), .. Bytes(Request), .. Bytes(BodyLength),
         ];

@@ -13,7 +13,7 @@ class Sized(ctypes.Structure):
         super().__init__(ctypes.sizeof(self), *values, **members)
 
 
-ABI = 12
+ABI = 13
 BUFFERS = 4
 OK = 0
 PENDING = 1
@@ -201,6 +201,8 @@ FUNCTIONS: Any = {
     "dpwa_merge_result": (c_int32, [c_int64, POINTER(c_char_p)]),
     "dpwa_begin_save": (c_int32, [c_int64, c_char_p]),
     "dpwa_await_saver": (c_int32, [c_int64, c_int32, POINTER(c_int32)]),
+    "dpwa_take_final_model": (c_int32, [c_int64, POINTER(Memory), c_int32, c_int32]),
+    "dpwa_linger": (c_int32, [c_int64, c_int32]),
     "dpwa_temporary_path": (c_int32, [c_int64, c_char_p, POINTER(c_char_p)]),
     "dpwa_confirm_save": (c_int32, [c_int64, c_char_p, c_char_p, POINTER(c_char_p)]),
     "dpwa_fail_save": (c_int32, [c_int64]),

@@ -109,6 +109,7 @@ class DpwaPyTorchAdapter(Worker):
         self._paths = [name.split(".") for name in self._names]
         # The values as of the last exchange. Peers may still train a tensor that has been removed from this model.
         self._exchanged = {n: tensors[n].detach() for n in self._names}
+        self._forms = {n: (t.shape, t.dtype) for n, t in self._exchanged.items()}
         self._staging = Staging([t.dtype for t in self._exchanged.values()], self._is_island)
         arrived = functools.partial(_report_arrival, self._loaded, self._number)
         self._streams = AsyncStaging([t.dtype for t in self._exchanged.values()], arrived, self._is_island)
@@ -171,6 +172,14 @@ class DpwaPyTorchAdapter(Worker):
         step = super()._step(loss, consumed, counted, tokens)
         self._warn_of_frozen(self._frozen.step())
         return step
+
+    def _take_final_model(self) -> None:
+        # The adapter has let go of the tensors, and the script may have converted or removed them since.
+        tensors = self._tensors()
+        if all(n in tensors and (tensors[n].shape, tensors[n].dtype) == form for n, form in self._forms.items()):
+            self._exchanged, self._seen = {n: tensors[n].detach() for n in self._names}, []
+            self._search()
+            super()._take_final_model()
 
     def _unaveraged(self) -> dict[str, torch.Tensor]:
         """Returns the frozen parameters and the floating-point buffers that are not averaged, unless a pattern has left them out."""

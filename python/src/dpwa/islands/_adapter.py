@@ -85,7 +85,7 @@ class IslandWorker(Worker):
             return own.read()
 
         description = self._exchange("merge the models", merge)
-        collective = CollectiveMerge(self._island, own, description)
+        collective = CollectiveMerge(self._island, own, description, self)
         return (own or PassiveMerge(collective)).result(collective)
 
     def agree(self, purpose: str) -> None:
@@ -97,6 +97,9 @@ class IslandWorker(Worker):
 
     def _step(self, loss: Any, consumed: int, counted: int, tokens: int) -> StepState:
         return self._exchange("take a step", lambda: Worker._step(self, loss, consumed, counted, tokens))
+
+    def _take_final_model(self) -> None:
+        self._exchange("compute the final model", lambda: Worker._take_final_model(self))
 
     def _exchange(self, purpose: str, call: Callable[[], T]) -> T:
         """Runs a call that may transfer the model. It also broadcasts the worker's state, so any rank can write a checkpoint alone."""
@@ -174,6 +177,11 @@ class IslandAdapter(DpwaPyTorchAdapter, IslandWorker):
         if self._steps == COMPARED_STEP:
             self._compare_replicas()
         return super()._step(loss, consumed, counted, tokens)
+
+    def _take_final_model(self) -> None:
+        with torch.inference_mode(False):
+            self._reshard()
+            super()._take_final_model()
 
     def _report_load(self) -> None:
         # A hook may run in only one rank, and in the middle of a forward pass, so the next step tells the engine.

@@ -14,11 +14,15 @@ class CollectiveMerge(Merge):
         own: The engine's merge in rank 0, and ``None`` in the other ranks.
     """
 
-    def __init__(self, island: Island, own: Merge | None, description: dict[str, Any]) -> None:
-        self._island, self._own, self._description = island, own, description
+    def __init__(self, island: Island, own: Merge | None, description: dict[str, Any], worker: Any) -> None:
+        self._island, self._own, self._description, self._worker = island, own, description, worker
 
     def await_turn(self, path: str) -> bool:
         return self._lead("save the final model", Merge.await_turn, path)
+
+    def take_final_model(self) -> None:
+        if not self.read()["has_final_model"]:
+            self._worker._take_final_model()
 
     def temporary_for(self, path: str) -> str:
         return self._lead("choose a temporary path", Merge.temporary_for, path)

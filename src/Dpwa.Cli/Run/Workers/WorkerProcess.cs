@@ -166,6 +166,7 @@ internal sealed class WorkerProcess
         start.Environment[WorkerGroup.RestartCountVariable] = $"{restartCount}";
         start.Environment[RunRecord.Variable] = _group.Record;
         start.Environment[LauncherFiles.Variable] = _group.Files?.Folder;
+        start.Environment[LauncherFiles.StartVariable] = $"{DateTimeOffset.UtcNow.ToUnixTimeMilliseconds()}";
         if (_spec.HasPeers && _group.Hooks is { } hooks) PythonHooks.AddTo(start.Environment, hooks);
         foreach (string variable in UnbufferedVariables) start.Environment.TryAdd(variable, "1");
         string stopEvent = $"dpwa-{Guid.NewGuid():N}";

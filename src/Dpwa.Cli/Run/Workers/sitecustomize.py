@@ -1,11 +1,63 @@
-"""Put on the path of each worker by ``dpwa run``. When the program imports a framework, it lets the package dpwa patch it.
+"""Put on the path of each worker by ``dpwa run``. It seeds the random number generators, and lets the package dpwa patch frameworks.
 
-Every Python process that the worker starts runs this module, so it imports nothing until then.
+Every Python process that the worker starts runs this module, so it waits until the program itself imports these packages.
 """
+import importlib.util
 import os
+import random
 import sys
 
 FRAMEWORKS = ("transformers", "lightning", "pytorch_lightning")
+POOLS = ("--multiprocessing-fork", "multiprocessing.forkserver", "loky.backend")
+
+# PyTorch's CPU generator ignores the high bits. This seed equals the 0 of dpwa.init(), but shows that the program has not chosen it.
+TORCH_SEED = 2 ** 32
+
+
+def seed(module):
+    """Gives a generator the same state in all workers, so that they build the same model. See dpwa/_process/common_seed.py."""
+    # The processes of a pool must not all draw the same numbers.
+    is_in_pool = any(mark in word for mark in POOLS for word in getattr(sys, "orig_argv", sys.argv))
+    if os.environ.get("DPWA_COMMON_SEED") == "0" or is_in_pool:
+        return
+    if module.__name__ == "torch":
+        module.manual_seed(TORCH_SEED)
+        return
+    original = module.seed
+    original(0)
+
+    def seed_by_program(*arguments, **keywords):
+        seed_by_program.is_common = False
+        return original(*arguments, **keywords)
+
+    seed_by_program.is_common = True
+    seed_by_program.__module__, seed_by_program.__qualname__ = module.__name__, "seed"  # for pickle
+    module.seed = seed_by_program
+
+
+class SeedingFinder:
+    def __init__(self):
+        self.awaited = {"numpy.random", "torch"}
+
+    def find_spec(self, name, path=None, target=None):
+        if name not in self.awaited:
+            return None
+        self.awaited.remove(name)
+        try:
+            spec = importlib.util.find_spec(name) if name not in sys.modules else None
+        finally:
+            self.awaited.add(name)
+        if spec is None or spec.loader is None:
+            return None
+        execute = spec.loader.exec_module
+
+        def execute_and_seed(module):
+            execute(module)
+            if module.__name__ == name:  # the modules of an archive share their loader
+                seed(module)
+
+        spec.loader.exec_module = execute_and_seed
+        return spec
 
 
 class Finder:
@@ -39,5 +91,6 @@ def import_hidden_module():
         sys.modules.setdefault(__name__, own)
 
 
-sys.meta_path.insert(0, Finder())
+seed(random)
+sys.meta_path[:0] = [Finder(), SeedingFinder()]
 import_hidden_module()

@@ -23,21 +23,32 @@ internal sealed class Heartbeats
     /// <summary>The pause after sending an important change, per entry of the record, so that a burst of changes is batched.</summary>
     private static readonly TimeSpan PausePerEntry = TimeSpan.FromMilliseconds(1);
 
+    /// <summary>The share of a link of known speed that passing on the changes of other workers may take.</summary>
+    private const double MaxShareOfLink = 0.02;
+
     private readonly Lock _lock = new();
     private readonly RpcEndpoint _endpoint;
     private readonly HeartbeatTargets _targets;
     private readonly Alarm _alarm;
     private readonly int _rank;
+    private readonly string _host;
     private RunRecord _record;
     private RecordView? _view;
     private RunId _id;
     private RunTerms _terms;
+    private TimeSpan _createdAt;
     private int _expectedWorkers;
     private bool _isStarted, _isClosed, _awaitsSilent;
     private volatile bool _hasSwitchedMethod;
 
     /// <summary>Requests to the next round: to send the record to all peers at once, and to dial them without a back-off.</summary>
     private bool _hasNews, _mustRedial;
+
+    /// <summary>The speed of this worker's link at the end of a run; 0 if it is not known. See <see cref="Pace"/>.</summary>
+    private double _bytesPerSecond;
+
+    /// <summary>While paced: whether this worker's own entry has changed, and when the changes of others are passed on.</summary>
+    private (bool HasOwnNews, TimeSpan? ForwardsAt) _paced;
 
     /// <summary>The last heartbeat of the previous run, for peers that are still waiting for that run to end.</summary>
     private (RunId Run, byte[] Message)? _farewell;
@@ -46,8 +57,10 @@ internal sealed class Heartbeats
     /// <param name="rank">Its rank.</param>
     /// <param name="number">The number of the run in this process; 0 for the first.</param>
     /// <param name="isReturning">true if the worker has been restarted.</param>
-    public Heartbeats(RpcEndpoint endpoint, int rank, byte number, bool isReturning)
+    /// <param name="host">The name of its machine.</param>
+    public Heartbeats(RpcEndpoint endpoint, int rank, byte number, bool isReturning, string host)
     {
+        _host = string.Concat(host.Where(char.IsAscii).Take(RecordFormat.MaxHost));
         (_endpoint, _rank, _alarm, _targets) = (endpoint, rank, new(endpoint), new(endpoint, Announce));
         (_record, _id) = (NewRecord(), NewId(number) with { Standing = isReturning ? RunStanding.Returning : RunStanding.Drawn });
     }
@@ -73,6 +86,19 @@ internal sealed class Heartbeats
                 return _id;
         }
     }
+
+    /// <summary>The time since the first worker of the run was started, without the time between a checkpoint and its resume.</summary>
+    public TimeSpan Age
+    {
+        get
+        {
+            lock (_lock)
+                return _endpoint.Now - _record.BeganAt;
+        }
+    }
+
+    /// <summary>The <see cref="Age"/> that belongs to a checkpoint.</summary>
+    public TimeSpan AgeAtLastStep { get; private set; }
 
     /// <summary>The number of live workers, including this one. Without heartbeats, all configured ones count.</summary>
     public int LiveWorkers => Volatile.Read(ref _isStarted) ? View.Live.Length + 1 : _endpoint.Peers.WorkerCount;
@@ -113,6 +139,19 @@ internal sealed class Heartbeats
             (_awaitsSilent, _view) = (awaits, null);
     }
 
+    /// <summary>
+    /// Keeps the record from filling a slow link at the end of this run, when every worker changes its entry several times. This worker's
+    /// own changes then go out alone and at once, also to the main worker, and those of others are batched.
+    /// </summary>
+    public void Pace(double bytesPerSecond)
+    {
+        lock (_lock)
+            _bytesPerSecond = bytesPerSecond;
+        if (View.Live.MinBy(peer => peer.Rank) is { } main && main.Rank < _rank && !_endpoint.Connections.IsConnected(main.Id)
+            && _endpoint.Peers.Record(main.Id) is { IsUnreachable: false } peer)
+            _endpoint.RunInBackground(() => _endpoint.Connections.TryOpenAsync(peer).AsTask());
+    }
+
     /// <inheritdoc cref="RunRecord.MayBeInOutage"/>
     public bool MayBeInOutage(ulong peer)
     {
@@ -131,9 +170,17 @@ internal sealed class Heartbeats
         Publish(self => self with { OwnSamples = ownSamples });
     }
 
-    /// <summary>Continues the run of a checkpoint.</summary>
-    public void Restore(uint id, IEnumerable<WorkerEntry> counts)
+    /// <summary>Adds the time before this worker was created to the <see cref="Age"/>, unless a peer has already told it.</summary>
+    public void Backdate(TimeSpan time)
     {
+        lock (_lock)
+            BeginBy(_createdAt -= time);
+    }
+
+    /// <summary>Continues the run of a checkpoint.</summary>
+    public void Restore(uint id, IEnumerable<WorkerEntry> counts, TimeSpan age)
+    {
+        Backdate(AgeAtLastStep = age);
         lock (_lock)
         {
             if (id != 0)
@@ -155,10 +202,13 @@ internal sealed class Heartbeats
     }
 
     /// <summary>Counts a step of this worker.</summary>
-    public void CountStep(long samples)
+    public void CountStep(long samples, TimeSpan duration)
     {
         lock (_lock)
-            _record.CountStep(samples);
+        {
+            _record.CountStep(samples, duration);
+            AgeAtLastStep = Age;
+        }
     }
 
     /// <summary>
@@ -207,6 +257,7 @@ internal sealed class Heartbeats
                 return;
             last = _endpoint.Encode(new RawMessage(MessageType.HeartbeatReply, Leave()), to: 0);
             (_farewell, _id, _record, _view) = ((_id, last), NewId(_id.NextNumber), NewRecord(), null);
+            _bytesPerSecond = 0;
             ExpectPeers();
         }
 
@@ -269,6 +320,8 @@ internal sealed class Heartbeats
             lock (_lock)
             {
                 _hasNews |= record.Merge(theirs);
+                if (record == _record)
+                    BeginBy(_endpoint.Now - theirs.Age);
                 _view = null;
             }
         }
@@ -284,6 +337,8 @@ internal sealed class Heartbeats
 
     /// <summary>Wakes the heartbeat loop, so that it ends when the worker shuts down.</summary>
     public void Wake() => _alarm.Ring();
+
+    private void BeginBy(TimeSpan time) => _record.BeganAt = time < _record.BeganAt ? time : _record.BeganAt;
 
     private byte[] Leave()
     {
@@ -309,7 +364,8 @@ internal sealed class Heartbeats
     {
         for (TimeSpan nextTick = _endpoint.Now + Interval; !_endpoint.IsClosing;)
         {
-            await _alarm.WaitAsync(nextTick - _endpoint.Now).ConfigureAwait(false);
+            TimeSpan due = _paced.ForwardsAt < nextTick ? _paced.ForwardsAt.Value : nextTick;
+            await _alarm.WaitAsync(due - _endpoint.Now).ConfigureAwait(false);
             bool isTick = _endpoint.Now >= nextTick;
             if (isTick)
                 nextTick = _endpoint.Now + Interval;
@@ -325,6 +381,7 @@ internal sealed class Heartbeats
     {
         Link[] links = _targets.Open();
         byte[] message;
+        byte[]? ownNews;
         int entries;
         HashSet<ulong> heard;
         long tick;
@@ -341,15 +398,20 @@ internal sealed class Heartbeats
             _record.Judge(EvidenceOf, IsUnanswered());
             RecordMessage record = _record.ToMessage();
             _view = null;
-            (hasNews, _hasNews) = (_hasNews, false);
+            hasNews = TakeNews(record, links.Length);
+            ownNews = _paced.HasOwnNews ? Encode(MessageType.HeartbeatReply, record with { Entries = [record.Entries[0]] }) : null;
+            _paced.HasOwnNews = false;
             (mustRedial, _mustRedial) = (_mustRedial, false);
             message = links.Length > 0 && (hasNews || isTick) ? Encode(MessageType.Heartbeat, record) : [];
             (tick, heard, entries) = (_record.Ticks, _record.RecentlyHeard(), record.Entries.Count);
         }
 
-        Link[] due = hasNews ? links : isTick ? _targets.Next(links, Fanout, quietSince: _endpoint.Now - Interval / 2) : [];
+        int fanout = _bytesPerSecond > 0 ? 1 : Fanout;
+        Link[] due = hasNews ? links : isTick ? _targets.Next(links, fanout, quietSince: _endpoint.Now - Interval / 2) : [];
         foreach (Link link in due)
             link.Notify(message, expectsReply: true);
+        foreach (Link link in ownNews is null ? [] : links.Except(due))
+            link.Notify(ownNews!, expectsReply: false);
         if (isTick)
             _targets.CloseSilent(links, FailureDetector.Timeout / 2);
         if (mustRedial)
@@ -357,6 +419,22 @@ internal sealed class Heartbeats
         _targets.Dial(tick, heard, needsAny: links.Length < Fanout);
         Changed?.Invoke();
         return hasNews ? entries : 0;
+    }
+
+    /// <summary>Returns true if the record has changes that are now due for all connections.</summary>
+    private bool TakeNews(RecordMessage record, int links)
+    {
+        if (_hasNews && _bytesPerSecond > 0 && _paced.ForwardsAt is null)
+        {
+            double seconds = RecordFormat.Encode(record).Length * links / _bytesPerSecond;
+            _paced.ForwardsAt = _endpoint.Now + TimeSpan.FromSeconds(seconds / MaxShareOfLink);
+        }
+
+        if (!_hasNews || _endpoint.Now < _paced.ForwardsAt)
+            return false;
+        _hasNews = false;
+        _paced.ForwardsAt = null;
+        return true;
     }
 
     private Evidence EvidenceOf(WorkerEntry entry)
@@ -395,7 +473,7 @@ internal sealed class Heartbeats
     private byte[] Encode(MessageType type, RecordMessage? record = null)
     {
         lock (_lock)
-            return _endpoint.Encode(new RawMessage(type, RecordFormat.Encode(record ?? _record.ToMessage())), to: 0);
+            return _endpoint.Encode(new RawMessage(type, RecordFormat.Encode((record ?? _record.ToMessage()) with { Age = Age })), to: 0);
     }
 
     /// <summary>Logs a rejected peer. A peer with a different model is reported elsewhere, with the tensor that differs.</summary>
@@ -413,6 +491,9 @@ internal sealed class Heartbeats
             if (!change(_record))
                 return;
             (_hasNews, _view) = (true, null);
+
+            // The main worker does not wait to hear that its peers are ready.
+            _paced.HasOwnNews |= _bytesPerSecond > 0 && _record.Self is not { Stage: RunStage.Ready, Abstentions: 0 };
             ExpectNewPeers();
         }
 
@@ -442,9 +523,11 @@ internal sealed class Heartbeats
     }
 
     private RunRecord NewRecord() => new(
-        new(_endpoint.Name, _rank) { Incarnation = _endpoint.Incarnation, Ranks = _endpoint.Options.Ranks }, () => _endpoint.Upload.Bytes,
+        new(_endpoint.Name, _rank) { Incarnation = _endpoint.Incarnation, Ranks = _endpoint.Options.Ranks, Host = _host },
+        () => _endpoint.Upload.Bytes,
         _endpoint.Options.Policies.StallDetection)
     {
+        BeganAt = _createdAt = _endpoint.Now,
         OutageTicks = (long)Math.Ceiling(_endpoint.Options.OutageTimeout / Interval),
     };
 

@@ -8,7 +8,11 @@ namespace Dpwa.Cluster.Membership;
 /// <see cref="FailureDetector.Dead"/> plus its <see cref="Fate"/>.</param>
 /// <param name="Stop">The explicit end of the run, if there is one.</param>
 /// <param name="Saved">The best final model that is known to be saved, or null.</param>
-internal sealed record RecordMessage(IReadOnlyList<(WorkerEntry Entry, int Silence)> Entries, StopRequest? Stop, SavedResult? Saved);
+internal sealed record RecordMessage(IReadOnlyList<(WorkerEntry Entry, int Silence)> Entries, StopRequest? Stop, SavedResult? Saved)
+{
+    /// <summary>The time since the first worker of the run was started.</summary>
+    public TimeSpan Age { get; init; }
+}
 
 /// <summary>Encodes and decodes a <see cref="RecordMessage"/>.</summary>
 internal static class RecordFormat
@@ -20,25 +24,34 @@ internal static class RecordFormat
     public const int SealBytes = 32;
 
     /// <summary>The maximum length of a reason or a path. Longer strings are truncated at the start.</summary>
-    private const int MaxText = 200;
+    private const int MaxText = 190;
+
+    /// <summary>The maximum length of a host name, in ASCII characters.</summary>
+    public const int MaxHost = 32;
 
     /// <summary>The maximum sizes of an entry with the longest name, and of the stop and the saved result together.</summary>
-    private const int MaxEntryBytes = 379 + SealBytes, MaxEndBytes = 2560;
-    private const long MaxCount = 1L << 53;
-    private const int StoppedWaitingBit = 1, SavesBit = 2, HasRanksBit = 4, StalledBit = 8, HasHashesBit = 16;
+    private const int MaxEntryBytes = 402 + MaxHost + SealBytes, MaxEndBytes = 2560;
+    private const long MaxCount = 1L << 53, MaxMilliseconds = 1L << 40;
+    private const int StoppedWaitingBit = 1, SavesBit = 2, HasRanksBit = 4, StalledBit = 8, HasHashesBit = 16, HoldsModelBit = 32;
+    private const int HasDetailsBit = 64, Stages = (int)RunStage.Left + 1;
     private const int HasStopBit = 1, HasSavedBit = 2;
 
-    public static byte[] Encode(RecordMessage record)
+    /// <summary>A full record with the longest names has no room for the details, which no worker needs to end its run.</summary>
+    public static byte[] Encode(RecordMessage record) =>
+        Encode(record, hasDetails: true) is { Length: <= Envelope.MaxContent - byte.MaxValue } bytes ? bytes : Encode(record, false);
+
+    private static byte[] Encode(RecordMessage record, bool hasDetails)
     {
         byte[] bytes = ArrayPool<byte>.Shared.Rent(MaxEndBytes + record.Entries.Count * MaxEntryBytes);
         var writer = new WireWriter(bytes);
         writer.Number(record.Entries.Count);
         foreach ((WorkerEntry entry, int silence) in record.Entries)
         {
-            Write(ref writer, entry);
+            Write(ref writer, entry, hasDetails);
             writer.Number(silence);
         }
 
+        Write(ref writer, record.Age);
         writer.Number((record.Stop is null ? 0 : HasStopBit) | (record.Saved is null ? 0 : HasSavedBit));
         if (record.Stop is { } stop)
         {
@@ -68,10 +81,11 @@ internal static class RecordFormat
         var entries = new (WorkerEntry, int)[reader.Number(MaxEntries)];
         for (int i = 0; i < entries.Length; i++)
             entries[i] = (ReadEntry(ref reader), (int)reader.Number(FailureDetector.Dead + (int)Fate.Lost));
+        TimeSpan age = ReadTime(ref reader);
         long bits = reader.Number(HasStopBit | HasSavedBit);
         StopRequest? stop = (bits & HasStopBit) == 0 ? null : new(ReadName(ref reader), reader.Text());
         SavedResult? saved = (bits & HasSavedBit) == 0 ? null : ReadSaved(ref reader);
-        return reader.IsComplete ? new(entries, stop, saved) : null;
+        return reader.IsComplete ? new(entries, stop, saved) { Age = age } : null;
     }
 
     public static void Write(ref WireWriter writer, in Seal seal)
@@ -101,18 +115,30 @@ internal static class RecordFormat
         return reader.Require(Configuration.TextRules.Name(name) is null) ? name : "";
     }
 
-    private static void Write(ref WireWriter writer, WorkerEntry entry)
+    private static void Write(ref WireWriter writer, TimeSpan time) =>
+        writer.Number(Math.Clamp((long)time.TotalMilliseconds, 0, MaxMilliseconds));
+
+    private static TimeSpan ReadTime(ref WireReader reader) => TimeSpan.FromMilliseconds(reader.Number(MaxMilliseconds));
+
+    private static string ReadHost(ref WireReader reader)
+    {
+        string host = reader.Text();
+        return reader.Require(host.Length <= MaxHost && host.All(char.IsAscii)) ? host : "";
+    }
+
+    private static void Write(ref WireWriter writer, WorkerEntry entry, bool hasDetails)
     {
         writer.Text(entry.Name);
         writer.Number(entry.Rank);
         writer.Number(
             (entry.HasStoppedWaiting ? StoppedWaitingBit : 0) | (entry.Saves ? SavesBit : 0) | (entry.Ranks > 1 ? HasRanksBit : 0)
-            | (entry.IsStalled ? StalledBit : 0) | (entry.Data != default ? HasHashesBit : 0));
+            | (entry.IsStalled ? StalledBit : 0) | (entry.Data != default ? HasHashesBit : 0) | (entry.HoldsModel ? HoldsModelBit : 0)
+            | (hasDetails ? HasDetailsBit : 0));
         if (entry.Ranks > 1)
             writer.Number(entry.Ranks);
         writer.Fixed(entry.Incarnation);
         writer.Number(Math.Min(entry.Heartbeat, MaxCount));
-        writer.Number((long)entry.Stage);
+        writer.Number((long)entry.Stage + Stages * entry.Abstentions);
         writer.Number(entry.Reach);
         Write(ref writer, entry.Seal);
         writer.Number(Math.Min(entry.Steps, MaxCount));
@@ -121,23 +147,32 @@ internal static class RecordFormat
         writer.Number(Math.Min(entry.BytesSent, MaxCount));
         if (entry.Data != default)
             writer.Fixed(entry.Data);
+        if (!hasDetails)
+            return;
+        writer.Text(entry.Host);
+        Write(ref writer, entry.TrainingTime);
+        writer.Number(entry.Recency);
     }
 
     private static WorkerEntry ReadEntry(ref WireReader reader)
     {
         (string name, int rank) = (ReadName(ref reader), (int)reader.Number(int.MaxValue));
-        long bits = reader.Number(StoppedWaitingBit | SavesBit | HasRanksBit | StalledBit | HasHashesBit);
+        long bits = reader.Number(StoppedWaitingBit | SavesBit | HasRanksBit | StalledBit | HasHashesBit | HoldsModelBit | HasDetailsBit);
         int ranks = (bits & HasRanksBit) == 0 ? 1 : (int)reader.Number(DpwaOptions.MaxRanks);
         reader.Require(ranks > 0);
-        return new(name, rank)
+        (ulong incarnation, long heartbeat) = (reader.Fixed<ulong>(), reader.Number(MaxCount));
+        (long abstentions, long stage) = Math.DivRem(reader.Number(sbyte.MaxValue), Stages);
+        var entry = new WorkerEntry(name, rank)
         {
             Ranks = ranks,
             HasStoppedWaiting = (bits & StoppedWaitingBit) != 0,
             Saves = (bits & SavesBit) != 0,
             IsStalled = (bits & StalledBit) != 0,
-            Incarnation = reader.Fixed<ulong>(),
-            Heartbeat = reader.Number(MaxCount),
-            Stage = (RunStage)reader.Number((long)RunStage.Left),
+            HoldsModel = (bits & HoldsModelBit) != 0,
+            Incarnation = incarnation,
+            Heartbeat = heartbeat,
+            Stage = (RunStage)stage,
+            Abstentions = (int)abstentions,
             Reach = (int)reader.Number(int.MaxValue),
             Seal = ReadSeal(ref reader),
             Steps = reader.Number(MaxCount),
@@ -145,6 +180,12 @@ internal static class RecordFormat
             OwnSamples = reader.Number(MaxCount),
             BytesSent = reader.Number(MaxCount),
             Data = (bits & HasHashesBit) == 0 ? default : reader.Fixed<DataHashes>(),
+        };
+        return (bits & HasDetailsBit) == 0 ? entry : entry with
+        {
+            Host = ReadHost(ref reader),
+            TrainingTime = ReadTime(ref reader),
+            Recency = reader.Number(MaxCount),
         };
     }
 

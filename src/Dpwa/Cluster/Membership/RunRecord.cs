@@ -29,11 +29,19 @@ internal sealed class RunRecord(WorkerEntry self, Func<long>? bytesSent = null, 
     private bool _isUnanswered;
 
     /// <summary>This worker's counts from before its last restart, and since.</summary>
-    private (long Steps, long Samples) _before, _own;
+    private (long Steps, long Samples, TimeSpan Time) _before, _own;
     private readonly long _sentBefore = bytesSent?.Invoke() ?? 0;
     private WorkerEntry _self = self with { Heartbeat = 1 };
 
-    public WorkerEntry Self => _self with { Steps = _before.Steps + _own.Steps, Samples = _before.Samples + _own.Samples };
+    public WorkerEntry Self => _self with
+    {
+        Steps = _before.Steps + _own.Steps,
+        Samples = _before.Samples + _own.Samples,
+        TrainingTime = _before.Time + _own.Time,
+    };
+
+    /// <summary>The time at which the first worker of the run was started, by this worker's clock.</summary>
+    public TimeSpan BeganAt { get; set; }
 
     public long Ticks => _detector.Ticks;
 
@@ -117,9 +125,9 @@ internal sealed class RunRecord(WorkerEntry self, Func<long>? bytesSent = null, 
     };
 
     /// <summary>Counts a step of this worker. The next heartbeat tells the peers.</summary>
-    public void CountStep(long samples)
+    public void CountStep(long samples, TimeSpan duration)
     {
-        _own = (_own.Steps + 1, _own.Samples + samples);
+        _own = (_own.Steps + 1, _own.Samples + samples, _own.Time + duration);
         _stall.Stepped();
     }
 
@@ -137,7 +145,7 @@ internal sealed class RunRecord(WorkerEntry self, Func<long>? bytesSent = null, 
     {
         if (_peers.GetValueOrDefault(peer) is not { } old || incarnation <= old.Incarnation)
             return false;
-        _peers[peer] = old with { Stage = RunStage.Training, Seal = default, Saves = false, HasStoppedWaiting = false };
+        _peers[peer] = old with { Stage = RunStage.Training, Seal = default, HoldsModel = false, Saves = false, HasStoppedWaiting = false };
         _detector.Heard(peer);
         return true;
     }
@@ -241,8 +249,10 @@ internal sealed class RunRecord(WorkerEntry self, Func<long>? bytesSent = null, 
         _detector.Heard(entry.Id, isFresh ? 0 : silence + 1);
         return known is null
             ? entry.Stage != RunStage.Training && _peers.Count < RecordFormat.MaxEntries
-            : (known.Stage, known.Seal, known.Saves, known.HasStoppedWaiting, known.IsStalled)
-                != (entry.Stage, entry.Seal, entry.Saves, entry.HasStoppedWaiting, entry.IsStalled);
+            : NewsIn(known) != NewsIn(entry);
+
+        static (RunStage, Seal, int, bool, bool, bool) NewsIn(WorkerEntry one) =>
+            (one.Stage, one.Seal, one.Abstentions, one.Saves, one.HasStoppedWaiting, one.IsStalled);
     }
 
     /// <summary>After a restart, continues from the heartbeat number and the counts of the previous process.</summary>
@@ -262,8 +272,8 @@ internal sealed class RunRecord(WorkerEntry self, Func<long>? bytesSent = null, 
     private void CarryOver(WorkerEntry old)
     {
         // Newer entries may already include this process's counts, which must not be added twice.
-        if (old.Incarnation < _self.Incarnation || _before == default)
-            _before = (Math.Max(_before.Steps, old.Steps), Math.Max(_before.Samples, old.Samples));
+        if ((old.Incarnation < _self.Incarnation || _before == default) && old.Steps > _before.Steps)
+            _before = (old.Steps, old.Samples, old.TrainingTime);
     }
 
     private void Trim()
@@ -279,9 +289,9 @@ internal sealed class RunRecord(WorkerEntry self, Func<long>? bytesSent = null, 
     }
 
     /// <summary>The saver matters most, then the workers that are furthest behind, then those that would be elected.</summary>
-    private (bool, bool, bool, int, int, int, ulong) Importance(WorkerEntry peer) =>
+    private (bool, bool, bool, int, int, int, int, ulong) Importance(WorkerEntry peer) =>
         (IsLive(peer), peer.Heartbeat > 0, peer.Saves || peer.Stage == RunStage.Collecting || IsFirstHolder(peer),
-            -(int)peer.Stage, peer.Stage == RunStage.Ready ? peer.Reach : 0, -peer.Rank, peer.Id);
+            -(int)peer.Stage, peer.Stage == RunStage.Ready ? peer.Reach : 0, -peer.Abstentions, -peer.Rank, peer.Id);
 
     private static bool IsFirstHolder(WorkerEntry peer) => peer.Seal.Exists && peer.Seal.MergeCollector == peer.Rank;
 }

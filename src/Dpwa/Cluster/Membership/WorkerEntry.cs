@@ -15,13 +15,13 @@ internal enum RunStage : byte
     /// <summary>No worker is training any more, and this worker's model no longer changes.</summary>
     Ready,
 
-    /// <summary>The worker downloads the models of its peers, and averages them.</summary>
+    /// <summary>The worker downloads the models or residuals of its peers, and averages them.</summary>
     Collecting,
 
     /// <summary>The worker downloads a sealed model.</summary>
     Fetching,
 
-    /// <summary>The worker holds a sealed model, and waits until the others do.</summary>
+    /// <summary>The worker has accepted a seal, and waits until the others have.</summary>
     Sealed,
 
     /// <summary>The worker knows which worker saves the model, and would replace it if it failed.</summary>
@@ -91,6 +91,9 @@ internal sealed record WorkerEntry(string Name, int Rank)
     /// <summary>The size of the worker; see <see cref="DpwaOptions.Ranks"/>.</summary>
     public int Ranks { get; init; } = 1;
 
+    /// <summary>The name of the worker's machine; empty if it is not known.</summary>
+    public string Host { get; init; } = "";
+
     /// <summary>The process that has written the entry.</summary>
     public ulong Incarnation { get; init; }
 
@@ -104,8 +107,17 @@ internal sealed record WorkerEntry(string Name, int Rank)
     /// <summary>The number of peers that the worker had met directly when it became <see cref="RunStage.Ready"/>.</summary>
     public int Reach { get; init; }
 
-    /// <summary>The seal of the model that the worker holds.</summary>
+    /// <summary>The number of times that the worker has declined to collect, because its own model seemed stale or an outlier.</summary>
+    public int Abstentions { get; init; }
+
+    /// <inheritdoc cref="Residual.Recency"/>
+    public long Recency { get; init; }
+
+    /// <summary>The seal that the worker has accepted as the end of the run.</summary>
     public Seal Seal { get; init; }
+
+    /// <summary>Whether the worker has the weights of the sealed model. With sparse gossip, most keep their own.</summary>
+    public bool HoldsModel { get; init; }
 
     /// <summary>
     /// Whether the worker's wait for peers that are still training has timed out. This ends the wait for all workers.
@@ -123,6 +135,9 @@ internal sealed record WorkerEntry(string Name, int Rank)
 
     /// <summary>The samples of these steps, as far as a plan has counted them.</summary>
     public long Samples { get; init; }
+
+    /// <summary>The duration of these steps.</summary>
+    public TimeSpan TrainingTime { get; init; }
 
     /// <summary>With per-worker data sets, the number of samples in all of the worker's epochs; otherwise, 0.</summary>
     public long OwnSamples { get; init; }

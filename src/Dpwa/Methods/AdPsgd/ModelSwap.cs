@@ -174,7 +174,7 @@ internal sealed class ModelSwap(
         IncomingPayload? memory = _averagesOnArrival && plan.Action == ExchangeAction.Average
             ? replica.TryBeginAverage(own, isInMemory: link.Memory is not null)
             : replica.TryRent();
-        return memory ?? throw link.Abort(SnapshotClient.NoMemory(link));
+        return memory ?? throw link.Abort(SnapshotClient.NoMemory(link.PeerName));
     }
 
     /// <summary>Reports an exchange to the policies, and its result to the training thread.</summary>

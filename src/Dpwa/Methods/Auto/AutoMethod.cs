@@ -2,6 +2,7 @@ using Dpwa.Cluster.Membership;
 using Dpwa.Methods.AdPsgd;
 using Dpwa.Methods.OneWay;
 using Dpwa.Monitoring;
+using Dpwa.Run.Ending;
 using Dpwa.Run.Progress;
 using Dpwa.Run.StateTransfer;
 using Dpwa.Transport.Peers;
@@ -51,11 +52,17 @@ internal sealed class AutoMethod : IMethod
 
     public string Name => Current.Name;
 
+    public string Description => _sparse?.Name ?? $"{Name} ({GossipMethods.Sparse} if the links are slow)";
+
     public bool SendReadsModel => Current.SendReadsModel;
 
     public bool WaitReadsModel => Current.WaitReadsModel;
 
     public bool IsExchanging => AdPsgd.IsExchanging;
+
+    public bool IsSending => Current.IsSending;
+
+    public Residual? Residual => Current.Residual;
 
     public void BeginStep(double loss)
     {

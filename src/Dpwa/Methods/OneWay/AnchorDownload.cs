@@ -5,6 +5,7 @@ using Dpwa.Run.Replicas;
 using Dpwa.Run.StateTransfer;
 using Dpwa.Transport.Peers;
 using Dpwa.Transport.Rpc;
+using Dpwa.Transport.Wire;
 
 namespace Dpwa.Methods.OneWay;
 
@@ -13,7 +14,7 @@ namespace Dpwa.Methods.OneWay;
 /// The download takes the memory of the old anchor. Messages are applied to the blocks that have arrived, so the copy is up to date when it
 /// ends, however long it takes. Meanwhile, the worker publishes nothing. If the download fails, the next step creates an anchor again.
 /// </remarks>
-internal sealed class AnchorDownload(MethodParts parts, MethodRunner runner)
+internal sealed class AnchorDownload(MethodParts parts, MethodRunner runner, bool isShared)
 {
     private static readonly Response<ModelInfo> Canceled = new(new(FailureKind.Leaving, "the download was canceled"));
 
@@ -26,7 +27,9 @@ internal sealed class AnchorDownload(MethodParts parts, MethodRunner runner)
     /// <summary>The description that came with the last fragment; null before the first.</summary>
     private ModelInfo? _source;
 
-    private TimeSpan _notBefore;
+    /// <summary>The time before which no download begins from a peer, or from any if that is null.</summary>
+    private (TimeSpan Until, PeerRecord? Peer) _backOff;
+
     private bool _hasReplaced;
 
     public bool IsActive => _current is not null;
@@ -36,6 +39,8 @@ internal sealed class AnchorDownload(MethodParts parts, MethodRunner runner)
 
     /// <summary>Whether the model is not finite and has no anchor to be restored from, so that any peer's is better.</summary>
     public bool IsModelLost { get; set; }
+
+    private double Slack => Staleness.SlackOf(parts.Comparison.Pace, _endpoint.Options);
 
     /// <summary>Returns true once after each download that has replaced the anchor.</summary>
     public bool TakeReplaced()
@@ -50,7 +55,7 @@ internal sealed class AnchorDownload(MethodParts parts, MethodRunner runner)
     /// <summary>Returns true if a packet fits the model that is being downloaded; otherwise, false.</summary>
     public bool Admits(in ModelInfo theirs)
     {
-        double slack = Staleness.SlackOf(parts.Comparison.Pace, _endpoint.Options);
+        double slack = Slack;
         lock (_lock)
         {
             return _source is { } source && !source.Version.InitialWeights.DifferFrom(theirs.Version.InitialWeights)
@@ -64,9 +69,10 @@ internal sealed class AnchorDownload(MethodParts parts, MethodRunner runner)
         var request = new DownloadRequest(DownloadRequest.ToCatchUp, FetchPurpose.Copy);
         lock (_lock)
         {
-            if (_current is not null || _endpoint.Now < _notBefore || HasTrainingEnded || !(runner.HasAnchor || IsModelLost))
+            bool backsOff = _endpoint.Now < _backOff.Until && (_backOff.Peer ?? peer) == peer;
+            if (_current is not null || backsOff || HasTrainingEnded || !(runner.HasAnchor || IsModelLost))
                 return;
-            Start(request);
+            request = Start(request);
         }
 
         _endpoint.RunInBackground(async () =>
@@ -91,12 +97,12 @@ internal sealed class AnchorDownload(MethodParts parts, MethodRunner runner)
     public ValueTask<Response<ModelInfo>> CopyAsync(PeerRecord peer, DownloadRequest request)
     {
         lock (_lock)
-            Start(request);
+            request = Start(request);
         return RunAsync(peer, request);
     }
 
-    /// <summary>Ends the download in progress, if any, and lets none begin for a while.</summary>
-    public void Cancel()
+    /// <summary>Ends the download in progress, if any, and lets none begin for a while, from one peer or from any.</summary>
+    public void Cancel(PeerRecord? failed = null)
     {
         lock (_lock)
         {
@@ -104,23 +110,41 @@ internal sealed class AnchorDownload(MethodParts parts, MethodRunner runner)
                 runner.Release()?.Dispose();
 
             // The random part separates two workers that have each tried to copy the other.
-            _notBefore = _endpoint.Now + _endpoint.Options.Timeout * (0.5 + _endpoint.Peers.NextRandom());
+            _backOff = (_endpoint.Now + _endpoint.Options.Timeout * (0.5 + _endpoint.Peers.NextRandom()), failed);
             (_current, _source) = (null, null);
         }
     }
 
-    private void Start(DownloadRequest request)
+    private DownloadRequest Start(DownloadRequest request)
     {
-        (_current, _source) = (request, null);
         runner.Release()?.Dispose();
+        _source = null;
+        _current = request with { Own = parts.Replica.Newest };
         parts.Replica.Clear();
+        return _current;
+    }
+
+    /// <summary>
+    /// Returns true if both workers have only just started, from different weights. In the tensors that were equal, this one then catches
+    /// up through messages, as it would if all had been equal.
+    /// </summary>
+    private bool NeedsOnlyStartOf(ModelInfo source)
+    {
+        ModelInfo own = parts.Clock.Info;
+        return isShared && own.Version.InitialWeights.DifferFrom(source.Version.InitialWeights) && Math.Max(own.Work, source.Work) <= Slack;
     }
 
     private async ValueTask<Response<ModelInfo>> RunAsync(PeerRecord peer, DownloadRequest request)
     {
         try
         {
-            DownloadRequest listening = request with { IsWanted = () => IsCurrent(request), Progressed = part => Arrived(request, part) };
+            DownloadRequest listening = request with
+            {
+                IsWanted = () => IsCurrent(request),
+                Arrived = (range, memory, source) => Arrived(request, range, memory, source),
+                AcceptsHelper = isShared ? helper => Admits(helper) && !helper.Version.IsIncomplete : null,
+                NeedsOnlyStartOf = NeedsOnlyStartOf,
+            };
             using DownloadedModel model = await parts.Transfer.DownloadAsync(peer, listening).ConfigureAwait(false);
             lock (_lock)
                 return IsCurrent(request) ? Complete(model) : Canceled;
@@ -130,22 +154,22 @@ internal sealed class AnchorDownload(MethodParts parts, MethodRunner runner)
             lock (_lock)
             {
                 if (IsCurrent(request))
-                    Cancel();
+                    Cancel(peer);
             }
         }
     }
 
     private bool IsCurrent(DownloadRequest request) => ReferenceEquals(_current, request);
 
-    private void Arrived(DownloadRequest request, DownloadedModel part)
+    private void Arrived(DownloadRequest request, ByteRange range, Snapshot memory, ModelInfo source)
     {
-        request.Progressed?.Invoke(part);
+        request.Arrived?.Invoke(range, memory, source);
         lock (_lock)
         {
             if (!IsCurrent(request))
                 return;
-            _source = part.Info;
-            runner.Adopt(part.Body!.Memory.Lease(), part.Body.Range.End);
+            _source = source;
+            runner.Arrived(memory, range);
         }
     }
 
@@ -157,7 +181,7 @@ internal sealed class AnchorDownload(MethodParts parts, MethodRunner runner)
         // A forwarding peer may be as far behind as this worker.
         ModelInfo own = parts.Clock.Info;
         bool isNewer = model.Info.Work > own.Work || own.Version.InitialWeights.DifferFrom(model.Info.Version.InitialWeights);
-        if (own.Round > 0 && !isNewer && !IsModelLost)
+        if (own.Round > 0 && !isNewer && !IsModelLost && parts.LastSaver is null)
             return new(new(FailureKind.NothingNewer, $"the model of {_endpoint.Describe(model.Info.Sender)} is not newer"));
         Snapshot anchor = model.Body.Memory;
         anchor.IsMutable = true;
@@ -165,7 +189,7 @@ internal sealed class AnchorDownload(MethodParts parts, MethodRunner runner)
         if (!result.IsSuccess)
             return result;
         (_hasReplaced, IsModelLost) = (true, false);
-        runner.Adopt(anchor.Lease(), anchor.Length);
+        runner.Adopt();
         (_current, _source) = (null, null);
         return result;
     }

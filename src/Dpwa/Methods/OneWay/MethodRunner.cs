@@ -1,6 +1,7 @@
 using System.Numerics.Tensors;
 using System.Runtime.ExceptionServices;
 using Dpwa.Monitoring;
+using Dpwa.Run.Ending;
 using Dpwa.Run.Policies;
 using Dpwa.Run.Replicas;
 using Dpwa.Tensors;
@@ -47,8 +48,8 @@ internal sealed class MethodRunner
 
     private Snapshot? _anchor;
 
-    /// <summary>The end of the part of the anchor that has arrived, in bytes of the payload.</summary>
-    private long _anchorEnd;
+    /// <summary>For each block, the bytes that have arrived while the anchor is downloaded.</summary>
+    private int[] _arrived = [];
 
     private double _budgetPerValue;
     private (int Visits, double Residual, double Size) _cycle;
@@ -59,7 +60,7 @@ internal sealed class MethodRunner
     public MethodRunner(MethodParts parts, OneWayMethod method)
     {
         ParameterLayout layout = parts.Replica.Layout;
-        (_parts, _method, Blocks) = (parts, method, [.. layout.Pieces.SelectMany(piece => piece.Cut(WeightBlock.MaxLength))]);
+        (_parts, _method, Blocks) = (parts, method, layout.Blocks);
         _pending = new(Blocks.Length, MaxPendingBytes);
         (_filter, _publisher) = (new(parts.Endpoint.Options.Policies.OutlierFilter, layout.Tensors.Length), new(parts));
         var random = new Random(parts.Endpoint.Peers.NextRandom(int.MaxValue));
@@ -86,6 +87,9 @@ internal sealed class MethodRunner
 
     /// <inheritdoc cref="Publisher.Rate"/>
     public double SendRate => _publisher.Rate;
+
+    /// <inheritdoc cref="WeightBlock.Residual"/>
+    public Residual? Residual { get => _block.Residual; set => _block.Residual = value; }
 
     private long MaxPendingBytes => Math.Max(MinPendingBytes, _parts.Replica.Layout.Elements / 2);
 
@@ -117,17 +121,14 @@ internal sealed class MethodRunner
     {
         lock (_lock)
         {
-            Replace(anchor, anchor.Length);
+            Replace(anchor, isWhole: true);
             for (int block = 0; block < Blocks.Length; block++)
                 _pending.Remove(block);
         }
     }
 
-    /// <summary>
-    /// Takes over the lease of a peer's anchor, which has arrived up to an offset. Messages change that part from now on, and the live
-    /// model is reset to the anchor once it is whole.
-    /// </summary>
-    public void Adopt(Snapshot anchor, long end)
+    /// <summary>Records that a range of a peer's anchor has arrived. Messages change the blocks that are complete from now on.</summary>
+    public void Arrived(Snapshot anchor, ByteRange range)
     {
         lock (_lock)
         {
@@ -135,10 +136,20 @@ internal sealed class MethodRunner
             {
                 ResetAll();
                 _filter.Reset();
+                Replace(anchor.Lease(), isWhole: false);
             }
 
-            Replace(anchor, end);
+            int first = ~Array.BinarySearch(Blocks, default, Comparer<Piece>.Create((block, _) => block.End > range.Start ? 1 : -1));
+            for (int block = first; block < Blocks.Length && Blocks[block].Offset < range.End; block++)
+                _arrived[block] += Blocks[block].Within(range).Length;
         }
+    }
+
+    /// <summary>Records that all of a peer's anchor has arrived, so that the live model is reset to it.</summary>
+    public void Adopt()
+    {
+        lock (_lock)
+            (_hasWholeAnchor, _hasFoundNotFinite) = (_anchor is not null, false);
     }
 
     /// <summary>Gives up the anchor, and returns its lease; null if there is none.</summary>
@@ -146,7 +157,7 @@ internal sealed class MethodRunner
     {
         lock (_lock)
         {
-            (Snapshot? anchor, _anchor, _anchorEnd, _hasWholeAnchor) = (_anchor, null, 0, false);
+            (Snapshot? anchor, _anchor, _hasWholeAnchor) = (_anchor, null, false);
             return anchor;
         }
     }
@@ -275,7 +286,8 @@ internal sealed class MethodRunner
     }
 
     /// <summary>
-    /// Sets a block of the anchor to the live model after the last step, unless that has diverged. Later messages change only the anchor.
+    /// Sets a block of the anchor to the live model after the last step, unless that has diverged, and keeps the difference in the
+    /// <see cref="Residual"/>. Later messages change only these two.
     /// </summary>
     /// <param name="block">The block.</param>
     /// <param name="elements">Its elements in the live model.</param>
@@ -290,7 +302,13 @@ internal sealed class MethodRunner
                 _pending[block]?.ApplyTo(copy, Blocks[block].Tensor);
             bool isUsable = _hasWholeAnchor && !_pending.Resets(block) && CheckFinite(block, SelectAndMeasure(block, copy));
             if (isUsable && (Workers == 1 || IsEdited(block) || !JudgeDivergence()))
+            {
+                // All workers make the same edit, so it belongs to the anchor.
+                if (_block.Tensor.Role == TensorRole.Parameter && !IsEdited(block))
+                    Residual?.Set(block, _residual.AsSpan(0, _block.Length));
                 copy.CopyTo(_block.Elements);
+            }
+
             _pending.Reset(block);
         }
     }
@@ -308,7 +326,7 @@ internal sealed class MethodRunner
             while (_anchor is not null && !messages.Rest.IsEmpty)
             {
                 ReadOnlySpan<byte> message = PacketFormat.ReadMessage(ref messages, Blocks.Length, out int block);
-                if (Blocks[block].End > _anchorEnd)
+                if (!_hasWholeAnchor && _arrived[block] < Blocks[block].Length)
                     continue;
                 Select(block, origin);
                 if (Blocks[block].Tensor.Role == TensorRole.MovingAverage || !TryReceive(peer, message))
@@ -323,12 +341,13 @@ internal sealed class MethodRunner
         }
     }
 
-    private void Replace(Snapshot anchor, long end)
+    private void Replace(Snapshot anchor, bool isWhole)
     {
         if (anchor != _anchor)
             ResetMethod();
         _anchor?.Dispose();
-        (_anchor, _anchorEnd, _hasWholeAnchor, _hasFoundNotFinite) = (anchor, end, end == anchor.Length, false);
+        (_anchor, _hasWholeAnchor, _hasFoundNotFinite) = (anchor, isWhole, false);
+        _arrived = isWhole ? [] : new int[Blocks.Length];
     }
 
     private void ResetMethod()

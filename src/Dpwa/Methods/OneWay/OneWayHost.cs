@@ -1,4 +1,5 @@
 using Dpwa.Monitoring;
+using Dpwa.Run.Ending;
 using Dpwa.Run.Policies;
 using Dpwa.Run.Progress;
 using Dpwa.Run.Replicas;
@@ -18,10 +19,13 @@ internal sealed class OneWayHost : IMethod
     /// <summary>The squared ratio to the step before beyond which loaded weights are not the same as before.</summary>
     private const double LoadedStep = 5 * 5;
 
+    /// <summary>The steps after which the workers have published as many values as the model has, so that anchors agree again.</summary>
+    private const int StepsToMix = 50;
+
     private static readonly Pool<Ledger> Ledgers = new(static () => new());
 
     private readonly MethodParts _parts;
-    private readonly bool _requiresCommonModel;
+    private readonly bool _requiresCommonModel, _sharesAnchor;
     private readonly MethodRunner _runner;
     private readonly HostStaging _host;
     private readonly AnchorDownload _download;
@@ -32,13 +36,33 @@ internal sealed class OneWayHost : IMethod
 
     private bool _isInStep, _isLocal, _mayBeLoaded;
 
-    public OneWayHost(MethodParts parts, OneWayMethod method)
+    /// <summary>
+    /// The recent steps without peers, whose progress is only in this worker's anchor. Each step with peers makes up for one.
+    /// </summary>
+    private int _privateSteps;
+
+    /// <inheritdoc cref="Residual.Recency"/>
+    private double _recency;
+
+    private TimeSpan _finishedAt;
+
+    /// <param name="parts">The parts of the worker.</param>
+    /// <param name="method">The method.</param>
+    /// <param name="sharesAnchor">
+    /// true if all workers have nearly the same anchor. The final merge then needs only their residuals, and a copy can come from several.
+    /// </param>
+    public OneWayHost(MethodParts parts, OneWayMethod method, bool sharesAnchor = false)
     {
         (_parts, Name, _requiresCommonModel, _runner) = (parts, method.Name, method.RequiresCommonModel, new(parts, method));
-        (_host, _download) = (new(parts, _runner), new(parts, _runner));
+        _sharesAnchor = sharesAnchor;
+        (_host, _download) = (new(parts, _runner), new(parts, _runner, _sharesAnchor));
     }
 
     public string Name { get; }
+
+    public bool IsSending => _mesh?.Neighbors.IsSending(_finishedAt) is true;
+
+    public Residual? Residual => _runner.Residual;
 
     private double MissedShare => _mesh?.Sequences.MissedShare ?? 0;
 
@@ -65,6 +89,7 @@ internal sealed class OneWayHost : IMethod
     {
         Open();
         _download.HasTrainingEnded = false;
+        _runner.Residual = null;
         if (!_download.IsActive && !_runner.HasAnchor)
             TryCreateAnchor();
         _isLocal = !_parts.Steps.Begin();
@@ -120,10 +145,17 @@ internal sealed class OneWayHost : IMethod
         if (_runner.HasFoundNotFinite && _parts.Live.Recovers)
             _runner.ResetAll();
         _parts.Clock.Stepped(workers: 1, MissedShare > MaxMissedShare);
+        _runner.Residual = !_sharesAnchor || _parts.Endpoint.Peers.Count == 0 ? null : new(_parts.Replica.Layout)
+        {
+            IsPrivate = isConstrained || _privateSteps >= Math.Min(Staleness.FewSteps, _parts.Clock.Round / 2),
+            Recency = (long)_recency,
+            UsualRate = _mesh?.Neighbors.UsualRate() ?? 0,
+        };
         _host.Finish(takesChanges: !isConstrained);
         if (_runner.HasFoundNotFinite && !_parts.Live.Recovers)
             return LastModel.NotFinite;
         _runner.SendLedger();
+        _finishedAt = _parts.Endpoint.Now;
         if (isConstrained)
             Freeze();
         else
@@ -137,6 +169,7 @@ internal sealed class OneWayHost : IMethod
     {
         if (accepts)
             return;
+        Residual?.IsPrivate |= MissedShare > MaxMissedShare;
         Close();
         Freeze();
     }
@@ -174,6 +207,8 @@ internal sealed class OneWayHost : IMethod
         TakeReplacement();
         bool isIncomplete = MissedShare > MaxMissedShare;
         _parts.Clock.Stepped(_isInStep ? _runner.Workers : 1, isIncomplete);
+        _privateSteps = Math.Clamp(_privateSteps + (_runner.Workers == 1 ? 1 : -1), 0, StepsToMix);
+        _recency += (_parts.Clock.Info.Work - _recency) / Staleness.FewSteps;
         if (isIncomplete)
             _parts.Endpoint.Log.Visible.Once("missed messages")?.MissesMessages();
         if (_device is { IsRunning: true } && !_runner.HasResets && !_runner.HasFoundNotFinite && _device.TryQueue())
@@ -241,6 +276,7 @@ internal sealed class OneWayHost : IMethod
         }
 
         _download.Cancel();
+        _privateSteps = StepsToMix;
         _parts.Clock.Load();
         _parts.Policies.Loaded(_parts.Clock.Round);
         _runner.Release()?.Dispose();
@@ -258,6 +294,7 @@ internal sealed class OneWayHost : IMethod
             return;
         _parts.Clock.Synced(isReplaced: true);
         _mesh?.Sequences.Reset();
+        _privateSteps = 0;
     }
 
     /// <summary>A peer that has missed this worker's last packet would otherwise train on samples that have already been read.</summary>

@@ -1,5 +1,6 @@
 using System.Numerics.Tensors;
 using System.Runtime.InteropServices;
+using Dpwa.Tensors;
 
 namespace Dpwa.Methods.Sparse;
 

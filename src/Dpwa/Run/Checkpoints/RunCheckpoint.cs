@@ -21,7 +21,8 @@ internal static class RunCheckpoint
 
         // Save the run ID only if peers share it and the run has not ended. Training on from a final model is a new run.
         bool continues = id.Standing is RunStanding.Shared or RunStanding.Restored;
-        byte[] record = RecordFormat.Encode(new(counts, null, null)), bytes = new byte[8 + LedgerFormat.MaxBytes(ledger)];
+        byte[] record = RecordFormat.Encode(new(counts, null, null) { Age = heartbeats.AgeAtLastStep });
+        byte[] bytes = new byte[8 + LedgerFormat.MaxBytes(ledger)];
         var writer = new WireWriter(bytes);
         writer.Fixed(continues ? id.Value : 0);
         writer.Fixed(continues ? clock.Version.Lineage : default);
@@ -39,13 +40,19 @@ internal static class RunCheckpoint
     {
         Contents? saved = TryDecode(state.Run);
         clock.Restore(state, saved?.Lineage ?? 0, saved?.Ledger);
-        heartbeats.Restore(saved?.Id ?? 0, saved?.Record.Entries.Select(item => item.Entry) ?? []);
+        heartbeats.Restore(saved?.Id ?? 0, saved?.Record.Entries.Select(item => item.Entry) ?? [], saved?.Record.Age ?? default);
         if (saved is { HasSwitchedMethod: true })
             heartbeats.SwitchMethod();
     }
 
-    private static WorkerEntry CountsOf(WorkerEntry entry) =>
-        new(entry.Name, entry.Rank) { Ranks = entry.Ranks, Steps = entry.Steps, Samples = entry.Samples, OwnSamples = entry.OwnSamples };
+    private static WorkerEntry CountsOf(WorkerEntry entry) => new(entry.Name, entry.Rank)
+    {
+        Ranks = entry.Ranks,
+        Steps = entry.Steps,
+        Samples = entry.Samples,
+        TrainingTime = entry.TrainingTime,
+        OwnSamples = entry.OwnSamples,
+    };
 
     private static Contents? TryDecode(string text)
     {

@@ -1,4 +1,5 @@
 using System.Collections.Immutable;
+using Dpwa.Tensors;
 
 namespace Dpwa.Run.Checkpoints;
 
@@ -55,17 +56,24 @@ internal delegate void CopyElements(Span<byte> elements);
 internal sealed record LiveTensor(StoredTensor Stored, Action<CopyElements> Save, Action<CopyElements> Load)
 {
     /// <summary>Returns the tensors of a parameter set, after its <see cref="IParameterSet.Load()"/>.</summary>
-    public static IEnumerable<LiveTensor> Of(IParameterSet parameters) => parameters.Layout.Tensors.Select((tensor, i) =>
-    {
-        StoredType type = tensor.Type switch
-        {
-            ElementType.Float16 => StoredType.F16,
-            ElementType.BFloat16 => StoredType.BF16,
-            ElementType.Float64 => StoredType.F64,
-            _ => StoredType.F32,
-        };
+    public static IEnumerable<LiveTensor> Of(IParameterSet parameters) => Of(parameters.Layout, (i, copy) => copy(parameters.Segment(i)));
 
-        void Copy(CopyElements copy) => copy(parameters.Segment(i));
-        return new LiveTensor(new(tensor.Name, type, tensor.Shape), Copy, Copy);
+    /// <summary>Returns the tensors of a snapshot.</summary>
+    public static IEnumerable<LiveTensor> Of(ParameterBuffer snapshot) => Of(snapshot.Layout, (i, copy) =>
+    {
+        foreach (Piece piece in snapshot.Layout.Pieces.Where(piece => piece.Index == i))
+            copy(piece.In(snapshot));
     });
+
+    private static IEnumerable<LiveTensor> Of(ParameterLayout layout, Action<int, CopyElements> copyTensor) =>
+        layout.Tensors.Select((tensor, i) => new LiveTensor(
+            new(tensor.Name, StoredTypeOf(tensor.Type), tensor.Shape), copy => copyTensor(i, copy), copy => copyTensor(i, copy)));
+
+    private static StoredType StoredTypeOf(ElementType type) => type switch
+    {
+        ElementType.Float16 => StoredType.F16,
+        ElementType.BFloat16 => StoredType.BF16,
+        ElementType.Float64 => StoredType.F64,
+        _ => StoredType.F32,
+    };
 }

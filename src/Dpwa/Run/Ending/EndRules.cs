@@ -1,4 +1,5 @@
 using Dpwa.Cluster.Membership;
+using Dpwa.Run.Progress;
 
 namespace Dpwa.Run.Ending;
 
@@ -11,24 +12,43 @@ namespace Dpwa.Run.Ending;
 internal readonly record struct EndStep(RunStage Stage, Seal Wanted = default, bool Saves = false);
 
 /// <summary>
-/// The state machine of the final merge, as a pure function of the record. When no worker is training any more, one worker
-/// <i>collects</i> the models of its direct peers and <i>seals</i> their mean, which marks it as final. The greatest seal
-/// that a live worker holds <i>spreads</i> to all workers, and one of them <i>saves</i> the model.
+/// The state machine of the final merge, as a pure function of the record. When no worker is training any more, the main worker
+/// <i>collects</i> the contributions of its peers, <i>seals</i> their mean, which marks it as final, and <i>saves</i> it. Meanwhile, the
+/// greatest seal <i>spreads</i> to all workers, with or without its weights.
 /// </summary>
 internal static class EndRules
 {
+    /// <summary>The reach of a worker that needs only a few peers, so that no other is better placed.</summary>
+    public const int EnoughReach = 127;
+
     /// <summary>Returns the next step of this worker.</summary>
     /// <param name="record">The record.</param>
-    /// <param name="accepts">Returns true if this worker would replace its model with a sealed one.</param>
-    public static EndStep Next(RecordView record, Func<Seal, bool> accepts)
+    /// <param name="accepts">Returns true if this worker would accept a seal as the end of its run.</param>
+    /// <param name="needsModel">Returns true if it would then need the weights too.</param>
+    /// <param name="goesAhead">true if the main worker no longer waits for its peers to reach its own stage.</param>
+    public static EndStep Next(RecordView record, Func<Seal, bool> accepts, Func<Seal, bool> needsModel, bool goesAhead)
     {
         // Ignore seals that only dead workers hold, because their models cannot be downloaded.
-        Seal best = record.Live.Select(peer => peer.Seal).Where(seal => seal.Exists && accepts(seal)).DefaultIfEmpty().Max();
-        return best > record.Self.Seal ? new(RunStage.Fetching, best)
-            : record.Self.Seal.Exists ? Spread(record)
+        Seal best = record.Live.Where(peer => peer.Seal > record.Self.Seal && (peer.HoldsModel || !needsModel(peer.Seal)))
+            .Select(peer => peer.Seal).Where(accepts).DefaultIfEmpty().Max();
+        goesAhead &= IsFirst(record) && !record.AnyIs(RunStage.Collecting);
+        return best.Exists ? new(RunStage.Fetching, best)
+            : record.Self.Seal.Exists ? Spread(record, goesAhead)
             : record.Saved is { } saved && accepts(saved.Seal) ? new(RunStage.Returned)
-            : new(Gather(record));
+            : new(Gather(record, goesAhead && record.Self.Abstentions == 0));
     }
+
+    /// <summary>Returns the <see cref="Seal.Progress"/> of a model.</summary>
+    public static double ProgressOf(Ledger ledger) => ledger.Plan.Exists ? ledger.Coverage : ledger.Work;
+
+    /// <summary>Returns true if this worker has the lowest rank in the final merge, and no other has begun to save.</summary>
+    public static bool IsFirst(RecordView record) =>
+        !record.Live.Any(peer => peer.Saves || (peer.Stage < RunStage.Returned && peer.Precedes(record.Self)));
+
+    /// <summary>Returns true if a peer has yet to get this worker's seal; otherwise, false.</summary>
+    public static bool IsSpreading(RecordView record) =>
+        ((record.Self.Seal.EndsRun || record.Stop is not null) && Awaited(record).Any()) || record.Live.Any(peer =>
+            peer.Stage is > RunStage.Training and < RunStage.Sealed || (peer.Stage == RunStage.Sealed && peer.Seal < record.Self.Seal));
 
     /// <summary>Returns the live workers that still train, unless the wait for them is over.</summary>
     public static IEnumerable<WorkerEntry> Awaited(RecordView record) =>
@@ -41,43 +61,44 @@ internal static class EndRules
         record.CutOff is not [] && record.Silent is [] && !record.Self.Seal.Exists && !Awaited(record).Any()
         && !record.Live.Any(peer => peer.Stage is RunStage.Collecting or RunStage.Fetching);
 
-    /// <summary>Elects the collector: the worker that can reach the most peers, so that workers behind NAT are included.</summary>
-    public static WorkerEntry CollectorIn(RecordView record) => record.Live
-        .Where(peer => peer.Stage == RunStage.Ready)
-        .Aggregate(record.Self, (best, peer) => peer.Reach > best.Reach || (peer.Reach == best.Reach && peer.Precedes(best)) ? peer : best);
+    /// <summary>
+    /// Elects the collector: the lowest rank that has not declined. If the mean needs all workers, only those that reach the most peers
+    /// stand, so that workers behind NAT are included.
+    /// </summary>
+    public static WorkerEntry CollectorIn(RecordView record) => record.Live.Where(peer => peer.Stage == RunStage.Ready).Append(record.Self)
+        .OrderBy(peer => (-peer.Reach, peer.Abstentions, peer.Rank)).ThenBy(peer => peer.Name, StringComparer.Ordinal).First();
 
     /// <summary>
-    /// The collector is elected only when all are ready, so all elect it from the same entries. A worker that is cut off from peers does
-    /// not collect, because each of them would do the same.
+    /// The collector is elected when all are ready, so all elect it from the same entries, unless the main worker wins anyway. A worker
+    /// that is cut off from peers does not collect, because each of them would do the same.
     /// </summary>
-    private static RunStage Gather(RecordView record)
+    private static RunStage Gather(RecordView record, bool goesAhead)
     {
         bool isUnderWay = record.AnyIs(RunStage.Collecting);
-        if (Awaited(record).Any() && !isUnderWay)
+        if (Awaited(record).Any() && !isUnderWay && !goesAhead)
             return RunStage.Finished;
-        bool areAllReady = record.Self.Stage == RunStage.Ready && !record.AnyIs(RunStage.Finished);
+        bool areAllReady = record.Self.Stage == RunStage.Ready && (goesAhead || !record.AnyIs(RunStage.Finished));
         bool collects = areAllReady && !isUnderWay && record.CutOff is [] && CollectorIn(record) == record.Self;
         return collects ? RunStage.Collecting : RunStage.Ready;
     }
 
     /// <summary>
-    /// Returns the next step of a worker with a sealed model. It stays until all peers have the model and know the saver,
-    /// because it may be their only route.
+    /// Returns the next step of a worker with a seal. It stays until all peers have the seal and know the saver, because it may be their
+    /// only route. The main worker saves first, and waits for them when it shuts down. A saver without the weights collects again.
     /// </summary>
-    private static EndStep Spread(RecordView record)
+    private static EndStep Spread(RecordView record, bool goesAhead)
     {
         WorkerEntry self = record.Self;
-        bool endsTrainers = self.Seal.EndsRun || record.Stop is not null;
-        bool isSpreading = (endsTrainers && Awaited(record).Any()) || record.Live.Any(peer =>
-            peer.Stage is > RunStage.Training and < RunStage.Sealed || (peer.Stage == RunStage.Sealed && peer.Seal < self.Seal));
-        if (isSpreading)
-            return new(self.Stage == RunStage.Agreed ? RunStage.Agreed : RunStage.Sealed, Saves: self.Saves);
-
         WorkerEntry? saver = record.Saved?.Seal >= self.Seal ? null : SaverElection.SaverIn(record);
+        bool savesNow = goesAhead && saver == self;
+        if (!savesNow && IsSpreading(record))
+            return new(self.Stage == RunStage.Agreed ? RunStage.Agreed : RunStage.Sealed, Saves: self.Saves);
+        if (saver == self && !self.HoldsModel)
+            return new(RunStage.Collecting, Saves: true);
         if (saver is { Saves: false } && saver != self && saver.Seal == self.Seal)
             return new(RunStage.Sealed);
         bool haveAllAgreed = self.Stage == RunStage.Agreed
             && !record.Live.Any(peer => peer.Stage == RunStage.Sealed && peer.Seal == self.Seal);
-        return new(haveAllAgreed ? RunStage.Returned : RunStage.Agreed, Saves: saver == self);
+        return new(savesNow || haveAllAgreed ? RunStage.Returned : RunStage.Agreed, Saves: saver == self);
     }
 }

@@ -6,6 +6,12 @@ internal interface IPeerUpdates
     /// <summary>Whether a transfer that may change the shared state is in progress.</summary>
     bool IsExchanging => false;
 
+    /// <summary>Whether this worker's last updates are on their way to peers. They are in neither a peer's anchor nor a residual.</summary>
+    bool IsSending => false;
+
+    /// <summary>The unpublished progress after the last step; null if the workers share no anchor.</summary>
+    Residual? Residual => null;
+
     /// <summary>
     /// Starts or stops taking the peers' updates. After it has stopped, the shared state is final as soon as <see cref="IsExchanging"/> is
     /// false.

@@ -42,27 +42,10 @@ internal static class Reachability
     /// <summary>Returns the peers that accept a connection or have connected in the meantime.</summary>
     public static async ValueTask<PeerRecord[]> AmongAsync(RpcEndpoint endpoint, PeerRecord[] peers)
     {
-        bool[] hasAccepted = new bool[peers.Length];
-        (Alarm alarm, int left) = (new Alarm(endpoint), peers.Length);
-        foreach ((int index, PeerRecord peer) in peers.Index())
-        {
-            endpoint.RunInBackground(async () =>
-            {
-                try
-                {
-                    (Failure failure, _) = await new Ping().SendAsync(endpoint, peer).ConfigureAwait(false);
-                    hasAccepted[index] = !failure.IsConnectFailure;
-                }
-                finally
-                {
-                    Interlocked.Decrement(ref left);
-                    alarm.Ring();
-                }
-            });
-        }
+        PeerRecord[] accepting = await endpoint.WhereAsync(peers, MaxAtOnce, AcceptsAsync).ConfigureAwait(false);
+        return [.. peers.Where(peer => accepting.Contains(peer) || endpoint.Connections.IsConnected(peer.Id))];
 
-        while (Volatile.Read(ref left) > 0)
-            await alarm.WaitAsync(endpoint.Options.Timeout).ConfigureAwait(false);
-        return [.. peers.Where((peer, index) => hasAccepted[index] || endpoint.Connections.IsConnected(peer.Id))];
+        async Task<bool> AcceptsAsync(PeerRecord peer) =>
+            !(await new Ping().SendAsync(endpoint, peer).ConfigureAwait(false)).Failure.IsConnectFailure;
     }
 }

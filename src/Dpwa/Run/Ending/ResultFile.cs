@@ -16,10 +16,12 @@ internal sealed class ResultFile(string worker, uint run, Seal seal, Action paus
 {
     private const int MaxLockAttempts = 500;
 
+    private readonly List<string> _notes = [];
+
     /// <summary>
-    /// Whether some worker of the run lacks this model and may save a different one. If not, no hidden file is needed.
+    /// Returns true if some worker of the run lacks this seal and may save a different one. If not, no hidden file is needed.
     /// </summary>
-    public bool MayHaveRival { get; init; }
+    public required Func<bool> MayHaveRival { get; init; }
 
     /// <summary>Whether this worker has met none of its peers, so that an existing file may be their model.</summary>
     public bool HasMetNobody { get; init; }
@@ -47,6 +49,26 @@ internal sealed class ResultFile(string worker, uint run, Seal seal, Action paus
         if (note is not null && !isKept)
             WriteSeal(note);
         return chosen;
+    }
+
+    /// <summary>Removes the hidden files if all workers have accepted the seal by now, as they usually do soon after the save.</summary>
+    public void Close()
+    {
+        if (!MayHaveRival())
+            _notes.ForEach(TryDelete);
+    }
+
+    /// <summary>Deletes a file that is no longer needed, if that is possible.</summary>
+    public static void TryDelete(string path)
+    {
+        try
+        {
+            File.Delete(path);
+        }
+        catch (Exception e) when (e is IOException or UnauthorizedAccessException)
+        {
+            // The file only takes up space.
+        }
     }
 
     private static string Whole(string path) => Path.TrimEndingDirectorySeparator(Path.GetFullPath(path));
@@ -79,7 +101,7 @@ internal sealed class ResultFile(string worker, uint run, Seal seal, Action paus
     private FileStream? TryLock(string path)
     {
         string folder = Path.GetDirectoryName(Whole(path)) ?? "", file = Path.Combine(folder, $".{Path.GetFileName(Whole(path))}.dpwa");
-        for (int attempt = 0; attempt < MaxLockAttempts && (MayHaveRival || File.Exists(file)); attempt++)
+        for (int attempt = 0; attempt < MaxLockAttempts && (MayHaveRival() || File.Exists(file)); attempt++)
         {
             try
             {
@@ -112,6 +134,7 @@ internal sealed class ResultFile(string worker, uint run, Seal seal, Action paus
 
     private void WriteSeal(FileStream note)
     {
+        _notes.Add(note.Name);
         note.SetLength(0);
         using var writer = new StreamWriter(note, leaveOpen: true);
         writer.Write(

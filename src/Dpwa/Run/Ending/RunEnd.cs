@@ -1,6 +1,7 @@
 using Dpwa.Cluster.Membership;
 using Dpwa.Monitoring;
 using Dpwa.Run.Policies;
+using Dpwa.Run.Progress;
 using Dpwa.Run.Replicas;
 using Dpwa.Run.Training;
 using Dpwa.Transport.Rpc;
@@ -14,6 +15,15 @@ internal sealed record EndRequest(TimeSpan? Wait, bool IsLeaving = false)
 {
     /// <summary>Whether it averages with them meanwhile.</summary>
     public bool Relays { get; init; }
+
+    /// <summary>Whether the workers' data differ, so that their models do too.</summary>
+    public bool IsNonIid { get; init; }
+
+    /// <summary>Whether this worker downloads the final model even if it could keep its own weights.</summary>
+    public bool WantsModel { get; init; }
+
+    /// <summary>The duration of this worker's steps.</summary>
+    public TimeSpan Step { get; init; }
 }
 
 /// <summary>
@@ -25,14 +35,28 @@ internal sealed record EndRequest(TimeSpan? Wait, bool IsLeaving = false)
 /// <param name="watch">Knows whether the run has ended without this worker.</param>
 /// <param name="replica">The shared state.</param>
 /// <param name="method">The method of exchanging.</param>
+/// <param name="own">Serves this worker's last model.</param>
 /// <param name="collector">Computes the mean, if this worker is elected.</param>
 /// <param name="seals">Fetches it otherwise.</param>
+/// <param name="request">The request.</param>
 internal sealed class RunEnd(
-    RpcEndpoint endpoint, Heartbeats heartbeats, RunWatch watch, Replica replica, IPeerUpdates method, MergeCollector collector,
-        SealTransfer seals)
+    RpcEndpoint endpoint, Heartbeats heartbeats, RunWatch watch, Replica replica, IPeerUpdates method, OwnContribution own,
+    MergeCollector collector, SealTransfer seals, EndRequest request)
 {
-    private static readonly TimeSpan ShortPause = TimeSpan.FromMilliseconds(10), ReportAfter = TimeSpan.FromSeconds(3);
+    public static readonly TimeSpan ShortPause = TimeSpan.FromMilliseconds(10);
 
+    /// <summary>The steps, beyond a timeout, for which the main worker waits for the residuals of peers that have not finished.</summary>
+    private const int StragglerSteps = 4;
+
+    /// <summary>The share of the final model's progress below which a worker's own weights are not nearly equal to it.</summary>
+    private const double FarBehind = 0.75;
+
+    /// <summary>The time for which the saver lets a dense mean spread before it saves, in case a peer has a better one.</summary>
+    private static readonly TimeSpan TimeToAgree = TimeSpan.FromSeconds(1);
+
+    private static readonly TimeSpan ReportAfter = TimeSpan.FromSeconds(3);
+
+    private readonly TimeSpan _began = endpoint.Now;
     private readonly Alarm _alarm = new(endpoint);
     private readonly HashSet<string> _reported = [];
 
@@ -42,25 +66,52 @@ internal sealed class RunEnd(
     /// <summary>The time at which a stranded worker gives up; null while it is not stranded.</summary>
     private TimeSpan? _givesUpAt;
 
+    private TimeSpan? _sealedAt;
+
+    /// <summary>Occurs when this worker has computed the final model in place of a main worker that has declined.</summary>
+    public event Action? StoodIn;
+
     public SealTransfer Seals => seals;
+
+    public OwnContribution Own => own;
 
     /// <summary>The peers because of which this worker has given up; empty if it has not.</summary>
     public string[] CutOffFrom { get; private set; } = [];
 
-    /// <summary>Whether a collector has requested this worker's model, so that its seal takes the model into account.</summary>
-    public bool WasCollected { get; set; }
-
     /// <summary>The time at which the wait for workers that still train has ended; null before that.</summary>
     public TimeSpan? MergeBegan { get; private set; }
 
+    /// <summary>Whether every worker gets the weights of the final model.</summary>
+    public bool IsForAll => own.Residual is null || request.WantsModel;
+
+    /// <summary>Whether peers still need this worker, which has returned to its program, for the final model.</summary>
+    public bool IsNeeded => seals.HoldsModel && !request.IsLeaving && heartbeats.View is var record
+        && EndRules.IsSpreading(endpoint.Now < Deadline ? record : record with { Self = record.Self with { HasStoppedWaiting = true } });
+
+    /// <summary>The end of the wait for trainers. Peers that finish at the same moment get a heartbeat interval to announce it.</summary>
+    private TimeSpan Deadline => _began + (request.Wait < heartbeats.Interval ? heartbeats.Interval : request.Wait) ?? TimeSpan.MaxValue;
+
+    private Ledger Ledger => replica.Clock.SharedLedger(new());
+
+    /// <summary>Whether any peer may have work that the final model must not lack.</summary>
+    private bool NeedsAllPeers => request.IsNonIid
+        || (Ledger is { IsFull: false } ledger && (own.Residual is null || (ledger.Plan.Exists && heartbeats.View.Stop is null)));
+
+    /// <summary>Whether the residuals of a few peers are enough, so that the main worker collects wherever it is.</summary>
+    private bool NeedsFewPeers => own.Residual is not null && !request.IsNonIid;
+
     /// <summary>Returns the final model; null if this worker has left or is cut off, or the others have ended the run without it.</summary>
-    public async Task<SealedModel?> RunAsync(EndRequest request)
+    public async Task<SealedModel?> RunAsync()
     {
         heartbeats.Changed += _alarm.Ring;
         try
         {
             RecordView record = heartbeats.View;
             _earlier = [.. record.Live.Select(peer => peer.Seal), record.Saved?.Seal ?? default];
+            if (own.Residual is { } residual)
+                heartbeats.Pace(residual.UsualRate);
+            while (method.IsSending && !request.IsLeaving)
+                await endpoint.PauseAsync(ShortPause).ConfigureAwait(false);
             Enter(new(RunStage.Finished));
             heartbeats.AwaitSilent(!request.IsLeaving);
 
@@ -69,8 +120,8 @@ internal sealed class RunEnd(
             method.Accept(request.Relays);
             if (Array.Exists(record.Gone, peer => peer.Stage != RunStage.Left))
                 await endpoint.PauseAsync(heartbeats.Interval).ConfigureAwait(false);
-            await FollowRulesAsync(request).ConfigureAwait(false);
-            return seals.Held;
+            await FollowRulesAsync().ConfigureAwait(false);
+            return seals.Accepted;
         }
         finally
         {
@@ -79,26 +130,31 @@ internal sealed class RunEnd(
         }
     }
 
+    /// <summary>Computes the final model again, in a worker that has returned without it and must now save.</summary>
+    public async Task CollectAgainAsync()
+    {
+        await TakeAsync(new(RunStage.Collecting, Saves: true)).ConfigureAwait(false);
+        heartbeats.Publish(self => self with { Stage = RunStage.Returned });
+    }
+
     /// <summary>Ends the wait of a worker that shuts down.</summary>
     public void Wake() => _alarm.Ring();
 
-    private async ValueTask FollowRulesAsync(EndRequest request)
+    private async ValueTask FollowRulesAsync()
     {
-        // Wait at least one heartbeat interval, so that peers that finish at the same moment can announce it.
-        TimeSpan? wait = request.Wait < heartbeats.Interval ? heartbeats.Interval : request.Wait;
-        TimeSpan began = endpoint.Now, deadline = began + wait ?? TimeSpan.MaxValue;
+        TimeSpan began = endpoint.Now, deadline = Deadline + (request.Wait is null ? default : began - _began);
         TimeSpan expectedUntil = began + (FailureDetector.Dead + 1) * heartbeats.Interval;
-        while (!endpoint.IsClosing && !GivesUp(request, began))
+        while (!endpoint.IsClosing && !GivesUp(began))
         {
             WorkerEntry[] trainers = [.. EndRules.Awaited(heartbeats.View)];
             if (trainers.Length > 0 && endpoint.Now >= deadline)
             {
-                if (request.IsLeaving && seals.Held is null && trainers.Any(trainer => trainer.Heartbeat > 0))
+                if (request.IsLeaving && seals.Accepted is null && trainers.Any(trainer => trainer.Heartbeat > 0))
                     return;
                 heartbeats.Publish(self => self with { HasStoppedWaiting = true });
             }
 
-            EndStep step = EndRules.Next(heartbeats.View, Accepts);
+            EndStep step = EndRules.Next(heartbeats.View, Accepts, NeedsModel, GoesAhead(trainers));
             method.Accept(step.Stage == RunStage.Finished && request.Relays);
             if (step.Stage != RunStage.Finished && method.IsExchanging)
             {
@@ -120,10 +176,10 @@ internal sealed class RunEnd(
     }
 
     /// <summary>Returns true if this worker ends without a final model, because the run is over or it is cut off from its peers.</summary>
-    private bool GivesUp(EndRequest request, TimeSpan began)
+    private bool GivesUp(TimeSpan began)
     {
         RecordView record = heartbeats.View;
-        if (seals.Held is null && (watch.EndedBy is not null || (request.IsLeaving && record.CutOff is not [])))
+        if (seals.Accepted is null && (watch.EndedBy is not null || (request.IsLeaving && record.CutOff is not [])))
             return true;
 
         // A worker that has a route to these peers may be about to report that they are dead.
@@ -135,28 +191,63 @@ internal sealed class RunEnd(
         return true;
     }
 
+    /// <summary>
+    /// Returns true if the main worker need not wait for its peers. A straggler's last step adds nothing to a complete plan, but a
+    /// silent worker may be completing the run on the other side of an outage.
+    /// </summary>
+    private bool GoesAhead(WorkerEntry[] trainers)
+    {
+        if (seals.Accepted is not null)
+            return !request.IsLeaving && (own.Residual is not null || endpoint.Now >= (_sealedAt ??= endpoint.Now) + TimeToAgree);
+        bool haveHadTime = endpoint.Now >= _began + endpoint.Options.Timeout + StragglerSteps * request.Step;
+        bool areHeard = trainers.All(peer => peer.Heartbeat > 0 && !heartbeats.MayBeInOutage(peer.Id));
+        return NeedsFewPeers && (trainers is [] || (haveHadTime && areHeard && Ledger.IsFull));
+    }
+
     /// <summary>Takes a step. Returns false if nothing more can be done until the record changes.</summary>
     private async ValueTask<bool> TakeAsync(EndStep step)
     {
+        if (step.Stage is RunStage.Ready or RunStage.Fetching && seals.Accepted is null && endpoint.Peers.Count > 0)
+            own.Describe();
         if (step.Stage == RunStage.Fetching)
-            return await seals.TryFetchAsync(step.Wanted).ConfigureAwait(false);
+            return await seals.TryFetchAsync(step.Wanted, NeedsModel(step.Wanted)).ConfigureAwait(false);
         bool isNew = heartbeats.View.Self.Stage != step.Stage;
-        if (isNew && step.Stage == RunStage.Ready)
+        if (isNew && step.Stage == RunStage.Ready && !NeedsFewPeers)
             await Reachability.ReconnectAsync(endpoint, heartbeats.View).ConfigureAwait(false);
         Enter(step);
-        if (step.Stage == RunStage.Collecting && await collector.RunAsync().ConfigureAwait(false) is { } mean)
-            seals.Hold(mean);
-        return isNew;
+        if (step.Stage != RunStage.Collecting)
+            return isNew;
+        if (await collector.RunAsync(NeedsAllPeers).ConfigureAwait(false) is not { } mean)
+            return false;
+        seals.Accept(mean, isHeld: true);
+        RecordView record = heartbeats.View;
+        if (record.Live.Any(peer => peer.Abstentions > 0 && peer.Precedes(record.Self)))
+            StoodIn?.Invoke();
+        return true;
     }
 
     private void Enter(EndStep step)
     {
         // The reach is fixed when a worker becomes ready, so that all elect the collector from the same numbers.
         RecordView record = heartbeats.View;
-        int reach = record.Self.Stage != RunStage.Finished ? record.Self.Reach
+        int reach = NeedsFewPeers ? EndRules.EnoughReach
+            : record.Self.Stage != RunStage.Finished ? record.Self.Reach
             : step.Stage == RunStage.Ready ? Reachability.Count(endpoint, heartbeats)
             : 0;
-        heartbeats.Publish(self => self with { Stage = step.Stage, Saves = step.Saves, Reach = reach });
+        long recency = own.Residual?.Recency ?? 0;
+        heartbeats.Publish(self => self with { Stage = step.Stage, Saves = step.Saves, Reach = reach, Recency = recency });
+    }
+
+    /// <summary>
+    /// Returns true if this worker downloads a sealed model. With sparse gossip, it may keep its own weights, unless it is about to
+    /// save, or they are far behind, an outlier, or a lesser final model.
+    /// </summary>
+    private bool NeedsModel(Seal seal)
+    {
+        RecordView record = heartbeats.View;
+        bool isHeld = record.Live.Any(peer => peer.HoldsModel && peer.Seal == seal);
+        return IsForAll || seals.HoldsModel || seals.IsOutlier || EndRules.ProgressOf(Ledger) < FarBehind * seal.Progress
+            || (EndRules.IsFirst(record) && (isHeld || record.Self.Abstentions > 0));
     }
 
     /// <summary>
@@ -166,15 +257,14 @@ internal sealed class RunEnd(
     /// </summary>
     private bool Accepts(Seal seal)
     {
-        using Snapshot? own = replica.LeaseNewest();
-        if (own is null || seals.HasDeclined(seal))
+        if (seals.HasDeclined(seal))
             return false;
-        if (seal.EndsRun || seals.Held is not null || own.Ledger.IsFull || (WasCollected && !_earlier.Contains(seal)))
-            return seal.EndsRun || !own.Ledger.IsFull;
+        Ledger ledger = Ledger;
+        if (seal.EndsRun || seals.Accepted is not null || ledger.IsFull || (own.WasJudged && !_earlier.Contains(seal)))
+            return seal.EndsRun || !ledger.IsFull;
         bool isInTime = !_earlier.Contains(seal) || heartbeats.View.Stop is not null;
         double slack = isInTime ? Staleness.SlackOf(new(heartbeats.LiveWorkers, Step: default), endpoint.Options) : 0;
-        double work = own.Ledger.Work;
-        return seal.Progress >= (own.Ledger.Plan.Exists ? own.Ledger.Coverage * (1 - slack / Math.Max(1, work)) : work - slack);
+        return seal.Progress >= EndRules.ProgressOf(ledger) * (1 - slack / Math.Max(1, ledger.Work));
     }
 
     private void ReportWait(IEnumerable<WorkerEntry> trainers, TimeSpan? wait)

@@ -114,6 +114,8 @@ internal sealed class Saving(RpcEndpoint endpoint, Heartbeats heartbeats, Result
             endpoint.Log.Visible.SavesTo(shown);
 
         WorkerEntry self = Record.Self;
+        if (!self.HoldsModel)
+            endpoint.Log.Visible.SavesOwnWeights();
         var saved = new SavedResult(self.Seal, self.Name, shown, [_save]);
         _own = _own?.Join(saved) ?? saved;
         if (!_isOver)
@@ -130,7 +132,11 @@ internal sealed class Saving(RpcEndpoint endpoint, Heartbeats heartbeats, Result
     }
 
     /// <summary>Ends this worker's part, because it shuts down or trains on. That confirms nothing.</summary>
-    public void End() => (_record, _isOver) = (Record, true);
+    public void End()
+    {
+        (_record, _isOver) = (Record, true);
+        file.Close();
+    }
 
     private bool IsConfirmed(RecordView record) =>
         record.Saved is { } saved && saved.Seal >= record.Self.Seal && saved.Saves.Contains(_save);
@@ -145,10 +151,10 @@ internal sealed class Saving(RpcEndpoint endpoint, Heartbeats heartbeats, Result
     private WorkerEntry SaverIn(RecordView record) =>
         SaverElection.SaverIn(record with { Live = [.. record.Live.Where(peer => !_late.Contains(peer.Name))] });
 
-    /// <summary>Ends the wait for a saver. One that has stepped in meanwhile gets a wait of its own.</summary>
+    /// <summary>Ends the wait for a saver. One that has stepped in meanwhile, or is still collecting, gets another.</summary>
     private void GiveUpOnSaver()
     {
-        if (SaverIn(heartbeats.View).Name == _wait.Saver && _late.Add(_wait.Saver))
+        if (SaverIn(heartbeats.View) is { Stage: not RunStage.Collecting } saver && saver.Name == _wait.Saver && _late.Add(_wait.Saver))
             endpoint.Log.Visible.SaverIsLate(_wait.Saver, MaxWait.TotalMinutes);
         _wait = (SaverIn(heartbeats.View).Name, endpoint.Now + MaxWait);
     }

@@ -2,6 +2,7 @@ using Dpwa.Cluster.Membership;
 using Dpwa.Configuration;
 using Dpwa.Monitoring;
 using Dpwa.Run.Policies;
+using Dpwa.Run.Progress;
 using Dpwa.Run.Replicas;
 using Dpwa.Run.StateTransfer;
 using Dpwa.Transport.Peers;
@@ -10,24 +11,47 @@ using Dpwa.Transport.Wire;
 
 namespace Dpwa.Run.Ending;
 
-/// <summary>The response to a seal request. Its body is a <see cref="SealedModel"/>.</summary>
-/// <param name="Sequence">The number of the snapshot that holds the model.</param>
-internal readonly record struct SealMessage(ulong Sequence) : IMessage
+/// <summary>Asks which seal the receiver has accepted.</summary>
+/// <param name="WantsModel">Whether the sender will download the weights, for which it needs its turn.</param>
+internal readonly record struct SealRequest(bool WantsModel) : IMessage
+{
+    public MessageType Type => MessageType.SealRequest;
+
+    public static SealRequest Read(Link link)
+    {
+        WireReader fields = link.TheirFields;
+        return link.Valid(new SealRequest(fields.Flag()), fields);
+    }
+
+    public void Write(ref WireWriter writer) => writer.Flag(WantsModel);
+}
+
+/// <summary>The response to a <see cref="SealRequest"/>. Its body is a <see cref="SealedModel"/>.</summary>
+/// <param name="Sequence">The number of the snapshot that holds the model; 0 if the sender has kept its own weights.</param>
+/// <param name="IsSparse">See <see cref="SealedModel.IsSparse"/>.</param>
+/// <param name="Ledger">The ledger of the model.</param>
+internal readonly record struct SealMessage(ulong Sequence, bool IsSparse, Ledger Ledger) : IMessage
 {
     public MessageType Type => MessageType.Seal;
 
     public static SealMessage Read(Link link)
     {
         WireReader fields = link.TheirFields;
-        return link.Valid(new SealMessage(fields.Fixed<ulong>()), fields);
+        var message = new SealMessage(fields.Fixed<ulong>(), fields.Flag(), new());
+        LedgerFormat.Read(ref fields, message.Ledger);
+        return link.Valid(message, fields);
     }
 
-    public void Write(ref WireWriter writer) => writer.Fixed(Sequence);
+    public void Write(ref WireWriter writer)
+    {
+        writer.Fixed(Sequence);
+        writer.Flag(IsSparse);
+        LedgerFormat.Write(ref writer, Ledger);
+    }
 }
 
 /// <summary>
-/// Distributes the final model: serves this worker's sealed model to peers, and downloads one with a greater seal from any
-/// peer that has it.
+/// Spreads the result of the run: the description of the final model to all workers, and its weights to those that need them.
 /// </summary>
 internal sealed class SealTransfer(
     RpcEndpoint endpoint, Heartbeats heartbeats, Replica replica, ModelTransfer transfer, ModelComparison comparison, SnapshotServer server)
@@ -36,7 +60,7 @@ internal sealed class SealTransfer(
     private const int MaxFailures = 8;
 
     /// <summary>The size in bytes up to which a model is sent to all peers at once.</summary>
-    private const int SmallModel = 64 * 1024;
+    public const int SmallModel = 64 * 1024;
 
     private readonly Lock _lock = new();
     private readonly HashSet<Seal> _declined = [];
@@ -44,38 +68,47 @@ internal sealed class SealTransfer(
     private (ulong Peer, TimeSpan At) _turn;
     private volatile Holding? _held;
 
-    /// <summary>The sealed model that is this worker's shared state; null if it has none.</summary>
-    public SealedModel? Held => _held?.Model;
+    /// <summary>The sealed model that this worker has accepted; null if there is none.</summary>
+    public SealedModel? Accepted => _held?.Model;
+
+    /// <summary>Whether the shared state is that model.</summary>
+    public bool HoldsModel => _held is { Sequence: > 0 };
+
+    /// <summary>Whether a collector has left this worker's model out as an outlier, so that it must not be kept.</summary>
+    public bool IsOutlier { get; private set; }
 
     /// <summary>Returns true if a sealed model is an outlier, or has not arrived in time; otherwise, false.</summary>
     public bool HasDeclined(Seal seal) => _declined.Contains(seal);
 
-    /// <summary>Records that the shared state is a sealed model, and tells the peers.</summary>
-    public void Hold(SealedModel model)
+    /// <summary>Accepts a sealed model, and tells the peers.</summary>
+    /// <param name="model">The model.</param>
+    /// <param name="isHeld">Whether it is the shared state.</param>
+    public void Accept(SealedModel model, bool isHeld)
     {
-        _held = new(model, replica.Newest?.Sequence ?? 0);
-        heartbeats.Publish(self => self with { Stage = RunStage.Sealed, Seal = model.Seal, Saves = false });
+        _held = new(model, isHeld ? replica.Newest?.Sequence ?? 0 : 0);
+        heartbeats.Publish(self =>
+            self with { Stage = RunStage.Sealed, Seal = model.Seal, HoldsModel = isHeld, Saves = self.Saves && self.Seal == model.Seal });
     }
 
     /// <summary>Answers a peer that asks for the sealed model.</summary>
     public ValueTask AnswerAsync(Link link)
     {
-        Holding? held = _held;
-        if (held is not null && TryGiveTurn(link.Peer, held.Model.Seal))
-            return link.AnswerAsync(new SealMessage(held.Sequence), held.Model.Encode());
-        link.Refuse(held is null ? RefusalReason.NotReady : RefusalReason.Busy);
-        return default;
+        bool wantsModel = SealRequest.Read(link).WantsModel;
+        return _held is not var (model, sequence) || (wantsModel && sequence == 0) ? link.RefuseAsync(RefusalReason.NotReady)
+            : wantsModel && !TryGiveTurn(link.Peer, model.Seal) ? link.RefuseAsync(RefusalReason.Busy)
+            : link.AnswerAsync(new SealMessage(sequence, model.IsSparse, model.Ledger), model.Encode());
     }
 
-    /// <summary>Tries once to fetch a sealed model from a holder that it can reach. Returns false if the caller should pause.</summary>
-    public async ValueTask<bool> TryFetchAsync(Seal wanted)
+    /// <summary>Tries once to fetch a sealed model, with or without its weights. Returns false if the caller should pause.</summary>
+    public async ValueTask<bool> TryFetchAsync(Seal wanted, bool wantsModel)
     {
         RecordView record = heartbeats.View;
         if (_attempts.Seal != wanted || record.Live.Any(peer => peer.Seal == wanted && heartbeats.MayBeInOutage(peer.Id)))
             _attempts = (wanted, endpoint.Now, 0);
         else if (record.AnyIs(RunStage.Fetching))
             _attempts.Since = endpoint.Now;
-        if (await ChooseHolderAsync(record, wanted).ConfigureAwait(false) is { } holder && await FetchAsync(holder).ConfigureAwait(false))
+        if (await ChooseHolderAsync(record, wanted, wantsModel).ConfigureAwait(false) is { } holder
+            && await FetchAsync(holder, wantsModel).ConfigureAwait(false))
             return true;
 
         // Give up if no peer is downloading either, because then no new source will appear.
@@ -107,11 +140,12 @@ internal sealed class SealTransfer(
         }
     }
 
-    private async ValueTask<PeerRecord?> ChooseHolderAsync(RecordView record, Seal wanted)
+    private async ValueTask<PeerRecord?> ChooseHolderAsync(RecordView record, Seal wanted, bool wantsModel)
     {
         // The record of a large cluster omits most workers, so any connected peer that is not in it may have the model.
         IEnumerable<ulong> unknown = endpoint.Connections.All().Select(link => link.Peer).Except(record.All.Select(entry => entry.Id));
-        IEnumerable<ulong> ids = record.Live.Where(peer => peer.Seal == wanted).Select(peer => peer.Id).Concat(unknown);
+        IEnumerable<ulong> ids =
+            record.Live.Where(peer => peer.Seal == wanted && (peer.HoldsModel || !wantsModel)).Select(peer => peer.Id).Concat(unknown);
         PeerRecord[] holders = [.. ids.Select(endpoint.Peers.Record).OfType<PeerRecord>()];
         PeerRecord[] near = [.. holders.Where(peer => endpoint.Connections.IsConnected(peer.Id))];
         if (near.Length == 0 || !near.Any(peer => record.Live.Any(entry => entry.Id == peer.Id)))
@@ -123,27 +157,35 @@ internal sealed class SealTransfer(
         return near.Length == 0 ? null : near[endpoint.Peers.NextRandom(near.Length)];
     }
 
-    private async ValueTask<bool> FetchAsync(PeerRecord holder)
+    private async ValueTask<bool> FetchAsync(PeerRecord holder, bool wantsModel)
     {
         long maxBytes = SealedModel.MaxBytes(Math.Max(endpoint.Peers.WorkerCount, WorkerNames.MaxWorkers));
-        (Failure failure, (ulong sequence, ulong incarnation, SealedModel? offered)) = await endpoint.Client.AskAsync(
+        (Failure failure, (SealMessage message, ulong incarnation, SealedModel? offered)) = await endpoint.Client.AskAsync(
             holder,
-            new RawMessage(MessageType.SealRequest),
-            static (link, body) => (SealMessage.Read(link).Sequence, link.Theirs.Incarnation, SealedModel.TryDecode(body)),
+            new SealRequest(wantsModel),
+            static (link, body) => (SealMessage.Read(link), link.Theirs.Incarnation, SealedModel.TryDecode(body)),
             maxBytes).ConfigureAwait(false);
         if (failure.Kind == FailureKind.Busy)
             _attempts.Since = endpoint.Now;
         if (offered is null || offered.Seal != _attempts.Seal)
             return false;
+        offered = offered with { Ledger = message.Ledger, IsSparse = message.IsSparse };
+        if (!wantsModel)
+        {
+            IsOutlier = offered.Outliers.Contains(endpoint.Name);
+            if (!IsOutlier)
+                Accept(offered, isHeld: false);
+            return true;
+        }
 
         heartbeats.Publish(self => self with { Stage = RunStage.Fetching });
-        var request = new DownloadRequest(DownloadRequest.ForFinalMerge, FetchPurpose.Read) { Sequence = sequence };
+        var request = new DownloadRequest(DownloadRequest.ForFinalMerge, FetchPurpose.Read) { Sequence = message.Sequence };
         using DownloadedModel model = await transfer.DownloadAsync(holder, request).ConfigureAwait(false);
 
         // A restarted peer numbers its snapshots from 1 again.
         bool hasArrived = model.Body is not null && model.Info.Incarnation == incarnation;
         if (hasArrived && TryCommit(model, offered))
-            Hold(offered);
+            Accept(offered, isHeld: true);
         else
             heartbeats.Publish(self => self with { Stage = self.Seal.Exists ? RunStage.Sealed : RunStage.Ready });
         if (!hasArrived)
@@ -160,9 +202,9 @@ internal sealed class SealTransfer(
         Encounter encounter = comparison.EncounterWith(model.Info, [.. offered.Contributors.Select(Envelope.IdOf)]) with
         {
             IsAgreed = offered.Contributors.Count > 1 || offered.HasJudged(endpoint.Name),
-            Majority = Math.Max(0, offered.Contributors.Count - (Held?.Contributors.Count ?? 1)),
+            Majority = Math.Max(0, offered.Contributors.Count - (Accepted?.Contributors.Count ?? 1)),
         };
-        CommitResult result = transfer.Commit(model, new(ExchangeAction.Merge) { Factor = 1 }, encounter);
+        CommitResult result = transfer.Commit(model, new(ExchangeAction.Merge), encounter);
         if (result.Outcome == CommitOutcome.Rejected)
             endpoint.Log.Visible.MergeRejects(string.Join(", ", offered.Contributors), DecisionLog.Times(result.TimesUsual));
         if (!result.IsApplied)

@@ -1,4 +1,5 @@
 using Dpwa.Cluster.Membership;
+using Dpwa.Run.Progress;
 using Dpwa.Transport.Wire;
 
 namespace Dpwa.Run.Ending;
@@ -11,6 +12,12 @@ namespace Dpwa.Run.Ending;
 internal sealed record SealedModel(
     Seal Seal, IReadOnlyList<string> Contributors, IReadOnlyList<string> Outliers, IReadOnlyList<string> Stale)
 {
+    /// <summary>The work that the model contains. Like <see cref="IsSparse"/>, it is sent in the <see cref="SealMessage"/>.</summary>
+    public Ledger Ledger { get; init; } = new();
+
+    /// <summary>Whether the model is built on a common anchor, and so includes the published updates of all workers.</summary>
+    public bool IsSparse { get; init; }
+
     /// <summary>Returns the maximum size of the encoding in bytes, for a number of workers.</summary>
     public static long MaxBytes(int workers) => 4096 + 300L * workers;
 
@@ -41,7 +48,7 @@ internal sealed record SealedModel(
         var model = new SealedModel(
             RecordFormat.ReadSeal(ref reader), ReadNames(ref reader, bytes.Length), ReadNames(ref reader, bytes.Length),
             ReadNames(ref reader, bytes.Length));
-        return reader.IsComplete && model.Seal.Exists && model.Contributors.Count == model.Seal.Contributors ? model : null;
+        return reader.IsComplete && model.Seal.Exists && model.Contributors.Count > 0 ? model : null;
     }
 
     private static List<string> ReadNames(ref WireReader reader, int max)

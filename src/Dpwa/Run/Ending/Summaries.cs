@@ -10,14 +10,16 @@ internal static class Summaries
     /// <summary>Returns the summary of a run.</summary>
     /// <param name="record">The record at the end.</param>
     /// <param name="names">The workers whose addresses are known.</param>
-    /// <param name="ledger">The ledger of this worker's model.</param>
+    /// <param name="ledger">The ledger of the final model, or else of this worker's.</param>
     /// <param name="final">The contents of that model; null if it is not sealed.</param>
     /// <param name="endedBy">The saver, if the run has ended without this worker.</param>
-    public static RunSummary Of(RecordView record, IEnumerable<string> names, Ledger ledger, SealedModel? final, string? endedBy)
+    /// <param name="duration">The age of the run.</param>
+    public static RunSummary Of(
+        RecordView record, IEnumerable<string> names, Ledger ledger, SealedModel? final, string? endedBy, TimeSpan duration)
     {
         (long planned, long read) =
             ledger.Plan.Terms.Data == DataKind.Own ? OwnSamples(record, ledger) : (PlannedIn(ledger), ledger.Samples);
-        WorkerShare[] workers = [.. Shares(record, names, final)];
+        WorkerShare[] workers = [.. Shares(record, names, final, duration)];
         return new()
         {
             Outcome = final is null ? endedBy is null ? RunOutcome.Left : RunOutcome.AlreadyEnded
@@ -32,17 +34,31 @@ internal static class Summaries
             WhyCoverageIsUnknown = DataCheck.WhyCoverageIsUnknown(record, ledger.Plan.Terms.Data),
             SamplesReadTwice = Math.Max(0, workers.Sum(worker => worker.Samples) - read),
             Workers = workers,
+            Duration = duration,
+            RelativeThroughput = RelativeThroughput(record, read, duration),
             SavedBy = endedBy,
             CountsSteps = ledger.Plan is { Terms.Data: DataKind.Counted, Batch: 1 },
             HasLostFinalModel = record.Saved is { Seal.EndsRun: true } || record.Gone.Any(peer => peer.Seal.EndsRun),
-            HasLostOwnData = ledger.Plan.Terms.Data == DataKind.Own && workers.Any(worker => worker.Contribution != Contribution.Merged),
+            HasLostOwnData = ledger.Plan.Terms.Data == DataKind.Own && workers.Any(worker => worker.IsMissing),
         };
     }
 
     /// <summary>A run can end before any worker has reached the end of its stream. Its length then stays unknown.</summary>
     private static long PlannedIn(Ledger ledger) => ledger.Total == TrainingPlan.MaxSamples ? 0 : ledger.Total;
 
-    private static IEnumerable<WorkerShare> Shares(RecordView record, IEnumerable<string> names, SealedModel? final)
+    /// <summary>Samples from before a resume count only if their time does. Without a plan, all steps count as useful.</summary>
+    private static double? RelativeThroughput(RecordView record, long read, TimeSpan duration)
+    {
+        // A few steps say little about a worker's speed.
+        long minSteps = Math.Min(10, record.All.Max(worker => worker.Steps));
+        double fastest = record.All.Where(worker => worker.Steps >= minSteps && worker.TrainingTime > TimeSpan.Zero)
+            .Select(worker => (read > 0 ? worker.Samples : worker.Steps) / worker.TrainingTime.TotalSeconds).DefaultIfEmpty().Max();
+        long useful = read > 0 ? Math.Min(read, record.All.Sum(worker => worker.Samples)) : record.All.Sum(worker => worker.Steps);
+        double ratio = useful / duration.TotalSeconds / fastest;
+        return double.IsFinite(ratio) && record.All.Count() < RecordFormat.MaxEntries ? ratio : null;
+    }
+
+    private static IEnumerable<WorkerShare> Shares(RecordView record, IEnumerable<string> names, SealedModel? final, TimeSpan duration)
     {
         var entries = record.All.ToDictionary(entry => entry.Name, StringComparer.Ordinal);
         HashSet<string> contributors = [.. final?.Contributors ?? []];
@@ -56,10 +72,13 @@ internal static class Summaries
                 : entry is not { IsHeardOf: true } ? Contribution.Absent
                 : record.Lost.Concat(record.Silent).Contains(entry) && entry.Seal != final?.Seal ? Contribution.Silent
                 : record.IsGone(entry.Id) && entry.Seal != final?.Seal ? Contribution.Gone
+                : final is { IsSparse: true } ? Contribution.Published
                 : Contribution.NotCollected;
             yield return new(name, entry?.Steps ?? 0, entry?.Samples ?? 0, contribution)
             {
                 Ranks = entry?.Ranks ?? 1,
+                Host = entry?.Host ?? "",
+                IdleTime = TimeSpan.FromTicks(Math.Max(0, (duration - entry?.TrainingTime ?? duration).Ticks)),
                 BytesSent = entry?.BytesSent ?? 0,
             };
         }

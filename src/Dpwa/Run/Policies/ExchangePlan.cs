@@ -15,7 +15,7 @@ internal enum ExchangeAction
     /// <summary>Only this worker moves, by the factor of the method: in a pull.</summary>
     Mix,
 
-    /// <summary>Only this worker moves, and no later exchange can correct it: in the final merge.</summary>
+    /// <summary>This worker replaces its model, and no later exchange can correct it: in the final merge.</summary>
     Merge,
 }
 
@@ -26,7 +26,7 @@ internal readonly record struct ExchangePlan(ExchangeAction Action)
     /// <summary>The mixing factor: the peer's share of the result.</summary>
     public double Factor { get; init; } = Action switch
     {
-        ExchangeAction.Adopt => 1,
+        ExchangeAction.Adopt or ExchangeAction.Merge => 1,
         ExchangeAction.Donate => 0,
         _ => 0.5,
     };

@@ -67,7 +67,7 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
             return Newest?.Lease();
     }
 
-    /// <summary>Returns memory for a peer's parameters; null if readers hold every snapshot.</summary>
+    /// <summary>Returns memory for a peer's parameters, the same as last time if it is free; null if readers hold every snapshot.</summary>
     public IncomingPayload? TryRent()
     {
         lock (_writer)
@@ -81,7 +81,7 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     public StreamingAverage? TryBeginAverage(Snapshot own, bool isInMemory)
     {
         lock (_writer)
-            return TryWrite() is { } next ? AverageIn(next).Begin(own, isInMemory ? Newest ?? own : own, factor: null) : null;
+            return TryWrite() is { } next ? AverageIn(next).Begin(own, isInMemory ? Newest ?? own : own) : null;
     }
 
     /// <summary>
@@ -312,6 +312,27 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
             (_isMerging, _replacesModel, _mayBeLoaded, _synced) = (true, true, false, null);
     }
 
+    /// <inheritdoc cref="OutlierFilter.JudgeFinal"/>
+    public CommitResult JudgeFinal(in ModelDistance distance, in Encounter encounter)
+    {
+        lock (_writer)
+            return ResultOf(policies.Outliers.JudgeFinal(distance, encounter), distance.Squared);
+    }
+
+    /// <summary>Publishes the final mean of this worker's model and those with some ledgers.</summary>
+    public void PublishMean(Snapshot mean, IEnumerable<Ledger> ledgers)
+    {
+        lock (_writer)
+        {
+            if (Newest is null)
+                return;
+            Committing?.Invoke(new(ExchangeAction.Merge), default, Newest, mean);
+            foreach (Ledger ledger in ledgers)
+                clock.Shared(ledger);
+            Publish(mean, Newest.Loss);
+        }
+    }
+
     /// <summary>Records that a snapshot has replaced the live model. Returns false if there is a newer one, which needs a sync.</summary>
     public bool TryEndMerge(Snapshot taken)
     {
@@ -358,21 +379,12 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
 
     private bool NeedsSameStartAs(in ModelInfo theirs) => Staleness.NeedSameStart(clock.Version, theirs.Version, policies.Options);
 
-    /// <summary>Checks a peer's model and averages it in place, so that the final merge needs no extra copy.</summary>
+    /// <summary>Checks a model of the final merge, and publishes it in place as the shared state.</summary>
     private CommitResult Merge(
-        ExchangePlan plan, Snapshot mean, in ModelInfo theirs, Ledger ledger, Snapshot own, in Encounter encounter)
+        in ExchangePlan plan, Snapshot model, in ModelInfo theirs, Ledger ledger, Snapshot own, in Encounter encounter)
     {
-        ModelDistance distance = policies.Outliers.CanJudge ? ModelDistance.Between(mean, own) : default;
-        CommitResult result = ResultOf(policies.Outliers.JudgeFinal(distance, encounter), distance.Squared);
-        if (!result.IsApplied)
-            return result;
-        using StreamingAverage average = AverageIn(mean).Begin(own, basis: own, plan.Factor);
-        plan = result.Outcome == CommitOutcome.AppliedToOutlier ? plan with { Factor = 1 } : plan;
-        if (plan.Factor < 1)
-            average.ArrivedUntil(Layout.PayloadLength);
-        return average.IsFinite && average.TryComplete(own)
-            ? Apply(plan, theirs, ledger, own, mean, result)
-            : new(CommitOutcome.Rejected, double.PositiveInfinity);
+        CommitResult result = JudgeFinal(policies.Outliers.CanJudge ? ModelDistance.Between(model, own) : default, encounter);
+        return result.IsApplied ? Apply(plan, theirs, ledger, own, model, result) : result;
     }
 
     private CommitResult Judge(StreamingAverage average, in Encounter encounter)

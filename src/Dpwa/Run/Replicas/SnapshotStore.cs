@@ -55,7 +55,8 @@ internal sealed class SnapshotStore(ParameterLayout layout, ISlotMemory? memory 
     /// <summary>Returns memory that is pinned, so that sockets can access it directly, and aligned like the tensors in it.</summary>
     private static Memory<byte> Allocate(int length)
     {
-        byte[] array = GC.AllocateUninitializedArray<byte>(length + ParameterLayout.Alignment, pinned: true);
+        // A download skips what this memory already holds, so old content would make simulations depend on chance.
+        byte[] array = GC.AllocateArray<byte>(length + ParameterLayout.Alignment, pinned: true);
         nint address = Marshal.UnsafeAddrOfPinnedArrayElement(array, 0);
         return array.AsMemory((int)(-address & (ParameterLayout.Alignment - 1)), length);
     }

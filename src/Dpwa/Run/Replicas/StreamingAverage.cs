@@ -11,8 +11,7 @@ namespace Dpwa.Run.Replicas;
 internal sealed class StreamingAverage(Snapshot result) : IncomingPayload(result)
 {
     private Snapshot? _own, _basis;
-    private double _factor;
-    private bool _isMutual, _nonTemporal;
+    private bool _nonTemporal;
 
     /// <summary>The mean, after <see cref="TryComplete"/>.</summary>
     public Snapshot Result => Memory;
@@ -23,12 +22,11 @@ internal sealed class StreamingAverage(Snapshot result) : IncomingPayload(result
     /// <summary>Prepares for the next payload. It leases all three snapshots until it is disposed.</summary>
     /// <param name="own">The snapshot that is sent to the peer.</param>
     /// <param name="basis">The state to which the update is added: <paramref name="own"/> or a newer snapshot.</param>
-    /// <param name="factor">The mixing factor; null if both workers move half-way, which must conserve the sum of their models.</param>
-    public StreamingAverage Begin(Snapshot own, Snapshot basis, double? factor)
+    public StreamingAverage Begin(Snapshot own, Snapshot basis)
     {
         Expect(Result.Layout.Whole);
         Result.Lease();
-        (_own, _basis, _factor, _isMutual, SquaredDistance) = (own.Lease(), basis.Lease(), factor ?? 0.5, factor is null, 0);
+        (_own, _basis, SquaredDistance) = (own.Lease(), basis.Lease(), 0);
         _nonTemporal = ModelUpdate.UsesNonTemporalStores(Range.Length);
         return this;
     }
@@ -38,7 +36,7 @@ internal sealed class StreamingAverage(Snapshot result) : IncomingPayload(result
     {
         ModelDistance sum = default;
         foreach (Piece piece in Result.Layout.Pieces)
-            sum += ModelDistance.FromAverage(Result, _basis!, _own!, _factor, piece);
+            sum += ModelDistance.FromAverage(Result, _basis!, _own!, factor: 0.5, piece);
 
         return sum with { Squared = SquaredDistance };
     }
@@ -71,7 +69,7 @@ internal sealed class StreamingAverage(Snapshot result) : IncomingPayload(result
     private bool Average(Piece piece, ReadOnlySpan<byte> theirs, bool nonTemporal)
     {
         ReadOnlySpan<byte> own = _basis == _own ? default : piece.In(_own!);
-        double a = _isMutual ? Mixing.HalfFor(piece.Tensor.Type) : _factor;
+        double a = Mixing.HalfFor(piece.Tensor.Type);
         bool isFinite = Mixing.Average(piece.In(Result), piece.In(_basis!), theirs, own, a, piece.Tensor, nonTemporal, out double squared);
         SquaredDistance += squared;
         return isFinite;

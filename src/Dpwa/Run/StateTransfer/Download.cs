@@ -2,6 +2,7 @@ using Dpwa.Cluster.Membership;
 using Dpwa.Monitoring;
 using Dpwa.Run.Progress;
 using Dpwa.Run.Replicas;
+using Dpwa.Tensors;
 using Dpwa.Transport.Peers;
 using Dpwa.Transport.Rpc;
 using Dpwa.Transport.Wire;
@@ -22,10 +23,19 @@ internal sealed record DownloadRequest(string Reason, FetchPurpose Purpose)
     /// <summary>Returns true if the caller still wants the model.</summary>
     public Func<bool> IsWanted { get; init; } = static () => true;
 
+    /// <summary>Called on any thread with each range that is complete, the memory, and the description of the model.</summary>
+    public Action<ByteRange, Snapshot, ModelInfo>? Arrived { get; init; }
+
     /// <summary>
-    /// Called after each fragment but the last, with the model so far. The range of its body is that fragment. Do not dispose it.
+    /// For an anchor that all workers share, returns true if another peer's fits the one that is being downloaded; otherwise, null.
     /// </summary>
-    public Action<DownloadedModel>? Progressed { get; init; }
+    public Func<ModelInfo, bool>? AcceptsHelper { get; init; }
+
+    /// <summary>Returns true if this worker needs only the pieces whose initial values differ from those of a model.</summary>
+    public Func<ModelInfo, bool> NeedsOnlyStartOf { get; init; } = static _ => false;
+
+    /// <summary>This worker's last anchor, which it has given up; null for the shared state, if there is one.</summary>
+    public Snapshot? Own { get; init; }
 }
 
 /// <summary>The result of a download.</summary>
@@ -37,27 +47,33 @@ internal sealed record DownloadRequest(string Reason, FetchPurpose Purpose)
 internal sealed record DownloadedModel(Failure Failure, ModelInfo Info, IncomingPayload? Body, Ledger Ledger, double WorkMeanwhile = 0)
     : IDisposable
 {
+    /// <summary>The hashes of the model's pieces; empty if it is so small that it was sent at once.</summary>
+    public IReadOnlyList<PieceHash> Hashes { get; init; } = [];
+
     public void Dispose() => Body?.Dispose();
 }
 
 /// <summary>
-/// Downloads one version of a peer's model as a series of fragments. It resumes after a broken connection, and has no time
-/// limit while it makes progress. The caller gets the whole model or nothing.
+/// Downloads a peer's model as a series of fragments, without the pieces that this worker already has. It resumes after a broken
+/// connection, and has no time limit while it makes progress. The caller gets the whole model or nothing.
 /// </summary>
 internal sealed class Download(
-    RpcEndpoint endpoint, Heartbeats heartbeats, Replica replica, uint? fixedFragment, PeerRecord peer, DownloadRequest wanted)
+    RpcEndpoint endpoint, Heartbeats heartbeats, Replica replica, ulong[] ownInitial, uint? fixedFragment, PeerRecord peer,
+    DownloadRequest wanted)
 {
-    /// <summary>The size of the first fragment and the least size of any, in bytes, and the growth from one to the next.</summary>
-    private const int FirstBytes = 16 * 1024, MinBytes = 1024, MaxGrowth = 8;
-
-    /// <summary>The time until progress is first logged. Each later interval is longer by the same amount, up to a minute.</summary>
-    private static readonly TimeSpan ReportAfter = TimeSpan.FromSeconds(3), MaxReportPause = TimeSpan.FromMinutes(1);
+    /// <summary>
+    /// The number of further peers that send parts of an anchor, because home links upload more slowly than they download.
+    /// </summary>
+    private const int MaxHelpers = 3;
 
     private readonly ParameterLayout _layout = replica.Layout;
-    private readonly SnapshotClient _client = new(endpoint, replica);
-    private readonly TimeSpan _began = endpoint.Now;
-    private TimeSpan _progressedAt, _reportedAt = endpoint.Now, _reportPause = ReportAfter;
-    private double _nextBytes = FirstBytes;
+    private readonly DownloadSource _source =
+        new(endpoint, replica, peer, new(wanted.Purpose, wanted.Sequence), new(heartbeats.Interval, peer));
+    private readonly MissingRanges _missing = new();
+    private readonly List<PieceHash> _hashes = [];
+    private TimeSpan _progressedAt;
+    private Failure _failure;
+    private volatile bool _hasFailed;
 
     /// <summary>The time since which other peers respond although this one does not; null if they do not.</summary>
     private TimeSpan? _othersRespondSince;
@@ -65,105 +81,153 @@ internal sealed class Download(
     /// <summary>Returns the model or the failure. The caller disposes the result.</summary>
     public async ValueTask<DownloadedModel> RunAsync()
     {
-        ByteRange all = _layout.Whole, first = FragmentAt(0);
-        var request = new FetchRequest(wanted.Purpose, wanted.Sequence, first == all ? default : first);
-        Fetched result = await FetchAsync(request, into: null).ConfigureAwait(false);
-
-        // A stale worker that gives up trains on, and soon has too much work of its own to count as stale.
-        if (result.Failure.Kind is FailureKind.Checksum or FailureKind.Broken && wanted.IsWanted())
-            result = await FetchAsync(request, into: null).ConfigureAwait(false);
-        if (result.Body is not { } body)
-            return new(result.Failure, default, null, _client.Ledger);
-
-        ByteRange done = body.Range;
-        Progressed(result, done, all);
-        while (done != all)
-        {
-            ByteRange next = FragmentAt(done.End);
-            Fetched response = await FetchAsync(new(wanted.Purpose, result.Info.Sequence, next), body).ConfigureAwait(false);
-
-            // A restarted peer numbers its snapshots from 1 again.
-            bool isRestarted = response.Body is not null && response.Info.Incarnation != result.Info.Incarnation;
-            Failure failure = isRestarted ? new(FailureKind.NotReady, "the peer has been restarted") : response.Failure;
-            if (failure.Text is null)
-            {
-                (done, result) = (new(0, next.End), response);
-                Progressed(result, done, all);
-            }
-
-            if (done != all && !(await MayGoOnAsync(failure, done, all).ConfigureAwait(false)))
-            {
-                body.Dispose();
-                return new(Explain(failure), default, null, _client.Ledger);
-            }
-        }
-
-        // The ping lets the peer release the snapshot, and its response shows how stale the copy is.
-        ModelInfo now = default;
-        if ((request.Fragment != default || wanted.Purpose == FetchPurpose.Copy) && !endpoint.IsClosing)
-            now = (await new Ping(EndsDownload: true).SendAsync(endpoint, peer).ConfigureAwait(false)).Value;
-        body.Expect(all);
-        return new(default, result.Info, body, _client.Ledger, Math.Max(0, now.Work - _client.Ledger.Work));
-    }
-
-    /// <summary>
-    /// Returns the failure of an abandoned download. If the peer only dropped the snapshot, the failure is marked as
-    /// retryable.
-    /// </summary>
-    private Failure Explain(in Failure last) => last.Kind switch
-    {
-        FailureKind.None => new(FailureKind.Leaving, "the download was canceled"),
-        FailureKind.NotReady => new(FailureKind.Broken, $"{endpoint.Describe(peer.Id)} no longer has the model that it was sending"),
-        _ => last,
-    };
-
-    private void Progressed(in Fetched last, ByteRange done, ByteRange all)
-    {
-        if (done != all)
-            wanted.Progressed?.Invoke(new(default, last.Info, last.Body, _client.Ledger));
-    }
-
-    private ByteRange FragmentAt(long start) =>
-        new(start, Math.Min(_layout.PayloadLength, start + ParameterLayout.Aligned(fixedFragment ?? (long)Math.Max(MinBytes, _nextBytes))));
-
-    /// <summary>
-    /// Fetches a fragment, and sizes the next one to take a heartbeat interval or eight round trips. A larger one would fill the queue of
-    /// a slow link, so that heartbeats are lost. A failure halves the size, so that even a connection that keeps breaking makes progress.
-    /// </summary>
-    private async ValueTask<Fetched> FetchAsync(FetchRequest request, IncomingPayload? into)
-    {
-        TimeSpan asked = endpoint.Now;
-        Fetched response = await _client.FetchAsync(peer, request, into).ConfigureAwait(false);
-        if (response.Body is null)
-        {
-            _nextBytes /= 2;
-            return response;
-        }
-
-        double seconds = Math.Max(heartbeats.Interval.TotalSeconds, 8 * peer.Estimate.RoundTrip.TotalSeconds);
-        _progressedAt = endpoint.Now;
-        _nextBytes = response.Body.Range.Length * Math.Min(MaxGrowth, seconds / (_progressedAt - asked).TotalSeconds);
-        return response;
-    }
-
-    /// <summary>Reports the progress, or pauses after a failure. Returns false if the download is given up.</summary>
-    private async ValueTask<bool> MayGoOnAsync(Failure failure, ByteRange done, ByteRange all)
-    {
-        if (failure.Text is null)
-        {
-            Report(done, all);
-        }
+        if (replica.TryRent() is not { } body)
+            return new(SnapshotClient.NoMemory(endpoint.Describe(peer.Id)), default, null, _source.Ledger);
+        bool isSmall = _layout.PayloadLength <= (fixedFragment ?? _source.FragmentBytes);
+        if (isSmall)
+            _missing.Add(_layout.Whole);
         else
+            await CompareAsync(body.Memory).ConfigureAwait(false);
+        await FetchMissingAsync(body.Memory).ConfigureAwait(false);
+        if (_hasFailed)
         {
-            bool waits = WaitsForOutage();
-            _progressedAt = waits ? endpoint.Now : _progressedAt;
+            body.Dispose();
+            return new(_failure, default, null, _source.Ledger);
+        }
+
+        double meanwhile = !isSmall || wanted.Purpose == FetchPurpose.Copy ? await _source.EndAsync().ConfigureAwait(false) : 0;
+        return new(default, _source.Info!.Value, body, _source.Ledger, meanwhile) { Hashes = _hashes };
+    }
+
+    /// <summary>
+    /// Finds the pieces that are missing. Before the first step, the memory already contains this worker's weights. Any other content only
+    /// makes the hashes differ.
+    /// </summary>
+    private async ValueTask CompareAsync(Snapshot memory)
+    {
+        using (Snapshot? newest = replica.LeaseNewest())
+            (wanted.Own ?? newest)?.CopyTo(memory);
+        bool? needsOnlyStart = null;
+        while (_hashes.Count is var first && first < _layout.Pieces.Length)
+        {
+            long start = _layout.Pieces[first].Offset;
+            var range = new ByteRange(start, Math.Min(_layout.PayloadLength, start + PieceHashes.MaxRange));
+            if (!await RetryAsync(() => _source.FetchHashesAsync(range, _hashes)).ConfigureAwait(false))
+                return;
+            needsOnlyStart ??= wanted.NeedsOnlyStartOf(_source.Info!.Value);
+            foreach (Piece piece in _layout.Pieces[first.._hashes.Count])
+            {
+                ulong own = PieceHashes.Of(piece.In(memory));
+                ulong initial = wanted.Own is null ? own : ownInitial.ElementAtOrDefault(piece.Number);
+                PieceHash theirs = _hashes[piece.Number];
+                if (own == theirs.Current || (needsOnlyStart.Value && initial != 0 && initial == theirs.Initial))
+                    wanted.Arrived?.Invoke(piece.Padded, memory, _source.Info!.Value);
+                else
+                    _missing.Add(piece.Padded);
+            }
+        }
+    }
+
+    /// <summary>
+    /// Fetches from the peer alone at first, with helpers if that takes long, and alone again for what they have dropped.
+    /// </summary>
+    private async ValueTask FetchMissingAsync(Snapshot memory)
+    {
+        var progress = new TransferProgress(endpoint, endpoint.NameOf(peer.Id), wanted.Reason, _missing.Bytes);
+        await FromPeerAsync(until: endpoint.Now + heartbeats.Interval).ConfigureAwait(false);
+        if (!_hasFailed && wanted.AcceptsHelper is not null && _missing.Bytes > MaxHelpers * _source.FragmentBytes)
+        {
+            await endpoint.WhereAsync([peer, .. Helpers()], 1 + MaxHelpers, one => one == peer ? FromPeerAsync() : FromHelperAsync(one))
+                .ConfigureAwait(false);
+        }
+
+        await FromPeerAsync().ConfigureAwait(false);
+
+        async Task<bool> FromPeerAsync(TimeSpan? until = null)
+        {
+            while (!_hasFailed && _missing.Bytes > 0 && !(endpoint.Now > until))
+                await RetryAsync(() => FetchNextAsync(_source, static _ => true)).ConfigureAwait(false);
+            return !_hasFailed;
+        }
+
+        // A helper is not worth a retry.
+        async Task<bool> FromHelperAsync(PeerRecord other)
+        {
+            var helper = new DownloadSource(endpoint, replica, other, new(wanted.Purpose), new(heartbeats.Interval, other));
+            int fragments = 0;
+            while (!_hasFailed && _missing.Bytes > 0
+                && (await FetchNextAsync(helper, wanted.AcceptsHelper).ConfigureAwait(false)).Text is null)
+            {
+                if (fragments++ == 0)
+                    progress.AddSource(endpoint.NameOf(other.Id));
+            }
+
+            if (helper.Info is not null)
+                endpoint.RunInBackground(() => helper.EndAsync().AsTask());
+            return fragments > 0;
+        }
+
+        async ValueTask<Failure> FetchNextAsync(DownloadSource source, Func<ModelInfo, bool> fits)
+        {
+            if (_missing.Take(fixedFragment ?? source.FragmentBytes) is not { } range)
+                return default;
+            bool hasArrived = false;
+            try
+            {
+                Failure failure = await source.FetchAsync(range, memory).ConfigureAwait(false);
+                if (failure.Text is not null || !fits(source.Info!.Value))
+                    return failure.Text is null ? new(FailureKind.NothingNewer, "its model does not fit") : failure;
+                wanted.Arrived?.Invoke(range, memory, source.Info!.Value);
+                progress.Add(range.Length);
+                hasArrived = true;
+                return default;
+            }
+            finally
+            {
+                if (!hasArrived)
+                    _missing.Add(range);
+            }
+        }
+    }
+
+    private IEnumerable<PeerRecord> Helpers() => heartbeats.View.Live
+        .Where(other => other is { Steps: > 0, Stage: RunStage.Training } && other.Id != peer.Id)
+        .Select(other => endpoint.Peers.Record(other.Id)).OfType<PeerRecord>()
+        .Where(other => !other.IsUnreachable || endpoint.Connections.IsConnected(other.Id))
+        .OrderBy(_ => endpoint.Peers.NextRandom());
+
+    /// <summary>Repeats a request to the peer until it succeeds. Returns false if the download is given up.</summary>
+    private async ValueTask<bool> RetryAsync(Func<ValueTask<Failure>> ask)
+    {
+        for (int attempt = 1; _source.Info is null || (!endpoint.IsClosing && wanted.IsWanted()); attempt++)
+        {
+            Failure failure = await ask().ConfigureAwait(false);
+            bool waits = failure.Text is not null && _source.Info is not null && WaitsForOutage();
+            _progressedAt = failure.Text is null || waits ? endpoint.Now : _progressedAt;
+            if (failure.Text is null)
+                return true;
+
+            // A stale worker that gives up at once trains on, and soon has too much work of its own to count as stale.
+            if (_source.Info is null && attempt == 1 && failure.Kind is FailureKind.Checksum or FailureKind.Broken)
+                continue;
+            if (_source.Info is null)
+                return Fail(failure);
+            if (failure.Kind == FailureKind.NotReady)
+                return Fail(new(FailureKind.Broken, $"{endpoint.Describe(peer.Id)} no longer has the model that it was sending"));
             bool isGone = (!waits && heartbeats.View.IsGone(peer.Id)) || endpoint.Peers.Find(peer.Id) is null;
             if (!failure.MayPass || isGone || endpoint.Now > _progressedAt + endpoint.Deadline)
-                return false;
+                return Fail(failure);
             await endpoint.PauseAsync(endpoint.Options.Timeout / 10).ConfigureAwait(false);
         }
 
-        return !endpoint.IsClosing && wanted.IsWanted();
+        return Fail(new(FailureKind.Leaving, "the download was canceled"));
+    }
+
+    private bool Fail(Failure failure)
+    {
+        _failure = failure;
+        _hasFailed = true;
+        return false;
     }
 
     /// <summary>Returns true if the peer is silent and may return. A copy does not wait if other peers could provide the model.</summary>
@@ -181,15 +245,5 @@ internal sealed class Download(
 
         // After an outage, the peers reconnect one after the other.
         return isSilent && !(endpoint.Now > _othersRespondSince + 2 * endpoint.Options.Timeout);
-    }
-
-    private void Report(ByteRange done, ByteRange all)
-    {
-        if (endpoint.Now < _reportedAt + _reportPause)
-            return;
-        (_reportedAt, _reportPause) = (endpoint.Now, _reportPause < MaxReportPause ? _reportPause + ReportAfter : _reportPause);
-        double share = (double)done.Length / all.Length, left = (endpoint.Now - _began).TotalSeconds * (1 - share) / share;
-        endpoint.Log.Visible.Downloading(
-            endpoint.NameOf(peer.Id), wanted.Reason, Math.Floor(100 * share), all.Length / 1e6, Math.Ceiling(left));
     }
 }

@@ -10,9 +10,6 @@ internal enum FetchPurpose
     /// <summary>A pull, or the download of a sealed model.</summary>
     Read,
 
-    /// <summary>The collector wants the worker's last model, which no exchange changes any more.</summary>
-    Merge,
-
     /// <summary>The sender replaces its model with this one.</summary>
     Copy,
 }
@@ -25,11 +22,16 @@ internal readonly record struct FetchRequest(FetchPurpose Purpose = default, ulo
 {
     public MessageType Type => MessageType.Fetch;
 
+    /// <summary>Whether the body is a <see cref="PieceHash"/> for each piece in the fragment, instead of its values.</summary>
+    public bool WantsHashes { get; init; }
+
     public static FetchRequest Read(Link link)
     {
         WireReader fields = link.TheirFields;
         var purpose = (FetchPurpose)fields.Number((long)FetchPurpose.Copy);
-        return link.Valid(new FetchRequest(purpose, fields.Fixed<ulong>(), fields.Fixed<ByteRange>()), fields);
+        var request = new FetchRequest(purpose, fields.Fixed<ulong>(), fields.Fixed<ByteRange>()) { WantsHashes = fields.Flag() };
+        fields.Require(!request.WantsHashes || request.Fragment.Length is > 0 and <= PieceHashes.MaxRange);
+        return link.Valid(request, fields);
     }
 
     public void Write(ref WireWriter writer)
@@ -37,6 +39,7 @@ internal readonly record struct FetchRequest(FetchPurpose Purpose = default, ulo
         writer.Number((long)Purpose);
         writer.Fixed(Sequence);
         writer.Fixed(Fragment);
+        writer.Flag(WantsHashes);
     }
 
     /// <summary>Returns the bytes to send; null if the fragment is not valid for a layout.</summary>

@@ -1,9 +1,12 @@
 using Dpwa.Cluster.Discovery;
+using Dpwa.Cluster.Membership;
+using Dpwa.Monitoring;
 using Dpwa.Run.Policies;
 using Dpwa.Run.Progress;
 using Dpwa.Run.Replicas;
 using Dpwa.Transport.Peers;
 using Dpwa.Transport.Rpc;
+using Dpwa.Transport.Wire;
 
 namespace Dpwa.Run.StateTransfer;
 
@@ -12,13 +15,20 @@ internal delegate ValueTask<Response<ModelInfo>> CopyModel(PeerRecord peer, Down
 
 /// <summary>Copies the model of a random peer to a worker that joins late, before its first step.</summary>
 internal sealed class LateJoin(
-    RpcEndpoint endpoint, AddressGossip? addresses, ReplicaClock clock, DecisionLog decisions, ScheduleTransfer schedules, CopyModel copy)
+    RpcEndpoint endpoint, Heartbeats heartbeats, AddressGossip? addresses, ReplicaClock clock, DecisionLog decisions,
+    ScheduleTransfer schedules, CopyModel copy)
 {
     private const int MaxFailures = 3;
 
     private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(50);
 
+    /// <summary>The longest wait for the saver of the last run, whose program may evaluate or upload the model first.</summary>
+    private static readonly TimeSpan MaxWaitForSaver = TimeSpan.FromMinutes(10);
+
     private TimeSpan _progressedAt;
+
+    /// <summary>The worker that has the final model of this program's last run; null if this one has it too, or there was none.</summary>
+    public string? Saver { get; init; }
 
     /// <summary>Returns true if the method catches up with a peer that is ahead without a copy, given the peer's state.</summary>
     public Func<ModelInfo, bool> CatchesUpWith { get; init; } = static _ => false;
@@ -35,6 +45,8 @@ internal sealed class LateJoin(
         TimeSpan began = endpoint.Now;
         while (addresses is { IsStarting: true } && endpoint.Now < began + timeout)
             await endpoint.PauseAsync(RetryDelay).ConfigureAwait(false);
+        if (Saver is not null && await FollowSaverAsync(Saver).ConfigureAwait(false) is { } followed)
+            return followed;
         _progressedAt = endpoint.Now;
 
         string why = "this worker has no peers";
@@ -68,6 +80,40 @@ internal sealed class LateJoin(
         return new(null, 0, 0, 0, default, endpoint.IsClosing ? "this worker is shutting down" : why);
     }
 
+    /// <summary>
+    /// Waits until the saver begins this run too, and copies its model, so that the training continues from the saved weights. Returns
+    /// null if the two have the same weights anyway, as in a sweep, or if the saver does not come.
+    /// </summary>
+    private async ValueTask<BootstrapResult?> FollowSaverAsync(string saver)
+    {
+        TimeSpan began = endpoint.Now, heardAt = began, maxSilence = endpoint.Options.Timeout + endpoint.Options.OutageTimeout;
+        ulong id = Envelope.IdOf(saver);
+        while (!endpoint.IsClosing && endpoint.Now < heardAt + maxSilence && endpoint.Now < began + MaxWaitForSaver)
+        {
+            if (RouteTo(id) is { } peer && await new Ping().SendAsync(endpoint, peer).ConfigureAwait(false) is { IsSuccess: true } pong)
+            {
+                heardAt = endpoint.Now;
+                if (clock.Round == 0 && pong.Value.Version.InitialWeights == clock.Version.InitialWeights)
+                    return null;
+                (Failure failure, BootstrapResult copied) = await CopyFromAsync(peer).ConfigureAwait(false);
+                if (failure.Kind is FailureKind.None or FailureKind.NothingNewer or FailureKind.OtherModel or FailureKind.OtherRun)
+                    return copied with { Reason = failure.Text };
+            }
+
+            if (endpoint.Now > began + endpoint.Options.Timeout)
+                endpoint.Log.Visible.Once("awaits saver")?.WaitsForSavedWeights(saver);
+            await endpoint.PauseAsync(RetryDelay).ConfigureAwait(false);
+        }
+
+        endpoint.Log.Visible.StartsWithoutSavedWeights(saver);
+        return null;
+    }
+
+    /// <summary>Returns the saver. If it is behind NAT, any peer that has begun to train has its weights too.</summary>
+    private PeerRecord? RouteTo(ulong saver) => endpoint.Peers.Record(
+        heartbeats.View.Live.Where(peer => peer.Steps > 0).Select(peer => peer.Id).Prepend(saver)
+            .FirstOrDefault(endpoint.Connections.IsConnected, saver));
+
     /// <summary>Selects a random peer. If connection attempts may time out, connected peers are preferred.</summary>
     private ulong Choose(ICollection<ulong> peers)
     {
@@ -88,13 +134,22 @@ internal sealed class LateJoin(
                 return (new(FailureKind.NothingNewer, $"the model of {endpoint.Describe(peer.Id)} is not newer"), default);
         }
 
-        var request = new DownloadRequest("to join the run", FetchPurpose.Copy) { Progressed = _ => _progressedAt = endpoint.Now };
+        return await CopyFromAsync(peer).ConfigureAwait(false);
+    }
+
+    private async ValueTask<(Failure, BootstrapResult)> CopyFromAsync(PeerRecord peer)
+    {
+        ModelInfo own = clock.Info;
+        var request = new DownloadRequest("to join the run", FetchPurpose.Copy) { Arrived = (_, _, _) => _progressedAt = endpoint.Now };
         Response<ModelInfo> copied = await copy(peer, request).ConfigureAwait(false);
         if (!copied.IsSuccess)
             return (copied.Failure, default);
         ModelInfo source = copied.Value;
         clock.JoinedLate((long)source.Round);
-        decisions.Met(ExchangeAction.Adopt, own, source);
+        if (Saver is null)
+            decisions.Met(ExchangeAction.Adopt, own, source);
+        else
+            endpoint.Log.Visible.StartsFromPeer(Saver);
         await schedules.FetchAsync(peer.Id).ConfigureAwait(false);
         return (default, new(endpoint.NameOf(peer.Id), source.Clock, (long)source.Round, endpoint.PayloadBytes, default, null));
     }

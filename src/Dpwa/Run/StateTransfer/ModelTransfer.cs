@@ -12,14 +12,14 @@ namespace Dpwa.Run.StateTransfer;
 /// through <see cref="Replica.Commit"/> like any exchange, and reaches the live model with the next sync.
 /// </summary>
 internal sealed class ModelTransfer(
-    RpcEndpoint endpoint, Heartbeats heartbeats, Replica replica, ReplicaClock clock, ModelComparison comparison)
+    RpcEndpoint endpoint, Heartbeats heartbeats, Replica replica, ReplicaClock clock, ModelComparison comparison, PieceHashes hashes)
 {
     /// <summary>The size of each fragment in bytes in tests, whose models are tiny; otherwise, null.</summary>
     public uint? FixedFragment { get; set; }
 
     /// <summary>Downloads a peer's model. The caller disposes the result.</summary>
     public ValueTask<DownloadedModel> DownloadAsync(PeerRecord peer, DownloadRequest request) =>
-        new Download(endpoint, heartbeats, replica, FixedFragment, peer, request).RunAsync();
+        new Download(endpoint, heartbeats, replica, hashes.Initial, FixedFragment, peer, request).RunAsync();
 
     /// <summary>Downloads a peer's model, and makes it the shared state. Returns its description, or the failure.</summary>
     public async ValueTask<Response<ModelInfo>> CopyAsync(PeerRecord peer, DownloadRequest request)
@@ -38,6 +38,7 @@ internal sealed class ModelTransfer(
             return Failed(FailureKind.BadState, $"has the invalid step count {source.Round:N0}");
         if (!Commit(model, new(ExchangeAction.Adopt), comparison.EncounterWith(source, source.Sender)).IsApplied)
             return Failed(FailureKind.NothingNewer, "is not newer");
+        hashes.Initial = [.. model.Hashes.Select(hash => hash.Initial)];
         clock.Grace = model.WorkMeanwhile;
         return new(default, source);
 

@@ -1,4 +1,5 @@
 using System.Runtime.CompilerServices;
+using System.Runtime.InteropServices;
 using Dpwa.Cluster.Membership;
 using Dpwa.Run.Progress;
 using Dpwa.Run.Replicas;
@@ -25,7 +26,7 @@ internal sealed class SnapshotClient(RpcEndpoint endpoint, Replica replica)
     /// <summary>Sends a request. The caller disposes the body.</summary>
     /// <param name="peer">The peer.</param>
     /// <param name="request">The request.</param>
-    /// <param name="into">For later fragments of a model, the body of the first one. The caller still owns it after a failure.</param>
+    /// <param name="into">The memory to fill; null for a spare snapshot. The caller still owns it after a failure.</param>
     [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
     public async ValueTask<Fetched> FetchAsync(PeerRecord peer, FetchRequest request, IncomingPayload? into = null)
     {
@@ -38,8 +39,8 @@ internal sealed class SnapshotClient(RpcEndpoint endpoint, Replica replica)
         Failure failure;
         try
         {
-            ModelInfo info = Accept(link, request, range);
-            body = (into ?? replica.TryRent())?.Expect(range) ?? throw link.Abort(NoMemory(link));
+            ModelInfo info = Accept(link, request, range.Length);
+            body = (into ?? replica.TryRent())?.Expect(range) ?? throw link.Abort(NoMemory(link.PeerName));
             failure = await link.Transfer.CopyAsync(outgoing: null, body, range, info.Sequence).ConfigureAwait(false);
             if (failure.Text is null)
                 return new(default, info, body);
@@ -54,21 +55,34 @@ internal sealed class SnapshotClient(RpcEndpoint endpoint, Replica replica)
         return new(failure);
     }
 
+    /// <summary>Fetches the hashes of the pieces in a fragment, and appends them to a list.</summary>
+    public ValueTask<Response<ModelInfo>> FetchHashesAsync(PeerRecord peer, FetchRequest request, List<PieceHash> hashes)
+    {
+        long bytes = PieceHash.Size * replica.Layout.PiecesOf(request.Fragment).Length;
+        return endpoint.Client.AskAsync(peer, request with { WantsHashes = true }, Read, bytes);
+
+        ModelInfo Read(Link link, byte[] body)
+        {
+            ModelInfo info = Accept(link, request, bytes);
+            hashes.AddRange(MemoryMarshal.Cast<byte, PieceHash>(body.AsSpan()));
+            return info;
+        }
+    }
+
     /// <summary>Returns the failure of a transfer for which this worker has no spare snapshot.</summary>
-    public static Failure NoMemory(Link link) =>
-        new(FailureKind.Busy, $"slow clients are using all the buffers needed for the model of {link.PeerName}");
+    public static Failure NoMemory(string peer) =>
+        new(FailureKind.Busy, $"slow clients are using all the buffers needed for the model of {peer}");
 
     /// <summary>Reads a response, and returns the description of its model if the body may be received.</summary>
     /// <exception cref="TransportException">It may not, and the connection has been aborted.</exception>
-    private ModelInfo Accept(Link link, in FetchRequest request, ByteRange range)
+    private ModelInfo Accept(Link link, in FetchRequest request, long bytes)
     {
         ModelInfo info = SnapshotMessage.Read(link, _announced).Model;
         RunStamp.RequireModel(link, replica.Layout);
         if (request.Sequence != 0 && request.Sequence != info.Sequence)
             throw link.Abort(new(FailureKind.Protocol, $"{link.PeerName} sent different parameters than were requested"));
-        if (link.Theirs.BodyLength is var length && length != (ulong)range.Length)
-            throw link.Abort(
-                new(FailureKind.Protocol, $"{link.PeerName} announced a body of {length:N0} bytes; expected {range.Length:N0}"));
+        if (link.Theirs.BodyLength is var length && length != (ulong)bytes)
+            throw link.Abort(new(FailureKind.Protocol, $"{link.PeerName} announced a body of {length:N0} bytes; expected {bytes:N0}"));
 
         Ledger.CopyFrom(_announced);
         return info;

@@ -9,7 +9,8 @@ namespace Dpwa.Run.StateTransfer;
 /// <param name="endpoint">This worker.</param>
 /// <param name="replica">The shared state.</param>
 /// <param name="clock">Its history.</param>
-internal sealed class SnapshotServer(RpcEndpoint endpoint, Replica replica, ReplicaClock clock)
+/// <param name="hashes">Its hashes.</param>
+internal sealed class SnapshotServer(RpcEndpoint endpoint, Replica replica, ReplicaClock clock, PieceHashes hashes)
 {
     private readonly Lock _lock = new();
 
@@ -41,7 +42,14 @@ internal sealed class SnapshotServer(RpcEndpoint endpoint, Replica replica, Repl
             ModelInfo info = isMutable ? clock.Info with { Sequence = snapshot.Sequence } : clock.InfoOf(snapshot, endpoint.Now);
             if (info.Version.Lineage == 0)
                 info = info with { Version = info.Version with { Lineage = clock.Version.Lineage } };
-            link.Answer(new SnapshotMessage(info, isMutable ? clock.SharedLedger(new()) : snapshot.Ledger), range.Length);
+            var message = new SnapshotMessage(info, isMutable ? clock.SharedLedger(new()) : snapshot.Ledger);
+            if (request.WantsHashes)
+            {
+                await link.AnswerAsync(message, hashes.Encode(snapshot, range)).ConfigureAwait(false);
+                return;
+            }
+
+            link.Answer(message, range.Length);
             await link.Transfer.CopyAsync(snapshot, incoming: null, range, snapshot.Sequence).ConfigureAwait(false);
         }
         finally

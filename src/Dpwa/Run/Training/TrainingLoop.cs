@@ -2,6 +2,7 @@ using Dpwa.Cluster.Membership;
 using Dpwa.Run.Progress;
 using Dpwa.Run.Replicas;
 using Dpwa.Transport.Rpc;
+using static System.FormattableString;
 
 namespace Dpwa.Run.Training;
 
@@ -46,6 +47,9 @@ internal sealed class TrainingLoop(RpcEndpoint endpoint, Heartbeats heartbeats, 
 
     /// <summary>The training that the program has asked for; null if it has no plan.</summary>
     public PlanRequest? Request { get; private set; }
+
+    /// <summary>The end of the last step, or the start of the first; null outside the training.</summary>
+    public TimeSpan? StepBeganAt { get; set; }
 
     /// <summary>The position of the schedule, from 0 to 1; null without a plan.</summary>
     public double? Progress => Request is null ? null : _position.Value;
@@ -118,6 +122,20 @@ internal sealed class TrainingLoop(RpcEndpoint endpoint, Heartbeats heartbeats, 
                 + "Python: step) for each optimizer step.");
     }
 
+    /// <summary>Returns the length of the run for the log, as far as it is known: its epochs, samples and steps.</summary>
+    public string DescribePlan()
+    {
+        ReadLedger();
+        bool isOwn = Request!.Data == DataKind.Own;
+        (double Count, string Unit)[] lengths =
+        [
+            (Math.Round(PlannedEpochs, 2), PlannedEpochs == 1 ? "epoch" : "epochs"),
+            (Samples is null || HasNoLength ? 0 : isOwn ? Request.SamplesOfAllEpochs : Plan.Total, "samples"),
+            (PlannedSteps * (isOwn ? 1 : Plan.WorldSize), isOwn ? "steps on this worker's own data" : "steps of all workers together"),
+        ];
+        return string.Join(", ", lengths.Where(one => one.Count > 0).Select(one => Invariant($"{one.Count:#,0.##} {one.Unit}")));
+    }
+
     /// <summary>Returns the samples of the next batch. It never waits.</summary>
     public DrawnBatch Draw(int count)
     {
@@ -180,7 +198,8 @@ internal sealed class TrainingLoop(RpcEndpoint endpoint, Heartbeats heartbeats, 
     {
         long samples = _consumed.Count == 0 ? 0 : _consumed.Sum(batch => batch.Count);
         _ownGain = clock.Trained(_consumed, Tally.Of(samples, _tokens, loss));
-        heartbeats.CountStep(samples);
+        heartbeats.CountStep(samples, endpoint.Now - StepBeganAt ?? default);
+        StepBeganAt = endpoint.Now;
         _adam.Stepped(Progress, clock.Version.Clock, heartbeats.Trainers);
         _consumed.Clear();
         (_withoutStep, _tokens, _aheadOf) = (0, 0, null);

@@ -1,4 +1,3 @@
-using System.IO.Hashing;
 using Dpwa.Transport.Wire;
 
 namespace Dpwa.Tensors.Averaging;
@@ -81,18 +80,5 @@ internal static class ModelUpdate
             else
                 Mixing.Interpolate(x, piece.In(peer), a, piece.Tensor.Type);
         }
-    }
-
-    /// <summary>Returns a hash of the trained parameters, which is not 0.</summary>
-    public static uint Hash(IParameterSet model)
-    {
-        ulong hash = 0;
-        foreach (Piece piece in model.Layout.Pieces)
-        {
-            if (piece.Tensor.Role == TensorRole.Parameter)
-                hash = XxHash3.HashToUInt64(piece.In(model), (long)hash);
-        }
-
-        return (uint)hash | 1;
     }
 }

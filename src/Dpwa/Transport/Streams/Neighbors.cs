@@ -24,6 +24,23 @@ internal sealed class Neighbors(RpcEndpoint endpoint)
     /// <summary>The number of workers whose broadcasts reach this one, directly or through a neighbor.</summary>
     public int Sources => _sources;
 
+    /// <summary>Returns the bytes per second that all streams together carry, if each is as fast as the median one.</summary>
+    public double UsualRate()
+    {
+        lock (_lock)
+        {
+            double[] rates = [.. _all.Values.Where(one => one.Sender is not null).Select(one => one.Outbox.BytesPerSecond(endpoint.Now))];
+            return rates.Length * SendingRate.BudgetForAll(rates);
+        }
+    }
+
+    /// <summary>Returns true if the packets that were queued until a time are under way, and not overdue; otherwise, false.</summary>
+    public bool IsSending(TimeSpan queuedAt)
+    {
+        lock (_lock)
+            return endpoint.Now < queuedAt + _patience / 2 && !_all.Values.All(neighbor => neighbor.Outbox.IsEmpty);
+    }
+
     /// <summary>Returns since when there is a stream to a peer, or null, and whether there is one from it.</summary>
     public (TimeSpan? SendsSince, bool Receives) StateOf(ulong peer)
     {

@@ -14,6 +14,23 @@ internal sealed class Outbox
     private long _queuedBytes;
     private TimeSpan _patience = TimeSpan.MaxValue;
 
+    /// <summary>Whether the peer has confirmed all frames.</summary>
+    public bool IsEmpty
+    {
+        get
+        {
+            lock (_lock)
+                return _frames.Count == 0 && !_rate.IsBusy;
+        }
+    }
+
+    /// <inheritdoc cref="SendingRate.BytesPerSecond"/>
+    public double BytesPerSecond(TimeSpan now)
+    {
+        lock (_lock)
+            return _rate.BytesPerSecond(now);
+    }
+
     /// <summary>Queues a frame, and drops those that have waited for longer than <paramref name="patience"/>.</summary>
     public void Add(Frame frame, TimeSpan patience)
     {

@@ -17,6 +17,9 @@ internal sealed class SendingRate
     private (double Bytes, double Seconds) _delivered;
     private TimeSpan _roundTrip = TimeSpan.MaxValue;
 
+    /// <summary>Whether a batch waits for its receipt.</summary>
+    public bool IsBusy => _batch.Bytes > 0;
+
     /// <summary>Returns the budget of a packet for all peers from that of each: the median. It sorts them.</summary>
     /// <remarks>So a single slow peer does not slow the others down, but two equal sites follow the link between them.</remarks>
     public static double BudgetForAll(Span<double> budgets)

@@ -73,6 +73,14 @@ internal enum MessageType : byte
     /// <summary>Requests the state of the receiver's learning-rate schedules, which is the body of the response.</summary>
     ScheduleRequest = 31,
     Schedule = 32,
+
+    /// <summary>Asks for the description of the receiver's last model, by which the collector judges it.</summary>
+    ProfileRequest = 33,
+    Profile = 34,
+
+    /// <summary>Requests blocks of the receiver's last model or of its residual, which are the body of the response.</summary>
+    BlocksRequest = 35,
+    Blocks = 36,
 }
 
 /// <summary>Extensions of <see cref="MessageType"/>.</summary>
@@ -83,7 +91,7 @@ internal static class MessageTypes
         type is MessageType.Fetch or MessageType.LayoutRequest or MessageType.Ping or MessageType.MapRequest or MessageType.Offer
             or MessageType.StreamRequest or MessageType.StatusRequest or MessageType.SealRequest or MessageType.AddressRequest
             or MessageType.RankRequest or MessageType.CircuitRequest or MessageType.CallsRequest or MessageType.GreetingRequest
-            or MessageType.ScheduleRequest;
+            or MessageType.ScheduleRequest or MessageType.ProfileRequest or MessageType.BlocksRequest;
 
     /// <summary>Returns true if a message is neither a request nor a response.</summary>
     public static bool IsNotice(this MessageType type) =>
@@ -94,7 +102,8 @@ internal static class MessageTypes
 
     /// <summary>Returns true if a body follows a message.</summary>
     public static bool HasBody(this MessageType type) =>
-        type is MessageType.Snapshot or MessageType.Layout or MessageType.Status or MessageType.Seal or MessageType.Schedule;
+        type is MessageType.Snapshot or MessageType.Layout or MessageType.Status or MessageType.Seal or MessageType.Schedule
+            or MessageType.Blocks;
 
     /// <summary>Returns true if a message is a valid response to a request.</summary>
     public static bool Answers(this MessageType type, MessageType request) => type == MessageType.Refusal || type == request + 1;

@@ -1,4 +1,4 @@
-using Dpwa.Methods.Sparse;
+using Dpwa.Tensors;
 using static System.Buffers.Binary.BinaryPrimitives;
 
 namespace Dpwa.Fuzz.Targets.OneWay;

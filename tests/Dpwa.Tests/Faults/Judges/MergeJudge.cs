@@ -1,9 +1,12 @@
 using Dpwa.Monitoring;
+using Dpwa.Run.Ending;
 using Dpwa.Run.Policies;
+using Dpwa.Run.Replicas;
+using Dpwa.Tensors;
 
 namespace Dpwa.Tests.Faults.Judges;
 
-/// <summary>Runs and judges the final merge: all workers end alike, with the mean of all models that are no outliers.</summary>
+/// <summary>Runs and judges the final merge: its model is the mean of all that are no outliers, in every worker that gets it.</summary>
 internal sealed class MergeJudge(Evidence evidence)
 {
     private readonly ModelValues _values = evidence.Values;
@@ -38,11 +41,19 @@ internal sealed class MergeJudge(Evidence evidence)
         bool mustBeAlike = isObvious || outliers.Length == 0 || !MayDisagree(after, missing);
         foreach (int worker in _workers)
         {
-            IsMean([.. _workers.Except(missing[worker]).Select(included => before[included])], after[worker]);
-            if (mustBeAlike)
+            int[] included = [.. _workers.Where(one => results[worker]!.Summary.Workers[one].Contribution == Contribution.Merged)];
+            if (results[worker]!.HasFinalModel)
+                IsMean([.. included.Select(one => before[one])], after[worker], ErrorOfResiduals(worker, included, before));
+            else
+                _values.Same(before[worker], after[worker], .., $"w{worker} has neither the final model nor its own");
+            Assert.True(results[worker] is { HasFinalModel: true } or { Saves: false, Summary.IsOnlyInSaver: true });
+            if (mustBeAlike && results[worker]!.HasFinalModel)
                 _values.Same(after[0], after[worker], .., $"w{worker} ends the merge with another model than w0");
+
+            // A sparse run does not judge the workers that it takes nothing from.
+            IEnumerable<int> judged = outliers.Intersect(included.Concat(missing[worker]));
             Assert.True(
-                (outliers.Length > 0 && !isObvious) || missing[worker].Except(incomplete).SequenceEqual(outliers.Except(incomplete)),
+                (outliers.Length > 0 && !isObvious) || missing[worker].Except(incomplete).SequenceEqual(judged.Except(incomplete)),
                 $"the merge leaves out [{string.Join(' ', missing[worker])}] instead of [{string.Join(' ', outliers)}]");
         }
 
@@ -50,12 +61,39 @@ internal sealed class MergeJudge(Evidence evidence)
         evidence.Count(Occurrence.OutlierInMerge, isObvious);
     }
 
-    private void IsMean(double[][] models, double[] merged)
+    /// <summary>Returns how far the mean may be off in each value, because residuals are quantized and anchors differ.</summary>
+    private double[] ErrorOfResiduals(int worker, int[] included, double[][] models)
+    {
+        int collector = evidence.Cluster[worker].Worker.Heartbeats.View.Self.Seal.MergeCollector;
+        double[] error = new double[_values.Count];
+        if (ResidualOf(collector) is not { } own)
+            return error;
+        var codec = new BlockCodec(_values.Layout);
+        var request = new BlocksRequest(0, IsResidual: true, 0, _values.Layout.Blocks.Length, BlocksRequest.MaxBytes);
+        foreach (int peer in included.Where(peer => peer != collector && ResidualOf(peer) is not null))
+        {
+            Snapshot model = evidence.Cluster[peer].Worker.Model!.Parts.Replica.Newest!;
+            List<ReadOnlyMemory<byte>> sent = codec.TrySplit(request, codec.Encode(request, model, ResidualOf(peer)))!;
+            foreach ((int index, Piece block) in _values.Layout.Blocks.Index().Where(one => one.Item.Tensor.Role != TensorRole.Statistic))
+            {
+                (float[] mine, double[] theirs) = (new float[block.Count], new double[block.Count]);
+                own.CopyTo(index, mine);
+                codec.AddResidual(sent[index].Span, theirs);
+                for (int i = 0, at = _values.FirstOf(index); i < block.Count; i++, at++)
+                    error[at] += Math.Abs(models[collector][at] - mine[i] + theirs[i] - models[peer][at]) / included.Length;
+            }
+        }
+
+        return error;
+
+        Residual? ResidualOf(int one) => evidence.Cluster[one].Worker.Model!.Method.Residual is { IsPrivate: false } found ? found : null;
+    }
+
+    private void IsMean(double[][] models, double[] merged, double[] error)
     {
         for (int i = 0; i < _values.Count; i++)
         {
-            // The mean is rounded to its type after each model, which adds up to (N + 1)/4 of its last bit.
-            double rounding = _values.Rounding(i, models.Max(model => Math.Abs(model[i]))) * Math.Max(1, (models.Length + 1) / 6.0);
+            double rounding = error[i] + _values.Rounding(i, error[i] + models.Max(model => Math.Abs(model[i])));
             _values.Near(i, models.Average(model => model[i]), merged[i], rounding, "the merged model is not the mean");
         }
     }

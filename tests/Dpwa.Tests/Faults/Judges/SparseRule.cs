@@ -1,5 +1,6 @@
 using System.Runtime.InteropServices;
 using Dpwa.Methods.Sparse;
+using Dpwa.Tensors;
 
 namespace Dpwa.Tests.Faults.Judges;
 

@@ -2,9 +2,9 @@ using System.Numerics;
 using System.Runtime.CompilerServices;
 using static System.Buffers.Binary.BinaryPrimitives;
 
-namespace Dpwa.Methods.Sparse;
+namespace Dpwa.Tensors;
 
-/// <summary>Encodes the published weights of a block, each as an index and a multiple (its <i>level</i>) of a common step.</summary>
+/// <summary>Encodes some values of a block, each as an index and a multiple (its <i>level</i>) of a common step.</summary>
 /// <remarks>
 /// The bits are, least significant first: the step as a bfloat16 (16), the count minus 1 (12), the Rice parameter of the levels (5), and
 /// for each weight the Rice codes of the gap before its index and of its zigzag-encoded level.
@@ -21,6 +21,9 @@ internal sealed class SparseCodec
 
     /// <summary>The message, with room to access eight bytes from any of its bytes.</summary>
     private readonly byte[] _bytes = new byte[MaxBytes + 2 * sizeof(ulong)];
+
+    /// <summary>The step of the last message that was decoded.</summary>
+    public float Step { get; private set; }
 
     /// <summary>Returns a step near the wanted one that a message can hold, and with which no level overflows.</summary>
     /// <param name="wanted">The wanted step.</param>
@@ -70,7 +73,7 @@ internal sealed class SparseCodec
         message.CopyTo(_bytes);
         _bytes.AsSpan(message.Length, 2 * sizeof(ulong)).Clear();
         var reader = new BitReader(_bytes, message.Length);
-        float step = BitConverter.UInt32BitsToSingle(reader.Read(StepBits) << StepBits);
+        float step = Step = BitConverter.UInt32BitsToSingle(reader.Read(StepBits) << StepBits);
         (int count, int levelShift) = ((int)reader.Read(CountBits) + 1, (int)reader.Read(ShiftBits));
         if (!(step > 0) || count > length || levelShift > LevelBits)
             return null;

@@ -1,0 +1,106 @@
+using System.Buffers;
+using System.Numerics.Tensors;
+using Dpwa.Run.Replicas;
+using Dpwa.Tensors;
+using Dpwa.Transport.Wire;
+
+namespace Dpwa.Run.Ending;
+
+/// <summary>Encodes and validates the blocks that a worker contributes to the final model. One thread at a time may use it.</summary>
+/// <remarks>
+/// Each block is its length in bytes, and then its elements. In a residual, a parameter's block is a <see cref="SparseCodec"/> message
+/// instead, or empty if it is 0, and that of a moving average is empty. Zeros are not sent, so positive levels are stored less one, which
+/// saves a bit on each value.
+/// </remarks>
+internal sealed class BlockCodec(ParameterLayout layout)
+{
+    /// <summary>The usual size of a residual: 1.4 bits per weight.</summary>
+    public const double ResidualBytesPerWeight = 0.18;
+
+    /// <summary>The limit of one encoded block.</summary>
+    public const int MaxBlockBytes = WireWriter.MaxNumber + sizeof(double) * WeightBlock.MaxLength;
+
+    private readonly SparseCodec _sparse = new();
+    private readonly int[] _indices = new int[WeightBlock.MaxLength], _levels = new int[WeightBlock.MaxLength];
+    private readonly float[] _values = new float[WeightBlock.MaxLength];
+
+    /// <summary>Returns true if a block is sent as its elements; otherwise, false.</summary>
+    public static bool IsDense(in Piece block, bool isResidual) => !isResidual || block.Tensor.Role == TensorRole.Statistic;
+
+    /// <summary>Returns the blocks that a valid request asks for.</summary>
+    public byte[] Encode(in BlocksRequest request, Snapshot model, Residual? residual)
+    {
+        var body = new ArrayBufferWriter<byte>();
+        for (int index = request.First; index < request.End && body.WrittenCount < request.Bytes; index++)
+        {
+            Piece block = layout.Blocks[index];
+            ReadOnlySpan<byte> message = IsDense(block, request.IsResidual) ? block.In(model) : Quantize(residual!, index);
+            var writer = new WireWriter(body.GetSpan(WireWriter.MaxNumber + message.Length));
+            writer.Number(message.Length);
+            writer.Bytes(message);
+            body.Advance(writer.Length);
+        }
+
+        return body.WrittenSpan.ToArray();
+    }
+
+    /// <summary>Splits the untrusted response to a request into its blocks. Returns null if any is malformed or not finite.</summary>
+    public List<ReadOnlyMemory<byte>>? TrySplit(in BlocksRequest request, byte[] body)
+    {
+        List<ReadOnlyMemory<byte>> messages = [];
+        var reader = new WireReader(body);
+        for (int index = request.First; index < request.End && !reader.Rest.IsEmpty; index++)
+        {
+            Piece block = layout.Blocks[index];
+            ReadOnlySpan<byte> message = reader.Take((int)reader.Number(MaxBlockBytes));
+            messages.Add(body.AsMemory(body.Length - reader.Rest.Length - message.Length, message.Length));
+            reader.Require(IsDense(block, request.IsResidual)
+                ? message.Length == block.Length && FiniteCopy.IsFinite(message, block.Tensor.Type)
+                : message.IsEmpty
+                    || (block.Tensor.Role == TensorRole.Parameter && _sparse.TryDecode(message, block.Count, _indices, _values) > 0));
+        }
+
+        return reader.IsComplete ? messages : null;
+    }
+
+    /// <summary>Adds a valid block of a residual to a sum. Returns its squared norm.</summary>
+    public double AddResidual(ReadOnlySpan<byte> message, Span<double> sum)
+    {
+        int count = _sparse.TryDecode(message, sum.Length, _indices, _values) ?? 0;
+        double squared = 0;
+        for (int i = 0; i < count; i++)
+        {
+            double value = _values[i] < 0 ? _values[i] : (double)_values[i] + _sparse.Step;
+            sum[_indices[i]] += value;
+            squared += value * value;
+        }
+
+        return squared;
+    }
+
+    /// <summary>Rounds a block to multiples of twice its root mean square, which leaves about a third of the values.</summary>
+    private ReadOnlySpan<byte> Quantize(Residual residual, int index)
+    {
+        Span<float> values = _values.AsSpan(0, layout.Blocks[index].Count);
+        residual.CopyTo(index, values);
+        float squared = TensorPrimitives.SumOfSquares<float>(values), overlap = 0;
+        if (!float.IsNormal(squared))
+            return [];
+
+        // Slightly less than twice, so that equal values, which are exactly half a step, are not rounded to 0.
+        float step = 1.999f * MathF.Sqrt(squared / values.Length);
+        int count = 0;
+        for (int i = 0; i < values.Length; i++)
+        {
+            int level = (int)MathF.Round(values[i] / step);
+            _indices[count] = i;
+            _levels[count] = level > 0 ? level - 1 : level;
+            overlap += level * values[i];
+            count += level == 0 ? 0 : 1;
+        }
+
+        // This step keeps the length of the residual along its own direction. The one above does so only for normally distributed values.
+        step = SparseCodec.StepFor(squared / overlap, largest: 0);
+        return count == 0 ? [] : _sparse.Encode(values.Length, _indices.AsSpan(0, count), _levels, step);
+    }
+}

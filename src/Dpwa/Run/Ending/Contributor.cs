@@ -1,0 +1,119 @@
+using System.Collections.Concurrent;
+using Dpwa.Cluster.Membership;
+using Dpwa.Monitoring;
+using Dpwa.Run.StateTransfer;
+using Dpwa.Transport.Peers;
+using Dpwa.Transport.Rpc;
+using Dpwa.Transport.Wire;
+
+namespace Dpwa.Run.Ending;
+
+/// <summary>The collector's view of one peer: it fetches the peer's profile, and then its blocks.</summary>
+internal sealed class Contributor(RpcEndpoint endpoint, Heartbeats heartbeats, ParameterLayout layout, PeerRecord peer)
+{
+    /// <summary>The number of failures in a row before a live peer is left out, and the lower number if connecting times out.</summary>
+    private const int MaxAttempts = 8, MaxSilentAttempts = 2;
+
+    private static readonly TimeSpan ShortPause = TimeSpan.FromMilliseconds(50);
+
+    private readonly FragmentSize _size = new(heartbeats.Interval, peer);
+    private readonly ConcurrentQueue<ReadOnlyMemory<byte>> _blocks = [];
+    private volatile bool _isDismissed;
+
+    public PeerRecord Peer => peer;
+
+    public string Name { get; } = endpoint.NameOf(peer.Id);
+
+    public bool WasAsked { get; private set; }
+
+    /// <summary>The description of the peer's model; null until it has arrived.</summary>
+    public ModelProfile? Profile { get; private set; }
+
+    /// <summary>Whether the blocks are those of the peer's residual, instead of its weights.</summary>
+    public bool SendsResidual { get; set; }
+
+    /// <summary>Whether the peer has sent a malformed block.</summary>
+    public bool IsMalformed { get; private set; }
+
+    /// <summary>The expected size of all blocks.</summary>
+    public double Bytes => SendsResidual ? BlockCodec.ResidualBytesPerWeight * layout.Elements : layout.PayloadLength;
+
+    /// <summary>Ends the requests, after the one in progress.</summary>
+    public void Dismiss() => _isDismissed = true;
+
+    /// <summary>Removes and returns the blocks that have arrived; none if any was malformed.</summary>
+    public ReadOnlyMemory<byte>[] TakeBlocks()
+    {
+        ReadOnlyMemory<byte>[] blocks = IsMalformed ? [] : _blocks.ToArray();
+        _blocks.Clear();
+        return blocks;
+    }
+
+    public async Task<bool> TryFetchProfileAsync()
+    {
+        WasAsked = true;
+        Profile = await RetryAsync(() => endpoint.Client.AskAsync(
+            peer, new RawMessage(MessageType.ProfileRequest), static (link, _) => ModelProfile.Read(link))).ConfigureAwait(false);
+        return Profile is not null;
+    }
+
+    /// <summary>Fetches a range of blocks. Returns true if all have arrived.</summary>
+    public async Task<bool> TryFetchBlocksAsync(int first, int end, TransferProgress progress)
+    {
+        var codec = new BlockCodec(layout);
+        var request = new BlocksRequest(Profile!.Info.Sequence, SendsResidual, first, end, Bytes: 0);
+        while (request.First < end && await RetryAsync(FetchAsync).ConfigureAwait(false) is { } body)
+        {
+            if (codec.TrySplit(request, body) is not { } blocks)
+            {
+                IsMalformed = true;
+                endpoint.Log.Visible.MergeRejectsMalformed(Name);
+                return false;
+            }
+
+            blocks.ForEach(_blocks.Enqueue);
+            request = request with { First = request.First + blocks.Count };
+            progress.Add(Bytes * blocks.Count / layout.Blocks.Length);
+        }
+
+        return request.First == end;
+
+        async ValueTask<Response<byte[]?>> FetchAsync()
+        {
+            TimeSpan asked = endpoint.Now;
+            int bytes = (int)Math.Min(_size.Bytes, BlocksRequest.MaxBytes);
+            request = request with { End = Math.Min(end, request.First + BlocksRequest.MaxBlocks), Bytes = bytes };
+            Response<byte[]?> response = await endpoint.Client.AskAsync(
+                peer, request, (link, body) => link.Theirs.Incarnation == Profile.Info.Incarnation ? body : null,
+                maxBody: bytes + BlockCodec.MaxBlockBytes).ConfigureAwait(false);
+            _size.Record(response.Value?.Length ?? 0, endpoint.Now - asked);
+            return response;
+        }
+    }
+
+    /// <summary>Repeats a request after transient failures. Returns null if it is given up.</summary>
+    private async ValueTask<T?> RetryAsync<T>(Func<ValueTask<Response<T>>> ask)
+    {
+        for (int attempt = 1; !_isDismissed && !endpoint.IsClosing; attempt++)
+        {
+            (Failure failure, T? value) = await ask().ConfigureAwait(false);
+            if (failure.Text is null)
+                return value;
+
+            // The record of a large cluster lacks most workers. A peer in it that is busy is about to become ready.
+            WorkerEntry? entry = Array.Find(heartbeats.View.Live, live => live.Id == peer.Id);
+            bool isComing = failure.Kind == FailureKind.Busy && entry?.Stage == RunStage.Finished;
+            attempt = isComing || heartbeats.MayBeInOutage(peer.Id) ? 0 : attempt;
+
+            // A peer that has been connected before does so again when it learns that this worker is collecting.
+            int attempts = failure.IsConnectFailure && (entry is null || peer.Incarnation == 0) ? 0
+                : failure.Kind == FailureKind.ConnectTimedOut ? MaxSilentAttempts
+                : MaxAttempts;
+            if (!failure.MayPass || attempt >= attempts || heartbeats.View.IsGone(peer.Id))
+                break;
+            await endpoint.PauseAsync(isComing ? ShortPause : endpoint.Options.Timeout / 10).ConfigureAwait(false);
+        }
+
+        return default;
+    }
+}
