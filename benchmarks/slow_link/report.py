@@ -11,7 +11,7 @@ from chart import Axes, Chart
 # From back to front: the title and the color.
 METHODS = {"alone": ("One worker", "soft"), "ddp": ("DDP, fp16", "red"), "powersgd": ("DDP, PowerSGD", "orange"),
            "localsgd": ("PostLocalSGD", "green"), "unlimited": ("DDP, unlimited link", "text"), "dpwa": ("Dpwa", "blue")}
-HIGHEST_LOSS = 3.7
+HIGHEST_LOSS = 2.8
 
 
 def final_loss(result):
@@ -77,9 +77,9 @@ def draw(results, path):
     chart.text(24, 36, "Validation loss, from the command to the saved model", size=19, weight=600)
     chart.text(24, 59, f"nanoGPT with four workers at {BYTES_PER_SECOND / 125:.0f} kbit/s, where sending the model takes {CROSSING} steps. "
                        "Each dot is a saved model.", "soft", 15)
-    end, lowest = 1.03 * alone[-1][0], alone[-1][1] - 0.08
+    end, lowest = 1.03 * alone[-1][0], alone[-1][1] - 0.04
     axes = Axes(chart, 60, 88, 930, 496, end, (lowest, HIGHEST_LOSS), logarithmic=True)
-    axes.y_ticks([loss for loss in (1.8, 2, 2.2, 2.4, 2.6, 3, 3.5) if loss > lowest], "{:.1f}".format)
+    axes.y_ticks([loss for loss in (1.8, 2, 2.2, 2.4, 2.6) if loss > lowest], "{:.1f}".format)
     axes.x_ticks(range(0, int(end), 300), lambda seconds: f"{seconds // 60} min" if seconds else "0")
 
     losses = [alone[0][1] + (alone[-1][1] - alone[0][1]) * i / 40 for i in range(40)]
@@ -103,6 +103,9 @@ def draw_run(axes, results, run):
         points.append((when, reached))
     axes.line([(result["start"] + when, reached) for when, reached in points], colour, {"dpwa": 3.5, "unlimited": 1.5}.get(run.method, 2))
     x, y = axes.x(total(result)), axes.y(loss)
+    if loss > HIGHEST_LOSS:
+        axes.chart.text(x - 6, axes.top + 12, f"↑ {title}: {loss:.2f}", colour, 16, weight=600)
+        return
     if seconds := time_alone(results, loss):
         axes.line([(total(result), loss), (seconds, loss)], colour, 1.5, dashes="4 5")
         axes.chart.ring(axes.x(seconds), y, colour, 5.5)

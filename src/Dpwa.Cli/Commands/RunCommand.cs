@@ -41,7 +41,7 @@ internal sealed class RunCommand : DpwaCommand
         "--method", "NAME", $"Averaging method: {string.Join(", ", GossipMethods.Names)}. Overrides the configuration. [default: auto]")
         .AcceptOnlyFromAmong([.. GossipMethods.Names]);
     private readonly Option<double?> _maxUpload = Value<double?>(
-        "--max-upload", "MBIT", "Upload limit of each worker, in Mbit/s. Overrides the configuration. [default: no limit]")
+        "--max-upload", "MBIT", "Upload limit of each worker, in Mbit/s, not counting shared memory. [default: no limit]")
         .AtLeast(0.001).AtMost(1e6);
     private readonly JoinOptions _joining;
     private readonly Option<bool> _detach = Flag("--detach", "Run in the background. Use 'dpwa stop' to end the run.");

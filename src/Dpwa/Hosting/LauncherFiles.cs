@@ -46,7 +46,9 @@ internal sealed class LauncherFiles(string folder)
         string text = !hasModel ? $"{summary}".Replace("This worker", worker, StringComparison.Ordinal)
             : summary.SavedTo is null ? $"{summary with { SavedBy = null }}\n  No worker has reported a path of the final model."
             : $"{summary}";
-        int standing = !hasModel ? 0 : summary.SavedTo is null ? 1 : 2;
+
+        // The saver's times end with the final model, whereas the others may have waited for their copies.
+        int standing = !hasModel ? 0 : (summary.SavedTo is null ? 1 : 3) + (summary.SavedBy == worker ? 1 : 0);
         if (hasModel && (summary.Outcome is not RunOutcome.Incomplete || summary.HasLostOwnData))
             Mark(worker, WorkerMark.Completed);
         return TryWrite(Path.Combine(folder, string.Create(CultureInfo.InvariantCulture, $"{run:x8}.{standing}.{worker}")), text);

@@ -151,7 +151,7 @@ public sealed class RunKindTests : IDisposable
         Assert.Equal(
             """
             The run ended at 20 % of the planned training, because all remaining workers left their training loops or were shut down.
-              Worker  Steps  Samples  Share   Idle    Sent  In the final model
+              Worker  Steps  Samples  Share   Idle    Sent  Contribution
               w1         30      240   50 %  0.0 s  0.1 MB  included
               w2         30      240   50 %  0.0 s  0.1 MB  included
               Samples: 480 of 2,400 read, 1,920 unread, 0 read twice

@@ -32,7 +32,7 @@ internal static class RunMutants
         ["a finished worker does not repeat its ledger"] = ("straggler", module =>
             Returns(Method(module, typeof(OneWayHost), "RepeatLastLedger"), null)),
         ["the last saver wins"] = ("everything", module =>
-            EachResult(Method(module, typeof(ResultFile), "TryLock"), "get_MayHaveRival", 0)),
+            EachResult(Method(module, typeof(ResultFile), "TryLock"), "Invoke", 0)),
     };
 
     /// <summary>Runs the seeds against the library with a bug, and returns the first failure; null if there is none.</summary>

@@ -179,7 +179,7 @@ internal sealed class SealTransfer(
         }
 
         heartbeats.Publish(self => self with { Stage = RunStage.Fetching });
-        var request = new DownloadRequest(DownloadRequest.ForFinalMerge, FetchPurpose.Read) { Sequence = message.Sequence };
+        var request = new DownloadRequest("to get the final model", FetchPurpose.Read) { Sequence = message.Sequence };
         using DownloadedModel model = await transfer.DownloadAsync(holder, request).ConfigureAwait(false);
 
         // A restarted peer numbers its snapshots from 1 again.

@@ -37,7 +37,7 @@ internal static class SummaryText
             yield return Invariant($"Throughput: {ratio:0.0} × the useful {unit} per second of the fastest worker, start and end included");
 
         if (run.IsOnlyInSaver && joined.Length > 1)
-            yield return "Only the worker that saves has the final model. The others keep their own, nearly equal weights.";
+            yield return "Only the saver has the final model. The others keep nearly equal weights, unless you set 'final_model: all'.";
         if (run.SavedBy is not null)
             yield return run.SavedBy + (run.SavedTo is null ? " saves the final model." : $" has saved the final model to {run.SavedTo}");
         if (run.SilenceWarning is { } warning)
@@ -73,7 +73,7 @@ internal static class SummaryText
             Column("Share", worker => Invariant($"{100 * (hasSamples ? worker.Samples : worker.Steps) / all:0} %")),
             Column("Idle", worker => Time(worker.IdleTime)),
             Column("Sent", worker => Size(worker.BytesSent)),
-            Column("In the final model", worker => InWords(worker.Contribution), isText: true),
+            Column("Contribution", worker => InWords(worker.Contribution), isText: true),
         ];
         return Enumerable.Range(0, 1 + listed.Length)
             .Select(row => string.Join("  ", columns.Where(cells => cells.Length > 0).Select(cells => cells[row])).TrimEnd());
