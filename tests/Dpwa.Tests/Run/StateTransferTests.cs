@@ -28,6 +28,17 @@ public class StateTransferTests
         Assert.Empty(fleet.Warnings);
     }
 
+    [Theory]
+    [InlineData(0, true)]
+    [InlineData(2, false)]
+    public void Of_the_workers_that_are_slightly_late_only_the_saver_copies_the_model(int late, bool copies)
+    {
+        using var fleet = new SparseFleet(3);
+        fleet.Run(worker => worker.TrainAsync(20), [.. fleet.Workers.Where(worker => worker.Rank != late)]);
+
+        Assert.Equal(copies, fleet.Run(worker => worker.TrainAsync(1, rate: 0), [fleet[late]]) > Bytes / 2);
+    }
+
     [Fact]
     public void A_late_joiner_skips_the_tensors_that_the_training_has_not_changed()
     {

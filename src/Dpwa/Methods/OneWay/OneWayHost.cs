@@ -312,13 +312,16 @@ internal sealed class OneWayHost : IMethod
             _parts.Replica.StampAnchor(anchor, isFinal: true);
     }
 
-    /// <summary>A worker with the same initial weights that is not stale gets the peers' progress from their messages.</summary>
+    /// <summary>
+    /// A worker with the same initial weights that is not stale gets most of the peers' progress from their messages. That is not
+    /// enough for rank 0, whose anchor becomes the final model: a weight that changed only at the start is never sent again.
+    /// </summary>
     private bool CatchesUpWith(ModelInfo peer)
     {
         ModelInfo own = _parts.Clock.Info;
         bool hasSameStart = !own.Version.InitialWeights.DifferFrom(peer.Version.InitialWeights);
         bool isComparable = (own.Version.InitialWeights == default) == (peer.Version.InitialWeights == default);
-        return _requiresCommonModel && hasSameStart && isComparable
+        return _requiresCommonModel && hasSameStart && isComparable && !(_sharesAnchor && own.Version.IsFromFirst)
             && peer.Work - own.Work <= Staleness.SlackOf(_parts.Comparison.Pace, _parts.Endpoint.Options);
     }
 
