@@ -44,7 +44,7 @@ public class SparseBenchmarks
         // The messages carry the status of a worker. It has no peers, so they go nowhere.
         _worker = new("w1", new() { Workers = [new("w1", "127.0.0.1", 0)], LoggerFactory = new LoggerFactory() }, _model);
         _worker.UpdateSend(loss: 1);
-        _blocks = [.. _model.Layout.Pieces.SelectMany(piece => piece.Cut(WeightBlock.MaxLength))];
+        _blocks = _model.Layout.Blocks;
         _messages = [.. _blocks.Select(block => MessageFor(block.Count, random))];
         (_anchor, _changes) = (_model.ToSnapshot(), new(_blocks.Length, long.MaxValue));
         MethodParts parts = _worker.Worker.Parts.Model!.Parts;

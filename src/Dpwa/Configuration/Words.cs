@@ -25,10 +25,9 @@ internal static partial class Words
     public static string Yaml(string text) =>
         Plain().IsMatch(text) ? text : $"\"{JsonEncodedText.Encode(text, JavaScriptEncoder.UnsafeRelaxedJsonEscaping)}\"";
 
-    /// <summary>Returns the names, separated by commas, and at most forty of them: enough for all keys of a configuration.</summary>
-    public static string List(IReadOnlyCollection<string> names)
+    /// <summary>Returns the names, separated by commas, up to a limit. The default is enough for all keys of a configuration.</summary>
+    public static string List(IReadOnlyCollection<string> names, int most = 40)
     {
-        const int most = 40;
         string shown = string.Join(", ", names.Take(most));
         return names.Count > most ? $"{shown} and {names.Count - most} more" : shown;
     }

@@ -1,4 +1,5 @@
 using Dpwa.Cluster.Membership;
+using Dpwa.Configuration;
 using Dpwa.Methods;
 using Dpwa.Monitoring;
 using Dpwa.Run.Ending;
@@ -223,7 +224,7 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
 
         _saving = NewSaving(record);
         if (_rescueFile is { } rescue)
-            _saving.Confirmed += () => ResultFile.TryDelete(rescue);
+            _saving.Confirmed += () => LeftoverFile.TryDelete(rescue);
         _marked = summary.Outcome is not RunOutcome.Incomplete || summary.HasLostOwnData ? [] : null;
         MarkEnded(except: record.Live);
         WarnIfEndedApart();

@@ -64,14 +64,8 @@ internal sealed class NameReservation : IDisposable
     {
         lock (Gate)
         {
-            try
-            {
-                File.Delete(_path);
-            }
-            catch (Exception e) when (e is IOException or UnauthorizedAccessException)
-            {
-                // A leftover file is harmless without its lock.
-            }
+            // A leftover file is harmless without its lock.
+            LeftoverFile.TryDelete(_path);
 
             Held.Remove(_path);
             _file.Dispose();

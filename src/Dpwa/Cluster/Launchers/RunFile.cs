@@ -80,15 +80,9 @@ internal sealed class RunFile : IDisposable
     /// <summary>Deletes the file, unless other workers are still running.</summary>
     public void Dispose()
     {
-        try
-        {
-            if (!Directory.Exists(_meeting))
-                File.Delete(_path);
-        }
-        catch (Exception e) when (e is IOException or UnauthorizedAccessException)
-        {
-            // A leftover file is harmless, because Newest prefers the next run's file.
-        }
+        // A leftover file is harmless, because Newest prefers the next run's file.
+        if (!Directory.Exists(_meeting))
+            LeftoverFile.TryDelete(_path);
     }
 
     /// <summary>Returns true if the workers were killed: those that meet in a folder update their files there while they run.</summary>

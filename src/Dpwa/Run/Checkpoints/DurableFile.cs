@@ -1,5 +1,6 @@
 using System.Runtime.InteropServices;
 using System.Text;
+using Dpwa.Configuration;
 using Microsoft.Win32.SafeHandles;
 
 namespace Dpwa.Run.Checkpoints;
@@ -72,14 +73,8 @@ internal sealed partial class DurableFile : IDisposable
             // Flushing the buffer failed too. The handle is closed anyway.
         }
 
-        try
-        {
-            File.Delete(_temporary);
-        }
-        catch (Exception e) when (e is IOException or UnauthorizedAccessException)
-        {
-            // The disk may be gone. The first failure has been reported, and the next save deletes the file.
-        }
+        // The disk may be gone. The first failure has been reported, and the next save deletes the file.
+        LeftoverFile.TryDelete(_temporary);
     }
 
     /// <summary>Follows symbolic links, also to a file that does not exist yet. A rename would replace the link itself.</summary>

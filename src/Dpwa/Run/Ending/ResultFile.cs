@@ -1,5 +1,6 @@
 using System.Globalization;
 using Dpwa.Cluster.Membership;
+using Dpwa.Configuration;
 
 namespace Dpwa.Run.Ending;
 
@@ -55,20 +56,7 @@ internal sealed class ResultFile(string worker, uint run, Seal seal, Action paus
     public void Close()
     {
         if (!MayHaveRival())
-            _notes.ForEach(TryDelete);
-    }
-
-    /// <summary>Deletes a file that is no longer needed, if that is possible.</summary>
-    public static void TryDelete(string path)
-    {
-        try
-        {
-            File.Delete(path);
-        }
-        catch (Exception e) when (e is IOException or UnauthorizedAccessException)
-        {
-            // The file only takes up space.
-        }
+            _notes.ForEach(LeftoverFile.TryDelete);
     }
 
     private static string Whole(string path) => Path.TrimEndingDirectorySeparator(Path.GetFullPath(path));

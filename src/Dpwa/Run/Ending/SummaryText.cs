@@ -1,3 +1,4 @@
+using Dpwa.Configuration;
 using static System.FormattableString;
 
 namespace Dpwa.Run.Ending;
@@ -44,8 +45,7 @@ internal static class SummaryText
             yield return warning;
     }
 
-    public static string List(string[] names) =>
-        string.Join(", ", names.Take(MaxNames)) + (names.Length > MaxNames ? $" and {names.Length - MaxNames} more" : "");
+    public static string List(string[] names) => Words.List(names, MaxNames);
 
     private static string Samples(RunSummary run, bool knowsRepeats)
     {

@@ -1,4 +1,5 @@
 using System.IO.Enumeration;
+using Dpwa.Configuration;
 
 namespace Dpwa.Tensors.Selection;
 
@@ -54,8 +55,7 @@ internal sealed class NameFilter(IReadOnlyList<string> include, IReadOnlyList<st
     }
 
     /// <summary>Joins the names with commas, truncated after <paramref name="most"/> names.</summary>
-    public static string List(IReadOnlyCollection<string> names, int most = NamesListed) =>
-        string.Join(", ", names.Take(most)) + (names.Count > most ? $" and {names.Count - most} more" : "");
+    public static string List(IReadOnlyCollection<string> names, int most = NamesListed) => Words.List(names, most);
 
     private static bool Matches(string pattern, string name) => FileSystemName.MatchesSimpleExpression(pattern, name, ignoreCase: false);
 }
