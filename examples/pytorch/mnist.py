@@ -28,7 +28,7 @@ with DpwaPyTorchAdapter(model, optimizer=optimizer) as worker:
         loss.backward()
         optimizer.step()
         worker.step(loss)  # averages the model with a peer, in the background
-    result = worker.final_merge()  # all workers now have the same model
+    result = worker.final_merge()  # averages the workers' last updates
     result.save("mnist.pt", lambda path: torch.save(model.state_dict(), path))
     rank, world_size = worker.rank, worker.world_size
 

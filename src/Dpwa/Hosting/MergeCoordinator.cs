@@ -98,6 +98,7 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
         {
             if (!IsModelUnchanged())
                 return true;
+            _endpoint.Log.Visible.CollectsAgain();
             RunInBackground(end.CollectAgainAsync);
         }
 

@@ -500,4 +500,11 @@ internal static partial class LogMessages
         "{Saver} has the final model of the last run, but has not joined this one, so this worker starts from its own weights. To give "
             + "every worker the final model, set 'final_model: all'.")]
     public static partial void StartsWithoutSavedWeights(this ILogger logger, string saver);
+
+    [LoggerMessage(
+        168,
+        LogLevel.Warning,
+        "This worker loads the final model only now. If the program saves a copy of the weights that it has made earlier, the file "
+            + "lacks the last unsent updates of the peers. To give every worker the final model in time, set 'final_model: all'.")]
+    public static partial void CollectsAgain(this ILogger logger);
 }

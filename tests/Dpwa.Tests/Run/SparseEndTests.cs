@@ -85,7 +85,7 @@ public sealed class SparseEndTests : IDisposable
         float[] saved = Save(fleet[1]);
 
         Assert.Equal(!isChanged, fleet[1].Result.HasFinalModel);
-        Assert.Equal(isChanged, fleet[1].Logs.Of(nameof(LogMessages.SavesOwnWeights)).Length == 1);
+        Assert.Equal(isChanged ? nameof(LogMessages.SavesOwnWeights) : nameof(LogMessages.CollectsAgain), fleet.Warnings.Last().Event);
         Assert.True(isChanged ? saved.SequenceEqual(own) : Distance(saved, mean) < 0.5 * Distance(own, mean));
     }
 

@@ -7,7 +7,7 @@ TORCH_SEED = 2 ** 32
 
 
 def end() -> None:
-    """Keeps the seed from later imports and child processes. The caller gives this worker its own random numbers."""
+    """Keeps the seed from later imports. The caller gives this worker its own random numbers."""
     if "DPWA_NAME" in os.environ:
         os.environ[SWITCH] = "0"
 

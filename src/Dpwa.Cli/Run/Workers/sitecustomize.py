@@ -8,7 +8,6 @@ import random
 import sys
 
 FRAMEWORKS = ("transformers", "lightning", "pytorch_lightning")
-POOLS = ("--multiprocessing-fork", "multiprocessing.forkserver", "loky.backend")
 
 # PyTorch's CPU generator ignores the high bits. This seed equals the 0 of dpwa.init(), but shows that the program has not chosen it.
 TORCH_SEED = 2 ** 32
@@ -16,9 +15,9 @@ TORCH_SEED = 2 ** 32
 
 def seed(module):
     """Gives a generator the same state in all workers, so that they build the same model. See dpwa/_process/common_seed.py."""
-    # The processes of a pool must not all draw the same numbers.
-    is_in_pool = any(mark in word for mark in POOLS for word in getattr(sys, "orig_argv", sys.argv))
-    if os.environ.get("DPWA_COMMON_SEED") == "0" or is_in_pool:
+    # Only the first Python process and the ranks of its torchrun. Other children, as in a pool, must not all draw the same numbers.
+    owner = "DPWA_SEEDED_RANK" if "TORCHELASTIC_RUN_ID" in os.environ else "DPWA_SEEDED_PROCESS"
+    if os.environ.get("DPWA_COMMON_SEED") == "0" or os.environ.setdefault(owner, str(os.getpid())) != str(os.getpid()):
         return
     if module.__name__ == "torch":
         module.manual_seed(TORCH_SEED)

@@ -45,9 +45,13 @@ internal static class EndRules
     public static bool IsFirst(RecordView record) =>
         !record.Live.Any(peer => peer.Saves || (peer.Stage < RunStage.Returned && peer.Precedes(record.Self)));
 
-    /// <summary>Returns true if a peer has yet to get this worker's seal; otherwise, false.</summary>
+    /// <summary>
+    /// Returns true if a peer has yet to get this worker's seal. A seal can overtake the entry of its collector, which then seems to be
+    /// training, although it may be saving.
+    /// </summary>
     public static bool IsSpreading(RecordView record) =>
-        ((record.Self.Seal.EndsRun || record.Stop is not null) && Awaited(record).Any()) || record.Live.Any(peer =>
+        Awaited(record).Any(peer => record.Self.Seal.EndsRun || record.Stop is not null || peer.Rank == record.Self.Seal.MergeCollector)
+        || record.Live.Any(peer =>
             peer.Stage is > RunStage.Training and < RunStage.Sealed || (peer.Stage == RunStage.Sealed && peer.Seal < record.Self.Seal));
 
     /// <summary>Returns the live workers that still train, unless the wait for them is over.</summary>
@@ -77,7 +81,10 @@ internal static class EndRules
         bool isUnderWay = record.AnyIs(RunStage.Collecting);
         if (Awaited(record).Any() && !isUnderWay && !goesAhead)
             return RunStage.Finished;
-        bool areAllReady = record.Self.Stage == RunStage.Ready && (goesAhead || !record.AnyIs(RunStage.Finished));
+
+        // A peer that downloads from a dead saver is about to be ready again.
+        bool areAllReady = record.Self.Stage == RunStage.Ready
+            && (goesAhead || !(record.AnyIs(RunStage.Finished) || record.AnyIs(RunStage.Fetching)));
         bool collects = areAllReady && !isUnderWay && record.CutOff is [] && CollectorIn(record) == record.Self;
         return collects ? RunStage.Collecting : RunStage.Ready;
     }

@@ -34,9 +34,10 @@ internal sealed class OwnContribution(Replica replica, Residual? residual)
             return link.RefuseAsync(RefusalReason.Busy);
         if (link.Theirs.Type == MessageType.ProfileRequest)
         {
-            // In a saver that has failed to write, the final model has taken the place of the last one.
+            // A saver that has failed to write has only the final model to give. A dense one is passed on, and never averaged again.
             WasJudged = true;
-            return link.AnswerAsync(profile with { Info = profile.Info with { Sequence = replica.Newest?.Sequence ?? 0 } });
+            ulong sequence = residual is null ? profile.Info.Sequence : replica.Newest?.Sequence ?? 0;
+            return link.AnswerAsync(profile with { Info = profile.Info with { Sequence = sequence } });
         }
 
         return TryEncode(BlocksRequest.Read(link, replica.Layout.Blocks.Length), profile) is { } blocks
