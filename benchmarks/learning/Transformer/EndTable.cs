@@ -10,6 +10,7 @@ internal static class EndTable
     private static readonly Recipe Usual = new() { Method = DpwaMethods.Default, Workers = 4, Link = 128, Rate = 0.016 };
     private static readonly Recipe Constant = Usual with { HasConstantRate = true, Steps = 500, Rate = 0.004 };
     private static readonly Recipe Images = Usual with { Optimizer = OptimizerKind.Sgd, Batch = 32, Steps = 500, Rate = 0.032 };
+    private static readonly Recipe RareTokens = Usual with { Text = Problem.RareTokens, Batch = 32, Steps = 500, Rate = 0.064 };
 
     private static readonly (string Situation, Recipe Recipe)[] Rows =
     [
@@ -17,7 +18,9 @@ internal static class EndTable
         ("N = 16, a quarter of the learning rate", Usual with { Workers = 16, Rate = Usual.Rate / 4 }),
         .. from workers in (int[])[4, 16, 32] select ($"constant learning rate, N = {workers}", Constant with { Workers = workers }),
         ("bfloat16", Usual with { Weights = WeightsKind.BFloat16, Link = 64, Steps = 500 }),
-        ("rare tokens", Usual with { Text = Problem.RareTokens, Batch = 32, Steps = 500, Rate = 0.064 }),
+        ("rare tokens", RareTokens),
+        ("rare tokens, a late saver", RareTokens with { Mishap = Mishap.LateSaver }),
+        ("rare tokens, failing connections", RareTokens with { Mishap = Mishap.FailingConnections }),
         ("CNN with BatchNorm", Images with { Text = Problem.BatchNorm }),
         ("LeNet, data divided by label", Images with { Text = Problem.Cifar10, ByLabel = true }),
     ];

@@ -13,6 +13,8 @@ internal static class GossipTraining
         long modelBytes = learners[0].TrainedBytes;
         TrainingSimulation simulation = null!;
         simulation = new(Settings(recipe, modelBytes), [.. learners.Select(Trainer)]);
+        if (recipe.Mishap == Mishap.LateSaver)
+            simulation.Pause(worker: 0, until: 25 * StepTime);
         simulation.Advance(recipe.Steps);
 
         TimeSpan trained = simulation.Time;

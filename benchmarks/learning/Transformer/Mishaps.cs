@@ -13,6 +13,9 @@ internal enum Mishap
 
     /// <summary>In each step, a tenth of the pairs of workers cannot reach each other, and their connections break.</summary>
     FailingConnections,
+
+    /// <summary>The first worker, which saves, misses the first 25 steps. That is too few for it to copy a model.</summary>
+    LateSaver,
 }
 
 /// <summary>Lets the <see cref="Mishap"/> of a recipe happen to one worker.</summary>
