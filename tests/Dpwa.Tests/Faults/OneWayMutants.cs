@@ -3,6 +3,7 @@ using Dpwa.Methods;
 using Dpwa.Methods.Auto;
 using Dpwa.Methods.OneWay;
 using Dpwa.Methods.Sparse;
+using Dpwa.Run.Ending;
 using Dpwa.Run.Policies;
 using Dpwa.Run.Replicas;
 using Dpwa.Transport.Streams;
@@ -43,7 +44,9 @@ internal static class OneWayMutants
         ["a stale worker never copies"] = ("sparse", module =>
             Returns(Method(module, typeof(AnchorDownload), nameof(AnchorDownload.Begin)), null)),
         ["a downloaded anchor does not replace the model"] = ("sparse", module =>
-            Removes(Method(module, typeof(MethodRunner), nameof(MethodRunner.Adopt)), nameof(MethodRunner.ResetAll))),
+            Removes(Method(module, typeof(MethodRunner), nameof(MethodRunner.Arrived)), nameof(MethodRunner.ResetAll))),
+        ["the final mean ignores the residuals of peers"] = ("sparse", module =>
+            Returns(Method(module, typeof(BlockMean), "SumResiduals"), null)),
         ["no change is an outlier"] = ("sparse", module =>
             Returns(Method(module, typeof(ChangeFilter), nameof(ChangeFilter.IsUnusual)), 0)),
         ["a rejection never ends"] = ("sparse", module => Returns(Method(module, typeof(ChangeFilter), "IsHuge"), 1)),

@@ -31,8 +31,7 @@ internal static class RunMutants
             Redirect(Method(module, typeof(EndRules), nameof(EndRules.Next)), nameof(RecordView.Live), nameof(RecordView.All))),
         ["a finished worker does not repeat its ledger"] = ("straggler", module =>
             Returns(Method(module, typeof(OneWayHost), "RepeatLastLedger"), null)),
-        ["the last saver wins"] = ("everything", module =>
-            EachResult(Method(module, typeof(ResultFile), "TryLock"), "Invoke", 0)),
+        ["the last saver wins"] = ("everything", module => Returns(Method(module, typeof(ResultFile), "WriteSeal"), null)),
     };
 
     /// <summary>Runs the seeds against the library with a bug, and returns the first failure; null if there is none.</summary>

@@ -29,9 +29,9 @@ public class SlowLinkTests
     [InlineData(2, 2)]
     [InlineData(4, 5)]
     [InlineData(8, 10)]
-    public void The_merge_gives_all_workers_the_exact_mean_in_a_few_crossings(int workers, int crossings)
+    public void A_dense_merge_gives_all_workers_the_exact_mean_in_a_few_crossings(int workers, int crossings)
     {
-        using var cluster = new DeviceCluster(workers, Layout, Slow, new() { Method = "sparse", Timeout = 30 * StepTime });
+        using var cluster = new DeviceCluster(workers, Layout, Slow, new() { Method = "gosgd", Timeout = 30 * StepTime });
         cluster.Train(60);
         cluster.Cluster.Run(TimeSpan.FromSeconds(5));
         TakeLastMessages(cluster);
@@ -84,10 +84,10 @@ public class SlowLinkTests
     }
 
     [Fact]
-    public void A_merge_resumes_after_a_cut_and_shows_its_progress()
+    public void A_dense_merge_resumes_after_a_cut_and_shows_its_progress()
     {
         var cut = new NetworkPartition(0, 0, TimeSpan.FromSeconds(4), TimeSpan.FromSeconds(7));
-        DpwaOptions options = new() { Method = "sparse", Timeout = 20 * StepTime };
+        DpwaOptions options = new() { Method = "gosgd", Timeout = 20 * StepTime };
         using var cluster = new DeviceCluster(2, Layout, Slow with { Partitions = [cut] }, options);
         cluster.Train(20);
         long before = cluster.Cluster.Network.BytesBetweenHosts;
