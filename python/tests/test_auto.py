@@ -91,13 +91,15 @@ class Unchanged(InFolder):
         self.assertEqual([True] * 3 + [False, False, True], equal_draws("with its own seed for NumPy"))
         self.assertEqual([False] * 6, equal_draws(DPWA_COMMON_SEED="0"))
 
-    def test_the_ranks_of_torchrun_get_the_common_seed_but_other_child_processes_do_not(self):
+    def test_only_the_child_processes_of_a_launcher_get_the_common_seed(self):
         program = """if True:
             import os, subprocess, sys
             child = [sys.executable, "-c", "import random; print(random.random())"]
             count = lambda **variables: len({subprocess.check_output(child, env={**os.environ, **variables}) for _ in range(3)})
             print("distinct:", count(), count(TORCHELASTIC_RUN_ID="1"))"""
         self.assertIn("distinct: 3 1", self.launch("-c", program).stdout)
+        (self.folder / "conda").write_text(program)
+        self.assertIn("distinct: 1 1", self.launch("conda").stdout)
 
     def test_an_invalid_option_is_an_error(self):
         with mock.patch.dict(os.environ, DPWA_SCALE_LR="0", DPWA_INCLUDE="a.*, b"):

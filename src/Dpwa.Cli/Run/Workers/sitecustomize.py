@@ -8,6 +8,7 @@ import random
 import sys
 
 FRAMEWORKS = ("transformers", "lightning", "pytorch_lightning")
+LAUNCHERS = ("accelerate", "accelerate.commands.launch", "conda")
 
 # PyTorch's CPU generator ignores the high bits. This seed equals the 0 of dpwa.init(), but shows that the program has not chosen it.
 TORCH_SEED = 2 ** 32
@@ -15,7 +16,9 @@ TORCH_SEED = 2 ** 32
 
 def seed(module):
     """Gives a generator the same state in all workers, so that they build the same model. See dpwa/_process/common_seed.py."""
-    # Only the first Python process and the ranks of its torchrun. Other children, as in a pool, must not all draw the same numbers.
+    # Only the program's first process, or each rank of torchrun. Their children, as in a pool, must not all draw the same numbers.
+    if any(os.path.basename(word) in LAUNCHERS for word in getattr(sys, "orig_argv", sys.argv)[:3]):
+        return
     owner = "DPWA_SEEDED_RANK" if "TORCHELASTIC_RUN_ID" in os.environ else "DPWA_SEEDED_PROCESS"
     if os.environ.get("DPWA_COMMON_SEED") == "0" or os.environ.setdefault(owner, str(os.getpid())) != str(os.getpid()):
         return
