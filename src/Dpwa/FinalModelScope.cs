@@ -4,8 +4,8 @@ namespace Dpwa;
 public enum FinalModelScope
 {
     /// <summary>
-    /// Only the saver, unless each worker has its own data set, the data are known to be non-IID, or the model is a flat vector or has
-    /// at most 64 KiB.
+    /// Only the saver, unless each worker has its own data set, the data are known to be non-IID, the run has no plan, or the model is a
+    /// flat vector or has at most 64 KiB.
     /// </summary>
     Auto,
 

@@ -165,7 +165,7 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
         // A flat vector cannot be changed later, as a save in place of another worker or the next run would need.
         IParameterSet live = model.Parts.Live.Parameters;
         bool wantsModel = _endpoint.Options.FinalModel == FinalModelScope.Auto
-            ? isNonIid || live is FlatVector || live.Layout.PayloadLength <= SealTransfer.SmallModel
+            ? request.WantsModel || isNonIid || live is FlatVector || live.Layout.PayloadLength <= SealTransfer.SmallModel
             : _endpoint.Options.FinalModel == FinalModelScope.All;
         request = request with { IsNonIid = isNonIid, WantsModel = wantsModel, Step = model.Parts.Policies.Step };
         RunEnd end = model.End = model.NewEnd(worker.Watch, request);

@@ -4,6 +4,7 @@ using Dpwa.Cluster.Launchers;
 using Dpwa.Cluster.Membership;
 using Dpwa.Monitoring;
 using Dpwa.Run.Checkpoints;
+using Dpwa.Run.Ending;
 using Dpwa.Run.Progress;
 using Dpwa.Run.Replicas;
 using Dpwa.Run.StateTransfer;
@@ -225,7 +226,9 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
         if (isLeaving && (longest is null || longest > TimeToLeave))
             longest = TimeToLeave;
 
-        MergeResult? result = ResultOf(Steps.MergeAsync(new(longest, isLeaving), _block, limit));
+        // Nothing tells whether the workers of a loop without a plan share their data.
+        var request = new EndRequest(longest, isLeaving) { WantsModel = Loop.Request is null };
+        MergeResult? result = ResultOf(Steps.MergeAsync(request, _block, limit));
         _guard.Unfinished = result is null ? Merging : null;
         if (Steps.Merge.CutOffFrom is [_, ..] peers)
             throw Rescue.Save(peers);

@@ -56,6 +56,21 @@ public sealed class SparseEndTests : IDisposable
         Assert.All(fleet.Workers, worker => Assert.True(worker.Result.HasFinalModel && worker.Weights.SequenceEqual(fleet[0].Weights)));
     }
 
+    [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
+    public void By_default_all_get_the_final_model_of_a_loop_without_a_plan(bool hasPlan)
+    {
+        using var fleet = new SparseFleet(2, FinalModelScope.Auto);
+        fleet.Run(async worker =>
+        {
+            await (hasPlan ? worker.TrainByPlanAsync(20) : worker.TrainAsync(20));
+            await worker.MergeAsync();
+        });
+
+        Assert.Equal(!hasPlan, fleet[0].Weights.SequenceEqual(fleet[1].Weights));
+    }
+
     [Fact]
     public void A_slow_link_of_another_worker_does_not_delay_the_save()
     {
@@ -178,7 +193,7 @@ public sealed class SparseEndTests : IDisposable
         Assert.Contains("\n  w3, w4 never joined.\n", summary.ToString(), StringComparison.Ordinal);
     }
 
-    private static SparseFleet Trained(int workers, FinalModelScope scope = default)
+    private static SparseFleet Trained(int workers, FinalModelScope scope = FinalModelScope.Saver)
     {
         var fleet = new SparseFleet(workers, scope);
         fleet.Run(worker => worker.TrainAsync(60));

@@ -22,7 +22,7 @@ internal sealed class SparseFleet : IDisposable
 
     private readonly DpwaOptions _options;
 
-    public SparseFleet(int workers, FinalModelScope scope = default)
+    public SparseFleet(int workers, FinalModelScope scope = FinalModelScope.Saver)
     {
         // As in the benchmarks, the small model stands for a large one, beside which heartbeats are rare.
         var timeout = TimeSpan.FromSeconds(workers <= 4 ? 2.5 : workers * 65536 / Rate);
