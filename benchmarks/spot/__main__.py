@@ -36,6 +36,8 @@ parser.add_argument("--outage-at", type=float, default=1.5, help="the steps of e
 parser.add_argument("--method", default="auto")
 parser.add_argument("--out", type=Path, help="a new folder for the logs; default: a temporary one")
 options = parser.parse_args()
+if missing := [program for program in ("ip", "nft", *PROXIES) if not shutil.which(program)]:
+    sys.exit(f"Not found: {', '.join(missing)}. Install Debian's iproute2, nftables, tinyproxy-bin and microsocks.")
 folder = (options.out or Path(tempfile.mkdtemp(prefix="dpwa-spot-")) / "run").resolve()
 folder.mkdir(parents=True)
 samples = BATCH * round(len(KINDS) * options.minutes * 60 / options.pause)

@@ -48,6 +48,8 @@ with open("samples", "a", buffering=1) as read:
         optimizer.step()
 result = loader.finish()
 result.save("model.pt", lambda path: torch.save(model.state_dict(), path))
+if not result.has_final_model:
+    sys.exit()
 with torch.no_grad():
     Path("result.json").write_text(json.dumps({
         "model": zlib.crc32(nn.utils.parameters_to_vector(model.parameters()).numpy()), "unread": result.summary.samples_unread,
