@@ -49,16 +49,16 @@ class InFolder(unittest.TestCase):
         self.addCleanup(folder.cleanup)
         self.folder = Path(folder.name)
 
-    def configure(self, workers):
+    def configure(self, workers, settings=""):
         config = self.folder / "dpwa.yaml"
-        config.write_text(cluster(workers, f"method: {self.method}\npolicies: {{outlier_filter: false}}\n"))
+        config.write_text(cluster(workers, f"method: {self.method}\npolicies: {{outlier_filter: false}}\n{settings}"))
         return config
 
-    def team(self, workers, is_ddp=False):
+    def team(self, workers, is_ddp=False, settings=""):
         """Returns workers of Dpwa, or the ranks of a job of torchrun."""
         ddp = dict(WORLD_SIZE=workers, LOCAL_WORLD_SIZE=workers, MASTER_ADDR="127.0.0.1", MASTER_PORT=free_ports(1)[0],
                    GLOO_SOCKET_IFNAME="lo", TORCHELASTIC_RUN_ID="test")
-        return Team(self, self.folder, ddp if is_ddp else self.configure(workers), workers)
+        return Team(self, self.folder, ddp if is_ddp else self.configure(workers, settings), workers)
 
     def samples(self, rank="*"):
         """Returns how often the programs have trained on each sample."""

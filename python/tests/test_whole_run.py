@@ -227,7 +227,8 @@ class Frameworks(InFolder):
         self.assertNotIn("No batch has come", warnings)
 
     def test_a_rate_that_is_set_within_the_optimizers_closure_stays_set(self):
-        for steps, rate in self.team(2).run(fit_and_set_rate, None, None):
+        # A worker that starts late would copy its peer's rate together with the model.
+        for steps, rate in self.team(2, settings="bootstrap: none\n").run(fit_and_set_rate, None, None):
             self.assertAlmostEqual(RATE * 0.99 ** steps, rate)
 
     @needs("datasets")
