@@ -173,7 +173,8 @@ def _with_loop(net, data, island):
                 optimizer.state_dict()  # the other ranks need not take part
             if training.is_main_worker and training.steps_taken == island.save_at:
                 dcp.save(state(), checkpoint_id="checkpoint")
-                _note_checkpoint(training)
+                if training.is_main:
+                    _note_checkpoint(training)
     result = loader.finish()
     net.notes.update(last_loss=_evaluate(model), average=[whole(one).tolist() for one in average.shadow_params])
     if island.is_sharded:
