@@ -136,15 +136,6 @@ class WheelOnly(unittest.TestCase):
         certificates = self.dpwa("cert certs")["certificates"]
         self.assertEqual(["w1", "w2", "operator"], [certificate["name"] for certificate in certificates])
 
-    def test_bench_starts_its_own_workers(self):
-        report = self.dpwa("bench --method dpwa --size 4096 --tensors 1 --train-ms 0 --steps 5")
-        self.assertGreater(report["exchange_ms"]["median"], 0)
-
-    def test_simulate_learns_but_does_not_plot(self):
-        rounds = self.dpwa("simulate --workers 4 --rounds 5")["rounds"]
-        self.assertLess(rounds[-1]["loss"], rounds[0]["loss"])
-        self.assertIn(".NET tool", self.execute("dpwa", "simulate", "--plot", "loss.svg", code=2).stderr)
-
     def test_the_module_runs_the_command_without_heavy_imports(self):
         result = self.execute(sys.executable, "-X", "importtime", "-m", "dpwa", "--help")
         self.assertIn("dashboard", result.stdout)

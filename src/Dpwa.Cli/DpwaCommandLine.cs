@@ -10,7 +10,7 @@ internal static class DpwaCommandLine
 {
     // A RootCommand would have the name of this program's file instead of what users type.
     public static Command Create(IReadOnlyList<string> arguments) => new(
-        "dpwa", "Launch, monitor and simulate distributed training with gossip averaging.")
+        "dpwa", "Launch and monitor distributed training with gossip averaging.")
     {
         new HelpOption { Recursive = true, Action = new HelpWithExamples() },
         new VersionOption(),
@@ -25,8 +25,6 @@ internal static class DpwaCommandLine
         new InitCommand(),
         new CheckCommand(),
         new CertCommand(),
-        new BenchCommand(arguments),
-        new SimulateCommand(),
     };
 
     private sealed class HelpWithExamples : SynchronousCommandLineAction

@@ -5,7 +5,6 @@ using System.Text.RegularExpressions;
 using Dpwa;
 using Dpwa.Cli;
 using Dpwa.Cli.Output;
-using Dpwa.Simulation.Machines;
 
 // Otherwise, consoles of Windows replace what is not in their old code page. Workers started here use the same encoding.
 if (OperatingSystem.IsWindows())
@@ -40,8 +39,7 @@ try
     return await parsed
         .InvokeAsync(new() { EnableDefaultExceptionHandler = false, ProcessTerminationTimeout = null });
 }
-catch (Exception e) when (e is LaunchException or SimulationException or DpwaConfigurationException or DpwaBindException
-    or IOException or UnauthorizedAccessException)
+catch (Exception e) when (e is LaunchException or DpwaConfigurationException or DpwaBindException or IOException or UnauthorizedAccessException)
 {
     Screen.PrintErrors(e.Message);
     return ExitCode.Usage;

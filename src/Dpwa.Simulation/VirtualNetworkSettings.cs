@@ -16,12 +16,6 @@ public sealed record VirtualNetworkSettings
     public Distribution? BytesPerSecond { get; init; }
 
     /// <summary>
-    /// Whether message headers and heartbeats consume bandwidth. The default is true. Set it to false if you scale down
-    /// both the model and the bandwidth to simulate a large model, for which this overhead is negligible.
-    /// </summary>
-    public bool CountsHeaders { get; init; } = true;
-
-    /// <summary>
     /// The number of workers on each machine, at least 1. They share the link of their machine, and messages between them do not use it.
     /// The default is 1.
     /// </summary>

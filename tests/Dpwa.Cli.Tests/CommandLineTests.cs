@@ -19,7 +19,7 @@ public sealed class CommandLineTests : CommandTest
         Snapshot.Matches($"help {name}".Trim().Replace(' ', '-'), dpwa.OutputText);
     }
 
-    /// <summary>The file two.yaml has two workers, and two.csv has two samples.</summary>
+    /// <summary>The file two.yaml has two workers.</summary>
     [Theory(Timeout = TestLimits.Milliseconds)]
     [InlineData("Unknown command 'nonsense'", "nonsense")]
     [InlineData("--nonsense", "check", "--nonsense")]
@@ -56,37 +56,9 @@ public sealed class CommandLineTests : CommandTest
     [InlineData("not 'nowhere'", "dashboard", "--config", "two.yaml", "--listen", "nowhere")]
     [InlineData("not 'http://gpu1'", "dashboard", "--name", "http://gpu1")]
     [InlineData("missing.yaml", "dashboard", "missing.yaml")]
-    [InlineData("45XB", "bench", "--size", "45XB")]
-    [InlineData("--tensors", "bench", "--size", "100", "--tensors", "60")]
-    [InlineData("--workers must", "bench", "--workers", "1")]
-    [InlineData("pigeon", "bench", "--transport", "pigeon")]
-    [InlineData("--train-ms 0 requires --method dpwa", "bench", "--train-ms", "0")]
-    [InlineData("--set fetch_probabilty=1: ", "simulate", "--set", "fetch_probabilty=1")]
-    [InlineData("--set seed=5: use the option --seed", "simulate", "--set", "seed=5")]
-    [InlineData("--set tls=certs: tls has no effect in a simulation", "simulate", "--set", "tls=certs")]
-    [InlineData("--method pigeon: ", "simulate", "--method", "dpwa,pigeon")]
-    [InlineData("both this and --method set the method", "simulate", "--method", "dpwa", "--set", "method=ad-psgd")]
-    [InlineData("sparse cannot solve the consensus problem", "simulate", "--problem", "consensus", "--method", "sparse")]
-    [InlineData("--method sparse: the method sparse supports at most 64 workers", "simulate", "--workers", "65", "--method", "sparse")]
-    [InlineData("--method gosgd: the method gosgd supports at most 64 workers", "simulate", "--workers", "65", "--method", "gosgd")]
-    [InlineData("--latency: ", "simulate", "--latency", "uniform:5:1")]
-    [InlineData("--bandwidth: ", "simulate", "--bandwidth", "lognormal:1Mbit:3")]
-    [InlineData("--stragglers: ", "simulate", "--stragglers", "1.5x2")]
-    [InlineData("17 stragglers", "simulate", "--stragglers", "17x2")]
-    [InlineData("--churn: ", "simulate", "--churn", "2")]
-    [InlineData("--partition: '9-a", "simulate", "--partition", "1-8@1-2", "--partition", "9-a@1-2")]
-    [InlineData("workers 9 to 80 of 16", "simulate", "--partition", "1-8@1-2", "--partition", "9-80@1-2")]
-    [InlineData("--plot: ", "simulate", "--plot", "a.jpg")]
-    [InlineData("no/such/folder does not exist", "simulate", "--plot", "no/such/folder/a.png")]
-    [InlineData("--json and --csv", "simulate", "--json", "--csv")]
-    [InlineData("--data requires", "simulate", "--problem", "quadratic", "--data", "two.csv")]
-    [InlineData("no.csv", "simulate", "--data", "no.csv")]
-    [InlineData("samples", "simulate", "--data", "two.csv")]
-    [InlineData("memory", "simulate", "--workers", "20000", "--dim", "10000000")]
     public async Task A_mistake_is_told_in_words_and_ends_with_2(string told, params string[] arguments)
     {
         Folder.Write("two.yaml", "workers: [{name: w1, host: 127.0.0.1, port: 23700}, {name: w2, host: 127.0.0.1, port: 23701}]\n");
-        Folder.Write("two.csv", "a,b\n1,0\n2,1\n");
 
         Command dpwa = await DpwaAsync(arguments);
 

@@ -5,10 +5,7 @@ using System.Text.Json.Serialization.Metadata;
 
 namespace Dpwa.Cli.Output;
 
-/// <summary>
-/// Prints JSON for programs. Names are in camelCase, except in measurements, whose names contain units and are in
-/// snake_case. Enums are words.
-/// </summary>
+/// <summary>Prints JSON for programs. Names are in camelCase, and enums are words.</summary>
 internal static class Json
 {
     private static readonly JsonSerializerOptions OneLine = new() { Encoder = JavaScriptEncoder.UnsafeRelaxedJsonEscaping };

@@ -1,7 +1,6 @@
 using System.Text.Json;
 using System.Text.Json.Nodes;
 using System.Text.Json.Serialization;
-using Dpwa.Cli.Bench;
 using Dpwa.Cli.Check;
 using Dpwa.Cli.Commands;
 using Dpwa.Cli.Dashboard;
@@ -27,19 +26,12 @@ namespace Dpwa.Cli.Output;
 [JsonSerializable(typeof(IReadOnlyList<Finding>), TypeInfoPropertyName = "Findings")]
 [JsonSerializable(typeof(IReadOnlyList<StoredRun>), TypeInfoPropertyName = "Runs")]
 [JsonSerializable(typeof(JsonObject))]
-[JsonSerializable(typeof(List<StepMeasures>))]
 [JsonSerializable(typeof(SavedRunRecord))]
 [JsonSerializable(typeof(RunHistory))]
 [JsonSerializable(typeof(RunRecord))]
 [JsonSerializable(typeof(string[]))]
 [JsonSerializable(typeof(WorkerDecisions))]
 internal sealed partial class JsonTypes : JsonSerializerContext;
-
-/// <summary>The types that are written as measurements, with names in snake_case.</summary>
-[JsonSourceGenerationOptions(
-    GenerationMode = JsonSourceGenerationMode.Metadata, PropertyNamingPolicy = JsonKnownNamingPolicy.SnakeCaseLower)]
-[JsonSerializable(typeof(BenchReport))]
-internal sealed partial class MeasureJsonTypes : JsonSerializerContext;
 
 /// <summary>Writes every enum as a word. Without reflection, .NET's converter would have to be listed for each enum.</summary>
 internal sealed class EnumWords : JsonConverter<Enum>

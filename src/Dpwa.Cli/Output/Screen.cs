@@ -19,22 +19,6 @@ internal static class Screen
         return console;
     }
 
-    /// <summary>Creates a table with a column of words, and columns of figures that are aligned to the right.</summary>
-    public static Table Table(string words, params IEnumerable<string> figures)
-    {
-        Table table = new Table().Border(Border).AddColumn(words);
-        foreach (string figure in figures) table.AddColumn(new TableColumn(figure).RightAligned());
-        return table;
-    }
-
-    /// <summary>Shows on a terminal that a command is working, and on what. The work can change the text.</summary>
-    public static Task<T> ShowWorkAsync<T>(string first, bool isQuiet, Func<Action<string>, Task<T>> work)
-    {
-        if (isQuiet || Console.IsOutputRedirected) return work(static _ => { });
-        Status status = Create().Status().Spinner(Spinner.Known.Dots);
-        return status.StartAsync(first, context => work(text => context.Status(Markup.Escape(text))));
-    }
-
     /// <summary>Prints a numbered list of what the user should do next.</summary>
     public static void PrintNextSteps(params IEnumerable<string> steps)
     {

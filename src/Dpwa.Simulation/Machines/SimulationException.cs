@@ -1,5 +1,5 @@
 namespace Dpwa.Simulation.Machines;
 
-/// <summary>The settings of a simulation are invalid. The message is shown to the user.</summary>
+/// <summary>A simulation is deadlocked.</summary>
 /// <param name="message">The message.</param>
 internal sealed class SimulationException(string message) : Exception(message);

@@ -68,7 +68,7 @@ internal sealed class VirtualDuplex : IDuplex, IValueTaskSource<Moved>
     public void Post(ReadOnlySpan<byte> message)
     {
         if (!_isClosed)
-            _other.Put(message, int.MaxValue, usesBandwidth: Cluster.Network.CountsHeaders);
+            _other.Put(message, int.MaxValue);
     }
 
     /// <summary>Returns at once: here, no call holds a thread.</summary>
@@ -140,7 +140,7 @@ internal sealed class VirtualDuplex : IDuplex, IValueTaskSource<Moved>
     }
 
     /// <summary>Accepts bytes from the other end. Returns how many fit into the window.</summary>
-    private int Put(ReadOnlySpan<byte> bytes, int window, bool usesBandwidth = true)
+    private int Put(ReadOnlySpan<byte> bytes, int window)
     {
         if (_isClosed)
             return bytes.Length;
@@ -157,7 +157,7 @@ internal sealed class VirtualDuplex : IDuplex, IValueTaskSource<Moved>
         int delivered = _isForgotten ? 0 : (int)Math.Clamp(_fault.SilentFrom - _total, 0, count);
         (_filled, _total) = (_filled + count, _total + count);
         for (int packet = Cluster.Network.MaxPacket; delivered > 0; delivered -= packet)
-            Arrive(Math.Min(delivered, packet), usesBandwidth);
+            Arrive(Math.Min(delivered, packet));
         if (_total == _fault.CutAt)
             Cut();
         return count;
@@ -188,10 +188,9 @@ internal sealed class VirtualDuplex : IDuplex, IValueTaskSource<Moved>
     }
 
     /// <summary>Schedules the arrival of bytes, or of the end of the stream, from the other side.</summary>
-    private void Arrive(int count, bool usesBandwidth = true)
+    private void Arrive(int count)
     {
-        int bytes = usesBandwidth ? Math.Max(0, count) : 1;
-        if (!Cluster.Network.Carries(_other._owner.Index, _owner.Index, bytes, ref _incoming, Cluster.Now))
+        if (!Cluster.Network.Carries(_other._owner.Index, _owner.Index, Math.Max(0, count), ref _incoming, Cluster.Now))
             return;
 
         // Merge bytes that arrive at the same instant into one event. Faulty connections keep separate events, to test more

@@ -21,9 +21,6 @@ internal sealed class VirtualNetwork(VirtualNetworkSettings settings, int worker
         ? (int)Math.Clamp(0.1 * Rates(rates, workers, seed).Min(), 256, 64 * 1024)
         : int.MaxValue;
 
-    /// <inheritdoc cref="VirtualNetworkSettings.CountsHeaders"/>
-    public bool CountsHeaders => settings.CountsHeaders;
-
     /// <summary>The number of bytes that have been sent from one machine to another.</summary>
     public long BytesBetweenHosts { get; private set; }
 

@@ -1,5 +1,5 @@
 using Dpwa.Methods;
-using Dpwa.Simulation.Runs;
+using Dpwa.Simulation;
 using Dpwa.Transport.Peers;
 using Dpwa.Transport.Wire;
 
@@ -9,11 +9,11 @@ namespace Dpwa.Tests.Simulation;
 public class HostTopologyTests
 {
     [Fact]
-    public void It_learns_as_much_with_a_fifth_of_the_traffic_between_machines()
+    public void The_topology_learns_as_well_as_random_peers_with_a_fifth_of_the_traffic_between_machines()
     {
-        (RoundFigures random, RoundFigures hosts) = (Run("random", 8), Run("hosts", 8));
+        ClassifierRun random = Run("random", 8), hosts = Run("hosts", 8);
         Assert.InRange(hosts.Loss, 0, 1.01 * random.Loss);
-        Assert.InRange(hosts.BytesPerWorker, 1, random.BytesPerWorker / 5);
+        Assert.InRange(hosts.BytesSent, 1, random.BytesSent / 5);
     }
 
     [Theory]
@@ -24,7 +24,7 @@ public class HostTopologyTests
 
     /// <summary>With <c>members</c>, each worker knows only itself at first.</summary>
     [Fact]
-    public void Workers_that_come_at_run_time_are_neighbours_if_their_hosts_are_the_same()
+    public void Workers_that_join_later_are_neighbors_if_their_hosts_are_the_same()
     {
         WorkerAddress self = new("self", "a", 1);
         var peers = new PeerTable(new PeerList([self]), Envelope.IdOf("self"), new Random(1));
@@ -41,19 +41,15 @@ public class HostTopologyTests
         string? Draw() => peers.Draw(new HostRule(), TimeSpan.Zero, ++exchange, 1, out _) is { } peer ? peers.Find(peer.Id)!.Name : null;
     }
 
-    private static RoundFigures Run(string topology, int perHost)
+    private static ClassifierRun Run(string topology, int perHost)
     {
-        int nodes = 8 * Math.Min(perHost, 8);
-        var settings = new SimulationSettings
+        int workers = 8 * Math.Min(perHost, 8);
+        TrainingSettings settings = Simulations.Lockstep(new()
         {
-            Options = new(),
-            Problem = new() { Kind = Dpwa.Simulation.Problems.ProblemKind.Logistic },
-            Rounds = 40,
-            Network = new() { WorkersPerHost = perHost },
-        };
-        return SimulationPlan
-            .Run(SimulationPlan.Of(nodes, ["ad-psgd"], [topology], [], settings))
-            .Single()
-            .Result.Rounds[^1];
+            Method = "ad-psgd",
+            Topology = Enum.Parse<Topology>(topology, ignoreCase: true),
+            Workers = [.. Enumerable.Range(0, workers).Select(i => new WorkerAddress($"w{i + 1}", $"v{i / perHost}", i + 1))],
+        });
+        return ClassifierRun.Train(settings with { Network = new() { WorkersPerHost = perHost } }, workers, steps: 40);
     }
 }

@@ -91,7 +91,7 @@ public sealed class TrainingSimulationTests
     }
 
     [Fact]
-    public void It_stops_at_the_first_evaluation_that_is_good_enough_or_gives_up()
+    public void StepsUntil_stops_at_the_first_success_or_at_the_step_limit()
     {
         Model[] models = Models(2, _ => 0);
         TrainingSimulation simulation = Simulation(new() { Options = Gossip }, models);

@@ -12,7 +12,7 @@ public class VirtualClusterTests
     };
 
     [Fact]
-    public void Who_waited_may_begin_the_next_step_at_once()
+    public void A_worker_can_start_its_next_step_as_soon_as_its_wait_ends()
     {
         VirtualCluster cluster = Cluster();
         var results = new List<UpdateResult>();
@@ -38,7 +38,7 @@ public class VirtualClusterTests
     }
 
     [Fact]
-    public void The_time_outs_of_a_frozen_node_wait_like_everything_of_it()
+    public void Timeouts_do_not_fire_in_a_frozen_worker()
     {
         VirtualCluster cluster = Cluster();
         cluster.Freeze(1, true);
@@ -56,7 +56,7 @@ public class VirtualClusterTests
     }
 
     [Fact]
-    public void Who_has_fetched_and_not_yet_mixed_keeps_nobody_from_publishing()
+    public void A_fetched_model_that_is_not_averaged_yet_does_not_block_publishing()
     {
         VirtualCluster cluster = Cluster();
         cluster.UpdateSend(1, 1);
@@ -76,7 +76,7 @@ public class VirtualClusterTests
     [Theory]
     [InlineData(false)]
     [InlineData(true)]
-    public void A_killed_node_holds_no_lease_of_others(bool frozen)
+    public void A_killed_worker_holds_no_lease_of_others(bool frozen)
     {
         VirtualCluster cluster = Cluster();
         cluster.Faults = _ => new() { Window = 4 };

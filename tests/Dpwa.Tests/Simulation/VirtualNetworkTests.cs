@@ -10,7 +10,7 @@ public class VirtualNetworkTests
     private static readonly DpwaOptions Pair = GossipMethods.Options("dpwa").Workers(2);
 
     [Fact]
-    public void However_latencies_vary_messages_of_a_connection_arrive_in_order()
+    public void Messages_of_a_connection_arrive_in_order_despite_varying_latencies()
     {
         // A message that overtakes another one would be unexpected, and end the connection.
         VirtualCluster cluster = Cluster(new() { Latency = Distribution.LogNormal(0.001, 2) });
@@ -27,7 +27,7 @@ public class VirtualNetworkTests
     [Theory]
     [InlineData(2)]
     [InlineData(10)]
-    public void A_body_takes_its_length_by_the_bandwidth_and_moves_meanwhile(int milliseconds)
+    public void A_transfer_is_limited_by_the_bandwidth_and_does_not_time_out_while_it_progresses(int milliseconds)
     {
         // Ten seconds are four timeouts, so the exchange succeeds only if the node sees progress.
         const int values = 1_000_000;
@@ -41,7 +41,7 @@ public class VirtualNetworkTests
     }
 
     [Fact]
-    public void Who_is_asked_by_many_shares_its_link_among_them()
+    public void Concurrent_downloads_share_the_link_of_the_sender()
     {
         // Only the first node has published, so all others fetch from it. Its link transfers one model per second.
         const int values = 1_000_000;
@@ -90,7 +90,7 @@ public class VirtualNetworkTests
     }
 
     [Fact]
-    public void Rates_are_distributed_as_they_say_and_belong_to_seed_and_node()
+    public void Bandwidths_follow_their_distribution_and_depend_on_the_seed()
     {
         double[] uniform = Rates(Distribution.Uniform(2, 4));
         Assert.True(uniform.Min() >= 2 && uniform.Max() <= 4);
@@ -104,7 +104,7 @@ public class VirtualNetworkTests
     }
 
     [Fact]
-    public void A_rate_is_more_than_0()
+    public void Invalid_bandwidths_and_distributions_are_rejected()
     {
         Assert.Throws<ArgumentOutOfRangeException>(() => VirtualNetwork.Rates(0, 1, seed: 1));
         Assert.Throws<ArgumentOutOfRangeException>(() => Distribution.Uniform(2, 1));
@@ -112,7 +112,7 @@ public class VirtualNetworkTests
     }
 
     [Fact]
-    public void A_partition_is_told_by_time_outs_and_is_over_in_the_end()
+    public void A_partition_causes_timeouts_until_it_ends()
     {
         VirtualCluster cluster = Cluster(new() { Partitions = [new(0, 0, TimeSpan.FromSeconds(5), TimeSpan.FromSeconds(60))] });
         Assert.Equal(UpdateOutcome.Averaged, Step(cluster).Outcome);
@@ -207,7 +207,7 @@ public class VirtualNetworkTests
     }
 
     [Fact]
-    public void What_happens_at_one_instant_happens_by_phases()
+    public void Simultaneous_events_run_in_the_order_of_their_phases()
     {
         VirtualCluster cluster = Cluster(new());
         var order = new List<EventPhase>();
@@ -218,7 +218,7 @@ public class VirtualNetworkTests
     }
 
     [Fact]
-    public void Latencies_are_distributed_as_they_say()
+    public void Latencies_follow_their_distribution()
     {
         foreach ((Distribution latency, double least, double mean) in new[]
         {

@@ -22,7 +22,7 @@ public sealed partial class PageTests(Chromium chromium) : IClassFixture<Chromiu
         // The edges of the graph light up, and exchanges are counted.
         await page.WaitForSelectorAsync("#exchanges[data-lit]:not([data-lit='0'])");
         await Expect(page.Locator("tr[data-worker=w1] td:nth-child(8)"))
-            .ToHaveTextAsync(TakesPictures ? Thousands() : Some(), new() { Timeout = 200_000 });
+            .ToHaveTextAsync(Some(), new() { Timeout = 200_000 });
 
         cluster.Kill("w3");
         // One round per second: the previous one, the one that was in progress, and the one that detects the failure.
@@ -31,7 +31,6 @@ public sealed partial class PageTests(Chromium chromium) : IClassFixture<Chromiu
         ILocator died = page.Locator("#events li[data-kind=silent]", new() { HasText = "w3 stopped responding" });
         await Expect(died.First).ToBeVisibleAsync();
         await Expect(page.Locator("#tiles div").First.Locator("dd").First).ToHaveTextAsync("3 of 4");
-        await Picture(page, "dashboard-light");
 
         cluster.Start("w3");
         await page.WaitForSelectorAsync("tr[data-worker=w3][data-state=running]");
@@ -58,7 +57,6 @@ public sealed partial class PageTests(Chromium chromium) : IClassFixture<Chromiu
         await phone.WaitForSelectorAsync("tr[data-worker=w2][data-state=notAnswering]");
         await wide.WaitForSelectorAsync("tr[data-worker=w2][data-state=notAnswering]");
         Assert.Equal(390, await phone.EvaluateAsync<int>("document.documentElement.scrollWidth"));
-        await Picture(phone, "dashboard-phone", height: 1500);
         await Picture(wide, "dashboard-dark");
 
         using var folder = new TemporaryFolder();
@@ -130,12 +128,10 @@ public sealed partial class PageTests(Chromium chromium) : IClassFixture<Chromiu
     /// </summary>
     private static bool TakesPictures { get; } = Environment.GetEnvironmentVariable("DPWA_PICTURES") is not null;
 
-    private static async Task Picture(IPage page, string name, int? height = null)
+    private static async Task Picture(IPage page, string name)
     {
         if (!TakesPictures)
             return;
-        Clip? part = height is { } px ? new Clip { Width = page.ViewportSize!.Width, Height = px } : null;
-        await page.ScreenshotAsync(
-            new() { Path = Path.Combine(Repository.Root, "docs", "images", $"{name}.png"), FullPage = true, Clip = part });
+        await page.ScreenshotAsync(new() { Path = Path.Combine(Repository.Root, "docs", "images", $"{name}.png"), FullPage = true });
     }
 }

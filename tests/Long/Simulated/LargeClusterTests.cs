@@ -1,6 +1,6 @@
-using Dpwa.Simulation.Runs;
 using Dpwa.Tests;
 using Dpwa.Tests.Simulation;
+using static Dpwa.Tests.Simulation.Simulations;
 
 namespace Dpwa.Long.Tests.Simulated;
 
@@ -12,11 +12,15 @@ public class LargeClusterTests
     [InlineData("dpwa", 0.01)]
     [InlineData("ad-psgd", 0)]
     [InlineData("ad-psgd", 0.01)]
-    public void Values_are_together_after_as_many_rounds_as_published(string method, double failureRate)
+    public void Workers_reach_consensus_in_the_published_number_of_steps(string method, double failureRate)
     {
         DpwaOptions options = GossipMethods.Options(method) with { Rule = method == "dpwa" ? null : new MatchingRule(1) };
-        SimulationSettings settings = Simulations.Of(options, nodes: 512, rounds: 18) with { Repeat = 3 };
-        SimulationResult result = Simulator.Run(settings with { Network = settings.Network with { FailureRate = failureRate } });
-        Assert.InRange(result.RoundsUntil(1e-4)!.Value, 13, 15);
+        double[][] runs = [.. Enumerable.Range(1, 3).Select(seed => Start(seed).Run(18))];
+        double[] variances = [.. runs[0].Select((_, step) => runs.Average(distances => distances[step]) / 512)];
+        Assert.InRange(variances[0], 0.8, 1.2);
+        Assert.InRange(Array.FindIndex(variances, variance => variance < 1e-4), 13, 15);
+
+        RandomWalk Start(int seed) =>
+            new(Lockstep(options, seed) with { Network = new() { FailureRate = failureRate } }, workers: 512, dimension: 1);
     }
 }

@@ -1,6 +1,7 @@
-using Dpwa.Simulation.Runs;
+using System.Numerics.Tensors;
 using Dpwa.Tests;
 using Dpwa.Tests.Simulation;
+using static Dpwa.Tests.Simulation.Simulations;
 
 namespace Dpwa.Long.Tests.Simulated;
 
@@ -16,9 +17,10 @@ public class PairTheoryTests
     [Fact]
     public void One_random_pair_a_round_contracts_by_one_over_N_minus_1()
     {
-        DpwaOptions options = Swap with { Rule = new OnePairRule() };
-        SimulationSettings settings = Simulations.Of(options, N, rounds: 20, dimension: 4) with { Repeat = 100 };
-        Estimate.AgreesWith(1 - 1.0 / (N - 1), Simulations.Factors(settings), sharpness: 0.03);
+        Estimate.AgreesWith(1 - 1.0 / (N - 1), [.. Enumerable.Range(0, 100).SelectMany(Factors)], sharpness: 0.03);
+
+        static IEnumerable<double> Factors(int seed) =>
+            new RandomWalk(Lockstep(Swap with { Rule = new OnePairRule() }, seed), N).Contractions(steps: 20);
     }
 
     [Fact]
@@ -27,25 +29,29 @@ public class PairTheoryTests
         Estimate.AgreesWith((N - 2) / (2.0 * (N - 1)), [.. Enumerable.Range(0, 300).SelectMany(Factors)], sharpness: 0.06);
 
         static IEnumerable<double> Factors(int seed) =>
-            Simulations.Factors(
-                Simulations.Of(Swap with { Rule = new MatchingRule(seed) }, N, rounds: 8, dimension: 4) with { Seed = seed });
+            new RandomWalk(Lockstep(Swap with { Rule = new MatchingRule(seed) }, seed), N).Contractions(steps: 8);
     }
 
     [Fact]
     public void Swaps_conserve_the_mean()
     {
-        SimulationResult result = Simulator.Run(Simulations.Of(Swap with { Rule = new MatchingRule(1) }, N, rounds: 20, dimension: 4));
-        Assert.All(result.Rounds, figures => Assert.True(figures.Loss < 1e-10, $"round {figures.Round}: {figures.Loss}"));
+        var walk = new RandomWalk(Lockstep(Swap with { Rule = new MatchingRule(1) }), N);
+        float[] mean = walk.Mean;
+        for (int step = 0; step < 20; step++)
+        {
+            walk.Run(1);
+            Assert.InRange(TensorPrimitives.Distance(mean, walk.Mean), 0, 1e-5);
+        }
     }
 
     [Fact]
     public void Neighbors_on_a_ring_contract_by_the_predicted_factor_in_the_end()
     {
         // Even steps average the pairs (0, 1), (2, 3) …, odd ones the pairs between them.
-        const int nodes = 12;
-        SimulationResult result = Simulator.Run(Simulations.Of(Swap with { Rule = new NeighborRule() }, nodes, rounds: 40, dimension: 4));
-        double factor = Math.Pow(result.Rounds[36].ConsensusDistance / result.Rounds[26].ConsensusDistance, 0.1);
-        Assert.Equal(Math.Pow(Math.Cos(2 * Math.PI / nodes), 2), factor, 0.005);
+        const int workers = 12;
+        double[] distances = new RandomWalk(Lockstep(Swap with { Rule = new NeighborRule() }), workers).Run(36);
+        double factor = Math.Pow(distances[36] / distances[26], 0.1);
+        Assert.Equal(Math.Pow(Math.Cos(2 * Math.PI / workers), 2), factor, 0.005);
     }
 
     [Theory]
@@ -57,13 +63,7 @@ public class PairTheoryTests
         const double predicted = 2.0 * (N - 1) * (N - 1) / N;
         const double rate = 0.5;
         DpwaOptions options = Swap with { Rule = new MatchingRule(1) };
-        SimulationSettings settings = Simulations.Of(options, N, rounds: 150) with
-        {
-            StepsBeforeSend = stepsBeforeSend,
-            Problem = Simulations.Noise(dimension: 8, rate),
-            Repeat = 20,
-        };
-        Estimate.AgreesWith(rate * rate * predicted, Simulations.Steady(settings, from: 30), sharpness: 0.06);
+        Estimate.AgreesWith(rate * rate * predicted, RandomWalk.SteadyDistances(options, N, rate, stepsBeforeSend), sharpness: 0.06);
     }
 
     /// <summary>Exchanges with the next and the previous worker on a ring, in turn. One worker of each pair asks.</summary>

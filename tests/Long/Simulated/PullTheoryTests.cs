@@ -1,6 +1,7 @@
-using Dpwa.Simulation.Runs;
+using System.Numerics.Tensors;
 using Dpwa.Tests;
 using Dpwa.Tests.Simulation;
+using static Dpwa.Tests.Simulation.Simulations;
 
 namespace Dpwa.Long.Tests.Simulated;
 
@@ -18,15 +19,23 @@ public class PullTheoryTests
     [Fact]
     public void Everyone_pulling_at_once_contracts_by_the_predicted_factor()
     {
-        SimulationSettings settings = Simulations.Of(Simulations.Pull, N, rounds: 8, dimension: 4) with { Repeat = 150 };
-        Estimate.AgreesWith(Contraction, Simulations.Factors(settings), sharpness: 0.06);
+        Estimate.AgreesWith(Contraction, [.. Enumerable.Range(0, 150).SelectMany(Factors)], sharpness: 0.06);
+
+        static IEnumerable<double> Factors(int seed) => new RandomWalk(Lockstep(Pull, seed), N).Contractions(steps: 8);
     }
 
     [Fact]
     public void Pulling_does_not_conserve_the_mean()
     {
-        SimulationResult result = Simulator.Run(Simulations.Of(Simulations.Pull, N, rounds: 10, dimension: 4) with { Repeat = 10 });
-        Assert.True(result.Rounds[^1].Loss > 1e-3, $"the mean moved by {result.Rounds[^1].Loss}");
+        Assert.InRange(Enumerable.Range(0, 10).Average(Drift), 0.1, double.MaxValue);
+
+        static double Drift(int seed)
+        {
+            var walk = new RandomWalk(Lockstep(Pull, seed), N);
+            float[] mean = walk.Mean;
+            walk.Run(10);
+            return TensorPrimitives.Distance(mean, walk.Mean);
+        }
     }
 
     [Theory]
@@ -37,13 +46,7 @@ public class PullTheoryTests
         // In the steady state, V = Contraction·V + kept·(N − 1)·η²σ². A step before UpdateSend is contracted like
         // everything else. Of a step during the fetch, half is kept.
         const double rate = 0.5;
-        SimulationSettings settings = Simulations.Of(Simulations.Pull, N, rounds: 150) with
-        {
-            StepsBeforeSend = stepsBeforeSend,
-            Problem = Simulations.Noise(dimension: 8, rate),
-            Repeat = 20,
-        };
         double predicted = keptOfStep * (N - 1) * rate * rate / (1 - Contraction);
-        Estimate.AgreesWith(predicted, Simulations.Steady(settings, from: 30), sharpness: 0.06);
+        Estimate.AgreesWith(predicted, RandomWalk.SteadyDistances(Pull, N, rate, stepsBeforeSend), sharpness: 0.06);
     }
 }
