@@ -98,7 +98,7 @@ grep '"epoch":2' second.log && ! grep '"epoch":1' second.log || fail "the second
 cd ..
 
 echo "== Encryption: Windows 10 lacks TLS 1.3"
-run key.log "$dpwa" cert --cluster-key cluster.key
+openssl rand -hex 32 > cluster.key
 echo 'cluster_key: { file: cluster.key }' >> dpwa.yaml
 if timeout 300 "$wine" "$dpwa" status > tls.log 2>&1 < /dev/null; then fail "dpwa status with cluster_key" tls.log; fi
 grep 'requires TLS 1.3, which .NET supports only on' tls.log || fail "the message about TLS" tls.log

@@ -3,6 +3,7 @@
     python3 python/tests/wheel_only.py FOLDER       the folder of `pip install --target FOLDER`
 """
 import json
+import secrets
 import shutil
 import signal
 import socket
@@ -80,7 +81,8 @@ class WheelOnly(unittest.TestCase):
         with socket.create_server(("127.0.0.1", 0)) as first, socket.create_server(("127.0.0.1", 0)) as second:
             nodes = [{"name": f"w{i + 1}", "host": "127.0.0.1", "port": s.getsockname()[1]} for i, s in enumerate((first, second))]
         (self.folder / "dpwa.yaml").write_text(json.dumps({"nodes": nodes, "cluster_key": {"file": "cluster.key"}}))
-        self.assertIn("clusterKey", self.dpwa("cert --cluster-key cluster.key"))
+        (self.folder / "cluster.key").touch(0o600)
+        (self.folder / "cluster.key").write_text(secrets.token_hex(32))
 
     def wait_for_exchanges(self):
         until(lambda: all(node["exchanges"] for node in self.dpwa("status", code=None)["workers"]))

@@ -24,7 +24,6 @@ internal static class DpwaCommandLine
         new DashboardCommand(),
         new InitCommand(),
         new CheckCommand(),
-        new CertCommand(),
     };
 
     private sealed class HelpWithExamples : SynchronousCommandLineAction

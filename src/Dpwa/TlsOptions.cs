@@ -11,7 +11,7 @@ namespace Dpwa;
 /// <param name="Key">The path of the worker's private key, a PEM file that only its owner can access.</param>
 public sealed record TlsOptions(string Authority, string Certificate, string Key)
 {
-    /// <summary>Returns options for the files that <c>dpwa cert</c> has written to a folder.</summary>
+    /// <summary>Returns options for a folder with <c>authority.pem</c>, and <c>NAME.pem</c> and <c>NAME.key</c> for a worker.</summary>
     public static TlsOptions Folder(string path) =>
         new(Path.Combine(path, "authority.pem"), Path.Combine(path, "{name}.pem"), Path.Combine(path, "{name}.key"));
 }

@@ -59,7 +59,7 @@ image() {
 }
 
 folder slurm
-dpwa cert --cluster-key cluster.key > /dev/null
+(umask 077; openssl rand -hex 32 > cluster.key)
 "$slurm" start
 
 {

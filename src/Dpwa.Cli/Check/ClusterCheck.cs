@@ -141,7 +141,7 @@ internal sealed class ClusterCheck(
             (_, FailureKind.WrongWorker) => "The workers' configurations disagree on names or addresses. Use the same file for all "
                 + $"workers, and check which worker was started at {address}.",
             (_, FailureKind.NotAuthenticated) => $"This machine and the worker at {address} need matching certificates "
-                + "or the same cluster key. Create them with 'dpwa cert'.",
+                + "or the same cluster key. See docs/encryption.md.",
             // A worker closes connections that use another protocol version, and those beyond its maximum.
             (_, FailureKind.Closed) => $"Either another program is listening at {address}, or the worker runs a different version of Dpwa "
                 + "or has reached its connection limit.",

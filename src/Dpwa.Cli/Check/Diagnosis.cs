@@ -88,8 +88,8 @@ internal static class Diagnosis
             return
             [
                 Warning(name, FindingKind.Identity,
-                    $"This worker's certificate or its CA certificate expires on {identity.ValidUntil:yyyy-MM-dd}. Renew it with "
-                    + "'dpwa cert FOLDER --renew', copy the new files to the worker's machine, and restart the worker."),
+                    $"This worker's certificate or its CA certificate expires on {identity.ValidUntil:yyyy-MM-dd}. Renew it, "
+                    + "copy the new files to the worker's machine, and restart the worker."),
             ];
         }
         catch (DpwaConfigurationException e)

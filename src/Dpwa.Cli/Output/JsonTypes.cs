@@ -2,7 +2,6 @@ using System.Text.Json;
 using System.Text.Json.Nodes;
 using System.Text.Json.Serialization;
 using Dpwa.Cli.Check;
-using Dpwa.Cli.Commands;
 using Dpwa.Cli.Dashboard;
 using Dpwa.Cli.Join;
 using Dpwa.Cli.Run;
@@ -19,7 +18,6 @@ namespace Dpwa.Cli.Output;
     GenerationMode = JsonSourceGenerationMode.Metadata,
     NumberHandling = JsonNumberHandling.AllowNamedFloatingPointLiterals,
     Converters = [typeof(EnumWords)])]
-[JsonSerializable(typeof(CertificateReport))]
 [JsonSerializable(typeof(ClusterPoint))]
 [JsonSerializable(typeof(IReadOnlyList<ClusterDecision>), TypeInfoPropertyName = "Decisions")]
 [JsonSerializable(typeof(IReadOnlyList<ClusterEvent>), TypeInfoPropertyName = "Events")]

@@ -37,7 +37,7 @@ internal sealed record ConfigurationTemplate(int Workers, string Host, int First
             workers:
             {{string.Concat(workers)}}
             # Without encryption, anyone who can reach a worker's port can read the model and join the run.
-            # On a shared network, create a key with 'dpwa cert --cluster-key cluster.key' and uncomment:
+            # On a shared network, create a key with '(umask 077; openssl rand -hex 32 > cluster.key)' and uncomment:
             # cluster_key: {file: cluster.key}
 
             # The gossip method. With auto, workers average whole models (ad-psgd) while that takes less than a

@@ -86,7 +86,7 @@ internal static class Settings
             "Encrypts all connections, using one secret key that all workers share.")
         { IsSecret = true, Default = "none", More = "encryption.md" },
         new MapSetting<DpwaOptions, TlsOptions>(
-            "tls", "a folder created by 'dpwa cert', or {authority: PATH, certificate: PATH, key: PATH}",
+            "tls", "a folder of certificates, or {authority: PATH, certificate: PATH, key: PATH}",
             new(
                 TlsFile("authority", o => o.Authority, (o, v) => o with { Authority = v }),
                 TlsFile("certificate", o => o.Certificate, (o, v) => o with { Certificate = v }),

@@ -2,6 +2,7 @@ using System.Net;
 using System.Net.Sockets;
 using System.Text.Json;
 using Dpwa.Cli.Run.Machine;
+using Dpwa.Cli.Tests.Docs;
 using Dpwa.Cli.Tests.Support;
 using Dpwa.Cluster.Rendezvous;
 using Dpwa.Transport.Rpc;
@@ -85,7 +86,7 @@ public sealed class CheckTests : CommandTest
     [InlineData("cluster_key: {file: cluster.key}\n")]
     public async Task A_program_that_does_not_answer_is_asked_once(string encryption)
     {
-        await DpwaAsync("cert", "--cluster-key", "cluster.key");
+        if (encryption.Length > 0) await EncryptionGuide.CreateKeysAsync(Folder.Location);
         using var silent = new TcpListener(IPAddress.Loopback, 0);
         silent.Start();
         Folder.Write("dpwa.yaml", $"{encryption}workers:\n  - {{name: silent, {At(silent.LocalEndpoint)}}}\n");

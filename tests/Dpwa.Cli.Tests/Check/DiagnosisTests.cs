@@ -1,5 +1,5 @@
 using Dpwa.Cli.Check;
-using Dpwa.Cli.Commands;
+using Dpwa.Cli.Tests.Docs;
 using Dpwa.Cli.Tests.Support;
 using Dpwa.Cli.Tests.Watch;
 using Dpwa.Cli.Watch;
@@ -190,26 +190,27 @@ public sealed class DiagnosisTests
     }
 
     [Fact]
-    public void A_certificate_that_expires_soon_or_is_missing_is_reported()
+    public async Task A_certificate_that_expires_soon_or_is_missing_is_reported()
     {
         using var folder = new TemporaryFolder();
+        await EncryptionGuide.CreateKeysAsync(folder.Location);
+        File.Delete(folder["certs/w2.pem"]);
         var time = new FakeTimeProvider(DateTimeOffset.UtcNow);
-        new CertificateFolder(folder.Location, time).Fill(["w1"], days: 30, renew: false);
         var options = new DpwaOptions
         {
             Workers = [.. _reports.Values.Select(report => report.Endpoint)],
-            Tls = new(folder["authority.pem"], folder["{name}.pem"], folder["{name}.key"]),
+            Tls = TlsOptions.Folder(folder["certs"]),
             TimeProvider = time,
         };
         foreach (string name in (string[])["w1", "w2", "w3"])
             _reports[name] = _reports[name] with { IsLocal = true, Greeting = name == "w3" ? _reports[name].Greeting : null };
 
         Assert.Equal(["w2", "w3"], Diagnosis.Examine(options, [.. _reports.Values], null).Select(finding => finding.Worker));
-        time.Advance(TimeSpan.FromDays(20));
+        time.Advance(TimeSpan.FromDays(355));
         IReadOnlyList<Finding> found = Diagnosis.Examine(options, [.. _reports.Values], null);
 
         Assert.Equal([("w1", false), ("w2", true), ("w3", false)], found.Select(finding => (finding.Worker, finding.IsProblem)));
-        Assert.Contains("'dpwa cert FOLDER --renew'", found[0].Text);
+        Assert.Contains("Renew it", found[0].Text);
         Assert.Matches("^This worker cannot authenticate: .*w2.pem", found[1].Text);
         Assert.StartsWith("This worker will fail to authenticate after a restart: ", found[2].Text);
     }

@@ -35,7 +35,7 @@ public class SentenceTests
         [FailureKind.Busy] = (Refusal(RefusalReason.Busy), "is busy", "is busy with another exchange"),
         [FailureKind.Leaving] = (Refusal(RefusalReason.Leaving), "is shutting down", "restart it"),
         [FailureKind.NotAuthenticated] = (
-            Refusal(RefusalReason.NotAuthenticated, IdentityFault.Expired), "has expired", "'dpwa cert --renew'"),
+            Refusal(RefusalReason.NotAuthenticated, IdentityFault.Expired), "has expired", "Renew it"),
     };
 
     /// <summary>

@@ -1,4 +1,5 @@
-using Dpwa.Cli.Commands;
+using System.Security.Cryptography;
+using System.Security.Cryptography.X509Certificates;
 using Dpwa.Tests.Support;
 using Dpwa.Transport.Security;
 
@@ -12,9 +13,9 @@ public sealed class CertificateFileTests : IDisposable
     private static readonly DateTimeOffset Now = DateTimeOffset.UtcNow;
 
     private readonly Folder _folder = new();
-    private readonly ClusterAuthority _authority = ClusterAuthority.Create(Now.AddDays(-1), Now.AddDays(100));
+    private readonly X509Certificate2 _authority = NewAuthority();
 
-    public CertificateFileTests() => Write("authority", _authority.Export());
+    public CertificateFileTests() => _folder.Write("authority.pem", _authority.ExportCertificatePem());
 
     public void Dispose()
     {
@@ -29,22 +30,15 @@ public sealed class CertificateFileTests : IDisposable
     public void The_authority_can_issue_a_certificate_for_any_name(string name)
     {
         name = name == "256" ? new string('x', 200) : name;
-        Write(name.Length > 100 ? "long" : "name", _authority.Issue(name, Now, Now.AddDays(1)));
+        Write(name.Length > 100 ? "long" : "name", Issue(_authority, name, Now, Now.AddDays(1)));
         Assert.Equal(name, Load(name, name.Length > 100 ? "long" : "name").Name);
-    }
-
-    [Fact]
-    public void No_certificate_is_valid_for_longer_than_its_authority()
-    {
-        IssuedCertificate issued = _authority.Issue("w1", Now.AddDays(-500), Now.AddDays(500));
-        Assert.Equal(_authority.Until, issued.Until);
     }
 
     [Fact]
     public void A_key_that_others_can_read_is_not_used()
     {
         Assert.SkipWhen(OperatingSystem.IsWindows(), "Windows has no such modes.");
-        Write("w1", _authority.Issue("w1", Now, Now.AddDays(1)));
+        Write("w1", Issue(_authority, "w1", Now, Now.AddDays(1)));
         if (!OperatingSystem.IsWindows())
             File.SetUnixFileMode(_folder.Of("w1.key"), UnixFileMode.UserRead | UnixFileMode.GroupRead);
         Assert.Contains(
@@ -55,23 +49,21 @@ public sealed class CertificateFileTests : IDisposable
     [InlineData("another key", "w1.key: this is not a valid PEM file")]
     [InlineData("another worker", "w1.pem: this is the certificate of 'w2', but this worker is 'w1'")]
     [InlineData("another authority", "w1.pem: this certificate was not signed by the authority")]
-    [InlineData("expired", "renew it with 'dpwa cert --renew'")]
+    [InlineData("expired", "renew it")]
     [InlineData("not yet valid", "check the clock of this machine")]
     public void A_certificate_that_does_not_fit_is_rejected_at_the_start(string fault, string what)
     {
-        using var other = ClusterAuthority.Create(Now.AddDays(-100), Now.AddDays(100));
-        if (fault is "expired" or "not yet valid")
-            Write("authority", other.Export());
+        using X509Certificate2 other = NewAuthority();
         Write("w1", fault switch
         {
-            "another worker" => _authority.Issue("w2", Now, Now.AddDays(1)),
-            "another authority" => other.Issue("w1", Now, Now.AddDays(1)),
-            "expired" => other.Issue("w1", Now.AddDays(-20), Now.AddDays(-10)),
-            "not yet valid" => other.Issue("w1", Now.AddDays(10), Now.AddDays(20)),
-            _ => _authority.Issue("w1", Now, Now.AddDays(1)),
+            "another worker" => Issue(_authority, "w2", Now, Now.AddDays(1)),
+            "another authority" => Issue(other, "w1", Now, Now.AddDays(1)),
+            "expired" => Issue(_authority, "w1", Now.AddDays(-20), Now.AddDays(-10)),
+            "not yet valid" => Issue(_authority, "w1", Now.AddDays(10), Now.AddDays(20)),
+            _ => Issue(_authority, "w1", Now, Now.AddDays(1)),
         });
         if (fault == "another key")
-            _folder.Write("w1.key", _authority.Issue("w1", Now, Now.AddDays(1)).ExportKey());
+            _folder.Write("w1.key", Issue(_authority, "w1", Now, Now.AddDays(1)).Key);
         Assert.Contains(what, Wrong("w1"), StringComparison.Ordinal);
     }
 
@@ -79,9 +71,9 @@ public sealed class CertificateFileTests : IDisposable
     public void A_certificate_that_is_missing_or_invalid_is_named()
     {
         Assert.Contains("w1.pem: the file does not exist; it should be the certificate of w1", Wrong("w1"), StringComparison.Ordinal);
-        Write("w1", _authority.Issue("w1", Now, Now.AddDays(1)));
+        Write("w1", Issue(_authority, "w1", Now, Now.AddDays(1)));
         _folder.Write("authority.pem", "not PEM");
-        Assert.Contains("authority.pem: this is not a valid PEM file from 'dpwa cert'", Wrong("w1"), StringComparison.Ordinal);
+        Assert.Contains("authority.pem: this is not a valid PEM file", Wrong("w1"), StringComparison.Ordinal);
     }
 
     [Fact]
@@ -91,9 +83,9 @@ public sealed class CertificateFileTests : IDisposable
             "this machine has no certificate and key for the operator or for a worker",
             Assert.Throws<DpwaConfigurationException>(() => WorkerIdentity.LoadOperator(Options("w1"))).Message,
             StringComparison.Ordinal);
-        Write("w2", _authority.Issue("w2", Now, Now.AddDays(1)));
+        Write("w2", Issue(_authority, "w2", Now, Now.AddDays(1)));
         Assert.Equal("w2", WorkerIdentity.LoadOperator(Options("w1"))!.Name);
-        Write("operator", _authority.Issue("operator", Now, Now.AddDays(1)));
+        Write("operator", Issue(_authority, "operator", Now, Now.AddDays(1)));
         Assert.Equal("operator", WorkerIdentity.LoadOperator(Options("w1"))!.Name);
         Assert.Equal("operator", WorkerIdentity.LoadOperator(Options("w1") with { Tls = null, ClusterKey = Identities.Source })!.Name);
         Assert.Null(WorkerIdentity.LoadOperator(Options("w1") with { Tls = null }));
@@ -103,18 +95,30 @@ public sealed class CertificateFileTests : IDisposable
     [Fact]
     public void No_message_has_a_key()
     {
-        IssuedCertificate issued = _authority.Issue("w1", Now, Now.AddDays(1));
-        string secret = issued.ExportKey().Split('\n')[1][..20];
-        Assert.DoesNotContain(secret, $"{issued}", StringComparison.Ordinal);
-        _folder.Write("w1.pem", issued.ExportKey());
+        Pem issued = Issue(_authority, "w1", Now, Now.AddDays(1));
+        string secret = issued.Key.Split('\n')[1][..20];
+        _folder.Write("w1.pem", issued.Key);
         _folder.Write("w1.key", issued.Certificate);
         Assert.DoesNotContain(secret, Wrong("w1"), StringComparison.Ordinal);
     }
 
-    private void Write(string file, IssuedCertificate issued)
+    private static X509Certificate2 NewAuthority()
+    {
+        using var key = ECDsa.Create(ECCurve.NamedCurves.nistP256);
+        return Certificates.Authority("Test authority", key, Now.AddDays(-100), Now.AddDays(100));
+    }
+
+    private static Pem Issue(X509Certificate2 authority, string name, DateTimeOffset from, DateTimeOffset until)
+    {
+        using var key = ECDsa.Create(ECCurve.NamedCurves.nistP256);
+        using X509Certificate2 certificate = Certificates.Worker(authority, name, key, from, until);
+        return new(certificate.ExportCertificatePem(), key.ExportPkcs8PrivateKeyPem());
+    }
+
+    private void Write(string file, Pem issued)
     {
         _folder.Write($"{file}.pem", issued.Certificate);
-        _folder.Write($"{file}.key", issued.ExportKey());
+        _folder.Write($"{file}.key", issued.Key);
     }
 
     private DpwaOptions Options(string name) => new()
@@ -128,4 +132,6 @@ public sealed class CertificateFileTests : IDisposable
         WorkerIdentity.Load(Options(name) with { Tls = new("authority.pem", $"{file}.pem", $"{file}.key") }, name)!;
 
     private string Wrong(string name) => Assert.Throws<DpwaConfigurationException>(() => new DpwaConnection(name, Options(name))).Message;
+
+    private sealed record Pem(string Certificate, string Key);
 }

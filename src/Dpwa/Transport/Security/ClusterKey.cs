@@ -15,6 +15,7 @@ internal sealed class ClusterKey
     private const int MinBytes = 16;
     private const int MinDifferent = 8;
     private const int MaxAttempts = 256;
+    private const string Remedy = "create one with 'openssl rand -hex 32'";
 
     // Anyone with the key can issue certificates, so an expiry date would only lock out machines with a wrong clock.
     private static readonly DateTimeOffset Always = DateTimeOffset.UnixEpoch;
@@ -54,17 +55,13 @@ internal sealed class ClusterKey
     public static ClusterKey Parse(string? path, string text, string called = "the cluster key")
     {
         byte[] secret = Decode(text.Trim())
-            ?? throw SecretFile.Wrong(path, $"{called} is neither hexadecimal nor base64; create one with 'dpwa cert --cluster-key FILE'");
+            ?? throw SecretFile.Wrong(path, $"{called} is neither hexadecimal nor base64; {Remedy}");
         if (secret.Length < MinBytes)
-            throw SecretFile.Wrong(
-                path,
-                $"{called} has {secret.Length * 8} bits, but needs at least {MinBytes * 8} random bits; create a key with 'dpwa cert "
-                    + "--cluster-key FILE'");
+            throw SecretFile.Wrong(path, $"{called} has {secret.Length * 8} bits, but needs at least {MinBytes * 8} random bits; {Remedy}");
 
         // Fewer than 1 in 10^11 random keys of 16 bytes have fewer than 8 different bytes.
         if (secret.Distinct().Count() < MinDifferent)
-            throw SecretFile.Wrong(
-                path, $"{called} is not random, because its bytes repeat; create one with 'dpwa cert --cluster-key FILE'");
+            throw SecretFile.Wrong(path, $"{called} is not random, because its bytes repeat; {Remedy}");
         return new(secret);
     }
 

@@ -22,7 +22,7 @@ internal static class IdentityFailures
                 IdentityFault.NoCertificate => $"{remote} sent no certificate. {SameForAll}",
                 IdentityFault.OtherAuthority => $"{remote} has a certificate from a different authority. {SameForAll}",
                 IdentityFault.Expired =>
-                    $"{remote} has an expired certificate ({detail}). Renew it with 'dpwa cert --renew'. If it should still be valid, "
+                    $"{remote} has an expired certificate ({detail}). Renew it. If it should still be valid, "
                         + "check the clocks of both machines",
                 IdentityFault.NotYetValid =>
                     $"{remote} has a certificate that is not valid yet ({detail}). Check the clocks of both machines",
@@ -30,7 +30,7 @@ internal static class IdentityFailures
                     $"{remote} has the certificate of '{UntrustedText.Printable(detail)}'. A different worker is listening at that "
                         + "address, or it was given the wrong certificate files",
                 IdentityFault.OtherUse =>
-                    $"{remote} has a certificate that is not a worker certificate ({detail}). Create one with 'dpwa cert'",
+                    $"{remote} has a certificate that is not a worker certificate ({detail}). See docs/encryption.md",
                 IdentityFault.OtherSender =>
                     $"{remote} has the certificate of '{UntrustedText.Printable(detail)}' but sent a message under a different name",
                 IdentityFault.NotEncrypted => $"{remote} does not use encryption, but this worker requires it. {SameForAll}",
@@ -48,7 +48,7 @@ internal static class IdentityFailures
                 IdentityFault.OtherAuthority =>
                     $"{remote} rejected the local certificate because it is from a different authority. {SameForAll}",
                 IdentityFault.Expired =>
-                    $"{remote} rejected the local certificate because it has expired. Renew it with 'dpwa cert --renew'. If it should "
+                    $"{remote} rejected the local certificate because it has expired. Renew it. If it should "
                         + "still be valid, check the clocks of both machines",
                 IdentityFault.NotYetValid =>
                     $"{remote} rejected the local certificate because it is not valid yet. Check the clocks of both machines",
@@ -56,7 +56,7 @@ internal static class IdentityFailures
                     $"{remote} rejected the local certificate because it expected a different worker. Compare the addresses in the "
                         + "configurations",
                 IdentityFault.OtherUse =>
-                    $"{remote} rejected the local certificate because it is not a worker certificate. Create one with 'dpwa cert'",
+                    $"{remote} rejected the local certificate because it is not a worker certificate. See docs/encryption.md",
                 IdentityFault.OtherSender =>
                     $"{remote} rejected the connection because the sender of a message did not match the certificate",
                 IdentityFault.NotEncrypted =>

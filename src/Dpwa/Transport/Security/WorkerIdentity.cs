@@ -78,8 +78,8 @@ internal sealed class WorkerIdentity
         string looked = Path(options, tls.Key, WorkerAddress.Operator);
         throw SecretFile.Wrong(
             options.Source,
-            $"tls: this machine has no certificate and key for the operator or for a worker (looked for {looked} first); copy them from "
-                + "the folder that 'dpwa cert' created");
+            $"tls: this machine has no certificate and key for the operator or for a worker (looked for {looked} first); copy them to "
+                + "this machine");
     }
 
     /// <summary>Returns the name.</summary>
@@ -134,8 +134,8 @@ internal sealed class WorkerIdentity
             && chain.ChainStatus.All(s => s.Status == X509ChainStatusFlags.NotTimeValid)
                 ? $"this certificate is valid from {Certificates.From(certificate):u} to {Certificates.Until(certificate):u}, its "
                     + $"authority until {Certificates.Until(authority):u}, and it is {now:u} now: "
-                    + $"{(isLate ? "renew it with 'dpwa cert --renew'" : "check the clock of this machine")}"
-                : $"this certificate was not signed by the authority {authorityPath}; use files from the same 'dpwa cert' folder");
+                    + $"{(isLate ? "renew it" : "check the clock of this machine")}"
+                : $"this certificate was not signed by the authority {authorityPath}; all workers need certificates from the same one");
     }
 
     private static string UntrustedName(string name) => string.Concat(name.Take(255).Select(c => char.IsControl(c) ? ' ' : c));
@@ -148,7 +148,7 @@ internal sealed class WorkerIdentity
         }
         catch (Exception e) when (e is CryptographicException or ArgumentException)
         {
-            throw SecretFile.Wrong(path, $"this is not a valid PEM file from 'dpwa cert': {e.Message}");
+            throw SecretFile.Wrong(path, $"this is not a valid PEM file: {e.Message}");
         }
     }
 
