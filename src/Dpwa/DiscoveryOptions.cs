@@ -2,7 +2,7 @@ namespace Dpwa;
 
 /// <summary>
 /// Specifies how workers discover each other at run time (<c>discovery</c> in the configuration file). Set exactly one of
-/// <see cref="Folder"/>, <see cref="Dns"/>, <see cref="Command"/> and <see cref="Gossip"/>.
+/// <see cref="Folder"/>, <see cref="Dns"/> and <see cref="Gossip"/>.
 /// </summary>
 public sealed record DiscoveryOptions
 {
@@ -16,9 +16,6 @@ public sealed record DiscoveryOptions
 
     /// <summary>The port on which the workers found through <see cref="Dns"/> listen. The default is 23700.</summary>
     public int Port { get; init; } = 23_700;
-
-    /// <summary>A shell command that prints one line <c>NAME HOST PORT</c> for each worker.</summary>
-    public string? Command { get; init; }
 
     /// <summary>
     /// The world size, from 1 to 4096, for workers that learn each other's addresses from their peers. The workers are
@@ -45,7 +42,6 @@ public sealed record DiscoveryOptions
     {
         { Folder: { } folder } => $"the folder {folder}",
         { Dns: { } name } => $"the DNS name {name}",
-        { Gossip: not null } => "gossip",
-        _ => $"the command '{Command}'",
+        _ => "gossip",
     };
 }

@@ -250,12 +250,7 @@ public sealed class WorkerInfo
 
     private static WorkerInfo Discovered(string name, DataShard? shard, DpwaOptions options, string file, LaunchEnvironment here)
     {
-        WorkerAddress own = options.Discovery! switch
-        {
-            { Dns: not null } => here.OwnWorker(options.Discovery!.Port),
-            { Command: { } command } => CommandDiscovery.Find(command, name) ?? here.OwnWorker(name),
-            _ => here.OwnWorker(name),
-        };
+        WorkerAddress own = options.Discovery is { Dns: not null, Port: var port } ? here.OwnWorker(port) : here.OwnWorker(name);
         options =
             options with { Workers = [own, .. options.Workers], Discovery = options.Discovery! with { Workers = shard?.WorldSize ?? 0 } };
         string description = $"This worker is {own.Name} (from {file}). It finds its peers through {options.Discovery}";

@@ -23,19 +23,21 @@ internal static class Starved
         {
             for (int i = 0; i < 10 * threads; i++)
                 ThreadPool.QueueUserWorkItem(static _ => Thread.Sleep(Timeout.Infinite));
-            TimeOut(settings);
+            TimeOut(settings, Path.Combine(folder, "silent"));
             Train(DpwaOptions.Parse($"{settings}\ndiscovery: {{folder: '{folder}'}}\ntimeout_ms: 20000"));
             ended.Set();
         });
         ended.Wait();
     }
 
-    /// <summary>Pulls from a silent peer, whose host name a command prints.</summary>
-    private static void TimeOut(string settings)
+    /// <summary>Pulls from a silent peer, whose host name is in a discovery folder.</summary>
+    private static void TimeOut(string settings, string folder)
     {
         using var silent = new TcpListener(IPAddress.Loopback, 0);
         silent.Start();
-        string members = $"discovery: {{command: 'echo silent localhost {((IPEndPoint)silent.LocalEndpoint).Port}'}}";
+        Directory.CreateDirectory(folder);
+        File.WriteAllText(Path.Combine(folder, $"silent@localhost@{((IPEndPoint)silent.LocalEndpoint).Port}"), "");
+        string members = $"discovery: {{folder: '{folder}'}}";
         using DpwaConnection worker = Join("w1", DpwaOptions.Parse($"{settings}\n{members}\nmethod: dpwa\ntimeout_ms: 100"));
         while (Step(worker, [1]) != UpdateOutcome.TimedOut)
             Thread.Yield();

@@ -12,7 +12,7 @@ internal static class Settings
     public static SettingTable<DpwaOptions> Table { get; } = new(
         new WorkersSetting { Default = "required without `discovery`", More = "#workers" },
         new MapSetting<DpwaOptions, DiscoveryOptions>(
-            "discovery", "{gossip: WORKERS}, {folder: PATH}, {dns: HOST} or {command: COMMAND}",
+            "discovery", "{gossip: WORKERS}, {folder: PATH} or {dns: HOST}",
             new(
                 new NumberSetting<DiscoveryOptions>(
                     "gossip", 1, WorkerNames.MaxWorkers, o => o.Gossip, (o, v) => o with { Gossip = (int)v })
@@ -22,8 +22,8 @@ internal static class Settings
                 new ListSetting<DiscoveryOptions>("seeds", o => o.Seeds, (o, v) => o with { Seeds = v }, HostAndPort.FaultOf),
                 new TextSetting<DiscoveryOptions>("folder", o => o.Folder, (o, v) => o with { Folder = v }, TextRules.NotEmpty),
                 new TextSetting<DiscoveryOptions>("dns", o => o.Dns, (o, v) => o with { Dns = v }, TextRules.Host),
-                new NumberSetting<DiscoveryOptions>("port", 1, 65_535, o => o.Port, (o, v) => o with { Port = (int)v }) { IsWhole = true },
-                new TextSetting<DiscoveryOptions>("command", o => o.Command, (o, v) => o with { Command = v }, TextRules.NotEmpty)),
+                new NumberSetting<DiscoveryOptions>(
+                    "port", 1, 65_535, o => o.Port, (o, v) => o with { Port = (int)v }) { IsWhole = true }),
             new(), o => o.Discovery, (o, v) => o with { Discovery = v },
             "How workers find each other at run time, if you cannot list them in advance.")
         { Default = "none", More = "#discovery" },

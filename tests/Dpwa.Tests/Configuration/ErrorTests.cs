@@ -16,7 +16,7 @@ public sealed class ErrorTests : IDisposable
     [InlineData("workers: []", 1, "duplicate key 'workers'; it is already set at line 1, column 1")]
     [InlineData("nodes: []", 1, "'nodes' and 'workers' (at line 1, column 1) are two names for the same key; keep only 'workers'")]
     [InlineData("discovery: {port: 0}", 19, "discovery.port must be an integer from 1 to 65535, but is '0'")]
-    [InlineData("discovery: {}", 1, "discovery needs exactly one of gossip, folder, dns and command")]
+    [InlineData("discovery: {}", 1, "discovery needs exactly one of gossip, folder and dns")]
     [InlineData("port: {{ .Values.port }}", 8, "a key must be a plain string; put quotes around values that contain brackets")]
     [InlineData("tls: {authority: a, certificate: b}", 6, "tls.key is missing")]
     public void Keys(string line, int column, string message) => Check(line, column, message);

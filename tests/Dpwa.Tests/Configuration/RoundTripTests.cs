@@ -47,9 +47,9 @@ public class RoundTripTests
         TestContext.Current.CancellationToken);
 
     [Fact]
-    public void A_command_of_several_lines_stays_one()
+    public void A_text_with_line_breaks_and_quotes_survives_a_round_trip()
     {
-        DpwaOptions options = new() { Method = "dpwa", Discovery = new() { Command = "for i in 1 2; do\n  echo \"w$i\" '😀' 7\ndone\n" } };
+        DpwaOptions options = new() { Method = "dpwa", Discovery = new() { Folder = "for i in 1 2; do\n  echo \"w$i\" '😀' 7\ndone\n" } };
         Assert.Equal(options.Discovery, DpwaOptions.Parse(Settings.Write(options)).Discovery);
     }
 

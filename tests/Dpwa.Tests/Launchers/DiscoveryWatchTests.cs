@@ -104,23 +104,6 @@ public sealed class DiscoveryWatchTests : IDisposable
     }
 
     [Fact]
-    public async Task A_command_tells_the_workers()
-    {
-        Assert.SkipWhen(OperatingSystem.IsWindows(), "The command is one of a Unix shell.");
-        Assert.Equal(
-            ["w1 at 10.0.0.1:7", "w2 at host:8"],
-            (await new CommandDiscovery("echo w1 10.0.0.1 7; echo w2 host 8").ReadAsync(default)).Select(node => node.ToString()));
-        Assert.Equal("w2 at host:8", CommandDiscovery.Find("echo w1 10.0.0.1 7; echo w2 host 8", "w2")?.ToString());
-        await Fails("echo no list >&2; exit 4", "it exited with code 4: no list");
-        await Fails("exit 3", "it exited with code 3");
-        await Fails("echo w1 a 7; echo w1 b 7", "it printed two lines for the worker 'w1'");
-        await Fails("echo usage: list", "it printed 'usage: list' instead of NAME HOST PORT");
-
-        static async Task Fails(string command, string why) =>
-            Assert.Equal(why, (await Assert.ThrowsAsync<IOException>(() => new CommandDiscovery(command).ReadAsync(default))).Message);
-    }
-
-    [Fact]
     public async Task A_place_that_cannot_be_read_is_reported_once_and_keeps_the_peers()
     {
         var peers = new ConcurrentDictionary<string, string>();
@@ -198,21 +181,20 @@ public sealed class DiscoveryWatchTests : IDisposable
     [Fact]
     public async Task A_worker_that_comes_back_waits_for_the_first_list_of_members()
     {
-        string list = Path.Combine(_directory.FullName, "list");
-        DpwaOptions options = DpwaOptions.Parse($"discovery: {{command: 'cat {list} 2> /dev/null'}}") with { TimeProvider = _time };
+        // A folder in the place of the worker's own file makes its discovery fail.
+        int port = Cli.Run.Machine.FreePorts.FindRange(IPAddress.Loopback, 1, new Random());
+        DirectoryInfo obstacle = _directory.CreateSubdirectory($"back@127.0.0.1@{port}");
+        DpwaOptions options = new() { Discovery = new() { Folder = _directory.FullName }, TimeProvider = _time };
         await using DpwaConnection other = new("other", options with { Workers = [new("other", "127.0.0.1", 0)] });
         float[] trained = [7];
         other.UpdateSend(trained, 1);
         other.UpdateWait(trained, 1);
         var own = new VirtualModel(ParameterLayout.Flat(1));
-        await using DpwaConnection back = new("back", options with { Workers = [new("back", "127.0.0.1", 0)] }, own);
+        await using DpwaConnection back = new("back", options with { Workers = [new("back", "127.0.0.1", port)] }, own);
         var wait = TimeSpan.FromDays(1);
         Assert.Null(back.Worker.Join(wait, limit: TimeSpan.Zero));
 
-        File.WriteAllLines(
-            $"{list}.new",
-            [$"other 127.0.0.1 {((IPEndPoint)other.ListenEndPoint).Port}", $"back 127.0.0.1 {((IPEndPoint)back.ListenEndPoint).Port}"]);
-        File.Move($"{list}.new", list);
+        obstacle.Delete();
         await Later(() => back.Peers.Count == 1 && other.Peers.Count == 1, "both have read the list");
 
         Assert.Equal(("other", 7), (back.Bootstrap(wait).Peer, own.Values()[0]));

@@ -120,8 +120,8 @@ public sealed class WorkerInfoTests : IDisposable
             "10.0.0.7 at 10.0.0.7:4000", Find("", "discovery: {dns: train.default.svc, port: 4000}").Options.Workers[0].ToString());
 
     [Theory]
-    [InlineData("discovery: {}", "discovery needs exactly one of gossip, folder, dns and command")]
-    [InlineData("discovery: {folder: a, dns: b}", "discovery needs exactly one of gossip, folder, dns and command")]
+    [InlineData("discovery: {}", "discovery needs exactly one of gossip, folder and dns")]
+    [InlineData("discovery: {folder: a, dns: b}", "discovery needs exactly one of gossip, folder and dns")]
     [InlineData("discovery: {port: 0}", "discovery.port must be an integer from 1 to 65535, but is '0'")]
     [InlineData("exchange_every: 7", "workers is missing")]
     public void A_wrong_place_to_meet_is_an_error(string yaml, string message) =>

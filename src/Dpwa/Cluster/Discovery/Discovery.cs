@@ -1,5 +1,3 @@
-using System.ComponentModel;
-using System.Diagnostics;
 using System.Globalization;
 using System.Net;
 using Dpwa.Configuration;
@@ -29,8 +27,7 @@ internal interface IDiscovery
     {
         // The program may move to another folder later.
         { Folder: { } folder } => new FolderDiscovery(Path.GetFullPath(folder)),
-        { Dns: { } name } => new DnsDiscovery(name, options.Port),
-        _ => new CommandDiscovery(options.Command!),
+        _ => new DnsDiscovery(options.Dns!, options.Port),
     };
 
     /// <summary>Returns the worker with this name, host and port, or null if one of them is invalid.</summary>
@@ -166,80 +163,4 @@ internal sealed class DnsDiscovery(string host, int port) : IDiscovery
            group address by address.ToString() into same
            select new WorkerAddress(same.Key, same.Key, port),
     ];
-}
-
-/// <summary>A command that prints a line <c>NAME HOST PORT</c> for each worker.</summary>
-internal sealed class CommandDiscovery(string command) : IDiscovery
-{
-    private static readonly TimeSpan CommandTimeout = TimeSpan.FromSeconds(30);
-
-    /// <summary>
-    /// Returns this worker's entry in the command's output, so that it listens on the port that its peers connect to;
-    /// null if it is not listed.
-    /// </summary>
-    public static WorkerAddress? Find(string command, string name)
-    {
-        try
-        {
-            IReadOnlyList<WorkerAddress> workers = new CommandDiscovery(command).Read(default);
-            return workers.FirstOrDefault(worker => worker.Name == name) is { } own
-                ? own with { Listen = OwnAddress.AllAddresses }
-                : null;
-        }
-        catch (Exception e) when (e is IOException or Win32Exception)
-        {
-            // DiscoveryWatch reports the error.
-            return null;
-        }
-    }
-
-    public Task<IReadOnlyList<WorkerAddress>> ReadAsync(CancellationToken ct) => DedicatedThreads.RunAsync(() => Read(ct));
-
-    private IReadOnlyList<WorkerAddress> Read(CancellationToken ct)
-    {
-        bool isWindows = OperatingSystem.IsWindows();
-        var shell = new ProcessStartInfo(isWindows ? "cmd.exe" : "/bin/sh", [isWindows ? "/c" : "-c", command])
-        {
-            UseShellExecute = false,
-            RedirectStandardInput = true,
-            RedirectStandardOutput = true,
-            RedirectStandardError = true,
-        };
-        using Process process = Process.Start(shell)!;
-        process.StandardInput.Close();
-        using var limit = new CancellationTokenSource(CommandTimeout, DedicatedTimers.Instance);
-        using CancellationTokenRegistration giveUp = ct.Register(limit.Cancel);
-        try
-        {
-            Task<string> printed = ReadToEndAsync(process.StandardOutput), errors = ReadToEndAsync(process.StandardError);
-            Task.WaitAll([printed, errors, DedicatedThreads.RunAsync(() => process.WaitForExit(CommandTimeout * 2))], limit.Token);
-            (string output, string problem) = (printed.Result, errors.Result.Trim());
-            if (process.ExitCode != 0)
-                throw new IOException($"it exited with code {process.ExitCode}{(problem.Length == 0 ? "" : $": {problem}")}");
-            WorkerAddress[] workers = [.. output.Split('\n', StringSplitOptions.RemoveEmptyEntries | StringSplitOptions.TrimEntries)
-                .Select(ParseLine)];
-            return workers.CountBy(worker => worker.Name).FirstOrDefault(name => name.Value > 1) is { Key: { } twice }
-                ? throw new IOException($"it printed two lines for the worker {Words.Quote(twice)}")
-                : workers;
-        }
-        catch (OperationCanceledException e) when (!ct.IsCancellationRequested)
-        {
-            throw new IOException($"it did not finish within {CommandTimeout.TotalSeconds:0} s", e);
-        }
-        finally
-        {
-            if (!process.HasExited)
-                process.Kill(entireProcessTree: true);
-        }
-    }
-
-    private static Task<string> ReadToEndAsync(StreamReader pipe) => DedicatedThreads.RunAsync(() =>
-    {
-        using (pipe)
-            return pipe.ReadToEnd();
-    });
-
-    private static WorkerAddress ParseLine(string line) =>
-        IDiscovery.Parse(line.Split((char[]?)null, StringSplitOptions.RemoveEmptyEntries))
-            ?? throw new IOException($"it printed {Words.Quote(line)} instead of NAME HOST PORT");
 }
