@@ -11,7 +11,6 @@
 # Each step takes 50 ms and mostly sleeps, so the result does not depend on the speed of the machine.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-. benchmarks/killing.sh
 steps=1200 every=5 settle=10 factor=1.25 lr=0.05 seed=1 port=26600 out=artifacts/restarts plot=docs/images/kills.svg
 while [ $# -gt 0 ]; do
   case $1 in
@@ -28,6 +27,36 @@ while [ $# -gt 0 ]; do
   esac
   shift 2
 done
+
+dpwa() { dotnet src/Dpwa.Cli/bin/Release/net10.0/Dpwa.Cli.dll "$@"; }
+
+# start RUN COMMAND...: starts the workers. Their logs go to $out/RUN, and the events of `dpwa run` to $out/RUN.events.
+run="" supervisor=""
+start() {
+  run=$1
+  rm -rf "${out:?}/$run"
+  dpwa run --config "$out/dpwa.yaml" --logs "$out/$run" --restart on-failure --json -- "${@:2}" > "$out/$run.events" 2> "$out/$run.errors" &
+  supervisor=$!
+}
+
+# finish: waits until the workers have exited. stop: stops them.
+finish() { wait "$supervisor" || true; run=""; }
+stop() { dpwa stop --logs "$out/$run" > /dev/null; finish; }
+trap '[ -z "$run" ] || stop' EXIT
+
+# process WORKER: prints the ID of the worker's current process, if it is running.
+process() {
+  local id; id=$(sed -nE "s/.*\"event\":\"started\",\"worker\":\"$1\",\"processId\":([0-9]+).*/\1/p" "$out/$run.events" | tail -1)
+  if [ -n "$id" ] && kill -0 "$id" 2> /dev/null; then echo "$id"; fi
+}
+
+# kill_one: kills a random one of w1 to w8. Workers that wait for their restart are skipped.
+kill_one() {
+  local id="" tries=0
+  until [ -n "$id" ] || [ $((++tries)) -gt 200 ]; do id=$(process "w$((RANDOM % 8 + 1))"); done
+  [ -n "$id" ] && kill -9 "$id"
+}
+
 mkdir -p "$out"
 dotnet build -c Release -v quiet --nologo src/Dpwa.Cli >&2
 dotnet build -c Release -v quiet --nologo examples/Digits >&2

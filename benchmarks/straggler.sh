@@ -3,9 +3,9 @@
 # (examples/Cifar10) with PyTorch's gloo all-reduce, using the same model, batches, optimizer and learning rate. Prints a Markdown
 # table and plots accuracy over time. Fails if Dpwa's speedup is less than --least (4).
 #
-#   bash benchmarks/straggler.sh               3 rounds; 15 minutes
-#   bash benchmarks/straggler.sh --rounds 1    5 minutes
-#   bash benchmarks/straggler.sh --rounds 0    only recreates the table and the plot from the traces in --out
+#   bash benchmarks/straggler.sh --data DIR               3 rounds; 15 minutes
+#   bash benchmarks/straggler.sh --data DIR --rounds 1    5 minutes
+#   bash benchmarks/straggler.sh --data DIR --rounds 0    only recreates the table and the plot from the traces in --out
 #
 # Each step is padded with sleep to 40 ms, or 400 ms on the straggler. LeNet needs only a few milliseconds of one core, so four workers
 # fit on two cores, and the result depends neither on the number of cores nor on the speed of the two libtorch builds.
@@ -15,8 +15,7 @@
 # Requires Debian's python3-torch and python3-numpy, and installs them when run as root.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-. benchmarks/peers/prepare.sh
-data=../shared/data/mnist rounds=3 seconds=60 steps=500 least=4 port=26100 out=artifacts/straggler plot=docs/images/straggler.svg
+data="" rounds=3 seconds=60 steps=500 least=4 port=26100 out=artifacts/straggler plot=docs/images/straggler.svg
 while [ $# -gt 0 ]; do
   case $1 in
     --data) data=$2 ;;                 # a directory with MNIST's four IDX files
@@ -31,8 +30,9 @@ while [ $# -gt 0 ]; do
   esac
   shift 2
 done
-peers_need python3-torch python3-numpy
+[ -d "$data" ] || { echo "Pass --data with a directory that contains MNIST's four IDX files. See benchmarks/README.md." >&2; exit 2; }
 data=$(realpath "$data")
+/usr/bin/python3 -c 'import numpy, torch' 2> /dev/null || bash tests/install.sh python3-torch python3-numpy >&2
 mkdir -p "$out"
 export OMP_NUM_THREADS=1 step_times="40 40 40 400"
 
@@ -49,7 +49,7 @@ race_dpwa() {
 }
 
 race_gloo() {
-  /usr/bin/python3 -B benchmarks/peers/mnist_gloo.py --data "$data" --step-times $step_times --steps "$steps" --lr 0.01 --batch-size 32 --seed "$1" --trace "$2"
+  /usr/bin/python3 -B benchmarks/straggler_gloo.py --data "$data" --step-times $step_times --steps "$steps" --lr 0.01 --batch-size 32 --seed "$1" --trace "$2"
 }
 
 if [ "$rounds" -gt 0 ]; then

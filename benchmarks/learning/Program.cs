@@ -26,8 +26,8 @@ Argument<string[]> chosen = new("tables") { Description = $"The tables: {string.
 chosen.AcceptOnlyFromAmong(names);
 Option<string> directory = new("--directory")
 {
-    Description = "The directory with the data sets: mnist, cifar10-ci and tinyshakespeare",
-    DefaultValueFactory = _ => "../shared/data",
+    Description = "The directory with the data sets: mnist, cifar10-ci and tinyshakespeare (see benchmarks/README.md)",
+    DefaultValueFactory = _ => "data",
 };
 Option<int> seeds = new("--seeds") { Description = "How often each training runs", DefaultValueFactory = _ => 3 };
 Option<int> parallel = new("--parallel")

@@ -10,7 +10,6 @@ namespace Dpwa.TestWorker;
 internal sealed class Tally
 {
     private readonly List<double> _exchanges = [];
-    private readonly SortedSet<string> _peers = [];
     private long _start;
     private double _held;
     private double _worst;
@@ -37,13 +36,11 @@ internal sealed class Tally
         }
 
         _exchanges.Add(_held);
-        _peers.Add(result.Peer!);
     }
 
     /// <summary>
     /// Returns the line for the past second: how many steps averaged and how many did not, the milliseconds in the two
-    /// calls (the median for steps that averaged, and the maximum), the resources of the process, and the peers that it
-    /// averaged with.
+    /// calls (the median for steps that averaged, and the maximum), and the resources of the process.
     /// </summary>
     public string Line(float lowest, float highest)
     {
@@ -53,10 +50,9 @@ internal sealed class Tally
             CultureInfo.InvariantCulture,
             $"at {_second = Second()} from {lowest:R} to {highest:R} averaged {_exchanges.Count} failed {_failed} median_ms {median:0.###} "
                 + $"worst_ms {_worst:0.###} rss_kb {Status("RssAnon:")} heap_kb {GC.GetTotalMemory(false) / 1024} threads "
-                + $"{Status("Threads:")} with {string.Join(',', _peers)}"
+                + $"{Status("Threads:")}"
         );
         _exchanges.Clear();
-        _peers.Clear();
         (_worst, _failed) = (0, 0);
         return line;
     }

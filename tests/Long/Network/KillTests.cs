@@ -7,7 +7,7 @@ namespace Dpwa.Long.Tests.Network;
 /// <summary>
 /// Two workers, of which w2 is killed (kill -9) in the middle of a transfer and restarted, again and again. w1 must
 /// continue to train with whole parameters, must not keep any memory leased to dead processes, and must exchange with
-/// each new process. <c>benchmarks/kills.sh</c> runs more cycles.
+/// each new process. Set <c>DPWA_KILL_CYCLES</c> to run more cycles.
 /// </summary>
 public class KillTests
 {

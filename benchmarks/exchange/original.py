@@ -1,10 +1,7 @@
 """Compares the speed of exchanges with the original dpwa library, using two PyTorch workers, a 45 MB model and the same configuration.
 
-  python3 benchmarks/original.py DIRECTORY [--rounds 3]
-
-DIRECTORY is a clone of https://github.com/loudinthecloud/dpwa. Requires PyTorch, PyYAML and this project's Python package.
+__main__.py calls it with a clone of https://github.com/loudinthecloud/dpwa.
 """
-import argparse
 import logging
 import os
 import socket
@@ -76,7 +73,7 @@ def race(contender, original):
     with tempfile.NamedTemporaryFile("w", suffix=".yaml") as file:
         file.write(CONFIGURATION.format(*ports) + CONTENDERS[contender])
         file.flush()
-        workers = [subprocess.Popen([sys.executable, __file__, "--worker", name, file.name], env=environment, text=True,
+        workers = [subprocess.Popen([sys.executable, __file__, name, file.name], env=environment, text=True,
                                     stdin=subprocess.PIPE, stdout=subprocess.PIPE) for name in ("w1", "w2")]
         results = []
         for _ in range(2):
@@ -92,23 +89,19 @@ def race(contender, original):
     return results
 
 
-def main():
-    arguments = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    arguments.add_argument("original", metavar="DIRECTORY")
-    arguments.add_argument("--rounds", type=int, default=3)
-    chosen = arguments.parse_args()
+def compare(directory, repeats):
+    if not os.path.isdir(os.path.join(directory, "dpwa")):
+        sys.exit(f"{directory} has no package dpwa. Pass a clone of https://github.com/loudinthecloud/dpwa.")
     results = {contender: [] for contender in CONTENDERS}
-    for _ in range(chosen.rounds):
+    for _ in range(repeats):
         for contender, rounds in results.items():
-            rounds.append(race(contender, os.path.abspath(chosen.original)))
+            rounds.append(race(contender, os.path.abspath(directory)))
     print("| | exchange without training, ms | its CPU time, ms | time blocked per 200 ms step, ms |\n|---|---|---|---|")
     for contender, rounds in results.items():
         figures = [(without[0], without[2], with_training[1]) for without, with_training in rounds]
-        print(f"| {contender} |", " | ".join(f"{statistics.median(column):.0f} ({min(column):.0f}–{max(column):.0f})" for column in zip(*figures)), "|")
+        cells = (f"{statistics.median(column):.0f} ({min(column):.0f}–{max(column):.0f})" for column in zip(*figures))
+        print(f"| {contender} |", " | ".join(cells), "|")
 
 
 if __name__ == "__main__":
-    if sys.argv[1:2] == ["--worker"]:
-        work(*sys.argv[2:])
-    else:
-        main()
+    work(*sys.argv[1:])

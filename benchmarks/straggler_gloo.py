@@ -1,6 +1,6 @@
 """The work of examples/Cifar10 on MNIST with PyTorch: the same LeNet, batches and optimizer, with the gradients averaged by gloo's all-reduce in every step.
 
-  /usr/bin/python3 benchmarks/peers/mnist_gloo.py --data ../shared/data/mnist --step-times 40 40 40 400 --steps 500 --trace artifacts/straggler/gloo
+  /usr/bin/python3 benchmarks/straggler_gloo.py --data DATA/mnist --step-times 40 40 40 400 --steps 500 --trace artifacts/straggler/gloo
 
 Every worker has the same model after each step, so the first one writes the trace for all, with columns that examples/Cifar10 writes too.
 It keeps a copy of its model now and then, and tests the copies after the training: no worker waits for a test.
