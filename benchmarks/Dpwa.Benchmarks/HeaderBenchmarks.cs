@@ -1,5 +1,6 @@
 using System.IO.Hashing;
 using BenchmarkDotNet.Attributes;
+using Dpwa.Peers;
 using Dpwa.Transport.Wire;
 
 namespace Dpwa.Benchmarks;
@@ -13,8 +14,8 @@ public class HeaderBenchmarks
     private readonly Envelope _header = new()
     {
         Type = MessageType.Snapshot,
-        Sender = Envelope.IdOf("w1"),
-        Receiver = Envelope.IdOf("w2"),
+        Sender = NameHash.Of("w1"),
+        Receiver = NameHash.Of("w2"),
         BodyLength = 45_000_000,
     };
 

@@ -1,5 +1,5 @@
 using BenchmarkDotNet.Attributes;
-using Dpwa.Transport.Peers;
+using Dpwa.Peers;
 using Dpwa.Transport.Wire;
 
 namespace Dpwa.Benchmarks;
@@ -29,9 +29,9 @@ public class PeerDrawBenchmarks
     private static PeerTable Table(int nodes)
     {
         var members = new PeerList(Enumerable.Range(0, nodes).Select(i => new WorkerAddress($"w{i}", "host", 1 + i)));
-        var table = new PeerTable(members, Envelope.IdOf("w0"), new Random(1));
+        var table = new PeerTable(members, NameHash.Of("w0"), new Random(1));
         for (int i = 1; i <= nodes / 2; i++)
-            table.Record(Envelope.IdOf($"w{i}"))!.Failed(TimeSpan.Zero, new(FailureKind.Closed, ""), TimeSpan.Zero, jitter: 0.5);
+            table.Record(NameHash.Of($"w{i}"))!.Failed(TimeSpan.Zero, new(FailureKind.Closed, ""), TimeSpan.Zero, jitter: 0.5);
         return table;
     }
 }

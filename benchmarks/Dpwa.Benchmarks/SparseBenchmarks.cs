@@ -48,7 +48,7 @@ public class SparseBenchmarks
         _messages = [.. _blocks.Select(block => MessageFor(block.Count, random))];
         (_anchor, _changes) = (_model.ToSnapshot(), new(_blocks.Length, long.MaxValue));
         MethodParts parts = _worker.Worker.Parts.Model!.Parts;
-        _block = new(_changes, new(isOn: true, _model.Layout.Tensors.Length), new(parts), parts.Endpoint.Peers, random);
+        _block = new(_changes, new(isOn: true, _model.Layout.Tensors.Length), new(parts), parts.Context.Peers, random);
         _method.Reset(_blocks.Length);
     }
 

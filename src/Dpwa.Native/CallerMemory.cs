@@ -1,5 +1,6 @@
 using Dpwa.Tensors.Selection;
 using Dpwa.Tensors.Staging;
+using Dpwa.Transport;
 
 namespace Dpwa.Native;
 

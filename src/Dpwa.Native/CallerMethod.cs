@@ -1,4 +1,5 @@
 using System.Runtime.InteropServices;
+using Dpwa.Transport;
 
 namespace Dpwa.Native;
 

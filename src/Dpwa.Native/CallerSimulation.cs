@@ -1,6 +1,7 @@
 using Dpwa.Configuration;
 using Dpwa.Simulation;
 using Dpwa.Tensors.Selection;
+using Dpwa.Transport;
 
 namespace Dpwa.Native;
 

@@ -1,3 +1,5 @@
+using Dpwa.Transport;
+
 namespace Dpwa.Native;
 
 /// <summary><c>enum dpwa_event</c></summary>

@@ -114,7 +114,7 @@ internal unsafe struct NativeBatch
     public int Count;
     public long* Positions;
     public long Seed;
-    public int FounderBatch;
+    public int CreatorBatch;
     public int Fresh;
     public int Shard;
     public int Shards;
@@ -123,7 +123,7 @@ internal unsafe struct NativeBatch
 
     public void Set(DrawnBatch batch)
     {
-        (Count, Seed, FounderBatch, Fresh) = (0, batch.Plan.Seed, batch.Plan.Batch, batch.Fresh);
+        (Count, Seed, CreatorBatch, Fresh) = (0, batch.Plan.Seed, batch.Plan.Batch, batch.Fresh);
         (Shard, Shards, ShardLength, FirstUnread) = (batch.Shard, batch.Plan.Shards, batch.ShardLength, batch.FirstUnread);
         foreach ((long first, int count) in batch.Samples)
         {

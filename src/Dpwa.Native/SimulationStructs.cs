@@ -1,5 +1,6 @@
 using Dpwa.Cluster.Launchers;
 using Dpwa.Simulation;
+using Dpwa.Transport;
 
 namespace Dpwa.Native;
 

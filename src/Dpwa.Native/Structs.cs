@@ -1,6 +1,7 @@
 using System.Runtime.CompilerServices;
 using Dpwa.Cluster.Launchers;
 using Dpwa.Tensors.Selection;
+using Dpwa.Transport;
 
 namespace Dpwa.Native;
 

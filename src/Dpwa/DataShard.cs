@@ -1,4 +1,5 @@
 using Dpwa.Configuration;
+using Dpwa.Peers;
 using Dpwa.Transport.Wire;
 
 namespace Dpwa;
@@ -44,5 +45,5 @@ public readonly record struct DataShard
     }
 
     /// <summary>Returns all of the data, in an order that depends on the worker's name.</summary>
-    internal static DataShard OfAll(string name) => new(0, 1) { Order = Envelope.IdOf(name) };
+    internal static DataShard OfAll(string name) => new(0, 1) { Order = NameHash.Of(name) };
 }

@@ -85,6 +85,9 @@ public enum FailureKind
 /// <param name="Text">A sentence that describes the failure.</param>
 internal readonly record struct Failure(FailureKind Kind, string Text)
 {
+    /// <summary>false for <c>default</c>, which stands for success.</summary>
+    public bool Exists => Text is not null;
+
     /// <summary>The authentication failure, if that is the cause.</summary>
     public IdentityFault Identity { get; init; }
 
@@ -109,7 +112,7 @@ internal readonly record struct Failure(FailureKind Kind, string Text)
                 or FailureKind.Leaving;
 
     /// <summary>true if the failure may be transient, so that the transfer should be retried; otherwise, false.</summary>
-    public bool MayPass => (IsAway && Kind != FailureKind.Leaving) || Kind is FailureKind.Busy or FailureKind.Checksum;
+    public bool IsTransient => (IsAway && Kind != FailureKind.Leaving) || Kind is FailureKind.Busy or FailureKind.Checksum;
 
     /// <summary>The remedy; empty if <see cref="Text"/> already names it.</summary>
     public string Advice => Kind switch

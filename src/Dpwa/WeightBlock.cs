@@ -1,9 +1,9 @@
 using System.Numerics.Tensors;
 using Dpwa.Methods.OneWay;
+using Dpwa.Peers;
 using Dpwa.Run.Ending;
 using Dpwa.Run.Replicas;
 using Dpwa.Tensors;
-using Dpwa.Transport.Peers;
 
 namespace Dpwa;
 

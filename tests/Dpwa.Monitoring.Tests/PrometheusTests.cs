@@ -4,6 +4,7 @@ using System.Text.Json;
 using Dpwa.Cli.Dashboard;
 using Dpwa.Cli.Run.Machine;
 using Dpwa.Cli.Watch;
+using Dpwa.Transport;
 
 namespace Dpwa.Monitoring.Tests;
 

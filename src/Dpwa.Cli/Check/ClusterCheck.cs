@@ -5,6 +5,7 @@ using Dpwa.Cli.Run.Machine;
 using Dpwa.Cli.Watch;
 using Dpwa.Hosting;
 using Dpwa.Monitoring;
+using Dpwa.Transport;
 using Dpwa.Transport.Rpc;
 using Dpwa.Transport.Sockets;
 

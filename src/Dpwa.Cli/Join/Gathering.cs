@@ -1,6 +1,7 @@
 using System.Diagnostics;
 using Dpwa.Cluster.Rendezvous;
 using Dpwa.Configuration;
+using Dpwa.Transport;
 
 namespace Dpwa.Cli.Join;
 

@@ -6,6 +6,7 @@ using Dpwa.Cluster.Discovery;
 using Dpwa.Cluster.Rendezvous;
 using Dpwa.Configuration;
 using Dpwa.Hosting;
+using Dpwa.Transport;
 using Dpwa.Transport.Rpc;
 using Dpwa.Transport.Sockets;
 

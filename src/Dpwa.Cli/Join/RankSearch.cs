@@ -3,6 +3,7 @@ using System.Security.Cryptography;
 using Dpwa.Cluster.Launchers;
 using Dpwa.Cluster.Rendezvous;
 using Dpwa.Configuration;
+using Dpwa.Transport;
 
 namespace Dpwa.Cli.Join;
 

@@ -1,5 +1,6 @@
 using System.Net.Sockets;
 using Dpwa.Hosting;
+using Dpwa.Transport;
 using Dpwa.Transport.Rpc;
 
 namespace Dpwa.Cli.Watch;

@@ -1,9 +1,9 @@
 using System.Buffers;
 using Dpwa.Cluster.Rendezvous;
 using Dpwa.Hosting;
+using Dpwa.Peers;
 using Dpwa.Run.Training;
 using Dpwa.Simulation.Network;
-using Dpwa.Transport.Peers;
 using Microsoft.Extensions.Logging;
 
 namespace Dpwa.Simulation.Machines;
@@ -82,7 +82,7 @@ internal sealed class VirtualCluster
     public int Count => _hosts.Length;
 
     /// <summary>The bytes of models that all workers have sent.</summary>
-    public long BytesSent => _bytesBeforeRestarts + _workers.Sum(worker => worker.Worker.Endpoint.PayloadBytesSent);
+    public long BytesSent => _bytesBeforeRestarts + _workers.Sum(worker => worker.Worker.Endpoint.Upload.PayloadBytes);
 
     /// <summary>A hash of all deliveries, in order, and of the current models.</summary>
     public ulong TraceHash
@@ -179,7 +179,7 @@ internal sealed class VirtualCluster
         VirtualWorker old = _workers[index];
         if (!old.Host.IsDown)
             Kill(index);
-        _bytesBeforeRestarts += old.Worker.Endpoint.PayloadBytesSent;
+        _bytesBeforeRestarts += old.Worker.Endpoint.Upload.PayloadBytes;
         _workers[index] = NewWorker(index, model ?? old.Model);
     }
 

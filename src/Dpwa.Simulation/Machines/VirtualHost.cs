@@ -1,6 +1,8 @@
 using System.Net;
 using System.Runtime.CompilerServices;
+using Dpwa.Execution;
 using Dpwa.Simulation.Network;
+using Dpwa.Transport;
 using Dpwa.Transport.Rpc;
 
 namespace Dpwa.Simulation.Machines;
@@ -50,13 +52,13 @@ internal sealed class VirtualHost(VirtualCluster cluster, int index, WorkerAddre
     public ValueTask<IDuplex> ConnectAsync(WorkerAddress peer) => ConnectAsync(peer, cluster.PeerTimeout);
 
     [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
-    public async ValueTask<IDuplex> ConnectAsync(WorkerAddress peer, TimeSpan patience)
+    public async ValueTask<IDuplex> ConnectAsync(WorkerAddress peer, TimeSpan timeout)
     {
         int to = cluster.IndexOf(peer);
         if (cluster.Network.IsSeparated(index, to, cluster.Now) || cluster.IsDropped?.Invoke(index, to) is true)
         {
             // There is no answer, not even a refusal.
-            await cluster.Events.Until(cluster.Now + patience);
+            await cluster.Events.Until(cluster.Now + timeout);
             throw new TransportException(new(FailureKind.ConnectTimedOut, $"{peer} did not accept a connection"));
         }
 

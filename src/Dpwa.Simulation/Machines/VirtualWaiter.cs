@@ -1,3 +1,4 @@
+using Dpwa.Execution;
 using Dpwa.Hosting;
 using Dpwa.Transport.Rpc;
 

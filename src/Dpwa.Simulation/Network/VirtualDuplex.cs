@@ -1,5 +1,6 @@
 using System.Threading.Tasks.Sources;
 using Dpwa.Simulation.Machines;
+using Dpwa.Transport;
 using Dpwa.Transport.Rpc;
 
 namespace Dpwa.Simulation.Network;

@@ -1,5 +1,6 @@
 using Dpwa.Cluster.Membership;
 using Dpwa.Configuration;
+using Dpwa.Execution;
 using Dpwa.Methods;
 using Dpwa.Monitoring;
 using Dpwa.Run.Ending;
@@ -12,7 +13,7 @@ namespace Dpwa.Hosting;
 /// <summary>The training thread's side of the end of a run: it publishes the last model, waits, takes the final one, and reports.</summary>
 internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
 {
-    private readonly RpcEndpoint _endpoint = worker.Endpoint;
+    private readonly WorkerContext _endpoint = worker.Endpoint;
     private readonly Heartbeats _heartbeats = worker.Heartbeats;
     private volatile bool _isActive;
     private bool _hasBegun;

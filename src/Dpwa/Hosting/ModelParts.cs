@@ -18,9 +18,11 @@ internal sealed class ModelParts(MethodParts parts)
     public RunEnd NewEnd(RunWatch watch, EndRequest request)
     {
         var own = new OwnContribution(parts.Replica, Method.Residual);
-        var judge = new ProfileJudge(parts.Endpoint, parts.Replica, parts.Comparison, parts.Decisions);
-        var collector = new MergeCollector(parts.Endpoint, parts.Heartbeats, parts.Replica, parts.Transfer, judge, own);
-        var seals = new SealTransfer(parts.Endpoint, parts.Heartbeats, parts.Replica, parts.Transfer, parts.Comparison, parts.Server);
-        return new(parts.Endpoint, parts.Heartbeats, watch, parts.Replica, Method, own, collector, seals, request);
+        var reachability = new Reachability(parts.Context, parts.Transport, parts.Heartbeats);
+        var judge = new ProfileJudge(parts.Context, parts.Replica, parts.Comparison, parts.Decisions);
+        var collector = new MergeCollector(parts.Context, parts.Transport, parts.Heartbeats, parts.Replica, parts.Transfer, judge, own);
+        var seals = new SealTransfer(
+            parts.Context, parts.Transport, parts.Heartbeats, parts.Replica, parts.Transfer, parts.Comparison, parts.Server, reachability);
+        return new(parts.Context, parts.Heartbeats, watch, parts.Replica, Method, own, collector, seals, reachability, request);
     }
 }

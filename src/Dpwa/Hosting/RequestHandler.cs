@@ -2,8 +2,10 @@ using Dpwa.Cluster.Discovery;
 using Dpwa.Cluster.Membership;
 using Dpwa.Cluster.Rendezvous;
 using Dpwa.Methods;
+using Dpwa.Peers;
 using Dpwa.Run.Replicas;
 using Dpwa.Run.StateTransfer;
+using Dpwa.Transport;
 using Dpwa.Transport.Rpc;
 using Dpwa.Transport.Wire;
 
@@ -13,7 +15,7 @@ namespace Dpwa.Hosting;
 internal sealed class RequestHandler(RpcEndpoint endpoint, Heartbeats heartbeats, ReplicaClock clock, AddressGossip? addresses)
     : IEndpointOwner
 {
-    private static readonly ulong Operator = Envelope.IdOf(WorkerAddress.Operator);
+    private static readonly ulong Operator = NameHash.Of(WorkerAddress.Operator);
 
     private readonly Admission? _admission = addresses is null || endpoint.Options.ClusterKey is null ? null : new(endpoint)
     {
@@ -36,7 +38,7 @@ internal sealed class RequestHandler(RpcEndpoint endpoint, Heartbeats heartbeats
     public void Heard(Link link) => link.Record?.Reached(RunStamp.Of(link).Round, endpoint.Now);
 
     /// <inheritdoc/>
-    public Failure? ExplainRefusal(Link link) => link.Theirs.Reason == RefusalReason.OtherMethod && _model is { } model
+    public Failure? ExplainRefusal(Link link) => link.Message.Envelope.Reason == RefusalReason.OtherMethod && _model is { } model
         ? MethodMismatch.Explain(link, model.Method.Name)
         : heartbeats.Stamp.Explain(RunStamp.Of(link), link.PeerName);
 
@@ -50,7 +52,7 @@ internal sealed class RequestHandler(RpcEndpoint endpoint, Heartbeats heartbeats
         if (RefusalFor(link, model) is { } reason)
             return link.RefuseAsync(reason);
 
-        return link.Theirs.Type switch
+        return link.Message.Type switch
         {
             MessageType.Offer or MessageType.StreamRequest => model!.Method.AnswerAsync(link),
             MessageType.Fetch => model!.Parts.Server.AnswerAsync(link, FetchRequest.Read(link)),
@@ -71,7 +73,7 @@ internal sealed class RequestHandler(RpcEndpoint endpoint, Heartbeats heartbeats
     /// <summary>Returns the reason to refuse the request on a link, or null.</summary>
     private RefusalReason? RefusalFor(Link link, ModelParts? model)
     {
-        (MessageType type, bool isPeer) = (link.Theirs.Type, endpoint.Peers.Find(link.Peer) is not null);
+        (MessageType type, bool isPeer) = (link.Message.Type, endpoint.Peers.Find(link.Peer) is not null);
         if (type is MessageType.Ping or MessageType.GreetingRequest or MessageType.StatusRequest)
             return null;
         if (type == MessageType.RankRequest)

@@ -1,4 +1,6 @@
-using Dpwa.Transport.Peers;
+using Dpwa.Execution;
+using Dpwa.Peers;
+using Dpwa.Transport;
 using Dpwa.Transport.Rpc;
 using Dpwa.Transport.Wire;
 
@@ -27,7 +29,7 @@ internal sealed class StatusForwarding(RpcEndpoint endpoint)
             return;
         }
 
-        (_, byte[]? status) = await endpoint.Client
+        (_, byte[]? status) = await endpoint
             .GetAsync(peer, request with { Subject = 0 }, StatusRequest.MaxBytes(endpoint.Options)).ConfigureAwait(false);
         lock (_subjects)
             _subjects.Remove(peer.Id);
@@ -47,7 +49,7 @@ internal sealed class StatusForwarding(RpcEndpoint endpoint)
         {
             if (endpoint.Options.Discovery?.Gossip is null || endpoint.Peers.Record(request.Subject) is not { } peer)
                 return null;
-            bool isReachable = endpoint.Connections.IsConnected(peer.Id) || peer is { HasAccepted: true, IsUnreachable: false };
+            bool isReachable = endpoint.IsConnected(peer.Id) || peer is { HasAccepted: true, IsUnreachable: false };
             if (!isReachable || _subjects.Count(subject => subject == peer.Id) == MaxWaiting)
                 return null;
             _subjects.Add(peer.Id);

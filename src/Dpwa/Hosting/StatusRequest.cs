@@ -1,3 +1,4 @@
+using Dpwa.Transport;
 using Dpwa.Transport.Rpc;
 using Dpwa.Transport.Wire;
 
@@ -14,10 +15,10 @@ internal readonly record struct StatusRequest(ulong After = 0, bool WithSketch =
     /// <summary>Returns the maximum size of a status in a cluster, in bytes.</summary>
     public static long MaxBytes(DpwaOptions options) => WorkerStatus.MaxBytes(options.Discovery?.Gossip ?? options.Workers.Count);
 
-    public static StatusRequest Read(Link link)
+    public static StatusRequest Read(ICall call)
     {
-        WireReader fields = link.TheirFields;
-        return link.Valid(new StatusRequest(fields.Fixed<ulong>(), fields.Flag(), fields.Fixed<ulong>()), fields);
+        WireReader fields = call.Message.Fields;
+        return call.Valid(new StatusRequest(fields.Fixed<ulong>(), fields.Flag(), fields.Fixed<ulong>()), fields);
     }
 
     public void Write(ref WireWriter writer)

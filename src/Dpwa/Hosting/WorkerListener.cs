@@ -2,6 +2,7 @@ using System.Diagnostics.CodeAnalysis;
 using System.Net;
 using System.Net.Sockets;
 using Dpwa.Monitoring;
+using Dpwa.Transport;
 using Dpwa.Transport.Rpc;
 using Dpwa.Transport.Sockets;
 
@@ -34,7 +35,7 @@ internal static class WorkerListener
             {
                 return Explained(() => network.Listen(self, accepted), network, self, options);
             }
-            catch (DpwaBindException e) when (MayPass(self, e) && time.GetElapsedTime(start) < OwnNameTimeout)
+            catch (DpwaBindException e) when (IsTransient(self, e) && time.GetElapsedTime(start) < OwnNameTimeout)
             {
                 if (isFirst)
                     log.Visible.WaitingForOwnName(e.Message, OwnNameTimeout.TotalSeconds);
@@ -76,7 +77,7 @@ internal static class WorkerListener
     }
 
     /// <summary>Whether the problem may be temporary because it comes from the name server.</summary>
-    public static bool MayPass(WorkerAddress self, DpwaBindException problem) =>
+    public static bool IsTransient(WorkerAddress self, DpwaBindException problem) =>
         !IPAddress.TryParse(self.Listen ?? self.Host, out _)
         && ErrorOf(problem)
             is SocketError.HostNotFound

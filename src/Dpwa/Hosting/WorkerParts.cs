@@ -4,7 +4,9 @@ using Dpwa.Cluster.Rendezvous;
 using Dpwa.Run.Progress;
 using Dpwa.Run.Replicas;
 using Dpwa.Run.Training;
+using Dpwa.Transport;
 using Dpwa.Transport.Rpc;
+using Dpwa.Transport.Streams;
 
 namespace Dpwa.Hosting;
 
@@ -24,7 +26,7 @@ internal sealed class WorkerParts
         Clock = new(endpoint.Incarnation, counter);
         Heartbeats = new(endpoint, start.Shard.Rank, start.RunNumber, start.IsReturning, start.Host);
         Heartbeats.Backdate(start.Uptime);
-        Addresses = endpoint.Options.Discovery?.Gossip is null ? null : new(endpoint);
+        Addresses = endpoint.Options.Discovery?.Gossip is null ? null : new(endpoint, transport: endpoint);
         Watch = new(endpoint, Heartbeats, start.EndedRuns);
         Loop = new(endpoint, Heartbeats, Clock, Watch, start.Shard);
         endpoint.Dialer.Relays = _seeds = endpoint.Options.HasToken ? new Seeds(endpoint, Addresses!, Heartbeats) : null;
@@ -70,8 +72,12 @@ internal sealed class WorkerParts
     public ModelParts Bind(IParameterSet model, ISlotMemory? memory)
     {
         (Endpoint.PayloadBytes, Heartbeats.Fingerprint) = (model.Layout.PayloadLength, model.Layout.Fingerprint);
-        return _handler.Model = new(
-            new(Endpoint, Heartbeats, Clock, model, memory, Start.IsRejoining) { Addresses = Addresses, ExchangeEnded = Waiter.Changed });
+        return _handler.Model = new(new(Endpoint, transport: Endpoint, Heartbeats, Clock, model, memory, Start.IsRejoining)
+        {
+            Addresses = Addresses,
+            ExchangeEnded = Waiter.Changed,
+            CreateStreams = owner => new StreamMesh(Endpoint, owner),
+        });
     }
 
     /// <summary>Shuts down, and ends what is still in progress.</summary>

@@ -1,7 +1,8 @@
 using System.Diagnostics.CodeAnalysis;
 using Dpwa.Cluster.Membership;
 using Dpwa.Cluster.Rendezvous;
-using Dpwa.Transport.Peers;
+using Dpwa.Peers;
+using Dpwa.Transport;
 using Dpwa.Transport.Rpc;
 using Dpwa.Transport.Wire;
 using Microsoft.Extensions.Logging.Abstractions;
@@ -44,7 +45,7 @@ internal sealed class WorkerQuery : IWorkerQuery
         _address = address;
         _self = new RpcEndpoint(
             new(identity, "", 0), options, new([address]), new Random(), incarnation: 0, host, new(NullLogger.Instance));
-        _worker = _self.Peers.Record(Envelope.IdOf(address.Name))!;
+        _worker = _self.Peers.Record(NameHash.Of(address.Name))!;
     }
 
     /// <summary>The name of a peer whose status the worker should fetch; null for its own.</summary>
@@ -53,7 +54,7 @@ internal sealed class WorkerQuery : IWorkerQuery
     /// <inheritdoc/>
     public async Task<WorkerStatus> AskAsync(bool withSketch, CancellationToken ct = default)
     {
-        var request = new StatusRequest(_after, withSketch, Subject is null ? 0 : Envelope.IdOf(Subject));
+        var request = new StatusRequest(_after, withSketch, Subject is null ? 0 : NameHash.Of(Subject));
         byte[] body = await AskAsync(request, static (_, body) => body, StatusRequest.MaxBytes(_self.Options), ct).ConfigureAwait(false);
         if (WorkerStatus.TryDecode(body) is not { } status)
             throw new TransportException(new(FailureKind.Protocol, $"{_address} sent an invalid status"));
@@ -72,7 +73,7 @@ internal sealed class WorkerQuery : IWorkerQuery
     public async Task<WorkerGreeting> GreetAsync(CancellationToken ct = default)
     {
         (ulong sender, Greeting greeting, RunStamp stamp) = await AskAsync(
-            Greeting.Request, static (link, _) => (link.Theirs.Sender, Greeting.Read(link), RunStamp.Of(link)), maxBody: 0, ct)
+            Greeting.Request, static (link, _) => (link.Message.Sender, Greeting.Read(link), RunStamp.Of(link)), maxBody: 0, ct)
             .ConfigureAwait(false);
         return sender == _worker.Id
             ? new(greeting.Name, greeting.Clock, stamp.Round, stamp.Fingerprint)
@@ -85,7 +86,8 @@ internal sealed class WorkerQuery : IWorkerQuery
     public async Task<RankAnswer> AskAsync(RankRequest request, CancellationToken ct = default)
     {
         (RankAnswer? answer, ulong sender) = await AskAsync(
-            request, static (link, _) => (RankAnswer.TryRead(link.TheirFields), link.Theirs.Sender), maxBody: 0, ct).ConfigureAwait(false);
+            request, static (link, _) => (RankAnswer.TryRead(link.Message.Fields), link.Message.Sender), maxBody: 0,
+            ct).ConfigureAwait(false);
         return answer is not null
             ? answer with { IsFromRelay = sender == Relay.Id }
             : throw new TransportException(new(FailureKind.Protocol, $"{_address} sent an invalid answer"));
@@ -106,12 +108,12 @@ internal sealed class WorkerQuery : IWorkerQuery
     }
 
     [SuppressMessage("ApiDesign", "RS0030", Justification = "The simulator does not run this.")]
-    private async Task<T> AskAsync<TRequest, T>(TRequest request, Func<Link, byte[], T> read, long maxBody, CancellationToken ct)
+    private async Task<T> AskAsync<TRequest, T>(TRequest request, Func<ICall, byte[], T> read, long maxBody, CancellationToken ct)
         where TRequest : IMessage
     {
         _self.IsClosing = false;
         using CancellationTokenRegistration hangUp = ct.Register(HangUp);
-        Response<T> response = await _self.Client.AskAsync(_worker, request, read, maxBody).ConfigureAwait(false);
+        Response<T> response = await _self.GetAsync(_worker, request, read, maxBody).ConfigureAwait(false);
 
         // The response arrives on the connection's thread, which the caller must not block.
         await Task.Yield();

@@ -2,7 +2,9 @@ using System.Net;
 using Dpwa.Configuration;
 using Dpwa.Methods;
 using Dpwa.Monitoring;
+using Dpwa.Peers;
 using Dpwa.Run.Replicas;
+using Dpwa.Transport;
 using Dpwa.Transport.Rpc;
 using Dpwa.Transport.SharedMemory;
 using Dpwa.Transport.Sockets;
@@ -133,7 +135,7 @@ internal sealed class WorkerRuntime
             Fingerprint = Parts.Layout?.Fingerprint ?? 0,
             Elements = Parts.Layout?.Elements ?? 0,
             SnapshotBytes = newest?.Length ?? 0,
-            PublishedRound = newest is { IsMutable: true } ? Parts.Clock.Round : (long?)newest?.Round,
+            PublishedRound = newest is { IsAnchor: true } ? Parts.Clock.Round : (long?)newest?.Round,
             DuplicateNames = _endpoint.DuplicateNames(),
             Peers = Peers,
             Decisions = Parts.Model is { } model ? model.Method.Describe(model.Parts.Decisions.Status()) : new(),
@@ -183,5 +185,5 @@ internal sealed class WorkerRuntime
             worker.Name != _self.Name && string.Equals(worker.Host, _self.Host, StringComparison.OrdinalIgnoreCase));
 
     private static int HashSeed(int seed, string name) =>
-        unchecked((int)(Envelope.IdOf(name) ^ ((ulong)(uint)seed * 0x9E3779B97F4A7C15)));
+        unchecked((int)(NameHash.Of(name) ^ ((ulong)(uint)seed * 0x9E3779B97F4A7C15)));
 }

@@ -1,6 +1,6 @@
 using Dpwa.Run.Ending;
 using Dpwa.Run.StateTransfer;
-using Dpwa.Transport.Rpc;
+using Dpwa.Transport;
 
 namespace Dpwa.Methods;
 
@@ -44,7 +44,7 @@ internal interface IMethod : IPeerUpdates, IDisposable
     LastModel? TryFinish();
 
     /// <summary>Answers an offer or a stream request.</summary>
-    ValueTask AnswerAsync(Link link) => MethodMismatch.RefuseAsync(link, Name);
+    ValueTask AnswerAsync(ICall call) => MethodMismatch.RefuseAsync(call, Name);
 
     /// <summary>Adds the method's name and state to the status.</summary>
     WorkerDecisions Describe(WorkerDecisions decisions) => decisions with { Method = Name };

@@ -1,3 +1,4 @@
+using Dpwa.Execution;
 using Dpwa.Monitoring;
 using Dpwa.Run.Policies;
 using Dpwa.Run.Replicas;
@@ -5,7 +6,6 @@ using Dpwa.Run.StateTransfer;
 using Dpwa.Tensors;
 using Dpwa.Tensors.Averaging;
 using Dpwa.Tensors.Staging;
-using Dpwa.Transport.Rpc;
 using Dpwa.Transport.Wire;
 
 namespace Dpwa.Methods;
@@ -14,7 +14,7 @@ namespace Dpwa.Methods;
 /// The model that the training thread updates. This class publishes it, applies the updates from peers, and warns about
 /// non-finite parameters. Each method stages the parts that it needs.
 /// </summary>
-internal sealed class LiveModel(RpcEndpoint endpoint, Replica replica, WorkerPolicies policies, IParameterSet model)
+internal sealed class LiveModel(WorkerContext context, Replica replica, WorkerPolicies policies, IParameterSet model)
 {
     /// <summary>The size of the parts in which a model is staged, where that spares a device's model a whole copy on the host.</summary>
     public const int MaxPartBytes = 32 << 20;
@@ -34,14 +34,14 @@ internal sealed class LiveModel(RpcEndpoint endpoint, Replica replica, WorkerPol
     public bool HasInfinities => _infinities?.Tensor is not null;
 
     /// <summary>Whether a model that is not finite is restored.</summary>
-    public bool Recovers => endpoint.Options.Policies.NanRecovery;
+    public bool Recovers => context.Options.Policies.NanRecovery;
 
     /// <summary>Whether the last step has produced a NaN or an infinity.</summary>
     public bool HasLostStep => _lostSteps > 0;
 
     /// <summary>Stages the model in the background; null unless it is on a device that may do so.</summary>
     public StagingQueue? Queue { get; } =
-        endpoint.Options.Policies.AsyncStaging && model is IDeviceQueue device ? new(device, model.Synchronize) : null;
+        context.Options.Policies.AsyncStaging && model is IDeviceQueue device ? new(device, model.Synchronize) : null;
 
     /// <summary>The time that the last <see cref="Sync"/> has taken, without waiting for the device.</summary>
     public TimeSpan SyncTime { get; private set; }
@@ -54,7 +54,7 @@ internal sealed class LiveModel(RpcEndpoint endpoint, Replica replica, WorkerPol
 
     private ParameterLayout Layout => replica.Layout;
 
-    private WorkerLog Log => endpoint.Log.Visible;
+    private WorkerLog Log => context.Log.Visible;
 
     /// <summary>Waits until the device has finished the step and all queued transfers.</summary>
     public void AwaitDevice()
@@ -75,7 +75,7 @@ internal sealed class LiveModel(RpcEndpoint endpoint, Replica replica, WorkerPol
     public SyncResult Sync()
     {
         StopDevice();
-        TimeSpan began = endpoint.Now;
+        TimeSpan began = context.Now;
         Open(Plan.Begin(Layout.Whole));
         ReadOnlySpan<byte> trained = Samples.Of(model);
         SyncResult result = replica.Sync(model, Loss);
@@ -92,7 +92,7 @@ internal sealed class LiveModel(RpcEndpoint endpoint, Replica replica, WorkerPol
         if (result.HasChanged)
             Plan.MarkAllChanged();
         Close();
-        SyncTime = endpoint.Now - began;
+        SyncTime = context.Now - began;
         if (result.IsFinite)
             Stepped();
         else
@@ -104,7 +104,7 @@ internal sealed class LiveModel(RpcEndpoint endpoint, Replica replica, WorkerPol
     public void TakeMergedModel()
     {
         StopDevice();
-        using Snapshot? merged = replica.IsMerging ? replica.LeaseNewest() : null;
+        using Snapshot? merged = replica.State == ReplicaState.Tracking ? null : replica.LeaseNewest();
         for (long start = 0; merged is not null && start < merged.Length; start += MaxPartBytes)
             Mix(merged, new(start, Math.Min(start + MaxPartBytes, merged.Length)), factor: 1);
 
@@ -115,12 +115,10 @@ internal sealed class LiveModel(RpcEndpoint endpoint, Replica replica, WorkerPol
     /// <summary>Publishes the model as the anchor of a one-way method, and returns its lease; null if that is not possible now.</summary>
     public Snapshot? TryPublishAnchor(out bool isFinite)
     {
-        Open(Plan.Begin(Layout.Whole));
-        Snapshot? anchor = replica.TryPublishAnchor(model, Loss, out isFinite);
-        Close();
-        if (!isFinite)
-            Log.Once("not finite")?.NotPublishedNotFinite();
-        return anchor;
+        StopDevice();
+        replica.AwaitAnchor();
+        (bool isPublished, isFinite, _, _) = PublishCopy(Loss);
+        return isPublished ? replica.LeaseNewest() : null;
     }
 
     /// <inheritdoc cref="Replica.TryPublishConstrained"/>
@@ -133,14 +131,14 @@ internal sealed class LiveModel(RpcEndpoint endpoint, Replica replica, WorkerPol
         return isPublished;
     }
 
-    /// <summary>Publishes a copy of the model, for the original's pull.</summary>
+    /// <summary>Publishes a copy of the model as it is.</summary>
     public SyncResult PublishCopy(double loss)
     {
         Open(Plan.Begin(Layout.Whole));
         SyncResult result = replica.PublishCopy(model, loss);
         Close();
         if (!result.IsPublished)
-            DpwaMeter.PublishSkipped(endpoint.Name, result.IsFinite ? "readers" : "not_finite");
+            DpwaMeter.PublishSkipped(context.Name, result.IsFinite ? "readers" : "not_finite");
         if (!result.IsFinite)
             Log.Once("not finite")?.NotPublishedNotFinite();
         return result;

@@ -14,7 +14,7 @@ internal static class MethodFactory
 
     public static IMethod Create(MethodParts parts)
     {
-        DpwaOptions options = parts.Endpoint.Options;
+        DpwaOptions options = parts.Context.Options;
         if (options.CustomMethod?.Invoke() is { } custom)
             return new OneWayHost(parts, custom);
         switch (options.Method)

@@ -1,10 +1,11 @@
 using Dpwa.Cluster.Discovery;
 using Dpwa.Cluster.Membership;
+using Dpwa.Execution;
 using Dpwa.Run.Policies;
 using Dpwa.Run.Progress;
 using Dpwa.Run.Replicas;
 using Dpwa.Run.StateTransfer;
-using Dpwa.Transport.Rpc;
+using Dpwa.Transport;
 
 namespace Dpwa.Methods;
 
@@ -12,21 +13,28 @@ namespace Dpwa.Methods;
 internal sealed class MethodParts
 {
     public MethodParts(
-        RpcEndpoint endpoint, Heartbeats heartbeats, ReplicaClock clock, IParameterSet model, ISlotMemory? memory, bool isRejoining)
+        WorkerContext context, ITransport transport, Heartbeats heartbeats, ReplicaClock clock, IParameterSet model, ISlotMemory? memory,
+        bool isRejoining)
     {
-        (Endpoint, Heartbeats, Clock, Policies) = (endpoint, heartbeats, clock, new(endpoint.Options, model.Layout));
-        Replica = new(new(model.Layout, memory), clock, Policies, () => endpoint.Now);
-        (Results, Decisions) = (new(endpoint), new(endpoint, () => clock.Round, Policies) { IsRejoining = isRejoining });
-        Live = new(endpoint, Replica, Policies, model);
-        (Steps, Contacts) = (new(endpoint, clock, Policies), new(endpoint, model.Layout, clock, Results));
-        Comparison = new(endpoint, heartbeats, clock, Policies);
+        (Context, Heartbeats, Clock, Policies) = (context, heartbeats, clock, new(context.Options, model.Layout));
+        Transport = transport;
+        Replica = new(new(model.Layout, memory), clock, Policies, () => context.Now);
+        (Results, Decisions) = (new(context), new(context, () => clock.Round, Policies) { IsRejoining = isRejoining });
+        Live = new(context, Replica, Policies, model);
+        (Steps, Contacts) = (new(context, clock, Policies), new(context, transport, model.Layout, clock, Results));
+        Comparison = new(context, heartbeats, clock, Policies);
         Hashes = new(clock);
-        Transfer = new(endpoint, heartbeats, Replica, clock, Comparison, Hashes);
-        Server = new(endpoint, Replica, clock, Hashes);
-        Schedules = new(endpoint);
+        Transfer = new(context, transport, heartbeats, Replica, clock, Comparison, Hashes);
+        Server = new(context, Replica, clock, Hashes);
+        Schedules = new(context, transport);
     }
 
-    public RpcEndpoint Endpoint { get; }
+    public WorkerContext Context { get; }
+
+    public ITransport Transport { get; }
+
+    /// <summary>Creates the streams of a one-way method, for one run.</summary>
+    public required Func<StreamOwner, IStreams> CreateStreams { get; init; }
 
     public Heartbeats Heartbeats { get; }
 
@@ -67,7 +75,7 @@ internal sealed class MethodParts
 
     /// <summary>Creates a late join that copies a model with a function, or as an immutable snapshot.</summary>
     public LateJoin NewLateJoin(CopyModel? copy = null, Func<ModelInfo, bool>? catchesUpWith = null) =>
-        new(Endpoint, Heartbeats, Addresses, Clock, Decisions, Schedules, copy ?? Transfer.CopyAsync)
+        new(Context, Transport, Heartbeats, Addresses, Clock, Decisions, Schedules, copy ?? Transfer.CopyAsync)
         {
             Saver = LastSaver,
             CatchesUpWith = catchesUpWith ?? (static _ => false),

@@ -1,10 +1,10 @@
+using Dpwa.Execution;
 using Dpwa.Run.Progress;
-using Dpwa.Transport.Rpc;
 
 namespace Dpwa.Methods;
 
 /// <summary>The result of the next <c>UpdateWait</c>: the last exchange that has changed the model, or else the last failure.</summary>
-internal sealed class StepResults(RpcEndpoint endpoint)
+internal sealed class StepResults(WorkerContext context)
 {
     private readonly Lock _lock = new();
     private UpdateResult? _result;
@@ -19,8 +19,8 @@ internal sealed class StepResults(RpcEndpoint endpoint)
     /// <summary>Records a packet of one-way messages that has been applied. The bytes of a step's packets add up.</summary>
     public void Received(in ModelInfo theirs, long bytes)
     {
-        endpoint.Peers.Record(theirs.Sender)?.Received(bytes, time: TimeSpan.Zero);
-        UpdateResult result = Of(theirs, factor: 0, endpoint.Now, bytes);
+        context.Peers.Record(theirs.Sender)?.Received(bytes, time: TimeSpan.Zero);
+        UpdateResult result = Of(theirs, factor: 0, context.Now, bytes);
         lock (_lock)
             _result = result with { Bytes = bytes + (_result?.Bytes ?? 0) };
     }
@@ -47,8 +47,8 @@ internal sealed class StepResults(RpcEndpoint endpoint)
     /// <summary>Returns the result of an exchange that has begun at a time, and has changed the model.</summary>
     public UpdateResult Of(in ModelInfo theirs, double factor, TimeSpan began, long bytes)
     {
-        TimeSpan transfer = endpoint.Now - began, age = TimeSpan.FromMicroseconds(Math.Min(theirs.AgeMicroseconds, 3.2e15)) + transfer;
-        return new(UpdateOutcome.Averaged, endpoint.NameOf(theirs.Sender), factor, theirs.Clock, theirs.Loss, bytes, default)
+        TimeSpan transfer = context.Now - began, age = TimeSpan.FromMicroseconds(Math.Min(theirs.AgeMicroseconds, 3.2e15)) + transfer;
+        return new(UpdateOutcome.Averaged, context.NameOf(theirs.Sender), factor, theirs.Clock, theirs.Loss, bytes, default)
         {
             Age = age,
             Transfer = transfer,
@@ -57,7 +57,7 @@ internal sealed class StepResults(RpcEndpoint endpoint)
 
     /// <summary>Returns the result of a step in which a peer's model was not averaged, although it has arrived.</summary>
     public UpdateResult Rejection(in ModelInfo theirs, string reason) =>
-        new(UpdateOutcome.Rejected, endpoint.NameOf(theirs.Sender), 0, theirs.Clock, theirs.Loss, 0, default) { Reason = reason };
+        new(UpdateOutcome.Rejected, context.NameOf(theirs.Sender), 0, theirs.Clock, theirs.Loss, 0, default) { Reason = reason };
 
     /// <summary>Returns the result of a step without an exchange.</summary>
     public static UpdateResult Nothing(UpdateOutcome outcome = UpdateOutcome.Skipped, string? reason = null) =>

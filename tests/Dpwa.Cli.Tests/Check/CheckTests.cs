@@ -5,6 +5,8 @@ using Dpwa.Cli.Run.Machine;
 using Dpwa.Cli.Tests.Docs;
 using Dpwa.Cli.Tests.Support;
 using Dpwa.Cluster.Rendezvous;
+using Dpwa.Peers;
+using Dpwa.Transport;
 using Dpwa.Transport.Rpc;
 using Dpwa.Transport.Wire;
 
@@ -114,7 +116,7 @@ public sealed class CheckTests : CommandTest
     private static byte[] Answer(double clock, byte? version)
     {
         var envelope =
-            new Envelope { Type = MessageType.Greeting, Cluster = Envelope.IdOf("ours"), Sender = Envelope.IdOf("broken"), Request = 1 };
+            new Envelope { Type = MessageType.Greeting, Cluster = NameHash.Of("ours"), Sender = NameHash.Of("broken"), Request = 1 };
         using var encoded = EncodedMessage.Of(envelope, sender: null, new Greeting("broken", clock));
         byte[] bytes = encoded.Bytes.ToArray();
         bytes[4] = version ?? bytes[4];

@@ -1,6 +1,7 @@
 using System.Net.Sockets;
 using Dpwa.Cli.Watch;
 using Dpwa.Hosting;
+using Dpwa.Transport;
 using Dpwa.Transport.Rpc;
 using Microsoft.Extensions.Time.Testing;
 

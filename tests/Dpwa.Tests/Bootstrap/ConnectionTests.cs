@@ -4,6 +4,7 @@ using Dpwa.Run.Replicas;
 using Dpwa.Simulation.Machines;
 using Dpwa.Simulation.Network;
 using Dpwa.Tests.Support;
+using Dpwa.Transport;
 using Dpwa.Transport.Wire;
 
 namespace Dpwa.Tests.Bootstrap;

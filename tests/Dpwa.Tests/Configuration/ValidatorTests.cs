@@ -1,3 +1,5 @@
+using Dpwa.Transport;
+
 namespace Dpwa.Tests.Configuration;
 
 /// <summary>Tests the validation of options that are created in code.</summary>

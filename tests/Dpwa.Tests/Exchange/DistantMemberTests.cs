@@ -1,6 +1,7 @@
 using Dpwa.Simulation.Machines;
 using Dpwa.Simulation.Network;
 using Dpwa.Tests.Support;
+using Dpwa.Transport;
 using Dpwa.Transport.Rpc;
 using Dpwa.Transport.Wire;
 

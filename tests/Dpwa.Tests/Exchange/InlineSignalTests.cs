@@ -1,5 +1,6 @@
 using System.Diagnostics.CodeAnalysis;
 using System.Runtime.CompilerServices;
+using Dpwa.Execution;
 using Dpwa.Transport.Rpc;
 
 namespace Dpwa.Tests.Exchange;
@@ -13,7 +14,7 @@ public class InlineSignalTests
     public async Task A_flow_with_a_host_does_not_continue_on_the_thread_that_resumes_it()
     {
         var host = new Host();
-        var handover = new InlineSignal(host: host);
+        var handover = new InlineSignal(run: host.Run);
         bool hasContinued = false;
         Task flow = Wait();
 

@@ -1,3 +1,4 @@
+using Dpwa.Peers;
 using Dpwa.Tests.Support;
 using Dpwa.Transport.Rpc;
 using Dpwa.Transport.Sockets;
@@ -39,7 +40,7 @@ public class LinkTests
             a.Release();
             ValueTask response = b.AskAsync(offer, new RawMessage(MessageType.Offer));
             ofB.Start();
-            SpinWait.SpinUntil(() => b.HasAnswer && ofB.ThreadState.HasFlag(ThreadState.WaitSleepJoin));
+            SpinWait.SpinUntil(() => b.State == LinkState.Calling && ofB.ThreadState.HasFlag(ThreadState.WaitSleepJoin));
             await response.ConfigureAwait(false);
             b.Release();
             return Thread.CurrentThread;
@@ -66,5 +67,5 @@ public class LinkTests
         new(() => link.ServeAsync(static _ => default, static _ => { }).AsTask().Wait()) { IsBackground = true };
 
     private Link LinkTo(string peer, MessageType response) =>
-        new(new RecordingDuplex(Frames.Of(Frames.Reply(default, response, peer))), _worker, Envelope.IdOf(peer));
+        new(new RecordingDuplex(Frames.Of(Frames.Reply(default, response, peer))), _worker, NameHash.Of(peer));
 }

@@ -1,3 +1,4 @@
+using Dpwa.Peers;
 using Dpwa.Simulation.Machines;
 using Dpwa.Simulation.Network;
 using Dpwa.Tests.Support;
@@ -21,7 +22,7 @@ public class MisdirectedMessageTests
         mesh.Cluster.After(TimeSpan.Zero, () => worker.Run(() => worker.Accept!(accepted)));
 
         // Incarnations that alternate are the sign of two processes with one name.
-        WireMessage ping = Frames.Request(MessageType.Ping, "w2", cluster) with { Receiver = Envelope.IdOf(receiver) };
+        WireMessage ping = Frames.Request(MessageType.Ping, "w2", cluster) with { Receiver = NameHash.Of(receiver) };
         for (ulong i = 0; i < 10; i++)
             Send(ping with { Incarnation = 1 + i % 2, HasDuplicateName = true });
         Link link = Assert.Single(Inside.LinksOf(mesh.Workers[0]));

@@ -1,7 +1,8 @@
 using Dpwa.Monitoring;
+using Dpwa.Peers;
 using Dpwa.Run.Replicas;
 using Dpwa.Tests.Support;
-using Dpwa.Transport.Peers;
+using Dpwa.Transport;
 using Dpwa.Transport.Rpc;
 using Dpwa.Transport.Wire;
 

@@ -7,6 +7,7 @@ using Dpwa.Run.Ending;
 using Dpwa.Run.Policies;
 using Dpwa.Run.Replicas;
 using Dpwa.Transport.Streams;
+using Dpwa.Transport.Wire;
 using Mono.Cecil;
 using Mono.Cecil.Cil;
 using static Dpwa.Tests.Faults.Mutants;

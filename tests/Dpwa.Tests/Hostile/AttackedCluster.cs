@@ -1,6 +1,7 @@
 using Dpwa.Simulation.Machines;
 using Dpwa.Tests.Simulation;
 using Dpwa.Tests.Support;
+using Dpwa.Transport;
 using Dpwa.Transport.Wire;
 
 namespace Dpwa.Tests.Hostile;

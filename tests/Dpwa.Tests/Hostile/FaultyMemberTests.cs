@@ -1,4 +1,5 @@
 using Dpwa.Monitoring;
+using Dpwa.Peers;
 using Dpwa.Tests.Support;
 using Dpwa.Transport.Wire;
 using static Dpwa.Tests.Hostile.AttackedCluster;
@@ -53,7 +54,7 @@ public class FaultyMemberTests
         cluster.Serve(async peer =>
         {
             peer.Send(Frames.Of(Frames.Reply(await peer.Header(), MessageType.Refusal, Liar) with { Reason = RefusalReason.Busy }));
-            byte[] aboutLiar = [.. new byte[9], .. WireMessage.Bytes(Envelope.IdOf(Liar))];
+            byte[] aboutLiar = [.. new byte[9], .. WireMessage.Bytes(NameHash.Of(Liar))];
             peer.Send(Frames.With(aboutLiar, cluster.Request(MessageType.StatusRequest) with { Incarnation = 0 }));
             answer = await peer.Header();
         });

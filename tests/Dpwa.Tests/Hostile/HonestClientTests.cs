@@ -1,3 +1,4 @@
+using Dpwa.Peers;
 using Dpwa.Tests.Support;
 using Dpwa.Transport.Wire;
 
@@ -19,7 +20,7 @@ public class HonestClientTests
 
         Assert.Equal((MessageType.Snapshot, 99UL, 2d, 0.25), (header.Type, header.Request, header.Clock, header.Loss));
         Assert.Equal(
-            (Envelope.IdOf("w1"), Envelope.IdOf("client"), Envelope.IdOf("")),
+            (NameHash.Of("w1"), NameHash.Of("client"), NameHash.Of("")),
             (header.Sender, header.Receiver, header.Cluster));
         Assert.Equal(Fingerprint, header.Fingerprint);
         Assert.NotEqual(0UL, header.Incarnation);
@@ -97,7 +98,7 @@ public class HonestClientTests
         Assert.Equal(MessageType.Pong, (await client.Receive()).Header.Type);
         await worker.DisposeAsync();
         (WireMessage header, _) = await client.Receive();
-        Assert.Equal((MessageType.Goodbye, Envelope.IdOf("w1")), (header.Type, header.Sender));
+        Assert.Equal((MessageType.Goodbye, NameHash.Of("w1")), (header.Type, header.Sender));
         await client.UntilClosed();
     }
 

@@ -1,6 +1,7 @@
 using System.Net;
 using System.Net.Sockets;
 using Dpwa.Tests.Support;
+using Dpwa.Transport;
 
 namespace Dpwa.Tests.Hostile;
 

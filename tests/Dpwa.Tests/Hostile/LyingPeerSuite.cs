@@ -1,7 +1,9 @@
 using System.Text;
 using Dpwa.Fuzz.Targets.Frames;
 using Dpwa.Monitoring;
+using Dpwa.Peers;
 using Dpwa.Tests.Support;
+using Dpwa.Transport;
 using Dpwa.Transport.Wire;
 
 namespace Dpwa.Tests.Hostile;
@@ -54,8 +56,8 @@ public abstract class LyingPeerSuite(string method)
             r => Answers.Snapshot(r, h => other switch
             {
                 "request" => h with { Request = h.Request + 1 },
-                "sender" => h with { Sender = Envelope.IdOf("somebody") },
-                "cluster" => h with { Cluster = Envelope.IdOf("other") },
+                "sender" => h with { Sender = NameHash.Of("somebody") },
+                "cluster" => h with { Cluster = NameHash.Of("other") },
                 _ => h with { Fingerprint = 1 },
             }),
             kind,

@@ -5,6 +5,7 @@ using System.Net.Sockets;
 using Dpwa.Tests.Hostile;
 using Dpwa.Tests.Security;
 using Dpwa.Tests.Support;
+using Dpwa.Transport;
 using Dpwa.Transport.Rpc;
 using Dpwa.Transport.Sockets;
 

@@ -1,8 +1,8 @@
 using Dpwa.Hosting;
 using Dpwa.Methods.AdPsgd;
+using Dpwa.Peers;
 using Dpwa.Simulation.Machines;
 using Dpwa.Tests.Support;
-using Dpwa.Transport.Peers;
 using Dpwa.Transport.Rpc;
 using Dpwa.Transport.Security;
 using Dpwa.Transport.Sockets;
@@ -44,7 +44,7 @@ internal sealed class NetworkWorker : IAsyncDisposable
         WorkerIdentity? identity = encrypts ? Identities.Member(name) : null;
         _host = new SocketHost(options, identity);
         var endpoint = new RpcEndpoint(
-            self, options, new PeerList(options.Workers), new Random(1), Envelope.IdOf(name), _host, new(new RecordingLogs()));
+            self, options, new PeerList(options.Workers), new Random(1), NameHash.Of(name), _host, new(new RecordingLogs()));
         _worker = new(endpoint, new(), new ThreadWaiter());
         _parts = _worker.Bind(_model, memory: null);
         _trainer = new StepCoordinator(_worker);

@@ -1,10 +1,11 @@
 using System.Net;
 using System.Net.Sockets;
 using System.Text;
+using Dpwa.Peers;
 using Dpwa.Run.StateTransfer;
 using Dpwa.Tests.Hostile;
 using Dpwa.Tests.Support;
-using Dpwa.Transport.Peers;
+using Dpwa.Transport;
 using Dpwa.Transport.Rpc;
 using Dpwa.Transport.Security;
 using Dpwa.Transport.Sockets;
@@ -80,7 +81,7 @@ public class RejectionTests
         using RawClient client = await RawClient.ConnectWithTls(server.Node.Port);
         WireMessage answer = await client.Ask(Frames.Request(MessageType.Ping, "w2"));
         Assert.Equal(
-            (MessageType.Refusal, RefusalReason.NotAuthenticated, IdentityFault.NoCertificate, Envelope.IdOf("w1")),
+            (MessageType.Refusal, RefusalReason.NotAuthenticated, IdentityFault.NoCertificate, NameHash.Of("w1")),
             (answer.Type, answer.Reason, answer.Fault, answer.Sender));
         Assert.Equal(0, await client.UntilClosed());
         Assert.Matches(Found(IdentityFault.NoCertificate), (await server.Failure).Text);
@@ -207,12 +208,12 @@ public class RejectionTests
         try
         {
             IDuplex duplex = await host.ConnectAsync(peer);
-            using var link = new Link(duplex, Worker("w2", options, host), Envelope.IdOf(peer.Name));
+            using var link = new Link(duplex, Worker("w2", options, host), NameHash.Of(peer.Name));
             Task asking = link.AskAsync(link.Endpoint.NewEnvelope(MessageType.Ping, to: 0), new Ping()).AsTask();
             await link.ServeAsync(_ => default, _ => { });
             await asking;
-            Assert.False(link.HasAnswer);
-            return link.Error!.Failure;
+            Assert.True(link.HasEnded);
+            return link.End.Failure;
         }
         catch (TransportException e)
         {
@@ -239,7 +240,7 @@ public class RejectionTests
             {
                 using var link = new Link(duplex, Worker("w1", options, host));
                 await link.ServeAsync(_ => default, _ => { });
-                failure.TrySetResult(link.Error?.Failure ?? default);
+                failure.TrySetResult(link.End.Failure);
             });
             return new(host, new WorkerAddress("w1", "127.0.0.1", DuplexPair.PortOf(there[0])), failure.Task);
         }

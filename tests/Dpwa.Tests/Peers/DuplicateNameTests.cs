@@ -1,6 +1,6 @@
 using Dpwa.Monitoring;
+using Dpwa.Peers;
 using Dpwa.Tests.Support;
-using Dpwa.Transport.Peers;
 
 namespace Dpwa.Tests.Peers;
 

@@ -1,5 +1,5 @@
 using Dpwa.Methods;
-using Dpwa.Transport.Peers;
+using Dpwa.Peers;
 using Dpwa.Transport.Wire;
 
 namespace Dpwa.Tests.Peers;
@@ -16,10 +16,10 @@ public class PeerTableTests
     private static PeerTable Table(int nodes, int seed = 1) =>
         new(
             new PeerList(Enumerable.Range(0, nodes).Select(i => new WorkerAddress($"w{i}", "host", 1 + i))),
-            Envelope.IdOf("w0"),
+            NameHash.Of("w0"),
             new Random(seed));
 
-    private static PeerRecord Record(PeerTable table, string name) => table.Record(Envelope.IdOf(name))!;
+    private static PeerRecord Record(PeerTable table, string name) => table.Record(NameHash.Of(name))!;
 
     private static PeerStatus Status(PeerRecord peer, TimeSpan now) => peer.StatusAs(new("w1", "host", 1), now);
 

@@ -7,7 +7,7 @@ namespace Dpwa.Tests.Policies;
 public class OutlierFilterTests
 {
     private static readonly double[] Own = [1, 1, 1], Far = [2, 2, 0], Huge = [9, 9, 9];
-    private static readonly Encounter Peer = new(Peer: 1);
+    private static readonly OutlierEvidence Peer = new(Peer: 1);
 
     [Fact]
     public void A_rejection_ends_and_its_distance_becomes_normal()

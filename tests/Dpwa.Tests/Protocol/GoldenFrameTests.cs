@@ -4,6 +4,7 @@ using Dpwa.Cluster.Membership;
 using Dpwa.Cluster.Rendezvous;
 using Dpwa.Fuzz.Targets.Frames;
 using Dpwa.Tests.Support;
+using Dpwa.Transport;
 using Dpwa.Transport.Rpc;
 using Dpwa.Transport.Streams;
 using Dpwa.Transport.Wire;
@@ -58,7 +59,7 @@ public class GoldenFrameTests
         Assert.Equal(Enumerable.Range(0, 9), Enum.GetValues<RunStage>().Select(v => (int)v));
         Assert.Equal([0, 1, 2, 3, 4], Enum.GetValues<RunStanding>().Select(v => (int)v));
         Assert.Equal([0, 1, 2, 3, 4], Enum.GetValues<DataKind>().Select(v => (int)v));
-        Assert.Equal([0, 1, 2], Enum.GetValues<Fate>().Select(v => (int)v));
+        Assert.Equal([0, 1, 2], Enum.GetValues<FailureCause>().Select(v => (int)v));
         Assert.Equal([0, 1, 2, 3, 4], Enum.GetValues<RankAction>().Select(v => (int)v));
         Assert.Equal([0, 1, 2, 3], Enum.GetValues<RankVerdict>().Select(v => (int)v));
         Assert.Equal([0, 1], Enum.GetValues<LengthUnit>().Select(v => (int)v));

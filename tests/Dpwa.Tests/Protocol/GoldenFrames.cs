@@ -6,11 +6,13 @@ using Dpwa.Fuzz.Targets.Frames;
 using Dpwa.Hosting;
 using Dpwa.Methods.AdPsgd;
 using Dpwa.Methods.OneWay;
+using Dpwa.Peers;
 using Dpwa.Run.Ending;
 using Dpwa.Run.Policies;
 using Dpwa.Run.Progress;
 using Dpwa.Run.StateTransfer;
 using Dpwa.Tests.Support;
+using Dpwa.Transport.Streams;
 using Dpwa.Transport.Wire;
 using static Dpwa.Tests.Support.WireMessage;
 
@@ -39,9 +41,9 @@ internal static class GoldenFrames
 
     private static readonly WireMessage Asking = new()
     {
-        Cluster = Envelope.IdOf("demo"),
-        Sender = Envelope.IdOf("w1"),
-        Receiver = Envelope.IdOf("w2"),
+        Cluster = NameHash.Of("demo"),
+        Sender = NameHash.Of("w1"),
+        Receiver = NameHash.Of("w2"),
         Incarnation = 0x0102030405060708,
         Request = 42,
         Clock = 2.5,
@@ -88,7 +90,7 @@ internal static class GoldenFrames
         new(
             "acceptance",
             Published with { Action = 2, Terms = Terms },
-            new Acceptance(ExchangeAction.Donate, InfoOf(Published), LedgerOf("acceptance")),
+            new Acceptance(ExchangeAction.KeepOwn, InfoOf(Published), LedgerOf("acceptance")),
             LedgerBytes(4, 4)),
         new("stream-request", Asking with { HasSwitchedMethod = true }, new StreamRequest("sparse", true), [6, .. "sparse"u8, 1]),
         new("stream", Answering with { HasSwitchedMethod = true }, new RawMessage(MessageType.Stream)),
@@ -131,7 +133,7 @@ internal static class GoldenFrames
 
     private static WireMessage Offered => Asking with { Sequence = 7, Terms = Terms };
 
-    private static ulong Third => Envelope.IdOf("w3");
+    private static ulong Third => NameHash.Of("w3");
 
     private static GoldenFrame Notice(string name, MessageType type, WireMessage sender) =>
         new(name, sender, new RawMessage(type, RecordFormat.Encode(RecordOf(name))), RecordFormat.Encode(RecordOf(name)));
@@ -162,7 +164,7 @@ internal static class GoldenFrames
         (ledger.Steps[0], ledger.Steps[1]) = name == "offer" ? (3u, 2u) : (4u, 4u);
         if (name == "snapshot")
             return ledger;
-        ledger.Begin(new(Terms, Total: 100_000, WorldSize: 2, Batch: 50, Chunk: 400, Seed: 7), founder: 0);
+        ledger.Begin(new(Terms, Total: 100_000, WorldSize: 2, Batch: 50, Chunk: 400, Seed: 7), creator: 0);
         (ledger.Cursors[0], ledger.Cursors[1]) = (50 * ledger.Steps[0], 50 * ledger.Steps[1]);
         ledger.Tallies[0] = new(ledger.Cursors[0], Tokens: 6400, LossSteps: ledger.Steps[0], LossSum: 2.25);
         return ledger;

@@ -1,4 +1,5 @@
 using Dpwa.Cluster.Rendezvous;
+using Dpwa.Transport;
 using Dpwa.Transport.Wire;
 
 namespace Dpwa.Tests.Rendezvous;

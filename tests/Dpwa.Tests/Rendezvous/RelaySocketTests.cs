@@ -1,8 +1,10 @@
 using System.Net.Sockets;
 using Dpwa.Cluster.Rendezvous;
+using Dpwa.Peers;
 using Dpwa.Tests.Network;
 using Dpwa.Tests.Security;
 using Dpwa.Tests.Support;
+using Dpwa.Transport;
 using Dpwa.Transport.Rpc;
 using Dpwa.Transport.Security;
 using Dpwa.Transport.Sockets;
@@ -73,7 +75,7 @@ public sealed class RelaySocketTests : IAsyncDisposable
             _options, other is null ? null : new WorkerIdentity("w2", other.Certificate.TargetCertificate, Identities.Of("w2").Authority));
         using IDuplex duplex = await stranger.ConnectAsync(_address);
         duplex.Post(
-            Frames.With(WireMessage.Bytes(Envelope.IdOf("w1")), Frames.Request(MessageType.CircuitRequest, "w2", _options.Cluster)));
+            Frames.With(WireMessage.Bytes(NameHash.Of("w1")), Frames.Request(MessageType.CircuitRequest, "w2", _options.Cluster)));
         byte[] answer = new byte[Envelope.Size];
         await duplex.MoveAsync(default, answer);
 

@@ -1,13 +1,13 @@
 using Dpwa.Cluster.Membership;
 using Dpwa.Cluster.Rendezvous;
 using Dpwa.Methods.OneWay;
+using Dpwa.Peers;
 using Dpwa.Run.Ending;
 using Dpwa.Run.Policies;
 using Dpwa.Run.Progress;
 using Dpwa.Run.Replicas;
 using Dpwa.Run.Training;
 using Dpwa.Tests.Faults;
-using Dpwa.Transport.Peers;
 using Mono.Cecil;
 using Mono.Cecil.Cil;
 using static Dpwa.Tests.Faults.Mutants;

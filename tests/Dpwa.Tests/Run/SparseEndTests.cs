@@ -1,6 +1,8 @@
+using Dpwa.Execution;
 using Dpwa.Monitoring;
 using Dpwa.Run.Checkpoints;
 using Dpwa.Run.Ending;
+using Dpwa.Transport;
 using Dpwa.Transport.Rpc;
 using Dpwa.Transport.Wire;
 using static System.Numerics.Tensors.TensorPrimitives;
@@ -223,7 +225,7 @@ public sealed class SparseEndTests : IDisposable
         public void Notified(Link link) => worker.Notified(link);
 
         public ValueTask AnswerAsync(Link link) =>
-            link.Theirs.Type == MessageType.BlocksRequest && BlocksRequest.Read(link, int.MaxValue).First > 0
+            link.Message.Type == MessageType.BlocksRequest && BlocksRequest.Read(link, int.MaxValue).First > 0
                 ? link.AnswerAsync(new RawMessage(MessageType.Blocks), [2, 0xFF, 0xFF])
                 : worker.AnswerAsync(link);
     }

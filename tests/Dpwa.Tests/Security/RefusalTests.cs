@@ -1,6 +1,7 @@
 using System.Globalization;
 using System.Security.Cryptography.X509Certificates;
 using Dpwa.Monitoring;
+using Dpwa.Peers;
 using Dpwa.Tests.Hostile;
 using Dpwa.Tests.Support;
 using Dpwa.Transport.Security;
@@ -105,7 +106,7 @@ public class RefusalTests
         Assert.Equal("CN=w1", client.ServerSubject);
         WireMessage answer = await client.Ask(Frames.Request((MessageType)asked, "w2"));
         Assert.Equal(
-            (MessageType.Refusal, RefusalReason.NotAuthenticated, IdentityFault.NoCertificate, Envelope.IdOf("w1")),
+            (MessageType.Refusal, RefusalReason.NotAuthenticated, IdentityFault.NoCertificate, NameHash.Of("w1")),
             (answer.Type, answer.Reason, answer.Fault, answer.Sender));
         Assert.Equal(0, await client.UntilClosed());
         Assert.Matches(Found(IdentityFault.NoCertificate), await server.OfClient());

@@ -1,6 +1,6 @@
 using Dpwa.Methods;
+using Dpwa.Peers;
 using Dpwa.Simulation;
-using Dpwa.Transport.Peers;
 using Dpwa.Transport.Wire;
 
 namespace Dpwa.Tests.Simulation;
@@ -27,7 +27,7 @@ public class HostTopologyTests
     public void Workers_that_join_later_are_neighbors_if_their_hosts_are_the_same()
     {
         WorkerAddress self = new("self", "a", 1);
-        var peers = new PeerTable(new PeerList([self]), Envelope.IdOf("self"), new Random(1));
+        var peers = new PeerTable(new PeerList([self]), NameHash.Of("self"), new Random(1));
         ulong exchange = 0;
         Assert.Null(Draw());
         for (int i = 0; i < 3; i++)

@@ -2,6 +2,7 @@ using System.IO.Hashing;
 using CsCheck;
 using Dpwa.Run.Replicas;
 using Dpwa.Tests.Support;
+using Dpwa.Transport;
 using Dpwa.Transport.Rpc;
 using Dpwa.Transport.Wire;
 

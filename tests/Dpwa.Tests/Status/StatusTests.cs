@@ -5,6 +5,7 @@ using Dpwa.Cli.Watch;
 using Dpwa.Hosting;
 using Dpwa.Tests.Hostile;
 using Dpwa.Tests.Support;
+using Dpwa.Transport;
 using Dpwa.Transport.Rpc;
 using Dpwa.Transport.Sockets;
 using Dpwa.Transport.Wire;

@@ -1,3 +1,5 @@
+using Dpwa.Peers;
+using Dpwa.Transport;
 using Dpwa.Transport.Rpc;
 using Dpwa.Transport.Wire;
 
@@ -52,8 +54,8 @@ internal static class Frames
     public static WireMessage Reply(in WireMessage request, MessageType type, string sender, string cluster = "") => new()
     {
         Type = type,
-        Cluster = Envelope.IdOf(cluster),
-        Sender = Envelope.IdOf(sender),
+        Cluster = NameHash.Of(cluster),
+        Sender = NameHash.Of(sender),
         Receiver = request.Sender,
         Incarnation = 7,
         Request = request.Request,
@@ -69,8 +71,8 @@ internal static class Frames
         new()
         {
             Type = type,
-            Cluster = Envelope.IdOf(cluster),
-            Sender = Envelope.IdOf(sender),
+            Cluster = NameHash.Of(cluster),
+            Sender = NameHash.Of(sender),
             Incarnation = 7,
             Request = request,
             Clock = 1,

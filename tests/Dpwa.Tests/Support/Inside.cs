@@ -20,7 +20,7 @@ internal static class Inside
 
     /// <summary>Returns how many of the worker's snapshots are held by readers. A one-way method keeps one lease of its anchor.</summary>
     public static int Leased(DpwaConnection connection) => StateOf(connection) is { } state
-        ? SnapshotsOf(StoreOf(state)).Count(s => Volatile.Read(ref LeasesOf(s)) > (s.IsMutable && s == state.Newest ? 1 : 0))
+        ? SnapshotsOf(StoreOf(state)).Count(s => Volatile.Read(ref LeasesOf(s)) > (s.IsAnchor && s == state.Newest ? 1 : 0))
         : 0;
 
     public static WorkerParts PartsOf(DpwaConnection connection) => connection.Worker.Parts;
@@ -58,7 +58,7 @@ internal static class Inside
         {
             foreach (Link link in links.Values)
             {
-                if (!link.IsFree && !link.HasEnded)
+                if (!link.IsIdle && !link.HasEnded)
                     return true;
             }
 

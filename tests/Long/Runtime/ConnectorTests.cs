@@ -1,5 +1,6 @@
 using System.Net;
 using System.Net.Sockets;
+using Dpwa.Transport;
 using Dpwa.Transport.Rpc;
 using Dpwa.Transport.Sockets;
 

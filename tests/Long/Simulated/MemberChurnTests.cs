@@ -1,4 +1,5 @@
 using Dpwa.Cluster.Discovery;
+using Dpwa.Peers;
 using Dpwa.Transport.Wire;
 
 namespace Dpwa.Long.Tests.Simulated;
@@ -18,7 +19,7 @@ public class MemberChurnTests(ITestOutputHelper output)
     {
         public string Name { get; } = name;
 
-        public ulong Id { get; } = Envelope.IdOf(name);
+        public ulong Id { get; } = NameHash.Of(name);
 
         public TimeSpan NextLook { get; set; } = born;
 

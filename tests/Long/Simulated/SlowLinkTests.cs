@@ -5,6 +5,7 @@ using Dpwa.Run.StateTransfer;
 using Dpwa.Simulation;
 using Dpwa.Tests.Devices;
 using Dpwa.Tests.Support;
+using Dpwa.Transport;
 using Dpwa.Transport.Rpc;
 using static Dpwa.Tests.Devices.DeviceCluster;
 

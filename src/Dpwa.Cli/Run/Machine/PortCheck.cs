@@ -33,7 +33,7 @@ internal sealed class PortCheck(IHost host, DpwaOptions options)
         }
         catch (DpwaBindException e)
         {
-            if (WorkerListener.MayPass(worker, e)) return null;
+            if (WorkerListener.IsTransient(worker, e)) return null;
             WorkerAddress? other = listeners.Find(open => open.Endpoint.Port == worker.Port).Endpoint;
             return other is null ? e.Message : $"{worker.Source}: worker '{worker.Name}' has the same address and port as '{other.Name}'.";
         }

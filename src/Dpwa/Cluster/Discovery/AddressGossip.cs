@@ -1,7 +1,9 @@
 using System.IO.Hashing;
 using Dpwa.Cluster.Membership;
+using Dpwa.Execution;
 using Dpwa.Monitoring;
-using Dpwa.Transport.Peers;
+using Dpwa.Peers;
+using Dpwa.Transport;
 using Dpwa.Transport.Rpc;
 using Dpwa.Transport.Wire;
 
@@ -12,10 +14,10 @@ internal readonly record struct AddressRequest(ulong ListHash) : IMessage
 {
     public MessageType Type => MessageType.AddressRequest;
 
-    public static AddressRequest Read(Link link)
+    public static AddressRequest Read(ICall call)
     {
-        WireReader fields = link.TheirFields;
-        return link.Valid(new AddressRequest(fields.Fixed<ulong>()), fields);
+        WireReader fields = call.Message.Fields;
+        return call.Valid(new AddressRequest(fields.Fixed<ulong>()), fields);
     }
 
     public void Write(ref WireWriter writer) => writer.Fixed(ListHash);
@@ -28,7 +30,7 @@ internal readonly record struct AddressRequest(ulong ListHash) : IMessage
 /// A worker without a connection keeps trying to open one, because it may be behind NAT, where no peer can connect to it.
 /// This class provides only addresses. Liveness is tracked by <see cref="Heartbeats"/>.
 /// </remarks>
-internal sealed class AddressGossip(RpcEndpoint endpoint)
+internal sealed class AddressGossip(WorkerContext context, ITransport transport)
 {
     /// <summary>The pause between list exchanges: after a new address, while ranks are unassigned, and otherwise.</summary>
     private static readonly TimeSpan MinPause = TimeSpan.FromMilliseconds(100), PauseWhileFree = 5 * MinPause, MaxPause = 20 * MinPause;
@@ -48,7 +50,7 @@ internal sealed class AddressGossip(RpcEndpoint endpoint)
     private TimeSpan _pause = MinPause;
     private Failure _lastFailure = new(FailureKind.Unreachable, "no other worker has joined");
     private bool _hasMet, _hasFailed;
-    private int _seedsStarting = endpoint.Options.Discovery!.Seeds.Count;
+    private int _seedsStarting = context.Options.Discovery!.Seeds.Count;
 
     /// <summary>Whether the first attempts to reach a peer or a seed are still in progress.</summary>
     public bool IsStarting
@@ -75,9 +77,9 @@ internal sealed class AddressGossip(RpcEndpoint endpoint)
     public void Begin(WorkerAddress self)
     {
         // Many addresses are those of machines behind NAT, and no step should wait for them.
-        endpoint.ConnectsAhead = true;
+        transport.Pool.ConnectsAhead = true;
         Announce([self]);
-        endpoint.RunInBackground(RunAsync);
+        context.RunInBackground(RunAsync);
     }
 
     /// <summary>Records the addresses of workers, and passes them on from now on.</summary>
@@ -89,8 +91,8 @@ internal sealed class AddressGossip(RpcEndpoint endpoint)
         {
             int before = _announced.Count;
             foreach (WorkerAddress worker in addresses)
-                _announced[Envelope.IdOf(worker.Name)] = worker;
-            endpoint.Peers.Learn(addresses);
+                _announced[NameHash.Of(worker.Name)] = worker;
+            context.Peers.Learn(addresses);
             (_list, _pause) = (AddressList.Encode(_announced.Values), _announced.Count > before ? MinPause : _pause);
         }
     }
@@ -99,33 +101,33 @@ internal sealed class AddressGossip(RpcEndpoint endpoint)
     /// Answers a peer's list exchange. The peer's list is merged first, so that workers that join together learn of each
     /// other.
     /// </summary>
-    public async ValueTask AnswerAsync(Link link)
+    public async ValueTask AnswerAsync(ICall call)
     {
         Volatile.Write(ref _hasMet, true);
-        if (AddressRequest.Read(link).ListHash == XxHash3.HashToUInt64(_list))
+        if (AddressRequest.Read(call).ListHash == XxHash3.HashToUInt64(_list))
         {
-            link.Refuse(RefusalReason.NothingNewer);
+            call.Refuse(RefusalReason.NothingNewer);
             return;
         }
 
-        link.Answer(MessageType.Addresses);
-        await ReceiveListAsync(link).ConfigureAwait(false);
-        await SendListAsync(link).ConfigureAwait(false);
+        call.Answer(MessageType.Addresses);
+        await ReceiveListAsync(call).ConfigureAwait(false);
+        await SendListAsync(call).ConfigureAwait(false);
     }
 
     /// <summary>Exchanges lists with a peer, or with a relay, which has an endpoint of its own. Returns the failure, if any.</summary>
-    public async ValueTask<Failure> SwapAsync(RpcEndpoint from, PeerRecord peer)
+    public async ValueTask<Failure> SwapAsync(ITransport from, PeerRecord peer)
     {
         try
         {
             var request = new AddressRequest(XxHash3.HashToUInt64(_list));
-            using ResponseLease answer = await from.Connections.AskAsync(peer, request).ConfigureAwait(false);
+            using ResponseLease answer = await from.AskAsync(peer, request).ConfigureAwait(false);
             if (answer.Failure.Kind is not (FailureKind.None or FailureKind.NothingNewer))
                 return answer.Failure;
-            if (answer.Failure.Text is null)
+            if (!answer.Failure.Exists)
             {
-                await SendListAsync(answer.Link!).ConfigureAwait(false);
-                await ReceiveListAsync(answer.Link!).ConfigureAwait(false);
+                await SendListAsync(answer.Call!).ConfigureAwait(false);
+                await ReceiveListAsync(answer.Call!).ConfigureAwait(false);
             }
 
             Volatile.Write(ref _hasMet, true);
@@ -133,7 +135,7 @@ internal sealed class AddressGossip(RpcEndpoint endpoint)
         }
         catch (Exception e)
         {
-            return (e as TransportException)?.Failure ?? endpoint.Unexpected(e);
+            return (e as TransportException)?.Failure ?? context.Unexpected(e);
         }
     }
 
@@ -141,18 +143,18 @@ internal sealed class AddressGossip(RpcEndpoint endpoint)
     public void SeedWasTried(in Failure failure)
     {
         lock (_lock)
-            (_seedsStarting, _lastFailure) = (_seedsStarting - 1, failure.Text is null ? _lastFailure : failure);
+            (_seedsStarting, _lastFailure) = (_seedsStarting - 1, !failure.Exists ? _lastFailure : failure);
     }
 
     private async Task RunAsync()
     {
-        while (!endpoint.IsClosing)
+        while (!context.IsClosing)
         {
             foreach (PeerRecord peer in ChoosePeers())
-                endpoint.RunInBackground(() => AskAsync(peer));
-            if (FailureToMeet is { } failure && endpoint.Now > LongSearch && endpoint.Peers.Count > 0)
-                endpoint.Log.Visible.Once("no members")?.DiscoveryFailed("gossip", $"{failure.Text}. It will keep trying");
-            await endpoint.PauseAsync(NextPause()).ConfigureAwait(false);
+                context.RunInBackground(() => AskAsync(peer));
+            if (FailureToMeet is { } failure && context.Now > LongSearch && context.Peers.Count > 0)
+                context.Log.Visible.Once("no members")?.DiscoveryFailed("gossip", $"{failure.Text}. It will keep trying");
+            await context.PauseAsync(NextPause()).ConfigureAwait(false);
         }
     }
 
@@ -160,7 +162,7 @@ internal sealed class AddressGossip(RpcEndpoint endpoint)
     {
         lock (_lock)
         {
-            TimeSpan pause = _pause, longest = _announced.Count == endpoint.Peers.WorkerCount ? MaxPause : PauseWhileFree;
+            TimeSpan pause = _pause, longest = _announced.Count == context.Peers.WorkerCount ? MaxPause : PauseWhileFree;
             _pause = 2 * pause < longest ? 2 * pause : longest;
             return pause;
         }
@@ -174,21 +176,21 @@ internal sealed class AddressGossip(RpcEndpoint endpoint)
     {
         lock (_lock)
         {
-            ulong[] connected = [.. endpoint.Peers.Ids.Where(endpoint.Connections.IsConnected)];
+            ulong[] connected = [.. context.Peers.Ids.Where(transport.IsConnected)];
             IEnumerable<ulong> candidates = connected.Length > 0
-                ? [connected[endpoint.Peers.NextRandom(connected.Length)]]
-                : endpoint.Peers.Ids.Where(id => endpoint.Peers.AddressesOf(id).Length > 0);
+                ? [connected[context.Peers.NextRandom(connected.Length)]]
+                : context.Peers.Ids.Where(id => context.Peers.AddressesOf(id).Length > 0);
             PeerRecord[] chosen =
             [
-                .. candidates.Except(_asking).Select(id => endpoint.Peers.Record(id)).OfType<PeerRecord>()
+                .. candidates.Except(_asking).Select(id => context.Peers.Record(id)).OfType<PeerRecord>()
                     .OrderByDescending(peer => peer.HasAccepted)
                     .ThenBy(peer => _askedAt.GetValueOrDefault(peer.Id, TimeSpan.MinValue))
-                    .Take(Connections.MaxConnecting - _asking.Count),
+                    .Take(IConnectionPool.MaxConnecting - _asking.Count),
             ];
             foreach (PeerRecord peer in chosen)
             {
                 _asking.Add(peer.Id);
-                _askedAt[peer.Id] = endpoint.Now;
+                _askedAt[peer.Id] = context.Now;
             }
 
             return chosen;
@@ -197,32 +199,32 @@ internal sealed class AddressGossip(RpcEndpoint endpoint)
 
     private async Task AskAsync(PeerRecord peer)
     {
-        Failure failure = await SwapAsync(endpoint, peer).ConfigureAwait(false);
+        Failure failure = await SwapAsync(transport, peer).ConfigureAwait(false);
         lock (_lock)
         {
             _asking.Remove(peer.Id);
-            if (failure.Text is not null)
+            if (failure.Exists)
                 (_lastFailure, _hasFailed) = (failure, _hasFailed || _asking.Count == 0);
         }
     }
 
-    private async ValueTask SendListAsync(Link link)
+    private async ValueTask SendListAsync(ICall call)
     {
         byte[] list = _list;
-        await link.Transfer.MoveAsync(new BytesPayload(BitConverter.GetBytes(list.Length)), incoming: null).ConfigureAwait(false);
-        await link.Transfer.MoveAsync(new BytesPayload(list), incoming: null).ConfigureAwait(false);
+        await call.Transfer.MoveAsync(new BytesPayload(BitConverter.GetBytes(list.Length)), incoming: null).ConfigureAwait(false);
+        await call.Transfer.MoveAsync(new BytesPayload(list), incoming: null).ConfigureAwait(false);
     }
 
     /// <exception cref="TransportException">The connection has ended, or the list is invalid.</exception>
-    private async ValueTask ReceiveListAsync(Link link)
+    private async ValueTask ReceiveListAsync(ICall call)
     {
-        int workers = endpoint.Options.Discovery!.Gossip!.Value;
-        int length = BitConverter.ToInt32(await link.Transfer.ReceiveAsync(sizeof(int)).ConfigureAwait(false));
+        int workers = context.Options.Discovery!.Gossip!.Value;
+        int length = BitConverter.ToInt32(await call.ReceiveAsync(sizeof(int)).ConfigureAwait(false));
         if (length <= 0 || length > AddressList.MaxBytes(workers)
-            || AddressList.TryDecode(await link.Transfer.ReceiveAsync(length).ConfigureAwait(false), workers) is not { } addresses)
-            throw link.Abort(new(FailureKind.Protocol, $"{link.PeerName} sent an address list that is invalid for {workers} workers"));
+            || AddressList.TryDecode(await call.ReceiveAsync(length).ConfigureAwait(false), workers) is not { } addresses)
+            throw call.Violation($"sent an address list that is invalid for {workers} workers");
         lock (_lock)
-            Announce([.. addresses.Where(worker => IsNews(worker, from: link.Peer))]);
+            Announce([.. addresses.Where(worker => IsNews(worker, from: call.Message.Sender))]);
     }
 
     /// <summary>
@@ -231,10 +233,10 @@ internal sealed class AddressGossip(RpcEndpoint endpoint)
     /// </summary>
     private bool IsNews(WorkerAddress worker, ulong from)
     {
-        ulong id = Envelope.IdOf(worker.Name);
-        if (endpoint.Peers.Record(id) is not { } peer)
+        ulong id = NameHash.Of(worker.Name);
+        if (context.Peers.Record(id) is not { } peer)
             return false;
         return !_announced.TryGetValue(id, out WorkerAddress? known)
-            || (known.Address != worker.Address && (id == from || (peer.IsUnreachable && !endpoint.Connections.IsConnected(id))));
+            || (known.Address != worker.Address && (id == from || (peer.IsUnreachable && !transport.IsConnected(id))));
     }
 }

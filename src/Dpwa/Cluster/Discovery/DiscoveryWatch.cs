@@ -2,6 +2,7 @@ using System.Diagnostics.CodeAnalysis;
 using System.IO.Hashing;
 using System.Numerics;
 using System.Runtime.InteropServices;
+using Dpwa.Peers;
 using Dpwa.Transport.Sockets;
 using Dpwa.Transport.Wire;
 
@@ -147,8 +148,8 @@ internal sealed class DiscoveryWatch : IAsyncDisposable
     private int Refresh()
     {
         IReadOnlyList<WorkerAddress> found = _list.ReadAsync(_stop.Token).GetAwaiter().GetResult();
-        ulong id = Envelope.IdOf(_self.Name);
-        Use([.. found.Where(worker => worker.Name != _self.Name && ArePeers(Envelope.IdOf(worker.Name), id, found.Count))]);
+        ulong id = NameHash.Of(_self.Name);
+        Use([.. found.Where(worker => worker.Name != _self.Name && ArePeers(NameHash.Of(worker.Name), id, found.Count))]);
         return found.Count;
     }
 

@@ -1,7 +1,7 @@
 namespace Dpwa.Cluster.Membership;
 
-/// <summary>The verdict on a peer that has timed out. The values are part of the protocol.</summary>
-internal enum Fate
+/// <summary>The reason why a peer has timed out. The values are part of the protocol.</summary>
+internal enum FailureCause
 {
     /// <summary>It may be dead, or only unreachable.</summary>
     Unknown,
@@ -17,7 +17,7 @@ internal enum Fate
 
 /// <summary>
 /// The only source of liveness: a peer is dead for the training after <see cref="Timeout"/> ticks without a sign of life. The end of a run
-/// also needs its <see cref="Fate"/>. This is a state machine without locks, clocks or I/O.
+/// also needs its <see cref="FailureCause"/>. This is a state machine without locks, clocks or I/O.
 /// </summary>
 /// <remarks>Time is counted in this worker's own heartbeats. Otherwise, a laptop that wakes up would find all of its peers dead.</remarks>
 internal sealed class FailureDetector
@@ -31,7 +31,7 @@ internal sealed class FailureDetector
     /// <summary>The number of ticks without a sign of life that a healthy peer does not exceed.</summary>
     public const int Usual = Timeout / 3;
 
-    private readonly Dictionary<ulong, (long At, Fate Fate)> _heard = [];
+    private readonly Dictionary<ulong, (long At, FailureCause Cause)> _heard = [];
 
     public long Ticks { get; private set; }
 
@@ -41,14 +41,14 @@ internal sealed class FailureDetector
     public void Heard(ulong peer, int ticksAgo = 0)
     {
         if (ticksAgo < SilenceOf(peer))
-            _heard[peer] = (Ticks - ticksAgo, Fate.Unknown);
+            _heard[peer] = (Ticks - ticksAgo, FailureCause.Unknown);
     }
 
-    /// <summary>Records the fate of a peer that has timed out, until its next sign of life. The first verdict stands.</summary>
-    public void Settle(ulong peer, Fate fate)
+    /// <summary>Records why a peer has timed out, until its next sign of life. The first verdict stands.</summary>
+    public void Settle(ulong peer, FailureCause cause)
     {
         if (TicksMissing(peer) is not null)
-            _heard[peer] = (_heard[peer].At, fate);
+            _heard[peer] = (_heard[peer].At, cause);
     }
 
     /// <summary>Treats a peer as dead until its next sign of life.</summary>
@@ -56,12 +56,15 @@ internal sealed class FailureDetector
 
     public bool IsAlive(ulong peer) => SilenceOf(peer) < Dead;
 
-    public Fate FateOf(ulong peer) => _heard.GetValueOrDefault(peer).Fate;
+    public FailureCause CauseOf(ulong peer) => _heard.GetValueOrDefault(peer).Cause;
 
     /// <summary>Returns the number of ticks since the last sign of life, up to <see cref="Dead"/>.</summary>
-    public int SilenceOf(ulong peer) => _heard.TryGetValue(peer, out (long At, Fate) last) ? (int)Math.Min(Ticks - last.At, Dead) : Dead;
+    public int SilenceOf(ulong peer) =>
+        _heard.TryGetValue(peer, out (long At, FailureCause) last) ? (int)Math.Min(Ticks - last.At, Dead) : Dead;
 
-    /// <summary>Returns the ticks since the last sign of life if a peer has been alive and its fate is unknown; otherwise, null.</summary>
+    /// <summary>Returns the ticks since the last sign of life if a peer has been alive and the cause is unknown; otherwise, null.</summary>
     public long? TicksMissing(ulong peer) =>
-        _heard.TryGetValue(peer, out (long At, Fate Fate) last) && last.Fate == Fate.Unknown && !IsAlive(peer) ? Ticks - last.At : null;
+        _heard.TryGetValue(peer, out (long At, FailureCause Cause) last) && last.Cause == FailureCause.Unknown && !IsAlive(peer)
+            ? Ticks - last.At
+            : null;
 }

@@ -1,12 +1,9 @@
-using Dpwa.Transport.Peers;
+using Dpwa.Peers;
 using Dpwa.Transport.Rpc;
 
 namespace Dpwa.Cluster.Membership;
 
-/// <summary>
-/// Chooses the connections that carry heartbeats, closes unresponsive ones, and connects to peers whose heartbeats are
-/// missing.
-/// </summary>
+/// <summary>Chooses the connections that carry heartbeats, and connects to peers whose heartbeats are missing.</summary>
 /// <remarks>Only the heartbeat loop calls this class.</remarks>
 /// <param name="endpoint">This worker.</param>
 /// <param name="opened">Called with each connection that it has opened.</param>
@@ -31,17 +28,7 @@ internal sealed class HeartbeatTargets(RpcEndpoint endpoint, Action<Link> opened
     public Link[] Next(Link[] links, int count, TimeSpan quietSince)
     {
         int first = _nextLink = links.Length == 0 ? 0 : (_nextLink + count) % links.Length;
-        return [.. links.Skip(first).Concat(links.Take(first)).Take(count).Where(link => link.NotifiedAt <= quietSince)];
-    }
-
-    /// <summary>
-    /// Closes connections whose heartbeat has been unanswered for <paramref name="ticks"/> ticks. A NAT router may have
-    /// dropped them.
-    /// </summary>
-    public void CloseSilent(Link[] links, int ticks)
-    {
-        foreach (Link link in links.Where(link => link.CountSilentTick() >= ticks))
-            link.Retire();
+        return [.. links.Skip(first).Concat(links.Take(first)).Take(count).Where(link => link.HeartbeatSentAt <= quietSince)];
     }
 
     /// <summary>Clears the back-off, so that the next <see cref="Dial"/> may try every peer.</summary>
@@ -62,7 +49,7 @@ internal sealed class HeartbeatTargets(RpcEndpoint endpoint, Action<Link> opened
         {
             ulong id = ids[(int)(_nextPeer++ % ids.Count)];
             (long due, int pause) = _retries.GetValueOrDefault(id);
-            if (endpoint.Connections.IsConnected(id))
+            if (endpoint.IsConnected(id))
             {
                 _retries.Remove(id);
             }

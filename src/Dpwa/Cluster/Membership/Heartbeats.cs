@@ -1,5 +1,7 @@
+using Dpwa.Execution;
 using Dpwa.Monitoring;
-using Dpwa.Transport.Peers;
+using Dpwa.Peers;
+using Dpwa.Transport;
 using Dpwa.Transport.Rpc;
 using Dpwa.Transport.Wire;
 
@@ -51,7 +53,7 @@ internal sealed class Heartbeats
     private (bool HasOwnNews, TimeSpan? ForwardsAt) _paced;
 
     /// <summary>The last heartbeat of the previous run, for peers that are still waiting for that run to end.</summary>
-    private (RunId Run, byte[] Message)? _farewell;
+    private (RunId Run, byte[] Message)? _previousRun;
 
     /// <param name="endpoint">This worker.</param>
     /// <param name="rank">Its rank.</param>
@@ -112,6 +114,9 @@ internal sealed class Heartbeats
     /// <summary>Whether any worker of this run has switched its method. Every message carries this flag, and it is never cleared.</summary>
     public bool HasSwitchedMethod => _hasSwitchedMethod;
 
+    /// <inheritdoc cref="IRelays.EndedBy"/>
+    public string? EndedByAtRelay => _endpoint.Dialer.Relays?.EndedBy;
+
     /// <summary>The fingerprint of the model's layout; 0 until that is known.</summary>
     public ulong Fingerprint { get; set; }
 
@@ -147,7 +152,7 @@ internal sealed class Heartbeats
     {
         lock (_lock)
             _bytesPerSecond = bytesPerSecond;
-        if (View.Live.MinBy(peer => peer.Rank) is { } main && main.Rank < _rank && !_endpoint.Connections.IsConnected(main.Id)
+        if (View.Live.MinBy(peer => peer.Rank) is { } main && main.Rank < _rank && !_endpoint.IsConnected(main.Id)
             && _endpoint.Peers.Record(main.Id) is { IsUnreachable: false } peer)
             _endpoint.RunInBackground(() => _endpoint.Connections.TryOpenAsync(peer).AsTask());
     }
@@ -256,13 +261,13 @@ internal sealed class Heartbeats
             if (_isClosed)
                 return;
             last = _endpoint.Encode(new RawMessage(MessageType.HeartbeatReply, Leave()), to: 0);
-            (_farewell, _id, _record, _view) = ((_id, last), NewId(_id.NextNumber), NewRecord(), null);
+            (_previousRun, _id, _record, _view) = ((_id, last), NewId(_id.NextNumber), NewRecord(), null);
             _bytesPerSecond = 0;
             ExpectPeers();
         }
 
         foreach (Link link in _targets.Open())
-            link.Notify(last, expectsReply: false);
+            link.SendHeartbeat(last, expectsReply: false);
     }
 
     /// <summary>
@@ -271,7 +276,7 @@ internal sealed class Heartbeats
     /// </summary>
     public RefusalReason? Admit(Link link)
     {
-        (Envelope message, RunStamp theirs) = (link.Theirs, RunStamp.Of(link));
+        (Envelope message, RunStamp theirs) = (link.Message.Envelope, RunStamp.Of(link));
         lock (_lock)
         {
             RunId? id = _id.Meet(theirs.Run, _record.Knows(message.Sender, message.Incarnation));
@@ -312,9 +317,9 @@ internal sealed class Heartbeats
         // record.
         lock (_lock)
             (refusal, record) = (Admit(link), _record);
-        if (refusal is null && !link.TheirFields.Rest.IsEmpty)
+        if (refusal is null && !link.Message.Fields.Rest.IsEmpty)
         {
-            RecordMessage theirs = RecordFormat.TryDecode(link.TheirFields.Rest)
+            RecordMessage theirs = RecordFormat.TryDecode(link.Message.Fields.Rest)
                 ?? throw new TransportException(new(FailureKind.Protocol, $"{link.PeerName} sent an invalid heartbeat"));
             Start();
             lock (_lock)
@@ -328,8 +333,12 @@ internal sealed class Heartbeats
 
         if (refusal is not null)
             Report(link, refusal.Value);
-        if (link.Theirs.Type == MessageType.Heartbeat)
-            link.Notify(refusal is null ? Encode(MessageType.HeartbeatReply) : ReplyToStranger(RunStamp.Of(link)), expectsReply: false);
+        if (link.Message.Type == MessageType.Heartbeat)
+        {
+            byte[] reply = refusal is null ? Encode(MessageType.HeartbeatReply) : ReplyToOtherRun(RunStamp.Of(link));
+            link.SendHeartbeat(reply, expectsReply: false);
+        }
+
         if (Volatile.Read(ref _hasNews))
             _alarm.Ring();
         Changed?.Invoke();
@@ -409,11 +418,9 @@ internal sealed class Heartbeats
         int fanout = _bytesPerSecond > 0 ? 1 : Fanout;
         Link[] due = hasNews ? links : isTick ? _targets.Next(links, fanout, quietSince: _endpoint.Now - Interval / 2) : [];
         foreach (Link link in due)
-            link.Notify(message, expectsReply: true);
+            link.SendHeartbeat(message, expectsReply: true);
         foreach (Link link in ownNews is null ? [] : links.Except(due))
-            link.Notify(ownNews!, expectsReply: false);
-        if (isTick)
-            _targets.CloseSilent(links, FailureDetector.Timeout / 2);
+            link.SendHeartbeat(ownNews!, expectsReply: false);
         if (mustRedial)
             _targets.RetryAll();
         _targets.Dial(tick, heard, needsAny: links.Length < Fanout);
@@ -455,13 +462,13 @@ internal sealed class Heartbeats
         && !(_endpoint.Now - relays.ReachableSince > FailureDetector.Dead * Interval);
 
     /// <summary>Sends the record on a connection that has just been opened.</summary>
-    private void Announce(Link link) => link.Notify(Encode(MessageType.Heartbeat), expectsReply: true);
+    private void Announce(Link link) => link.SendHeartbeat(Encode(MessageType.Heartbeat), expectsReply: true);
 
-    private byte[] ReplyToStranger(in RunStamp theirs)
+    private byte[] ReplyToOtherRun(in RunStamp theirs)
     {
         lock (_lock)
         {
-            if (_farewell is var (run, last) && run.Meet(theirs.Run, isKnown: false) is not null)
+            if (_previousRun is var (run, last) && run.Meet(theirs.Run, isKnown: false) is not null)
                 return last;
         }
 

@@ -5,7 +5,7 @@ namespace Dpwa.Cluster.Membership;
 
 /// <summary>The record as a heartbeat carries it.</summary>
 /// <param name="Entries">The entries, each with the sender's ticks since the last sign of life of its worker. For a dead worker, that is
-/// <see cref="FailureDetector.Dead"/> plus its <see cref="Fate"/>.</param>
+/// <see cref="FailureDetector.Dead"/> plus its <see cref="FailureCause"/>.</param>
 /// <param name="Stop">The explicit end of the run, if there is one.</param>
 /// <param name="Saved">The best final model that is known to be saved, or null.</param>
 internal sealed record RecordMessage(IReadOnlyList<(WorkerEntry Entry, int Silence)> Entries, StopRequest? Stop, SavedResult? Saved)
@@ -80,7 +80,7 @@ internal static class RecordFormat
         var reader = new WireReader(bytes);
         var entries = new (WorkerEntry, int)[reader.Number(MaxEntries)];
         for (int i = 0; i < entries.Length; i++)
-            entries[i] = (ReadEntry(ref reader), (int)reader.Number(FailureDetector.Dead + (int)Fate.Lost));
+            entries[i] = (ReadEntry(ref reader), (int)reader.Number(FailureDetector.Dead + (int)FailureCause.Lost));
         TimeSpan age = ReadTime(ref reader);
         long bits = reader.Number(HasStopBit | HasSavedBit);
         StopRequest? stop = (bits & HasStopBit) == 0 ? null : new(ReadName(ref reader), reader.Text());

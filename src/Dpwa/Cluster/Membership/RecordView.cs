@@ -23,7 +23,7 @@ internal sealed record RecordView(WorkerEntry Self, WorkerEntry[] Live, WorkerEn
     public IEnumerable<WorkerEntry> All => Live.Concat(Gone).Prepend(Self);
 
     /// <summary>Whether any live peer has sent a heartbeat. At the start, expected peers are only assumed to be alive.</summary>
-    public bool HasCompany => Array.Exists(Live, static peer => peer.Heartbeat > 0);
+    public bool HasLivePeer => Array.Exists(Live, static peer => peer.Heartbeat > 0);
 
     /// <summary>
     /// This worker's size divided by the mean size of all workers seen so far; see

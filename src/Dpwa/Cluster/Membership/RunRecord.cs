@@ -89,7 +89,7 @@ internal sealed class RunRecord(WorkerEntry self, Func<long>? bytesSent = null, 
         Publish(_self);
     }
 
-    /// <summary>Decides the fate of the peers that have timed out. Silence counts only while there is a route to the peer.</summary>
+    /// <summary>Decides why peers have timed out. Silence counts only while there is a route to the peer.</summary>
     /// <param name="evidenceOf">Returns what is known about a peer.</param>
     /// <param name="isUnanswered">true if the worker has a token, and no address of it leads anywhere.</param>
     public void Judge(Func<WorkerEntry, Evidence> evidenceOf, bool isUnanswered)
@@ -103,9 +103,9 @@ internal sealed class RunRecord(WorkerEntry self, Func<long>? bytesSent = null, 
 
             // A peer that has exited during a long silence may have finished the run first.
             if (hasHungUp)
-                _detector.Settle(peer.Id, missing < 2 * FailureDetector.Dead ? Fate.Exited : Fate.Lost);
+                _detector.Settle(peer.Id, missing < 2 * FailureDetector.Dead ? FailureCause.Exited : FailureCause.Lost);
             else if (Math.Min(open ?? 0, missing) >= OutageTicks)
-                _detector.Settle(peer.Id, Fate.Lost);
+                _detector.Settle(peer.Id, FailureCause.Lost);
             else if (open is null)
                 _cutOff.Add(peer.Id);
         }
@@ -212,7 +212,7 @@ internal sealed class RunRecord(WorkerEntry self, Func<long>? bytesSent = null, 
         {
             Silent = Array.FindAll(awaitsSilent ? live : gone, IsSilent),
             CutOff = CutOff(),
-            Lost = Array.FindAll(gone, peer => peer.Stage != RunStage.Left && _detector.FateOf(peer.Id) == Fate.Lost),
+            Lost = Array.FindAll(gone, peer => peer.Stage != RunStage.Left && _detector.CauseOf(peer.Id) == FailureCause.Lost),
         };
 
         bool Counts(WorkerEntry peer) => IsLive(peer) || (awaitsSilent && IsSilent(peer));
@@ -232,14 +232,14 @@ internal sealed class RunRecord(WorkerEntry self, Func<long>? bytesSent = null, 
     private bool IsSilent(WorkerEntry peer) =>
         IsMissing(peer) && (!_cutOff.Contains(peer.Id) || _detector.TicksMissing(peer.Id) < OutageTicks);
 
-    private int SilenceToTell(ulong peer) => _detector.SilenceOf(peer) + (int)_detector.FateOf(peer);
+    private int SilenceToTell(ulong peer) => _detector.SilenceOf(peer) + (int)_detector.CauseOf(peer);
 
     private bool Merge(WorkerEntry entry, int silence)
     {
         // Only workers with a route to a peer can judge it, and the others take their word.
         WorkerEntry? known = _peers.GetValueOrDefault(entry.Id);
         if (silence > FailureDetector.Dead && entry.Heartbeat >= known?.Heartbeat)
-            _detector.Settle(entry.Id, (Fate)(silence - FailureDetector.Dead));
+            _detector.Settle(entry.Id, (FailureCause)(silence - FailureDetector.Dead));
         if (entry.Heartbeat <= (known?.Heartbeat ?? 0))
             return false;
         _peers[entry.Id] = entry;

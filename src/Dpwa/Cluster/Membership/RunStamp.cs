@@ -1,3 +1,4 @@
+using Dpwa.Transport;
 using Dpwa.Transport.Rpc;
 using Dpwa.Transport.Wire;
 
@@ -11,10 +12,10 @@ namespace Dpwa.Cluster.Membership;
 /// <param name="Round">The number of steps that it has started, from which peers estimate its speed.</param>
 internal readonly record struct RunStamp(RunId Run, RunTerms Terms, ulong Fingerprint, bool HasSwitchedMethod, ulong Round = 0)
 {
-    /// <summary>Returns the stamp of the last message on a link; <c>default</c> if it has no valid one.</summary>
-    public static RunStamp Of(Link link)
+    /// <summary>Returns the stamp of the last message of a call; <c>default</c> if it has no valid one.</summary>
+    public static RunStamp Of(ICall call)
     {
-        WireReader reader = link.TheirStamp;
+        WireReader reader = call.Message.Stamp;
         RunStamp stamp = new(reader.Fixed<RunId>(), reader.Fixed<RunTerms>(), reader.Fixed<ulong>(), reader.Flag(), reader.Fixed<ulong>());
         return reader.IsComplete && stamp.Run.Standing <= RunStanding.Sealed ? stamp : default;
     }
@@ -47,9 +48,9 @@ internal readonly record struct RunStamp(RunId Run, RunTerms Terms, ulong Finger
 
     /// <summary>Ends a call whose response comes from a peer with another model, before its parameters are read.</summary>
     /// <exception cref="TransportException">The fingerprints differ, and the connection has been aborted.</exception>
-    public static void RequireModel(Link link, ParameterLayout layout)
+    public static void RequireModel(ICall call, ParameterLayout layout)
     {
-        if (Of(link).Fingerprint != layout.Fingerprint)
-            throw link.Abort(MessageChecks.OfRefusal(link, RefusalReason.OtherModel));
+        if (Of(call).Fingerprint != layout.Fingerprint)
+            throw call.Abort(new(FailureKind.OtherModel, $"{call.PeerName} runs another model"));
     }
 }

@@ -1,4 +1,5 @@
 using Dpwa.Cluster.Launchers;
+using Dpwa.Peers;
 using Dpwa.Run.Ending;
 using Dpwa.Transport.Wire;
 
@@ -86,7 +87,7 @@ internal readonly record struct DataHashes(uint FirstBatches, uint Order, Stable
 /// <param name="Rank">Its rank.</param>
 internal sealed record WorkerEntry(string Name, int Rank)
 {
-    public ulong Id { get; } = Envelope.IdOf(Name);
+    public ulong Id { get; } = NameHash.Of(Name);
 
     /// <summary>The size of the worker; see <see cref="DpwaOptions.Ranks"/>.</summary>
     public int Ranks { get; init; } = 1;

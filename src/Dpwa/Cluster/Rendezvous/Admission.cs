@@ -1,19 +1,21 @@
 using Dpwa.Configuration;
+using Dpwa.Execution;
+using Dpwa.Transport;
 using Dpwa.Transport.Rpc;
 using Dpwa.Transport.Wire;
 
 namespace Dpwa.Cluster.Rendezvous;
 
 /// <summary>Answers the requests for ranks, in a worker, a lobby or a relay.</summary>
-/// <param name="endpoint">This side.</param>
+/// <param name="context">This side.</param>
 /// <param name="isNew">true if the run has just been created.</param>
-internal sealed class Admission(RpcEndpoint endpoint, bool isNew = false)
+internal sealed class Admission(WorkerContext context, bool isNew = false)
 {
     /// <summary>The time after which a lease expires, and the time between two renewals.</summary>
     public static readonly TimeSpan LeaseTime = TimeSpan.FromSeconds(6), RenewEvery = TimeSpan.FromSeconds(1);
 
     private readonly Lock _lock = new();
-    private readonly RankLeases _leases = new(endpoint.Peers.WorkerCount, LeaseTime, isNew);
+    private readonly RankLeases _leases = new(context.Peers.WorkerCount, LeaseTime, isNew);
 
     /// <inheritdoc cref="RankAnswer.IsGathering"/>
     public bool IsGathering { get; init; }
@@ -40,22 +42,22 @@ internal sealed class Admission(RpcEndpoint endpoint, bool isNew = false)
     /// <summary>Occurs on any thread before a machine's report that the run is complete is answered.</summary>
     public event Action<int>? Completed;
 
-    public ValueTask AnswerAsync(Link link)
+    public ValueTask AnswerAsync(ICall call)
     {
-        if (RankRequest.TryRead(link, endpoint.Peers.WorkerCount) is not { } request)
-            return link.RefuseAsync(RefusalReason.Unsupported);
-        HashSet<int?> running = [.. Running().Select(name => WorkerNames.IndexOf(name, endpoint.Peers.WorkerCount))];
+        if (RankRequest.TryRead(call, context.Peers.WorkerCount) is not { } request)
+            return call.RefuseAsync(RefusalReason.Unsupported);
+        HashSet<int?> running = [.. Running().Select(name => WorkerNames.IndexOf(name, context.Peers.WorkerCount))];
         RankAnswer answer;
         bool wasComplete;
         lock (_lock)
         {
             wasComplete = _leases.CompletedBy is not null;
-            answer = _leases.Answer(request, endpoint.Now, endpoint.Host.Time.GetUtcNow(), rank => running.Contains(rank));
+            answer = _leases.Answer(request, context.Now, context.Time.GetUtcNow(), rank => running.Contains(rank));
         }
 
         if (request.Action == RankAction.Complete && !wasComplete)
             Completed?.Invoke(request.Rank!.Value);
         answer = answer with { HasStarted = answer.HasStarted || running.Count > 0, IsGathering = IsGathering };
-        return link.AnswerAsync(answer);
+        return call.AnswerAsync(answer);
     }
 }

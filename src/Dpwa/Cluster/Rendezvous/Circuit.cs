@@ -62,7 +62,7 @@ internal static class Circuit
             if (sent == 0)
                 return false;
             to.Watchdog.Stop();
-            to.Endpoint.CountPayload(peer: null, sent);
+            to.Endpoint.Upload.CountPayload(peer: null, sent);
         }
 
         return true;

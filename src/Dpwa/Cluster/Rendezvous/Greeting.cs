@@ -1,3 +1,4 @@
+using Dpwa.Transport;
 using Dpwa.Transport.Rpc;
 using Dpwa.Transport.Wire;
 
@@ -10,12 +11,12 @@ internal readonly record struct Greeting(string Name, double Clock = 0) : IMessa
 
     public MessageType Type => MessageType.Greeting;
 
-    public static Greeting Read(Link link)
+    public static Greeting Read(ICall call)
     {
-        WireReader fields = link.TheirFields;
+        WireReader fields = call.Message.Fields;
         var greeting = new Greeting(fields.Text(), fields.Fixed<double>());
         fields.Require(double.IsFinite(greeting.Clock));
-        return link.Valid(greeting, fields);
+        return call.Valid(greeting, fields);
     }
 
     public void Write(ref WireWriter writer)

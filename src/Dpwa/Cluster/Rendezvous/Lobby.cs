@@ -1,5 +1,6 @@
 using Dpwa.Configuration;
 using Dpwa.Monitoring;
+using Dpwa.Transport;
 using Dpwa.Transport.Rpc;
 using Dpwa.Transport.Wire;
 
@@ -39,7 +40,7 @@ internal class Lobby : IEndpointOwner
     public Admission Admission { get; }
 
     /// <inheritdoc/>
-    public virtual ValueTask AnswerAsync(Link link) => link.Theirs.Type switch
+    public virtual ValueTask AnswerAsync(Link link) => link.Message.Type switch
     {
         MessageType.GreetingRequest => link.AnswerAsync(new Greeting(Endpoint.Name)),
         MessageType.RankRequest => Admission.AnswerAsync(link),

@@ -1,3 +1,5 @@
+using Dpwa.Transport;
+
 namespace Dpwa.Cluster.Rendezvous;
 
 /// <summary>

@@ -1,5 +1,6 @@
 using Dpwa.Cluster.Launchers;
 using Dpwa.Configuration;
+using Dpwa.Transport;
 using Dpwa.Transport.Rpc;
 using Dpwa.Transport.Wire;
 
@@ -47,10 +48,10 @@ internal readonly record struct RankRequest(RankAction Action, int? Rank = null,
 {
     public MessageType Type => MessageType.RankRequest;
 
-    /// <summary>Reads the request on a link. Returns null if it is invalid for this number of workers.</summary>
-    public static RankRequest? TryRead(Link link, int workers)
+    /// <summary>Reads the request of a call. Returns null if it is invalid for this number of workers.</summary>
+    public static RankRequest? TryRead(ICall call, int workers)
     {
-        WireReader fields = link.TheirFields;
+        WireReader fields = call.Message.Fields;
         var action = (RankAction)fields.Number((long)RankAction.Complete);
         int rank = (int)fields.Number(workers) - 1;
         var request = new RankRequest(action, rank < 0 ? null : rank, fields.Fixed<ulong>());

@@ -1,4 +1,6 @@
 using Dpwa.Cluster.Discovery;
+using Dpwa.Peers;
+using Dpwa.Transport;
 using Dpwa.Transport.Rpc;
 using Dpwa.Transport.Wire;
 
@@ -14,7 +16,7 @@ internal sealed class Relay : Lobby
     public new const string Name = "relay";
 
     /// <summary>The sender in the messages of every relay.</summary>
-    public static readonly ulong Id = Envelope.IdOf(Name);
+    public static readonly ulong Id = NameHash.Of(Name);
 
     private readonly AddressGossip _addresses;
 
@@ -22,14 +24,14 @@ internal sealed class Relay : Lobby
     public Relay(DpwaOptions options, IHost host)
         : base(Name, options with { MaxConnections = Math.Max(options.MaxConnections, 4 * options.Discovery!.Gossip!.Value) }, host)
     {
-        (_addresses, Switchboard) = (new(Endpoint), new(Endpoint, Admission));
+        (_addresses, Switchboard) = (new(Endpoint, transport: Endpoint), new(Endpoint, Admission));
         Admission.Running = () => Switchboard.Connected;
     }
 
     public Switchboard Switchboard { get; }
 
     /// <inheritdoc/>
-    public override ValueTask AnswerAsync(Link link) => link.Theirs.Type switch
+    public override ValueTask AnswerAsync(Link link) => link.Message.Type switch
     {
         MessageType.AddressRequest when link.Record is not null => _addresses.AnswerAsync(link),
         MessageType.CallsRequest when link.Record is not null => Switchboard.AnnounceCallsAsync(link),

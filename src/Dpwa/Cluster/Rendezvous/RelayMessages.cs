@@ -1,3 +1,4 @@
+using Dpwa.Transport;
 using Dpwa.Transport.Rpc;
 using Dpwa.Transport.Wire;
 
@@ -8,10 +9,10 @@ namespace Dpwa.Cluster.Rendezvous;
 /// <param name="Peer">The worker at the other end. In a request, 0 accepts the oldest call for the sender.</param>
 internal readonly record struct CircuitMessage(MessageType Type, ulong Peer) : IMessage
 {
-    public static CircuitMessage Read(Link link)
+    public static CircuitMessage Read(ICall call)
     {
-        WireReader fields = link.TheirFields;
-        return link.Valid(new CircuitMessage(link.Theirs.Type, fields.Fixed<ulong>()), fields);
+        WireReader fields = call.Message.Fields;
+        return call.Valid(new CircuitMessage(call.Message.Type, fields.Fixed<ulong>()), fields);
     }
 
     public void Write(ref WireWriter writer) => writer.Fixed(Peer);
@@ -24,10 +25,10 @@ internal readonly record struct CallsRequest(TimeSpan Timeout) : IMessage
 
     public MessageType Type => MessageType.CallsRequest;
 
-    public static CallsRequest Read(Link link)
+    public static CallsRequest Read(ICall call)
     {
-        WireReader fields = link.TheirFields;
-        return link.Valid(new CallsRequest(TimeSpan.FromMilliseconds(fields.Number(MaxMilliseconds))), fields);
+        WireReader fields = call.Message.Fields;
+        return call.Valid(new CallsRequest(TimeSpan.FromMilliseconds(fields.Number(MaxMilliseconds))), fields);
     }
 
     public void Write(ref WireWriter writer) => writer.Number(Math.Min((long)Timeout.TotalMilliseconds, MaxMilliseconds));
@@ -40,10 +41,10 @@ internal readonly record struct Calls(uint Count, ulong CompletedBy) : IMessage
 {
     public MessageType Type => MessageType.Calls;
 
-    public static Calls Read(Link link)
+    public static Calls Read(ICall call)
     {
-        WireReader fields = link.TheirFields;
-        return link.Valid(new Calls((uint)fields.Number(uint.MaxValue), fields.Fixed<ulong>()), fields);
+        WireReader fields = call.Message.Fields;
+        return call.Valid(new Calls((uint)fields.Number(uint.MaxValue), fields.Fixed<ulong>()), fields);
     }
 
     public void Write(ref WireWriter writer)

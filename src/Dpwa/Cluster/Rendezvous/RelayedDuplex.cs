@@ -1,3 +1,4 @@
+using Dpwa.Transport;
 using Dpwa.Transport.Rpc;
 
 namespace Dpwa.Cluster.Rendezvous;

@@ -1,7 +1,8 @@
 using Dpwa.Cluster.Discovery;
 using Dpwa.Cluster.Membership;
 using Dpwa.Monitoring;
-using Dpwa.Transport.Peers;
+using Dpwa.Peers;
+using Dpwa.Transport;
 using Dpwa.Transport.Rpc;
 using Dpwa.Transport.Wire;
 using Microsoft.Extensions.Logging.Abstractions;
@@ -53,7 +54,7 @@ internal sealed class Seed(RpcEndpoint endpoint, AddressGossip addresses, Heartb
             await endpoint.PauseAsync(pause).ConfigureAwait(false);
             if (endpoint.IsClosing)
                 return;
-            if (!endpoint.Connections.IsConnected(_worker) && !heartbeats.View.Live.Any(peer => peer.Id == _worker && peer.Heartbeat > 0))
+            if (!endpoint.IsConnected(_worker) && !heartbeats.View.Live.Any(peer => peer.Id == _worker && peer.Heartbeat > 0))
                 Tried(await VisitAsync().ConfigureAwait(false));
         }
     }
@@ -62,7 +63,7 @@ internal sealed class Seed(RpcEndpoint endpoint, AddressGossip addresses, Heartb
     /// <exception cref="TransportException">The relay cannot be reached, or has no connection to the peer.</exception>
     public async ValueTask<IDuplex> OpenCircuitAsync(string? peer)
     {
-        var request = new CircuitMessage(MessageType.CircuitRequest, peer is null ? 0 : Envelope.IdOf(peer));
+        var request = new CircuitMessage(MessageType.CircuitRequest, peer is null ? 0 : NameHash.Of(peer));
         (IDuplex duplex, Envelope answer, byte[] fields) =
             await CallAsync(_relay, endpoint.NewEnvelope(request.Type, Relay.Id), request).ConfigureAwait(false);
         if (answer.Type == MessageType.Circuit && endpoint.Peers.Find(new WireReader(fields).Fixed<ulong>()) is { } other)
@@ -93,10 +94,10 @@ internal sealed class Seed(RpcEndpoint endpoint, AddressGossip addresses, Heartb
         if (greeting.Sender == Relay.Id)
             return await StayWithRelayAsync().ConfigureAwait(false);
         _worker = greeting.Sender;
-        HasMetWorker |= _worker != Envelope.IdOf(Lobby.Name);
+        HasMetWorker |= _worker != NameHash.Of(Lobby.Name);
         if (endpoint.Peers.Record(_worker) is not { } peer)
             return default;
-        endpoint.Peers.Found(address with { Name = endpoint.NameOf(_worker) });
+        endpoint.Peers.Confirm(address with { Name = endpoint.NameOf(_worker) });
         return await addresses.SwapAsync(endpoint, peer).ConfigureAwait(false);
     }
 
@@ -109,15 +110,15 @@ internal sealed class Seed(RpcEndpoint endpoint, AddressGossip addresses, Heartb
             new WorkerLog(NullLogger.Instance));
         PeerRecord relay = client.Peers.Record(Relay.Id)!;
         Failure failure = await addresses.SwapAsync(client, relay).ConfigureAwait(false);
-        while (failure.Text is null && !endpoint.IsClosing)
+        while (!failure.Exists && !endpoint.IsClosing)
         {
             Attached();
-            (failure, Calls calls) = await client.Client
-                .AskAsync(relay, new CallsRequest(endpoint.Options.Timeout), static (link, _) => Calls.Read(link)).ConfigureAwait(false);
+            (failure, Calls calls) = await client
+                .GetAsync(relay, new CallsRequest(endpoint.Options.Timeout), static (link, _) => Calls.Read(link)).ConfigureAwait(false);
             EndedBy = endpoint.Peers.Find(calls.CompletedBy)?.Name ?? EndedBy;
             for (uint call = 0; call < Math.Min(calls.Count, endpoint.Options.MaxConnections); call++)
                 endpoint.Host.Run(AcceptAsync);
-            if (failure.Text is null && calls.Count == 0)
+            if (!failure.Exists && calls.Count == 0)
                 failure = await addresses.SwapAsync(client, relay).ConfigureAwait(false);
         }
 

@@ -1,4 +1,6 @@
 using Dpwa.Configuration;
+using Dpwa.Peers;
+using Dpwa.Transport;
 using Dpwa.Transport.Rpc;
 using Dpwa.Transport.Wire;
 
@@ -14,7 +16,7 @@ internal sealed class Switchboard(RpcEndpoint endpoint, Admission admission)
     private readonly Dictionary<ulong, Line> _lines = [];
 
     /// <summary>The bytes that the circuits have forwarded.</summary>
-    public long BytesForwarded => endpoint.PayloadBytesSent;
+    public long BytesForwarded => endpoint.Upload.PayloadBytes;
 
     /// <summary>The names of the workers that are connected.</summary>
     public string[] Connected
@@ -102,7 +104,7 @@ internal sealed class Switchboard(RpcEndpoint endpoint, Admission admission)
         line is { WasSteady: true, Link.HasEnded: true } && line.Link.Record!.HungUpAt >= line.AskedAt;
 
     private ITimer After(TimeSpan time, Action action) =>
-        endpoint.Host.Time.CreateTimer(_ => action(), state: null, time, Timeout.InfiniteTimeSpan);
+        endpoint.Time.CreateTimer(_ => action(), state: null, time, Timeout.InfiniteTimeSpan);
 
     private void Announce(Line line, Pending request)
     {
@@ -116,7 +118,7 @@ internal sealed class Switchboard(RpcEndpoint endpoint, Admission admission)
             line.Request = line.Request == request ? null : line.Request;
         }
 
-        ulong completedBy = admission.CompletedBy is { } rank ? Envelope.IdOf(WorkerNames.NameOf(rank)) : 0;
+        ulong completedBy = admission.CompletedBy is { } rank ? NameHash.Of(WorkerNames.NameOf(rank)) : 0;
         request.Link.Answer(new Calls(calls, completedBy));
         request.End();
     }

@@ -1,35 +1,36 @@
+using Dpwa.Execution;
 using Dpwa.Run.Policies;
-using Dpwa.Transport.Rpc;
+using Dpwa.Transport;
 
 namespace Dpwa.Methods.AdPsgd;
+
+/// <summary>A swap in progress.</summary>
+/// <param name="Peer">The peer.</param>
+/// <param name="IsOwn">Whether this worker has offered it.</param>
+/// <param name="Since">The time of the offer.</param>
+/// <param name="Call">The call; null until the offer has been accepted.</param>
+internal readonly record struct ActiveSwap(ulong Peer, bool IsOwn, TimeSpan Since, ICall? Call = null);
 
 /// <summary>Tracks the swaps that a worker is taking part in, and decides whether another one may start.</summary>
 /// <remarks>
 /// Only one runs at a time, but the oldest stops counting once it has taken longer than a step, so that one slow link does not block the
 /// others. Concurrent swaps are safe, because each only adds the difference of the two snapshots that it exchanged.
 /// </remarks>
-internal sealed class ActiveExchanges(RpcEndpoint endpoint, WorkerPolicies policies)
+internal sealed class ActiveExchanges(WorkerContext context, WorkerPolicies policies)
 {
     /// <summary>The duration up to which thread scheduling can explain a slow swap.</summary>
     private static readonly TimeSpan MinOverdue = TimeSpan.FromMilliseconds(50);
 
     private readonly Lock _lock = new();
-    private readonly List<(ulong Peer, Stage Stage, TimeSpan Since, Link? Link)> _all = new(capacity: 4);
+    private readonly List<ActiveSwap> _all = new(capacity: 4);
     private bool _accepts = true;
-
-    private enum Stage
-    {
-        Asking,
-        Accepted,
-        Answering,
-    }
 
     public bool IsAnswering
     {
         get
         {
             lock (_lock)
-                return _all.Exists(static exchange => exchange.Stage == Stage.Answering);
+                return _all.Exists(static swap => !swap.IsOwn);
         }
     }
 
@@ -45,7 +46,7 @@ internal sealed class ActiveExchanges(RpcEndpoint endpoint, WorkerPolicies polic
 
     /// <summary>The number of overdue exchanges that do not count towards the limit: 0 or 1.</summary>
     private int Overdue =>
-        _all.Count > 0 && policies.Step is { Ticks: > 0 } step && endpoint.Now - _all[0].Since > (step > MinOverdue ? step : MinOverdue)
+        _all.Count > 0 && policies.Step is { Ticks: > 0 } step && context.Now - _all[0].Since > (step > MinOverdue ? step : MinOverdue)
             ? 1
             : 0;
 
@@ -63,18 +64,18 @@ internal sealed class ActiveExchanges(RpcEndpoint endpoint, WorkerPolicies polic
         {
             if (IndexOf(peer, isOwn: true) >= 0 || IndexOf(peer, isOwn: false) >= 0)
                 return false;
-            _all.Add((peer, Stage.Asking, endpoint.Now, null));
+            _all.Add(new(peer, IsOwn: true, context.Now));
             return true;
         }
     }
 
     /// <summary>Records that a peer has accepted.</summary>
-    public void Accepted(Link link)
+    public void Accepted(ICall call)
     {
         lock (_lock)
         {
-            int index = IndexOf(link.Peer, isOwn: true);
-            _all[index] = _all[index] with { Stage = Stage.Accepted, Link = link };
+            int index = IndexOf(call.Message.Sender, isOwn: true);
+            _all[index] = _all[index] with { Call = call };
         }
     }
 
@@ -83,22 +84,22 @@ internal sealed class ActiveExchanges(RpcEndpoint endpoint, WorkerPolicies polic
     /// busy, because workers in lockstep would otherwise all reject each other. If two workers send each other offers on
     /// separate connections, one of them rejects.
     /// </summary>
-    public bool TryAnswer(Link link)
+    public bool TryAnswer(ICall call)
     {
         lock (_lock)
         {
             for (int i = 0, overdue = Overdue; i < _all.Count; i++)
             {
-                (ulong peer, Stage stage, _, _) = _all[i];
-                bool mustYield = stage == Stage.Asking
-                    ? peer == link.Peer && peer > endpoint.Id && !link.IsAskedInstead
-                    : peer == link.Peer || i >= overdue;
+                ulong peer = _all[i].Peer;
+                bool mustYield = _all[i].Call is null
+                    ? peer == call.Message.Sender && peer > context.Id && !call.ReplacesOwnOffer
+                    : peer == call.Message.Sender || i >= overdue;
                 if (mustYield)
                     return false;
             }
 
             if (_accepts)
-                _all.Add((link.Peer, Stage.Answering, endpoint.Now, link));
+                _all.Add(new(call.Message.Sender, IsOwn: false, context.Now, call));
             return _accepts;
         }
     }
@@ -109,25 +110,19 @@ internal sealed class ActiveExchanges(RpcEndpoint endpoint, WorkerPolicies polic
             _all.RemoveAt(IndexOf(peer, isOwn));
     }
 
-    /// <summary>Lists the connections on which models are being transferred, and since when.</summary>
-    public void ListTransfers(List<(Link Link, TimeSpan Since)> transfers)
+    /// <summary>Lists the swaps in progress, without allocating.</summary>
+    public void ListTransfers(List<ActiveSwap> transfers)
     {
         transfers.Clear();
         lock (_lock)
-        {
-            foreach ((_, _, TimeSpan since, Link? link) in _all)
-            {
-                if (link is not null)
-                    transfers.Add((link, since));
-            }
-        }
+            transfers.AddRange(_all);
     }
 
     private int IndexOf(ulong peer, bool isOwn)
     {
         for (int i = 0; i < _all.Count; i++)
         {
-            if (_all[i].Peer == peer && (_all[i].Stage != Stage.Answering) == isOwn)
+            if (_all[i].Peer == peer && _all[i].IsOwn == isOwn)
                 return i;
         }
 

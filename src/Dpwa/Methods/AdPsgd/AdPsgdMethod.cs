@@ -1,9 +1,10 @@
+using Dpwa.Execution;
 using Dpwa.Methods.Pairwise;
 using Dpwa.Monitoring;
 using Dpwa.Run.Policies;
 using Dpwa.Run.Replicas;
 using Dpwa.Tensors.Staging;
-using Dpwa.Transport.Rpc;
+using Dpwa.Transport;
 using Dpwa.Transport.Wire;
 
 namespace Dpwa.Methods.AdPsgd;
@@ -30,10 +31,11 @@ internal sealed class AdPsgdMethod : IMethod
     {
         (_parts, _live, _replica) = (parts, parts.Live, parts.Replica);
         Swaps = new(
-            parts.Endpoint, _replica, parts.Clock, parts.Policies, parts.Comparison, parts.Decisions, parts.Results, parts.Schedules);
-        Exchange = new(parts.Endpoint, Swaps, parts.Contacts, parts.ExchangeEnded);
+            parts.Context, parts.Transport, _replica, parts.Clock, parts.Policies, parts.Comparison, parts.Decisions, parts.Results,
+            parts.Schedules);
+        Exchange = new(parts.Context, parts.Transport, Swaps, parts.Contacts, parts.ExchangeEnded);
         (_hasExchanged, _beginExchange) = (() => !Exchange.IsUnderWay, Exchange.Begin);
-        parts.Endpoint.Connections.ExchangesAreMutual = true;
+        parts.Transport.Pool.ExchangesAreMutual = true;
         if ((_staging = _live.Queue) is null)
             return;
         _staging.Use(_job = new(parts, _staging.Device));
@@ -102,7 +104,7 @@ internal sealed class AdPsgdMethod : IMethod
     public LastModel? TryFinish()
     {
         // A change since the last sync is a constraint, which averaging would undo, unless a step was local or has not been read.
-        bool mayBeConstrained = _parts.Endpoint.Options.ExchangeEvery == 1 && _staging is not { HasSkippedStep: true };
+        bool mayBeConstrained = _parts.Context.Options.ExchangeEvery == 1 && _staging is not { HasSkippedStep: true };
         if (mayBeConstrained && _live.TryPublishConstrained())
             return LastModel.Frozen;
         SyncResult result = _live.Sync();
@@ -115,8 +117,8 @@ internal sealed class AdPsgdMethod : IMethod
 
     public void Accept(bool accepts) => Swaps.Accept(accepts);
 
-    public ValueTask AnswerAsync(Link link) =>
-        link.Theirs.Type == MessageType.Offer ? Swaps.AnswerAsync(link) : MethodMismatch.RefuseAsync(link, Name);
+    public ValueTask AnswerAsync(ICall call) =>
+        call.Message.Type == MessageType.Offer ? Swaps.AnswerAsync(call) : MethodMismatch.RefuseAsync(call, Name);
 
     public void Dispose() => _job?.Drop(isLost: false);
 
@@ -145,9 +147,9 @@ internal sealed class AdPsgdMethod : IMethod
     /// </summary>
     private TimeSpan? TryExchangeAhead()
     {
-        TimeSpan now = _parts.Endpoint.Now, since = _ahead.Count == 0 ? now : _ahead.Since;
+        TimeSpan now = _parts.Context.Now, since = _ahead.Count == 0 ? now : _ahead.Since;
         TimeSpan? wait = _parts.Policies.NextWait(_ahead.Count, now - since);
-        if (wait is null || Exchange.IsUnderWay || !_parts.Steps.ExchangesNext || _parts.Endpoint.IsClosing)
+        if (wait is null || Exchange.IsUnderWay || !_parts.Steps.ExchangesNext || _parts.Context.IsClosing)
             return null;
         _ahead = (_ahead.Count + 1, since);
         Exchange.Begin();
@@ -160,6 +162,6 @@ internal sealed class AdPsgdMethod : IMethod
             return;
         _hasSeenNonIid = true;
         if (_replica.Layout.Tensors.Any(static tensor => tensor.IsNeverNegative))
-            _parts.Endpoint.Log.Visible.BatchNormWithOwnData();
+            _parts.Context.Log.Visible.BatchNormWithOwnData();
     }
 }

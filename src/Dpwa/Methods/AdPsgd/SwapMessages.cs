@@ -1,6 +1,6 @@
 using Dpwa.Run.Policies;
 using Dpwa.Run.Progress;
-using Dpwa.Transport.Rpc;
+using Dpwa.Transport;
 using Dpwa.Transport.Wire;
 
 namespace Dpwa.Methods.AdPsgd;
@@ -10,11 +10,11 @@ internal readonly record struct Offer(ModelInfo Model, Ledger Ledger) : IMessage
 {
     public MessageType Type => MessageType.Offer;
 
-    /// <summary>Reads the offer on a link, and overwrites a ledger with the model's.</summary>
-    public static Offer Read(Link link, Ledger ledger)
+    /// <summary>Reads the offer of a call, and overwrites a ledger with the model's.</summary>
+    public static Offer Read(ICall call, Ledger ledger)
     {
-        WireReader fields = link.TheirFields;
-        return link.Valid(new Offer(ModelInfo.Read(link, ref fields, ledger), ledger), fields);
+        WireReader fields = call.Message.Fields;
+        return call.Valid(new Offer(ModelInfo.Read(call, ref fields, ledger), ledger), fields);
     }
 
     public void Write(ref WireWriter writer) => Model.Write(ref writer, Ledger);
@@ -28,17 +28,17 @@ internal readonly record struct Acceptance(ExchangeAction Action, ModelInfo Mode
     /// <summary>The action of the worker that has made the offer.</summary>
     public ExchangeAction Counterpart => Action switch
     {
-        ExchangeAction.Adopt => ExchangeAction.Donate,
-        ExchangeAction.Donate => ExchangeAction.Adopt,
+        ExchangeAction.Adopt => ExchangeAction.KeepOwn,
+        ExchangeAction.KeepOwn => ExchangeAction.Adopt,
         _ => Action,
     };
 
-    /// <summary>Reads the acceptance on a link, and overwrites a ledger with the model's.</summary>
-    public static Acceptance Read(Link link, Ledger ledger)
+    /// <summary>Reads the acceptance of a call, and overwrites a ledger with the model's.</summary>
+    public static Acceptance Read(ICall call, Ledger ledger)
     {
-        WireReader fields = link.TheirFields;
-        var action = (ExchangeAction)fields.Number((long)ExchangeAction.Donate);
-        return link.Valid(new Acceptance(action, ModelInfo.Read(link, ref fields, ledger), ledger), fields);
+        WireReader fields = call.Message.Fields;
+        var action = (ExchangeAction)fields.Number((long)ExchangeAction.KeepOwn);
+        return call.Valid(new Acceptance(action, ModelInfo.Read(call, ref fields, ledger), ledger), fields);
     }
 
     public void Write(ref WireWriter writer)

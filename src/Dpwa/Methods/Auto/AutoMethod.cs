@@ -2,11 +2,11 @@ using Dpwa.Cluster.Membership;
 using Dpwa.Methods.AdPsgd;
 using Dpwa.Methods.OneWay;
 using Dpwa.Monitoring;
+using Dpwa.Peers;
 using Dpwa.Run.Ending;
 using Dpwa.Run.Progress;
 using Dpwa.Run.StateTransfer;
-using Dpwa.Transport.Peers;
-using Dpwa.Transport.Rpc;
+using Dpwa.Transport;
 using Dpwa.Transport.Wire;
 
 namespace Dpwa.Methods.Auto;
@@ -26,7 +26,7 @@ internal sealed class AutoMethod : IMethod
     private readonly Func<OneWayHost> _createSparse;
     private readonly SlowSwapDetector _detector;
 
-    private readonly List<(Link Link, TimeSpan Since)> _swaps = [];
+    private readonly List<ActiveSwap> _swaps = [];
 
     private volatile OneWayHost? _sparse;
     private TimeSpan _watchedAt;
@@ -40,7 +40,7 @@ internal sealed class AutoMethod : IMethod
         (_parts, _createSparse, _detector) = (parts, createSparse, new(parts.Replica.Layout.PayloadLength));
         AdPsgd = new(parts);
         AdPsgd.Swaps.Retired = () => parts.Heartbeats.HasSwitchedMethod;
-        AdPsgd.Swaps.Swapped = (link, duration) => Observe(link, duration, isComplete: true);
+        AdPsgd.Swaps.Swapped = (peer, duration) => Observe(peer, duration, isComplete: true);
         if (reason is not null)
             Decide(reason);
     }
@@ -110,17 +110,17 @@ internal sealed class AutoMethod : IMethod
     {
         AdPsgd.Swaps.ListTransfers(_swaps);
         if (_sparse is not null)
-            _swaps.ForEach(static swap => swap.Link.Abort());
+            _swaps.ForEach(static swap => swap.Call?.Abort());
         return Current.TryFinish();
     }
 
     public void Accept(bool accepts) => Current.Accept(accepts);
 
-    public ValueTask AnswerAsync(Link link) =>
-        link.Theirs.Type == MessageType.Offer ? AdPsgd.AnswerAsync(link)
-        : _sparse is { } sparse ? sparse.AnswerAsync(link)
-        : _parts.Heartbeats.HasSwitchedMethod ? link.RefuseAsync(RefusalReason.Busy)
-        : MethodMismatch.RefuseAsync(link, Name);
+    public ValueTask AnswerAsync(ICall call) =>
+        call.Message.Type == MessageType.Offer ? AdPsgd.AnswerAsync(call)
+        : _sparse is { } sparse ? sparse.AnswerAsync(call)
+        : _parts.Heartbeats.HasSwitchedMethod ? call.RefuseAsync(RefusalReason.Busy)
+        : MethodMismatch.RefuseAsync(call, Name);
 
     public WorkerDecisions Describe(WorkerDecisions decisions) => Current.Describe(decisions);
 
@@ -141,12 +141,12 @@ internal sealed class AutoMethod : IMethod
     {
         if (_sparse is not null || !_parts.Heartbeats.HasSwitchedMethod)
             return _sparse;
-        WorkerLog log = _parts.Endpoint.Log.Visible;
-        if (_parts.Endpoint.Peers.Count > 0 || _parts.Endpoint.Options.Discovery is not null)
+        WorkerLog log = _parts.Context.Log.Visible;
+        if (_parts.Context.Peers.Count > 0 || _parts.Context.Options.Discovery is not null)
             log.MethodSwitched(_reason);
         if (_parts.Policies.IsNonIid)
             log.SparseWithNonIid("they seem to be");
-        else if (_parts.Heartbeats.Stamp.Terms.Data == DataKind.Own && _parts.Endpoint.Peers.Count > 0)
+        else if (_parts.Heartbeats.Stamp.Terms.Data == DataKind.Own && _parts.Context.Peers.Count > 0)
             log.SparseWithNonIid("they may be, because each worker has its own data set");
         return _sparse = _createSparse();
     }
@@ -154,13 +154,13 @@ internal sealed class AutoMethod : IMethod
     /// <summary>Gives the detector the progress of the swaps since the last step, and follows its decision.</summary>
     private void Watch()
     {
-        foreach ((Link link, TimeSpan since) in _swaps)
+        foreach (ActiveSwap swap in _swaps)
         {
-            if (since <= _watchedAt && link.ReceivedAt > _watchedAt)
-                Observe(link, _parts.Endpoint.Now - since, isComplete: false);
+            if (swap.Since <= _watchedAt && swap.Call?.ReceivedAt > _watchedAt)
+                Observe(swap.Peer, _parts.Context.Now - swap.Since, isComplete: false);
         }
 
-        _watchedAt = _parts.Endpoint.Now;
+        _watchedAt = _parts.Context.Now;
         string? reason;
         lock (_lock)
         {
@@ -172,11 +172,11 @@ internal sealed class AutoMethod : IMethod
             Decide(reason);
     }
 
-    private void Observe(Link link, TimeSpan duration, bool isComplete)
+    private void Observe(ulong peer, TimeSpan duration, bool isComplete)
     {
-        TimeSpan roundTrips = 2 * (link.Record?.Estimate.RoundTrip ?? default), step = _parts.Policies.Step;
+        TimeSpan roundTrips = 2 * (_parts.Context.Peers.Record(peer)?.Estimate.RoundTrip ?? default), step = _parts.Policies.Step;
         lock (_lock)
-            _detector.Swapped(link.Peer, duration - roundTrips, isComplete, step, _parts.Endpoint.Now);
+            _detector.Swapped(peer, duration - roundTrips, isComplete, step, _parts.Context.Now);
     }
 
     /// <summary>
@@ -185,23 +185,23 @@ internal sealed class AutoMethod : IMethod
     /// </summary>
     private void AbortSwaps(OneWayHost sparse)
     {
-        foreach ((Link link, _) in _swaps)
+        foreach (ActiveSwap swap in _swaps)
         {
-            if (link.HasAnswer || sparse.IsConnected(link.Peer))
-                link.Abort();
+            if (swap.IsOwn || sparse.IsConnected(swap.Peer))
+                swap.Call?.Abort();
         }
     }
 
     private ValueTask<Response<ModelInfo>> CopyUnlessSlowAsync(PeerRecord peer, DownloadRequest request)
     {
-        TimeSpan began = _parts.Endpoint.Now;
+        TimeSpan began = _parts.Context.Now;
         return _parts.Heartbeats.HasSwitchedMethod
             ? new(new Response<ModelInfo>(new(FailureKind.NothingNewer, "the run has switched its method")))
             : _parts.Transfer.CopyAsync(peer, request with { IsWanted = IsWanted });
 
         bool IsWanted()
         {
-            TimeSpan elapsed = _parts.Endpoint.Now - began;
+            TimeSpan elapsed = _parts.Context.Now - began;
             if (elapsed > SlowDownload && elapsed > 4 * peer.Estimate.Step)
                 Decide("downloading the model takes several training steps");
             return !_parts.Heartbeats.HasSwitchedMethod;

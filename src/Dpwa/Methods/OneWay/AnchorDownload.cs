@@ -1,10 +1,11 @@
+using Dpwa.Execution;
 using Dpwa.Monitoring;
+using Dpwa.Peers;
 using Dpwa.Run.Policies;
 using Dpwa.Run.Progress;
 using Dpwa.Run.Replicas;
 using Dpwa.Run.StateTransfer;
-using Dpwa.Transport.Peers;
-using Dpwa.Transport.Rpc;
+using Dpwa.Transport;
 using Dpwa.Transport.Wire;
 
 namespace Dpwa.Methods.OneWay;
@@ -19,7 +20,7 @@ internal sealed class AnchorDownload(MethodParts parts, MethodRunner runner, boo
     private static readonly Response<ModelInfo> Canceled = new(new(FailureKind.Leaving, "the download was canceled"));
 
     private readonly Lock _lock = new();
-    private readonly RpcEndpoint _endpoint = parts.Endpoint;
+    private readonly WorkerContext _context = parts.Context;
 
     /// <summary>The request of the download in progress, or null.</summary>
     private volatile DownloadRequest? _current;
@@ -40,7 +41,7 @@ internal sealed class AnchorDownload(MethodParts parts, MethodRunner runner, boo
     /// <summary>Whether the model is not finite and has no anchor to be restored from, so that any peer's is better.</summary>
     public bool IsModelLost { get; set; }
 
-    private double Slack => Staleness.SlackOf(parts.Comparison.Pace, _endpoint.Options);
+    private double Slack => Staleness.SlackOf(parts.Comparison.Pace, _context.Options);
 
     /// <summary>Returns true once after each download that has replaced the anchor.</summary>
     public bool TakeReplaced()
@@ -69,17 +70,17 @@ internal sealed class AnchorDownload(MethodParts parts, MethodRunner runner, boo
         var request = new DownloadRequest(DownloadRequest.ToCatchUp, FetchPurpose.Copy);
         lock (_lock)
         {
-            bool backsOff = _endpoint.Now < _backOff.Until && (_backOff.Peer ?? peer) == peer;
+            bool backsOff = _context.Now < _backOff.Until && (_backOff.Peer ?? peer) == peer;
             if (_current is not null || backsOff || HasTrainingEnded || !(runner.HasAnchor || IsModelLost))
                 return;
             request = Start(request);
         }
 
-        _endpoint.RunInBackground(async () =>
+        _context.RunInBackground(async () =>
         {
-            (ModelInfo own, TimeSpan began) = (parts.Clock.Info, _endpoint.Now);
+            (ModelInfo own, TimeSpan began) = (parts.Clock.Info, _context.Now);
             Response<ModelInfo> copied = await RunAsync(peer, request).ConfigureAwait(false);
-            string name = _endpoint.NameOf(peer.Id);
+            string name = _context.NameOf(peer.Id);
             if (copied.IsSuccess)
             {
                 parts.Results.Add(parts.Results.Of(copied.Value, factor: 1, began, parts.Replica.Layout.PayloadLength));
@@ -88,7 +89,7 @@ internal sealed class AnchorDownload(MethodParts parts, MethodRunner runner, boo
             }
             else if (!copied.Failure.IsNormal)
             {
-                _endpoint.Log.Visible.Sometimes("takeover failed", name)?.StateTransferFailed(name, copied.Failure.Text);
+                _context.Log.Visible.Sometimes("takeover failed", name)?.StateTransferFailed(name, copied.Failure.Text);
             }
         });
     }
@@ -110,7 +111,7 @@ internal sealed class AnchorDownload(MethodParts parts, MethodRunner runner, boo
                 runner.Release()?.Dispose();
 
             // The random part separates two workers that have each tried to copy the other.
-            _backOff = (_endpoint.Now + _endpoint.Options.Timeout * (0.5 + _endpoint.Peers.NextRandom()), failed);
+            _backOff = (_context.Now + _context.Options.Timeout * (0.5 + _context.Peers.NextRandom()), failed);
             (_current, _source) = (null, null);
         }
     }
@@ -120,7 +121,7 @@ internal sealed class AnchorDownload(MethodParts parts, MethodRunner runner, boo
         runner.Release()?.Dispose();
         _source = null;
         _current = request with { Own = parts.Replica.Newest };
-        parts.Replica.Clear();
+        parts.Replica.AwaitAnchor();
         return _current;
     }
 
@@ -182,9 +183,7 @@ internal sealed class AnchorDownload(MethodParts parts, MethodRunner runner, boo
         ModelInfo own = parts.Clock.Info;
         bool isNewer = model.Info.Work > own.Work || own.Version.InitialWeights.DifferFrom(model.Info.Version.InitialWeights);
         if (own.Round > 0 && !isNewer && !IsModelLost && parts.LastSaver is null)
-            return new(new(FailureKind.NothingNewer, $"the model of {_endpoint.Describe(model.Info.Sender)} is not newer"));
-        Snapshot anchor = model.Body.Memory;
-        anchor.IsMutable = true;
+            return new(new(FailureKind.NothingNewer, $"the model of {_context.Describe(model.Info.Sender)} is not newer"));
         Response<ModelInfo> result = parts.Transfer.Adopt(model);
         if (!result.IsSuccess)
             return result;

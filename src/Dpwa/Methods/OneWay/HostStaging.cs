@@ -27,12 +27,12 @@ internal sealed class HostStaging(MethodParts parts, MethodRunner runner)
     /// <summary>Applies the pending changes after a step, and visits the blocks that are due.</summary>
     public void Step()
     {
-        TimeSpan began = parts.Endpoint.Now;
+        TimeSpan began = parts.Context.Now;
         Sample();
         VisitRound round = runner.NextRound(MaxShare * parts.Policies.Step);
         runner.BeginRound(round);
         Run(Pass.Update, round);
-        runner.EndRound(round, parts.Endpoint.Now - began);
+        runner.EndRound(round, parts.Context.Now - began);
     }
 
     /// <summary>Applies the pending changes and resets.</summary>

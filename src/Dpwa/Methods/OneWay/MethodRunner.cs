@@ -6,7 +6,7 @@ using Dpwa.Run.Policies;
 using Dpwa.Run.Replicas;
 using Dpwa.Tensors;
 using Dpwa.Tensors.Averaging;
-using Dpwa.Transport.Streams;
+using Dpwa.Transport;
 using Dpwa.Transport.Wire;
 
 namespace Dpwa.Methods.OneWay;
@@ -62,10 +62,10 @@ internal sealed class MethodRunner
         ParameterLayout layout = parts.Replica.Layout;
         (_parts, _method, Blocks) = (parts, method, layout.Blocks);
         _pending = new(Blocks.Length, MaxPendingBytes);
-        (_filter, _publisher) = (new(parts.Endpoint.Options.Policies.OutlierFilter, layout.Tensors.Length), new(parts));
-        var random = new Random(parts.Endpoint.Peers.NextRandom(int.MaxValue));
+        (_filter, _publisher) = (new(parts.Context.Options.Policies.OutlierFilter, layout.Tensors.Length), new(parts));
+        var random = new Random(parts.Context.Peers.NextRandom(int.MaxValue));
         _schedule = new(Blocks, Math.Max(1, method.VisitInterval), first: random.Next(Blocks.Length));
-        _block = new(_pending, _filter, _publisher, parts.Endpoint.Peers, random);
+        _block = new(_pending, _filter, _publisher, parts.Context.Peers, random);
     }
 
     public Piece[] Blocks { get; }
@@ -110,7 +110,7 @@ internal sealed class MethodRunner
     }
 
     /// <summary>Sets the peers that messages go to.</summary>
-    public void Connect(Neighbors? neighbors)
+    public void Connect(INeighbors? neighbors)
     {
         lock (_lock)
             _publisher.Neighbors = neighbors;
@@ -221,7 +221,7 @@ internal sealed class MethodRunner
         if (usual is { Squared: > 0 } distance)
             _parts.Replica.RecordDistance(distance);
         if (_pending.HasOverflowed)
-            _parts.Endpoint.Log.Visible.Once("pending changes")?.UnpublishedProgressDropped();
+            _parts.Context.Log.Visible.Once("pending changes")?.UnpublishedProgressDropped();
         ReportDiscarded();
     }
 
@@ -318,7 +318,7 @@ internal sealed class MethodRunner
     /// <param name="messages">The part of the packet after its status.</param>
     public Reception Receive(ulong origin, WireReader messages)
     {
-        string peer = _parts.Endpoint.NameOf(origin);
+        string peer = _parts.Context.NameOf(origin);
         lock (_lock)
         {
             var reception = new Reception(IsApplied: _hasWholeAnchor);
@@ -484,7 +484,7 @@ internal sealed class MethodRunner
         lock (_lock)
             (discarded, _discarded) = (_discarded, null);
         if (discarded is var (tensor, times))
-            _parts.Endpoint.Log.Visible.Sometimes("own updates")?.OwnUpdatesDiscarded(tensor, DecisionLog.Times(times));
+            _parts.Context.Log.Visible.Sometimes("own updates")?.OwnUpdatesDiscarded(tensor, DecisionLog.Times(times));
     }
 }
 

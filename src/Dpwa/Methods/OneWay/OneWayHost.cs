@@ -1,11 +1,12 @@
+using Dpwa.Execution;
 using Dpwa.Monitoring;
+using Dpwa.Peers;
 using Dpwa.Run.Ending;
 using Dpwa.Run.Policies;
 using Dpwa.Run.Progress;
 using Dpwa.Run.Replicas;
 using Dpwa.Tensors.Staging;
-using Dpwa.Transport.Peers;
-using Dpwa.Transport.Rpc;
+using Dpwa.Transport;
 using Dpwa.Transport.Wire;
 
 namespace Dpwa.Methods.OneWay;
@@ -32,7 +33,7 @@ internal sealed class OneWayHost : IMethod
     private StagingQueue? _device;
 
     /// <summary>The streams of the current run; null before its first step, and after its end.</summary>
-    private volatile StreamMesh? _mesh;
+    private volatile IStreams? _streams;
 
     private bool _isInStep, _isLocal, _mayBeLoaded;
 
@@ -60,14 +61,14 @@ internal sealed class OneWayHost : IMethod
 
     public string Name { get; }
 
-    public bool IsSending => _mesh?.Neighbors.IsSending(_finishedAt) is true;
+    public bool IsSending => _streams?.Neighbors.IsSending(_finishedAt) is true;
 
     public Residual? Residual => _runner.Residual;
 
-    private double MissedShare => _mesh?.Sequences.MissedShare ?? 0;
+    private double MissedShare => _streams?.MissedShare ?? 0;
 
     /// <summary>Returns true if there is a stream to a peer; otherwise, false.</summary>
-    public bool IsConnected(ulong peer) => _mesh?.Neighbors.StateOf(peer).SendsSince is not null;
+    public bool IsConnected(ulong peer) => _streams?.Neighbors.SendsTo(peer) is true;
 
     /// <summary>Takes over the model's device, and opens the streams of this run. Further calls do nothing.</summary>
     public void Open()
@@ -78,11 +79,11 @@ internal sealed class OneWayHost : IMethod
             _device.Use(first, new VisitJob(_parts, _device.Device, _runner, first));
         }
 
-        if (_mesh is not null || _parts.Endpoint.IsClosing)
+        if (_streams is not null || _parts.Context.IsClosing)
             return;
-        var mesh = new StreamMesh(_parts.Endpoint, _parts.Contacts, Name, Receive) { Opened = RepeatLastLedger };
-        _runner.Connect(mesh.Neighbors);
-        (_mesh = mesh).Start();
+        IStreams streams = _parts.CreateStreams(new(Name, Receive, Opened: RepeatLastLedger, _parts.Contacts));
+        _runner.Connect(streams.Neighbors);
+        (_streams = streams).Start();
     }
 
     public void BeginStep(double loss)
@@ -101,7 +102,7 @@ internal sealed class OneWayHost : IMethod
     public ValueTask<UpdateResult?> EndStepAsync(double loss, WaitUntil wait, TimeSpan limit, bool hasModel)
     {
         _runner.ThrowIfFailed();
-        bool isRestored = _mesh is not null && Share();
+        bool isRestored = _streams is not null && Share();
         _parts.Decisions.StagesAsynchronously = _device is { IsRunning: true };
         _parts.Decisions.Stepped();
         bool isAlone = _runner.Workers == 1 && _isInStep && !_isLocal;
@@ -127,39 +128,19 @@ internal sealed class OneWayHost : IMethod
 
     public LastModel? TryFinish()
     {
-        _download.HasTrainingEnded = true;
-        _download.Cancel();
-        Open();
-        TakeLoad();
-        TakeReplacement();
-        if (!_runner.HasAnchor && !TryCreateAnchor())
+        if (!TrySettleAnchor())
             return LastModel.NotFinite;
-        _parts.Live.AwaitDevice();
 
         // A change since the last step is a constraint or a mask, which the peers' updates would violate.
+        _parts.Live.AwaitDevice();
         bool isConstrained = _device is not { HasSkippedStep: true } && _host.Sample() > 0;
-        if (isConstrained)
-            _device?.Discard(isLost: false);
-        else
-            _device?.Flush();
-        if (_runner.HasFoundNotFinite && _parts.Live.Recovers)
-            _runner.ResetAll();
-        _parts.Clock.Stepped(workers: 1, MissedShare > MaxMissedShare);
-        _runner.Residual = !_sharesAnchor || _parts.Endpoint.Peers.Count == 0 ? null : new(_parts.Replica.Layout)
-        {
-            IsPrivate = isConstrained || _privateSteps >= Math.Min(Staleness.FewSteps, _parts.Clock.Round / 2),
-            Recency = (long)_recency,
-            UsualRate = _mesh?.Neighbors.UsualRate() ?? 0,
-        };
-        _host.Finish(takesChanges: !isConstrained);
-        if (_runner.HasFoundNotFinite && !_parts.Live.Recovers)
+        if (!TryMoveModelToAnchor(isConstrained))
             return LastModel.NotFinite;
+
         _runner.SendLedger();
-        _finishedAt = _parts.Endpoint.Now;
+        _finishedAt = _parts.Context.Now;
         if (isConstrained)
             Freeze();
-        else
-            _parts.Replica.StampAnchor(_parts.Replica.Newest!, isFinal: false);
 
         // Even with a frozen model, this worker must go on forwarding.
         return LastModel.Following;
@@ -174,10 +155,10 @@ internal sealed class OneWayHost : IMethod
         Freeze();
     }
 
-    public ValueTask AnswerAsync(Link link) =>
-        link.Theirs.Type != MessageType.StreamRequest ? MethodMismatch.RefuseAsync(link, Name)
-        : _mesh is { } mesh ? mesh.AnswerAsync(link)
-        : link.RefuseAsync(RefusalReason.Busy);
+    public ValueTask AnswerAsync(ICall call) =>
+        call.Message.Type != MessageType.StreamRequest ? MethodMismatch.RefuseAsync(call, Name)
+        : _streams is { } streams ? streams.AnswerAsync(call)
+        : call.RefuseAsync(RefusalReason.Busy);
 
     public WorkerDecisions Describe(WorkerDecisions decisions) => decisions with
     {
@@ -191,7 +172,7 @@ internal sealed class OneWayHost : IMethod
 
     public void Close()
     {
-        Interlocked.Exchange(ref _mesh, null)?.Close();
+        Interlocked.Exchange(ref _streams, null)?.Close();
         _download.Cancel();
         _runner.Connect(null);
     }
@@ -210,7 +191,7 @@ internal sealed class OneWayHost : IMethod
         _privateSteps = Math.Clamp(_privateSteps + (_runner.Workers == 1 ? 1 : -1), 0, StepsToMix);
         _recency += (_parts.Clock.Info.Work - _recency) / Staleness.FewSteps;
         if (isIncomplete)
-            _parts.Endpoint.Log.Visible.Once("missed messages")?.MissesMessages();
+            _parts.Context.Log.Visible.Once("missed messages")?.MissesMessages();
         if (_device is { IsRunning: true } && !_runner.HasResets && !_runner.HasFoundNotFinite && _device.TryQueue())
         {
             _parts.Live.Stepped();
@@ -247,10 +228,8 @@ internal sealed class OneWayHost : IMethod
 
     private bool TryCreateAnchor()
     {
-        _parts.Live.StopDevice();
-        _parts.Replica.Clear();
         Snapshot? anchor = _parts.Live.TryPublishAnchor(out bool isFinite);
-        _download.IsModelLost = !isFinite && _parts.Live.Recovers && _parts.Endpoint.Options.Bootstrap != BootstrapSource.None;
+        _download.IsModelLost = !isFinite && _parts.Live.Recovers && _parts.Context.Options.Bootstrap != BootstrapSource.None;
         if (anchor is null)
             return false;
         _runner.Begin(anchor);
@@ -293,8 +272,41 @@ internal sealed class OneWayHost : IMethod
         if (!_download.TakeReplaced())
             return;
         _parts.Clock.Synced(isReplaced: true);
-        _mesh?.Sequences.Reset();
+        _streams?.ResetMissedShare();
         _privateSteps = 0;
+    }
+
+    /// <summary>Ends all that could still replace the anchor: a download and a load. Returns false if there is no anchor then.</summary>
+    private bool TrySettleAnchor()
+    {
+        _download.HasTrainingEnded = true;
+        _download.Cancel();
+        Open();
+        TakeLoad();
+        TakeReplacement();
+        return _runner.HasAnchor || TryCreateAnchor();
+    }
+
+    /// <summary>
+    /// Sets the anchor to the last live model, and keeps their difference as the residual. Returns false if the model is not finite.
+    /// </summary>
+    private bool TryMoveModelToAnchor(bool isConstrained)
+    {
+        if (isConstrained)
+            _device?.Discard(isLost: false);
+        else
+            _device?.Flush();
+        if (_runner.HasFoundNotFinite && _parts.Live.Recovers)
+            _runner.ResetAll();
+        _parts.Clock.Stepped(workers: 1, MissedShare > MaxMissedShare);
+        _runner.Residual = !_sharesAnchor || _parts.Context.Peers.Count == 0 ? null : new(_parts.Replica.Layout)
+        {
+            IsPrivate = isConstrained || _privateSteps >= Math.Min(Staleness.FewSteps, _parts.Clock.Round / 2),
+            Recency = (long)_recency,
+            UsualRate = _streams?.Neighbors.UsualRate() ?? 0,
+        };
+        _host.Finish(takesChanges: !isConstrained);
+        return !_runner.HasFoundNotFinite || _parts.Live.Recovers;
     }
 
     /// <summary>A peer that has missed this worker's last packet would otherwise train on samples that have already been read.</summary>
@@ -309,7 +321,7 @@ internal sealed class OneWayHost : IMethod
     {
         using Snapshot? anchor = _runner.Release();
         if (anchor is not null)
-            _parts.Replica.StampAnchor(anchor, isFinal: true);
+            _parts.Replica.FreezeAnchor(anchor);
     }
 
     /// <summary>
@@ -322,7 +334,7 @@ internal sealed class OneWayHost : IMethod
         bool hasSameStart = !own.Version.InitialWeights.DifferFrom(peer.Version.InitialWeights);
         bool isComparable = (own.Version.InitialWeights == default) == (peer.Version.InitialWeights == default);
         return _requiresCommonModel && hasSameStart && isComparable && !(_sharesAnchor && own.Version.IsFromFirst)
-            && peer.Work - own.Work <= Staleness.SlackOf(_parts.Comparison.Pace, _parts.Endpoint.Options);
+            && peer.Work - own.Work <= Staleness.SlackOf(_parts.Comparison.Pace, _parts.Context.Options);
     }
 
     private bool Receive(ulong origin, PeerRecord neighbor, ReadOnlySpan<byte> packet)
@@ -362,7 +374,7 @@ internal sealed class OneWayHost : IMethod
     {
         Ledger ledger = _parts.Clock.SharedLedger(Ledgers.Rent());
         ExchangeAction action = Staleness.DecideOneWay(
-            new(own.Version, ledger), new(theirs.Version, theirLedger), _parts.Comparison.Pace, _parts.Endpoint.Options);
+            new(own.Version, ledger), new(theirs.Version, theirLedger), _parts.Comparison.Pace, _parts.Context.Options);
         Ledgers.Return(ledger);
         return action;
     }
@@ -374,7 +386,7 @@ internal sealed class OneWayHost : IMethod
             _parts.Clock.Received(theirs, ledger, _runner.Workers);
             _parts.Policies.Averaged(theirs, peerStep: null);
             _parts.Results.Received(theirs, bytes);
-            _parts.Endpoint.Peers.Record(theirs.Sender)?.MetInRound = _parts.Clock.Round;
+            _parts.Context.Peers.Record(theirs.Sender)?.MetInRound = _parts.Clock.Round;
         }
 
         // A diverging peer has outliers only in some packets, and stays reported as rejected in between.

@@ -1,5 +1,6 @@
+using Dpwa.Peers;
 using Dpwa.Run.Progress;
-using Dpwa.Transport.Streams;
+using Dpwa.Transport;
 using Dpwa.Transport.Wire;
 
 namespace Dpwa.Methods.OneWay;
@@ -24,7 +25,7 @@ internal sealed class Publisher(MethodParts parts)
     private (long Round, long Bytes) _last;
 
     /// <summary>The peers of the current run; null between runs.</summary>
-    public Neighbors? Neighbors { get; set; }
+    public INeighbors? Neighbors { get; set; }
 
     /// <summary>The number of workers whose messages arrive, plus this one.</summary>
     public int Workers => 1 + (Neighbors?.Sources ?? 0);
@@ -59,7 +60,7 @@ internal sealed class Publisher(MethodParts parts)
 
     public bool To(string peer, int block, ReadOnlySpan<byte> message)
     {
-        ulong id = Envelope.IdOf(peer);
+        ulong id = NameHash.Of(peer);
         if (!IsConnected(id))
             return false;
         Queue(PacketFor(id), block, message);
@@ -86,7 +87,7 @@ internal sealed class Publisher(MethodParts parts)
         _last = (parts.Clock.Round, 0);
     }
 
-    private bool IsConnected(ulong peer) => Neighbors?.StateOf(peer).SendsSince is not null;
+    private bool IsConnected(ulong peer) => Neighbors?.SendsTo(peer) is true;
 
     private void Queue(Packet packet, int block, ReadOnlySpan<byte> message)
     {
@@ -114,7 +115,7 @@ internal sealed class Publisher(MethodParts parts)
     private ulong DrawPeer()
     {
         ulong exchange = parts.Contacts.NextExchange();
-        for (int tries = 0; tries < parts.Endpoint.Peers.Count && parts.Contacts.Draw(exchange, out _) is { } peer; tries++)
+        for (int tries = 0; tries < parts.Context.Peers.Count && parts.Contacts.Draw(exchange, out _) is { } peer; tries++)
         {
             if (IsConnected(peer.Id))
                 return peer.Id;

@@ -68,7 +68,7 @@ internal sealed class VisitJob : IDeviceJob
 
     public void Complete()
     {
-        TimeSpan began = _parts.Endpoint.Now;
+        TimeSpan began = _parts.Context.Now;
         if (!double.IsFinite(_samples.Trained(_device.Buffer(_dense))))
             _runner.HasFoundNotFinite = true;
         _samples.Corrected(_device.Buffer(_dense)[_samples.Bytes..]);
@@ -81,7 +81,7 @@ internal sealed class VisitJob : IDeviceJob
             _isRead[block] = false;
         }
 
-        _runner.EndRound(_round, _parts.Endpoint.Now - began);
+        _runner.EndRound(_round, _parts.Context.Now - began);
     }
 
     public void Drop(bool isLost)

@@ -1,8 +1,9 @@
 using System.Diagnostics.CodeAnalysis;
 using System.Runtime.CompilerServices;
+using Dpwa.Execution;
+using Dpwa.Peers;
 using Dpwa.Run.StateTransfer;
-using Dpwa.Transport.Peers;
-using Dpwa.Transport.Rpc;
+using Dpwa.Transport;
 
 namespace Dpwa.Methods.Pairwise;
 
@@ -10,7 +11,7 @@ namespace Dpwa.Methods.Pairwise;
 /// Runs the exchange that a step starts: tries one peer after another until one accepts. After the first connection
 /// timeout, connections are opened in the background, so that unresponsive addresses cause no further delay.
 /// </summary>
-internal sealed class StepExchange(RpcEndpoint endpoint, IExchange method, PeerContacts contacts, Action ended)
+internal sealed class StepExchange(WorkerContext context, ITransport transport, IExchange method, PeerContacts contacts, Action ended)
 {
     private const string NoneConnected = "no peer is connected yet; connections are being opened in the background";
 
@@ -26,7 +27,7 @@ internal sealed class StepExchange(RpcEndpoint endpoint, IExchange method, PeerC
     /// <summary>Whether no exchange and no connection attempt is in progress, in either direction.</summary>
     public bool IsIdle => !IsUnderWay && _dialing.Count == 0 && !method.IsAnswering;
 
-    private bool MayAsk => endpoint is { IsClosing: false, IsEnding: false, Upload.IsOverLimit: false } && method.IsFree;
+    private bool MayAsk => context is { IsClosing: false, IsEnding: false } && !transport.Pool.IsThrottled && method.IsFree;
 
     /// <summary>
     /// Starts an exchange, and returns at its first wait. Does nothing if the previous exchange still blocks new ones.
@@ -38,7 +39,7 @@ internal sealed class StepExchange(RpcEndpoint endpoint, IExchange method, PeerC
         {
             if (IsUnderWay && !method.MayAskAgain)
                 return;
-            run = _first is { IsUnderWay: true } ? _second ??= new(this, endpoint, ended) : _first ??= new(this, endpoint, ended);
+            run = _first is { IsUnderWay: true } ? _second ??= new(this, context, ended) : _first ??= new(this, context, ended);
             if (run.IsUnderWay)
                 return;
             run.IsUnderWay = true;
@@ -52,18 +53,18 @@ internal sealed class StepExchange(RpcEndpoint endpoint, IExchange method, PeerC
     {
         lock (_lock)
         {
-            if (_dialing.Count == Connections.MaxConnecting || !_dialing.Add(peer.Id))
+            if (_dialing.Count == IConnectionPool.MaxConnecting || !_dialing.Add(peer.Id))
                 return;
         }
 
-        endpoint.RunInBackground(async () =>
+        context.RunInBackground(async () =>
         {
-            TimeSpan began = endpoint.Now;
-            Failure failure = (await new Ping().SendAsync(endpoint, peer).ConfigureAwait(false)).Failure;
+            TimeSpan began = context.Now;
+            Failure failure = (await new Ping().SendAsync(transport, peer).ConfigureAwait(false)).Failure;
             lock (_lock)
                 _dialing.Remove(peer.Id);
-            if (failure.Text is not null && !(peer.HasSaidGoodbye && failure.IsAway))
-                contacts.Note(peer, contacts.Explain(peer, failure), cost: endpoint.Now - began);
+            if (failure.Exists && !(peer.HasSaidGoodbye && failure.IsAway))
+                contacts.Note(peer, await contacts.ExplainAsync(peer, failure).ConfigureAwait(false), cost: context.Now - began);
         });
     }
 
@@ -72,10 +73,10 @@ internal sealed class StepExchange(RpcEndpoint endpoint, IExchange method, PeerC
     private async ValueTask<bool> AskPeersAsync()
     {
         ulong number = contacts.NextExchange();
-        TimeSpan end = endpoint.Now + endpoint.Deadline;
+        TimeSpan end = context.Now + context.Deadline;
 
         // Bound the loop, because two concurrent runs overwrite each other's record of the peers that they have tried.
-        for (int tried = 0; tried <= endpoint.Peers.Count && endpoint.Now < end; tried++)
+        for (int tried = 0; tried <= context.Peers.Count && context.Now < end; tried++)
         {
             if (Choose(number, out string? why) is not { } peer)
             {
@@ -87,7 +88,7 @@ internal sealed class StepExchange(RpcEndpoint endpoint, IExchange method, PeerC
             if (!TryReserve(peer))
                 continue;
             peer.IsDue = false;
-            TimeSpan asked = endpoint.Now;
+            TimeSpan asked = context.Now;
             Failure failure;
             try
             {
@@ -97,19 +98,18 @@ internal sealed class StepExchange(RpcEndpoint endpoint, IExchange method, PeerC
             }
             catch (Exception e)
             {
-                failure = (e as TransportException)?.Failure ?? endpoint.Unexpected(e);
+                failure = (e as TransportException)?.Failure ?? context.Unexpected(e);
             }
 
             lock (_lock)
                 _asked.Remove(peer.Id);
-            if (endpoint.IsClosing || method.IsRetired)
+            if (context.IsClosing || method.IsRetired)
                 return false;
-            if (!endpoint.ConnectsAhead)
-                endpoint.Connections.Finished(peer);
+            transport.Pool.Finished(peer);
 
-            if (contacts.Ended(peer, failure, cost: endpoint.Now - asked))
+            if (contacts.Ended(peer, failure, cost: context.Now - asked))
                 return true;
-            endpoint.ConnectsAhead |= failure.Kind == FailureKind.ConnectTimedOut;
+            transport.Pool.ConnectsAhead |= failure.Kind == FailureKind.ConnectTimedOut;
         }
 
         return false;
@@ -124,7 +124,7 @@ internal sealed class StepExchange(RpcEndpoint endpoint, IExchange method, PeerC
 
     private bool IsConnected(PeerRecord peer)
     {
-        bool isOpen = endpoint.Connections.Find(peer) is not null;
+        bool isOpen = transport.Pool.IsReady(peer);
         lock (_lock)
             return isOpen && !_dialing.Contains(peer.Id);
     }
@@ -133,14 +133,14 @@ internal sealed class StepExchange(RpcEndpoint endpoint, IExchange method, PeerC
     private PeerRecord? Choose(ulong number, out string? why)
     {
         // A custom rule must not be bypassed, so call it until it returns a connected peer or null.
-        bool isUsersRule = endpoint.Options.Rule is not null;
-        for (int skipped = 0; isUsersRule || skipped < Connections.MaxConnecting; skipped++)
+        bool isUsersRule = context.Options.Rule is not null;
+        for (int skipped = 0; isUsersRule || skipped < IConnectionPool.MaxConnecting; skipped++)
         {
             why = null;
             PeerRecord? peer = MayAsk ? contacts.Draw(number, out why) : null;
             if (peer is null && skipped > 0)
                 break;
-            if (peer is null || !endpoint.ConnectsAhead || IsConnected(peer))
+            if (peer is null || !transport.Pool.ConnectsAhead || IsConnected(peer))
                 return peer;
 
             // In a large cluster, a random peer is rarely connected. Connect to it now, and use one that an earlier step
@@ -157,12 +157,12 @@ internal sealed class StepExchange(RpcEndpoint endpoint, IExchange method, PeerC
 
     private PeerRecord? TakeConnected(bool isDue)
     {
-        IEnumerable<PeerRecord> connected = endpoint.Connections.Kept().Where(peer => peer.IsDue == isDue && IsConnected(peer));
-        return MayAsk ? connected.FirstOrDefault(endpoint.Peers.TryTake) : null;
+        IEnumerable<PeerRecord> connected = transport.Pool.Kept().Where(peer => peer.IsDue == isDue && IsConnected(peer));
+        return MayAsk ? connected.FirstOrDefault(context.Peers.TryTake) : null;
     }
 
     /// <summary>A reusable slot for one exchange, which starts on the training thread and may end on any other.</summary>
-    private sealed class Run(StepExchange exchange, RpcEndpoint endpoint, Action ended)
+    private sealed class Run(StepExchange exchange, WorkerContext context, Action ended)
     {
         private ConfiguredValueTaskAwaitable<bool>.ConfiguredValueTaskAwaiter _running;
         private Action? _end;
@@ -170,7 +170,7 @@ internal sealed class StepExchange(RpcEndpoint endpoint, IExchange method, PeerC
 
         public bool IsUnderWay { get => _isUnderWay; set => _isUnderWay = value; }
 
-        public void Begin() => endpoint.Dispatcher.Run(this, static run => run.Dispatch());
+        public void Begin() => context.Dispatcher.Run(this, static run => run.Dispatch());
 
         [SuppressMessage("Reliability", "CA2012", Justification = "End takes the result, once. A Task would allocate in each step.")]
         private void Dispatch()
@@ -191,7 +191,7 @@ internal sealed class StepExchange(RpcEndpoint endpoint, IExchange method, PeerC
             catch (Exception e)
             {
                 // Log instead of throwing, because the training thread may be waiting for the exchange to end.
-                endpoint.Unexpected(e);
+                context.Unexpected(e);
             }
 
             _isUnderWay = false;

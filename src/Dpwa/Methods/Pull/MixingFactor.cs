@@ -1,7 +1,7 @@
+using Dpwa.Execution;
 using Dpwa.Monitoring;
 using Dpwa.Run.Progress;
 using Dpwa.Run.Replicas;
-using Dpwa.Transport.Rpc;
 
 namespace Dpwa.Methods.Pull;
 
@@ -10,10 +10,10 @@ namespace Dpwa.Methods.Pull;
 /// <c>divergence_threshold</c>), or with the user's <see cref="GossipRule"/>. Reports an invalid factor and an unusable loss
 /// once.
 /// </summary>
-internal sealed class MixingFactor(RpcEndpoint endpoint, ReplicaClock replicaClock)
+internal sealed class MixingFactor(WorkerContext context, ReplicaClock replicaClock)
 {
     /// <summary>Whether losses are used, so that invalid ones matter.</summary>
-    private bool UsesLoss => endpoint.Options.Interpolation == "loss" || endpoint.Options.DivergenceThreshold > 0;
+    private bool UsesLoss => context.Options.Interpolation == "loss" || context.Options.DivergenceThreshold > 0;
 
     /// <summary>
     /// Computes the mixing factor. Returns an error message, or null on success. It never throws, because an exception from
@@ -23,7 +23,7 @@ internal sealed class MixingFactor(RpcEndpoint endpoint, ReplicaClock replicaClo
     {
         a = Configured(replicaClock.Version.Clock, theirs.Clock, loss, theirs.Loss);
         string? problem = null;
-        if (endpoint.Options.Rule is { } rule)
+        if (context.Options.Rule is { } rule)
         {
             try
             {
@@ -40,7 +40,7 @@ internal sealed class MixingFactor(RpcEndpoint endpoint, ReplicaClock replicaClo
 
         if (problem is null)
             return null;
-        endpoint.Log.Once("factor")?.FactorFailed(problem);
+        context.Log.Once("factor")?.FactorFailed(problem);
         return problem;
     }
 
@@ -49,16 +49,16 @@ internal sealed class MixingFactor(RpcEndpoint endpoint, ReplicaClock replicaClo
     {
         if (!UsesLoss || IsUsable(loss))
             return null;
-        string user = endpoint.Options.Interpolation == "loss" ? "interpolation 'loss'" : "divergence_threshold";
+        string user = context.Options.Interpolation == "loss" ? "interpolation 'loss'" : "divergence_threshold";
         string problem = $"the loss is {loss}, but {user} needs a finite, non-negative number, so this step has no exchange";
-        endpoint.Log.Once("loss")?.FactorFailed(problem);
+        context.Log.Once("loss")?.FactorFailed(problem);
         return problem;
     }
 
     /// <summary>Returns a failure if a peer's loss cannot be used.</summary>
     public Failure JudgeLossOf(ModelInfo theirs) => UsesLoss && !IsUsable(theirs.Loss)
         ? new(FailureKind.BadState,
-            $"{endpoint.Describe(theirs.Sender)} reported the loss {theirs.Loss}, which must be finite and non-negative")
+            $"{context.Describe(theirs.Sender)} reported the loss {theirs.Loss}, which must be finite and non-negative")
         : default;
 
     /// <summary>
@@ -67,13 +67,13 @@ internal sealed class MixingFactor(RpcEndpoint endpoint, ReplicaClock replicaClo
     /// </summary>
     private double Configured(double clock, double peerClock, double loss, double peerLoss)
     {
-        double factor = endpoint.Options.Interpolation switch
+        double factor = context.Options.Interpolation switch
         {
             "clock" => Share(peerClock, clock),
             "loss" => Share(loss, peerLoss),
-            _ => endpoint.Options.ConstantValue,
+            _ => context.Options.ConstantValue,
         };
-        double threshold = endpoint.Options.DivergenceThreshold;
+        double threshold = context.Options.DivergenceThreshold;
         return threshold > 0 && loss < threshold ? factor * (loss / threshold) : factor;
     }
 

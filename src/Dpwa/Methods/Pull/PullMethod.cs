@@ -1,11 +1,11 @@
 using System.Runtime.CompilerServices;
+using Dpwa.Execution;
 using Dpwa.Methods.Pairwise;
+using Dpwa.Peers;
 using Dpwa.Run.Policies;
 using Dpwa.Run.Progress;
 using Dpwa.Run.Replicas;
 using Dpwa.Run.StateTransfer;
-using Dpwa.Transport.Peers;
-using Dpwa.Transport.Rpc;
 
 namespace Dpwa.Methods.Pull;
 
@@ -16,8 +16,7 @@ namespace Dpwa.Methods.Pull;
 internal sealed class PullMethod : IMethod, IExchange
 {
     private readonly MethodParts _parts;
-    private readonly RpcEndpoint _endpoint;
-    private readonly MemorySharing _sharing;
+    private readonly WorkerContext _context;
     private readonly MixingFactor _factor;
     private readonly SnapshotClient _client;
     private readonly Ledger _own = new();
@@ -29,8 +28,9 @@ internal sealed class PullMethod : IMethod, IExchange
 
     public PullMethod(MethodParts parts)
     {
-        (_parts, _endpoint, _sharing, _factor) = (parts, parts.Endpoint, new(parts.Endpoint), new(parts.Endpoint, parts.Clock));
-        (_client, Exchange) = (new(parts.Endpoint, parts.Replica), new(parts.Endpoint, this, parts.Contacts, parts.ExchangeEnded));
+        (_parts, _context, _factor) = (parts, parts.Context, new(parts.Context, parts.Clock));
+        (_client, Exchange) =
+            (new(parts.Transport, parts.Replica), new(parts.Context, parts.Transport, this, parts.Contacts, parts.ExchangeEnded));
         _hasExchanged = () => !Exchange.IsUnderWay;
 
         // Each peer gets the snapshot of the step in which it asks.
@@ -61,19 +61,19 @@ internal sealed class PullMethod : IMethod, IExchange
     [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
     public async ValueTask<Failure> ExchangeAsync(PeerRecord peer)
     {
-        Failure failure = await _sharing.AgreeAsync(peer).ConfigureAwait(false);
-        if (failure.Text is not null)
+        Failure failure = await _parts.Transport.ShareMemoryAsync(peer).ConfigureAwait(false);
+        if (failure.Exists)
             return failure;
-        TimeSpan asked = _endpoint.Now;
+        TimeSpan asked = _context.Now;
         Fetched response = await _client.FetchAsync(peer, new()).ConfigureAwait(false);
         failure = response.Body is not null ? _factor.JudgeLossOf(response.Info) : response.Failure;
-        if (failure.Text is not null)
+        if (failure.Exists)
         {
             response.Body?.Dispose();
             return failure;
         }
 
-        peer.Received(response.Body!.Length, _endpoint.Now - peer.AnsweredAt);
+        peer.Received(response.Body!.Length, _context.Now - peer.AnsweredAt);
         _response = (response.Info, asked);
         Volatile.Write(ref _fetched, response.Body);
         return default;

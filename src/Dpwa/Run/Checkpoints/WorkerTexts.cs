@@ -1,5 +1,6 @@
 using System.Globalization;
 using Dpwa.Run.Replicas;
+using Dpwa.Transport;
 
 namespace Dpwa.Run.Checkpoints;
 

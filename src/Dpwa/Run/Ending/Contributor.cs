@@ -1,15 +1,17 @@
 using System.Collections.Concurrent;
 using Dpwa.Cluster.Membership;
+using Dpwa.Execution;
 using Dpwa.Monitoring;
+using Dpwa.Peers;
 using Dpwa.Run.StateTransfer;
-using Dpwa.Transport.Peers;
-using Dpwa.Transport.Rpc;
+using Dpwa.Transport;
 using Dpwa.Transport.Wire;
 
 namespace Dpwa.Run.Ending;
 
 /// <summary>The collector's view of one peer: it fetches the peer's profile, and then its blocks.</summary>
-internal sealed class Contributor(RpcEndpoint endpoint, Heartbeats heartbeats, ParameterLayout layout, PeerRecord peer)
+internal sealed class Contributor(
+    WorkerContext context, ITransport transport, Heartbeats heartbeats, ParameterLayout layout, PeerRecord peer)
 {
     /// <summary>The number of failures in a row before a live peer is left out, and the lower number if connecting times out.</summary>
     private const int MaxAttempts = 8, MaxSilentAttempts = 2;
@@ -22,7 +24,7 @@ internal sealed class Contributor(RpcEndpoint endpoint, Heartbeats heartbeats, P
 
     public PeerRecord Peer => peer;
 
-    public string Name { get; } = endpoint.NameOf(peer.Id);
+    public string Name { get; } = context.NameOf(peer.Id);
 
     public bool WasAsked { get; private set; }
 
@@ -52,8 +54,8 @@ internal sealed class Contributor(RpcEndpoint endpoint, Heartbeats heartbeats, P
     public async Task<bool> TryFetchProfileAsync()
     {
         WasAsked = true;
-        Profile = await RetryAsync(() => endpoint.Client.AskAsync(
-            peer, new RawMessage(MessageType.ProfileRequest), static (link, _) => ModelProfile.Read(link))).ConfigureAwait(false);
+        Profile = await RetryAsync(() => transport.GetAsync(
+            peer, new RawMessage(MessageType.ProfileRequest), static (call, _) => ModelProfile.Read(call))).ConfigureAwait(false);
         return Profile is not null;
     }
 
@@ -67,7 +69,7 @@ internal sealed class Contributor(RpcEndpoint endpoint, Heartbeats heartbeats, P
             if (codec.TrySplit(request, body) is not { } blocks)
             {
                 IsMalformed = true;
-                endpoint.Log.Visible.MergeRejectsMalformed(Name);
+                context.Log.Visible.MergeRejectsMalformed(Name);
                 return false;
             }
 
@@ -80,13 +82,13 @@ internal sealed class Contributor(RpcEndpoint endpoint, Heartbeats heartbeats, P
 
         async ValueTask<Response<byte[]?>> FetchAsync()
         {
-            TimeSpan asked = endpoint.Now;
+            TimeSpan asked = context.Now;
             int bytes = (int)Math.Min(_size.Bytes, BlocksRequest.MaxBytes);
             request = request with { End = Math.Min(end, request.First + BlocksRequest.MaxBlocks), Bytes = bytes };
-            Response<byte[]?> response = await endpoint.Client.AskAsync(
-                peer, request, (link, body) => link.Theirs.Incarnation == Profile.Info.Incarnation ? body : null,
+            Response<byte[]?> response = await transport.GetAsync(
+                peer, request, (call, body) => call.Message.Incarnation == Profile.Info.Incarnation ? body : null,
                 maxBody: bytes + BlockCodec.MaxBlockBytes).ConfigureAwait(false);
-            _size.Record(response.Value?.Length ?? 0, endpoint.Now - asked);
+            _size.Record(response.Value?.Length ?? 0, context.Now - asked);
             return response;
         }
     }
@@ -94,10 +96,10 @@ internal sealed class Contributor(RpcEndpoint endpoint, Heartbeats heartbeats, P
     /// <summary>Repeats a request after transient failures. Returns null if it is given up.</summary>
     private async ValueTask<T?> RetryAsync<T>(Func<ValueTask<Response<T>>> ask)
     {
-        for (int attempt = 1; !_isDismissed && !endpoint.IsClosing; attempt++)
+        for (int attempt = 1; !_isDismissed && !context.IsClosing; attempt++)
         {
             (Failure failure, T? value) = await ask().ConfigureAwait(false);
-            if (failure.Text is null)
+            if (!failure.Exists)
                 return value;
 
             // The record of a large cluster lacks most workers. A peer in it that is busy is about to become ready.
@@ -109,9 +111,9 @@ internal sealed class Contributor(RpcEndpoint endpoint, Heartbeats heartbeats, P
             int attempts = failure.IsConnectFailure && (entry is null || peer.Incarnation == 0) ? 0
                 : failure.Kind == FailureKind.ConnectTimedOut ? MaxSilentAttempts
                 : MaxAttempts;
-            if (!failure.MayPass || attempt >= attempts || heartbeats.View.IsGone(peer.Id))
+            if (!failure.IsTransient || attempt >= attempts || heartbeats.View.IsGone(peer.Id))
                 break;
-            await endpoint.PauseAsync(isComing ? ShortPause : endpoint.Options.Timeout / 10).ConfigureAwait(false);
+            await context.PauseAsync(isComing ? ShortPause : context.Options.Timeout / 10).ConfigureAwait(false);
         }
 
         return default;

@@ -8,8 +8,25 @@ namespace Dpwa.Run.Ending;
 /// The stage to enter. The worker then waits, unless the stage is <c>Collecting</c>, <c>Fetching</c> or <c>Returned</c>.
 /// </param>
 /// <param name="Wanted">The sealed model to fetch.</param>
+/// <param name="NeedsModel">Whether to fetch its weights too.</param>
 /// <param name="Saves">Whether the worker takes on the saving.</param>
-internal readonly record struct EndStep(RunStage Stage, Seal Wanted = default, bool Saves = false);
+internal readonly record struct EndStep(RunStage Stage, Seal Wanted = default, bool NeedsModel = false, bool Saves = false);
+
+/// <summary>The facts about a worker's last model that the record does not have.</summary>
+/// <param name="Ledger">The work that it contains.</param>
+/// <param name="Earlier">The seals that were made while the worker still trained.</param>
+/// <param name="Declined">The seals that it has given up on.</param>
+internal sealed record OwnModel(Ledger Ledger, Seal[] Earlier, IReadOnlyCollection<Seal> Declined)
+{
+    /// <summary>The number of steps by which a model may lag without being stale.</summary>
+    public double Slack { get; init; }
+
+    /// <summary>Whether a collector has judged the model, so that its seal takes the model into account.</summary>
+    public bool WasJudged { get; init; }
+
+    /// <summary>Whether the worker needs the final weights even if it does not save them.</summary>
+    public bool MustBeReplaced { get; init; }
+}
 
 /// <summary>
 /// The state machine of the final merge, as a pure function of the record. When no worker is training any more, the main worker
@@ -21,20 +38,22 @@ internal static class EndRules
     /// <summary>The reach of a worker that needs only a few peers, so that no other is better placed.</summary>
     public const int EnoughReach = 127;
 
+    /// <summary>The share of the final model's progress below which a worker's own weights are not nearly equal to it.</summary>
+    private const double FarBehind = 0.75;
+
     /// <summary>Returns the next step of this worker.</summary>
     /// <param name="record">The record.</param>
-    /// <param name="accepts">Returns true if this worker would accept a seal as the end of its run.</param>
-    /// <param name="needsModel">Returns true if it would then need the weights too.</param>
+    /// <param name="own">This worker's last model.</param>
     /// <param name="goesAhead">true if the main worker no longer waits for its peers to reach its own stage.</param>
-    public static EndStep Next(RecordView record, Func<Seal, bool> accepts, Func<Seal, bool> needsModel, bool goesAhead)
+    public static EndStep Next(RecordView record, OwnModel own, bool goesAhead)
     {
         // Ignore seals that only dead workers hold, because their models cannot be downloaded.
-        Seal best = record.Live.Where(peer => peer.Seal > record.Self.Seal && (peer.HoldsModel || !needsModel(peer.Seal)))
-            .Select(peer => peer.Seal).Where(accepts).DefaultIfEmpty().Max();
+        Seal best = record.Live.Where(peer => peer.Seal > record.Self.Seal && (peer.HoldsModel || !NeedsModel(record, own, peer.Seal)))
+            .Select(peer => peer.Seal).Where(seal => Accepts(record, own, seal)).DefaultIfEmpty().Max();
         goesAhead &= IsFirst(record) && !record.AnyIs(RunStage.Collecting);
-        return best.Exists ? new(RunStage.Fetching, best)
+        return best.Exists ? new(RunStage.Fetching, best, NeedsModel(record, own, best))
             : record.Self.Seal.Exists ? Spread(record, goesAhead)
-            : record.Saved is { } saved && accepts(saved.Seal) ? new(RunStage.Returned)
+            : record.Saved is { } saved && Accepts(record, own, saved.Seal) ? new(RunStage.Returned)
             : new(Gather(record, goesAhead && record.Self.Abstentions == 0));
     }
 
@@ -71,6 +90,32 @@ internal static class EndRules
     /// </summary>
     public static WorkerEntry CollectorIn(RecordView record) => record.Live.Where(peer => peer.Stage == RunStage.Ready).Append(record.Self)
         .OrderBy(peer => (-peer.Reach, peer.Abstentions, peer.Rank)).ThenBy(peer => peer.Name, StringComparer.Ordinal).First();
+
+    /// <summary>
+    /// Returns true if a sealed model may replace this worker's. It must not have less progress, as the model of a partitioned group that
+    /// stopped early would. A small lag is allowed if this worker finished in time but the collector could not reach it.
+    /// </summary>
+    private static bool Accepts(RecordView record, OwnModel own, Seal seal)
+    {
+        if (own.Declined.Contains(seal) || (own.Ledger.IsFull && !seal.EndsRun))
+            return false;
+        bool isInTime = !own.Earlier.Contains(seal);
+        if (seal.EndsRun || record.Self.Seal.Exists || (own.WasJudged && isInTime))
+            return true;
+        double slack = isInTime || record.Stop is not null ? own.Slack : 0;
+        return seal.Progress >= ProgressOf(own.Ledger) * (1 - slack / Math.Max(1, own.Ledger.Work));
+    }
+
+    /// <summary>
+    /// Returns true if this worker downloads a sealed model. With sparse gossip, it may keep its own weights, unless it is about to
+    /// save, or they are far behind, an outlier, or a lesser final model.
+    /// </summary>
+    private static bool NeedsModel(RecordView record, OwnModel own, Seal seal)
+    {
+        bool isHeld = record.Live.Any(peer => peer.HoldsModel && peer.Seal == seal);
+        return own.MustBeReplaced || record.Self.HoldsModel || ProgressOf(own.Ledger) < FarBehind * seal.Progress
+            || (IsFirst(record) && (isHeld || record.Self.Abstentions > 0));
+    }
 
     /// <summary>
     /// The collector is elected when all are ready, so all elect it from the same entries, unless the main worker wins anyway. A worker

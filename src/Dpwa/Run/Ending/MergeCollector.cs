@@ -1,11 +1,12 @@
 using Dpwa.Cluster.Membership;
+using Dpwa.Execution;
 using Dpwa.Monitoring;
+using Dpwa.Peers;
 using Dpwa.Run.Policies;
 using Dpwa.Run.Progress;
 using Dpwa.Run.Replicas;
 using Dpwa.Run.StateTransfer;
-using Dpwa.Transport.Peers;
-using Dpwa.Transport.Rpc;
+using Dpwa.Transport;
 
 namespace Dpwa.Run.Ending;
 
@@ -13,7 +14,8 @@ namespace Dpwa.Run.Ending;
 /// Computes the final model: judges the peers, downloads their residuals or weights, makes the mean the shared state, and seals it.
 /// </summary>
 internal sealed class MergeCollector(
-    RpcEndpoint endpoint, Heartbeats heartbeats, Replica replica, ModelTransfer transfer, ProfileJudge judge, OwnContribution own)
+    WorkerContext context, ITransport transport, Heartbeats heartbeats, Replica replica, ModelTransfer transfer, ProfileJudge judge,
+    OwnContribution own)
 {
     /// <summary>
     /// With shared data, the residuals of this many peers are as good as those of all. It also limits concurrent downloads.
@@ -35,7 +37,7 @@ internal sealed class MergeCollector(
     private readonly List<(string Name, Verdict Better)> _replaced = [];
 
     /// <summary>The worker whose last model is the shared state.</summary>
-    private string Owner => _replaced is [.., var last] ? last.Better.Peer.Name : endpoint.Name;
+    private string Owner => _replaced is [.., var last] ? last.Better.Peer.Name : context.Name;
 
     /// <summary>Returns the contents of the final model; null if this worker has declined, is cut off from a peer, or shuts down.</summary>
     /// <param name="needsAll">true to wait for every peer; false to leave out slow ones, and to ask only a few for residuals.</param>
@@ -75,15 +77,15 @@ internal sealed class MergeCollector(
         Dictionary<ulong, WorkerEntry> entries = record.Live.ToDictionary(peer => peer.Id);
         return
         [
-            .. from peer in endpoint.Peers.Ids.Select(endpoint.Peers.Record).OfType<PeerRecord>()
+            .. from peer in context.Peers.Ids.Select(context.Peers.Record).OfType<PeerRecord>()
                let entry = entries.GetValueOrDefault(peer.Id)
                where !record.IsGone(peer.Id) && _replaced.All(one => one.Better.Peer.Peer != peer)
                where entry is null or { Stage: RunStage.Finished or RunStage.Ready or RunStage.Fetching, Seal.Exists: false }
                    || (entry.Seal.Exists && entry.Seal == record.Self.Seal)
-               let isOutOfReach = peer.IsUnreachable && !endpoint.Connections.IsConnected(peer.Id)
+               let isOutOfReach = peer.IsUnreachable && !transport.IsConnected(peer.Id)
                where needsAll || !isOutOfReach || peer.Incarnation != 0
                orderby isOutOfReach, entry?.Recency descending
-               select new Contributor(endpoint, heartbeats, _layout, peer),
+               select new Contributor(context, transport, heartbeats, _layout, peer),
         ];
     }
 
@@ -100,7 +102,7 @@ internal sealed class MergeCollector(
         {
             Contributor[] group = [.. candidates.Skip(asked).Take(wanted - accepted)];
             asked += group.Length;
-            foreach (Contributor peer in await endpoint
+            foreach (Contributor peer in await context
                 .WhereAsync(group, Reachability.MaxAtOnce, peer => peer.TryFetchProfileAsync(), skipsSlow: !needsAll).ConfigureAwait(false))
             {
                 verdicts.Add(judge.Judge(own.Profile!, peer, supporters: accepted + _replaced.Count));
@@ -130,8 +132,8 @@ internal sealed class MergeCollector(
     {
         var request = new DownloadRequest(DownloadRequest.ForFinalMerge, FetchPurpose.Read);
         using DownloadedModel model = await transfer.DownloadAsync(better.Peer.Peer, request).ConfigureAwait(false);
-        var encounter = new Encounter(better.Peer.Peer.Id, ClockRatio: double.PositiveInfinity) { IsAgreed = true };
-        if (model.Body is null || !transfer.Commit(model, new(ExchangeAction.Merge), encounter).IsApplied)
+        var evidence = new OutlierEvidence(better.Peer.Peer.Id, ClockRatio: double.PositiveInfinity) { IsAgreed = true };
+        if (model.Body is null || !transfer.Commit(model, new(ExchangeAction.Merge), evidence).IsApplied)
             return;
         own.Residual?.IsPrivate = true;
         _replaced.Add((Owner, better));
@@ -144,7 +146,7 @@ internal sealed class MergeCollector(
         if (peers.Length == 0)
             return IsCutOff(peers, verdicts) ? null : peers;
         if (own.Residual is not null && peers.Where(peer => !peer.SendsResidual).ToArray() is [_, ..] dense)
-            endpoint.Log.Visible.MergeNeedsWeights(NamesOf(dense));
+            context.Log.Visible.MergeNeedsWeights(NamesOf(dense));
 
         // An anchor changes in place anyway. A snapshot of another method may have readers.
         using Snapshot? last = replica.LeaseNewest();
@@ -154,11 +156,11 @@ internal sealed class MergeCollector(
 
         var mean = new BlockMean(last, own.Residual, result, unasked);
         double bytes = peers.Sum(peer => peer.Bytes), share = Math.Min(1, Math.Max(MinBufferBytes, _layout.Elements) / bytes);
-        var progress = new TransferProgress(endpoint, NamesOf(peers), DownloadRequest.ForFinalMerge, bytes);
+        var progress = new TransferProgress(context, NamesOf(peers), DownloadRequest.ForFinalMerge, bytes);
         for (int first = 0, end; first < _layout.Blocks.Length; first = end)
         {
             end = Math.Min(_layout.Blocks.Length, first + (int)Math.Ceiling(share * _layout.Blocks.Length));
-            Contributor[] complete = await endpoint
+            Contributor[] complete = await context
                 .WhereAsync(peers, FewPeers, peer => peer.TryFetchBlocksAsync(first, end, progress), skipsSlow: !needsAll && first == 0)
                 .ConfigureAwait(false);
             if (first == 0 && IsCutOff(complete, verdicts))
@@ -185,7 +187,7 @@ internal sealed class MergeCollector(
     {
         RecordView record = heartbeats.View;
         IEnumerable<Contributor> settled = included.Concat(verdicts.Where(verdict => !verdict.IsAccepted).Select(verdict => verdict.Peer));
-        return endpoint.IsClosing
+        return context.IsClosing
             || (!record.Self.Seal.Exists && record.CutOff.ExceptBy(settled.Select(one => one.Name), one => one.Name).Any());
     }
 
@@ -194,7 +196,7 @@ internal sealed class MergeCollector(
     {
         WorkerEntry self = heartbeats.View.Self;
         Ledger ledger = replica.Clock.SharedLedger(new());
-        uint nonce = endpoint.Nonce(replica.Newest?.Sequence ?? 0);
+        uint nonce = context.Nonce(replica.Newest?.Sequence ?? 0);
         Seal seal = self.Seal.Exists ? self.Seal : new(EndRules.ProgressOf(ledger), 1 + included.Length, self.Rank, nonce, ledger.IsFull);
         ILookup<bool, string> wasStale =
             _replaced.ToLookup(one => one.Better.Distance.Outcome != CommitOutcome.AppliedToOutlier, one => one.Name);

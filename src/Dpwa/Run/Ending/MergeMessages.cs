@@ -5,7 +5,7 @@ using Dpwa.Run.Progress;
 using Dpwa.Run.Replicas;
 using Dpwa.Tensors;
 using Dpwa.Tensors.Averaging;
-using Dpwa.Transport.Rpc;
+using Dpwa.Transport;
 using Dpwa.Transport.Wire;
 
 namespace Dpwa.Run.Ending;
@@ -35,15 +35,15 @@ internal sealed record ModelProfile(ModelInfo Info, Ledger Ledger, bool HasResid
         return new(info, ledger, hasResidual, ModelDistance.Between(model, model).OwnSize, sketch);
     }
 
-    public static ModelProfile Read(Link link)
+    public static ModelProfile Read(ICall call)
     {
-        WireReader fields = link.TheirFields;
+        WireReader fields = call.Message.Fields;
         var ledger = new Ledger();
         var profile = new ModelProfile(
-            ModelInfo.Read(link, ref fields, ledger), ledger, fields.Flag(), fields.Fixed<double>(),
+            ModelInfo.Read(call, ref fields, ledger), ledger, fields.Flag(), fields.Fixed<double>(),
             [.. MemoryMarshal.Cast<byte, float>(fields.Take(sizeof(float) * SketchLength))]);
         fields.Require(profile.Size >= 0);
-        return link.Valid(profile, fields);
+        return call.Valid(profile, fields);
     }
 
     public void Write(ref WireWriter writer)
@@ -76,13 +76,13 @@ internal readonly record struct BlocksRequest(ulong Sequence, bool IsResidual, i
 
     public MessageType Type => MessageType.BlocksRequest;
 
-    public static BlocksRequest Read(Link link, int blocks)
+    public static BlocksRequest Read(ICall call, int blocks)
     {
-        WireReader fields = link.TheirFields;
+        WireReader fields = call.Message.Fields;
         var request = new BlocksRequest(
             fields.Fixed<ulong>(), fields.Flag(), (int)fields.Number(blocks), (int)fields.Number(blocks), (int)fields.Number(MaxBytes));
         fields.Require(request.End - request.First is > 0 and <= MaxBlocks && request.Bytes > 0);
-        return link.Valid(request, fields);
+        return call.Valid(request, fields);
     }
 
     public void Write(ref WireWriter writer)

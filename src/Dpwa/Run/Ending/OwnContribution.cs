@@ -1,5 +1,5 @@
 using Dpwa.Run.Replicas;
-using Dpwa.Transport.Rpc;
+using Dpwa.Transport;
 using Dpwa.Transport.Wire;
 
 namespace Dpwa.Run.Ending;
@@ -28,21 +28,21 @@ internal sealed class OwnContribution(Replica replica, Residual? residual)
     }
 
     /// <summary>Answers a request for the profile or for blocks.</summary>
-    public ValueTask AnswerAsync(Link link)
+    public ValueTask AnswerAsync(ICall call)
     {
         if (_profile is not { } profile)
-            return link.RefuseAsync(RefusalReason.Busy);
-        if (link.Theirs.Type == MessageType.ProfileRequest)
+            return call.RefuseAsync(RefusalReason.Busy);
+        if (call.Message.Type == MessageType.ProfileRequest)
         {
             // A saver that has failed to write has only the final model to give. A dense one is passed on, and never averaged again.
             WasJudged = true;
             ulong sequence = residual is null ? profile.Info.Sequence : replica.Newest?.Sequence ?? 0;
-            return link.AnswerAsync(profile with { Info = profile.Info with { Sequence = sequence } });
+            return call.AnswerAsync(profile with { Info = profile.Info with { Sequence = sequence } });
         }
 
-        return TryEncode(BlocksRequest.Read(link, replica.Layout.Blocks.Length), profile) is { } blocks
-            ? link.AnswerAsync(new RawMessage(MessageType.Blocks), blocks)
-            : link.RefuseAsync(RefusalReason.NotReady);
+        return TryEncode(BlocksRequest.Read(call, replica.Layout.Blocks.Length), profile) is { } blocks
+            ? call.AnswerAsync(new RawMessage(MessageType.Blocks), blocks)
+            : call.RefuseAsync(RefusalReason.NotReady);
     }
 
     /// <summary>Returns null if the final model has replaced the weights. A residual stays valid even then.</summary>

@@ -1,8 +1,8 @@
+using Dpwa.Execution;
 using Dpwa.Monitoring;
 using Dpwa.Run.Policies;
 using Dpwa.Run.Replicas;
 using Dpwa.Run.StateTransfer;
-using Dpwa.Transport.Rpc;
 
 namespace Dpwa.Run.Ending;
 
@@ -12,7 +12,7 @@ namespace Dpwa.Run.Ending;
 /// <param name="Distance">Tells which is an outlier, if any.</param>
 internal sealed record Verdict(Contributor Peer, ExchangeAction Action, CommitResult Distance)
 {
-    public bool IsStale => Action == ExchangeAction.Donate;
+    public bool IsStale => Action == ExchangeAction.KeepOwn;
 
     public bool IsOutlier => !Distance.IsApplied;
 
@@ -23,7 +23,7 @@ internal sealed record Verdict(Contributor Peer, ExchangeAction Action, CommitRe
 }
 
 /// <summary>Judges the workers of the final merge by their profiles, before any weights are downloaded.</summary>
-internal sealed class ProfileJudge(RpcEndpoint endpoint, Replica replica, ModelComparison comparison, DecisionLog decisions)
+internal sealed class ProfileJudge(WorkerContext context, Replica replica, ModelComparison comparison, DecisionLog decisions)
 {
     /// <summary>Judges a peer, and decides whether its residual is enough.</summary>
     /// <param name="own">The collector's model.</param>
@@ -34,28 +34,28 @@ internal sealed class ProfileJudge(RpcEndpoint endpoint, Replica replica, ModelC
     public Verdict Judge(ModelProfile own, Contributor peer, int supporters)
     {
         ModelProfile theirs = peer.Profile!;
-        ExchangeAction action = Staleness.DecideInMerge(own.History, theirs.History, comparison.Pace, endpoint.Options);
-        if (action == ExchangeAction.Donate)
+        ExchangeAction action = Staleness.DecideInMerge(own.History, theirs.History, comparison.Pace, context.Options);
+        if (action == ExchangeAction.KeepOwn)
             return new(peer, action, default);
 
         peer.SendsResidual = own.HasResidual && theirs.HasResidual
             && !own.Info.Version.InitialWeights.DifferFrom(theirs.Info.Version.InitialWeights)
-            && theirs.Ledger.WorkMissingIn(own.Ledger) <= Staleness.SlackOf(comparison.Pace, endpoint.Options);
-        Encounter encounter = comparison.EncounterWith(theirs.Info, theirs.Info.Sender) with { Majority = -supporters };
-        return new(peer, action, replica.JudgeFinal(own.DistanceTo(theirs), encounter));
+            && theirs.Ledger.WorkMissingIn(own.Ledger) <= Staleness.SlackOf(comparison.Pace, context.Options);
+        OutlierEvidence evidence = comparison.EvidenceFor(theirs.Info, theirs.Info.Sender) with { Majority = -supporters };
+        return new(peer, action, replica.JudgeFinal(own.DistanceTo(theirs), evidence));
     }
 
     /// <summary>Logs a verdict that takes effect.</summary>
     public void Report(ModelProfile own, Verdict verdict)
     {
-        WorkerLog log = endpoint.Log.Visible;
+        WorkerLog log = context.Log.Visible;
         (string peer, ModelProfile theirs) = (verdict.Peer.Name, verdict.Peer.Profile!);
         if (verdict.IsAccepted && own.Info.Version.Loads != theirs.Info.Version.Loads)
-            log.Once("merged load")?.MergeMixesLoaded(own.Info.Version.IsLoadedAfter(theirs.Info.Version) ? endpoint.Name : peer);
+            log.Once("merged load")?.MergeMixesLoaded(own.Info.Version.IsLoadedAfter(theirs.Info.Version) ? context.Name : peer);
         if (verdict.IsOutlier)
             log.MergeRejects(peer, DecisionLog.Times(verdict.Distance.TimesUsual));
         else if (verdict.Distance.Outcome == CommitOutcome.AppliedToOutlier)
-            log.Once("own outlier")?.MergeReplacesOutlier(endpoint.Name, peer, DecisionLog.Times(verdict.Distance.TimesUsual));
+            log.Once("own outlier")?.MergeReplacesOutlier(context.Name, peer, DecisionLog.Times(verdict.Distance.TimesUsual));
         else
             decisions.Met(verdict.Action, own.Info, theirs.Info);
     }

@@ -1,10 +1,10 @@
 using Dpwa.Cluster.Membership;
+using Dpwa.Execution;
 using Dpwa.Monitoring;
 using Dpwa.Run.Policies;
 using Dpwa.Run.Progress;
 using Dpwa.Run.Replicas;
 using Dpwa.Run.Training;
-using Dpwa.Transport.Rpc;
 
 namespace Dpwa.Run.Ending;
 
@@ -30,7 +30,7 @@ internal sealed record EndRequest(TimeSpan? Wait, bool IsLeaving = false)
 /// Carries out the <see cref="EndRules"/> for a worker that has published its last model, until the shared state is the final one. It
 /// wakes up whenever the record changes.
 /// </summary>
-/// <param name="endpoint">This worker.</param>
+/// <param name="context">This worker.</param>
 /// <param name="heartbeats">The record.</param>
 /// <param name="watch">Knows whether the run has ended without this worker.</param>
 /// <param name="replica">The shared state.</param>
@@ -38,26 +38,24 @@ internal sealed record EndRequest(TimeSpan? Wait, bool IsLeaving = false)
 /// <param name="own">Serves this worker's last model.</param>
 /// <param name="collector">Computes the mean, if this worker is elected.</param>
 /// <param name="seals">Fetches it otherwise.</param>
+/// <param name="reachability">Finds the peers that a collector could reach.</param>
 /// <param name="request">The request.</param>
 internal sealed class RunEnd(
-    RpcEndpoint endpoint, Heartbeats heartbeats, RunWatch watch, Replica replica, IPeerUpdates method, OwnContribution own,
-    MergeCollector collector, SealTransfer seals, EndRequest request)
+    WorkerContext context, Heartbeats heartbeats, RunWatch watch, Replica replica, IPeerUpdates method, OwnContribution own,
+    MergeCollector collector, SealTransfer seals, Reachability reachability, EndRequest request)
 {
     public static readonly TimeSpan ShortPause = TimeSpan.FromMilliseconds(10);
 
     /// <summary>The steps, beyond a timeout, for which the main worker waits for the residuals of peers that have not finished.</summary>
     private const int StragglerSteps = 4;
 
-    /// <summary>The share of the final model's progress below which a worker's own weights are not nearly equal to it.</summary>
-    private const double FarBehind = 0.75;
-
     /// <summary>The time for which the saver lets a dense mean spread before it saves, in case a peer has a better one.</summary>
     private static readonly TimeSpan TimeToAgree = TimeSpan.FromSeconds(1);
 
     private static readonly TimeSpan ReportAfter = TimeSpan.FromSeconds(3);
 
-    private readonly TimeSpan _began = endpoint.Now;
-    private readonly Alarm _alarm = new(endpoint);
+    private readonly TimeSpan _began = context.Now;
+    private readonly Alarm _alarm = new(context);
     private readonly HashSet<string> _reported = [];
 
     /// <summary>The seals that were made while this worker still trained.</summary>
@@ -86,7 +84,7 @@ internal sealed class RunEnd(
 
     /// <summary>Whether peers still need this worker, which has returned to its program, for the final model.</summary>
     public bool IsNeeded => seals.HoldsModel && !request.IsLeaving && heartbeats.View is var record
-        && EndRules.IsSpreading(endpoint.Now < Deadline ? record : record with { Self = record.Self with { HasStoppedWaiting = true } });
+        && EndRules.IsSpreading(context.Now < Deadline ? record : record with { Self = record.Self with { HasStoppedWaiting = true } });
 
     /// <summary>The end of the wait for trainers. Peers that finish at the same moment get a heartbeat interval to announce it.</summary>
     private TimeSpan Deadline => _began + (request.Wait < heartbeats.Interval ? heartbeats.Interval : request.Wait) ?? TimeSpan.MaxValue;
@@ -111,7 +109,7 @@ internal sealed class RunEnd(
             if (own.Residual is { } residual)
                 heartbeats.Pace(residual.UsualRate);
             while (method.IsSending && !request.IsLeaving)
-                await endpoint.PauseAsync(ShortPause).ConfigureAwait(false);
+                await context.PauseAsync(ShortPause).ConfigureAwait(false);
             Enter(new(RunStage.Finished));
             heartbeats.AwaitSilent(!request.IsLeaving);
 
@@ -119,7 +117,7 @@ internal sealed class RunEnd(
             // recovered.
             method.Accept(request.Relays);
             if (Array.Exists(record.Gone, peer => peer.Stage != RunStage.Left))
-                await endpoint.PauseAsync(heartbeats.Interval).ConfigureAwait(false);
+                await context.PauseAsync(heartbeats.Interval).ConfigureAwait(false);
             await FollowRulesAsync().ConfigureAwait(false);
             return seals.Accepted;
         }
@@ -142,35 +140,35 @@ internal sealed class RunEnd(
 
     private async ValueTask FollowRulesAsync()
     {
-        TimeSpan began = endpoint.Now, deadline = Deadline + (request.Wait is null ? default : began - _began);
+        TimeSpan began = context.Now, deadline = Deadline + (request.Wait is null ? default : began - _began);
         TimeSpan expectedUntil = began + (FailureDetector.Dead + 1) * heartbeats.Interval;
-        while (!endpoint.IsClosing && !GivesUp(began))
+        while (!context.IsClosing && !GivesUp(began))
         {
             WorkerEntry[] trainers = [.. EndRules.Awaited(heartbeats.View)];
-            if (trainers.Length > 0 && endpoint.Now >= deadline)
+            if (trainers.Length > 0 && context.Now >= deadline)
             {
                 if (request.IsLeaving && seals.Accepted is null && trainers.Any(trainer => trainer.Heartbeat > 0))
                     return;
                 heartbeats.Publish(self => self with { HasStoppedWaiting = true });
             }
 
-            EndStep step = EndRules.Next(heartbeats.View, Accepts, NeedsModel, GoesAhead(trainers));
+            EndStep step = EndRules.Next(heartbeats.View, DescribeOwnModel(), GoesAhead(trainers));
             method.Accept(step.Stage == RunStage.Finished && request.Relays);
             if (step.Stage != RunStage.Finished && method.IsExchanging)
             {
-                await endpoint.PauseAsync(ShortPause).ConfigureAwait(false);
+                await context.PauseAsync(ShortPause).ConfigureAwait(false);
                 continue;
             }
 
-            MergeBegan ??= step.Stage == RunStage.Finished ? null : endpoint.Now;
+            MergeBegan ??= step.Stage == RunStage.Finished ? null : context.Now;
             bool goesOn = await TakeAsync(step).ConfigureAwait(false);
             if (step.Stage == RunStage.Returned)
                 return;
             if (goesOn)
                 continue;
-            if (endpoint.Now >= began + ReportAfter)
-                ReportWait(trainers.Where(trainer => trainer.Heartbeat > 0 || endpoint.Now > expectedUntil), request.Wait);
-            TimeSpan left = deadline - endpoint.Now;
+            if (context.Now >= began + ReportAfter)
+                ReportWait(trainers.Where(trainer => trainer.Heartbeat > 0 || context.Now > expectedUntil), request.Wait);
+            TimeSpan left = deadline - context.Now;
             await _alarm.WaitAsync(left > TimeSpan.Zero && left < heartbeats.Interval ? left : heartbeats.Interval).ConfigureAwait(false);
         }
     }
@@ -183,9 +181,9 @@ internal sealed class RunEnd(
             return true;
 
         // A worker that has a route to these peers may be about to report that they are dead.
-        TimeSpan soon = endpoint.Now + FailureDetector.Timeout * heartbeats.Interval;
+        TimeSpan soon = context.Now + FailureDetector.Timeout * heartbeats.Interval;
         _givesUpAt = EndRules.IsStranded(record) ? _givesUpAt ?? soon : null;
-        if (!(endpoint.Now >= _givesUpAt && endpoint.Now >= began + endpoint.Options.OutageTimeout))
+        if (!(context.Now >= _givesUpAt && context.Now >= began + context.Options.OutageTimeout))
             return false;
         CutOffFrom = [.. record.CutOff.OrderBy(peer => peer.Rank).Select(peer => peer.Name)];
         return true;
@@ -198,8 +196,8 @@ internal sealed class RunEnd(
     private bool GoesAhead(WorkerEntry[] trainers)
     {
         if (seals.Accepted is not null)
-            return !request.IsLeaving && (own.Residual is not null || endpoint.Now >= (_sealedAt ??= endpoint.Now) + TimeToAgree);
-        bool haveHadTime = endpoint.Now >= _began + endpoint.Options.Timeout + StragglerSteps * request.Step;
+            return !request.IsLeaving && (own.Residual is not null || context.Now >= (_sealedAt ??= context.Now) + TimeToAgree);
+        bool haveHadTime = context.Now >= _began + context.Options.Timeout + StragglerSteps * request.Step;
         bool areHeard = trainers.All(peer => peer.Heartbeat > 0 && !heartbeats.MayBeInOutage(peer.Id));
         return NeedsFewPeers && (trainers is [] || (haveHadTime && areHeard && Ledger.IsFull));
     }
@@ -207,13 +205,13 @@ internal sealed class RunEnd(
     /// <summary>Takes a step. Returns false if nothing more can be done until the record changes.</summary>
     private async ValueTask<bool> TakeAsync(EndStep step)
     {
-        if (step.Stage is RunStage.Ready or RunStage.Fetching && seals.Accepted is null && endpoint.Peers.Count > 0)
+        if (step.Stage is RunStage.Ready or RunStage.Fetching && seals.Accepted is null && context.Peers.Count > 0)
             own.Describe();
         if (step.Stage == RunStage.Fetching)
-            return await seals.TryFetchAsync(step.Wanted, NeedsModel(step.Wanted)).ConfigureAwait(false);
+            return await seals.TryFetchAsync(step.Wanted, step.NeedsModel).ConfigureAwait(false);
         bool isNew = heartbeats.View.Self.Stage != step.Stage;
         if (isNew && step.Stage == RunStage.Ready && !NeedsFewPeers)
-            await Reachability.ReconnectAsync(endpoint, heartbeats.View).ConfigureAwait(false);
+            await reachability.ReconnectAsync().ConfigureAwait(false);
         Enter(step);
         if (step.Stage != RunStage.Collecting)
             return isNew;
@@ -232,49 +230,27 @@ internal sealed class RunEnd(
         RecordView record = heartbeats.View;
         int reach = NeedsFewPeers ? EndRules.EnoughReach
             : record.Self.Stage != RunStage.Finished ? record.Self.Reach
-            : step.Stage == RunStage.Ready ? Reachability.Count(endpoint, heartbeats)
+            : step.Stage == RunStage.Ready ? reachability.Count()
             : 0;
         long recency = own.Residual?.Recency ?? 0;
         heartbeats.Publish(self => self with { Stage = step.Stage, Saves = step.Saves, Reach = reach, Recency = recency });
     }
 
-    /// <summary>
-    /// Returns true if this worker downloads a sealed model. With sparse gossip, it may keep its own weights, unless it is about to
-    /// save, or they are far behind, an outlier, or a lesser final model.
-    /// </summary>
-    private bool NeedsModel(Seal seal)
+    private OwnModel DescribeOwnModel() => new(Ledger, _earlier, seals.Declined)
     {
-        RecordView record = heartbeats.View;
-        bool isHeld = record.Live.Any(peer => peer.HoldsModel && peer.Seal == seal);
-        return IsForAll || seals.HoldsModel || seals.IsOutlier || EndRules.ProgressOf(Ledger) < FarBehind * seal.Progress
-            || (EndRules.IsFirst(record) && (isHeld || record.Self.Abstentions > 0));
-    }
-
-    /// <summary>
-    /// Returns true if a sealed model may replace this worker's. It must not have less progress, as the model of a
-    /// partitioned group that stopped early would. A small lag is allowed if this worker finished in time but the collector
-    /// could not reach it.
-    /// </summary>
-    private bool Accepts(Seal seal)
-    {
-        if (seals.HasDeclined(seal))
-            return false;
-        Ledger ledger = Ledger;
-        if (seal.EndsRun || seals.Accepted is not null || ledger.IsFull || (own.WasJudged && !_earlier.Contains(seal)))
-            return seal.EndsRun || !ledger.IsFull;
-        bool isInTime = !_earlier.Contains(seal) || heartbeats.View.Stop is not null;
-        double slack = isInTime ? Staleness.SlackOf(new(heartbeats.LiveWorkers, Step: default), endpoint.Options) : 0;
-        return seal.Progress >= EndRules.ProgressOf(ledger) * (1 - slack / Math.Max(1, ledger.Work));
-    }
+        Slack = Staleness.SlackOf(new(heartbeats.LiveWorkers, Step: default), context.Options),
+        WasJudged = own.WasJudged,
+        MustBeReplaced = IsForAll || seals.IsOutlier,
+    };
 
     private void ReportWait(IEnumerable<WorkerEntry> trainers, TimeSpan? wait)
     {
         RecordView record = heartbeats.View;
         string[] silent = [.. record.Silent.Union(record.CutOff).OrderBy(peer => peer.Rank).Select(peer => peer.Name)];
-        if (silent.Where(name => endpoint.Log.Visible.Once("silent", name) is not null).ToArray() is { Length: > 0 } names)
-            endpoint.Log.Visible.WaitsForSilent(string.Join(", ", names), "final merge", endpoint.Options.OutageTimeout.TotalSeconds);
+        if (silent.Where(name => context.Log.Visible.Once("silent", name) is not null).ToArray() is { Length: > 0 } names)
+            context.Log.Visible.WaitsForSilent(string.Join(", ", names), "final merge", context.Options.OutageTimeout.TotalSeconds);
         foreach (WorkerEntry trainer in trainers.Where(trainer => !silent.Contains(trainer.Name) && _reported.Add(trainer.Name)))
-            endpoint.Log.Visible.MergeWaits(
+            context.Log.Visible.MergeWaits(
                 trainer.Name, wait is { } limit ? $"for up to {limit.TotalSeconds:0} s" : "until it has finished");
     }
 }

@@ -1,6 +1,7 @@
 using Dpwa.Cluster.Membership;
+using Dpwa.Execution;
 using Dpwa.Monitoring;
-using Dpwa.Transport.Rpc;
+using Dpwa.Peers;
 using Dpwa.Transport.Wire;
 
 namespace Dpwa.Run.Ending;
@@ -13,11 +14,11 @@ namespace Dpwa.Run.Ending;
 /// Workers recognize a save by its file name and by how often they have used that name, because their folders may differ and a program
 /// may do some saves on one worker only.
 /// </remarks>
-/// <param name="endpoint">This worker.</param>
+/// <param name="context">This worker.</param>
 /// <param name="heartbeats">The record.</param>
 /// <param name="file">Chooses the path.</param>
 /// <param name="block">Blocks the caller until a condition holds. Returns false if it does not within a limit.</param>
-internal sealed class Saving(RpcEndpoint endpoint, Heartbeats heartbeats, ResultFile file, Func<Func<bool>, TimeSpan, bool> block)
+internal sealed class Saving(WorkerContext context, Heartbeats heartbeats, ResultFile file, Func<Func<bool>, TimeSpan, bool> block)
 {
     /// <summary>How long a worker waits for the saver, whose program may evaluate or upload the model before it saves.</summary>
     private static readonly TimeSpan MaxWait = TimeSpan.FromMinutes(10);
@@ -53,7 +54,7 @@ internal sealed class Saving(RpcEndpoint endpoint, Heartbeats heartbeats, Result
         }
     }
 
-    private bool IsOver => _isOver || endpoint.IsClosing;
+    private bool IsOver => _isOver || context.IsClosing;
 
     /// <summary>The record of this run. The worker's may belong to the next one by now.</summary>
     private RecordView Record => _isOver ? _record : heartbeats.View;
@@ -63,16 +64,16 @@ internal sealed class Saving(RpcEndpoint endpoint, Heartbeats heartbeats, Result
     {
         string name = Path.GetFileName(Path.TrimEndingDirectorySeparator(path));
         _uses[name] = _uses.GetValueOrDefault(name) + 1;
-        _save = (uint)Envelope.IdOf($"{_uses[name]} {name}");
+        _save = (uint)NameHash.Of($"{_uses[name]} {name}");
 
         // A higher rank has committed only if it has given up on this worker, and it keeps the role.
         RecordView record = Record;
         if (Saves && record.Live.Any(peer => peer.Saves && peer.Seal == record.Self.Seal && record.Self.Precedes(peer)))
             Fail();
-        _wait = (SaverIn(Record).Name, endpoint.Now + MaxWait);
+        _wait = (SaverIn(Record).Name, context.Now + MaxWait);
 
         // Workers reach a save at about the same time, and must hear of each other before one of them steps in.
-        _stepsInAt = endpoint.Now + heartbeats.Interval;
+        _stepsInAt = context.Now + heartbeats.Interval;
     }
 
     /// <summary>
@@ -85,7 +86,7 @@ internal sealed class Saving(RpcEndpoint endpoint, Heartbeats heartbeats, Result
         while (!IsDecided())
         {
             heartbeats.Publish(self => self with { Stage = RunStage.Agreed });
-            var left = TimeSpan.FromTicks(Math.Max(0, (_wait.Until - endpoint.Now).Ticks));
+            var left = TimeSpan.FromTicks(Math.Max(0, (_wait.Until - context.Now).Ticks));
             bool isLast = limit < TimeSpan.Zero || left <= limit;
             if (block(IsDecided, isLast ? left : limit))
                 break;
@@ -109,13 +110,13 @@ internal sealed class Saving(RpcEndpoint endpoint, Heartbeats heartbeats, Result
     {
         string chosen = written is null ? path : file.Claim(path, written), shown = written is null ? path : Path.GetFullPath(chosen);
         if (chosen != path)
-            endpoint.Log.Visible.SavesBeside(path, chosen);
-        else if (endpoint.Peers.Count > 0 && written is not null)
-            endpoint.Log.Visible.SavesTo(shown);
+            context.Log.Visible.SavesBeside(path, chosen);
+        else if (context.Peers.Count > 0 && written is not null)
+            context.Log.Visible.SavesTo(shown);
 
         WorkerEntry self = Record.Self;
         if (!self.HoldsModel)
-            endpoint.Log.Visible.SavesOwnWeights();
+            context.Log.Visible.SavesOwnWeights();
         var saved = new SavedResult(self.Seal, self.Name, shown, [_save]);
         _own = _own?.Join(saved) ?? saved;
         if (!_isOver)
@@ -145,7 +146,7 @@ internal sealed class Saving(RpcEndpoint endpoint, Heartbeats heartbeats, Result
     {
         RecordView record = Record;
         return IsOver || IsConfirmed(record)
-            || (SaverIn(record) == record.Self && (record.Live.Length == 0 || endpoint.Now >= _stepsInAt));
+            || (SaverIn(record) == record.Self && (record.Live.Length == 0 || context.Now >= _stepsInAt));
     }
 
     private WorkerEntry SaverIn(RecordView record) =>
@@ -155,8 +156,8 @@ internal sealed class Saving(RpcEndpoint endpoint, Heartbeats heartbeats, Result
     private void GiveUpOnSaver()
     {
         if (SaverIn(heartbeats.View) is { Stage: not RunStage.Collecting } saver && saver.Name == _wait.Saver && _late.Add(_wait.Saver))
-            endpoint.Log.Visible.SaverIsLate(_wait.Saver, MaxWait.TotalMinutes);
-        _wait = (SaverIn(heartbeats.View).Name, endpoint.Now + MaxWait);
+            context.Log.Visible.SaverIsLate(_wait.Saver, MaxWait.TotalMinutes);
+        _wait = (SaverIn(heartbeats.View).Name, context.Now + MaxWait);
     }
 
     private void EndWait()
@@ -167,6 +168,6 @@ internal sealed class Saving(RpcEndpoint endpoint, Heartbeats heartbeats, Result
         if (isConfirmed)
             Confirmed?.Invoke();
         else
-            endpoint.Log.Visible.StepsInAsSaver();
+            context.Log.Visible.StepsInAsSaver();
     }
 }

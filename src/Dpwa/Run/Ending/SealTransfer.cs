@@ -1,12 +1,13 @@
 using Dpwa.Cluster.Membership;
 using Dpwa.Configuration;
+using Dpwa.Execution;
 using Dpwa.Monitoring;
+using Dpwa.Peers;
 using Dpwa.Run.Policies;
 using Dpwa.Run.Progress;
 using Dpwa.Run.Replicas;
 using Dpwa.Run.StateTransfer;
-using Dpwa.Transport.Peers;
-using Dpwa.Transport.Rpc;
+using Dpwa.Transport;
 using Dpwa.Transport.Wire;
 
 namespace Dpwa.Run.Ending;
@@ -17,10 +18,10 @@ internal readonly record struct SealRequest(bool WantsModel) : IMessage
 {
     public MessageType Type => MessageType.SealRequest;
 
-    public static SealRequest Read(Link link)
+    public static SealRequest Read(ICall call)
     {
-        WireReader fields = link.TheirFields;
-        return link.Valid(new SealRequest(fields.Flag()), fields);
+        WireReader fields = call.Message.Fields;
+        return call.Valid(new SealRequest(fields.Flag()), fields);
     }
 
     public void Write(ref WireWriter writer) => writer.Flag(WantsModel);
@@ -34,12 +35,12 @@ internal readonly record struct SealMessage(ulong Sequence, bool IsSparse, Ledge
 {
     public MessageType Type => MessageType.Seal;
 
-    public static SealMessage Read(Link link)
+    public static SealMessage Read(ICall call)
     {
-        WireReader fields = link.TheirFields;
+        WireReader fields = call.Message.Fields;
         var message = new SealMessage(fields.Fixed<ulong>(), fields.Flag(), new());
         LedgerFormat.Read(ref fields, message.Ledger);
-        return link.Valid(message, fields);
+        return call.Valid(message, fields);
     }
 
     public void Write(ref WireWriter writer)
@@ -54,7 +55,8 @@ internal readonly record struct SealMessage(ulong Sequence, bool IsSparse, Ledge
 /// Spreads the result of the run: the description of the final model to all workers, and its weights to those that need them.
 /// </summary>
 internal sealed class SealTransfer(
-    RpcEndpoint endpoint, Heartbeats heartbeats, Replica replica, ModelTransfer transfer, ModelComparison comparison, SnapshotServer server)
+    WorkerContext context, ITransport transport, Heartbeats heartbeats, Replica replica, ModelTransfer transfer,
+    ModelComparison comparison, SnapshotServer server, Reachability reachability)
 {
     /// <summary>The number of downloads of one sealed model that may fail before this worker goes on without it.</summary>
     private const int MaxFailures = 8;
@@ -77,8 +79,8 @@ internal sealed class SealTransfer(
     /// <summary>Whether a collector has left this worker's model out as an outlier, so that it must not be kept.</summary>
     public bool IsOutlier { get; private set; }
 
-    /// <summary>Returns true if a sealed model is an outlier, or has not arrived in time; otherwise, false.</summary>
-    public bool HasDeclined(Seal seal) => _declined.Contains(seal);
+    /// <summary>The sealed models that are outliers, or have not arrived in time.</summary>
+    public IReadOnlyCollection<Seal> Declined => _declined;
 
     /// <summary>Accepts a sealed model, and tells the peers.</summary>
     /// <param name="model">The model.</param>
@@ -91,12 +93,12 @@ internal sealed class SealTransfer(
     }
 
     /// <summary>Answers a peer that asks for the sealed model.</summary>
-    public ValueTask AnswerAsync(Link link)
+    public ValueTask AnswerAsync(ICall call)
     {
-        bool wantsModel = SealRequest.Read(link).WantsModel;
-        return _held is not var (model, sequence) || (wantsModel && sequence == 0) ? link.RefuseAsync(RefusalReason.NotReady)
-            : wantsModel && !TryGiveTurn(link.Peer, model.Seal) ? link.RefuseAsync(RefusalReason.Busy)
-            : link.AnswerAsync(new SealMessage(sequence, model.IsSparse, model.Ledger), model.Encode());
+        bool wantsModel = SealRequest.Read(call).WantsModel;
+        return _held is not var (model, sequence) || (wantsModel && sequence == 0) ? call.RefuseAsync(RefusalReason.NotReady)
+            : wantsModel && !TryGiveTurn(call.Message.Sender, model.Seal) ? call.RefuseAsync(RefusalReason.Busy)
+            : call.AnswerAsync(new SealMessage(sequence, model.IsSparse, model.Ledger), model.Encode());
     }
 
     /// <summary>Tries once to fetch a sealed model, with or without its weights. Returns false if the caller should pause.</summary>
@@ -104,18 +106,18 @@ internal sealed class SealTransfer(
     {
         RecordView record = heartbeats.View;
         if (_attempts.Seal != wanted || record.Live.Any(peer => peer.Seal == wanted && heartbeats.MayBeInOutage(peer.Id)))
-            _attempts = (wanted, endpoint.Now, 0);
+            _attempts = (wanted, context.Now, 0);
         else if (record.AnyIs(RunStage.Fetching))
-            _attempts.Since = endpoint.Now;
+            _attempts.Since = context.Now;
         if (await ChooseHolderAsync(record, wanted, wantsModel).ConfigureAwait(false) is { } holder
             && await FetchAsync(holder, wantsModel).ConfigureAwait(false))
             return true;
 
         // Give up if no peer is downloading either, because then no new source will appear.
-        if (_attempts.Failures >= MaxFailures || endpoint.Now > _attempts.Since + endpoint.Deadline)
+        if (_attempts.Failures >= MaxFailures || context.Now > _attempts.Since + context.Deadline)
         {
             _declined.Add(wanted);
-            endpoint.Log.Visible.SealNotDelivered();
+            context.Log.Visible.SealNotDelivered();
         }
 
         return false;
@@ -132,10 +134,10 @@ internal sealed class SealTransfer(
         {
             (ulong last, TimeSpan at) = _turn;
             bool isOver = last == 0 || record.IsGone(last) || record.Live.Any(entry => entry.Id == last && entry.Seal == seal)
-                || (endpoint.Now > at + heartbeats.Interval && !server.Frozen.IsDownloading(last));
+                || (context.Now > at + heartbeats.Interval && !server.Frozen.IsDownloading(last));
             if (!isOver && last != peer && replica.Layout.PayloadLength > SmallModel)
                 return false;
-            _turn = (peer, endpoint.Now);
+            _turn = (peer, context.Now);
             return true;
         }
     }
@@ -143,36 +145,36 @@ internal sealed class SealTransfer(
     private async ValueTask<PeerRecord?> ChooseHolderAsync(RecordView record, Seal wanted, bool wantsModel)
     {
         // The record of a large cluster omits most workers, so any connected peer that is not in it may have the model.
-        IEnumerable<ulong> unknown = endpoint.Connections.All().Select(link => link.Peer).Except(record.All.Select(entry => entry.Id));
+        IEnumerable<ulong> unknown = transport.ConnectedPeers.Except(record.All.Select(entry => entry.Id));
         IEnumerable<ulong> ids =
             record.Live.Where(peer => peer.Seal == wanted && (peer.HoldsModel || !wantsModel)).Select(peer => peer.Id).Concat(unknown);
-        PeerRecord[] holders = [.. ids.Select(endpoint.Peers.Record).OfType<PeerRecord>()];
-        PeerRecord[] near = [.. holders.Where(peer => endpoint.Connections.IsConnected(peer.Id))];
+        PeerRecord[] holders = [.. ids.Select(context.Peers.Record).OfType<PeerRecord>()];
+        PeerRecord[] near = [.. holders.Where(peer => transport.IsConnected(peer.Id))];
         if (near.Length == 0 || !near.Any(peer => record.Live.Any(entry => entry.Id == peer.Id)))
         {
-            PeerRecord[] far = [.. holders.Except(near).OrderBy(_ => endpoint.Peers.NextRandom()).Take(2)];
-            near = [.. near, .. await Reachability.AmongAsync(endpoint, far).ConfigureAwait(false)];
+            PeerRecord[] far = [.. holders.Except(near).OrderBy(_ => context.Peers.NextRandom()).Take(2)];
+            near = [.. near, .. await reachability.AmongAsync(far).ConfigureAwait(false)];
         }
 
-        return near.Length == 0 ? null : near[endpoint.Peers.NextRandom(near.Length)];
+        return near.Length == 0 ? null : near[context.Peers.NextRandom(near.Length)];
     }
 
     private async ValueTask<bool> FetchAsync(PeerRecord holder, bool wantsModel)
     {
-        long maxBytes = SealedModel.MaxBytes(Math.Max(endpoint.Peers.WorkerCount, WorkerNames.MaxWorkers));
-        (Failure failure, (SealMessage message, ulong incarnation, SealedModel? offered)) = await endpoint.Client.AskAsync(
+        long maxBytes = SealedModel.MaxBytes(Math.Max(context.Peers.WorkerCount, WorkerNames.MaxWorkers));
+        (Failure failure, (SealMessage message, ulong incarnation, SealedModel? offered)) = await transport.GetAsync(
             holder,
             new SealRequest(wantsModel),
-            static (link, body) => (SealMessage.Read(link), link.Theirs.Incarnation, SealedModel.TryDecode(body)),
+            static (call, body) => (SealMessage.Read(call), call.Message.Incarnation, SealedModel.TryDecode(body)),
             maxBytes).ConfigureAwait(false);
         if (failure.Kind == FailureKind.Busy)
-            _attempts.Since = endpoint.Now;
+            _attempts.Since = context.Now;
         if (offered is null || offered.Seal != _attempts.Seal)
             return false;
         offered = offered with { Ledger = message.Ledger, IsSparse = message.IsSparse };
         if (!wantsModel)
         {
-            IsOutlier = offered.Outliers.Contains(endpoint.Name);
+            IsOutlier = offered.Outliers.Contains(context.Name);
             if (!IsOutlier)
                 Accept(offered, isHeld: false);
             return true;
@@ -189,7 +191,7 @@ internal sealed class SealTransfer(
         else
             heartbeats.Publish(self => self with { Stage = self.Seal.Exists ? RunStage.Sealed : RunStage.Ready });
         if (!hasArrived)
-            _attempts = (_attempts.Seal, endpoint.Now, _attempts.Failures + (model.Failure.Kind == FailureKind.Busy ? 0 : 1));
+            _attempts = (_attempts.Seal, context.Now, _attempts.Failures + (model.Failure.Kind == FailureKind.Busy ? 0 : 1));
         return hasArrived;
     }
 
@@ -199,14 +201,14 @@ internal sealed class SealTransfer(
     /// </summary>
     private bool TryCommit(DownloadedModel model, SealedModel offered)
     {
-        Encounter encounter = comparison.EncounterWith(model.Info, [.. offered.Contributors.Select(Envelope.IdOf)]) with
+        OutlierEvidence evidence = comparison.EvidenceFor(model.Info, [.. offered.Contributors.Select(NameHash.Of)]) with
         {
-            IsAgreed = offered.Contributors.Count > 1 || offered.HasJudged(endpoint.Name),
+            IsAgreed = offered.Contributors.Count > 1 || offered.HasJudged(context.Name),
             Majority = Math.Max(0, offered.Contributors.Count - (Accepted?.Contributors.Count ?? 1)),
         };
-        CommitResult result = transfer.Commit(model, new(ExchangeAction.Merge), encounter);
+        CommitResult result = transfer.Commit(model, new(ExchangeAction.Merge), evidence);
         if (result.Outcome == CommitOutcome.Rejected)
-            endpoint.Log.Visible.MergeRejects(string.Join(", ", offered.Contributors), DecisionLog.Times(result.TimesUsual));
+            context.Log.Visible.MergeRejects(string.Join(", ", offered.Contributors), DecisionLog.Times(result.TimesUsual));
         if (!result.IsApplied)
             _declined.Add(offered.Seal);
         return result.IsApplied;

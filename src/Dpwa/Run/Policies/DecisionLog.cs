@@ -1,7 +1,7 @@
+using Dpwa.Execution;
 using Dpwa.Monitoring;
+using Dpwa.Peers;
 using Dpwa.Run.Progress;
-using Dpwa.Transport.Peers;
-using Dpwa.Transport.Rpc;
 
 namespace Dpwa.Run.Policies;
 
@@ -9,7 +9,7 @@ namespace Dpwa.Run.Policies;
 /// Reports the decisions of the policies, in the log when they change and in the status. Do not hold a lock when you call
 /// it, because the user's logger may be slow.
 /// </summary>
-internal sealed class DecisionLog(RpcEndpoint endpoint, Func<long> currentRound, WorkerPolicies policies)
+internal sealed class DecisionLog(WorkerContext context, Func<long> currentRound, WorkerPolicies policies)
 {
     private readonly Lock _lock = new();
     private Toggle _nonIid, _waits, _staging;
@@ -26,12 +26,12 @@ internal sealed class DecisionLog(RpcEndpoint endpoint, Func<long> currentRound,
     /// <summary>Whether the last step has only queued its transfers on the device.</summary>
     public bool StagesAsynchronously { get; set; }
 
-    private WorkerLog Log => endpoint.Log.Visible;
+    private WorkerLog Log => context.Log.Visible;
 
     /// <summary>Returns the current decisions.</summary>
     public WorkerDecisions Status()
     {
-        (PolicyState state, string[] rejected) = (policies.StateIn(currentRound()), endpoint.Peers.Rejected());
+        (PolicyState state, string[] rejected) = (policies.StateIn(currentRound()), context.Peers.Rejected());
         lock (_lock)
         {
             return new()
@@ -60,9 +60,9 @@ internal sealed class DecisionLog(RpcEndpoint endpoint, Func<long> currentRound,
                     + "directions" : "The workers' data no longer appear to be "
                     + "non-IID");
         if (_waits.Changes(state.Waits, round))
-            endpoint.Log.Switched(_waits.Verb, "waiting for short exchanges", "wait_for_exchange");
+            context.Log.Switched(_waits.Verb, "waiting for short exchanges", "wait_for_exchange");
         if (_staging.Changes(StagesAsynchronously, round))
-            endpoint.Log.Switched(_staging.Verb, "copying its model from the device in the background", "async_staging");
+            context.Log.Switched(_staging.Verb, "copying its model from the device in the background", "async_staging");
         (bool wasIsolated, _isIsolated) = (_isIsolated, state.IsIsolated);
         _hasLoaded |= _isIsolated;
         if (_isIsolated && !wasIsolated)
@@ -76,7 +76,7 @@ internal sealed class DecisionLog(RpcEndpoint endpoint, Func<long> currentRound,
     {
         if (result.Outcome is CommitOutcome.Stale or CommitOutcome.Unwritable)
         {
-            endpoint.OneSided(theirs.Sender, WhyNotApplied(theirs, result));
+            context.ReportOneSided(theirs.Sender, WhyNotApplied(theirs, result));
             return;
         }
 
@@ -89,7 +89,7 @@ internal sealed class DecisionLog(RpcEndpoint endpoint, Func<long> currentRound,
         if (own.Version.IsLoadedAfter(theirs.Version) && _hasLoaded)
         {
             _hasLoaded = false;
-            Log.Sometimes("loaded alone")?.LoadedAlone(endpoint.NameOf(theirs.Sender));
+            Log.Sometimes("loaded alone")?.LoadedAlone(context.NameOf(theirs.Sender));
         }
     }
 
@@ -99,15 +99,15 @@ internal sealed class DecisionLog(RpcEndpoint endpoint, Func<long> currentRound,
         bool hasOtherWeights = own.Version.InitialWeights.DifferFrom(theirs.Version.InitialWeights);
         if (action == ExchangeAction.Adopt)
             TookOver(own, theirs, hasOtherWeights);
-        else if (hasOtherWeights && action != ExchangeAction.Donate)
-            Log.Once("initial weights")?.DifferentInitialWeights(endpoint.NameOf(theirs.Sender));
+        else if (hasOtherWeights && action != ExchangeAction.KeepOwn)
+            Log.Once("initial weights")?.DifferentInitialWeights(context.NameOf(theirs.Sender));
     }
 
     /// <summary>Explains why a fully received model was not averaged. The peer may have applied its side of the exchange.</summary>
     public string WhyNotApplied(in ModelInfo theirs, in CommitResult result) => result.Outcome switch
     {
         CommitOutcome.Rejected =>
-            $"the model of {endpoint.NameOf(theirs.Sender)} is an outlier, {Times(result.TimesUsual)} further from this worker's "
+            $"the model of {context.NameOf(theirs.Sender)} is an outlier, {Times(result.TimesUsual)} further from this worker's "
             + "model than usual",
         CommitOutcome.Stale => "this worker's model was replaced or overtook the peer's during the exchange",
         _ => "the average could not be written, because all snapshots are in use or a value was not finite",
@@ -118,20 +118,20 @@ internal sealed class DecisionLog(RpcEndpoint endpoint, Func<long> currentRound,
 
     private void TookOver(in ModelInfo own, in ModelInfo theirs, bool hasOtherWeights)
     {
-        string peer = endpoint.NameOf(theirs.Sender);
+        string peer = context.NameOf(theirs.Sender);
         lock (_lock)
             _transfer = (peer, currentRound(), own.Clock);
         if (own.Version.Lineage != 0 && own.Version.Lineage == theirs.Version.Lineage)
-            Log.WeightsWereStale(endpoint.Name, peer, theirs.Work - own.Work);
+            Log.WeightsWereStale(context.Name, peer, theirs.Work - own.Work);
         else if (own.Clock >= Staleness.FewSteps)
-            Log.WorkDiscarded(endpoint.Name, own.Work, peer, theirs.Work);
+            Log.WorkDiscarded(context.Name, own.Work, peer, theirs.Work);
         else if (IsRejoining)
             Log.Rejoined(peer, theirs.Clock);
-        else if (hasOtherWeights && endpoint.Options.Bootstrap == BootstrapSource.First
+        else if (hasOtherWeights && context.Options.Bootstrap == BootstrapSource.First
             && (theirs.Version.IsFromFirst || !own.Version.IsFromFirst))
             Log.StartsFromPeer(peer);
         else if (hasOtherWeights)
-            Log.InitialWeightsDiscarded(endpoint.Name, peer, theirs.Clock);
+            Log.InitialWeightsDiscarded(context.Name, peer, theirs.Clock);
         else
             Log.TookOver(peer, theirs.Clock);
     }
@@ -139,7 +139,7 @@ internal sealed class DecisionLog(RpcEndpoint endpoint, Func<long> currentRound,
     private void NoteVerdict(in ModelInfo theirs, in CommitResult result)
     {
         bool isRejected = result.Outcome == CommitOutcome.Rejected;
-        PeerRecord? peer = endpoint.Peers.Record(theirs.Sender);
+        PeerRecord? peer = context.Peers.Record(theirs.Sender);
         bool isNews = peer is not null && peer.IsRejected != isRejected;
         peer?.IsRejected = isRejected;
 
@@ -147,10 +147,10 @@ internal sealed class DecisionLog(RpcEndpoint endpoint, Func<long> currentRound,
         if (_timesRejected == 2 * OutlierFilter.MaxRejections)
             Log.Sometimes("own outlier")?.OwnModelIsRejected(_timesRejected);
         if (isRejected)
-            DpwaMeter.OutlierRejected(endpoint.Name);
+            DpwaMeter.OutlierRejected(context.Name);
         if (!isNews)
             return;
-        string name = endpoint.NameOf(theirs.Sender);
+        string name = context.NameOf(theirs.Sender);
         if (isRejected)
             Log.Sometimes("rejected", name)?.PeerRejected(WhyNotApplied(theirs, result));
         else if (result.Outcome == CommitOutcome.Tolerated)

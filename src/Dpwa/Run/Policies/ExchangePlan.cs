@@ -10,7 +10,7 @@ internal enum ExchangeAction
     Adopt,
 
     /// <summary>The peer replaces its model with this worker's, which is unchanged.</summary>
-    Donate,
+    KeepOwn,
 
     /// <summary>Only this worker moves, by the factor of the method: in a pull.</summary>
     Mix,
@@ -27,7 +27,7 @@ internal readonly record struct ExchangePlan(ExchangeAction Action)
     public double Factor { get; init; } = Action switch
     {
         ExchangeAction.Adopt or ExchangeAction.Merge => 1,
-        ExchangeAction.Donate => 0,
+        ExchangeAction.KeepOwn => 0,
         _ => 0.5,
     };
 }

@@ -29,7 +29,7 @@ internal enum CommitOutcome
 /// <param name="StepsApart">The number of steps for which the two models have been trained without each other.</param>
 /// <param name="ClockRatio">The peer's clock divided by this worker's.</param>
 /// <param name="HasJumped">Whether this worker has reason to distrust its own model; see <see cref="JumpDetector"/>.</param>
-internal readonly record struct Encounter(ulong Peer, double StepsApart = 0, double ClockRatio = 1, bool HasJumped = false)
+internal readonly record struct OutlierEvidence(ulong Peer, double StepsApart = 0, double ClockRatio = 1, bool HasJumped = false)
 {
     /// <summary>Whether the peer reports a recent jump.</summary>
     public bool PeerHasJumped { get; init; }
@@ -123,30 +123,30 @@ internal sealed class OutlierFilter
     }
 
     /// <summary>Judges a model before averaging. Every verdict except <see cref="CommitOutcome.Rejected"/> allows the average.</summary>
-    public CommitOutcome Judge(in ModelDistance distance, in Encounter encounter)
+    public CommitOutcome Judge(in ModelDistance distance, in OutlierEvidence evidence)
     {
-        if (!IsUnusual(distance, encounter))
+        if (!IsUnusual(distance, evidence))
         {
             _normalSize = distance.OwnSize;
-            AcceptUsual(distance.Squared, encounter.Peer);
+            AcceptUsual(distance.Squared, evidence.Peer);
             return CommitOutcome.Applied;
         }
 
         bool isFar = IsFar(distance), isLarger = distance.PeerSize > distance.OwnSize;
-        bool wasRejected = _rejections.TryGetValue(encounter.Peer, out int rejections);
+        bool wasRejected = _rejections.TryGetValue(evidence.Peer, out int rejections);
 
         // A diverging worker does harm before it is far away, so use a stricter limit if it reports a jump or has been an
         // outlier before.
-        bool isKnown = encounter.PeerHasJumped || (isLarger && _formerOutliers.Contains(encounter.Peer));
+        bool isKnown = evidence.PeerHasJumped || (isLarger && _formerOutliers.Contains(evidence.Peer));
         bool isDiverging = isKnown && IsNoticeable(distance);
 
         // While an outlier recovers, its norm can fall below a healthy model's, because averaging cancels noise.
         bool isSuspect = wasRejected ? isLarger || _asOutlier == 0 : (isFar && isLarger) || isDiverging;
-        bool isHuge = IsHuge(distance, encounter);
-        if (isHuge || (isSuspect && !encounter.HasJumped && rejections < MaxRejections))
+        bool isHuge = IsHuge(distance, evidence);
+        if (isHuge || (isSuspect && !evidence.HasJumped && rejections < MaxRejections))
         {
-            CollectionsMarshal.GetValueRefOrAddDefault(_rejections, encounter.Peer, out _) += isHuge ? 0 : 1;
-            _formerOutliers.Add(encounter.Peer);
+            CollectionsMarshal.GetValueRefOrAddDefault(_rejections, evidence.Peer, out _) += isHuge ? 0 : 1;
+            _formerOutliers.Add(evidence.Peer);
             return CommitOutcome.Rejected;
         }
 
@@ -156,36 +156,36 @@ internal sealed class OutlierFilter
         Remember(distance.Squared);
         if (rejections < MaxRejections)
             return CommitOutcome.Applied;
-        _formerOutliers.Remove(encounter.Peer);
+        _formerOutliers.Remove(evidence.Peer);
         _history.AsSpan().Fill(distance.Squared);
         return CommitOutcome.Tolerated;
     }
 
     /// <summary>Judges the model of a state transfer. It is expected to be far away, so only its norm is checked.</summary>
-    public CommitOutcome JudgeStateTransfer(in ModelDistance distance, in Encounter encounter) =>
-        CanJudge && IsHuge(distance, encounter) ? CommitOutcome.Rejected : CommitOutcome.Applied;
+    public CommitOutcome JudgeStateTransfer(in ModelDistance distance, in OutlierEvidence evidence) =>
+        CanJudge && IsHuge(distance, evidence) ? CommitOutcome.Rejected : CommitOutcome.Applied;
 
     /// <summary>
     /// Judges a model in the final merge, where an outlier cannot recover, so one of the two models is excluded. A worker
     /// gives up its own model only to a majority, or if it has reason to distrust it.
     /// </summary>
-    public CommitOutcome JudgeFinal(in ModelDistance distance, in Encounter encounter)
+    public CommitOutcome JudgeFinal(in ModelDistance distance, in OutlierEvidence evidence)
     {
-        if (!IsUnusual(distance, encounter))
+        if (!IsUnusual(distance, evidence))
             return CommitOutcome.Applied;
-        if (encounter.Majority >= 0 && IsOwnHuge(distance))
+        if (evidence.Majority >= 0 && IsOwnHuge(distance))
             return CommitOutcome.AppliedToOutlier;
-        bool wasRejected = _rejections.TryGetValue(encounter.Peer, out int rejections);
+        bool wasRejected = _rejections.TryGetValue(evidence.Peer, out int rejections);
         bool isNewNormal = rejections >= MaxRejections || _asOutlier > MaxRejections;
         bool isNotBack = (wasRejected || _asOutlier > 0) && IsNoticeable(distance);
-        bool isOneOutlier = !isNewNormal && !encounter.IsAgreed && (IsFar(distance) || isNotBack);
+        bool isOneOutlier = !isNewNormal && !evidence.IsAgreed && (IsFar(distance) || isNotBack);
 
         // The norms show which model has diverged. If they are inconclusive, use this worker's recent jumps and verdicts.
-        bool wasUnwell = (encounter.HasJumped || _asOutlier > 0) && !wasRejected && !IsLessNormal(distance.PeerSize, distance.OwnSize);
-        bool distrustsOwn = encounter.Majority == 0 && (wasUnwell || IsLessNormal(distance.OwnSize, distance.PeerSize));
-        return IsHuge(distance, encounter) ? CommitOutcome.Rejected
+        bool wasSuspect = (evidence.HasJumped || _asOutlier > 0) && !wasRejected && !IsLessNormal(distance.PeerSize, distance.OwnSize);
+        bool distrustsOwn = evidence.Majority == 0 && (wasSuspect || IsLessNormal(distance.OwnSize, distance.PeerSize));
+        return IsHuge(distance, evidence) ? CommitOutcome.Rejected
             : !isOneOutlier ? CommitOutcome.Applied
-            : encounter.Majority > 0 || distrustsOwn ? CommitOutcome.AppliedToOutlier
+            : evidence.Majority > 0 || distrustsOwn ? CommitOutcome.AppliedToOutlier
             : CommitOutcome.Rejected;
     }
 
@@ -207,10 +207,10 @@ internal sealed class OutlierFilter
     /// Whether the peer's norm is many times this worker's. The limit grows with the peer's clock, but with a cap, because
     /// the clock is untrusted.
     /// </summary>
-    private bool IsHuge(in ModelDistance distance, in Encounter encounter)
+    private bool IsHuge(in ModelDistance distance, in OutlierEvidence evidence)
     {
         const double maxGrowth = 100;
-        double times = ManyTimesNorm * Math.Clamp(encounter.ClockRatio, 1, maxGrowth);
+        double times = ManyTimesNorm * Math.Clamp(evidence.ClockRatio, 1, maxGrowth);
         return !(distance.PeerSize <= times * times * Math.Max(distance.OwnSize, _normalSize));
     }
 
@@ -221,8 +221,8 @@ internal sealed class OutlierFilter
     /// Whether a distance is abnormal. Each step trained apart excuses one usual distance on each side, unless the norm is
     /// huge.
     /// </summary>
-    private bool IsUnusual(in ModelDistance distance, in Encounter encounter) =>
-        IsBeyond(distance.Squared, ManyTimesUsual) && (IsBeyond(distance.Squared, 2 * encounter.StepsApart) || IsHuge(distance, encounter));
+    private bool IsUnusual(in ModelDistance distance, in OutlierEvidence evidence) =>
+        IsBeyond(distance.Squared, ManyTimesUsual) && (IsBeyond(distance.Squared, 2 * evidence.StepsApart) || IsHuge(distance, evidence));
 
     /// <summary>Whether a distance exceeds <paramref name="times"/> the median distance, and cannot be explained by rounding.</summary>
     private bool IsBeyond(double squared, double times)

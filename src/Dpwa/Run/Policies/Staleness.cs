@@ -47,7 +47,7 @@ internal static class Staleness
         bool haveMet = (own.Version.Lineage != 0 && own.Version.Lineage == peer.Version.Lineage)
             || IsCopyOfAncestor(own, peer.Ledger) || IsCopyOfAncestor(peer, own.Ledger);
         return options.Bootstrap == BootstrapSource.None ? ExchangeAction.Average
-            : !haveMet ? DecideForStrangers(own, peer, options)
+            : !haveMet ? DecideForUnrelated(own, peer, options)
             : allowsLag ? ExchangeAction.Average
             : DecideByLag(own, peer, pace, options);
     }
@@ -60,7 +60,7 @@ internal static class Staleness
             : !areAlike ? Decide(own, peer, pace, options)
             : DecideByLag(own, peer, pace, options) is var action and not ExchangeAction.Average ? action
             : IsLeftOut(own, peer) ? ExchangeAction.Adopt
-            : IsLeftOut(peer, own) ? ExchangeAction.Donate
+            : IsLeftOut(peer, own) ? ExchangeAction.KeepOwn
             : ExchangeAction.Average;
 
         // The ledger of a worker that has missed messages looks up to date, because the other messages have brought it.
@@ -84,7 +84,7 @@ internal static class Staleness
         bool adopts = Precedes(own.Version, peer.Version)
             ? peer.Ledger.Work > 1.5 * own.Ledger.Work + FewSteps
             : own.Ledger.Work <= 2 * peer.Ledger.Work + FewSteps;
-        return adopts ? ExchangeAction.Adopt : ExchangeAction.Donate;
+        return adopts ? ExchangeAction.Adopt : ExchangeAction.KeepOwn;
     }
 
     /// <summary>Returns the number of steps of all workers by which a model may lag without being stale.</summary>
@@ -112,7 +112,7 @@ internal static class Staleness
 
     private static ExchangeAction DecideByLag(in ModelHistory own, in ModelHistory peer, ClusterPace pace, DpwaOptions options) =>
         IsStale(own, peer.Ledger, pace, options) ? ExchangeAction.Adopt
-        : IsStale(peer, own.Ledger, pace, options) ? ExchangeAction.Donate
+        : IsStale(peer, own.Ledger, pace, options) ? ExchangeAction.KeepOwn
         : ExchangeAction.Average;
 
     /// <summary>
@@ -132,13 +132,13 @@ internal static class Staleness
     }
 
     /// <summary>Models that have trained apart from the start do not average well, so the one with more work wins.</summary>
-    private static ExchangeAction DecideForStrangers(in ModelHistory own, in ModelHistory peer, DpwaOptions options)
+    private static ExchangeAction DecideForUnrelated(in ModelHistory own, in ModelHistory peer, DpwaOptions options)
     {
         // Not every step publishes, so the clocks may be outdated.
         if (Math.Abs(peer.Version.Clock - own.Version.Clock) < FewSteps + 2 * (options.ExchangeEvery - 1))
             return DecideAtStart(own.Version, peer.Version, options);
         int order = (own.Ledger.IsFull, own.Ledger.Work).CompareTo((peer.Ledger.IsFull, peer.Ledger.Work));
-        return order < 0 ? ExchangeAction.Adopt : order > 0 ? ExchangeAction.Donate : ExchangeAction.Average;
+        return order < 0 ? ExchangeAction.Adopt : order > 0 ? ExchangeAction.KeepOwn : ExchangeAction.Average;
     }
 
     /// <summary>
@@ -146,7 +146,7 @@ internal static class Staleness
     /// will do.
     /// </summary>
     private static ExchangeAction DecideAtStart(in ModelVersion own, in ModelVersion peer, DpwaOptions options) =>
-        !NeedSameStart(own, peer, options) ? ExchangeAction.Average : Precedes(own, peer) ? ExchangeAction.Donate : ExchangeAction.Adopt;
+        !NeedSameStart(own, peer, options) ? ExchangeAction.Average : Precedes(own, peer) ? ExchangeAction.KeepOwn : ExchangeAction.Adopt;
 
     private static bool Precedes(in ModelVersion own, in ModelVersion peer) =>
         (own.IsFromFirst, own.InitialWeights.AtFirstStep).CompareTo((peer.IsFromFirst, peer.InitialWeights.AtFirstStep)) > 0;

@@ -24,7 +24,7 @@ internal sealed class Ledger
     public TrainingPlan Plan { get; private set; }
 
     /// <summary>The rank of the worker that created the plan.</summary>
-    public int Founder { get; private set; }
+    public int Creator { get; private set; }
 
     /// <summary>The number of samples of each lane that the model contains. They always form a prefix of the lane.</summary>
     public Span<long> Cursors => _cursors;
@@ -89,9 +89,9 @@ internal sealed class Ledger
     }
 
     /// <summary>Starts a plan with no samples read.</summary>
-    public void Begin(in TrainingPlan plan, int founder)
+    public void Begin(in TrainingPlan plan, int creator)
     {
-        (Plan, Founder) = (plan, founder);
+        (Plan, Creator) = (plan, creator);
         if (_cursors.Length != plan.Lanes)
             _cursors = new long[plan.Lanes];
         Array.Clear(_cursors);
@@ -135,7 +135,7 @@ internal sealed class Ledger
     {
         if (Plan == other.Plan)
         {
-            Founder = Math.Min(Founder, other.Founder);
+            Creator = Math.Min(Creator, other.Creator);
             for (int lane = 0; lane < _cursors.Length; lane++)
                 _cursors[lane] = Math.Max(_cursors[lane], other._cursors[lane]);
             Stream?.Join(other.Stream!.Lengths);
@@ -156,18 +156,18 @@ internal sealed class Ledger
     }
 
     /// <summary>
-    /// The order of competing plans: a full ledger wins, then one with clearly more samples, then the lower founder rank.
+    /// The order of competing plans: a full ledger wins, then one with clearly more samples, then the lower creator rank.
     /// The rest breaks ties.
     /// </summary>
     private (bool, long, int, long, int, int, long, bool) Precedence =>
-        (IsFull, Lead, -Founder, Plan.Seed, Plan.WorldSize, Plan.Batch, Plan.Chunk, Plan.IsSharded);
+        (IsFull, Lead, -Creator, Plan.Seed, Plan.WorldSize, Plan.Batch, Plan.Chunk, Plan.IsSharded);
 
     private long Lead => Plan.Terms.Data == DataKind.Own ? (long)(100 * Coverage) : Samples / ClearLead / Plan.WorldSize / Plan.Batch;
 
     private void TakePlanOf(Ledger other)
     {
         if (Plan.Exists || other.Plan.Exists)
-            Begin(other.Plan, other.Founder);
+            Begin(other.Plan, other.Creator);
         other._cursors.CopyTo(Cursors);
         Stream?.Join(other.Stream!.Lengths);
     }

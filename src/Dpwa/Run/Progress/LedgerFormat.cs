@@ -26,7 +26,7 @@ internal static class LedgerFormat
         writer.Number(plan.Chunk);
         writer.Fixed(plan.Seed);
         writer.Number(plan.IsSharded ? 1 : 0);
-        writer.Number(ledger.Founder);
+        writer.Number(ledger.Creator);
         foreach (long cursor in ledger.Cursors)
             writer.Number(cursor);
         foreach (long length in ledger.Stream is { } stream ? stream.Lengths : [])
@@ -53,11 +53,11 @@ internal static class LedgerFormat
         };
         if (worldSize == 0 || !reader.Require(plan is { Exists: true, IsValid: true }))
         {
-            ledger.Begin(default, founder: 0);
+            ledger.Begin(default, creator: 0);
             return;
         }
 
-        ledger.Begin(plan, founder: (int)reader.Number(int.MaxValue));
+        ledger.Begin(plan, creator: (int)reader.Number(int.MaxValue));
         for (int lane = 0; lane < plan.Lanes; lane++)
             ledger.Cursors[lane] = reader.Number(plan.LengthOf(lane));
         for (int shard = 0; plan.IsStream && shard < plan.Shards; shard++)

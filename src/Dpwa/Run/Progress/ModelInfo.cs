@@ -1,4 +1,4 @@
-using Dpwa.Transport.Rpc;
+using Dpwa.Transport;
 using Dpwa.Transport.Wire;
 
 namespace Dpwa.Run.Progress;
@@ -46,15 +46,15 @@ internal readonly record struct ModelInfo
     /// <inheritdoc cref="ModelVersion.Clock"/>
     public double Clock => Version.Clock;
 
-    /// <summary>Reads the description from the last message on a link, followed by the model's ledger if the caller passes one.</summary>
+    /// <summary>Reads the description from the last message of a call, followed by the model's ledger if the caller passes one.</summary>
     /// <exception cref="TransportException">A number is invalid, and the connection has been aborted.</exception>
-    public static ModelInfo Read(Link link, ref WireReader fields, Ledger? ledger = null)
+    public static ModelInfo Read(ICall call, ref WireReader fields, Ledger? ledger = null)
     {
         byte bits = fields.Fixed<byte>();
         var info = new ModelInfo
         {
-            Sender = link.Theirs.Sender,
-            Incarnation = link.Theirs.Incarnation,
+            Sender = call.Message.Sender,
+            Incarnation = call.Message.Incarnation,
             IsNonIid = Bit(0),
             Rejects = Bit(1),
             IsIsolated = Bit(2),
@@ -81,8 +81,8 @@ internal readonly record struct ModelInfo
 
         bool Bit(int index) => (bits >> index & 1) == 1;
 
-        double NonNegative(double value, string name) => double.IsFinite(value) && value >= 0 ? value : throw link.Abort(
-            new(FailureKind.BadState, $"{link.Duplex.Remote} reported the {name} {value}, which must be finite and non-negative"));
+        double NonNegative(double value, string name) => double.IsFinite(value) && value >= 0 ? value : throw call.Abort(
+            new(FailureKind.BadState, $"{call.PeerName} reported the {name} {value}, which must be finite and non-negative"));
     }
 
     /// <summary>Writes the description, followed by the model's ledger if the caller passes one.</summary>

@@ -57,11 +57,11 @@ internal sealed record PlanRequest(DataKind Data, LengthUnit Unit, double Length
     /// Creates a plan with these terms in a ledger. Work that the model already contains is carried over where possible.
     /// </summary>
     /// <param name="ledger">The ledger, without a plan or with one of other terms.</param>
-    /// <param name="rank">The founder's rank.</param>
-    /// <param name="worldSize">The founder's world size.</param>
+    /// <param name="rank">The creator's rank.</param>
+    /// <param name="worldSize">The creator's world size.</param>
     /// <param name="exchangeEvery">The number of steps from one exchange to the next.</param>
     /// <param name="clock">The mean number of steps so far.</param>
-    public void Found(Ledger ledger, int rank, int worldSize, int exchangeEvery, double clock)
+    public void CreatePlan(Ledger ledger, int rank, int worldSize, int exchangeEvery, double clock)
     {
         TrainingPlan old = ledger.Plan;
         bool isExtended = old.Terms.Data == Data && old.Terms.Samples == Terms.Samples;

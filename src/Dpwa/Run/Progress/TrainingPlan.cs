@@ -13,12 +13,12 @@ namespace Dpwa.Run.Progress;
 /// estimate, or <see cref="MaxSamples"/> without one; see <see cref="Ledger.Total"/>.
 /// </param>
 /// <param name="WorldSize">
-/// The world size of the <i>founder</i>, the worker that created the plan. Checkpoints keep it, so a run can resume with
+/// The world size of the <i>creator</i>, the worker that created the plan. Checkpoints keep it, so a run can resume with
 /// any world size.
 /// </param>
-/// <param name="Batch">The number of samples in a step of the founder.</param>
+/// <param name="Batch">The number of samples in a step of the creator.</param>
 /// <param name="Chunk">The number of samples in a chunk, a multiple of <paramref name="Batch"/>.</param>
-/// <param name="Seed">The founder's seed of the order of the samples.</param>
+/// <param name="Seed">The creator's seed of the order of the samples.</param>
 internal readonly record struct TrainingPlan(RunTerms Terms, long Total, int WorldSize, int Batch, long Chunk, long Seed)
 {
     /// <summary>

@@ -6,10 +6,10 @@ using Dpwa.Tensors.Averaging;
 namespace Dpwa.Run.Replicas;
 
 /// <summary>
-/// Holds the <i>shared state</i>: the parameters that peers average with, kept separate from the live model as a series of
-/// immutable snapshots. Exchanges change it through <see cref="Commit"/>, and training through <see cref="Sync"/> or
-/// <see cref="PublishRead"/>. A one-way method instead keeps one snapshot as its anchor, and changes it in place until the end.
+/// Holds the <i>shared state</i>: the parameters that peers average with, kept separate from the live model as a series of snapshots.
+/// Exchanges change it through <see cref="Commit"/>, and training through <see cref="Sync"/> or <see cref="PublishRead"/>.
 /// </summary>
+/// <remarks><see cref="ReplicaState"/> shows the life cycle. Only <see cref="Enter"/> changes the state.</remarks>
 /// <param name="store">The memory of the snapshots.</param>
 /// <param name="clock">The worker's clock.</param>
 /// <param name="policies">The worker's policies.</param>
@@ -20,7 +20,7 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     /// _writer is held while the next snapshot is written. _publishing is taken after it, only to publish the snapshot.
     /// </summary>
     private readonly Lock _writer = new(), _publishing = new();
-    private readonly List<StreamingAverage> _averages = [];
+    private volatile ReplicaState _state;
     private ulong _lastSequence;
 
     /// <summary>The snapshot that the live model was last synced with; null if the next sync publishes or replaces the model.</summary>
@@ -29,18 +29,16 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     /// <summary>The sequence number of the last snapshot that replaced the model, in a state transfer or a load.</summary>
     private ulong _replacedAt;
 
-    // Flags for the next sync.
-    private bool _replacesModel, _mayBeLoaded, _isMerging;
-    private bool _isDisposed;
+    /// <summary>Whether the program has reported a load since the last sync, which then checks if the weights have changed.</summary>
+    private bool _mayBeLoaded;
+
+    public ReplicaState State => _state;
 
     /// <summary>The current shared state, or null before the first sync and after disposal.</summary>
     public Snapshot? Newest { get; private set; }
 
     /// <summary>Whether exchanges have changed the shared state since the last <see cref="Sync"/>.</summary>
     public bool HasRemoteUpdates => Newest != _synced;
-
-    /// <summary>Whether the live model waits for the result of the final merge. Only the training thread changes this.</summary>
-    public bool IsMerging => _isMerging;
 
     /// <summary>The size of the memory of all snapshots.</summary>
     public long Bytes => store.Bytes;
@@ -58,7 +56,7 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     public ReplicaClock Clock => clock;
 
     /// <summary>Whether the next sync must be synchronous, as after a load. Read without the lock, it may lag by a step.</summary>
-    public bool NeedsSync => Newest is null || _mayBeLoaded || _replacesModel;
+    public bool NeedsSync => _state != ReplicaState.Tracking || _mayBeLoaded;
 
     /// <summary>Leases the current shared state. Returns null if there is none.</summary>
     public Snapshot? LeaseNewest()
@@ -81,7 +79,7 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     public StreamingAverage? TryBeginAverage(Snapshot own, bool isInMemory)
     {
         lock (_writer)
-            return TryWrite() is { } next ? AverageIn(next).Begin(own, isInMemory ? Newest ?? own : own) : null;
+            return TryWrite()?.Average.Begin(own, isInMemory ? Newest ?? own : own);
     }
 
     /// <summary>
@@ -93,27 +91,27 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     /// <param name="theirs">The description of the peer's model.</param>
     /// <param name="ledger">The ledger of the peer's model.</param>
     /// <param name="own">The snapshot for which the plan was made; null if a late worker has published none.</param>
-    /// <param name="encounter">The context for the outlier filter.</param>
+    /// <param name="evidence">The context for the outlier filter.</param>
     public CommitResult Commit(
-        in ExchangePlan plan, IncomingPayload payload, in ModelInfo theirs, Ledger ledger, Snapshot? own, in Encounter encounter)
+        in ExchangePlan plan, IncomingPayload payload, in ModelInfo theirs, Ledger ledger, Snapshot? own, in OutlierEvidence evidence)
     {
         lock (_writer)
         {
-            if (_isDisposed || own?.Sequence < _replacedAt || Newest is { IsMutable: true })
+            if (_state is ReplicaState.Anchored or ReplicaState.Disposed || own?.Sequence < _replacedAt)
                 return new(CommitOutcome.Stale);
             if (plan.Action == ExchangeAction.Adopt)
-                return Adopt(plan, payload.Memory, theirs, ledger, own, encounter);
-            if (plan.Action == ExchangeAction.Donate)
+                return Adopt(plan, payload.Memory, theirs, ledger, own, evidence);
+            if (plan.Action == ExchangeAction.KeepOwn)
                 return Apply(plan, theirs, ledger, own, next: null, new(CommitOutcome.Applied));
             if (plan.Action == ExchangeAction.Merge)
-                return Merge(plan, payload.Memory, theirs, ledger, own!, encounter);
+                return Merge(plan, payload.Memory, theirs, ledger, own!, evidence);
 
             using StreamingAverage? buffered = payload is StreamingAverage ? null : TryBeginAverage(own!, isInMemory: true);
             buffered?.Read(payload);
             if ((buffered ?? payload as StreamingAverage) is not { IsFinite: true } average)
                 return new(CommitOutcome.Unwritable);
 
-            CommitResult result = Judge(average, encounter);
+            CommitResult result = Judge(average, evidence);
             if (!result.IsApplied)
                 return result;
             return average.TryComplete(Newest!)
@@ -130,18 +128,20 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     {
         lock (_writer)
         {
-            double moved = _mayBeLoaded && _synced is { } synced ? ModelDistance.Between(model, synced).Squared : double.NaN;
-            _mayBeLoaded &= moved != 0 && !policies.Outliers.IsSmallChange(moved);
-            SyncResult result = Newest is null || _mayBeLoaded ? PublishCopy(model, loss)
-                : _replacesModel ? new(IsPublished: false, IsFinite: true)
-                : AddRemoteUpdates(model, loss);
-            if (Newest is null || !(result.IsFinite ? _replacesModel : policies.Options.Policies.NanRecovery))
+            _mayBeLoaded = _mayBeLoaded && HasMovedFar(model);
+            bool isNewModel = Newest is null || _mayBeLoaded;
+            SyncResult result = isNewModel ? PublishCopy(model, loss)
+                : _state == ReplicaState.Tracking ? AddRemoteUpdates(model, loss)
+                : new(IsPublished: false, IsFinite: true);
+
+            bool overwritesModel = result.IsFinite ? _state != ReplicaState.Tracking : policies.Options.Policies.NanRecovery;
+            if (Newest is null || !overwritesModel)
                 return result;
 
             // A lost step stays in the ledger. Its batch may have caused the NaN, and would otherwise be retried forever.
             clock.Synced(isReplaced: result.IsFinite);
             ModelUpdate.Mix(model, Layout.Whole, Newest, a: 1);
-            MarkSynced();
+            Enter(ReplicaState.Tracking);
             return result with { HasChanged = true, IsStep = false };
         }
     }
@@ -158,7 +158,8 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     {
         lock (_writer)
         {
-            _synced = Newest is null || _replacesModel ? _synced : corrected ?? _synced;
+            if (_state == ReplicaState.Tracking && corrected is not null)
+                _synced = corrected;
             using Snapshot? copy = NeedsSync ? null : TryWrite()?.Lease();
             if (copy is null || (HasRemoteUpdates ? TryWrite() : copy) is not { } next)
                 return true;
@@ -184,7 +185,7 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
         }
     }
 
-    /// <summary>Publishes the live model as it is. In the original's pull, this is all that changes the shared state.</summary>
+    /// <summary>Publishes the live model as it is: at the start, after a load, as an anchor, and in each step of the pull.</summary>
     public SyncResult PublishCopy(IParameterSet model, double loss)
     {
         lock (_writer)
@@ -197,42 +198,32 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
             {
                 clock.Load();
                 policies.Loaded(clock.Round);
-                _replacedAt = _lastSequence + 1;
+                DiscardSwaps();
             }
 
             clock.Shared();
             Publish(next, loss);
 
-            MarkSynced();
+            Enter(next.IsAnchor ? ReplicaState.Anchored : ReplicaState.Tracking);
             return new(IsPublished: true, IsFinite: true);
         }
     }
 
-    /// <summary>
-    /// Publishes the live model as the anchor of a one-way method, which discards the swaps in progress. Returns the leased anchor,
-    /// or null if the model is not finite or readers hold every snapshot.
-    /// </summary>
-    public Snapshot? TryPublishAnchor(IParameterSet model, double loss, out bool isFinite)
+    /// <summary>Discards the shared state and the swaps in progress. The next model that is published or copied is an anchor.</summary>
+    public void AwaitAnchor()
     {
         lock (_writer)
-        {
-            (bool isPublished, isFinite, _, _) = PublishCopy(model, loss);
-            if (!isPublished)
-                return null;
-            (_replacedAt, Newest!.IsMutable) = (Newest.Sequence, true);
-            return Newest.Lease();
-        }
+            Enter(ReplicaState.AwaitingAnchor);
     }
 
-    /// <summary>
-    /// Gives the anchor the current version and ledger. If <paramref name="isFinal"/> is true, it is immutable from now on.
-    /// </summary>
-    public void StampAnchor(Snapshot anchor, bool isFinal)
+    /// <summary>Makes the anchor an immutable snapshot with the current version and ledger, for the final merge.</summary>
+    public void FreezeAnchor(Snapshot anchor)
     {
         lock (_writer)
         {
             clock.Stamp(anchor);
-            anchor.IsMutable = !isFinal;
+            anchor.IsAnchor = false;
+            Enter(ReplicaState.Merging);
         }
     }
 
@@ -241,17 +232,6 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     {
         lock (_writer)
             _replacedAt = _lastSequence + 1;
-    }
-
-    /// <summary>Discards the shared state, so that its memory can hold the next one.</summary>
-    public void Clear()
-    {
-        lock (_writer)
-        {
-            lock (_publishing)
-                (Newest, _synced, _replacesModel) = (null, null, false);
-            _replacedAt = _lastSequence + 1;
-        }
     }
 
     /// <summary>
@@ -276,7 +256,7 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     public void WeightsLoaded()
     {
         lock (_writer)
-            _mayBeLoaded = Newest is not null && !_isMerging;
+            _mayBeLoaded = _state is ReplicaState.Tracking or ReplicaState.Replaced;
     }
 
     /// <summary>
@@ -302,21 +282,21 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
         }
     }
 
-    /// <summary>
-    /// Enters the final merge: only the merge changes the shared state from now on, and the next sync replaces the live
-    /// model with it.
-    /// </summary>
+    /// <summary>Enters the final merge. An anchor keeps taking the peers' messages, and enters it when it is frozen.</summary>
     public void BeginMerge()
     {
         lock (_writer)
-            (_isMerging, _replacesModel, _mayBeLoaded, _synced) = (true, true, false, null);
+        {
+            if (_state != ReplicaState.Anchored)
+                Enter(ReplicaState.Merging);
+        }
     }
 
     /// <inheritdoc cref="OutlierFilter.JudgeFinal"/>
-    public CommitResult JudgeFinal(in ModelDistance distance, in Encounter encounter)
+    public CommitResult JudgeFinal(in ModelDistance distance, in OutlierEvidence evidence)
     {
         lock (_writer)
-            return ResultOf(policies.Outliers.JudgeFinal(distance, encounter), distance.Squared);
+            return ResultOf(policies.Outliers.JudgeFinal(distance, evidence), distance.Squared);
     }
 
     /// <summary>Publishes the final mean of this worker's model and those with some ledgers.</summary>
@@ -341,7 +321,7 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
             if (Newest != taken)
                 return false;
             clock.Synced(isReplaced: true);
-            MarkSynced();
+            Enter(ReplicaState.Tracking);
             return true;
         }
     }
@@ -351,11 +331,33 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     {
         lock (_writer)
         {
-            lock (_publishing)
-                (Newest, _synced, _isDisposed) = (null, null, true);
+            Enter(ReplicaState.Disposed);
             store.Dispose();
         }
     }
+
+    /// <summary>Changes the state, and establishes what holds in the new one. The caller holds the writer's lock.</summary>
+    private void Enter(ReplicaState state)
+    {
+        if (_state == ReplicaState.Disposed)
+            return;
+        _state = state;
+
+        // A load that has been reported still wins over a peer's model, and is compared with the last synced snapshot.
+        if (state == ReplicaState.Replaced)
+            return;
+        _mayBeLoaded = false;
+        _synced = state == ReplicaState.Tracking ? Newest : null;
+        if (state is not (ReplicaState.AwaitingAnchor or ReplicaState.Disposed))
+            return;
+        DiscardSwaps();
+        lock (_publishing)
+            Newest = null;
+    }
+
+    /// <summary>Returns true if the live model has changed by more than averaging absorbs; otherwise, false.</summary>
+    private bool HasMovedFar(IParameterSet model) =>
+        _synced is null || (ModelDistance.Between(model, _synced).Squared is not 0 and var moved && !IsSmallChange(moved));
 
     /// <summary>
     /// Publishes a peer's model in place as the shared state. If this worker's model has overtaken it during the transfer,
@@ -363,7 +365,7 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     /// transfer would be overtaken too.
     /// </summary>
     private CommitResult Adopt(
-        in ExchangePlan plan, Snapshot model, in ModelInfo theirs, Ledger ledger, Snapshot? own, in Encounter encounter)
+        in ExchangePlan plan, Snapshot model, in ModelInfo theirs, Ledger ledger, Snapshot? own, in OutlierEvidence evidence)
     {
         if (Newest?.Ledger.Work > ledger.Work && !ledger.IsFull && !NeedsSameStartAs(theirs))
         {
@@ -373,7 +375,7 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
 
         CommitResult result = default;
         if (policies.Outliers.CanJudge && Newest is not null && ModelDistance.Between(model, Newest) is var distance)
-            result = ResultOf(policies.Outliers.JudgeStateTransfer(distance, encounter), distance.Squared);
+            result = ResultOf(policies.Outliers.JudgeStateTransfer(distance, evidence), distance.Squared);
         return result.IsApplied ? Apply(plan, theirs, ledger, own, model, result) : result;
     }
 
@@ -381,16 +383,16 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
 
     /// <summary>Checks a model of the final merge, and publishes it in place as the shared state.</summary>
     private CommitResult Merge(
-        in ExchangePlan plan, Snapshot model, in ModelInfo theirs, Ledger ledger, Snapshot own, in Encounter encounter)
+        in ExchangePlan plan, Snapshot model, in ModelInfo theirs, Ledger ledger, Snapshot own, in OutlierEvidence evidence)
     {
-        CommitResult result = JudgeFinal(policies.Outliers.CanJudge ? ModelDistance.Between(model, own) : default, encounter);
+        CommitResult result = JudgeFinal(policies.Outliers.CanJudge ? ModelDistance.Between(model, own) : default, evidence);
         return result.IsApplied ? Apply(plan, theirs, ledger, own, model, result) : result;
     }
 
-    private CommitResult Judge(StreamingAverage average, in Encounter encounter)
+    private CommitResult Judge(StreamingAverage average, in OutlierEvidence evidence)
     {
-        bool isUsual = policies.Outliers.TryAccept(average.SquaredDistance, encounter.Peer, encounter.HasJumped);
-        return ResultOf(isUsual ? CommitOutcome.Applied : policies.Outliers.Judge(average.Measure(), encounter), average.SquaredDistance);
+        bool isUsual = policies.Outliers.TryAccept(average.SquaredDistance, evidence.Peer, evidence.HasJumped);
+        return ResultOf(isUsual ? CommitOutcome.Applied : policies.Outliers.Judge(average.Measure(), evidence), average.SquaredDistance);
     }
 
     private CommitResult ResultOf(CommitOutcome outcome, double squared) =>
@@ -404,8 +406,11 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
         if (next is null)
             return result;
         Publish(next, Newest?.Loss ?? theirs.Loss);
-        if (plan.Action == ExchangeAction.Adopt)
-            (_replacesModel, _replacedAt) = (true, next.Sequence);
+        if (plan.Action != ExchangeAction.Adopt)
+            return result;
+        _replacedAt = next.Sequence;
+        if (_state != ReplicaState.Merging)
+            Enter(next.IsAnchor ? ReplicaState.Anchored : ReplicaState.Replaced);
         return result;
     }
 
@@ -420,18 +425,16 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
             Publish(next, loss);
         }
 
-        MarkSynced();
+        Enter(ReplicaState.Tracking);
         return new(isFinite && next is not null, isFinite, hasChanged, IsStep: true);
     }
-
-    /// <summary>Records that the live model contains the newest snapshot.</summary>
-    private void MarkSynced() => (_synced, _replacesModel, _mayBeLoaded, _isMerging) = (Newest, false, false, false);
 
     private Snapshot? TryWrite() => store.TryWrite(Newest, _synced);
 
     private void Publish(Snapshot next, double loss)
     {
         (next.Sequence, next.Loss, next.PublishedAt) = (++_lastSequence, loss, now());
+        next.IsAnchor = _state == ReplicaState.AwaitingAnchor;
         clock.Stamp(next);
 
         // A peer may read the shared memory as soon as the snapshot can be leased.
@@ -442,17 +445,5 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
         }
 
         Published?.Invoke(next);
-    }
-
-    private StreamingAverage AverageIn(Snapshot next)
-    {
-        foreach (StreamingAverage average in _averages)
-        {
-            if (average.Result == next)
-                return average;
-        }
-
-        _averages.Add(new(next));
-        return _averages[^1];
     }
 }

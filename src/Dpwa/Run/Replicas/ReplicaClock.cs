@@ -106,7 +106,7 @@ internal sealed class ReplicaClock(ulong incarnation, int counter)
         lock (_lock)
         {
             if (_live.Plan.Terms != request.Terms)
-                request.Found(_live, rank, worldSize, exchangeEvery, _version.Clock);
+                request.CreatePlan(_live, rank, worldSize, exchangeEvery, _version.Clock);
         }
     }
 
@@ -268,7 +268,7 @@ internal sealed class ReplicaClock(ulong incarnation, int counter)
         _version = plan.Action switch
         {
             _ when isReplaced => peer with { Lineage = Joined(peer.Lineage, theirs.Incarnation) },
-            ExchangeAction.Donate => now with { Lineage = Joined(own.Lineage, theirs.Incarnation) },
+            ExchangeAction.KeepOwn => now with { Lineage = Joined(own.Lineage, theirs.Incarnation) },
             ExchangeAction.Average => now with
             {
                 // Other exchanges may have lowered the clock since this one began.

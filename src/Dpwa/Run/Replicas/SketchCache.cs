@@ -24,7 +24,7 @@ internal sealed class SketchCache(TimeProvider time)
         lock (_gate)
         {
             long now = time.GetTimestamp();
-            if ((snapshot.Sequence == _sequence && !snapshot.IsMutable) || now < _due)
+            if ((snapshot.Sequence == _sequence && !snapshot.IsAnchor) || now < _due)
                 return _last;
             (_last, _sequence) = (ParameterSketch.Of(snapshot), snapshot.Sequence);
             _due = now + (long)(snapshot.Layout.PayloadLength / BytesPerSecond * time.TimestampFrequency);

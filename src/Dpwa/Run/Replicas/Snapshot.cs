@@ -4,7 +4,8 @@ using Dpwa.Transport.Wire;
 
 namespace Dpwa.Run.Replicas;
 
-/// <summary>An immutable version of the published parameters. Its memory is reused only when no reader has a lease on it.</summary>
+/// <summary>A version of the published parameters. Its memory is reused only when no reader has a lease on it.</summary>
+/// <remarks>It is immutable, unless the replica has made it the anchor of a one-way method.</remarks>
 internal sealed class Snapshot(ParameterLayout layout, Func<long, int, Memory<byte>> memoryAt)
     : ParameterBuffer(layout, memoryAt), IPublishedPayload, IDisposable
 {
@@ -35,7 +36,12 @@ internal sealed class Snapshot(ParameterLayout layout, Func<long, int, Memory<by
     /// Whether a one-way method still changes the values in place, as its anchor. The version and the ledger are then those of the
     /// worker's clock, not those of the snapshot.
     /// </summary>
-    public bool IsMutable { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); }
+    public bool IsAnchor { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); }
+
+    bool IPublishedPayload.ChangesInPlace => IsAnchor;
+
+    /// <summary>The snapshot as the memory for an average with a peer's parameters.</summary>
+    public StreamingAverage Average => field ??= new(this);
 
     /// <summary>The snapshot as the memory for a peer's parameters. Disposing that ends a lease.</summary>
     public IncomingPayload Incoming => field ??= new(this);

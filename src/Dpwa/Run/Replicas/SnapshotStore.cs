@@ -1,6 +1,6 @@
 using System.Runtime.InteropServices;
 using Dpwa.Tensors;
-using Dpwa.Transport.Rpc;
+using Dpwa.Transport;
 using Dpwa.Transport.Wire;
 
 namespace Dpwa.Run.Replicas;
@@ -31,7 +31,6 @@ internal sealed class SnapshotStore(ParameterLayout layout, ISlotMemory? memory 
             if (_snapshots[i].IsLeased || kept.Contains(_snapshots[i]))
                 continue;
             memory?.Withdraw(i);
-            _snapshots[i].IsMutable = false;
             return _snapshots[i];
         }
 

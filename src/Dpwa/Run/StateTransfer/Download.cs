@@ -1,10 +1,11 @@
 using Dpwa.Cluster.Membership;
+using Dpwa.Execution;
 using Dpwa.Monitoring;
+using Dpwa.Peers;
 using Dpwa.Run.Progress;
 using Dpwa.Run.Replicas;
 using Dpwa.Tensors;
-using Dpwa.Transport.Peers;
-using Dpwa.Transport.Rpc;
+using Dpwa.Transport;
 using Dpwa.Transport.Wire;
 
 namespace Dpwa.Run.StateTransfer;
@@ -58,7 +59,8 @@ internal sealed record DownloadedModel(Failure Failure, ModelInfo Info, Incoming
 /// connection, and has no time limit while it makes progress. The caller gets the whole model or nothing.
 /// </summary>
 internal sealed class Download(
-    RpcEndpoint endpoint, Heartbeats heartbeats, Replica replica, ulong[] ownInitial, uint? fixedFragment, PeerRecord peer,
+    WorkerContext context, ITransport transport, Heartbeats heartbeats, Replica replica, ulong[] ownInitial, uint? fixedFragment,
+    PeerRecord peer,
     DownloadRequest wanted)
 {
     /// <summary>
@@ -68,7 +70,7 @@ internal sealed class Download(
 
     private readonly ParameterLayout _layout = replica.Layout;
     private readonly DownloadSource _source =
-        new(endpoint, replica, peer, new(wanted.Purpose, wanted.Sequence), new(heartbeats.Interval, peer));
+        new(context, transport, replica, peer, new(wanted.Purpose, wanted.Sequence), new(heartbeats.Interval, peer));
     private readonly MissingRanges _missing = new();
     private readonly List<PieceHash> _hashes = [];
     private TimeSpan _progressedAt;
@@ -82,7 +84,7 @@ internal sealed class Download(
     public async ValueTask<DownloadedModel> RunAsync()
     {
         if (replica.TryRent() is not { } body)
-            return new(SnapshotClient.NoMemory(endpoint.Describe(peer.Id)), default, null, _source.Ledger);
+            return new(SnapshotClient.NoMemory(context.Describe(peer.Id)), default, null, _source.Ledger);
         bool isSmall = _layout.PayloadLength <= (fixedFragment ?? _source.FragmentBytes);
         if (isSmall)
             _missing.Add(_layout.Whole);
@@ -133,11 +135,11 @@ internal sealed class Download(
     /// </summary>
     private async ValueTask FetchMissingAsync(Snapshot memory)
     {
-        var progress = new TransferProgress(endpoint, endpoint.NameOf(peer.Id), wanted.Reason, _missing.Bytes);
-        await FromPeerAsync(until: endpoint.Now + heartbeats.Interval).ConfigureAwait(false);
+        var progress = new TransferProgress(context, context.NameOf(peer.Id), wanted.Reason, _missing.Bytes);
+        await FromPeerAsync(until: context.Now + heartbeats.Interval).ConfigureAwait(false);
         if (!_hasFailed && wanted.AcceptsHelper is not null && _missing.Bytes > MaxHelpers * _source.FragmentBytes)
         {
-            await endpoint.WhereAsync([peer, .. Helpers()], 1 + MaxHelpers, one => one == peer ? FromPeerAsync() : FromHelperAsync(one))
+            await context.WhereAsync([peer, .. Helpers()], 1 + MaxHelpers, one => one == peer ? FromPeerAsync() : FromHelperAsync(one))
                 .ConfigureAwait(false);
         }
 
@@ -145,7 +147,7 @@ internal sealed class Download(
 
         async Task<bool> FromPeerAsync(TimeSpan? until = null)
         {
-            while (!_hasFailed && _missing.Bytes > 0 && !(endpoint.Now > until))
+            while (!_hasFailed && _missing.Bytes > 0 && !(context.Now > until))
                 await RetryAsync(() => FetchNextAsync(_source, static _ => true)).ConfigureAwait(false);
             return !_hasFailed;
         }
@@ -153,17 +155,17 @@ internal sealed class Download(
         // A helper is not worth a retry.
         async Task<bool> FromHelperAsync(PeerRecord other)
         {
-            var helper = new DownloadSource(endpoint, replica, other, new(wanted.Purpose), new(heartbeats.Interval, other));
+            var helper = new DownloadSource(context, transport, replica, other, new(wanted.Purpose), new(heartbeats.Interval, other));
             int fragments = 0;
             while (!_hasFailed && _missing.Bytes > 0
                 && (await FetchNextAsync(helper, wanted.AcceptsHelper).ConfigureAwait(false)).Text is null)
             {
                 if (fragments++ == 0)
-                    progress.AddSource(endpoint.NameOf(other.Id));
+                    progress.AddSource(context.NameOf(other.Id));
             }
 
             if (helper.Info is not null)
-                endpoint.RunInBackground(() => helper.EndAsync().AsTask());
+                context.RunInBackground(() => helper.EndAsync().AsTask());
             return fragments > 0;
         }
 
@@ -175,8 +177,8 @@ internal sealed class Download(
             try
             {
                 Failure failure = await source.FetchAsync(range, memory).ConfigureAwait(false);
-                if (failure.Text is not null || !fits(source.Info!.Value))
-                    return failure.Text is null ? new(FailureKind.NothingNewer, "its model does not fit") : failure;
+                if (failure.Exists || !fits(source.Info!.Value))
+                    return !failure.Exists ? new(FailureKind.NothingNewer, "its model does not fit") : failure;
                 wanted.Arrived?.Invoke(range, memory, source.Info!.Value);
                 progress.Add(range.Length);
                 hasArrived = true;
@@ -192,19 +194,19 @@ internal sealed class Download(
 
     private IEnumerable<PeerRecord> Helpers() => heartbeats.View.Live
         .Where(other => other is { Steps: > 0, Stage: RunStage.Training } && other.Id != peer.Id)
-        .Select(other => endpoint.Peers.Record(other.Id)).OfType<PeerRecord>()
-        .Where(other => !other.IsUnreachable || endpoint.Connections.IsConnected(other.Id))
-        .OrderBy(_ => endpoint.Peers.NextRandom());
+        .Select(other => context.Peers.Record(other.Id)).OfType<PeerRecord>()
+        .Where(other => !other.IsUnreachable || transport.IsConnected(other.Id))
+        .OrderBy(_ => context.Peers.NextRandom());
 
     /// <summary>Repeats a request to the peer until it succeeds. Returns false if the download is given up.</summary>
     private async ValueTask<bool> RetryAsync(Func<ValueTask<Failure>> ask)
     {
-        for (int attempt = 1; _source.Info is null || (!endpoint.IsClosing && wanted.IsWanted()); attempt++)
+        for (int attempt = 1; _source.Info is null || (!context.IsClosing && wanted.IsWanted()); attempt++)
         {
             Failure failure = await ask().ConfigureAwait(false);
-            bool waits = failure.Text is not null && _source.Info is not null && WaitsForOutage();
-            _progressedAt = failure.Text is null || waits ? endpoint.Now : _progressedAt;
-            if (failure.Text is null)
+            bool waits = failure.Exists && _source.Info is not null && WaitsForOutage();
+            _progressedAt = !failure.Exists || waits ? context.Now : _progressedAt;
+            if (!failure.Exists)
                 return true;
 
             // A stale worker that gives up at once trains on, and soon has too much work of its own to count as stale.
@@ -213,11 +215,11 @@ internal sealed class Download(
             if (_source.Info is null)
                 return Fail(failure);
             if (failure.Kind == FailureKind.NotReady)
-                return Fail(new(FailureKind.Broken, $"{endpoint.Describe(peer.Id)} no longer has the model that it was sending"));
-            bool isGone = (!waits && heartbeats.View.IsGone(peer.Id)) || endpoint.Peers.Find(peer.Id) is null;
-            if (!failure.MayPass || isGone || endpoint.Now > _progressedAt + endpoint.Deadline)
+                return Fail(new(FailureKind.Broken, $"{context.Describe(peer.Id)} no longer has the model that it was sending"));
+            bool isGone = (!waits && heartbeats.View.IsGone(peer.Id)) || context.Peers.Find(peer.Id) is null;
+            if (!failure.IsTransient || isGone || context.Now > _progressedAt + context.Deadline)
                 return Fail(failure);
-            await endpoint.PauseAsync(endpoint.Options.Timeout / 10).ConfigureAwait(false);
+            await context.PauseAsync(context.Options.Timeout / 10).ConfigureAwait(false);
         }
 
         return Fail(new(FailureKind.Leaving, "the download was canceled"));
@@ -236,14 +238,14 @@ internal sealed class Download(
         bool isSilent = heartbeats.MayBeInOutage(peer.Id);
         bool hasOthers = isSilent && wanted.Purpose == FetchPurpose.Copy
             && heartbeats.View.Live.Any(other => other.Heartbeat > 0 && !heartbeats.MayBeInOutage(other.Id));
-        _othersRespondSince = hasOthers ? _othersRespondSince ?? endpoint.Now : null;
+        _othersRespondSince = hasOthers ? _othersRespondSince ?? context.Now : null;
         if (isSilent && !hasOthers && heartbeats.View.Silent.Any(silent => silent.Id == peer.Id))
         {
-            endpoint.Log.Visible.Once("silent", endpoint.NameOf(peer.Id))?
-                .WaitsForSilent(endpoint.NameOf(peer.Id), "download of its model", endpoint.Options.OutageTimeout.TotalSeconds);
+            context.Log.Visible.Once("silent", context.NameOf(peer.Id))?
+                .WaitsForSilent(context.NameOf(peer.Id), "download of its model", context.Options.OutageTimeout.TotalSeconds);
         }
 
         // After an outage, the peers reconnect one after the other.
-        return isSilent && !(endpoint.Now > _othersRespondSince + 2 * endpoint.Options.Timeout);
+        return isSilent && !(context.Now > _othersRespondSince + 2 * context.Options.Timeout);
     }
 }

@@ -1,15 +1,17 @@
+using Dpwa.Execution;
+using Dpwa.Peers;
 using Dpwa.Run.Progress;
 using Dpwa.Run.Replicas;
-using Dpwa.Transport.Peers;
-using Dpwa.Transport.Rpc;
+using Dpwa.Transport;
 using Dpwa.Transport.Wire;
 
 namespace Dpwa.Run.StateTransfer;
 
 /// <summary>One peer of a <see cref="Download"/>. All its responses are of one snapshot.</summary>
-internal sealed class DownloadSource(RpcEndpoint endpoint, Replica replica, PeerRecord peer, FetchRequest first, FragmentSize size)
+internal sealed class DownloadSource(
+    WorkerContext context, ITransport transport, Replica replica, PeerRecord peer, FetchRequest first, FragmentSize size)
 {
-    private readonly SnapshotClient _client = new(endpoint, replica);
+    private readonly SnapshotClient _client = new(transport, replica);
 
     public long FragmentBytes => size.Bytes;
 
@@ -28,24 +30,24 @@ internal sealed class DownloadSource(RpcEndpoint endpoint, Replica replica, Peer
     /// <summary>Fetches a range into the memory of the download.</summary>
     public async ValueTask<Failure> FetchAsync(ByteRange range, Snapshot memory)
     {
-        TimeSpan asked = endpoint.Now;
+        TimeSpan asked = context.Now;
         using IncomingPayload into = new IncomingPayload(memory.Lease()).Expect(range);
         FetchRequest request = RequestFor(range == memory.Layout.Whole ? default : range);
         Fetched response = await _client.FetchAsync(peer, request, into).ConfigureAwait(false);
-        size.Record(response.Body is null ? 0 : range.Length, endpoint.Now - asked);
+        size.Record(response.Body is null ? 0 : range.Length, context.Now - asked);
         return Checked(response.Failure, response.Info);
     }
 
     /// <summary>Lets the peer release the snapshot. Returns the steps that its model has gained meanwhile.</summary>
-    public async ValueTask<double> EndAsync() => endpoint.IsClosing
+    public async ValueTask<double> EndAsync() => context.IsClosing
         ? 0
-        : Math.Max(0, (await new Ping(EndsDownload: true).SendAsync(endpoint, peer).ConfigureAwait(false)).Value.Work - Ledger.Work);
+        : Math.Max(0, (await new Ping(EndsDownload: true).SendAsync(transport, peer).ConfigureAwait(false)).Value.Work - Ledger.Work);
 
     private FetchRequest RequestFor(ByteRange range) => first with { Sequence = Info?.Sequence ?? first.Sequence, Fragment = range };
 
     private Failure Checked(Failure failure, in ModelInfo info)
     {
-        if (failure.Text is not null)
+        if (failure.Exists)
             return failure;
 
         // A restarted peer numbers its snapshots from 1 again.

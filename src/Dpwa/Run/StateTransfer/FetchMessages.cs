@@ -1,5 +1,5 @@
 using Dpwa.Run.Progress;
-using Dpwa.Transport.Rpc;
+using Dpwa.Transport;
 using Dpwa.Transport.Wire;
 
 namespace Dpwa.Run.StateTransfer;
@@ -25,13 +25,13 @@ internal readonly record struct FetchRequest(FetchPurpose Purpose = default, ulo
     /// <summary>Whether the body is a <see cref="PieceHash"/> for each piece in the fragment, instead of its values.</summary>
     public bool WantsHashes { get; init; }
 
-    public static FetchRequest Read(Link link)
+    public static FetchRequest Read(ICall call)
     {
-        WireReader fields = link.TheirFields;
+        WireReader fields = call.Message.Fields;
         var purpose = (FetchPurpose)fields.Number((long)FetchPurpose.Copy);
         var request = new FetchRequest(purpose, fields.Fixed<ulong>(), fields.Fixed<ByteRange>()) { WantsHashes = fields.Flag() };
         fields.Require(!request.WantsHashes || request.Fragment.Length is > 0 and <= PieceHashes.MaxRange);
-        return link.Valid(request, fields);
+        return call.Valid(request, fields);
     }
 
     public void Write(ref WireWriter writer)
@@ -55,11 +55,11 @@ internal readonly record struct SnapshotMessage(ModelInfo Model, Ledger Ledger) 
 {
     public MessageType Type => MessageType.Snapshot;
 
-    /// <summary>Reads the response on a link, and overwrites a ledger with the model's.</summary>
-    public static SnapshotMessage Read(Link link, Ledger ledger)
+    /// <summary>Reads the response of a call, and overwrites a ledger with the model's.</summary>
+    public static SnapshotMessage Read(ICall call, Ledger ledger)
     {
-        WireReader fields = link.TheirFields;
-        return link.Valid(new SnapshotMessage(ModelInfo.Read(link, ref fields, ledger), ledger), fields);
+        WireReader fields = call.Message.Fields;
+        return call.Valid(new SnapshotMessage(ModelInfo.Read(call, ref fields, ledger), ledger), fields);
     }
 
     public void Write(ref WireWriter writer) => Model.Write(ref writer, Ledger);

@@ -1,4 +1,4 @@
-using Dpwa.Transport.Peers;
+using Dpwa.Peers;
 
 namespace Dpwa.Run.StateTransfer;
 

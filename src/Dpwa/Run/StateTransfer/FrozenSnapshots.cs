@@ -1,11 +1,11 @@
 using Dpwa.Cluster.Membership;
+using Dpwa.Execution;
 using Dpwa.Run.Replicas;
-using Dpwa.Transport.Rpc;
 
 namespace Dpwa.Run.StateTransfer;
 
 /// <summary>Pins the snapshots that peers download in fragments, so that all are of one version, even after a reconnection.</summary>
-internal sealed class FrozenSnapshots(RpcEndpoint endpoint)
+internal sealed class FrozenSnapshots(WorkerContext context)
 {
     /// <summary>The limits of the versions, each of which is a copy of the model, and of the clients, which can use any name.</summary>
     private const int MaxVersions = 2, MaxPeers = 64;
@@ -24,7 +24,7 @@ internal sealed class FrozenSnapshots(RpcEndpoint endpoint)
     public bool IsDownloading(ulong peer)
     {
         lock (_lock)
-            return _kept.Exists(kept => kept.Peer == peer && !IsOlder(kept, endpoint.Deadline));
+            return _kept.Exists(kept => kept.Peer == peer && !IsOlder(kept, context.Deadline));
     }
 
     /// <summary>Keeps a snapshot for a peer's next request. Returns false if others are fetching too many versions.</summary>
@@ -34,11 +34,11 @@ internal sealed class FrozenSnapshots(RpcEndpoint endpoint)
         {
             // Evict stalled downloads and unknown clients first, so that they cannot block peers.
             if (IsFull(peer, snapshot))
-                Release(kept => IsOlder(kept, 2 * endpoint.Options.Timeout) || (IsMember(peer) && !IsMember(kept.Peer)));
+                Release(kept => IsOlder(kept, 2 * context.Options.Timeout) || (IsMember(peer) && !IsMember(kept.Peer)));
             if (IsFull(peer, snapshot))
                 return false;
             Release(peer);
-            _kept.Add(new(peer, snapshot.Lease(), endpoint.Now));
+            _kept.Add(new(peer, snapshot.Lease(), context.Now));
             return true;
         }
     }
@@ -56,12 +56,12 @@ internal sealed class FrozenSnapshots(RpcEndpoint endpoint)
         {
             for (int i = 0; i < _kept.Count; i++)
             {
-                if (IsOlder(_kept[i], endpoint.Deadline) && heartbeats.MayBeInOutage(_kept[i].Peer))
-                    _kept[i] = _kept[i] with { AskedAt = endpoint.Now - endpoint.Deadline };
+                if (IsOlder(_kept[i], context.Deadline) && heartbeats.MayBeInOutage(_kept[i].Peer))
+                    _kept[i] = _kept[i] with { AskedAt = context.Now - context.Deadline };
             }
         }
 
-        Release(kept => IsOlder(kept, 2 * endpoint.Deadline));
+        Release(kept => IsOlder(kept, 2 * context.Deadline));
     }
 
     public void Release(Predicate<Kept> isOver)
@@ -75,9 +75,9 @@ internal sealed class FrozenSnapshots(RpcEndpoint endpoint)
 
     private Kept? Find(ulong sequence) => _kept.Find(kept => kept.Snapshot.Sequence == sequence);
 
-    private bool IsOlder(Kept kept, TimeSpan age) => kept.AskedAt < endpoint.Now - age;
+    private bool IsOlder(Kept kept, TimeSpan age) => kept.AskedAt < context.Now - age;
 
-    private bool IsMember(ulong peer) => endpoint.Peers.Find(peer) is not null;
+    private bool IsMember(ulong peer) => context.Peers.Find(peer) is not null;
 
     private bool IsFull(ulong peer, Snapshot snapshot)
     {

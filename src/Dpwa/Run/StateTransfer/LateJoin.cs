@@ -1,11 +1,12 @@
 using Dpwa.Cluster.Discovery;
 using Dpwa.Cluster.Membership;
+using Dpwa.Execution;
 using Dpwa.Monitoring;
+using Dpwa.Peers;
 using Dpwa.Run.Policies;
 using Dpwa.Run.Progress;
 using Dpwa.Run.Replicas;
-using Dpwa.Transport.Peers;
-using Dpwa.Transport.Rpc;
+using Dpwa.Transport;
 using Dpwa.Transport.Wire;
 
 namespace Dpwa.Run.StateTransfer;
@@ -15,7 +16,7 @@ internal delegate ValueTask<Response<ModelInfo>> CopyModel(PeerRecord peer, Down
 
 /// <summary>Copies the model of a random peer to a worker that joins late, before its first step.</summary>
 internal sealed class LateJoin(
-    RpcEndpoint endpoint, Heartbeats heartbeats, AddressGossip? addresses, ReplicaClock clock, DecisionLog decisions,
+    WorkerContext context, ITransport transport, Heartbeats heartbeats, AddressGossip? addresses, ReplicaClock clock, DecisionLog decisions,
     ScheduleTransfer schedules, CopyModel copy)
 {
     private const int MaxFailures = 3;
@@ -42,22 +43,22 @@ internal sealed class LateJoin(
     /// all workers start together, none of them waits.</param>
     public async Task<BootstrapResult> RunAsync(TimeSpan timeout, bool isOptional)
     {
-        TimeSpan began = endpoint.Now;
-        while (addresses is { IsStarting: true } && endpoint.Now < began + timeout)
-            await endpoint.PauseAsync(RetryDelay).ConfigureAwait(false);
+        TimeSpan began = context.Now;
+        while (addresses is { IsStarting: true } && context.Now < began + timeout)
+            await context.PauseAsync(RetryDelay).ConfigureAwait(false);
         if (Saver is not null && await FollowSaverAsync(Saver).ConfigureAwait(false) is { } followed)
             return followed;
-        _progressedAt = endpoint.Now;
+        _progressedAt = context.Now;
 
         string why = "this worker has no peers";
-        var failures = endpoint.Peers.Ids.ToDictionary(peer => peer, _ => 0);
-        while (endpoint.Now < _progressedAt + timeout && failures.Count > 0 && !endpoint.IsClosing)
+        var failures = context.Peers.Ids.ToDictionary(peer => peer, _ => 0);
+        while (context.Now < _progressedAt + timeout && failures.Count > 0 && !context.IsClosing)
         {
             ulong id = Choose(failures.Keys);
-            if (endpoint.Peers.Record(id) is { } peer)
+            if (context.Peers.Record(id) is { } peer)
             {
                 (Failure failure, BootstrapResult copied) = await CopyAsync(peer, isOptional || clock.Round > 0).ConfigureAwait(false);
-                if (failure.Text is null)
+                if (!failure.Exists)
                     return copied;
                 why = failure.Text;
 
@@ -69,7 +70,7 @@ internal sealed class LateJoin(
                 bool mayRetry = failure.Kind is FailureKind.Closed or FailureKind.Broken or FailureKind.TimedOut or FailureKind.Checksum;
                 if (!isOptional && (failure.Kind == FailureKind.Busy || (mayRetry && ++failures[id] < MaxFailures)))
                 {
-                    await endpoint.PauseAsync(RetryDelay).ConfigureAwait(false);
+                    await context.PauseAsync(RetryDelay).ConfigureAwait(false);
                     continue;
                 }
             }
@@ -77,7 +78,7 @@ internal sealed class LateJoin(
             failures.Remove(id);
         }
 
-        return new(null, 0, 0, 0, default, endpoint.IsClosing ? "this worker is shutting down" : why);
+        return new(null, 0, 0, 0, default, context.IsClosing ? "this worker is shutting down" : why);
     }
 
     /// <summary>
@@ -86,13 +87,13 @@ internal sealed class LateJoin(
     /// </summary>
     private async ValueTask<BootstrapResult?> FollowSaverAsync(string saver)
     {
-        TimeSpan began = endpoint.Now, heardAt = began, maxSilence = endpoint.Options.Timeout + endpoint.Options.OutageTimeout;
-        ulong id = Envelope.IdOf(saver);
-        while (!endpoint.IsClosing && endpoint.Now < heardAt + maxSilence && endpoint.Now < began + MaxWaitForSaver)
+        TimeSpan began = context.Now, heardAt = began, maxSilence = context.Options.Timeout + context.Options.OutageTimeout;
+        ulong id = NameHash.Of(saver);
+        while (!context.IsClosing && context.Now < heardAt + maxSilence && context.Now < began + MaxWaitForSaver)
         {
-            if (RouteTo(id) is { } peer && await new Ping().SendAsync(endpoint, peer).ConfigureAwait(false) is { IsSuccess: true } pong)
+            if (RouteTo(id) is { } peer && await new Ping().SendAsync(transport, peer).ConfigureAwait(false) is { IsSuccess: true } pong)
             {
-                heardAt = endpoint.Now;
+                heardAt = context.Now;
                 if (clock.Round == 0 && pong.Value.Version.InitialWeights == clock.Version.InitialWeights)
                     return null;
                 (Failure failure, BootstrapResult copied) = await CopyFromAsync(peer).ConfigureAwait(false);
@@ -100,26 +101,26 @@ internal sealed class LateJoin(
                     return copied with { Reason = failure.Text };
             }
 
-            if (endpoint.Now > began + endpoint.Options.Timeout)
-                endpoint.Log.Visible.Once("awaits saver")?.WaitsForSavedWeights(saver);
-            await endpoint.PauseAsync(RetryDelay).ConfigureAwait(false);
+            if (context.Now > began + context.Options.Timeout)
+                context.Log.Visible.Once("awaits saver")?.WaitsForSavedWeights(saver);
+            await context.PauseAsync(RetryDelay).ConfigureAwait(false);
         }
 
-        endpoint.Log.Visible.StartsWithoutSavedWeights(saver);
+        context.Log.Visible.StartsWithoutSavedWeights(saver);
         return null;
     }
 
     /// <summary>Returns the saver. If it is behind NAT, any peer that has begun to train has its weights too.</summary>
-    private PeerRecord? RouteTo(ulong saver) => endpoint.Peers.Record(
+    private PeerRecord? RouteTo(ulong saver) => context.Peers.Record(
         heartbeats.View.Live.Where(peer => peer.Steps > 0).Select(peer => peer.Id).Prepend(saver)
-            .FirstOrDefault(endpoint.Connections.IsConnected, saver));
+            .FirstOrDefault(transport.IsConnected, saver));
 
     /// <summary>Selects a random peer. If connection attempts may time out, connected peers are preferred.</summary>
     private ulong Choose(ICollection<ulong> peers)
     {
-        ulong[] connected = [.. peers.Where(endpoint.Connections.IsConnected)];
-        ulong[] candidates = connected.Length > 0 && endpoint.ConnectsAhead ? connected : [.. peers];
-        return candidates[endpoint.Peers.NextRandom(candidates.Length)];
+        ulong[] connected = [.. peers.Where(transport.IsConnected)];
+        ulong[] candidates = connected.Length > 0 && transport.Pool.ConnectsAhead ? connected : [.. peers];
+        return candidates[context.Peers.NextRandom(candidates.Length)];
     }
 
     private async ValueTask<(Failure, BootstrapResult)> CopyAsync(PeerRecord peer, bool isOnlyIfNewer)
@@ -127,11 +128,11 @@ internal sealed class LateJoin(
         ModelInfo own = clock.Info;
         if (isOnlyIfNewer)
         {
-            (Failure failure, ModelInfo theirs) = await new Ping().SendAsync(endpoint, peer).ConfigureAwait(false);
-            if (failure.Text is not null)
+            (Failure failure, ModelInfo theirs) = await new Ping().SendAsync(transport, peer).ConfigureAwait(false);
+            if (failure.Exists)
                 return (failure, default);
             if (!Staleness.IsWorthCopy(own.Clock, own.Work, theirs.Clock, theirs.Work) || CatchesUpWith(theirs))
-                return (new(FailureKind.NothingNewer, $"the model of {endpoint.Describe(peer.Id)} is not newer"), default);
+                return (new(FailureKind.NothingNewer, $"the model of {context.Describe(peer.Id)} is not newer"), default);
         }
 
         return await CopyFromAsync(peer).ConfigureAwait(false);
@@ -140,7 +141,7 @@ internal sealed class LateJoin(
     private async ValueTask<(Failure, BootstrapResult)> CopyFromAsync(PeerRecord peer)
     {
         ModelInfo own = clock.Info;
-        var request = new DownloadRequest("to join the run", FetchPurpose.Copy) { Arrived = (_, _, _) => _progressedAt = endpoint.Now };
+        var request = new DownloadRequest("to join the run", FetchPurpose.Copy) { Arrived = (_, _, _) => _progressedAt = context.Now };
         Response<ModelInfo> copied = await copy(peer, request).ConfigureAwait(false);
         if (!copied.IsSuccess)
             return (copied.Failure, default);
@@ -149,8 +150,8 @@ internal sealed class LateJoin(
         if (Saver is null)
             decisions.Met(ExchangeAction.Adopt, own, source);
         else
-            endpoint.Log.Visible.StartsFromPeer(Saver);
+            context.Log.Visible.StartsFromPeer(Saver);
         await schedules.FetchAsync(peer.Id).ConfigureAwait(false);
-        return (default, new(endpoint.NameOf(peer.Id), source.Clock, (long)source.Round, endpoint.PayloadBytes, default, null));
+        return (default, new(context.NameOf(peer.Id), source.Clock, (long)source.Round, context.PayloadBytes, default, null));
     }
 }

@@ -1,13 +1,13 @@
 using Dpwa.Cluster.Membership;
+using Dpwa.Execution;
 using Dpwa.Run.Policies;
 using Dpwa.Run.Progress;
 using Dpwa.Run.Replicas;
-using Dpwa.Transport.Rpc;
 
 namespace Dpwa.Run.StateTransfer;
 
 /// <summary>Collects the inputs about a peer's model for <see cref="Staleness"/> and the <see cref="OutlierFilter"/>.</summary>
-internal sealed class ModelComparison(RpcEndpoint endpoint, Heartbeats heartbeats, ReplicaClock clock, WorkerPolicies policies)
+internal sealed class ModelComparison(WorkerContext context, Heartbeats heartbeats, ReplicaClock clock, WorkerPolicies policies)
 {
     public ClusterPace Pace => new(heartbeats.LiveWorkers, policies.Step);
 
@@ -15,17 +15,17 @@ internal sealed class ModelComparison(RpcEndpoint endpoint, Heartbeats heartbeat
     public ExchangeAction Decide(
         in ModelVersion own, Ledger ownLedger, in ModelInfo theirs, Ledger theirLedger, bool allowsLag = false) =>
         Staleness.Decide(
-            new(own, ownLedger, clock.Grace), new(theirs.Version, theirLedger, theirs.Grace), Pace, endpoint.Options, allowsLag);
+            new(own, ownLedger, clock.Grace), new(theirs.Version, theirLedger, theirs.Grace), Pace, context.Options, allowsLag);
 
     /// <summary>Returns the outlier filter's context for a model that includes the models of <paramref name="peers"/>.</summary>
-    public Encounter EncounterWith(in ModelInfo theirs, params ReadOnlySpan<ulong> peers)
+    public OutlierEvidence EvidenceFor(in ModelInfo theirs, params ReadOnlySpan<ulong> peers)
     {
         // Divide by the number of peers: a worker meets each one only that often, and other peers mix their models in
         // between.
         (double own, long round) = (clock.Version.Clock, clock.Round);
         double apart = Math.Abs(theirs.Clock - own);
         foreach (ulong peer in peers)
-            apart = Math.Max(apart, (round - (endpoint.Peers.Record(peer)?.MetInRound ?? round)) / Math.Max(1.0, endpoint.Peers.Count));
+            apart = Math.Max(apart, (round - (context.Peers.Record(peer)?.MetInRound ?? round)) / Math.Max(1.0, context.Peers.Count));
         return new(theirs.Sender, apart, theirs.Clock / Math.Max(1, own), policies.HasJumped) { PeerHasJumped = theirs.HasJumped };
     }
 }

@@ -1,9 +1,10 @@
 using Dpwa.Cluster.Membership;
+using Dpwa.Execution;
+using Dpwa.Peers;
 using Dpwa.Run.Policies;
 using Dpwa.Run.Progress;
 using Dpwa.Run.Replicas;
-using Dpwa.Transport.Peers;
-using Dpwa.Transport.Rpc;
+using Dpwa.Transport;
 
 namespace Dpwa.Run.StateTransfer;
 
@@ -12,14 +13,15 @@ namespace Dpwa.Run.StateTransfer;
 /// through <see cref="Replica.Commit"/> like any exchange, and reaches the live model with the next sync.
 /// </summary>
 internal sealed class ModelTransfer(
-    RpcEndpoint endpoint, Heartbeats heartbeats, Replica replica, ReplicaClock clock, ModelComparison comparison, PieceHashes hashes)
+    WorkerContext context, ITransport transport, Heartbeats heartbeats, Replica replica, ReplicaClock clock, ModelComparison comparison,
+    PieceHashes hashes)
 {
     /// <summary>The size of each fragment in bytes in tests, whose models are tiny; otherwise, null.</summary>
     public uint? FixedFragment { get; set; }
 
     /// <summary>Downloads a peer's model. The caller disposes the result.</summary>
     public ValueTask<DownloadedModel> DownloadAsync(PeerRecord peer, DownloadRequest request) =>
-        new Download(endpoint, heartbeats, replica, hashes.Initial, FixedFragment, peer, request).RunAsync();
+        new Download(context, transport, heartbeats, replica, hashes.Initial, FixedFragment, peer, request).RunAsync();
 
     /// <summary>Downloads a peer's model, and makes it the shared state. Returns its description, or the failure.</summary>
     public async ValueTask<Response<ModelInfo>> CopyAsync(PeerRecord peer, DownloadRequest request)
@@ -36,20 +38,20 @@ internal sealed class ModelTransfer(
             return new(model.Failure);
         if (source.Round > WorkerState.MaxRounds)
             return Failed(FailureKind.BadState, $"has the invalid step count {source.Round:N0}");
-        if (!Commit(model, new(ExchangeAction.Adopt), comparison.EncounterWith(source, source.Sender)).IsApplied)
+        if (!Commit(model, new(ExchangeAction.Adopt), comparison.EvidenceFor(source, source.Sender)).IsApplied)
             return Failed(FailureKind.NothingNewer, "is not newer");
         hashes.Initial = [.. model.Hashes.Select(hash => hash.Initial)];
         clock.Grace = model.WorkMeanwhile;
         return new(default, source);
 
         Response<ModelInfo> Failed(FailureKind kind, string what) =>
-            new(new(kind, $"the model of {endpoint.Describe(source.Sender)} {what}"));
+            new(new(kind, $"the model of {context.Describe(source.Sender)} {what}"));
     }
 
     /// <summary>Combines the shared state with a model that has arrived.</summary>
-    public CommitResult Commit(DownloadedModel model, in ExchangePlan plan, in Encounter encounter)
+    public CommitResult Commit(DownloadedModel model, in ExchangePlan plan, in OutlierEvidence evidence)
     {
         using Snapshot? own = replica.LeaseNewest();
-        return replica.Commit(plan, model.Body!, model.Info, model.Ledger, own, encounter);
+        return replica.Commit(plan, model.Body!, model.Info, model.Ledger, own, evidence);
     }
 }

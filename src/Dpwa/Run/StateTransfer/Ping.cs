@@ -1,6 +1,6 @@
+using Dpwa.Peers;
 using Dpwa.Run.Progress;
-using Dpwa.Transport.Peers;
-using Dpwa.Transport.Rpc;
+using Dpwa.Transport;
 using Dpwa.Transport.Wire;
 
 namespace Dpwa.Run.StateTransfer;
@@ -11,16 +11,16 @@ internal readonly record struct Ping(bool EndsDownload = false) : IMessage
 {
     public MessageType Type => MessageType.Ping;
 
-    public static Ping Read(Link link)
+    public static Ping Read(ICall call)
     {
-        WireReader fields = link.TheirFields;
-        return link.Valid(new Ping(fields.Flag()), fields);
+        WireReader fields = call.Message.Fields;
+        return call.Valid(new Ping(fields.Flag()), fields);
     }
 
     public void Write(ref WireWriter writer) => writer.Flag(EndsDownload);
 
-    public ValueTask<Response<ModelInfo>> SendAsync(RpcEndpoint endpoint, PeerRecord peer) =>
-        endpoint.Client.AskAsync(peer, this, static (link, _) => Pong.Read(link).Model);
+    public ValueTask<Response<ModelInfo>> SendAsync(ITransport transport, PeerRecord peer) =>
+        transport.GetAsync(peer, this, static (call, _) => Pong.Read(call).Model);
 }
 
 /// <summary>The response to a <see cref="Ping"/>.</summary>
@@ -28,10 +28,10 @@ internal readonly record struct Pong(ModelInfo Model) : IMessage
 {
     public MessageType Type => MessageType.Pong;
 
-    public static Pong Read(Link link)
+    public static Pong Read(ICall call)
     {
-        WireReader fields = link.TheirFields;
-        return link.Valid(new Pong(ModelInfo.Read(link, ref fields)), fields);
+        WireReader fields = call.Message.Fields;
+        return call.Valid(new Pong(ModelInfo.Read(call, ref fields)), fields);
     }
 
     public void Write(ref WireWriter writer) => Model.Write(ref writer);

@@ -1,5 +1,6 @@
 using System.Text;
-using Dpwa.Transport.Rpc;
+using Dpwa.Execution;
+using Dpwa.Transport;
 using Dpwa.Transport.Wire;
 
 namespace Dpwa.Run.StateTransfer;
@@ -8,7 +9,7 @@ namespace Dpwa.Run.StateTransfer;
 /// Gives a worker that has copied a model the learning rates and the scheduler state that belong to it. A schedule that depends on a
 /// metric or on the program cannot be computed from the progress. The adapters choose the format.
 /// </summary>
-internal sealed class ScheduleTransfer(RpcEndpoint endpoint)
+internal sealed class ScheduleTransfer(WorkerContext context, ITransport transport)
 {
     /// <summary>The maximum size of a state in UTF-8.</summary>
     private const int MaxBytes = 4096;
@@ -28,10 +29,10 @@ internal sealed class ScheduleTransfer(RpcEndpoint endpoint)
     /// <summary>Asks the peer whose model was copied, unless this worker's program has no use for the answer.</summary>
     public async Task FetchAsync(ulong peer)
     {
-        if (_own.Length == 0 || endpoint.Peers.Record(peer) is not { } record)
+        if (_own.Length == 0 || context.Peers.Record(peer) is not { } record)
             return;
         var request = new RawMessage(MessageType.ScheduleRequest);
-        if ((await endpoint.Client.GetAsync(record, request, MaxBytes).ConfigureAwait(false)).Value is { } body)
+        if ((await transport.GetAsync(record, request, MaxBytes).ConfigureAwait(false)).Value is { } body)
             Volatile.Write(ref _copied, _own = Encoding.UTF8.GetString(body));
     }
 
@@ -39,10 +40,10 @@ internal sealed class ScheduleTransfer(RpcEndpoint endpoint)
     public void BeginFetch(ulong peer)
     {
         if (_own.Length > 0)
-            endpoint.RunInBackground(() => FetchAsync(peer));
+            context.RunInBackground(() => FetchAsync(peer));
     }
 
-    public ValueTask AnswerAsync(Link link) => _own is { Length: > 0 } state
-        ? link.AnswerAsync(new RawMessage(MessageType.Schedule), Encoding.UTF8.GetBytes(state))
-        : link.RefuseAsync(RefusalReason.NotReady);
+    public ValueTask AnswerAsync(ICall call) => _own is { Length: > 0 } state
+        ? call.AnswerAsync(new RawMessage(MessageType.Schedule), Encoding.UTF8.GetBytes(state))
+        : call.RefuseAsync(RefusalReason.NotReady);
 }

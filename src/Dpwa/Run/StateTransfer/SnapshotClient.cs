@@ -1,10 +1,11 @@
 using System.Runtime.CompilerServices;
 using System.Runtime.InteropServices;
 using Dpwa.Cluster.Membership;
+using Dpwa.Execution;
+using Dpwa.Peers;
 using Dpwa.Run.Progress;
 using Dpwa.Run.Replicas;
-using Dpwa.Transport.Peers;
-using Dpwa.Transport.Rpc;
+using Dpwa.Transport;
 using Dpwa.Transport.Wire;
 
 namespace Dpwa.Run.StateTransfer;
@@ -16,7 +17,7 @@ namespace Dpwa.Run.StateTransfer;
 internal readonly record struct Fetched(Failure Failure, ModelInfo Info = default, IncomingPayload? Body = null);
 
 /// <summary>Fetches a peer's snapshot, or a fragment of it, into a spare snapshot of this worker. It makes one call at a time.</summary>
-internal sealed class SnapshotClient(RpcEndpoint endpoint, Replica replica)
+internal sealed class SnapshotClient(ITransport transport, Replica replica)
 {
     private readonly Ledger _announced = new();
 
@@ -30,19 +31,19 @@ internal sealed class SnapshotClient(RpcEndpoint endpoint, Replica replica)
     [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
     public async ValueTask<Fetched> FetchAsync(PeerRecord peer, FetchRequest request, IncomingPayload? into = null)
     {
-        using ResponseLease response = await endpoint.Connections.AskAsync(peer, request).ConfigureAwait(false);
-        if (response.Failure.Text is not null)
+        using ResponseLease response = await transport.AskAsync(peer, request).ConfigureAwait(false);
+        if (response.Failure.Exists)
             return new(response.Failure);
 
-        (Link link, ByteRange range) = (response.Link!, request.RangeIn(replica.Layout)!.Value);
+        (ICall call, ByteRange range) = (response.Call!, request.RangeIn(replica.Layout)!.Value);
         IncomingPayload? body = null;
         Failure failure;
         try
         {
-            ModelInfo info = Accept(link, request, range.Length);
-            body = (into ?? replica.TryRent())?.Expect(range) ?? throw link.Abort(NoMemory(link.PeerName));
-            failure = await link.Transfer.CopyAsync(outgoing: null, body, range, info.Sequence).ConfigureAwait(false);
-            if (failure.Text is null)
+            ModelInfo info = Accept(call, request, range.Length);
+            body = (into ?? replica.TryRent())?.Expect(range) ?? throw call.Abort(NoMemory(call.PeerName));
+            failure = await call.Transfer.CopyAsync(outgoing: null, body, range, info.Sequence).ConfigureAwait(false);
+            if (!failure.Exists)
                 return new(default, info, body);
         }
         catch (TransportException e)
@@ -59,11 +60,11 @@ internal sealed class SnapshotClient(RpcEndpoint endpoint, Replica replica)
     public ValueTask<Response<ModelInfo>> FetchHashesAsync(PeerRecord peer, FetchRequest request, List<PieceHash> hashes)
     {
         long bytes = PieceHash.Size * replica.Layout.PiecesOf(request.Fragment).Length;
-        return endpoint.Client.AskAsync(peer, request with { WantsHashes = true }, Read, bytes);
+        return transport.GetAsync(peer, request with { WantsHashes = true }, Read, bytes);
 
-        ModelInfo Read(Link link, byte[] body)
+        ModelInfo Read(ICall call, byte[] body)
         {
-            ModelInfo info = Accept(link, request, bytes);
+            ModelInfo info = Accept(call, request, bytes);
             hashes.AddRange(MemoryMarshal.Cast<byte, PieceHash>(body.AsSpan()));
             return info;
         }
@@ -75,14 +76,14 @@ internal sealed class SnapshotClient(RpcEndpoint endpoint, Replica replica)
 
     /// <summary>Reads a response, and returns the description of its model if the body may be received.</summary>
     /// <exception cref="TransportException">It may not, and the connection has been aborted.</exception>
-    private ModelInfo Accept(Link link, in FetchRequest request, long bytes)
+    private ModelInfo Accept(ICall call, in FetchRequest request, long bytes)
     {
-        ModelInfo info = SnapshotMessage.Read(link, _announced).Model;
-        RunStamp.RequireModel(link, replica.Layout);
+        ModelInfo info = SnapshotMessage.Read(call, _announced).Model;
+        RunStamp.RequireModel(call, replica.Layout);
         if (request.Sequence != 0 && request.Sequence != info.Sequence)
-            throw link.Abort(new(FailureKind.Protocol, $"{link.PeerName} sent different parameters than were requested"));
-        if (link.Theirs.BodyLength is var length && length != (ulong)bytes)
-            throw link.Abort(new(FailureKind.Protocol, $"{link.PeerName} announced a body of {length:N0} bytes; expected {bytes:N0}"));
+            throw call.Violation("sent different parameters than were requested");
+        if (call.Message.Envelope.BodyLength is var length && length != (ulong)bytes)
+            throw call.Violation($"announced a body of {length:N0} bytes; expected {bytes:N0}");
 
         Ledger.CopyFrom(_announced);
         return info;

@@ -1,16 +1,17 @@
+using Dpwa.Execution;
 using Dpwa.Run.Progress;
 using Dpwa.Run.Replicas;
-using Dpwa.Transport.Rpc;
+using Dpwa.Transport;
 using Dpwa.Transport.Wire;
 
 namespace Dpwa.Run.StateTransfer;
 
 /// <summary>Answers fetches: sends the newest snapshot, or the one that a request names, whole or as a fragment.</summary>
-/// <param name="endpoint">This worker.</param>
+/// <param name="context">This worker.</param>
 /// <param name="replica">The shared state.</param>
 /// <param name="clock">Its history.</param>
 /// <param name="hashes">Its hashes.</param>
-internal sealed class SnapshotServer(RpcEndpoint endpoint, Replica replica, ReplicaClock clock, PieceHashes hashes)
+internal sealed class SnapshotServer(WorkerContext context, Replica replica, ReplicaClock clock, PieceHashes hashes)
 {
     private readonly Lock _lock = new();
 
@@ -20,14 +21,14 @@ internal sealed class SnapshotServer(RpcEndpoint endpoint, Replica replica, Repl
     /// <summary>The number of versions that are sent at a time. Slow receivers must not hold the memory that exchanges need.</summary>
     public int MaxVersions { get; set; } = 2;
 
-    public FrozenSnapshots Frozen { get; } = new(endpoint);
+    public FrozenSnapshots Frozen { get; } = new(context);
 
-    public async ValueTask AnswerAsync(Link link, FetchRequest request)
+    public async ValueTask AnswerAsync(ICall call, FetchRequest request)
     {
-        using Snapshot? snapshot = TryBegin(link.Peer, request, out RefusalReason reason);
+        using Snapshot? snapshot = TryBegin(call.Message.Sender, request, out RefusalReason reason);
         if (snapshot is null)
         {
-            link.Refuse(reason);
+            call.Refuse(reason);
             return;
         }
 
@@ -35,22 +36,22 @@ internal sealed class SnapshotServer(RpcEndpoint endpoint, Replica replica, Repl
         {
             // This worker keeps training during a long copy. Without a common lineage, the peer would then have to copy the
             // model again.
-            if (request is { Purpose: FetchPurpose.Copy, Sequence: 0 } && link.Record is not null && clock.Version.Lineage == 0)
-                clock.JoinLineage(lineage: 0, link.Theirs.Incarnation);
+            if (request is { Purpose: FetchPurpose.Copy, Sequence: 0 } && call.Record is not null && clock.Version.Lineage == 0)
+                clock.JoinLineage(lineage: 0, call.Message.Incarnation);
             ByteRange range = request.RangeIn(replica.Layout)!.Value;
-            bool isMutable = snapshot.IsMutable;
-            ModelInfo info = isMutable ? clock.Info with { Sequence = snapshot.Sequence } : clock.InfoOf(snapshot, endpoint.Now);
+            bool isAnchor = snapshot.IsAnchor;
+            ModelInfo info = isAnchor ? clock.Info with { Sequence = snapshot.Sequence } : clock.InfoOf(snapshot, context.Now);
             if (info.Version.Lineage == 0)
                 info = info with { Version = info.Version with { Lineage = clock.Version.Lineage } };
-            var message = new SnapshotMessage(info, isMutable ? clock.SharedLedger(new()) : snapshot.Ledger);
+            var message = new SnapshotMessage(info, isAnchor ? clock.SharedLedger(new()) : snapshot.Ledger);
             if (request.WantsHashes)
             {
-                await link.AnswerAsync(message, hashes.Encode(snapshot, range)).ConfigureAwait(false);
+                await call.AnswerAsync(message, hashes.Encode(snapshot, range)).ConfigureAwait(false);
                 return;
             }
 
-            link.Answer(message, range.Length);
-            await link.Transfer.CopyAsync(snapshot, incoming: null, range, snapshot.Sequence).ConfigureAwait(false);
+            call.Answer(message, range.Length);
+            await call.Transfer.CopyAsync(snapshot, incoming: null, range, snapshot.Sequence).ConfigureAwait(false);
         }
         finally
         {
@@ -68,7 +69,7 @@ internal sealed class SnapshotServer(RpcEndpoint endpoint, Replica replica, Repl
             bool isSeries = request.Fragment != default;
 
             // An anchor is sent with the current version, which no longer describes one that has been replaced.
-            reason = wanted is null || (wanted.IsMutable && wanted != newest) ? RefusalReason.NotReady
+            reason = wanted is null || (wanted.IsAnchor && wanted != newest) ? RefusalReason.NotReady
                 : request.RangeIn(replica.Layout) is null ? RefusalReason.Unsupported
                 : !MayServe(peer, wanted.Sequence) || (isSeries && !Frozen.TryKeep(peer, wanted)) ? RefusalReason.Busy
                 : RefusalReason.None;
@@ -84,6 +85,6 @@ internal sealed class SnapshotServer(RpcEndpoint endpoint, Replica replica, Repl
     /// peers.
     /// </summary>
     private bool MayServe(ulong sender, ulong snapshot) =>
-        _serving.Count < endpoint.Options.MaxServes / (endpoint.Peers.Find(sender) is null ? 2.0 : 1)
+        _serving.Count < context.Options.MaxServes / (context.Peers.Find(sender) is null ? 2.0 : 1)
         && (_serving.Count < MaxVersions || _serving.Contains(snapshot) || _serving.Distinct().Count() < MaxVersions);
 }

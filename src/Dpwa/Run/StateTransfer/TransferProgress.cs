@@ -1,21 +1,21 @@
+using Dpwa.Execution;
 using Dpwa.Monitoring;
-using Dpwa.Transport.Rpc;
 
 namespace Dpwa.Run.StateTransfer;
 
 /// <summary>Logs the progress of a long download, to which several threads may add.</summary>
-/// <param name="endpoint">This worker.</param>
+/// <param name="context">This worker.</param>
 /// <param name="source">The peers.</param>
 /// <param name="reason">The reason, such as "to join the run".</param>
 /// <param name="total">The size in bytes.</param>
-internal sealed class TransferProgress(RpcEndpoint endpoint, string source, string reason, double total)
+internal sealed class TransferProgress(WorkerContext context, string source, string reason, double total)
 {
     /// <summary>The time until progress is first logged. Each later interval is longer by the same amount, up to a minute.</summary>
     private static readonly TimeSpan ReportAfter = TimeSpan.FromSeconds(3), MaxPause = TimeSpan.FromMinutes(1);
 
     private readonly Lock _lock = new();
-    private readonly TimeSpan _began = endpoint.Now;
-    private TimeSpan _due = endpoint.Now + ReportAfter, _pause = ReportAfter;
+    private readonly TimeSpan _began = context.Now;
+    private TimeSpan _due = context.Now + ReportAfter, _pause = ReportAfter;
     private string _source = source;
     private double _share;
 
@@ -30,12 +30,12 @@ internal sealed class TransferProgress(RpcEndpoint endpoint, string source, stri
         lock (_lock)
         {
             _share += bytes / total;
-            if (endpoint.Now < _due || _share >= 1)
+            if (context.Now < _due || _share >= 1)
                 return;
             _pause += _pause < MaxPause ? ReportAfter : TimeSpan.Zero;
-            _due = endpoint.Now + _pause;
-            double left = (endpoint.Now - _began).TotalSeconds * (1 - _share) / _share;
-            endpoint.Log.Visible.Downloading(_source, reason, Math.Floor(100 * _share), total / 1e6, Math.Ceiling(left));
+            _due = context.Now + _pause;
+            double left = (context.Now - _began).TotalSeconds * (1 - _share) / _share;
+            context.Log.Visible.Downloading(_source, reason, Math.Floor(100 * _share), total / 1e6, Math.Ceiling(left));
         }
     }
 }

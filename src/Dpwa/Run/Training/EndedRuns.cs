@@ -1,5 +1,6 @@
 using System.Globalization;
 using Dpwa.Configuration;
+using Dpwa.Peers;
 using Dpwa.Transport.Wire;
 
 namespace Dpwa.Run.Training;
@@ -72,5 +73,5 @@ internal sealed class EndedRuns(string folder, string scope)
         }
     }
 
-    private string FileOf(string worker) => Path.Combine(folder, $"{Envelope.IdOf($"{scope}\n{worker}"):x16}");
+    private string FileOf(string worker) => Path.Combine(folder, $"{NameHash.Of($"{scope}\n{worker}"):x16}");
 }

@@ -1,15 +1,15 @@
 using Dpwa.Cluster.Membership;
+using Dpwa.Execution;
 using Dpwa.Monitoring;
-using Dpwa.Transport.Peers;
-using Dpwa.Transport.Rpc;
+using Dpwa.Peers;
 
 namespace Dpwa.Run.Training;
 
 /// <summary>Tells a worker that trains whether its run has ended, and warns before it trains on alone.</summary>
-/// <param name="endpoint">This worker.</param>
+/// <param name="context">This worker.</param>
 /// <param name="heartbeats">The record.</param>
 /// <param name="notes">The markers of runs that have ended, or null.</param>
-internal sealed class RunWatch(RpcEndpoint endpoint, Heartbeats heartbeats, EndedRuns? notes)
+internal sealed class RunWatch(WorkerContext context, Heartbeats heartbeats, EndedRuns? notes)
 {
     private RecordView? _checked;
     private bool _hasBegun, _isAlone;
@@ -33,7 +33,7 @@ internal sealed class RunWatch(RpcEndpoint endpoint, Heartbeats heartbeats, Ende
 
     /// <summary>A relay learns only that a program has ended, which says nothing about a later run of this process.</summary>
     private string? EndedByAtRelay =>
-        endpoint.Dialer.Relays?.EndedBy is { } worker && heartbeats.Id.Number <= 1 && !heartbeats.View.HasCompany ? worker : null;
+        heartbeats.EndedByAtRelay is { } worker && heartbeats.Id.Number <= 1 && !heartbeats.View.HasLivePeer ? worker : null;
 
     /// <summary>
     /// Checks once whether a restarted worker's run has already ended. Call it after the worker has tried to reach its
@@ -45,16 +45,16 @@ internal sealed class RunWatch(RpcEndpoint endpoint, Heartbeats heartbeats, Ende
             return;
         _hasBegun = true;
         RunId id = heartbeats.Id;
-        string? saver = notes?.Take(endpoint.Name, id.Standing == RunStanding.Returning ? null : id.Value);
-        bool hasPeers = endpoint.Peers.Count > 0 || endpoint.Options.Discovery is not null;
+        string? saver = notes?.Take(context.Name, id.Standing == RunStanding.Returning ? null : id.Value);
+        bool hasPeers = context.Peers.Count > 0 || context.Options.Discovery is not null;
         bool isResuming = id.Standing is RunStanding.Returning or RunStanding.Restored;
-        if (!hasPeers || !isResuming || endpoint.Peers.CountMet(static _ => false) > 0)
+        if (!hasPeers || !isResuming || context.Peers.CountMet(static _ => false) > 0)
             return;
         if (saver is null && EndedBy is null)
         {
             // When all workers resume together, the first one is always alone for a moment. That is no reason for a warning.
-            endpoint.Log.Visible.NoPeerYet();
-            (_isAlone, _warnsAt) = (true, endpoint.Now + PeerRecord.TimeToStart);
+            context.Log.Visible.NoPeerYet();
+            (_isAlone, _warnsAt) = (true, context.Now + PeerRecord.TimeToStart);
         }
 
         FoundNobody(saver);
@@ -66,17 +66,17 @@ internal sealed class RunWatch(RpcEndpoint endpoint, Heartbeats heartbeats, Ende
         RecordView record = heartbeats.View;
         if (ReferenceEquals(record, _checked))
             return;
-        if (record.Stop is { } stop && _checked?.Stop is null && stop.Worker != endpoint.Name)
-            endpoint.Log.Visible.RunWasStopped(stop.Worker, stop.Reason);
+        if (record.Stop is { } stop && _checked?.Stop is null && stop.Worker != context.Name)
+            context.Log.Visible.RunWasStopped(stop.Worker, stop.Reason);
         if (record is { IsMain: true, IsFirstTrainer: false } && _checked is not { IsMain: true })
-            endpoint.Log.Visible.Sometimes("main")?.StandsInAsMain();
+            context.Log.Visible.Sometimes("main")?.StandsInAsMain();
         _checked = record;
-        DataCheck.Compare(record, endpoint.Log.Visible);
+        DataCheck.Compare(record, context.Log.Visible);
 
-        if (_isAlone && record.HasCompany)
+        if (_isAlone && record.HasLivePeer)
         {
             (_isAlone, _warnsAt) = (false, null);
-            endpoint.Log.Visible.Sometimes("not alone")?.NoLongerAlone();
+            context.Log.Visible.Sometimes("not alone")?.NoLongerAlone();
         }
 
         if (record.Live.Length > 0 || IsEnding)
@@ -85,7 +85,7 @@ internal sealed class RunWatch(RpcEndpoint endpoint, Heartbeats heartbeats, Ende
         // Ignore peers that shut down cleanly: they have been logged, and would have announced any final model.
         bool hasLostPeers = Array.Exists(record.Gone, static peer => peer is { Heartbeat: > 0, Stage: not RunStage.Left });
         if (hasLostPeers || _isAlone)
-            FoundNobody(notes?.Take(endpoint.Name, heartbeats.Id.Value));
+            FoundNobody(notes?.Take(context.Name, heartbeats.Id.Value));
     }
 
     /// <summary>Forgets the end of the last run.</summary>
@@ -96,12 +96,12 @@ internal sealed class RunWatch(RpcEndpoint endpoint, Heartbeats heartbeats, Ende
         saver ??= EndedBy;
         if (saver is not null)
         {
-            endpoint.Log.Visible.RunHasEnded(saver);
+            context.Log.Visible.RunHasEnded(saver);
         }
-        else if (!_isAlone || endpoint.Now >= _warnsAt)
+        else if (!_isAlone || context.Now >= _warnsAt)
         {
             _warnsAt = null;
-            endpoint.Log.Visible.Sometimes("alone")?.TrainsOnAlone();
+            context.Log.Visible.Sometimes("alone")?.TrainsOnAlone();
         }
 
         (EndedBy, _isAlone) = (saver, true);

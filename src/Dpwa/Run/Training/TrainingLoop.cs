@@ -1,7 +1,7 @@
 using Dpwa.Cluster.Membership;
+using Dpwa.Execution;
 using Dpwa.Run.Progress;
 using Dpwa.Run.Replicas;
-using Dpwa.Transport.Rpc;
 using static System.FormattableString;
 
 namespace Dpwa.Run.Training;
@@ -11,7 +11,7 @@ namespace Dpwa.Run.Training;
 /// prefetches. It is <i>consumed</i> when the program trains on it, and enters the ledger at the end of that step. Only the training thread
 /// calls the methods.
 /// </summary>
-internal sealed class TrainingLoop(RpcEndpoint endpoint, Heartbeats heartbeats, ReplicaClock clock, RunWatch watch, DataShard shard)
+internal sealed class TrainingLoop(WorkerContext context, Heartbeats heartbeats, ReplicaClock clock, RunWatch watch, DataShard shard)
 {
     /// <summary>The number of batches without a step at which the loop throws. No gradient accumulation uses this many.</summary>
     private const int MaxWithoutStep = 10_000;
@@ -81,7 +81,7 @@ internal sealed class TrainingLoop(RpcEndpoint endpoint, Heartbeats heartbeats, 
     public TrainingPlan Plan => _ledger.Plan;
 
     /// <summary>
-    /// The number of steps per worker at the founder's batch size. With per-worker data sets, the number of this worker's
+    /// The number of steps per worker at the creator's batch size. With per-worker data sets, the number of this worker's
     /// steps. It is 0 for epochs of a stream that has no declared length.
     /// </summary>
     public long PlannedSteps => !Plan.Exists || HasNoLength ? 0 : (long)Math.Ceiling(Request!.Data == DataKind.Own
@@ -96,14 +96,14 @@ internal sealed class TrainingLoop(RpcEndpoint endpoint, Heartbeats heartbeats, 
 
     private bool HasNoLength => Request is { Data: DataKind.Stream, Unit: LengthUnit.Epochs, Samples: 0 };
 
-    private bool IsAlone => endpoint.Peers.Count == 0 && endpoint.Options.Discovery is null;
+    private bool IsAlone => context.Peers.Count == 0 && context.Options.Discovery is null;
 
     /// <summary>Declares the program's plan. From now on, peers with other terms are refused.</summary>
     public void Begin(PlanRequest request)
     {
         // Per-worker data sets are tracked by rank, so without a rank, samples can only be counted.
         request = request.Data == DataKind.Own && HasNoRank ? request with { Data = DataKind.Counted } : request;
-        (Request, _selector, _position) = (request, new(request, HasNoRank ? -1 : shard.Rank, endpoint.Id), new());
+        (Request, _selector, _position) = (request, new(request, HasNoRank ? -1 : shard.Rank, context.Id), new());
         (IsComplete, _withoutStep, Metrics) = (false, 0, default);
         Discard(includingConsumed: true);
         heartbeats.Declare(request.Terms, request.Data == DataKind.Own ? request.SamplesOfAllEpochs : 0);
@@ -198,8 +198,8 @@ internal sealed class TrainingLoop(RpcEndpoint endpoint, Heartbeats heartbeats, 
     {
         long samples = _consumed.Count == 0 ? 0 : _consumed.Sum(batch => batch.Count);
         _ownGain = clock.Trained(_consumed, Tally.Of(samples, _tokens, loss));
-        heartbeats.CountStep(samples, endpoint.Now - StepBeganAt ?? default);
-        StepBeganAt = endpoint.Now;
+        heartbeats.CountStep(samples, context.Now - StepBeganAt ?? default);
+        StepBeganAt = context.Now;
         _adam.Stepped(Progress, clock.Version.Clock, heartbeats.Trainers);
         _consumed.Clear();
         (_withoutStep, _tokens, _aheadOf) = (0, 0, null);
@@ -218,7 +218,7 @@ internal sealed class TrainingLoop(RpcEndpoint endpoint, Heartbeats heartbeats, 
         else
             _position.Reach(coverage);
         _ownGain = null;
-        _remaining.Reached(_position.Value, endpoint.Now);
+        _remaining.Reached(_position.Value, context.Now);
         UpdateMetrics();
     }
 
@@ -244,7 +244,7 @@ internal sealed class TrainingLoop(RpcEndpoint endpoint, Heartbeats heartbeats, 
     /// <summary>Reads the live ledger. A model from a checkpoint or a peer may first need a plan with this program's terms.</summary>
     private void ReadLedger()
     {
-        clock.EnsurePlan(Request!, shard.Rank, HasNoRank ? endpoint.Peers.WorkerCount : shard.WorldSize, endpoint.Options.ExchangeEvery);
+        clock.EnsurePlan(Request!, shard.Rank, HasNoRank ? context.Peers.WorkerCount : shard.WorldSize, context.Options.ExchangeEvery);
         clock.LiveLedger(_ledger);
     }
 

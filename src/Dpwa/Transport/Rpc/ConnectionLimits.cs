@@ -1,3 +1,5 @@
+using Dpwa.Execution;
+
 namespace Dpwa.Transport.Rpc;
 
 /// <summary>
@@ -29,7 +31,7 @@ internal sealed class ConnectionLimits(RpcEndpoint endpoint)
     /// <summary>The few connections that this worker has opened and kept, the newest first.</summary>
     public IEnumerable<Link> Kept => _outgoing.Reverse();
 
-    private int MaxKept => endpoint.ConnectsAhead ? Connections.MaxConnecting : RarelyMeetsAgain ? 1 : 8;
+    private int MaxKept => endpoint.Pool.ConnectsAhead ? IConnectionPool.MaxConnecting : RarelyMeetsAgain ? 1 : 8;
 
     /// <summary>Adds a connection that this worker has opened.</summary>
     /// <returns>The connection that must be closed, or null.</returns>
@@ -57,7 +59,7 @@ internal sealed class ConnectionLimits(RpcEndpoint endpoint)
     /// <returns>The connection that must be closed, or null.</returns>
     public Link? Used(Link link)
     {
-        if (link.IsMine || link.ListNode.List == _evicted)
+        if (link.IsOutgoing || link.ListNode.List == _evicted)
             return null;
         bool isPeer = endpoint.Peers.Find(link.Peer) is not null, isNew = link.ListNode.List == _pending;
         MoveTo(link, isPeer ? _peers : _guests);
@@ -68,7 +70,7 @@ internal sealed class ConnectionLimits(RpcEndpoint endpoint)
 
     public void Remove(Link link) => link.ListNode.List?.Remove(link.ListNode);
 
-    private static Link? OldestIdle(LinkedList<Link> links) => links.FirstOrDefault(link => link.IsFree);
+    private static Link? OldestIdle(LinkedList<Link> links) => links.FirstOrDefault(link => link.IsIdle);
 
     private Link Evict(Link link)
     {

@@ -1,6 +1,7 @@
 using System.Runtime.CompilerServices;
+using Dpwa.Execution;
 using Dpwa.Monitoring;
-using Dpwa.Transport.Peers;
+using Dpwa.Peers;
 using Dpwa.Transport.Wire;
 
 namespace Dpwa.Transport.Rpc;
@@ -9,19 +10,17 @@ namespace Dpwa.Transport.Rpc;
 /// Manages the connections to peers. Requests can use a connection in either direction, so a peer behind a firewall can
 /// take part through the connections that it opens.
 /// </summary>
-internal sealed class Connections(RpcEndpoint endpoint)
+internal sealed class Connections(RpcEndpoint endpoint) : IConnectionPool
 {
-    /// <summary>The maximum number of connections that are opened in the background. Each blocks a thread.</summary>
-    public const int MaxConnecting = 16;
-
     private readonly Lock _lock = new();
     private readonly ConnectionLimits _limits = new(endpoint);
-    private readonly RequestQueue _requests = new(endpoint);
+    private readonly RequestQueue _requests = new(endpoint.Dispatcher, endpoint.Host);
 
     // For each peer, the outgoing connection, and the incoming connection on which it last sent a request.
     private readonly Dictionary<ulong, Link> _mine = [], _theirs = [];
     private Func<Link, ValueTask>? _answer;
     private Action<Link>? _notified;
+    private Action<ulong>? _endTurn;
 
     private enum Purpose
     {
@@ -30,19 +29,21 @@ internal sealed class Connections(RpcEndpoint endpoint)
         Exclusive,
     }
 
-    /// <summary>Whether one exchange serves both workers, so that they need only one connection.</summary>
+    public bool ConnectsAhead { get; set; }
+
     public bool ExchangesAreMutual { get; set; }
 
-    /// <summary>Returns the peers of the kept connections, the newest first.</summary>
+    public bool IsThrottled => endpoint.Upload.IsOverLimit;
+
+    public bool IsReady(PeerRecord peer) => Find(peer) is not null;
+
     public PeerRecord[] Kept()
     {
         lock (_lock)
             return [.. _limits.Kept.Select(link => link.Record).OfType<PeerRecord>()];
     }
 
-    /// <summary>
-    /// Sends a request, after this worker's earlier ones to that peer have ended. The caller disposes the response to end the call.
-    /// </summary>
+    /// <inheritdoc cref="ITransport.AskAsync"/>
     [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
     public async ValueTask<ResponseLease> AskAsync<T>(PeerRecord peer, T request)
         where T : IMessage
@@ -50,7 +51,7 @@ internal sealed class Connections(RpcEndpoint endpoint)
         await _requests.WaitForTurnAsync(peer.Id).ConfigureAwait(false);
         try
         {
-            return await AskOnAnyAsync(peer, request).ConfigureAwait(false) with { Turn = (_requests, peer.Id) };
+            return await AskOnAnyAsync(peer, request).ConfigureAwait(false) with { Turn = (_endTurn ??= _requests.EndTurn, peer.Id) };
         }
         catch
         {
@@ -70,7 +71,7 @@ internal sealed class Connections(RpcEndpoint endpoint)
         {
             Link link = await ConnectAsync(peer, Purpose.Exclusive).ConfigureAwait(false);
             ResponseLease response = await AskOnAsync(link, peer, request).ConfigureAwait(false);
-            if (response.Link is null)
+            if (response.Call is null)
                 link.Abort();
             return response;
         }
@@ -91,7 +92,7 @@ internal sealed class Connections(RpcEndpoint endpoint)
         Link? open = Find(peer, isForExchange: request.Type is MessageType.Offer or MessageType.MapRequest);
         TimeSpan began = endpoint.Now, idle = began - (open?.LastUsed ?? default);
         ResponseLease response = open is null ? default : await AskOnAsync(open, peer, request).ConfigureAwait(false);
-        if (open is null || (response.Link is null && WasStale(open, idle) && !endpoint.IsClosing))
+        if (open is null || (response.Call is null && WasStale(open, idle) && !endpoint.IsClosing))
         {
             try
             {
@@ -104,7 +105,7 @@ internal sealed class Connections(RpcEndpoint endpoint)
             }
         }
 
-        bool hasFailed = response is { Link: null, Failure.IsNormal: false } && !endpoint.IsClosing;
+        bool hasFailed = response is { Call: null, Failure.IsNormal: false } && !endpoint.IsClosing;
         if (!hasFailed || Find(_theirs, peer.Id) is not { } theirs || theirs == open)
             return response;
 
@@ -132,9 +133,9 @@ internal sealed class Connections(RpcEndpoint endpoint)
     /// Returns true if a request has failed because its connection was stale: the peer was restarted, or a firewall has dropped the state
     /// of the idle connection.
     /// </summary>
-    private bool WasStale(Link link, TimeSpan idle) => link.HasEnded && link.Error?.Failure.Kind switch
+    private bool WasStale(Link link, TimeSpan idle) => link.HasEnded && link.End.Failure.Kind switch
     {
-        null => true,
+        FailureKind.None => true,
         FailureKind.Broken or FailureKind.Closed => link.IsUsed,
         FailureKind.TimedOut => link.IsUsed && idle >= endpoint.Options.Timeout,
         _ => false,
@@ -143,9 +144,11 @@ internal sealed class Connections(RpcEndpoint endpoint)
     /// <summary>Returns the validated response to a request, or the failure.</summary>
     private ResponseLease ResponseOn(Link link, PeerRecord peer, in Envelope request, TimeSpan asked)
     {
+        if (link is { HasEnded: true, End.Failure.Exists: true })
+            return new(null, link.End.Failure);
         if (link.HasEnded)
-            return new(null, link.Error?.Failure ?? new(FailureKind.Closed, $"{link.PeerName} closed the connection"));
-        if (!link.HasAnswer)
+            return new(null, new(FailureKind.Closed, $"{link.PeerName} closed the connection"));
+        if (link.State != LinkState.Calling)
             return new(null, link.Busy);
         if (MessageChecks.OfAnswer(link, request) is { Text: not null } fault)
         {
@@ -155,8 +158,8 @@ internal sealed class Connections(RpcEndpoint endpoint)
         }
 
         endpoint.MessageReceived(link);
-        peer.Answered(endpoint.Now, endpoint.Now - asked, isOnOwnConnection: link.IsMine);
-        return new(link, link.Theirs.Type == MessageType.Refusal ? MessageChecks.OfRefusal(link, link.Theirs.Reason) : default);
+        peer.Answered(endpoint.Now, endpoint.Now - asked, isOnOwnConnection: link.IsOutgoing);
+        return new(link, link.Message.Type == MessageType.Refusal ? MessageChecks.OfRefusal(link, link.Message.Envelope.Reason) : default);
     }
 
     /// <summary>
@@ -169,8 +172,9 @@ internal sealed class Connections(RpcEndpoint endpoint)
             return mine;
         if (Find(_theirs, peer.Id) is not { } theirs)
             return null;
-        bool isEnough = (isForExchange && ExchangesAreMutual) || (endpoint.AvoidsConnecting && !peer.HasAccepted);
 
+        // A connection attempt may time out, and after its last step, a worker has no exchanges that could collide.
+        bool isEnough = (isForExchange && ExchangesAreMutual) || ((ConnectsAhead || endpoint.IsEnding) && !peer.HasAccepted);
         return peer.IsUnreachable || isEnough ? theirs : null;
     }
 
@@ -207,7 +211,7 @@ internal sealed class Connections(RpcEndpoint endpoint)
     /// <summary>Answers a request. From now on, this worker can ask the peer on the same connection, too.</summary>
     private ValueTask AnswerAsync(Link link)
     {
-        if (endpoint.Misdirected(link.Theirs) is { } reason)
+        if (endpoint.Misdirected(link.Message.Envelope) is { } reason)
             return link.RefuseAsync(reason);
         Register(link);
         return endpoint.Owner?.AnswerAsync(link) ?? link.RefuseAsync(RefusalReason.Unsupported);
@@ -218,8 +222,8 @@ internal sealed class Connections(RpcEndpoint endpoint)
     /// </summary>
     private void Notified(Link link)
     {
-        bool isExpected = endpoint.Misdirected(link.Theirs) is null && (link.Peer == 0 || link.Theirs.Sender == link.Peer);
-        if (isExpected && link.Theirs.Type != MessageType.Goodbye)
+        bool isExpected = endpoint.Misdirected(link.Message.Envelope) is null && (link.Peer == 0 || link.Message.Sender == link.Peer);
+        if (isExpected && link.Message.Type != MessageType.Goodbye)
             Register(link);
         if (isExpected && link.Record is not null)
             endpoint.Owner?.Notified(link);
@@ -231,14 +235,14 @@ internal sealed class Connections(RpcEndpoint endpoint)
     private void Register(Link link)
     {
         // Otherwise, requests to two peers would share the connection.
-        if (link.CarriesOwnRequests && link.Theirs.Sender != link.Peer)
+        if (link.CarriesOwnRequests && link.Message.Sender != link.Peer)
             throw new TransportException(new(FailureKind.Protocol, $"{link.PeerName} sent a request under another worker's name"));
         endpoint.MessageReceived(link);
         Link? evicted;
         lock (_lock)
         {
-            link.Peer = link.Theirs.Sender;
-            if (link is { Record: not null, IsMine: false, Theirs.Type: not MessageType.StreamRequest })
+            link.Peer = link.Message.Sender;
+            if (link is { Record: not null, IsOutgoing: false, Message.Type: not MessageType.StreamRequest })
                 (_theirs[link.Peer], link.CarriesOwnRequests) = (link, true);
             evicted = _limits.Used(link);
         }
@@ -264,17 +268,14 @@ internal sealed class Connections(RpcEndpoint endpoint)
     /// <summary>Aborts the connections with a call in progress.</summary>
     public void AbortBusy()
     {
-        foreach (Link link in All().Where(link => !link.IsFree))
+        foreach (Link link in All().Where(link => !link.IsIdle))
             link.Abort();
     }
 
-    /// <summary>
-    /// Closes the outgoing connection after a swap if it is unlikely to be reused, to free a thread on both sides. With
-    /// a pull, the peer may still need it for the opposite direction.
-    /// </summary>
+    /// <summary>With a pull, the peer may still need the connection for the opposite direction.</summary>
     public void Finished(PeerRecord peer)
     {
-        if (ExchangesAreMutual && _limits.RarelyMeetsAgain && Find(_mine, peer.Id) is { } link)
+        if (!ConnectsAhead && ExchangesAreMutual && _limits.RarelyMeetsAgain && Find(_mine, peer.Id) is { } link)
             link.Retire();
     }
 
@@ -362,17 +363,17 @@ internal sealed class Connections(RpcEndpoint endpoint)
         lock (_lock)
         {
             _limits.Remove(link);
-            Dictionary<ulong, Link> links = link.IsMine ? _mine : _theirs;
+            Dictionary<ulong, Link> links = link.IsOutgoing ? _mine : _theirs;
             if (links.GetValueOrDefault(link.Peer) == link)
                 links.Remove(link.Peer);
         }
 
-        if (link is { Record: { } peer, WasClosedByPeer: { } wasClosed, Duplex.IsRelayed: false })
+        if (link is { Record: { } peer, End.WasClosedByPeer: { } wasClosed, Duplex.IsRelayed: false })
             NoteEnd(peer, link, wasClosed);
-        Failure failure = link.Error?.Failure ?? default;
-        if (!link.IsFailureKnown && (failure.IsBadPayload || failure.Kind is FailureKind.TimedOut or FailureKind.NotAuthenticated))
+        Failure failure = link.End.Failure;
+        if (!link.End.IsReported && (failure.IsBadPayload || failure.Kind is FailureKind.TimedOut or FailureKind.NotAuthenticated))
             Rejected(link, failure);
-        if (failure.Kind == FailureKind.Leaving && link.Theirs.Sender == link.Peer && endpoint.Misdirected(link.Theirs) is null)
+        if (failure.Kind == FailureKind.Leaving && link.Message.Sender == link.Peer && endpoint.Misdirected(link.Message.Envelope) is null)
             SaidGoodbye(link);
     }
 
@@ -396,24 +397,7 @@ internal sealed class Connections(RpcEndpoint endpoint)
 
     private void SaidGoodbye(Link link)
     {
-        if (endpoint.Peers.Record(link.Peer)?.SaidGoodbye(endpoint.Now, link.Theirs.Incarnation, endpoint.Peers.NextRandom()) is true)
+        if (endpoint.Peers.Record(link.Peer)?.SaidGoodbye(endpoint.Now, link.Message.Incarnation, endpoint.Peers.NextRandom()) is true)
             endpoint.Log.PeerLeft(endpoint.NameOf(link.Peer));
-    }
-}
-
-/// <summary>The response of a peer. Its holder owns the connection for the transfer that follows.</summary>
-/// <param name="Link">The connection; null if there is no response.</param>
-/// <param name="Failure">The refusal or the failure, or <c>default</c> if the peer has accepted.</param>
-/// <param name="Cause">The underlying exception, if any.</param>
-internal readonly record struct ResponseLease(Link? Link, Failure Failure, Exception? Cause = null) : IDisposable
-{
-    /// <summary>The queue in which the next request to the peer waits for the end of this call.</summary>
-    public (RequestQueue? Queue, ulong Peer) Turn { get; init; }
-
-    /// <summary>Ends the call.</summary>
-    public void Dispose()
-    {
-        Link?.Release();
-        Turn.Queue?.EndTurn(Turn.Peer);
     }
 }

@@ -1,4 +1,5 @@
-using Dpwa.Transport.Peers;
+using Dpwa.Execution;
+using Dpwa.Peers;
 
 namespace Dpwa.Transport.Rpc;
 
@@ -20,7 +21,7 @@ internal interface IRelays
 }
 
 /// <summary>Chooses the route to a peer: its own addresses, or else a relay. The route that has worked is tried first.</summary>
-internal sealed class Dialer(RpcEndpoint endpoint)
+internal sealed class Dialer(WorkerContext context, IHost host)
 {
     /// <summary>The relays; null if the run can have none.</summary>
     public IRelays? Relays { get; set; }
@@ -49,7 +50,7 @@ internal sealed class Dialer(RpcEndpoint endpoint)
             {
                 // A refusal at an address that has never worked may come from a firewall, or from another machine.
                 if (isRelayed || peer.Route == PeerRoute.Direct)
-                    peer.HungUpAt = e.Failure.IsRefused ? endpoint.Now : isRelayed ? peer.HungUpAt : TimeSpan.MinValue;
+                    peer.HungUpAt = e.Failure.IsRefused ? context.Now : isRelayed ? peer.HungUpAt : TimeSpan.MinValue;
                 failed = isRelayed || peer.Route != PeerRoute.Relayed ? e : failed ?? e;
             }
         }
@@ -59,7 +60,7 @@ internal sealed class Dialer(RpcEndpoint endpoint)
         // Most addresses in a run with a relay are behind NAT, and never answer.
         ValueTask<IDuplex> OpenAsync(WorkerAddress address, bool isRelayed) =>
             isRelayed ? Relays!.ConnectAsync(address)
-            : hasRelay && peer.Route != PeerRoute.Direct ? endpoint.Host.ConnectAsync(address, endpoint.Options.Timeout / 5)
-            : endpoint.Host.ConnectAsync(address);
+            : hasRelay && peer.Route != PeerRoute.Direct ? host.ConnectAsync(address, context.Options.Timeout / 5)
+            : host.ConnectAsync(address);
     }
 }

@@ -1,3 +1,4 @@
+using Dpwa.Execution;
 using Dpwa.Transport.Wire;
 
 namespace Dpwa.Transport.Rpc;

@@ -17,7 +17,7 @@ internal interface IHost
 
     /// <summary>Connects to a peer, but gives up early if its machine does not answer within a time.</summary>
     /// <exception cref="TransportException">The peer cannot be reached.</exception>
-    ValueTask<IDuplex> ConnectAsync(WorkerAddress peer, TimeSpan patience) => ConnectAsync(peer);
+    ValueTask<IDuplex> ConnectAsync(WorkerAddress peer, TimeSpan timeout) => ConnectAsync(peer);
 }
 
 /// <summary>A full-duplex byte stream: the only abstraction of the network that an exchange uses.</summary>

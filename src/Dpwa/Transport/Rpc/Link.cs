@@ -1,70 +1,65 @@
 using System.Buffers;
 using System.Runtime.CompilerServices;
-using Dpwa.Transport.Peers;
+using Dpwa.Execution;
+using Dpwa.Peers;
 using Dpwa.Transport.Wire;
 
 namespace Dpwa.Transport.Rpc;
 
 /// <summary>
-/// A connection to a peer, on which either side may send requests. It carries one call at a time: a request, a response, and the transfer
-/// that they agree on. If two requests collide, that of the side that has opened the connection wins.
+/// A connection to a peer, on which either side may send requests. It carries one call at a time, and heartbeats between the calls. If two
+/// requests collide, that of the side that has opened the connection wins.
 /// </summary>
 /// <remarks>
-/// One loop, <see cref="ServeAsync"/>, receives all messages. In a call of this worker, <list type="number">
-/// <item><see cref="AskAsync"/> sends the request and waits;</item> <item><see cref="ServeAsync"/> receives the response,
-/// resumes the caller of <see cref="AskAsync"/>, and waits itself;</item> <item>the caller transfers the payloads
-/// (<see cref="PayloadTransfer"/>) and calls <see cref="Release"/>;</item> <item><see cref="ServeAsync"/> receives the next
-/// message.</item> </list> Heartbeats are not calls. They are sent and received between calls.
+/// <see cref="LinkState"/> shows the life cycle. One loop, <see cref="ServeAsync"/>, receives all messages. A thread sends only while it
+/// owns a call, or holds the lock of an idle link.
 /// </remarks>
-internal sealed class Link : IDisposable
+internal sealed class Link : ICall, IDisposable
 {
-    private readonly byte[] _envelope = new byte[Envelope.Size];
-    private readonly Lock _stateLock = new();
-    private volatile LinkState _state;
-    private Envelope _theirs;
-    private PayloadTransfer? _transfer;
-    private string? _busy;
-    private bool _isRetired, _lingers;
-    private volatile bool _isServed, _isAborted;
-    private byte[] _content = [];
+    /// <summary>The value of <see cref="_yieldsUntil"/> until the call that has won a collision ends.</summary>
+    private static readonly TimeSpan AfterThisCall = TimeSpan.MaxValue;
 
-    // The heartbeat that is waiting for a call to end, and the number of ticks that a heartbeat has been unanswered, or −1.
-    private (byte[] Message, bool ExpectsReply)? _notice;
-    private int _silentTicks = -1;
+    private readonly Lock _lock = new();
+    private readonly byte[] _envelope = new byte[Envelope.Size];
+    private volatile LinkState _state;
+    private PayloadTransfer? _transfer;
+
+    /// <summary>This worker's last request; null until it asks on this connection.</summary>
+    private OwnRequest? _request;
+
+    /// <summary>The heartbeat that waits for the link to be idle.</summary>
+    private (byte[] Message, bool ExpectsReply)? _heartbeat;
 
     /// <summary>Whether an unacknowledged body may still fill the socket buffer, so that a heartbeat would not fit.</summary>
     private bool _isDraining;
 
-    // A peer's request that lost a collision is retried. Offers yield to it, because back-to-back offers would starve it.
-    private bool _owesTurn;
+    /// <summary>The time until which offers yield to a request that the peer retries. Back-to-back offers would starve it.</summary>
     private TimeSpan _yieldsUntil;
 
-    // Only for a connection on which this worker asks.
-    private InlineSignal? _response, _release;
-    private byte[] _request = [];
-    private int _requestLength;
-    private bool _queuesIfBusy;
-    private bool _isQueued;
-    private bool _hasCaller;
+    // The causes of the end.
+    private volatile bool _isRetired, _isAborted, _hasFailedInOwnCall;
 
     /// <param name="duplex">The connection.</param>
     /// <param name="endpoint">This worker.</param>
-    /// <param name="peer">The ID of the peer that this worker has connected to; 0 for an accepted connection, until its first
-    /// request.</param>
+    /// <param name="peer">The ID of the peer that this worker has connected to; 0 for an accepted connection.</param>
     public Link(IDuplex duplex, RpcEndpoint endpoint, ulong peer = 0)
     {
-        (Duplex, Endpoint, Peer, IsMine) = (duplex, endpoint, peer, peer != 0);
+        Duplex = duplex;
+        Endpoint = endpoint;
+        Peer = peer;
+        IsOutgoing = peer != 0;
         ListNode = new(this);
-        Watchdog = new(duplex, endpoint, isAsking: IsMine);
+        Watchdog = new(duplex, endpoint, isAsking: IsOutgoing);
     }
 
-    private enum LinkState
-    {
-        Free,
-        Asking,
-        Answering,
-        Ended,
-    }
+    public LinkState State => _state;
+
+    public bool IsIdle => _state == LinkState.Idle;
+
+    public bool HasEnded => _state >= LinkState.Lingering;
+
+    /// <summary>The way in which the link has ended; <c>default</c> until the receive loop has.</summary>
+    public LinkEnd End { get; private set; }
 
     public IDuplex Duplex { get; }
 
@@ -72,56 +67,39 @@ internal sealed class Link : IDisposable
 
     public Watchdog Watchdog { get; }
 
+    public ReceivedMessage Message { get; } = new();
+
+    /// <summary>The ID of the peer; 0 for an accepted connection, until its first message.</summary>
     public ulong Peer { get; set; }
 
-    /// <summary>The record of the peer, as of its last message; null for a tool or an unknown worker.</summary>
     public PeerRecord? Record { get; set; }
 
-    /// <summary>The name and address of the peer, for messages.</summary>
     public string PeerName => Endpoint.Describe(Peer);
 
-    /// <summary>The failure of a request to a busy peer. That happens often, so the text is cached.</summary>
-    public Failure Busy => new(
-        FailureKind.Busy, _busy ??= $"{PeerName} is busy with another exchange or has finished training; this is normal");
+    /// <summary>The failure of a request to a busy peer. That happens often, so it is cached.</summary>
+    public Failure Busy => field.Exists
+        ? field
+        : field = new(FailureKind.Busy, $"{PeerName} is busy with another exchange or has finished training; this is normal");
 
     /// <summary>Whether this worker has opened the connection.</summary>
-    public bool IsMine { get; }
+    public bool IsOutgoing { get; }
 
     /// <summary>
     /// Whether this worker may send requests on this connection. If so, its peer is fixed, and a response on it must never
     /// wait for another request.
     /// </summary>
-    public bool CarriesOwnRequests { get => IsMine || field; set; }
+    public bool CarriesOwnRequests { get => IsOutgoing || field; set; }
 
-    /// <summary>The envelope of the peer's last message.</summary>
-    public ref readonly Envelope Theirs => ref _theirs;
+    /// <summary>Whether the other side is a worker: this one has connected to it, or it has sent a heartbeat or a response.</summary>
+    public bool TakesHeartbeats { get => Record is not null && (IsOutgoing || field); private set; }
 
-    /// <summary>The stamp of the peer's last message, which is untrusted; see <see cref="IEndpointOwner.WriteStamp"/>.</summary>
-    public WireReader TheirStamp => new(_content.AsSpan(0, _theirs.StampLength));
-
-    /// <summary>The fields of the peer's last message. After you have read them, call <see cref="Valid"/>.</summary>
-    public WireReader TheirFields => new(_content.AsSpan(_theirs.StampLength.._theirs.ContentLength));
-
-    /// <summary>
-    /// Whether the other side is a worker that expects heartbeats: this worker connected to it, or it has sent a heartbeat
-    /// or a response.
-    /// </summary>
-    public bool TakesHeartbeats { get => Record is not null && (IsMine || field); private set; }
-
-    /// <summary>The time at which the last heartbeat was sent.</summary>
-    public TimeSpan NotifiedAt { get; private set; } = TimeSpan.MinValue;
-
-    /// <summary>Whether a call is transferring a payload. The watchdog aborts the call if the peer makes no progress.</summary>
-    public bool IsTransferring => _transfer is not null && !HasEnded;
-
-    /// <summary>Moves payloads, until the call has ended.</summary>
-    public PayloadTransfer Transfer => _transfer ??= PayloadTransfer.Begin(this);
-
-    /// <summary>The time at which payload bytes have last arrived, which shows other threads that a transfer makes progress.</summary>
-    public TimeSpan ReceivedAt { get; private set; }
+    public TimeSpan HeartbeatSentAt { get; private set; } = TimeSpan.MinValue;
 
     /// <summary>This connection's entry in a list of <see cref="ConnectionLimits"/>.</summary>
     public LinkedListNode<Link> ListNode { get; }
+
+    /// <summary>Whether a call has ended on it, or a heartbeat has arrived. Such a connection may have become stale.</summary>
+    public bool IsUsed { get; private set; }
 
     public TimeSpan LastUsed { get; set; }
 
@@ -131,194 +109,107 @@ internal sealed class Link : IDisposable
     /// <summary>The reason why shared memory is not used; null if it is, or has not been negotiated.</summary>
     public string? WhyNoMemory { get; set; }
 
-    /// <summary>Whether a call has ended on it, or a heartbeat has arrived. Such a connection may have become stale.</summary>
-    public bool IsUsed { get; private set; }
+    public IPayloadTransfer Transfer => _transfer ??= PayloadTransfer.Begin(this);
 
-    /// <summary>Whether the response to this worker's request has arrived, until <see cref="Release"/>.</summary>
-    public bool HasAnswer { get; private set; }
+    /// <summary>Whether a call is transferring a payload. The watchdog aborts the call if the peer makes no progress.</summary>
+    public bool IsTransferring => _transfer is not null && !HasEnded;
 
-    /// <summary>Whether both sides sent an offer at the same time, and the peer's offer won.</summary>
-    public bool IsAskedInstead { get; private set; }
+    public TimeSpan ReceivedAt { get; set; }
 
-    /// <summary>The error that has ended the connection; null until then, and if it was closed between two calls.</summary>
-    public TransportException? Error { get; private set; }
+    bool ICall.SharesMemory => Memory is not null;
 
-    /// <summary>Whether the connection has ended in a call of this worker, whose caller reports the failure.</summary>
-    public bool IsFailureKnown { get; private set; }
-
-    /// <summary>
-    /// For a connection that has ended: true if the other side has closed it, false if that side has fallen silent, and null if this
-    /// side has closed it for another reason.
-    /// </summary>
-    public bool? WasClosedByPeer =>
-        Watchdog.HasExpired || (_isRetired && _silentTicks > 1) ? false
-        : _isAborted || Error?.Failure.IsAway is false ? null
-        : true;
-
-    /// <summary>Whether no call is in progress.</summary>
-    public bool IsFree => _state == LinkState.Free;
-
-    public bool HasEnded => _state == LinkState.Ended;
-
-    /// <summary>
-    /// Sends a request, and waits. If the link then <see cref="HasAnswer"/>, the caller owns it until it calls <see cref="Release"/>.
-    /// Otherwise, the peer is asking this worker, or the connection has ended. Only one request may be pending.
-    /// </summary>
-    public ValueTask AskAsync<T>(in Envelope envelope, in T request)
-        where T : IMessage
-    {
-        using (var encoded = EncodedMessage.Of(envelope, Endpoint.Owner, request))
-        {
-            _requestLength = encoded.Bytes.Length;
-            if (_request.Length < _requestLength)
-                _request = new byte[_requestLength + _requestLength / 4];
-            encoded.Bytes.CopyTo(_request);
-        }
-
-        // If two offers collide, one exchange is enough. Any other request is queued behind the peer's.
-        _queuesIfBusy = request.Type != MessageType.Offer;
-
-        // The next message may not come for hours, so the receive loop must not resume on the thread that ends the call.
-        _release ??= new(host: Endpoint.Host);
-        _response ??= new();
-        Endpoint.Dispatcher.BeforeWait();
-        lock (_stateLock)
-        {
-            _isQueued = _queuesIfBusy && !HasEnded;
-            _hasCaller = ((_queuesIfBusy || Endpoint.Now >= _yieldsUntil) && TrySendRequest()) || _isQueued;
-            if (!_hasCaller)
-                return default;
-        }
-
-        return _response.WaitAsync();
-    }
-
-    /// <summary>Ends a call that this worker has begun.</summary>
-    public void Release()
-    {
-        (HasAnswer, IsFailureKnown) = (false, IsFailureKnown || Watchdog.HasExpired);
-        EndConversation();
-        _release!.Resume();
-    }
+    bool ICall.ReplacesOwnOffer => _state == LinkState.AnsweringInstead;
 
     /// <summary>Serves the connection until it ends.</summary>
     /// <param name="answer">Answers a request of the peer.</param>
     /// <param name="notified">Receives a heartbeat or a goodbye of the peer.</param>
     public async ValueTask ServeAsync(Func<Link, ValueTask> answer, Action<Link> notified)
     {
+        Failure failure = default;
         try
         {
             while (await ReceiveMessageAsync().ConfigureAwait(false))
             {
-                if (_theirs.Type.IsNotice())
+                if (Message.Type.IsNotice())
                 {
                     ReceivedNotice(notified);
                 }
-                else if (!_theirs.Type.IsRequest())
+                else if (!Message.Type.IsRequest())
                 {
                     await HandOverAsync().ConfigureAwait(false);
                 }
                 else if (TryBeginToAnswer())
                 {
                     await answer(this).ConfigureAwait(false);
-                    EndConversation();
+                    EndCall();
                 }
             }
         }
         catch (Exception e)
         {
             // Every exception must end this connection, or the peer would wait.
-            Error = e as TransportException ?? new(Endpoint.Unexpected(e));
+            failure = (e as TransportException)?.Failure ?? Endpoint.Unexpected(e);
         }
 
-        lock (_stateLock)
-            (IsFailureKnown, _state) = (IsFailureKnown || _state == LinkState.Asking || (IsMine && !IsUsed), LinkState.Ended);
-        _isServed = true;
-        ResumeCaller();
-    }
-
-    /// <summary>Sends a heartbeat, now or after the call that is in progress. A later one replaces it until then.</summary>
-    public void Notify(byte[] message, bool expectsReply)
-    {
-        lock (_stateLock)
-        {
-            _notice = (message, expectsReply);
-            TrySendNotice();
-        }
-    }
-
-    /// <summary>Counts a tick. Returns the number of ticks for which a heartbeat has been unanswered.</summary>
-    public int CountSilentTick()
-    {
-        lock (_stateLock)
-            return _silentTicks < 0 ? 0 : ++_silentTicks;
+        Close(failure);
     }
 
     /// <summary>
-    /// Returns a message that has been read from <see cref="TheirFields"/>, unless a field was invalid or bytes are left.
+    /// Sends a request, and waits. If the link is then <see cref="LinkState.Calling"/>, the caller owns it until <see cref="Release"/>.
+    /// Otherwise, it has ended, or was too busy for an offer. Only one request may be pending.
     /// </summary>
-    /// <exception cref="TransportException">The message is invalid, and the connection has been aborted.</exception>
-    public T Valid<T>(T message, in WireReader fields) =>
-        fields.IsComplete ? message : throw Abort(new(FailureKind.Protocol, $"{PeerName} sent an invalid {_theirs.Type} message"));
+    public ValueTask AskAsync<T>(in Envelope envelope, in T request)
+        where T : IMessage
+    {
+        (_request ??= new(Endpoint)).Set(envelope, request);
+        Endpoint.Dispatcher.BeforeWait();
+        lock (_lock)
+        {
+            if (IsIdle && !(_request.IsOffer && Endpoint.Now < _yieldsUntil))
+                SendRequest();
+            else if (_state == LinkState.Answering && !_request.IsOffer)
+                _state = LinkState.AnsweringFirst;
+            else
+                return default;
+        }
 
-    /// <summary>Answers the peer's request with a message that has no fields.</summary>
-    public void Answer(MessageType type) => Answer(new RawMessage(type));
+        return _request.Response.WaitAsync();
+    }
 
-    /// <summary>Answers the peer's request. If there is a body, the caller then sends it with <see cref="Transfer"/>.</summary>
+    public void Release()
+    {
+        _hasFailedInOwnCall |= Watchdog.HasExpired;
+        EndCall();
+        _request!.Released.Resume();
+    }
+
     public void Answer<T>(in T answer, long bodyLength = 0, RefusalReason reason = default)
         where T : IMessage
     {
         Watchdog.Restart();
-        Envelope envelope = Endpoint.NewEnvelope(answer.Type, _theirs.Sender) with
+        Envelope envelope = Endpoint.NewEnvelope(answer.Type, Message.Sender) with
         {
-            Request = _theirs.Request,
+            Request = Message.Envelope.Request,
             BodyLength = (ulong)bodyLength,
             Reason = reason,
         };
         using (var encoded = EncodedMessage.Of(envelope, Endpoint.Owner, answer))
             Post(encoded.Bytes);
         _isDraining = bodyLength > 0;
-        if (!IsAskedInstead)
-            return;
 
         // Resume the caller only now, so that it knows whether the peer's offer was accepted before it tries another peer.
-        IsAskedInstead = false;
-        ResumeCaller();
+        if (TryMove(LinkState.AnsweringInstead, LinkState.Answering))
+            _request!.ResumeCaller();
     }
 
-    /// <summary>Sends the whole answer to the peer's request, with a small body if there is one.</summary>
-    public async ValueTask AnswerAsync<T>(T answer, byte[]? body = null)
-        where T : IMessage
+    /// <summary>Sends a heartbeat, now or after the call that is in progress. A later one replaces it until then.</summary>
+    public void SendHeartbeat(byte[] message, bool expectsReply)
     {
-        Answer(answer, body?.Length ?? 0);
-        if (body is [_, ..])
-            await Transfer.MoveAsync(new BytesPayload(body), incoming: null).ConfigureAwait(false);
-    }
-
-    public void Refuse(RefusalReason reason) => Answer(new RawMessage(MessageType.Refusal), reason: reason);
-
-    /// <summary>Refuses the peer's request, as the whole of an answer.</summary>
-    public ValueTask RefuseAsync(RefusalReason reason)
-    {
-        Refuse(reason);
-        return default;
-    }
-
-    /// <summary>Reports the bytes of a send or receive to the watchdog, and returns them.</summary>
-    /// <exception cref="TransportException">Nothing has moved: the connection has ended.</exception>
-    public Moved Checked(Moved moved)
-    {
-        if (moved == default)
+        lock (_lock)
         {
-            // ServeAsync may still receive the rest of the payload, which must not be blamed on the peer.
-            IsFailureKnown = HasAnswer;
-            throw Broken(isSilent: false);
+            _heartbeat = (message, expectsReply);
+            FlushHeartbeat();
         }
-
-        Watchdog.Moved(moved.Sent + moved.Received);
-        Endpoint.Upload.Sent(moved.Sent);
-        ReceivedAt = moved.Received > 0 ? Endpoint.Now : ReceivedAt;
-        return moved;
     }
 
     /// <summary>
@@ -326,38 +217,45 @@ internal sealed class Link : IDisposable
     /// </summary>
     public bool TrySayGoodbye(byte[] record)
     {
-        if (TryEnter(LinkState.Ended))
+        // Closing first could reset the connection, and the peer would not learn that the model is saved.
+        bool lingers = TakesHeartbeats && record.Length > 0 && Endpoint.IsEnding;
+        if (TryMove(LinkState.Idle, lingers ? LinkState.Lingering : LinkState.Closed))
         {
-            // Closing first could reset the connection, and the peer would not learn that the model is saved.
-            _lingers = TakesHeartbeats && record.Length > 0 && Endpoint.IsEnding;
             Post(Endpoint.Encode(new RawMessage(MessageType.Goodbye, Record is null ? [] : record), Peer));
-            if (!_lingers)
+            if (!lingers)
                 Abort();
         }
 
-        return HasEnded && (!_lingers || _isServed);
+        return _state == LinkState.Closed;
     }
 
     /// <summary>Ends the connection, now or after the call that is in progress.</summary>
     public void Retire()
     {
         _isRetired = true;
-        if (TryEnter(LinkState.Ended))
+        if (TryMove(LinkState.Idle, LinkState.Closed))
             Abort();
     }
 
-    /// <summary>Ends the connection. May be called on any thread.</summary>
     public void Abort()
     {
         _isAborted = true;
         Duplex.Abort();
     }
 
-    /// <summary>Ends the connection in the middle of a call, and returns the exception to throw.</summary>
-    public TransportException Abort(in Failure failure)
+    /// <summary>Returns the exception for a connection that has ended, before a message or in the middle of one.</summary>
+    public TransportException Broken(bool isMidMessage)
     {
-        Abort();
-        return new(failure);
+        // The receive loop may still get the rest of a payload, which must not be blamed on the peer.
+        _hasFailedInOwnCall |= _state == LinkState.Calling;
+        return new((Watchdog.HasExpired, isMidMessage) switch
+        {
+            (false, false) => new(FailureKind.Closed, $"{Duplex.Remote} closed the connection"),
+            (false, true) => new(FailureKind.Broken, $"{Duplex.Remote} closed the connection in the middle of an exchange"),
+            _ when !IsOutgoing && !IsUsed && IsIdle => new(FailureKind.TimedOut, "a client connected but sent no complete request"),
+            (true, false) => new(FailureKind.TimedOut, $"{Duplex.Remote} did not respond within {Watchdog.ExpiredLimit}"),
+            (true, true) => new(FailureKind.TimedOut, $"{Duplex.Remote} did not finish the transfer within {Watchdog.ExpiredLimit}"),
+        });
     }
 
     public void Dispose()
@@ -367,7 +265,7 @@ internal sealed class Link : IDisposable
         Memory?.Dispose();
     }
 
-    /// <summary>Waits for the peer's next message, without a time limit. Returns false if the connection has ended.</summary>
+    /// <summary>Waits for the peer's next message. Returns false if the connection has ended between two calls.</summary>
     [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
     private async ValueTask<bool> ReceiveMessageAsync()
     {
@@ -375,8 +273,8 @@ internal sealed class Link : IDisposable
         {
             await Duplex.WhenReadableAsync().ConfigureAwait(false);
             int count = (await Duplex.MoveAsync(default, _envelope.AsMemory(have)).ConfigureAwait(false)).Received;
-            if (count == 0 && (have > 0 || Watchdog.HasExpired || _state == LinkState.Asking))
-                throw Broken(isSilent: have == 0);
+            if (count == 0 && (have > 0 || _state == LinkState.Asking || (Watchdog.HasExpired && !IsUsed)))
+                throw Broken(isMidMessage: have > 0);
             if (count == 0)
                 return false;
             if (have == 0 && count < Envelope.Size)
@@ -384,136 +282,141 @@ internal sealed class Link : IDisposable
             have += count;
         }
 
-        _theirs = MessageChecks.ReadEnvelope(_envelope, Duplex);
-        lock (_stateLock)
-            (_silentTicks, _isDraining) = (-1, false);
-
-        int length = _theirs.ContentWithChecksum;
-        if (_content.Length < length)
-            _content = new byte[length + length / 4];
-        if (length > 0 && IsFree)
+        Memory<byte> content = Message.Begin(MessageChecks.ReadEnvelope(_envelope, Duplex));
+        _isDraining = false;
+        if (!content.IsEmpty && IsIdle)
             Watchdog.Restart();
-        for (int have = 0; have < length;)
+        for (int have = 0; have < content.Length;)
         {
             await Duplex.WhenReadableAsync().ConfigureAwait(false);
-            int count = (await Duplex.MoveAsync(default, _content.AsMemory(have..length)).ConfigureAwait(false)).Received;
-            have += count > 0 ? count : throw Broken(isSilent: false);
+            int count = (await Duplex.MoveAsync(default, content[have..]).ConfigureAwait(false)).Received;
+            have += count > 0 ? count : throw Broken(isMidMessage: true);
         }
 
-        MessageChecks.CheckContent(_content.AsSpan(0, length), Duplex);
+        MessageChecks.CheckContent(content.Span, Duplex);
         return true;
     }
 
     /// <exception cref="TransportException">The peer shuts down, or its record is invalid.</exception>
     private void ReceivedNotice(Action<Link> notified)
     {
-        (TakesHeartbeats, IsUsed, LastUsed) = (true, true, Endpoint.Now);
+        TakesHeartbeats = true;
+        MarkUsed();
         notified(this);
-        if (_theirs.Type == MessageType.Goodbye)
+        if (Message.Type == MessageType.Goodbye)
             throw new TransportException(new(FailureKind.Leaving, $"{Duplex.Remote} has shut down"));
 
-        lock (_stateLock)
+        lock (_lock)
         {
-            if (IsFree)
+            if (IsIdle)
                 Watchdog.Stop();
-            TrySendNotice();
+            FlushHeartbeat();
         }
-    }
-
-    /// <summary>Sends the heartbeat that waits, unless the connection is in use. The caller holds the lock.</summary>
-    private void TrySendNotice()
-    {
-        if (_notice is not var (message, expectsReply) || !IsFree || _isDraining)
-            return;
-        (_notice, NotifiedAt, _silentTicks) = (null, Endpoint.Now, expectsReply ? Math.Max(0, _silentTicks) : _silentTicks);
-        Post(message);
     }
 
     /// <summary>Resumes the caller that waits for the response, and waits until it has released the connection.</summary>
     private ValueTask HandOverAsync()
     {
-        if (_state != LinkState.Asking)
+        if (!TryMove(LinkState.Asking, LinkState.Calling))
             throw new TransportException(new(FailureKind.Protocol, $"{Duplex.Remote} sent an unexpected message"));
         Watchdog.BeginCall(isAsking: true);
 
         // After an answer with a body, the peer sends no heartbeat until it has heard from this side.
-        (HasAnswer, TakesHeartbeats) = (true, true);
-        ResumeCaller();
-        return _release!.WaitAsync();
+        TakesHeartbeats = true;
+        _request!.ResumeCaller();
+        return _request.Released.WaitAsync();
     }
 
     /// <summary>Returns false if the peer's request has lost a collision, or the connection has ended.</summary>
     private bool TryBeginToAnswer()
     {
-        lock (_stateLock)
+        lock (_lock)
         {
-            bool haveBothAsked = _state == LinkState.Asking, hasPeerLost = haveBothAsked && IsMine;
-            (_owesTurn, _yieldsUntil) = (hasPeerLost && _theirs.Type != MessageType.Offer, default);
+            bool hasPeerLost = _state == LinkState.Asking && IsOutgoing;
+            _yieldsUntil = hasPeerLost && Message.Type != MessageType.Offer ? AfterThisCall : default;
             if (HasEnded || hasPeerLost)
                 return false;
-            if (haveBothAsked)
-                (_isQueued, IsAskedInstead) = (_queuesIfBusy, !_queuesIfBusy);
-            _state = LinkState.Answering;
+            _state = IsIdle ? LinkState.Answering : _request!.IsOffer ? LinkState.AnsweringInstead : LinkState.AnsweringFirst;
         }
 
         Watchdog.BeginCall(isAsking: false);
         return true;
     }
 
-    private void EndConversation()
+    private void EndCall()
     {
         Watchdog.EndCall();
         _transfer?.End();
-        (_transfer, IsUsed, LastUsed) = (null, true, Endpoint.Now);
-        lock (_stateLock)
+        _transfer = null;
+        MarkUsed();
+        lock (_lock)
         {
-            _state = LinkState.Free;
-            if (_owesTurn)
-                (_owesTurn, _yieldsUntil) = (false, LastUsed + Endpoint.Options.Timeout);
-            TrySendNotice();
-            if (_isQueued)
-                TrySendRequest();
+            bool isRequestNext = _state == LinkState.AnsweringFirst;
+            _state = LinkState.Idle;
+            if (_yieldsUntil == AfterThisCall)
+                _yieldsUntil = LastUsed + Endpoint.Options.Timeout;
+            FlushHeartbeat();
+            if (isRequestNext)
+                SendRequest();
         }
 
         // Stay open after negotiating shared memory, because the exchange follows immediately.
-        if (_isRetired && _theirs.Type != MessageType.Map)
+        if (_isRetired && Message.Type != MessageType.Map)
             Retire();
     }
 
-    /// <summary>Resumes the caller of <see cref="AskAsync"/>, if one waits.</summary>
-    private void ResumeCaller()
+    private void Close(Failure failure)
     {
-        lock (_stateLock)
+        bool hasCaller, isEndedHere = _isAborted || failure is { Exists: true, IsAway: false };
+        lock (_lock)
         {
-            if (!_hasCaller)
-                return;
-            _hasCaller = false;
+            hasCaller = _state is LinkState.Asking or LinkState.AnsweringFirst or LinkState.AnsweringInstead;
+            bool isReported = _hasFailedInOwnCall || _state == LinkState.Asking || (IsOutgoing && !IsUsed);
+            End = new(failure, isReported, WasClosedByPeer: Watchdog.HasExpired ? false : isEndedHere ? null : true);
+            _state = LinkState.Closed;
         }
 
-        using (Endpoint.Dispatcher.Continue())
-            _response!.Resume();
+        if (hasCaller)
+            _request!.ResumeCaller();
     }
 
-    /// <summary>Sends the request, unless the connection is in use. The caller holds the lock, so nothing else is sent.</summary>
-    private bool TrySendRequest()
+    /// <summary>Sends the request on an idle link. The caller holds the lock.</summary>
+    private void SendRequest()
     {
-        if (!TryEnter(LinkState.Asking))
-            return false;
-        _isQueued = false;
+        _state = LinkState.Asking;
         Watchdog.Start(Endpoint.Options.Timeout);
-        Post(_request.AsSpan(0, _requestLength));
-        return true;
+        Post(_request!.Bytes);
     }
 
-    private bool TryEnter(LinkState state)
+    /// <summary>Sends the heartbeat that waits, unless the connection is in use. The caller holds the lock.</summary>
+    private void FlushHeartbeat()
     {
-        lock (_stateLock)
+        if (_heartbeat is not var (message, expectsReply) || !IsIdle || _isDraining)
+            return;
+        _heartbeat = null;
+        HeartbeatSentAt = Endpoint.Now;
+
+        // A NAT router may drop an idle connection without telling either side.
+        if (expectsReply && !Watchdog.IsRunning)
+            Watchdog.Start(Endpoint.Options.Timeout);
+        Post(message);
+    }
+
+    private bool TryMove(LinkState from, LinkState to)
+    {
+        lock (_lock)
         {
-            if (!IsFree)
+            if (_state != from)
                 return false;
-            _state = state;
+            _state = to;
             return true;
         }
+    }
+
+    private void MarkUsed()
+    {
+        IsUsed = true;
+        LastUsed = Endpoint.Now;
     }
 
     private void Post(ReadOnlySpan<byte> message)
@@ -522,12 +425,35 @@ internal sealed class Link : IDisposable
         Duplex.Post(message);
     }
 
-    private TransportException Broken(bool isSilent) => new((Watchdog.HasExpired, isSilent) switch
+    /// <summary>
+    /// A request, kept in case it loses a collision, and the signals by which its caller and the receive loop take turns.
+    /// </summary>
+    private sealed class OwnRequest(RpcEndpoint endpoint)
     {
-        (false, true) => new(FailureKind.Closed, $"{Duplex.Remote} closed the connection"),
-        (false, false) => new(FailureKind.Broken, $"{Duplex.Remote} closed the connection in the middle of an exchange"),
-        _ when !IsMine && !IsUsed && IsFree => new(FailureKind.TimedOut, "a client connected but sent no complete request"),
-        (true, true) => new(FailureKind.TimedOut, $"{Duplex.Remote} did not respond within {Watchdog.ExpiredLimit}"),
-        (true, false) => new(FailureKind.TimedOut, $"{Duplex.Remote} did not finish the transfer within {Watchdog.ExpiredLimit}"),
-    });
+        private readonly ArrayBufferWriter<byte> _bytes = new();
+
+        public ReadOnlySpan<byte> Bytes => _bytes.WrittenSpan;
+
+        public bool IsOffer { get; private set; }
+
+        public InlineSignal Response { get; } = new();
+
+        /// <summary>The next message may not come for hours, so the loop must not resume on the thread that ends the call.</summary>
+        public InlineSignal Released { get; } = new(run: endpoint.Host.Run);
+
+        public void Set<T>(in Envelope envelope, in T request)
+            where T : IMessage
+        {
+            using var encoded = EncodedMessage.Of(envelope, endpoint.Owner, request);
+            _bytes.ResetWrittenCount();
+            _bytes.Write(encoded.Bytes);
+            IsOffer = request.Type == MessageType.Offer;
+        }
+
+        public void ResumeCaller()
+        {
+            using (endpoint.Dispatcher.Continue())
+                Response.Resume();
+        }
+    }
 }

@@ -1,6 +1,7 @@
 using System.Runtime.CompilerServices;
+using Dpwa.Execution;
 using Dpwa.Monitoring;
-using Dpwa.Transport.Peers;
+using Dpwa.Peers;
 using Dpwa.Transport.Wire;
 
 namespace Dpwa.Transport.Rpc;
@@ -8,14 +9,11 @@ namespace Dpwa.Transport.Rpc;
 /// <summary>
 /// Negotiates shared memory with a peer, once on each connection. The two are on one host if each can open the other's memory.
 /// </summary>
-internal sealed class MemorySharing(RpcEndpoint endpoint)
+internal static class MemorySharing
 {
-    /// <summary>
-    /// Negotiates with a peer, unless that is already done. Returns a failure if the peer does not answer, or if the options
-    /// demand shared memory and there is none.
-    /// </summary>
+    /// <inheritdoc cref="ITransport.ShareMemoryAsync"/>
     [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
-    public async ValueTask<Failure> AgreeAsync(PeerRecord peer)
+    public static async ValueTask<Failure> AgreeAsync(RpcEndpoint endpoint, PeerRecord peer)
     {
         string? problem = "it is not enabled on this worker";
         if (endpoint.Memory is not null)
@@ -23,8 +21,8 @@ internal sealed class MemorySharing(RpcEndpoint endpoint)
             Link? link = endpoint.Connections.Find(peer);
             if (link is null or { Memory: null, WhyNoMemory: null })
             {
-                Failure failure = await AskAsync(peer).ConfigureAwait(false);
-                if (failure.Text is not null)
+                Failure failure = await AskAsync(endpoint, peer).ConfigureAwait(false);
+                if (failure.Exists)
                     return failure;
                 link = endpoint.Connections.Find(peer);
             }
@@ -50,15 +48,15 @@ internal sealed class MemorySharing(RpcEndpoint endpoint)
         await OpenAsync(link, endpoint.Memory).ConfigureAwait(false);
     }
 
-    private async ValueTask<Failure> AskAsync(PeerRecord peer)
+    private static async ValueTask<Failure> AskAsync(RpcEndpoint endpoint, PeerRecord peer)
     {
         var request = new RawMessage(MessageType.MapRequest);
-        using ResponseLease answer = await endpoint.Connections.AskAsync(peer, request).ConfigureAwait(false);
-        if (answer.Link is not { } link)
+        using ResponseLease answer = await endpoint.AskAsync(peer, request).ConfigureAwait(false);
+        if (answer.Call is not Link link)
             return answer.Failure;
-        if (answer.Failure.Text is null)
+        if (!answer.Failure.Exists)
             await OpenAsync(link, endpoint.Memory!).ConfigureAwait(false);
-        else if (link.Theirs.Reason is RefusalReason.NotShared or RefusalReason.Unsupported)
+        else if (link.Message.Envelope.Reason is RefusalReason.NotShared or RefusalReason.Unsupported)
             link.WhyNoMemory = "it is not enabled on the peer";
 
         // Any other refusal also applies to the exchange that follows, and is reported there.
@@ -77,7 +75,7 @@ internal sealed class MemorySharing(RpcEndpoint endpoint)
         // connection ends.
         link.Memory?.Dispose();
         link.Memory = opened;
-        bool canPeer = await link.Transfer.ConfirmAsync(opened is not null, changesPeer: false).ConfigureAwait(false);
+        bool canPeer = await link.Transfer.ConfirmAsync(opened is not null).ConfigureAwait(false);
         if (opened is not null && canPeer)
             return;
         opened?.Dispose();

@@ -1,3 +1,4 @@
+using Dpwa.Peers;
 using Dpwa.Transport.Security;
 using Dpwa.Transport.Wire;
 
@@ -19,7 +20,7 @@ internal static class MessageChecks
             throw Wrong("does not speak the Dpwa protocol");
         if (envelope is { Type: MessageType.Refusal, Reason: RefusalReason.NotAuthenticated })
             throw new TransportException(IdentityFailures.Told(from.Remote, envelope.Fault));
-        if (from.Identity is { } name && envelope.Sender != Envelope.IdOf(name))
+        if (from.Identity is { } name && envelope.Sender != NameHash.Of(name))
         {
             from.Post(IdentityFailures.Message(IdentityFault.OtherSender));
             throw new TransportException(IdentityFailures.Found(from.Remote, IdentityFault.OtherSender, name));
@@ -45,12 +46,12 @@ internal static class MessageChecks
     /// <summary>Returns a failure if the last message on a link is not the response to a request.</summary>
     public static Failure OfAnswer(Link link, in Envelope request)
     {
-        if (link.Theirs.Cluster != request.Cluster)
+        if (link.Message.Envelope.Cluster != request.Cluster)
             return OfRefusal(link, RefusalReason.OtherCluster);
-        if (request.Receiver != 0 && link.Theirs.Sender != request.Receiver)
+        if (request.Receiver != 0 && link.Message.Sender != request.Receiver)
             return OfRefusal(link, RefusalReason.WrongWorker);
-        bool isForThisWorker = link.Endpoint.Misdirected(link.Theirs) is null;
-        return isForThisWorker && link.Theirs.Request == request.Request && link.Theirs.Type.Answers(request.Type)
+        bool isForThisWorker = link.Endpoint.Misdirected(link.Message.Envelope) is null;
+        return isForThisWorker && link.Message.Envelope.Request == request.Request && link.Message.Type.Answers(request.Type)
             ? default
             : new(FailureKind.Protocol, $"{link.PeerName} sent an unexpected response");
     }

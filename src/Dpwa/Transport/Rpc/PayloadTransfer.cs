@@ -1,16 +1,14 @@
 using System.Buffers;
 using System.IO.Hashing;
 using System.Runtime.CompilerServices;
+using Dpwa.Execution;
 using Dpwa.Transport.Wire;
 using static System.Buffers.Binary.BinaryPrimitives;
 
 namespace Dpwa.Transport.Rpc;
 
-/// <summary>
-/// Transfers the payloads of a call: one payload, or one in each direction at the same time. Each is followed by
-/// its checksum. The receiver can process it in the memory in which it arrives.
-/// </summary>
-internal sealed class PayloadTransfer
+/// <summary>Sends each payload with its checksum. The receiver can process it in the memory in which it arrives.</summary>
+internal sealed class PayloadTransfer : IPayloadTransfer
 {
     private const int ChecksumSize = Envelope.ChecksumSize;
 
@@ -59,21 +57,8 @@ internal sealed class PayloadTransfer
 
     private Memory<byte> TheirReceipt => _trailers.AsMemory(3 * ChecksumSize, ChecksumSize);
 
-    /// <summary>Sends one payload and receives another. Returns a failure if the received one is damaged or not finite.</summary>
-    /// <param name="outgoing">The payload to send; null to send nothing.</param>
-    /// <param name="incoming">The memory to receive into, or null. Its range applies to both directions.</param>
-    /// <exception cref="TransportException">The connection has ended during the transfer.</exception>
     public ValueTask<Failure> MoveAsync(IPayload? outgoing, IPayloadSink? incoming) =>
         MoveAsync(outgoing, incoming, incoming?.Range ?? new(0, outgoing!.Length));
-
-    /// <summary>Receives a small payload.</summary>
-    /// <exception cref="TransportException">The connection has ended, or was aborted because the payload is damaged.</exception>
-    public async ValueTask<byte[]> ReceiveAsync(int length)
-    {
-        byte[] bytes = new byte[length];
-        Failure failure = await MoveAsync(outgoing: null, new BytesPayload(bytes)).ConfigureAwait(false);
-        return failure.Text is null ? bytes : throw _link.Abort(failure);
-    }
 
     [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
     private async ValueTask<Failure> MoveAsync(IPayload? outgoing, IPayloadSink? incoming, ByteRange range)
@@ -82,7 +67,7 @@ internal sealed class PayloadTransfer
         while (!_next.IsEmpty || NextToReceive() is { IsEmpty: false })
         {
             ReadOnlyMemory<byte> allowed = await _link.Endpoint.Upload.AllowAsync(_next).ConfigureAwait(false);
-            Moved moved = _link.Checked(await _link.Duplex.MoveAsync(allowed, NextToReceive()).ConfigureAwait(false));
+            Moved moved = Count(await _link.Duplex.MoveAsync(allowed, NextToReceive()).ConfigureAwait(false));
             if (moved.Received > 0)
                 Arrived(moved.Received);
             _next = _next[moved.Sent..];
@@ -91,29 +76,19 @@ internal sealed class PayloadTransfer
         }
 
         if (outgoing is IPublishedPayload)
-            _link.Endpoint.CountPayload(_link.Record, range.Length);
+            _link.Endpoint.Upload.CountPayload(_link.Record, range.Length);
         return incoming is null ? default : Validate(incoming, IsIntact());
     }
 
-    /// <summary>
-    /// Sends one payload and receives another, through shared memory if the link has it. Neither side may overwrite its payload until
-    /// <see cref="ConfirmAsync"/> has ended.
-    /// </summary>
-    /// <param name="outgoing">This worker's payload.</param>
-    /// <param name="incoming">The memory for the peer's.</param>
-    /// <param name="sequence">The number under which the peer has published that.</param>
-    /// <exception cref="TransportException">The connection has ended during the transfer.</exception>
     public ValueTask<Failure> SwapAsync(IPublishedPayload outgoing, IPayloadSink incoming, ulong sequence) =>
         _link.Memory is { } memory ? new(Read(memory, outgoing, incoming, sequence)) : MoveAsync(outgoing, incoming, incoming.Range);
 
-    /// <summary>Sends or receives a part of the payload with a number. With shared memory, a receipt says that it has been read.</summary>
-    /// <exception cref="TransportException">The connection has ended during the transfer.</exception>
     public async ValueTask<Failure> CopyAsync(IPublishedPayload? outgoing, IPayloadSink? incoming, ByteRange range, ulong sequence)
     {
         if (_link.Memory is not { } memory)
             return await MoveAsync(outgoing, incoming, range).ConfigureAwait(false);
         Failure failure = Read(memory, outgoing, incoming, sequence);
-        await ConfirmAsync(isGood: failure.Text is null, changesPeer: false).ConfigureAwait(false);
+        await ConfirmAsync(isGood: !failure.Exists).ConfigureAwait(false);
         return failure;
     }
 
@@ -139,16 +114,12 @@ internal sealed class PayloadTransfer
         return Validate(incoming, memory.IsIntact(wanted));
     }
 
-    /// <summary>
-    /// Exchanges receipts. Returns true if the peer could use this worker's payload. If a receipt is lost, one side may
-    /// commit without the other, which no protocol can rule out (the two generals' problem).
-    /// </summary>
-    /// <param name="isGood">Whether this worker can use the received payload.</param>
-    /// <param name="changesPeer">Whether a model depends on the receipts, so that a missing one is reported.</param>
-    /// <exception cref="TransportException">The receipt is missing or damaged, so the peer's outcome is unknown.</exception>
     [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
-    public async ValueTask<bool> ConfirmAsync(bool isGood, bool changesPeer = true)
+    public async ValueTask<bool> ConfirmAsync(bool isGood, TimeSpan? swapTime = null)
     {
+        if (swapTime is { } time)
+            _link.Watchdog.Extend(2 * time);
+
         // Each side repeats the checksum of the received payload, or its complement if the payload is unusable.
         ulong received = ReadUInt64LittleEndian(ReceivedChecksum.Span);
         WriteUInt64LittleEndian(MyReceipt.Span, isGood ? received : ~received);
@@ -157,7 +128,7 @@ internal sealed class PayloadTransfer
         {
             while (!send.IsEmpty || !receive.IsEmpty)
             {
-                Moved moved = _link.Checked(await _link.Duplex.MoveAsync(send, receive).ConfigureAwait(false));
+                Moved moved = Count(await _link.Duplex.MoveAsync(send, receive).ConfigureAwait(false));
                 (send, receive) = (send[moved.Sent..], receive[moved.Received..]);
             }
 
@@ -167,11 +138,24 @@ internal sealed class PayloadTransfer
                     $"{_link.PeerName} sent an acknowledgment that was corrupted in transit"));
             return _outgoing is null || receipt == sent;
         }
-        catch (TransportException e) when (changesPeer && isGood && send.IsEmpty)
+        catch (TransportException e) when (swapTime is not null && isGood && send.IsEmpty)
         {
-            _link.Endpoint.OneSided(_link.Peer, e.Failure.Text);
+            _link.Endpoint.ReportOneSided(_link.Peer, e.Failure.Text);
             throw;
         }
+    }
+
+    /// <summary>Counts the bytes of a send or receive, and returns them.</summary>
+    /// <exception cref="TransportException">Nothing has moved: the connection has ended.</exception>
+    private Moved Count(Moved moved)
+    {
+        if (moved == default)
+            throw _link.Broken(isMidMessage: true);
+        _link.Watchdog.Moved(moved.Sent + moved.Received);
+        _link.Endpoint.Upload.Sent(moved.Sent);
+        if (moved.Received > 0)
+            _link.ReceivedAt = _link.Endpoint.Now;
+        return moved;
     }
 
     private void Begin(IPayload? outgoing, IPayloadSink? incoming, ByteRange range)
@@ -192,7 +176,7 @@ internal sealed class PayloadTransfer
         {
             // Send chunks of the size that is received, so that a chunk is still in the cache when the peer's chunk arrives.
             Memory<byte> chunk = _outgoing!.Slice(_sendAt, Math.Min(_incoming is null ? OneWayChunk : Chunk, _range.End - _sendAt));
-            chunk = _outgoing is IPublishedPayload { IsMutable: true } ? StableCopyOf(chunk) : chunk;
+            chunk = _outgoing is IPublishedPayload { ChangesInPlace: true } ? StableCopyOf(chunk) : chunk;
             _sendAt += chunk.Length;
             _sent.Append(chunk.Span);
             return chunk;

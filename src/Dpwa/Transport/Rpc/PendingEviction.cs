@@ -1,4 +1,5 @@
 using System.Runtime.InteropServices;
+using Dpwa.Execution;
 
 namespace Dpwa.Transport.Rpc;
 
@@ -6,7 +7,7 @@ namespace Dpwa.Transport.Rpc;
 /// Chooses the pending connection to evict, so that a flood evicts its own connections: the oldest one from the most
 /// frequent source, in the most frequent handshake stage.
 /// </summary>
-internal sealed class PendingEviction(RpcEndpoint endpoint)
+internal sealed class PendingEviction(WorkerContext context)
 {
     /// <summary>Up to this number of connections, all sources count the same: a machine may run several workers.</summary>
     private const int FewPerSource = 8;
@@ -57,9 +58,9 @@ internal sealed class PendingEviction(RpcEndpoint endpoint)
 
     private bool IsProtected(Link link)
     {
-        TimeSpan age = endpoint.Now - link.LastUsed;
+        TimeSpan age = context.Now - link.LastUsed;
         return link.Duplex.Stage == HandshakeStage.Waiting
             ? age < FirstMessageGrace
-            : age < HandshakeGrace && endpoint.Peers.NextRandom(AdmitOneIn) != 0;
+            : age < HandshakeGrace && context.Peers.NextRandom(AdmitOneIn) != 0;
     }
 }

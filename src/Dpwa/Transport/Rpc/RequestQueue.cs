@@ -1,7 +1,9 @@
+using Dpwa.Execution;
+
 namespace Dpwa.Transport.Rpc;
 
 /// <summary>Serializes this worker's requests to each peer, because a connection carries one call at a time.</summary>
-internal sealed class RequestQueue(RpcEndpoint endpoint)
+internal sealed class RequestQueue(Dispatcher dispatcher, IHost host)
 {
     private readonly Lock _lock = new();
 
@@ -34,9 +36,9 @@ internal sealed class RequestQueue(RpcEndpoint endpoint)
     }
 
     /// <summary>Continues a caller on another thread, because this one still belongs to the call that has ended.</summary>
-    private void Resume(InlineSignal turn) => endpoint.Host.Run(() =>
+    private void Resume(InlineSignal turn) => host.Run(() =>
     {
-        using (endpoint.Dispatcher.Continue())
+        using (dispatcher.Continue())
             turn.Resume();
         return default;
     });
@@ -44,7 +46,7 @@ internal sealed class RequestQueue(RpcEndpoint endpoint)
     private async ValueTask WaitInQueueAsync(ulong peer)
     {
         var turn = new InlineSignal();
-        endpoint.Dispatcher.BeforeWait();
+        dispatcher.BeforeWait();
         lock (_lock)
         {
             if (_waiting.TryAdd(peer, null))

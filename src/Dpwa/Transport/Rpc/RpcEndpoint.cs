@@ -1,97 +1,58 @@
+using Dpwa.Execution;
 using Dpwa.Monitoring;
-using Dpwa.Transport.Peers;
+using Dpwa.Peers;
 using Dpwa.Transport.Wire;
 
 namespace Dpwa.Transport.Rpc;
 
-/// <summary>One end of the wire protocol: an identity, its peers and the connections to them. It knows nothing about models.</summary>
+/// <summary>A worker, a relay or a tool with its connections: the implementation of the transport. It knows nothing about models.</summary>
 /// <remarks>
-/// <see cref="Dialer"/> opens links, <see cref="Connections"/> keeps them, <see cref="Client"/> sends requests on them, and
-/// <see cref="Owner"/> answers those of peers. <see cref="Upload"/> paces the bytes, and <see cref="Dispatcher"/> keeps that work off the
-/// training thread.
+/// <see cref="Dialer"/> opens links, <see cref="Connections"/> keeps them and sends requests on them, and <see cref="Owner"/> answers those
+/// of peers. <see cref="Upload"/> paces the bytes.
 /// </remarks>
-internal sealed class RpcEndpoint
+internal sealed class RpcEndpoint : WorkerContext, ITransport
 {
-    private readonly long _start;
     private readonly Lock _lock = new();
     private TimeSpan? _toldOfDuplicateName;
-    private long _bytesSent;
-    private volatile bool _isClosing;
     private ulong _lastRequest;
 
     public RpcEndpoint(
         WorkerAddress self, DpwaOptions options, PeerList workers, Random random, ulong incarnation, IHost host, WorkerLog log)
+        : base(self.Name, options, workers, random, incarnation, host.Time, log)
     {
-        (Name, Id, Cluster, Incarnation) = (self.Name, Envelope.IdOf(self.Name), Envelope.IdOf(options.Cluster), incarnation);
-        (Options, Host, Log) = (options, host, log);
-        _start = host.Time.GetTimestamp();
-
-        // A tool has no incarnation, but may have the certificate of a worker.
-        Peers = new(workers, incarnation == 0 ? 0 : Id, random);
-        (Connections, Dialer, Client, Upload) = (new(this), new(this), new(this), new(this));
+        Cluster = NameHash.Of(options.Cluster);
+        Host = host;
+        Connections = new(this);
+        Dialer = new(this, host);
+        Upload = new(this);
     }
 
     /// <summary>The worker that answers requests; null for a tool, which refuses all.</summary>
     public IEndpointOwner? Owner { get; set; }
 
-    public Dispatcher Dispatcher { get; } = new();
-
-    public string Name { get; }
-
-    public ulong Id { get; }
-
     public ulong Cluster { get; }
 
-    public ulong Incarnation { get; }
-
-    public DpwaOptions Options { get; }
-
     public IHost Host { get; }
-
-    /// <summary>The log. Write to it without a lock, because the user's logger may be slow.</summary>
-    public WorkerLog Log { get; }
-
-    public PeerTable Peers { get; }
 
     public Connections Connections { get; }
 
     public Dialer Dialer { get; }
 
-    public RpcClient Client { get; }
-
     public Upload Upload { get; }
-
-    /// <summary>The time since the start of the worker.</summary>
-    public TimeSpan Now => Host.Time.GetElapsedTime(_start);
-
-    /// <summary>The size of the largest payload in bytes; 0 until it is known.</summary>
-    public long PayloadBytes { get; set; }
 
     /// <summary>The memory of the snapshots if peers on this host may read it; otherwise, null.</summary>
     public ISharedMemory? Memory { get; set; }
 
-    /// <summary>The maximum duration of an exchange with all peers that are tried. It depends on <see cref="PayloadBytes"/>.</summary>
-    public TimeSpan Deadline => Options.DeadlineFor(PayloadBytes);
+    public IEnumerable<ulong> ConnectedPeers => Connections.All().Where(link => !link.HasEnded).Select(link => link.Peer);
 
-    /// <summary>
-    /// Whether this worker opens connections in the background before it needs them, because an attempt has timed out, or peers may be
-    /// behind NAT.
-    /// </summary>
-    public bool ConnectsAhead { get; set; }
+    public IConnectionPool Pool => Connections;
 
-    /// <summary>Whether this worker prefers a peer's incoming connection to a connection attempt that may time out.</summary>
-    public bool AvoidsConnecting => IsEnding || ConnectsAhead;
+    public bool IsConnected(ulong peer) => Connections.IsConnected(peer);
 
-    /// <summary>Whether this worker has taken its last step, so that it has no exchanges of its own that could collide.</summary>
-    public bool IsEnding { get; set; }
+    public ValueTask<ResponseLease> AskAsync<T>(PeerRecord peer, T request)
+        where T : IMessage => Connections.AskAsync(peer, request);
 
-    public bool IsClosing { get => _isClosing; set => _isClosing = value; }
-
-    /// <summary>The bytes of published payloads that this worker has sent.</summary>
-    public long PayloadBytesSent => Interlocked.Read(ref _bytesSent);
-
-    /// <summary>Returns a number that differs between workers, their starts and the counts, and is repeatable in a simulation.</summary>
-    public uint Nonce(ulong count) => (uint)((Incarnation + Id + count) * 0x9E3779B97F4A7C15 >> 32);
+    public ValueTask<Failure> ShareMemoryAsync(PeerRecord peer) => MemorySharing.AgreeAsync(this, peer);
 
     /// <summary>Creates the envelope for a message of this worker, with a new request number.</summary>
     /// <param name="type">The type.</param>
@@ -115,19 +76,6 @@ internal sealed class RpcEndpoint
         return encoded.Bytes.ToArray();
     }
 
-    /// <summary>Starts work in the background, and returns at its first wait. An exception of it is logged.</summary>
-    public void RunInBackground(Func<Task> work) => Dispatcher.Run((this, work), static state => _ = state.Item1.GuardAsync(state.work));
-
-    /// <summary>Records that a payload has been sent to a peer.</summary>
-    public void CountPayload(PeerRecord? peer, long bytes)
-    {
-        Interlocked.Add(ref _bytesSent, bytes);
-        peer?.Sent(bytes);
-    }
-
-    /// <summary>Waits for a time.</summary>
-    public ValueTask PauseAsync(TimeSpan time) => new Alarm(this).WaitAsync(time);
-
     /// <summary>Returns the refusal for a message of another cluster or for another receiver, which must change nothing; or null.</summary>
     public RefusalReason? Misdirected(in Envelope message) =>
         message.Cluster != Cluster ? RefusalReason.OtherCluster
@@ -140,7 +88,7 @@ internal sealed class RpcEndpoint
     /// </summary>
     public void MessageReceived(Link link)
     {
-        ref readonly Envelope message = ref link.Theirs;
+        Envelope message = link.Message.Envelope;
 
         // Tools may have the certificate of a worker, but no incarnation.
         PeerRecord? peer = link.Record = message.Incarnation == 0 ? null : Peers.Record(message.Sender);
@@ -165,33 +113,14 @@ internal sealed class RpcEndpoint
     {
         string[] peers = Peers.DuplicateNames(Now);
         lock (_lock)
-            return Now < _toldOfDuplicateName + PeerHealth.DuplicateNameMemory ? [.. peers, Name] : peers;
+            return Now < _toldOfDuplicateName + PeerBackOff.DuplicateNameMemory ? [.. peers, Name] : peers;
     }
-
-    /// <summary>Counts and logs that perhaps only the peer has applied an exchange.</summary>
-    public void OneSided(ulong peer, string why)
-    {
-        DpwaMeter.OneSidedSwap(Name);
-        Log.OneSidedSwap(NameOf(peer), why);
-    }
-
-    /// <summary>Logs an unexpected exception, and returns it as a failure.</summary>
-    public Failure Unexpected(Exception error)
-    {
-        Log.InternalError(error);
-        return new(FailureKind.Closed, $"an internal error ended the exchange: {error.Message}");
-    }
-
-    /// <summary>Returns a peer's name and address, for messages.</summary>
-    public string Describe(ulong peer) => Peers.Find(peer)?.ToString() ?? "a removed peer";
-
-    public string NameOf(ulong worker) => worker == Id ? Name : Peers.Find(worker)?.Name ?? "a removed peer";
 
     /// <summary>Adds a worker, or changes the address of a known one.</summary>
     public void AddPeer(WorkerAddress address)
     {
         if (Peers.Add(address))
-            Connections.Drop(Envelope.IdOf(address.Name));
+            Connections.Drop(NameHash.Of(address.Name));
     }
 
     /// <summary>Removes a worker. Returns true if it was known.</summary>
@@ -200,7 +129,7 @@ internal sealed class RpcEndpoint
         if (!Peers.Remove(name))
             return false;
 
-        Connections.Drop(Envelope.IdOf(name));
+        Connections.Drop(NameHash.Of(name));
         return true;
     }
 
@@ -212,17 +141,5 @@ internal sealed class RpcEndpoint
     {
         IsClosing = true;
         return Connections.TryClose(record);
-    }
-
-    private async Task GuardAsync(Func<Task> work)
-    {
-        try
-        {
-            await work().ConfigureAwait(false);
-        }
-        catch (Exception e)
-        {
-            Unexpected(e);
-        }
     }
 }

@@ -1,6 +1,11 @@
+using Dpwa.Execution;
+
 namespace Dpwa.Transport.Rpc;
 
-/// <summary>Aborts a connection if the peer does not respond, sends too slowly, or exceeds the deadline of a call.</summary>
+/// <summary>
+/// The only judge of whether a connection is alive. It aborts one whose peer does not answer a request or a heartbeat, sends too slowly, or
+/// exceeds the deadline of a call. That says nothing about the peer, which may be reachable on another.
+/// </summary>
 internal sealed class Watchdog : IDisposable
 {
     /// <summary>
@@ -9,7 +14,7 @@ internal sealed class Watchdog : IDisposable
     private const int MinBytes = 4 * 1024;
 
     private readonly IDuplex _duplex;
-    private readonly RpcEndpoint _endpoint;
+    private readonly WorkerContext _context;
     private readonly ITimer _timer;
     private TimeSpan _timeout;
     private TimeSpan _deadline = TimeSpan.MaxValue;
@@ -17,25 +22,27 @@ internal sealed class Watchdog : IDisposable
     private int _moved;
 
     /// <summary>Starts the timeout for the first message.</summary>
-    public Watchdog(IDuplex duplex, RpcEndpoint endpoint, bool isAsking)
+    public Watchdog(IDuplex duplex, WorkerContext context, bool isAsking)
     {
-        (_duplex, _endpoint) = (duplex, endpoint);
+        (_duplex, _context) = (duplex, context);
         _timeout = TimeoutOf(isAsking);
-        _timer = endpoint.Host.Time.CreateTimer(static self => ((Watchdog)self!).Expire(), this, _timeout, Timeout.InfiniteTimeSpan);
+        _timer = context.Time.CreateTimer(static self => ((Watchdog)self!).Expire(), this, _timeout, Timeout.InfiniteTimeSpan);
     }
+
+    public bool IsRunning { get; private set; } = true;
 
     public bool HasExpired { get; private set; }
 
     /// <summary>The limit that has expired. The clock cannot tell which it was, because a timer may fire a little early.</summary>
     public string ExpiredLimit => _isDeadlineNext
-        ? $"{_endpoint.Deadline.TotalSeconds:0.###} s, the exchange deadline ('exchange_deadline_ms')"
+        ? $"{_context.Deadline.TotalSeconds:0.###} s, the exchange deadline ('exchange_deadline_ms')"
         : $"{_timeout.TotalSeconds:0.###} s";
 
     /// <summary>Starts the deadline of a call, so that a peer that trickles data cannot hold this worker for hours.</summary>
     public void BeginCall(bool isAsking)
     {
         TimeSpan timeout = TimeoutOf(isAsking);
-        _deadline = _endpoint.Now + _endpoint.Deadline + timeout - _endpoint.Options.Timeout;
+        _deadline = _context.Now + _context.Deadline + timeout - _context.Options.Timeout;
         Start(timeout);
     }
 
@@ -52,8 +59,9 @@ internal sealed class Watchdog : IDisposable
         // Bytes that were on their way must not change which limit is reported.
         if (HasExpired)
             return;
-        TimeSpan left = _deadline - _endpoint.Now;
+        TimeSpan left = _deadline - _context.Now;
         (_timeout, _moved, _isDeadlineNext) = (timeout, 0, left < timeout);
+        IsRunning = true;
         _timer.Change(TimeSpan.FromTicks(Math.Clamp(left.Ticks, 0, timeout.Ticks)), Timeout.InfiniteTimeSpan);
     }
 
@@ -62,7 +70,11 @@ internal sealed class Watchdog : IDisposable
     /// <summary>Extends the timeout, because the peer may still be receiving data that is queued in network buffers.</summary>
     public void Extend(TimeSpan time) => Start(_timeout + time);
 
-    public void Stop() => _timer.Change(Timeout.InfiniteTimeSpan, Timeout.InfiniteTimeSpan);
+    public void Stop()
+    {
+        IsRunning = false;
+        _timer.Change(Timeout.InfiniteTimeSpan, Timeout.InfiniteTimeSpan);
+    }
 
     public void Moved(int bytes)
     {
@@ -74,7 +86,7 @@ internal sealed class Watchdog : IDisposable
     public void Dispose() => _timer.Dispose();
 
     /// <summary>The caller times out first, so that it reports a timeout and not a closed connection.</summary>
-    private TimeSpan TimeoutOf(bool isAsking) => _endpoint.Options.Timeout * (isAsking ? 1 : 2);
+    private TimeSpan TimeoutOf(bool isAsking) => _context.Options.Timeout * (isAsking ? 1 : 2);
 
     private void Expire()
     {

@@ -1,4 +1,5 @@
 using Dpwa.Configuration;
+using Dpwa.Peers;
 using Dpwa.Transport.Wire;
 
 namespace Dpwa.Transport.Security;
@@ -75,7 +76,7 @@ internal static class IdentityFailures
             Type = MessageType.Refusal,
             Reason = RefusalReason.NotAuthenticated,
             Fault = fault,
-            Sender = self is null ? 0 : Envelope.IdOf(self),
+            Sender = self is null ? 0 : NameHash.Of(self),
         }.Write(message);
         return message;
     }

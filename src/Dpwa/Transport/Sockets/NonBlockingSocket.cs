@@ -1,6 +1,7 @@
 using System.Buffers.Binary;
 using System.Net;
 using System.Net.Sockets;
+using Dpwa.Execution;
 using Dpwa.Transport.Rpc;
 
 namespace Dpwa.Transport.Sockets;

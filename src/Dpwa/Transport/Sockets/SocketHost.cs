@@ -44,10 +44,10 @@ internal sealed class SocketHost(DpwaOptions options, WorkerIdentity? identity) 
 
     public ValueTask<IDuplex> ConnectAsync(WorkerAddress peer) => ConnectAsync(peer, options.Timeout);
 
-    public ValueTask<IDuplex> ConnectAsync(WorkerAddress peer, TimeSpan patience)
+    public ValueTask<IDuplex> ConnectAsync(WorkerAddress peer, TimeSpan timeout)
     {
         using var late = new CancellationTokenSource(options.Timeout, Time);
-        using CancellationTokenSource silent = patience < options.Timeout ? new(patience, Time) : new();
+        using CancellationTokenSource silent = timeout < options.Timeout ? new(timeout, Time) : new();
         using CancellationTokenRegistration giveUp = _closing.Token.Register(late.Cancel), giveUpToo = late.Token.Register(silent.Cancel);
         (Proxy? proxy, IDuplex? duplex) = (Proxy.For(peer, Environment.GetEnvironmentVariable), null);
         try
@@ -59,7 +59,7 @@ internal sealed class SocketHost(DpwaOptions options, WorkerIdentity? identity) 
         }
         catch (TransportException e) when ((duplex is null ? silent : late).IsCancellationRequested)
         {
-            string time = $"within {(duplex is null ? patience : options.Timeout).TotalSeconds:0.###} s";
+            string time = $"within {(duplex is null ? timeout : options.Timeout).TotalSeconds:0.###} s";
             throw new TransportException(
                 duplex is null
                     ? new(FailureKind.ConnectTimedOut, proxy is null ? $"{peer} did not accept a connection {time}" : e.Failure.Text)

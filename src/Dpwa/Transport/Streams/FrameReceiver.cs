@@ -1,6 +1,8 @@
 using System.Buffers;
 using System.Runtime.CompilerServices;
+using Dpwa.Execution;
 using Dpwa.Transport.Rpc;
+using Dpwa.Transport.Wire;
 
 namespace Dpwa.Transport.Streams;
 
@@ -8,15 +10,15 @@ namespace Dpwa.Transport.Streams;
 internal delegate TimeSpan FrameHandler(FrameKind kind, ReadOnlySpan<byte> content);
 
 /// <summary>The receiving end of a stream. It confirms each frame once that has been processed.</summary>
-internal sealed class FrameReceiver(RpcEndpoint endpoint, IDuplex duplex, FrameHandler handle)
+internal sealed class FrameReceiver(WorkerContext context, Upload upload, IDuplex duplex, FrameHandler handle)
 {
     private readonly byte[] _header = new byte[Frame.HeaderSize];
-    private TimeSpan _answeredAt = endpoint.Now;
+    private TimeSpan _answeredAt = context.Now;
 
     /// <summary>Receives until the stream ends or falls silent. Returns false if it has ended with a corrupted frame.</summary>
     public async Task<bool> RunAsync()
     {
-        using var watchdog = new Watchdog(duplex, endpoint, isAsking: false);
+        using var watchdog = new Watchdog(duplex, context, isAsking: false);
         while (await TryFillAsync(_header, watchdog).ConfigureAwait(false))
         {
             if (!Frame.TryReadHeader(_header, out FrameKind kind, out int length))
@@ -38,7 +40,7 @@ internal sealed class FrameReceiver(RpcEndpoint endpoint, IDuplex duplex, FrameH
             }
 
             if (delay > TimeSpan.Zero)
-                await endpoint.PauseAsync(delay).ConfigureAwait(false);
+                await context.PauseAsync(delay).ConfigureAwait(false);
             Answer(Frame.Receipt);
         }
 
@@ -58,7 +60,7 @@ internal sealed class FrameReceiver(RpcEndpoint endpoint, IDuplex duplex, FrameH
             memory = memory[count..];
 
             // The sender cannot see its bytes leave the network's buffers, and would take a long frame for a stall.
-            if (!memory.IsEmpty && endpoint.Now > _answeredAt + endpoint.Options.Timeout / 2)
+            if (!memory.IsEmpty && context.Now > _answeredAt + context.Options.Timeout / 2)
                 Answer(Frame.Progress);
         }
 
@@ -67,8 +69,8 @@ internal sealed class FrameReceiver(RpcEndpoint endpoint, IDuplex duplex, FrameH
 
     private void Answer(byte signal)
     {
-        _answeredAt = endpoint.Now;
-        endpoint.Upload.Sent(1);
+        _answeredAt = context.Now;
+        upload.Sent(1);
         duplex.Post([signal]);
     }
 }

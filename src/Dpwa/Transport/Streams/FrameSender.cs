@@ -1,19 +1,21 @@
 using System.Runtime.CompilerServices;
-using Dpwa.Transport.Peers;
+using Dpwa.Execution;
+using Dpwa.Peers;
 using Dpwa.Transport.Rpc;
+using Dpwa.Transport.Wire;
 
 namespace Dpwa.Transport.Streams;
 
 /// <summary>The sending end of a stream. It sends the batches of an <see cref="Outbox"/>, and waits for their receipts.</summary>
-internal sealed class FrameSender(RpcEndpoint endpoint, IDuplex duplex, PeerRecord peer, Outbox outbox)
+internal sealed class FrameSender(WorkerContext context, Upload upload, IDuplex duplex, PeerRecord peer, Outbox outbox)
 {
-    private readonly Alarm _alarm = new(endpoint);
+    private readonly Alarm _alarm = new(context);
     private readonly List<Frame> _batch = [];
     private readonly byte[] _receipts = new byte[64];
     private volatile bool _isRetired;
 
     /// <summary>The time at which the stream was opened.</summary>
-    public TimeSpan Since { get; } = endpoint.Now;
+    public TimeSpan Since { get; } = context.Now;
 
     /// <summary>Says that the outbox has a new frame.</summary>
     public void Wake() => _alarm.Ring();
@@ -28,26 +30,26 @@ internal sealed class FrameSender(RpcEndpoint endpoint, IDuplex duplex, PeerReco
     /// <summary>Sends until the stream is retired, breaks or stalls.</summary>
     public async Task RunAsync()
     {
-        using var watchdog = new Watchdog(duplex, endpoint, isAsking: false);
-        for (TimeSpan keepAliveAt = endpoint.Now + endpoint.Options.Timeout; !_isRetired;)
+        using var watchdog = new Watchdog(duplex, context, isAsking: false);
+        for (TimeSpan keepAliveAt = context.Now + context.Options.Timeout; !_isRetired;)
         {
-            outbox.Take(_batch, endpoint.Now);
-            if (_batch.Count == 0 && endpoint.Now < keepAliveAt)
+            outbox.Take(_batch, context.Now);
+            if (_batch.Count == 0 && context.Now < keepAliveAt)
             {
                 watchdog.Stop();
-                await _alarm.WaitAsync(keepAliveAt - endpoint.Now).ConfigureAwait(false);
+                await _alarm.WaitAsync(keepAliveAt - context.Now).ConfigureAwait(false);
                 continue;
             }
 
             if (_batch.Count == 0)
-                _batch.Add(Frame.Of(FrameKind.KeepAlive, [], [], endpoint.Now));
+                _batch.Add(Frame.Of(FrameKind.KeepAlive, [], [], context.Now));
             bool isDelivered = await TrySendBatchAsync(watchdog).ConfigureAwait(false);
             _batch.ForEach(static frame => frame.Dispose());
             _batch.Clear();
             if (!isDelivered)
                 return;
-            outbox.Delivered(endpoint.Now);
-            keepAliveAt = endpoint.Now + endpoint.Options.Timeout;
+            outbox.Delivered(context.Now);
+            keepAliveAt = context.Now + context.Options.Timeout;
         }
     }
 
@@ -60,12 +62,12 @@ internal sealed class FrameSender(RpcEndpoint endpoint, IDuplex duplex, PeerReco
             if (rest.IsEmpty && started < _batch.Count)
                 rest = _batch[started].Buffer.AsMemory(0, _batch[started++].Length);
             watchdog.Restart();
-            ReadOnlyMemory<byte> allowed = await endpoint.Upload.AllowAsync(rest).ConfigureAwait(false);
+            ReadOnlyMemory<byte> allowed = await upload.AllowAsync(rest).ConfigureAwait(false);
             Moved moved = await duplex.MoveAsync(allowed, _receipts).ConfigureAwait(false);
             if (moved == default)
                 return false;
-            endpoint.Upload.Sent(moved.Sent);
-            endpoint.CountPayload(peer, moved.Sent);
+            upload.Sent(moved.Sent);
+            upload.CountPayload(peer, moved.Sent);
             rest = rest[moved.Sent..];
             confirmed += _receipts.AsSpan(0, moved.Received).Count(Frame.Receipt);
         }

@@ -1,45 +1,46 @@
 using System.Runtime.InteropServices;
-using Dpwa.Transport.Peers;
+using Dpwa.Execution;
+using Dpwa.Peers;
 using Dpwa.Transport.Rpc;
+using Dpwa.Transport.Wire;
 
 namespace Dpwa.Transport.Streams;
 
 /// <summary>The peers that this worker has streams to or from. It queues packets for them, and routes and paces the broadcasts.</summary>
-internal sealed class Neighbors(RpcEndpoint endpoint)
+internal sealed class Neighbors(WorkerContext context, Upload upload) : INeighbors
 {
     /// <summary>The number of intervals between two packets for which a frame may wait, and the least time.</summary>
     private const int MaxWaitingIntervals = 8;
 
-    private static readonly TimeSpan MinPatience = TimeSpan.FromMilliseconds(250);
+    private static readonly TimeSpan MinQueueTimeout = TimeSpan.FromMilliseconds(250);
 
     private readonly Lock _lock = new();
 
     /// <summary>Sorted, so that every choice among them is repeatable.</summary>
     private readonly SortedList<ulong, Neighbor> _all = [];
 
-    private TimeSpan _patience = endpoint.Options.Timeout;
-    private ushort _sequence = (ushort)endpoint.Nonce(count: 0);
+    private TimeSpan _queueTimeout = context.Options.Timeout;
+    private ushort _sequence = (ushort)context.Nonce(count: 0);
     private volatile int _sources;
 
-    /// <summary>The number of workers whose broadcasts reach this one, directly or through a neighbor.</summary>
     public int Sources => _sources;
 
-    /// <summary>Returns the bytes per second that all streams together carry, if each is as fast as the median one.</summary>
     public double UsualRate()
     {
         lock (_lock)
         {
-            double[] rates = [.. _all.Values.Where(one => one.Sender is not null).Select(one => one.Outbox.BytesPerSecond(endpoint.Now))];
+            double[] rates = [.. _all.Values.Where(one => one.Sender is not null).Select(one => one.Outbox.BytesPerSecond(context.Now))];
             return rates.Length * SendingRate.BudgetForAll(rates);
         }
     }
 
-    /// <summary>Returns true if the packets that were queued until a time are under way, and not overdue; otherwise, false.</summary>
     public bool IsSending(TimeSpan queuedAt)
     {
         lock (_lock)
-            return endpoint.Now < queuedAt + _patience / 2 && !_all.Values.All(neighbor => neighbor.Outbox.IsEmpty);
+            return context.Now < queuedAt + _queueTimeout / 2 && !_all.Values.All(neighbor => neighbor.Outbox.IsEmpty);
     }
+
+    public bool SendsTo(ulong peer) => StateOf(peer).SendsSince is not null;
 
     /// <summary>Returns since when there is a stream to a peer, or null, and whether there is one from it.</summary>
     public (TimeSpan? SendsSince, bool Receives) StateOf(ulong peer)
@@ -55,7 +56,7 @@ internal sealed class Neighbors(RpcEndpoint endpoint)
         {
             Neighbor neighbor = Get(peer.Id);
             neighbor.Sender?.Retire();
-            (neighbor.Sender, neighbor.Told) = (new(endpoint, duplex, peer, neighbor.Outbox), null);
+            (neighbor.Sender, neighbor.Told) = (new(context, upload, duplex, peer, neighbor.Outbox), null);
 
             // The receipt of this first frame gives the round-trip time.
             Tell(neighbor, Routes.None);
@@ -109,14 +110,13 @@ internal sealed class Neighbors(RpcEndpoint endpoint)
         lock (_lock)
         {
             ulong[] heard = [.. _all.Where(peer => peer.Value.Receivers > 0).Select(peer => peer.Key).Take(GossipMethods.MaxOneWayWorkers)];
-            HashSet<ulong> routed = [.. heard, endpoint.Id];
+            HashSet<ulong> routed = [.. heard, context.Id];
             foreach (Neighbor neighbor in _all.Values.Where(neighbor => neighbor.Sender is not null))
-                Tell(neighbor, new(heard, [.. neighbor.Routes.Heard.Where(id => endpoint.Peers.Find(id) is not null && routed.Add(id))]));
+                Tell(neighbor, new(heard, [.. neighbor.Routes.Heard.Where(id => context.Peers.Find(id) is not null && routed.Add(id))]));
             _sources = routed.Count - 1;
         }
     }
 
-    /// <summary>Queues a packet for all neighbors.</summary>
     public void Broadcast(ReadOnlySpan<byte> packet)
     {
         lock (_lock)
@@ -127,7 +127,6 @@ internal sealed class Neighbors(RpcEndpoint endpoint)
         }
     }
 
-    /// <summary>Queues a packet for one neighbor.</summary>
     public void Send(ulong peer, ReadOnlySpan<byte> packet)
     {
         lock (_lock)
@@ -149,28 +148,26 @@ internal sealed class Neighbors(RpcEndpoint endpoint)
                 if (neighbor.Sender is null || !neighbor.Routes.Wanted.Contains(origin))
                     continue;
                 Queue(neighbor, FrameKind.Forwarded, MemoryMarshal.AsBytes(new ReadOnlySpan<ulong>(in origin)), broadcast);
-                backlogs[count++] = neighbor.Outbox.Backlog(endpoint.Now);
+                backlogs[count++] = neighbor.Outbox.Backlog(context.Now);
             }
 
             backlogs[..count].Sort();
-            return TimeSpan.FromSeconds(count == 0 ? 0 : Math.Min(backlogs[(count - 1) / 2], endpoint.Options.Timeout.TotalSeconds));
+            return TimeSpan.FromSeconds(count == 0 ? 0 : Math.Min(backlogs[(count - 1) / 2], context.Options.Timeout.TotalSeconds));
         }
     }
 
-    /// <summary>Returns the size of the next packet in bytes; see <see cref="SendingRate"/>.</summary>
-    /// <param name="interval">The expected time until the packet after that.</param>
     public double Budget(TimeSpan interval)
     {
         lock (_lock)
         {
-            _patience = MaxWaitingIntervals * interval > MinPatience ? MaxWaitingIntervals * interval : MinPatience;
+            _queueTimeout = MaxWaitingIntervals * interval > MinQueueTimeout ? MaxWaitingIntervals * interval : MinQueueTimeout;
             Span<double> budgets = stackalloc double[_all.Count];
             int count = 0;
             for (int i = 0; i < _all.Count; i++)
             {
                 // This worker's packets share a stream with those that it forwards.
                 if (_all.GetValueAtIndex(i) is { Sender: not null } neighbor)
-                    budgets[count++] = neighbor.Outbox.Budget(endpoint.Now, interval) / (1 + neighbor.Routes.Wanted.Length);
+                    budgets[count++] = neighbor.Outbox.Budget(context.Now, interval) / (1 + neighbor.Routes.Wanted.Length);
             }
 
             return SendingRate.BudgetForAll(budgets[..count]);
@@ -183,7 +180,7 @@ internal sealed class Neighbors(RpcEndpoint endpoint)
     {
         if (neighbor.Sender is null)
             return;
-        neighbor.Outbox.Add(Frame.Of(kind, head, body, endpoint.Now), _patience);
+        neighbor.Outbox.Add(Frame.Of(kind, head, body, context.Now), _queueTimeout);
         neighbor.Sender.Wake();
     }
 
@@ -192,7 +189,7 @@ internal sealed class Neighbors(RpcEndpoint endpoint)
         if (routes.IsSameAs(neighbor.Told))
             return;
         neighbor.Told = routes;
-        neighbor.Outbox.SetRoutes(Frame.Of(FrameKind.Routes, routes.Encode(), [], endpoint.Now));
+        neighbor.Outbox.SetRoutes(Frame.Of(FrameKind.Routes, routes.Encode(), [], context.Now));
         neighbor.Sender!.Wake();
     }
 

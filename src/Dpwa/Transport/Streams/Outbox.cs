@@ -1,3 +1,5 @@
+using Dpwa.Transport.Wire;
+
 namespace Dpwa.Transport.Streams;
 
 /// <summary>The frames that wait for one peer.</summary>
@@ -12,7 +14,7 @@ internal sealed class Outbox
     private readonly SendingRate _rate = new();
     private Frame? _routes;
     private long _queuedBytes;
-    private TimeSpan _patience = TimeSpan.MaxValue;
+    private TimeSpan _queueTimeout = TimeSpan.MaxValue;
 
     /// <summary>Whether the peer has confirmed all frames.</summary>
     public bool IsEmpty
@@ -31,15 +33,15 @@ internal sealed class Outbox
             return _rate.BytesPerSecond(now);
     }
 
-    /// <summary>Queues a frame, and drops those that have waited for longer than <paramref name="patience"/>.</summary>
-    public void Add(Frame frame, TimeSpan patience)
+    /// <summary>Queues a frame, and drops those that have waited for longer than <paramref name="queueTimeout"/>.</summary>
+    public void Add(Frame frame, TimeSpan queueTimeout)
     {
         lock (_lock)
         {
-            while (_frames.TryPeek(out Frame oldest) && frame.QueuedAt - oldest.QueuedAt > patience)
+            while (_frames.TryPeek(out Frame oldest) && frame.QueuedAt - oldest.QueuedAt > queueTimeout)
                 Dequeue().Dispose();
             _frames.Enqueue(frame);
-            (_queuedBytes, _patience) = (_queuedBytes + frame.Length, patience);
+            (_queuedBytes, _queueTimeout) = (_queuedBytes + frame.Length, queueTimeout);
         }
     }
 
@@ -59,7 +61,7 @@ internal sealed class Outbox
         lock (_lock)
         {
             _rate.Abandon();
-            double maxBytes = Math.Max(1, _rate.BytesPerSecond(now) * _patience.TotalSeconds / 2);
+            double maxBytes = Math.Max(1, _rate.BytesPerSecond(now) * _queueTimeout.TotalSeconds / 2);
             long bytes = _routes?.Length ?? 0;
             if (_routes is { } routes)
                 batch.Add(routes);

@@ -1,6 +1,7 @@
 using System.IO.Hashing;
 using System.Runtime.InteropServices;
 using System.Text;
+using Dpwa.Peers;
 using static System.Buffers.Binary.BinaryPrimitives;
 
 namespace Dpwa.Transport.Wire;
@@ -46,7 +47,7 @@ internal readonly record struct Envelope
     /// <summary>The size of the content. Unlike a body, it is sent without the receiver's consent, so it costs no round trip.</summary>
     public ushort ContentLength { get; init; }
 
-    /// <summary>The <see cref="IdOf">ID</see> of the cluster's name; the next two are those of workers.</summary>
+    /// <summary>The <see cref="NameHash.Of">ID</see> of the cluster's name; the next two are those of workers.</summary>
     public ulong Cluster { get; init; }
 
     public ulong Sender { get; init; }
@@ -65,14 +66,6 @@ internal readonly record struct Envelope
 
     /// <summary>The number of bytes between the envelope and the body: the content and its checksum.</summary>
     public int ContentWithChecksum => ContentLength == 0 ? 0 : ContentLength + ChecksumSize;
-
-    /// <summary>Returns the ID of a name: the XXH3-64 hash of its UTF-8 bytes, or 1 if that is 0.</summary>
-    public static ulong IdOf(string name)
-    {
-        Span<byte> utf8 = stackalloc byte[256];
-        ReadOnlySpan<byte> bytes = Encoding.UTF8.TryGetBytes(name, utf8, out int length) ? utf8[..length] : Encoding.UTF8.GetBytes(name);
-        return XxHash3.HashToUInt64(bytes) is var id and not 0 ? id : 1;
-    }
 
     /// <summary>Writes the envelope, <see cref="Size"/> bytes.</summary>
     public void Write(Span<byte> destination)

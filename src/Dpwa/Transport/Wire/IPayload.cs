@@ -16,7 +16,7 @@ internal interface IPublishedPayload : IPayload
     ulong Sequence { get; }
 
     /// <summary>Whether the bytes may change while they are sent.</summary>
-    bool IsMutable { get; }
+    bool ChangesInPlace { get; }
 }
 
 /// <summary>The memory for a payload that is being received. It can process the bytes while they are in the CPU cache.</summary>

@@ -3,6 +3,7 @@ using Dpwa.Fuzz.Targets.Run;
 using Dpwa.Methods;
 using Dpwa.Methods.OneWay;
 using Dpwa.Methods.Sparse;
+using Dpwa.Peers;
 using Dpwa.Run.Progress;
 using Dpwa.Run.Replicas;
 using Dpwa.Simulation.Machines;
@@ -22,7 +23,7 @@ internal sealed class StreamTarget : FuzzTarget
 {
     private const byte UsesSparse = 0, UsesGoSgd = 1;
 
-    private static readonly ulong Third = Envelope.IdOf("w3");
+    private static readonly ulong Third = NameHash.Of("w3");
 
     /// <summary>Each tensor is one block.</summary>
     private static readonly ParameterLayout Layout = new(
@@ -111,7 +112,7 @@ internal sealed class StreamTarget : FuzzTarget
     private static void Attack(VirtualCluster cluster, WorkerAddress victim, ReadOnlyMemory<byte> frames)
     {
         byte[] opening =
-            cluster[1].Worker.Endpoint.Encode(new StreamRequest(nameof(Observed), Subscribes: false), Envelope.IdOf(victim.Name));
+            cluster[1].Worker.Endpoint.Encode(new StreamRequest(nameof(Observed), Subscribes: false), NameHash.Of(victim.Name));
 
         // Only the machines of the other workers are needed.
         cluster[1].Worker.Close();

@@ -1,6 +1,7 @@
 using System.Runtime.InteropServices;
 using Dpwa.Cluster.Rendezvous;
 using Dpwa.Fuzz.Targets.Frames;
+using Dpwa.Peers;
 using Dpwa.Transport.Rpc;
 using Dpwa.Transport.Wire;
 
@@ -28,7 +29,7 @@ internal sealed class HostilePeer(SessionSettings settings, ReadOnlyMemory<byte>
         using IDuplex connection = duplex;
         var said = new List<byte>();
         byte[] received = new byte[1024];
-        ReadOnlyMemory<byte> say = begins ? Next(new() { Sender = Envelope.IdOf(Session.Name) }) : default;
+        ReadOnlyMemory<byte> say = begins ? Next(new() { Sender = NameHash.Of(Session.Name) }) : default;
         const int trailer = Envelope.ChecksumSize;
         int model = (int)FrameBytes.Layout.PayloadLength + trailer;
         for (int before = _questions; !settings.Closes || HasMore || !say.IsEmpty || (!begins && _questions == before);)
@@ -87,9 +88,9 @@ internal sealed class HostilePeer(SessionSettings settings, ReadOnlyMemory<byte>
             header with
             {
                 Request = heard.Request,
-                Sender = Envelope.IdOf(Session.Peer),
+                Sender = NameHash.Of(Session.Peer),
                 Receiver = heard.Sender,
-                Cluster = Envelope.IdOf(""),
+                Cluster = NameHash.Of(""),
             }
         ).Write(next);
         return next;

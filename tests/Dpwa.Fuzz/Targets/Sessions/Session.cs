@@ -84,7 +84,7 @@ internal sealed class Session
         Require(_worker.Host.Connections == 0, "a connection is still open");
 
         // A one-way method holds the lease of its anchor until it is disposed.
-        if (worker.Model!.Parts.Replica.Newest is { IsMutable: true })
+        if (worker.Model!.Parts.Replica.Newest is { IsAnchor: true })
             worker.Model.Method.Dispose();
         Require(worker.Model.Parts.Replica.Newest is not { IsLeased: true }, "a snapshot is still leased");
         Require(double.IsFinite(worker.Clock.Version.Clock) && worker.Clock.Version.Clock >= 0, "the clock is not a finite number ≥ 0");

@@ -19,7 +19,7 @@ internal sealed class DecisionJudge(Evidence evidence)
         // At the start, the initial weights of the first worker win, although its peers may have taken a few more steps.
         bool isStart = evidence.Plan.Options.Bootstrap == BootstrapSource.First
             && own.Version.InitialWeights.DifferFrom(theirs.Version.InitialWeights) && Math.Abs(own.Version.Clock - theirs.Clock) < 15;
-        if (plan.Action == ExchangeAction.Donate && !isStart)
+        if (plan.Action == ExchangeAction.KeepOwn && !isStart)
             Assert.True(own.Ledger.Work > theirs.Work, "a worker wants to replace a model that has more work");
         if (plan.Action != ExchangeAction.Adopt)
             return;

@@ -18,7 +18,7 @@ internal sealed class ExchangeJudge(Evidence evidence)
     {
         if (plan.Action == ExchangeAction.Merge)
             return;
-        Assert.Equal(plan.Action != ExchangeAction.Donate, next is not null);
+        Assert.Equal(plan.Action != ExchangeAction.KeepOwn, next is not null);
         double[] before = evidence.Of(node, node.Worker.Model!.Parts.Replica.Newest!), after = next is null ? before : _values.Of(next);
         var side = new Side(node.Host.Index, plan.Action == ExchangeAction.Average, evidence.Of(node, own), before, after);
         if (plan.Action == ExchangeAction.Adopt)

@@ -1,4 +1,4 @@
-namespace Dpwa.Transport.Rpc;
+namespace Dpwa.Execution;
 
 /// <summary>
 /// Keeps asynchronous work off the thread that started it. That thread is <i>dispatching</i> until its call stack has

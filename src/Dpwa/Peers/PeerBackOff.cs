@@ -1,11 +1,14 @@
-namespace Dpwa.Transport.Peers;
+namespace Dpwa.Peers;
 
 /// <summary>
-/// The failures of a peer. Its flow-control score is from 10 to 1000: +10 for a success, −100 for a failure, and every
+/// Decides when a peer that has failed is asked again. It never says that a peer is dead; only the failure detector does.
+/// </summary>
+/// <remarks>
+/// The flow-control score is from 10 to 1000: +10 for a success, −100 for a failure, and every
 /// 30 s, half of the difference to the maximum is restored. After a failure it is not asked for a while (exponential back-off with
 /// jitter), but it is never dropped.
-/// </summary>
-internal sealed class PeerHealth
+/// </remarks>
+internal sealed class PeerBackOff
 {
     public const double MaxScore = 1000;
     public static readonly TimeSpan MaxBackOff = TimeSpan.FromSeconds(30);

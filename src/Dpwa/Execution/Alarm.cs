@@ -1,10 +1,10 @@
-namespace Dpwa.Transport.Rpc;
+namespace Dpwa.Execution;
 
 /// <summary>
 /// A delay that any thread can end early. It supports one waiter at a time, which never resumes on the thread that calls
 /// <see cref="Ring"/>.
 /// </summary>
-internal sealed class Alarm(RpcEndpoint endpoint)
+internal sealed class Alarm(WorkerContext context)
 {
     private readonly Lock _lock = new();
     private ITimer? _timer;
@@ -14,11 +14,11 @@ internal sealed class Alarm(RpcEndpoint endpoint)
     public async ValueTask WaitAsync(TimeSpan time)
     {
         var over = new TaskCompletionSource();
-        endpoint.Dispatcher.BeforeWait();
+        context.Dispatcher.BeforeWait();
         lock (_lock)
         {
             TimeSpan due = _hasRung || time < TimeSpan.Zero ? TimeSpan.Zero : time;
-            _timer = endpoint.Host.Time.CreateTimer(Resume, state: null, due, Timeout.InfiniteTimeSpan);
+            _timer = context.Time.CreateTimer(Resume, state: null, due, Timeout.InfiniteTimeSpan);
         }
 
         await over.Task.ConfigureAwait(false);
@@ -30,7 +30,7 @@ internal sealed class Alarm(RpcEndpoint endpoint)
 
         void Resume(object? state)
         {
-            using (endpoint.Dispatcher.Continue())
+            using (context.Dispatcher.Continue())
                 over.TrySetResult();
         }
     }

@@ -1,7 +1,7 @@
 using System.Collections.Immutable;
 using Dpwa.Transport.Wire;
 
-namespace Dpwa.Transport.Peers;
+namespace Dpwa.Peers;
 
 /// <summary>An immutable list of the workers of a cluster, which all workers in a process can share.</summary>
 internal sealed class PeerList
@@ -15,7 +15,7 @@ internal sealed class PeerList
     public PeerList(IEnumerable<WorkerAddress> workers)
     {
         Workers = [.. workers];
-        Ids = [.. Workers.Select(n => Envelope.IdOf(n.Name))];
+        Ids = [.. Workers.Select(n => NameHash.Of(n.Name))];
         _indexById = Ids.Select((id, index) => KeyValuePair.Create(id, index)).ToDictionary();
         _names = new(() => [.. Workers.Select(worker => worker.Name)]);
         _byHost = new(() => Enumerable.Range(0, Workers.Length).ToLookup(index => Workers[index].Host, StringComparer.Ordinal));
@@ -36,7 +36,7 @@ internal sealed class PeerList
     public int IndexOf(ulong id) => _indexById.TryGetValue(id, out int index) ? index : -1;
 
     /// <summary>Returns the index of the worker with a name, or −1.</summary>
-    public int IndexOf(string name) => IndexOf(Envelope.IdOf(name));
+    public int IndexOf(string name) => IndexOf(NameHash.Of(name));
 
     /// <summary>Returns the indices of all workers on the same machine as a given worker, including that worker.</summary>
     public IEnumerable<int> OnMachineOf(int index) => _byHost.Value[Workers[index].Host];

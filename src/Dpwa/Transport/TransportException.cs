@@ -1,4 +1,4 @@
-namespace Dpwa.Transport.Rpc;
+namespace Dpwa.Transport;
 
 /// <summary>The exception that is thrown when a connection ended or could not be opened.</summary>
 internal sealed class TransportException(Failure failure, Exception? inner = null) : Exception(failure.Text, inner)

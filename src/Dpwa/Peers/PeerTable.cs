@@ -1,7 +1,7 @@
 using System.Diagnostics.CodeAnalysis;
 using Dpwa.Transport.Wire;
 
-namespace Dpwa.Transport.Peers;
+namespace Dpwa.Peers;
 
 /// <summary>
 /// The peers of a worker. Only those with which it has exchanged messages have a record, so that ten thousand simulated workers
@@ -60,7 +60,7 @@ internal sealed class PeerTable
     {
         lock (_lock)
         {
-            ulong id = Envelope.IdOf(worker.Name);
+            ulong id = NameHash.Of(worker.Name);
             bool hasMoved = Find(id) is { } known && known != worker;
             if (hasMoved)
                 _records.Remove(id);
@@ -92,7 +92,7 @@ internal sealed class PeerTable
             WorkerAddress[] workers = [.. _workers.Workers];
             foreach (WorkerAddress worker in announced)
             {
-                ulong id = Envelope.IdOf(worker.Name);
+                ulong id = NameHash.Of(worker.Name);
                 if (_workers.IndexOf(id) < 0)
                     continue;
                 ref WorkerAddress known = ref workers[_workers.IndexOf(id)];
@@ -109,11 +109,11 @@ internal sealed class PeerTable
     }
 
     /// <summary>Records an address at which a worker has answered, as if it had been configured.</summary>
-    public void Found(WorkerAddress worker)
+    public void Confirm(WorkerAddress worker)
     {
         lock (_lock)
         {
-            ulong id = Envelope.IdOf(worker.Name);
+            ulong id = NameHash.Of(worker.Name);
             if (Find(id) is { HasAddress: false })
                 Learn([worker]);
             _configured[id] = worker;
@@ -138,7 +138,7 @@ internal sealed class PeerTable
     {
         lock (_lock)
         {
-            ulong id = Envelope.IdOf(name);
+            ulong id = NameHash.Of(name);
             if (id == _self || _workers.IndexOf(id) < 0)
                 return false;
             Use(_workers.Without(name));
@@ -177,9 +177,9 @@ internal sealed class PeerTable
             choseNone = name is null && (Count > _records.Count || _records.Values.Any(IsEligible));
             if (name is null)
                 return null;
-            PeerRecord peer = Record(Envelope.IdOf(name))
+            PeerRecord peer = Record(NameHash.Of(name))
                 ?? throw new ArgumentException(
-                    $"it chose '{name}', which is {(Envelope.IdOf(name) == _self ? "this worker itself" : "not a worker")}");
+                    $"it chose '{name}', which is {(NameHash.Of(name) == _self ? "this worker itself" : "not a worker")}");
             return TryTake(peer) ? peer : null;
         }
     }
@@ -211,7 +211,7 @@ internal sealed class PeerTable
 
     public bool IsAvailable(string name)
     {
-        ulong id = Envelope.IdOf(name);
+        ulong id = NameHash.Of(name);
         return _records.TryGetValue(id, out PeerRecord? record) ? IsEligible(record) : id != _self && _workers.IndexOf(id) >= 0;
     }
 
@@ -222,7 +222,7 @@ internal sealed class PeerTable
     public WorkerAddress? DrawByScore()
     {
         const int maxTries = 64;
-        const double low = 10, high = PeerHealth.MaxScore;
+        const double low = 10, high = PeerBackOff.MaxScore;
 
         // The maximum of n uniform numbers is distributed as U^(1/n). A peer reaches this threshold with the probability
         // with which it would win against peers without failures.
@@ -274,7 +274,7 @@ internal sealed class PeerTable
     /// <summary>Returns the score of a worker; null if this exchange cannot ask it.</summary>
     private double? ScoreOf(int index) =>
         index == Self ? null
-        : !_records.TryGetValue(_workers.Ids[index], out PeerRecord? peer) ? PeerHealth.MaxScore
+        : !_records.TryGetValue(_workers.Ids[index], out PeerRecord? peer) ? PeerBackOff.MaxScore
         : peer.TriedIn != _exchange ? peer.ScoreIfAvailable(_now)
         : null;
 

@@ -2,7 +2,7 @@ using Dpwa.Configuration;
 using Dpwa.Transport.Rpc;
 using Dpwa.Transport.Wire;
 
-namespace Dpwa.Methods;
+namespace Dpwa.Transport;
 
 /// <summary>Refuses a request that belongs to a different method.</summary>
 /// <param name="Name">The name of the method that the refusing worker uses.</param>
@@ -10,18 +10,18 @@ internal readonly record struct MethodMismatch(string Name) : IMessage
 {
     public MessageType Type => MessageType.Refusal;
 
-    public static ValueTask RefuseAsync(Link link, string name)
+    public static ValueTask RefuseAsync(ICall call, string name)
     {
-        link.Answer(new MethodMismatch(name), reason: RefusalReason.OtherMethod);
+        call.Answer(new MethodMismatch(name), reason: RefusalReason.OtherMethod);
         return default;
     }
 
-    /// <summary>Converts the refusal on a link to a failure of a worker whose method has a name.</summary>
-    public static Failure Explain(Link link, string own)
+    /// <summary>Converts the refusal of a call to a failure of a worker whose method has a name.</summary>
+    public static Failure Explain(ICall call, string own)
     {
-        WireReader fields = link.TheirFields;
+        WireReader fields = call.Message.Fields;
         string theirs = UntrustedText.Printable(fields.Text());
-        return new(FailureKind.OtherMethod, $"{link.PeerName} uses the method {theirs}, but this worker uses {own}");
+        return new(FailureKind.OtherMethod, $"{call.PeerName} uses the method {theirs}, but this worker uses {own}");
     }
 
     public void Write(ref WireWriter writer) => writer.Text(Name);

@@ -1,14 +1,14 @@
 using System.Threading.Tasks.Sources;
 
-namespace Dpwa.Transport.Rpc;
+namespace Dpwa.Execution;
 
 /// <summary>
 /// A single-waiter signal that runs its continuation inline, on the thread that calls <see cref="Resume"/>. It allocates nothing. Only
 /// one thread at a time may set it.
 /// </summary>
 /// <param name="begin">Called once the continuation is registered, so that the signal cannot come first; or null.</param>
-/// <param name="host">Runs the continuation, so that <see cref="Resume"/> returns at once; null to run it inline.</param>
-internal class InlineSignal(Action? begin = null, IHost? host = null) : IValueTaskSource
+/// <param name="run">Runs the continuation, so that <see cref="Resume"/> returns at once; null to run it inline.</param>
+internal class InlineSignal(Action? begin = null, Action<Func<ValueTask>>? run = null) : IValueTaskSource
 {
     private static readonly Action<object?> Signaled = static _ => { };
 
@@ -36,14 +36,14 @@ internal class InlineSignal(Action? begin = null, IHost? host = null) : IValueTa
     {
         (object? state, _state) = (_state, null);
         Volatile.Write(ref _continuation, null);
-        if (host is null)
+        if (run is null)
             next(state);
         else
-            RunOn(host, next, state);
+            RunOn(run, next, state);
     }
 
     // A separate method, because a lambda that captures a variable would always allocate.
-    private static void RunOn(IHost host, Action<object?> next, object? state) => host.Run(() =>
+    private static void RunOn(Action<Func<ValueTask>> run, Action<object?> next, object? state) => run(() =>
     {
         next(state);
         return default;

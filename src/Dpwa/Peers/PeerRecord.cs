@@ -1,4 +1,4 @@
-namespace Dpwa.Transport.Peers;
+namespace Dpwa.Peers;
 
 /// <summary>The way on which this worker's connections have reached a peer at its present address.</summary>
 internal enum PeerRoute : byte
@@ -13,17 +13,17 @@ internal enum PeerRoute : byte
 
 /// <summary>
 /// The statistics of a peer and its link, which determine when it is asked again. They do not say whether it is alive. A
-/// large simulation has a million of them, so the fields that few peers need are in a <see cref="PeerHealth"/>.
+/// large simulation has a million of them, so the fields that few peers need are in a <see cref="PeerBackOff"/>.
 /// </summary>
 internal sealed class PeerRecord(ulong id)
 {
     /// <summary>The time that workers may need to load their libraries and data before they are reachable.</summary>
     public static readonly TimeSpan TimeToStart = TimeSpan.FromMinutes(1);
 
-    private static readonly PeerHealth None = new();
+    private static readonly PeerBackOff None = new();
 
     private readonly Lock _lock = new();
-    private PeerHealth? _health;
+    private PeerBackOff? _backOff;
     private LinkEstimate _estimate;
     private long _bytesReceived, _bytesSent, _exchanges;
 
@@ -33,7 +33,7 @@ internal sealed class PeerRecord(ulong id)
     public ulong Incarnation { get; private set; }
 
     /// <summary>Whether the peer has said goodbye, so that a failure to reach it is not reported.</summary>
-    public bool HasSaidGoodbye => _health?.Left ?? false;
+    public bool HasSaidGoodbye => _backOff?.Left ?? false;
 
     /// <summary>The last failure; none if the peer has succeeded since.</summary>
     public Failure LastFailure
@@ -41,7 +41,7 @@ internal sealed class PeerRecord(ulong id)
         get
         {
             lock (_lock)
-                return Health.LastFailure;
+                return BackOff.LastFailure;
         }
     }
 
@@ -93,20 +93,20 @@ internal sealed class PeerRecord(ulong id)
     /// <summary>The number of the exchange in which the peer was last tried. An exchange tries each peer once.</summary>
     public ulong TriedIn { get; set; }
 
-    private PeerHealth Health => _health ?? None;
+    private PeerBackOff BackOff => _backOff ?? None;
 
     /// <summary>Returns the flow-control score; null while the peer is backed off.</summary>
     public double? ScoreIfAvailable(TimeSpan now)
     {
         lock (_lock)
-            return Health.IsAvailable(now) ? Health.Score(now) : null;
+            return BackOff.IsAvailable(now) ? BackOff.Score(now) : null;
     }
 
-    /// <inheritdoc cref="PeerHealth.HasDuplicateName"/>
+    /// <inheritdoc cref="PeerBackOff.HasDuplicateName"/>
     public bool HasDuplicateName(TimeSpan now)
     {
         lock (_lock)
-            return Health.HasDuplicateName(now);
+            return BackOff.HasDuplicateName(now);
     }
 
     /// <summary>Records the start of a response.</summary>
@@ -142,21 +142,21 @@ internal sealed class PeerRecord(ulong id)
     public void Succeeded(TimeSpan now)
     {
         lock (_lock)
-            _health?.Succeeded(now);
+            _backOff?.Succeeded(now);
     }
 
-    /// <inheritdoc cref="PeerHealth.Failed"/>
+    /// <inheritdoc cref="PeerBackOff.Failed"/>
     public bool Failed(TimeSpan now, in Failure failure, TimeSpan cost, double jitter)
     {
         lock (_lock)
-            return (_health ??= new()).Failed(now, failure, cost, jitter, MayBeStarting(now, failure));
+            return (_backOff ??= new()).Failed(now, failure, cost, jitter, MayBeStarting(now, failure));
     }
 
     /// <summary>Clears the failures from before the peer's address was known.</summary>
     public void ForgetFailures()
     {
         lock (_lock)
-            _health = null;
+            _backOff = null;
     }
 
     /// <summary>Returns true if an unreachable peer may simply still be starting up.</summary>
@@ -168,9 +168,9 @@ internal sealed class PeerRecord(ulong id)
     {
         lock (_lock)
         {
-            if (Health.Left || (Incarnation != 0 && Incarnation != incarnation))
+            if (BackOff.Left || (Incarnation != 0 && Incarnation != incarnation))
                 return false;
-            (_health ??= new()).SaidGoodbye(now, jitter);
+            (_backOff ??= new()).SaidGoodbye(now, jitter);
             return true;
         }
     }
@@ -187,8 +187,8 @@ internal sealed class PeerRecord(ulong id)
             bool isRestarted = incarnation != Incarnation;
             IsUnreachable &= !isRestarted;
             if (isRestarted && Incarnation != 0)
-                (_health ??= new()).Restarted(now, Incarnation, incarnation);
-            _health?.MessageReceived(now, isRestarted);
+                (_backOff ??= new()).Restarted(now, Incarnation, incarnation);
+            _backOff?.MessageReceived(now, isRestarted);
             WasMetDirectly = !isRelayed || (WasMetDirectly && !isRestarted);
             (Incarnation, HeardAt, HungUpAt) = (incarnation, now, TimeSpan.MinValue);
         }
@@ -205,15 +205,15 @@ internal sealed class PeerRecord(ulong id)
     {
         lock (_lock)
         {
-            PeerHealth health = Health;
-            PeerState state = health.Left ? PeerState.Left : health.IsAvailable(now) ? PeerState.Available : PeerState.BackingOff;
+            PeerBackOff backOff = BackOff;
+            PeerState state = backOff.Left ? PeerState.Left : backOff.IsAvailable(now) ? PeerState.Available : PeerState.BackingOff;
             return new(
-                worker.Name, worker.Address, health.Score(now), state, health.LastFailure.Text, _bytesReceived, _bytesSent, _exchanges,
-                health.Failures)
+                worker.Name, worker.Address, backOff.Score(now), state, backOff.LastFailure.Text, _bytesReceived, _bytesSent, _exchanges,
+                backOff.Failures)
             {
-                LastFailure = health.LastFailure.Kind,
-                FailuresInARow = health.FailuresInARow,
-                BadPayloads = health.BadPayloads,
+                LastFailure = backOff.LastFailure.Kind,
+                FailuresInARow = backOff.FailuresInARow,
+                BadPayloads = backOff.BadPayloads,
                 Latency = _estimate.Latency,
                 Throughput = _estimate.Throughput,
             };

@@ -2,7 +2,7 @@ using System.Buffers;
 using System.IO.Hashing;
 using static System.Buffers.Binary.BinaryPrimitives;
 
-namespace Dpwa.Transport.Streams;
+namespace Dpwa.Transport.Wire;
 
 /// <summary>The content of a frame. The values are part of the protocol.</summary>
 internal enum FrameKind

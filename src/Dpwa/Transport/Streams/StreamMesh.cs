@@ -1,9 +1,10 @@
-using Dpwa.Transport.Peers;
+using Dpwa.Execution;
+using Dpwa.Peers;
 using Dpwa.Transport.Rpc;
 using Dpwa.Transport.Streams;
 using Dpwa.Transport.Wire;
 
-namespace Dpwa.Methods.OneWay;
+namespace Dpwa.Transport.Streams;
 
 /// <summary>Asks to turn a new connection into a stream of frames.</summary>
 /// <param name="Method">The name of the sender's method.</param>
@@ -14,7 +15,7 @@ internal readonly record struct StreamRequest(string Method, bool Subscribes) : 
 
     public static StreamRequest Read(Link link)
     {
-        WireReader fields = link.TheirFields;
+        WireReader fields = link.Message.Fields;
         return link.Valid(new StreamRequest(fields.Text(), fields.Flag()), fields);
     }
 
@@ -25,28 +26,20 @@ internal readonly record struct StreamRequest(string Method, bool Subscribes) : 
     }
 }
 
-/// <summary>Processes a packet. Returns false if it is malformed.</summary>
-/// <param name="origin">The worker that has written it.</param>
-/// <param name="neighbor">The worker that has delivered it: the same one, or one that forwards.</param>
-/// <param name="packet">The packet.</param>
-internal delegate bool PacketHandler(ulong origin, PeerRecord neighbor, ReadOnlySpan<byte> packet);
-
 /// <summary>Keeps a stream of frames open to and from every peer that can be reached, for one run.</summary>
 /// <remarks>
 /// Each direction has its own connection, so that neither waits for the other, or for a download. A worker opens the streams on which it
 /// sends. If a peer does not do the same, perhaps because this worker is behind NAT, this worker opens that direction too.
 /// </remarks>
-/// <param name="endpoint">This worker.</param>
-/// <param name="contacts">Reports the failures.</param>
-/// <param name="method">The name of the method, which the peers must share.</param>
-/// <param name="handle">Called with each packet, on the thread of its stream.</param>
-internal sealed class StreamMesh(RpcEndpoint endpoint, PeerContacts contacts, string method, PacketHandler handle)
+internal sealed class StreamMesh(RpcEndpoint endpoint, StreamOwner owner) : IStreams
 {
     /// <summary>The time between two attempts to open the missing streams, and between two updates of the routes.</summary>
     private static readonly TimeSpan Tick = TimeSpan.FromMilliseconds(250);
 
     private readonly Lock _lock = new();
     private readonly Alarm _alarm = new(endpoint);
+    private readonly Neighbors _neighbors = new(endpoint, endpoint.Upload);
+    private readonly SequenceTracker _sequences = new();
     private readonly List<Link> _links = [];
 
     /// <summary>The time before which each peer is not dialed again; the maximum during an attempt.</summary>
@@ -54,14 +47,12 @@ internal sealed class StreamMesh(RpcEndpoint endpoint, PeerContacts contacts, st
 
     private volatile bool _isClosed;
 
-    public Neighbors Neighbors { get; } = new(endpoint);
+    public INeighbors Neighbors => _neighbors;
 
-    public SequenceTracker Sequences { get; } = new();
+    public double MissedShare => _sequences.MissedShare;
 
-    /// <summary>Called when a stream to a peer has opened.</summary>
-    public Action? Opened { get; init; }
+    public void ResetMissedShare() => _sequences.Reset();
 
-    /// <summary>Starts to open streams.</summary>
     public void Start() => endpoint.RunInBackground(async () =>
     {
         while (!_isClosed && !endpoint.IsClosing)
@@ -69,33 +60,32 @@ internal sealed class StreamMesh(RpcEndpoint endpoint, PeerContacts contacts, st
             foreach (ulong id in endpoint.Peers.Ids.Take(GossipMethods.MaxOneWayWorkers))
                 DialIfMissing(id);
             Abort(link => endpoint.Peers.Find(link.Peer) is null);
-            Neighbors.UpdateRoutes();
+            _neighbors.UpdateRoutes();
             await _alarm.WaitAsync(Tick).ConfigureAwait(false);
         }
     });
 
-    /// <summary>Ends all streams.</summary>
     public void Close()
     {
         _isClosed = true;
         Abort(static _ => true);
-        Neighbors.RetireAll();
+        _neighbors.RetireAll();
         _alarm.Ring();
     }
 
-    /// <summary>Answers a peer's stream request, and serves the stream until it ends.</summary>
-    public async ValueTask AnswerAsync(Link link)
+    public async ValueTask AnswerAsync(ICall call)
     {
+        var link = (Link)call;
         var request = StreamRequest.Read(link);
-        if (request.Method != method || link.Record is not { } peer)
+        if (request.Method != owner.Method || link.Record is not { } peer)
         {
-            await MethodMismatch.RefuseAsync(link, method).ConfigureAwait(false);
+            await MethodMismatch.RefuseAsync(link, owner.Method).ConfigureAwait(false);
             return;
         }
 
         bool sends = request.Subscribes;
         link.Answer(MessageType.Stream);
-        contacts.Note(peer, failure: default, cost: default);
+        owner.Contacts.Note(peer, failure: default);
         lock (_lock)
         {
             if (_notBefore.GetValueOrDefault(peer.Id) != TimeSpan.MaxValue)
@@ -109,7 +99,7 @@ internal sealed class StreamMesh(RpcEndpoint endpoint, PeerContacts contacts, st
 
     private void DialIfMissing(ulong id)
     {
-        (TimeSpan? sendsSince, bool receives) = Neighbors.StateOf(id);
+        (TimeSpan? sendsSince, bool receives) = _neighbors.StateOf(id);
         bool isMissing = sendsSince is null || (!receives && endpoint.Now >= sendsSince + Tick);
         if (!isMissing || endpoint.Peers.Find(id) is not { HasAddress: true } || endpoint.Peers.Record(id) is not { } peer)
             return;
@@ -126,25 +116,23 @@ internal sealed class StreamMesh(RpcEndpoint endpoint, PeerContacts contacts, st
     private async Task DialAsync(PeerRecord peer, bool sends)
     {
         TimeSpan began = endpoint.Now;
-        var request = new StreamRequest(method, Subscribes: !sends);
+        var request = new StreamRequest(owner.Method, Subscribes: !sends);
         using ResponseLease response = await endpoint.Connections.AskExclusivelyAsync(peer, request).ConfigureAwait(false);
         lock (_lock)
             _notBefore[peer.Id] = endpoint.Now + Tick;
-        if (response.Failure.Text is null)
+        if (!response.Failure.Exists)
         {
-            contacts.Note(peer, failure: default, cost: default);
-            await ServeAsync(response.Link!, peer, sends).ConfigureAwait(false);
+            owner.Contacts.Note(peer, failure: default);
+            await ServeAsync((Link)response.Call!, peer, sends).ConfigureAwait(false);
             return;
         }
 
-        response.Link?.Abort();
-        Failure failure = response.Failure.Kind == FailureKind.OtherModel
-            ? await contacts.ExplainAsync(peer, response.Failure).ConfigureAwait(false)
-            : contacts.Explain(peer, response.Failure);
+        response.Call?.Abort();
+        Failure failure = await owner.Contacts.ExplainAsync(peer, response.Failure).ConfigureAwait(false);
 
         // A peer that sends to this worker is healthy, although it cannot be reached, and will open the other stream too.
-        if (!_isClosed && !endpoint.IsClosing && !Neighbors.StateOf(peer.Id).Receives)
-            contacts.Ended(peer, failure, cost: endpoint.Now - began);
+        if (!_isClosed && !endpoint.IsClosing && !_neighbors.StateOf(peer.Id).Receives)
+            owner.Contacts.Ended(peer, failure, cost: endpoint.Now - began);
     }
 
     private async Task ServeAsync(Link link, PeerRecord peer, bool sends)
@@ -167,30 +155,30 @@ internal sealed class StreamMesh(RpcEndpoint endpoint, PeerContacts contacts, st
 
     private async Task SendAsync(Link link, PeerRecord peer)
     {
-        FrameSender sender = Neighbors.BeginSending(peer, link.Duplex);
+        FrameSender sender = _neighbors.BeginSending(peer, link.Duplex);
         try
         {
-            Opened?.Invoke();
+            owner.Opened();
             await sender.RunAsync().ConfigureAwait(false);
         }
         finally
         {
-            Neighbors.EndSending(peer.Id, sender);
+            _neighbors.EndSending(peer.Id, sender);
         }
     }
 
     private async Task ReceiveAsync(Link link, PeerRecord peer)
     {
-        Neighbors.CountReceiver(peer.Id, 1);
+        _neighbors.CountReceiver(peer.Id, 1);
         try
         {
-            var receiver = new FrameReceiver(endpoint, link.Duplex, (kind, content) => Handle(peer, kind, content));
+            var receiver = new FrameReceiver(endpoint, endpoint.Upload, link.Duplex, (kind, content) => Handle(peer, kind, content));
             if (!await receiver.RunAsync().ConfigureAwait(false))
-                contacts.Note(peer, new(FailureKind.Checksum, $"{link.PeerName} sent data that was corrupted in transit"), cost: default);
+                owner.Contacts.Note(peer, new(FailureKind.Checksum, $"{link.PeerName} sent data that was corrupted in transit"));
         }
         finally
         {
-            Neighbors.CountReceiver(peer.Id, -1);
+            _neighbors.CountReceiver(peer.Id, -1);
         }
     }
 
@@ -199,9 +187,9 @@ internal sealed class StreamMesh(RpcEndpoint endpoint, PeerContacts contacts, st
     /// </summary>
     private TimeSpan Handle(PeerRecord neighbor, FrameKind kind, ReadOnlySpan<byte> content)
     {
-        TimeSpan backlog = kind == FrameKind.Broadcast ? Neighbors.Forward(neighbor.Id, content) : TimeSpan.Zero;
+        TimeSpan backlog = kind == FrameKind.Broadcast ? _neighbors.Forward(neighbor.Id, content) : TimeSpan.Zero;
         if (!TryDeliver(neighbor, kind, content))
-            contacts.Note(neighbor, new(FailureKind.Protocol, $"{endpoint.Describe(neighbor.Id)} sent a malformed message"), cost: default);
+            owner.Contacts.Note(neighbor, new(FailureKind.Protocol, $"{endpoint.Describe(neighbor.Id)} sent a malformed message"));
         return backlog;
     }
 
@@ -209,18 +197,18 @@ internal sealed class StreamMesh(RpcEndpoint endpoint, PeerContacts contacts, st
     {
         if (kind == FrameKind.Routes && Routes.TryDecode(content) is { } routes)
         {
-            Neighbors.Learn(neighbor.Id, routes);
+            _neighbors.Learn(neighbor.Id, routes);
             return true;
         }
 
         if (kind is not (FrameKind.Broadcast or FrameKind.Forwarded))
-            return kind == FrameKind.Direct ? handle(neighbor.Id, neighbor, content) : kind == FrameKind.KeepAlive;
+            return kind == FrameKind.Direct ? owner.Receive(neighbor.Id, neighbor, content) : kind == FrameKind.KeepAlive;
         var reader = new WireReader(content);
         (ulong origin, ushort sequence) = (kind == FrameKind.Forwarded ? reader.Fixed<ulong>() : neighbor.Id, reader.Fixed<ushort>());
         if (reader.HasFailed)
             return false;
-        bool isWanted = endpoint.Peers.Record(origin) is not null && Sequences.IsNew(origin, sequence);
-        return !isWanted || handle(origin, neighbor, reader.Rest);
+        bool isWanted = endpoint.Peers.Record(origin) is not null && _sequences.IsNew(origin, sequence);
+        return !isWanted || owner.Receive(origin, neighbor, reader.Rest);
     }
 
     private void Abort(Predicate<Link> isOver)

@@ -1,6 +1,6 @@
 using System.Collections.Concurrent;
 
-namespace Dpwa.Transport.Rpc;
+namespace Dpwa.Execution;
 
 /// <summary>Makes the same call to several peers, a few at a time.</summary>
 internal static class ConcurrentCalls
@@ -9,7 +9,7 @@ internal static class ConcurrentCalls
     private const double Margin = 1.25;
 
     /// <summary>Returns the items whose call has returned true, in their order.</summary>
-    /// <param name="endpoint">This worker.</param>
+    /// <param name="context">This worker.</param>
     /// <param name="items">The items.</param>
     /// <param name="atOnce">The maximum number of concurrent calls.</param>
     /// <param name="call">The call.</param>
@@ -17,14 +17,14 @@ internal static class ConcurrentCalls
     /// true to return without the calls that take much longer than the faster half, and longer than the timeout. They keep running.
     /// </param>
     public static async ValueTask<T[]> WhereAsync<T>(
-        this RpcEndpoint endpoint, IReadOnlyList<T> items, int atOnce, Func<T, Task<bool>> call, bool skipsSlow = false)
+        this WorkerContext context, IReadOnlyList<T> items, int atOnce, Func<T, Task<bool>> call, bool skipsSlow = false)
     {
         var succeeded = new ConcurrentQueue<(int Index, TimeSpan Took)>();
-        var alarm = new Alarm(endpoint);
-        long lastStart = endpoint.Now.Ticks;
+        var alarm = new Alarm(context);
+        long lastStart = context.Now.Ticks;
         int next = -1, running = Math.Min(atOnce, items.Count);
         for (int lanes = running; lanes > 0; lanes--)
-            endpoint.RunInBackground(CallInTurnAsync);
+            context.RunInBackground(CallInTurnAsync);
         while (Volatile.Read(ref running) > 0 && TimeLeft() is { Ticks: > 0 } left)
             await alarm.WaitAsync(left).ConfigureAwait(false);
         return [.. succeeded.Select(one => one.Index).Order().Select(index => items[index])];
@@ -32,12 +32,12 @@ internal static class ConcurrentCalls
         TimeSpan TimeLeft()
         {
             if (!skipsSlow || 2 * succeeded.Count < items.Count)
-                return endpoint.Options.Timeout;
+                return context.Options.Timeout;
 
             // Concurrent calls share a link unevenly, so the last may need as long as all of them at the rate so far.
             TimeSpan expected = succeeded.Max(one => one.Took) * (Margin * items.Count / succeeded.Count);
-            TimeSpan allowed = expected > endpoint.Options.Timeout ? expected : endpoint.Options.Timeout;
-            return TimeSpan.FromTicks(Volatile.Read(ref lastStart)) + allowed - endpoint.Now;
+            TimeSpan allowed = expected > context.Options.Timeout ? expected : context.Options.Timeout;
+            return TimeSpan.FromTicks(Volatile.Read(ref lastStart)) + allowed - context.Now;
         }
 
         async Task CallInTurnAsync()
@@ -46,10 +46,10 @@ internal static class ConcurrentCalls
             {
                 while (Interlocked.Increment(ref next) is var index && index < items.Count)
                 {
-                    TimeSpan began = endpoint.Now;
+                    TimeSpan began = context.Now;
                     Volatile.Write(ref lastStart, began.Ticks);
                     if (await call(items[index]).ConfigureAwait(false))
-                        succeeded.Enqueue((index, endpoint.Now - began));
+                        succeeded.Enqueue((index, context.Now - began));
                     alarm.Ring();
                 }
             }

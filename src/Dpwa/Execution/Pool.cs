@@ -1,4 +1,4 @@
-namespace Dpwa.Transport.Rpc;
+namespace Dpwa.Execution;
 
 /// <summary>A thread-safe object pool that all workers in the process share.</summary>
 internal sealed class Pool<T>(Func<T> create)

@@ -1,8 +1,9 @@
 using System.Runtime.CompilerServices;
 using System.Runtime.ExceptionServices;
 using System.Threading.Tasks.Sources;
+using Dpwa.Transport.Wire;
 
-namespace Dpwa.Transport.Rpc;
+namespace Dpwa.Execution;
 
 /// <summary>
 /// An async method builder that pools its state machines globally, so that a warm exchange allocates nothing. .NET's

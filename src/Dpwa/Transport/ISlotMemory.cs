@@ -1,6 +1,7 @@
+using Dpwa.Transport.Rpc;
 using Dpwa.Transport.Wire;
 
-namespace Dpwa.Transport.Rpc;
+namespace Dpwa.Transport;
 
 /// <summary>The writer's side of <see cref="ISharedMemory"/>: slots of equal size, each of which holds one payload at a time.</summary>
 internal interface ISlotMemory : IDisposable

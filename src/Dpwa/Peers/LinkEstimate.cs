@@ -1,4 +1,4 @@
-namespace Dpwa.Transport.Peers;
+namespace Dpwa.Peers;
 
 /// <summary>Estimates a peer's speed. It uses single precision, because a large simulation has a million instances.</summary>
 internal struct LinkEstimate

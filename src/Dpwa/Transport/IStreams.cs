@@ -1,0 +1,75 @@
+using Dpwa.Peers;
+
+namespace Dpwa.Transport;
+
+/// <summary>Processes a packet, on the thread of its stream. Returns false if it is malformed.</summary>
+/// <param name="origin">The worker that has written it.</param>
+/// <param name="neighbor">The worker that has delivered it: the same one, or one that forwards.</param>
+/// <param name="packet">The packet.</param>
+internal delegate bool PacketHandler(ulong origin, PeerRecord neighbor, ReadOnlySpan<byte> packet);
+
+/// <summary>The method that uses some <see cref="IStreams"/>.</summary>
+/// <param name="Method">Its name, which the peers must share.</param>
+/// <param name="Receive">Called with each packet.</param>
+/// <param name="Opened">Called when a stream to a peer has opened.</param>
+/// <param name="Contacts">Reports the failures.</param>
+internal sealed record StreamOwner(string Method, PacketHandler Receive, Action Opened, IContactLog Contacts);
+
+/// <summary>Streams of packets to and from every peer that can be reached, for one run. Packets may be dropped, but never repeat.</summary>
+internal interface IStreams
+{
+    INeighbors Neighbors { get; }
+
+    /// <summary>The share of the peers' recent broadcasts that has not arrived.</summary>
+    double MissedShare { get; }
+
+    /// <summary>Forgets the missed broadcasts, because the model has been replaced.</summary>
+    void ResetMissedShare();
+
+    /// <summary>Starts to open streams.</summary>
+    void Start();
+
+    /// <summary>Answers a peer's stream request, and serves the stream until it ends.</summary>
+    ValueTask AnswerAsync(ICall call);
+
+    /// <summary>Ends all streams.</summary>
+    void Close();
+}
+
+/// <summary>Sends packets to the peers that have a stream. No member waits.</summary>
+internal interface INeighbors
+{
+    /// <summary>The number of workers whose broadcasts reach this one, directly or through a neighbor.</summary>
+    int Sources { get; }
+
+    /// <summary>Returns true if there is a stream to a peer; otherwise, false.</summary>
+    bool SendsTo(ulong peer);
+
+    /// <summary>Queues a packet for all neighbors.</summary>
+    void Broadcast(ReadOnlySpan<byte> packet);
+
+    /// <summary>Queues a packet for one neighbor.</summary>
+    void Send(ulong peer, ReadOnlySpan<byte> packet);
+
+    /// <summary>Returns the size of the next packet in bytes, given the expected time until the packet after that.</summary>
+    double Budget(TimeSpan interval);
+
+    /// <summary>Returns the bytes per second that all streams together carry, if each is as fast as the median one.</summary>
+    double UsualRate();
+
+    /// <summary>Returns true if the packets that were queued until a time are under way, and not overdue; otherwise, false.</summary>
+    bool IsSending(TimeSpan queuedAt);
+}
+
+/// <summary>Records and reports how the attempts to reach peers end.</summary>
+internal interface IContactLog
+{
+    /// <summary>Updates the peer's score and back-off, and logs the first failure of each kind. <c>default</c> is a success.</summary>
+    void Note(PeerRecord peer, in Failure failure, TimeSpan cost = default);
+
+    /// <summary>Like <see cref="Note"/>, and reports a failure in the result of the step. Returns true for a success.</summary>
+    bool Ended(PeerRecord peer, Failure failure, TimeSpan cost);
+
+    /// <summary>Returns a failure with its likely cause. For a different model, it asks the peer which tensor differs.</summary>
+    ValueTask<Failure> ExplainAsync(PeerRecord peer, Failure failure);
+}
