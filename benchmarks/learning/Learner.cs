@@ -5,11 +5,11 @@ using static TorchSharp.torch;
 namespace Dpwa.Benchmarks.Learning;
 
 /// <summary>A worker that trains a model on its own part of the data. The batches depend only on the seed of this division.</summary>
-internal sealed class Learner(Model model, Samples data, ShardedSampler own)
+internal sealed class Learner(Model model, Samples data, Func<int, int[]> samplesOfEpoch)
 {
     private const int BatchSize = 32;
 
-    private readonly IEnumerator<int> _order = Enumerable.Range(0, int.MaxValue).SelectMany(own.Epoch).GetEnumerator();
+    private readonly IEnumerator<int> _order = Enumerable.Range(0, int.MaxValue).SelectMany(samplesOfEpoch).GetEnumerator();
 
     public Model Model => model;
 

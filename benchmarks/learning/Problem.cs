@@ -1,5 +1,4 @@
-using Dpwa.Examples.CharGpt.Model;
-using Dpwa.Examples.CharGpt.Text;
+using Dpwa.Benchmarks.Learning.Language;
 using Dpwa.Examples.Vision.Data;
 using Dpwa.Examples.Vision.Models;
 using TorchSharp.Modules;

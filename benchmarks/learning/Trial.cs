@@ -160,8 +160,8 @@ internal sealed record Trial(string Problem, int Workers)
             .. from worker in Enumerable.Range(0, Workers)
                let shard = new DataShard(worker, Workers)
                let own = ByLabel
-                   ? ShardedSampler.ByLabel(shard, labels, Seed)
-                   : ShardedSampler.ByIndex(shard, (int)problem.Training.Answers.shape[0], Seed)
+                   ? Partitions.ByLabel(shard, labels, Seed)
+                   : Partitions.ByIndex(shard, (int)problem.Training.Answers.shape[0], Seed)
                select new Learner(models[worker / sharedBy], problem.Training, own) { LearningRate = LearningRate },
         ];
     }

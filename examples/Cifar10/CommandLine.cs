@@ -34,7 +34,6 @@ internal static class CommandLine
             Description = "A directory with CIFAR-10 (.bin) or MNIST (IDX) files [default: synthetic images]",
         };
         Option<int?> trainSize = new("--train-size", "--limit") { Description = "Use only the first N images, in total for all workers" };
-        Option<bool> byLabel = new("--by-label") { Description = "Give each worker images of only a few classes" };
         Option<bool> resume = new("--resume") { Description = "Continue from this worker's checkpoint, if there is one" };
         Option<int> seed = new("--seed")
         {
@@ -67,7 +66,6 @@ internal static class CommandLine
             epochs,
             data,
             trainSize,
-            byLabel,
             resume,
             seed,
             threads,
@@ -97,7 +95,6 @@ internal static class CommandLine
                     Epochs = parsed.GetValue(epochs),
                     Data = parsed.GetValue(data),
                     TrainSize = parsed.GetValue(trainSize),
-                    ByLabel = parsed.GetValue(byLabel),
                     Resume = parsed.GetValue(resume),
                     Seed = parsed.GetValue(seed),
                     Threads = parsed.GetValue(threads),

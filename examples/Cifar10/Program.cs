@@ -10,8 +10,8 @@
 //   dotnet run -c Release --project examples/Cifar10 -- --model preactresnet18 --data DIR --epochs 200
 //
 // Expected results with LeNet and default settings (a step of 128 images takes about 25 ms on one thread):
-//   alone, synthetic images            loss 1.8, 0.6, 0.3 after epochs 1, 2, 3; test accuracy 85 to 97 % from epoch 2
-//   four workers                       test accuracy 91 to 95 % after 10 epochs, with a quarter of the images each
+//   alone, synthetic images            loss 1.6, 0.6, 0.3 after epochs 1, 2, 3; test accuracy 85 to 97 % from epoch 2
+//   four workers                       test accuracy above 90 % after 10 epochs, with a quarter of the images each
 //   alone, 10,000 images of CIFAR-10   loss 1.6 and test accuracy about 43 % after 5 epochs
 //   alone, MNIST                       loss 0.33, then 0.10; test accuracy 98 %
 //
@@ -32,21 +32,17 @@ return CommandLine.Run(args, Train);
 
 static int Train(Settings settings, Display display)
 {
-    DpwaOptions? cluster = settings.LoadCluster(display.Loggers);
+    DpwaOptions cluster = settings.LoadCluster(display.Loggers);
     DataSet data = settings.LoadData();
     Device device = settings.UseDevice();
 
-    // Each worker trains on its own shard of the images.
-    DataShard shard = cluster is null ? new DataShard(rank: 0, worldSize: 1) : DataShard.Of(cluster, settings.Name);
-    ShardedSampler own = settings.Sampler(shard, data.Train);
-    ImageBatches train = settings.TrainingBatches(data, shard, device);
     var test = new ImageBatches(data.Test, batchSize: 250) { Device = device };
     using Module<Tensor, Tensor> net = ModelCatalog.Create(settings.Model, data.Shape, data.ClassNames.Count, settings.Seed).to(device);
     using SGD optimizer = optim.SGD(net.parameters(), settings.LearningRate, momentum: 0.9, weight_decay: 5e-4);
 
     // [dpwa 1 of 3] Connect to the other workers. Without a configuration, this worker trains alone.
-    using DpwaTorchAdapter? joined =
-        cluster is null ? null : new DpwaTorchAdapter(net, settings.Name, cluster, new() { Optimizer = optimizer });
+    using var joined = new DpwaTorchAdapter(net, settings.Name, cluster, new() { Optimizer = optimizer });
+    ImageBatches train = settings.TrainingBatches(data, joined.Rank, device);
 
     // Restore everything before the first exchange, so that training resumes bit for bit: the model, the optimizer, the
     // worker's clock and round, and torch's random state.
@@ -55,24 +51,22 @@ static int Train(Settings settings, Display display)
         : null;
     if (settings.Resume && resumed is null)
         display.Say($"{settings.Name}: no checkpoint found at {settings.CheckpointFile}, starting from scratch");
-    display.Say(
-        $"{settings.Name}: {settings.Model} on {data.Description}, "
-            + $"{(joined is null ? "alone" : $"worker {shard.Rank + 1} of {shard.WorldSize}")}, "
-            + $"{own.Count:N0} of {data.Train.Count:N0} images per epoch");
+    display.Say($"{settings.Name}: {settings.Model} on {data.Description}, worker {joined.Rank + 1} of {joined.WorldSize}");
 
     // Report a moving average of the loss to the peers, starting from the loss of random guessing.
     var loss = new MovingAverage(initial: resumed?.Loss ?? Math.Log(data.ClassNames.Count));
     var summary = new Summary(settings.Name, resumed);
     var steps = new StepTrace(settings);
-    int stepsPerEpoch = train.Batches(data.Train.Count / shard.WorldSize);
+    int stepsPerEpoch = train.Batches(data.Train.Count / joined.WorldSize);
 
-    // Steps counts the steps of all workers, so fast workers take over the steps of slow or failed ones.
-    using IEnumerator<long>? plan = joined?.Steps((long)settings.Epochs * stepsPerEpoch).GetEnumerator();
-    bool hasStep = plan?.MoveNext() ?? false;
+    // The workers divide the images of all epochs, and fast workers take over those of slow or failed ones.
+    using IEnumerator<int[]> indices =
+        joined.Batches(data.Train.Count, settings.BatchSize, settings.Epochs, seed: settings.Seed).GetEnumerator();
+    bool hasBatch = indices.MoveNext();
     for (int epoch = summary.FirstEpoch; epoch <= settings.Epochs && !StopSignal.Token.IsCancellationRequested; epoch++)
     {
         net.train();
-        EpochMeter meter = display.Epoch(epoch, settings.Epochs, train.Batches(own.Count), m =>
+        EpochMeter meter = display.Epoch(epoch, settings.Epochs, stepsPerEpoch, m =>
         {
             foreach (ImageBatch batch in BatchesOf(epoch))
             {
@@ -117,7 +111,7 @@ static int Train(Settings settings, Display display)
     }
 
     // Final merge: average the models of all workers. One of them saves the result.
-    if (joined is not null && !StopSignal.Token.IsCancellationRequested)
+    if (!StopSignal.Token.IsCancellationRequested)
     {
         string file = Path.Combine(Path.GetDirectoryName(settings.CheckpointFile)!, "merged.dat");
         if (joined.FinalMerge().Save(file, temporary => net.save(temporary)) is { } path)
@@ -125,25 +119,20 @@ static int Train(Settings settings, Display display)
     }
 
     // Leave before the last evaluation, so that peers do not average with a worker that no longer trains.
-    summary.Clock = joined?.Clock ?? 0;
-    joined?.Dispose();
+    summary.Clock = joined.Connection.Clock;
+    joined.Dispose();
     steps.Finish(net, () => Evaluation.Accuracy(net, test));
     display.Show(summary);
     return StopSignal.Token.IsCancellationRequested ? 130 : 0;
 
-    // With several workers, an epoch ends when their combined steps cover it. Until then, a fast worker repeats its shard.
+    // An epoch ends when the workers together have read all images. The last one ends with the run.
     IEnumerable<ImageBatch> BatchesOf(int epoch)
     {
-        IEnumerable<ImageBatch> share = train.Augmented(own.Epoch(epoch), epoch);
-        return plan is null ? share : UntilEndOf(epoch, plan, Enumerable.Repeat(share, int.MaxValue).SelectMany(batches => batches));
-    }
-
-    IEnumerable<ImageBatch> UntilEndOf(int epoch, IEnumerator<long> commonStep, IEnumerable<ImageBatch> batches)
-    {
-        foreach (ImageBatch batch in batches.TakeWhile(_ => hasStep && commonStep.Current < (long)epoch * stepsPerEpoch))
+        while (hasBatch && (epoch == settings.Epochs || joined.Connection.Metrics.Epoch + 1e-9 < epoch))
         {
+            using ImageBatch batch = train.Augmented(indices.Current, epoch);
             yield return batch;
-            hasStep = commonStep.MoveNext();
+            hasBatch = indices.MoveNext();
         }
     }
 }

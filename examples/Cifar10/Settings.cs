@@ -1,5 +1,4 @@
 using System.Text.RegularExpressions;
-using Dpwa.Cluster.Rendezvous;
 using Dpwa.Examples.Vision;
 using Dpwa.Examples.Vision.Data;
 using Microsoft.Extensions.Logging;
@@ -18,7 +17,6 @@ internal sealed partial record Settings
     public required int Epochs { get; init; }
     public required string? Data { get; init; }
     public required int? TrainSize { get; init; }
-    public required bool ByLabel { get; init; }
     public required bool Resume { get; init; }
     public required int Seed { get; init; }
     public required int? Threads { get; init; }
@@ -55,9 +53,10 @@ internal sealed partial record Settings
             throw new VisionException(string.Join(Environment.NewLine, rules.Where(r => !r.Right).Select(r => r.Message)));
     }
 
-    /// <summary>Loads the configuration of the cluster. Returns null if there is none.</summary>
-    public DpwaOptions? LoadCluster(ILoggerFactory loggers) =>
-        ConfigFile is null ? null : DpwaOptions.Load(ConfigFile) with { LoggerFactory = loggers };
+    /// <summary>Loads the configuration of the cluster. Without one, this is the only worker.</summary>
+    public DpwaOptions LoadCluster(ILoggerFactory loggers) => ConfigFile is null
+        ? new() { Workers = [new(Name, "127.0.0.1", 0)], LoggerFactory = loggers }
+        : DpwaOptions.Load(ConfigFile) with { LoggerFactory = loggers };
 
     /// <summary>Loads the images of --data, or generates synthetic ones.</summary>
     public DataSet LoadData()
@@ -66,18 +65,11 @@ internal sealed partial record Settings
         return TrainSize is int size ? data with { Train = data.Train.Take(size) } : data;
     }
 
-    /// <summary>
-    /// Selects this worker's images: a new shard in each epoch, or with --by-label always those of a few classes.
-    /// </summary>
-    public ShardedSampler Sampler(DataShard shard, ImageSet images) => ByLabel
-        ? ShardedSampler.ByLabel(shard, [.. images.Labels.Select(label => (int)label)], Seed)
-        : ShardedSampler.ByIndex(shard, images.Count, Seed);
-
     /// <summary>Creates the batches of training images. Each worker augments them differently.</summary>
-    public ImageBatches TrainingBatches(DataSet data, DataShard shard, torch.Device device) => new(data.Train, BatchSize)
+    public ImageBatches TrainingBatches(DataSet data, int rank, torch.Device device) => new(data.Train, BatchSize)
     {
         Augmentation = data.Augmentation,
-        Seed = new SplitMix64((ulong)Seed, (ulong)shard.Rank).Next(),
+        Seed = new SplitMix64((ulong)Seed, (ulong)rank).Next(),
         Device = device,
     };
 

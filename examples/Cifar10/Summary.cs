@@ -29,7 +29,7 @@ internal sealed class Summary(string name, CheckpointInfo? resumed)
     /// <summary>The number of failed exchanges.</summary>
     public int Failed { get; private set; }
 
-    /// <summary>The worker's clock at the end; 0 if it trained alone.</summary>
+    /// <summary>The worker's clock at the end.</summary>
     public double Clock { get; set; }
 
     /// <summary>The number of the first epoch to train, from 1.</summary>

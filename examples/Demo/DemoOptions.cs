@@ -23,9 +23,6 @@ internal sealed record DemoOptions
     /// <summary>The name of the worker; null in the process that starts the workers.</summary>
     public string? Worker { get; init; }
 
-    /// <summary>The path of the configuration; null if the worker trains alone.</summary>
-    public string? Config { get; init; }
-
     public static DemoOptions Parse(string[] args)
     {
         var options = new DemoOptions();
@@ -41,7 +38,6 @@ internal sealed record DemoOptions
                 },
                 "--steps" => throw new ArgumentException($"--steps must be a positive integer, but got '{args[i]}'."),
                 "--worker" => options with { Worker = Value(ref i) },
-                "--config" => options with { Config = Value(ref i) },
                 string other => throw new ArgumentException(
                     $"Unknown option '{other}'.{Environment.NewLine}{Environment.NewLine}{Help}"),
             };

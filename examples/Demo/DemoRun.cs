@@ -45,8 +45,7 @@ internal sealed class DemoRun(DemoOptions options)
         var workers = Shares.Workers.ToDictionary(name => name, name => new Progress { Worker = name, Steps = options.Steps });
         var allFinished = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
         using DemoScreen.Table table = _screen.Begin(title);
-        string[] cluster = config is null ? [] : ["--config", config];
-        await new LocalWorkers(Shares.Workers, name => ["--worker", name, "--steps", $"{options.Steps}", .. cluster], Show).RunAsync(
+        await new LocalWorkers(Shares.Workers, config, name => ["--worker", name, "--steps", $"{options.Steps}"], Show).RunAsync(
             allFinished.Task, interrupted);
         return workers;
 

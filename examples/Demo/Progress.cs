@@ -34,9 +34,8 @@ internal sealed record Progress
 
     public bool Finished { get; init; }
 
-    public Progress After(double loss, UpdateResult? mixed, double clock) => mixed switch
+    public Progress After(double loss, UpdateResult exchange, double clock) => exchange switch
     {
-        null => this with { Loss = Smooth(loss) },
         { Outcome: UpdateOutcome.Averaged } r => this with
         {
             Loss = Smooth(loss),

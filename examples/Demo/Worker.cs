@@ -22,49 +22,47 @@ internal static class Worker
         set_num_threads(1);
         DataSet data = SyntheticImages.DataSet(train: 6_000, test: 1_000);
         IReadOnlyList<int> classes = Shares.Of(name);
-        var batches = new ImageBatches(data.Train, BatchSize)
-        {
-            Indices = [.. Enumerable.Range(0, data.Train.Count).Where(i => classes.Contains(data.Train.Labels[i]))],
-            Seed = (ulong)classes[0],
-        };
+        int[] own = [.. Enumerable.Range(0, data.Train.Count).Where(i => classes.Contains(data.Train.Labels[i]))];
+        using ImageBatch images = new ImageBatches(data.Train, BatchSize).Augmented(own, epoch: 0);
+        using IterableDataLoader loader =
+            utils.data.DataLoader(utils.data.TensorDataset(images.Images, images.Labels), BatchSize, shuffle: true);
         var quickTest = new ImageBatches(data.Test.Take(200), 200);
 
-        // All workers start from the same model, so they need the same seed.
         using nn.Module<Tensor, Tensor> net = ModelCatalog.Create("lenet", data.Shape, SyntheticImages.Classes, seed: 1);
         using SGD optimizer = optim.SGD(net.parameters(), LearningRate, momentum: 0.9);
-        using DpwaTorchAdapter? dpwa =
-            options.Config is null ? null : new DpwaTorchAdapter(net, name, options.Config, new() { Optimizer = optimizer }); // ★
+        var settings = new DpwaTrainingOptions
+        {
+            DivideData = false,
 
+            // With smaller steps, a worker forgets less about the other workers' classes between exchanges.
+            Scheduler = optim.lr_scheduler.LambdaLR(optimizer, step => 1 - (double)step / options.Steps),
+            SchedulerInterval = SchedulerInterval.Step,
+        };
+        using var training = DpwaTraining.Join(net, optimizer, loader, steps: options.Steps, options: settings); // ★
         var progress = new Progress { Worker = name, Steps = options.Steps };
-        double loss = Math.Log(SyntheticImages.Classes);
 
         // Standard input closes when all workers have finished, or if the demo is killed.
         Task isOver = Task.Run(Console.In.ReadToEnd);
 
         // The workers count their steps together, so they all finish at once. A worker that trained on after the others would forget
         // their classes.
-        IEnumerable<int> steps = dpwa?.Steps(options.Steps).Select(step => (int)step) ?? Enumerable.Range(0, options.Steps); // ★
-        foreach ((int step, (int ownStep, ImageBatch batch)) in steps.Zip(Endless(batches).Index()))
+        foreach (IList<Tensor> batch in training.Epochs.SelectMany(_ => training.Loader)) // ★
         {
             if (isOver.IsCompleted)
                 return 0;
 
-            // With smaller steps, a worker forgets less about the other workers' classes between exchanges.
-            optimizer.ParamGroups.Single().LearningRate = LearningRate * (1 - (double)step / options.Steps);
-            dpwa?.UpdateSend(loss); // ★
-            loss = Train(net, optimizer, batch);
-            UpdateResult? mixed = dpwa?.UpdateWait(loss); // ★
-
-            progress = progress.After(loss, mixed, dpwa?.Clock ?? 0) with { Step = step + 1 };
+            double loss = Backward(net, batch);
+            UpdateResult exchange = training.Step(loss); // ★
+            progress = progress.After(loss, exchange, training.Adapter.Connection.Clock) with { Step = (int)training.Metrics.Step };
 
             // Like all accuracies in this demo, this one is measured right after averaging.
-            if ((ownStep + 1) % TestEvery == 0)
+            if (training.StepsTaken % TestEvery == 0)
                 progress = progress with { Accuracy = Evaluation.Accuracy(net, quickTest) };
-            if ((ownStep + 1) % ReportEvery == 0)
+            if (training.StepsTaken % ReportEvery == 0)
                 progress.Write();
         }
 
-        dpwa?.FinalMerge(loss); // ★
+        training.Finish(); // ★
         double[] byClass = AccuracyByClass(net, data.Test);
         (progress with { Step = options.Steps, Finished = true, Accuracy = byClass.Average(), ByClass = byClass }).Write();
 
@@ -73,17 +71,14 @@ internal static class Worker
         return 0;
     }
 
-    private static double Train(nn.Module<Tensor, Tensor> net, optim.Optimizer optimizer, ImageBatch batch)
+    private static double Backward(nn.Module<Tensor, Tensor> net, IList<Tensor> batch)
     {
         using DisposeScope scope = NewDisposeScope();
-        optimizer.zero_grad();
-        Tensor loss = nn.functional.cross_entropy(net.forward(batch.Images), batch.Labels);
+        net.zero_grad();
+        Tensor loss = nn.functional.cross_entropy(net.forward(batch[0]), batch[1]);
         loss.backward();
-        optimizer.step();
         return loss.ToDouble();
     }
-
-    private static IEnumerable<ImageBatch> Endless(ImageBatches batches) => Enumerable.Range(0, int.MaxValue).SelectMany(batches.Shuffled);
 
     private static double[] AccuracyByClass(nn.Module<Tensor, Tensor> net, ImageSet test) =>
         [.. Enumerable.Range(0, SyntheticImages.Classes).Select(c => Evaluation.Accuracy(net, new ImageBatches(test, 200)

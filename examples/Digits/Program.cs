@@ -26,18 +26,15 @@ return CommandLine.Run(args, settings =>
     var worker = WorkerInfo.Find();
     using var dpwa = new DpwaConnection(worker);
 
-    // Use the shard of the first epoch throughout, so that no worker ever sees another worker's images.
-    DataShard shard = worker.Shard;
-    int[] mine = (
-        settings.NonIid
-            ? ShardedSampler.ByLabel(shard, train.Labels, settings.Seed)
-            : ShardedSampler.ByIndex(shard, train.Count, settings.Seed)
-    ).Epoch(0);
+    // No worker ever sees another worker's images.
+    int[] order = [.. Enumerable.Range(0, train.Count)];
+    new Random(settings.Seed).Shuffle(order);
+    if (settings.NonIid)
+        order = [.. order.OrderBy(i => train.Labels[i])];
+    int[] mine = order[(order.Length * dpwa.Rank / dpwa.WorldSize)..(order.Length * (dpwa.Rank + 1) / dpwa.WorldSize)];
 
-    // All workers start with the same network and draw different batches.
+    // All workers start with the same network.
     var net = new Perceptron(settings.Seed);
-    var random = new Random(settings.Seed + shard.Rank);
-    int[] batch = new int[settings.BatchSize];
     double loss = Math.Log(Perceptron.Classes);
     int averaged = 0,
         without = 0;
@@ -47,14 +44,16 @@ return CommandLine.Run(args, settings =>
 
     // The loop counts the steps of all workers, so a fast worker takes more steps than a slow one.
     long tested = (long)dpwa.Clock;
-    foreach (long step in dpwa.Steps(settings.Steps).TakeWhile(_ => !StopSignal.Token.IsCancellationRequested))
+    foreach (int[] batch in dpwa.Batches(mine.Length, settings.BatchSize, steps: settings.Steps, seed: settings.Seed, divideData: false))
     {
+        if (StopSignal.Token.IsCancellationRequested)
+            break;
+        long step = Math.Min((long)Math.Round(dpwa.Metrics.Step), settings.Steps - 1);
+
         // [dpwa 2 of 3] Start an exchange with a peer in the background.
         dpwa.UpdateSend(net.Parameters, loss);
 
-        for (int i = 0; i < batch.Length; i++)
-            batch[i] = mine[random.Next(mine.Length)];
-        double batchLoss = net.Step(train, batch, settings.RateAt(step));
+        double batchLoss = net.Step(train, [.. batch.Select(i => mine[i])], settings.RateAt(step));
         loss += 0.1 * (batchLoss - loss);
         Thread.Sleep(settings.Pause);
         dpwa.AddSamples(batch.Length); // for 'dpwa top', which shows samples per second

@@ -17,7 +17,6 @@ internal sealed unsafe class CallerMemory(IReadOnlyList<TensorInfo> tensors) : I
     private readonly nint[] _buffers = new nint[IDeviceQueue.Buffers];
     private NativeStaging* _staging;
     private NativeRange[] _ranges = [];
-    private TensorRange[]? _whole;
     private bool _arePassed;
 
     public ParameterLayout Layout => _segments.Layout;
@@ -35,8 +34,6 @@ internal sealed unsafe class CallerMemory(IReadOnlyList<TensorInfo> tensors) : I
     public Action<long>? Arrived { get; set; }
 
     private bool IsStaged => HasStaging && !_arePassed;
-
-    private TensorRange[] Whole => _whole ??= [.. Layout.Tensors.Select((tensor, i) => new TensorRange(i, 0, (int)tensor.ByteLength))];
 
     public Span<byte> Segment(int index)
     {
@@ -72,10 +69,6 @@ internal sealed unsafe class CallerMemory(IReadOnlyList<TensorInfo> tensors) : I
         _staging->Ticket = ticket;
         return Ask(StagingRequest.Queue, transfers.Length);
     }
-
-    public void Load() => Load(Whole);
-
-    public void Store() => Store(Whole);
 
     public void Load(ReadOnlySpan<TensorRange> ranges)
     {

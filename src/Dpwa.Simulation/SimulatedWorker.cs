@@ -7,8 +7,8 @@ public sealed class SimulatedWorker
 
     internal SimulatedWorker(DataShard shard, Func<double> progress) => (Shard, _progress) = (shard, progress);
 
-    /// <summary>The worker's share of the data, such as for <see cref="ShardedSampler"/>.</summary>
-    public DataShard Shard { get; }
+    /// <summary>The worker's share of the data.</summary>
+    internal DataShard Shard { get; }
 
     /// <summary>The rank of the worker, from 0 to <see cref="WorldSize"/> − 1.</summary>
     public int Rank => Shard.Rank;

@@ -54,7 +54,7 @@ public abstract class DpwaTraining : IDisposable
     private MergeResult? _result;
     private RunMetrics _metrics;
     private double _stepBefore, _loss;
-    private bool _hasBegun, _isInStep, _isMain;
+    private bool _hasStarted, _isInStep, _isMain;
     private int _epoch, _batches;
     private (int Batches, int Steps) _excess;
 
@@ -68,15 +68,12 @@ public abstract class DpwaTraining : IDisposable
         Adapter = new(net, [optimizer], options.Tensors, options.Connect ?? (parameters => Launch(parameters, options)));
         _optimizer = new(optimizer, isScaled: options.ScaleLearningRate ?? options.DivideData);
         _rates = new(optimizer, options.Scheduler, Connection);
-        try
-        {
-            if (options.Scheduler is { } scheduler)
-                Adapter.Schedulers.Add(scheduler, options.SchedulerInterval, RunLengthOf(_request));
-        }
-        catch
+        if (options.Scheduler is { } scheduler)
+            Adapter.Follow(scheduler, options.SchedulerInterval);
+        if (Adapter.Schedulers is [var followed] && followed.Fit(RunLengthOf(_request), hasEpochs: true) is { } problem)
         {
             Adapter.Dispose();
-            throw;
+            throw new ArgumentException(problem, nameof(options));
         }
     }
 
@@ -93,18 +90,18 @@ public abstract class DpwaTraining : IDisposable
     /// true on the worker that should write checkpoints and logs, which is the lowest rank whose steps advance; otherwise, false. After the
     /// final merge, it is true on the worker that saves the model.
     /// </summary>
-    public bool IsMain => _result?.Saves ?? (_hasBegun ? _isMain : Rank == 0);
+    public bool IsMain => _result?.Saves ?? (_hasStarted ? _isMain : Rank == 0);
 
     /// <summary>true once the run has ended and the model is the merged one; otherwise, false.</summary>
     public bool IsDone => _result is not null;
 
     /// <summary>The global step and epoch, and the loss, samples and tokens of all workers, as of this worker's last step.</summary>
-    public RunMetrics Metrics => Begun()._metrics;
+    public RunMetrics Metrics => Started()._metrics;
 
     /// <summary>
     /// The epoch that the next loop over the loader trains on, starting at 0. A worker that resumes or joins late starts later.
     /// </summary>
-    public int Epoch => Begun()._epoch;
+    public int Epoch => Started()._epoch;
 
     /// <summary>
     /// The epochs of the run, from the current one until the run has ended. Epochs that the other workers have completed in the meantime
@@ -115,7 +112,7 @@ public abstract class DpwaTraining : IDisposable
     {
         get
         {
-            while (!Begun().IsDone && _epoch <= LastEpoch)
+            while (!Started().IsDone && _epoch <= LastEpoch)
             {
                 (int epoch, long before) = (_epoch, StepsTaken);
                 yield return epoch;
@@ -158,25 +155,14 @@ public abstract class DpwaTraining : IDisposable
 
     /// <summary>Joins the run that the launcher describes, to train on a stream. Each batch is a list of its items.</summary>
     /// <remarks>
-    /// Each enumeration of the stream is an epoch, and must yield the same items on every worker. Every worker reads the whole stream, and
+    /// Each enumeration of the stream is an epoch, and must yield the same items on every worker. With at least as many shards as
+    /// workers, each worker reads only its own, until it has to help another one. Otherwise, every worker reads the whole stream, and
     /// keeps some dozen batches per worker in memory. Prefer items that are plain data, and create tensors from the batch.
     /// </remarks>
-    /// <param name="stream">The items.</param>
+    /// <param name="shards">The parts of the stream, such as files, in the same order on every worker. There may be just one.</param>
     /// <param name="batchSize">This worker's batch size.</param>
     /// <inheritdoc cref="Join" path="/*[not(self::summary or @name='loader')]"/>
     public static DpwaTraining<IReadOnlyList<TItem>> JoinStream<TItem>(
-        nn.Module net, OptimizerHelper optimizer, IEnumerable<TItem> stream, int batchSize, int? epochs = null, long? steps = null,
-        DpwaTrainingOptions? options = null)
-    {
-        ArgumentNullException.ThrowIfNull(stream);
-        return JoinShards(net, optimizer, [stream], batchSize, epochs, steps, options);
-    }
-
-    /// <summary>Joins like <see cref="JoinStream"/>, for a stream that consists of shards, such as files.</summary>
-    /// <remarks>With at least as many shards as workers, each worker reads only its own, until it has to help another one.</remarks>
-    /// <param name="shards">The parts of the stream, in the same order on every worker.</param>
-    /// <inheritdoc cref="JoinStream" path="/*[not(self::summary or self::remarks or @name='stream')]"/>
-    public static DpwaTraining<IReadOnlyList<TItem>> JoinShards<TItem>(
         nn.Module net, OptimizerHelper optimizer, IReadOnlyList<IEnumerable<TItem>> shards, int batchSize, int? epochs = null,
         long? steps = null, DpwaTrainingOptions? options = null)
     {
@@ -199,47 +185,49 @@ public abstract class DpwaTraining : IDisposable
     }
 
     /// <inheritdoc cref="Step(double, long)"/>
-    public void Step(Tensor loss, long tokens = 0)
+    public UpdateResult Step(Tensor loss, long tokens = 0)
     {
         ArgumentNullException.ThrowIfNull(loss);
-        Step(loss.ToDouble(), tokens);
+        return Step(loss.ToDouble(), tokens);
     }
 
     /// <summary>Steps the optimizer, and averages the model with peers. Call it in place of <c>optimizer.step()</c>.</summary>
     /// <remarks>After the final merge, it does nothing.</remarks>
     /// <param name="loss">The loss of the step, for <see cref="Metrics"/> and the monitoring tools.</param>
     /// <param name="tokens">The number of tokens in the step's batches, for <see cref="Metrics"/>.</param>
+    /// <returns>The outcome of the exchange. A failure of a peer is reported here and never thrown.</returns>
     /// <exception cref="InvalidOperationException">
     /// No batch has come from the loader yet, or the steps have more batches than <see cref="DpwaTrainingOptions.Accumulation"/>.
     /// </exception>
-    public void Step(double loss = double.NaN, long tokens = 0)
+    public UpdateResult Step(double loss = double.NaN, long tokens = 0)
     {
+        ArgumentOutOfRangeException.ThrowIfNegative(tokens);
         if (IsDone)
-            return;
+            return new() { Outcome = UpdateOutcome.Skipped };
         CheckBatches();
         BeginStep();
         _optimizer.Step(Connection.AdamFactor);
-        Connection.AddTokens(tokens);
-        Adapter.UpdateWait(_loss = loss);
+        Connection.Worker.Loop.AddTokens(tokens);
+        UpdateResult result = Adapter.UpdateWait(_loss = loss);
         (_isInStep, _batches, _stepBefore, StepsTaken) = (false, 0, _metrics.Step, StepsTaken + 1);
-        Follow();
+        UpdateProgress();
+        return result;
     }
 
-    /// <summary>Stops the run for all workers and merges their models, for example for early stopping.</summary>
+    /// <summary>Ends the loops of all workers, for example for early stopping. Each then calls <see cref="Finish"/> as usual.</summary>
     /// <param name="reason">The reason, which appears in every worker's summary.</param>
-    /// <returns>The result of the final merge.</returns>
-    public MergeResult Stop(string? reason = null)
+    public void Stop(string? reason = null)
     {
-        if (!Begun().IsDone)
+        if (!Started().IsDone)
             Connection.EndTraining(reason);
-        return Finish();
+        Finish();
     }
 
     /// <summary>Completes the run. If this worker has left its loop early, it waits while the others train on.</summary>
     /// <returns>The result of the final merge, with which you save the model. Further calls return the same result.</returns>
     public MergeResult Finish()
     {
-        if (Begun()._result is { } known)
+        if (Started()._result is { } known)
             return known;
         _result = Adapter.FinalMerge();
         _metrics = Connection.Metrics;
@@ -255,10 +243,10 @@ public abstract class DpwaTraining : IDisposable
     }
 
     /// <summary>Yields once for each batch of an epoch, before it is drawn.</summary>
-    private protected IEnumerable<int> Turns()
+    private protected IEnumerable<int> Iterations()
     {
         // The batches of an earlier loop that took no step were only looked at.
-        Begun().Connection.Worker.Loop.Discard(includingConsumed: true);
+        Started().Connection.Worker.Loop.Discard(includingConsumed: true);
         (int epoch, long before, _batches) = (_epoch, StepsTaken, 0);
         try
         {
@@ -299,15 +287,15 @@ public abstract class DpwaTraining : IDisposable
     }
 
     /// <summary>Starts the run. This happens as late as possible, so that the program can load a checkpoint first.</summary>
-    private DpwaTraining Begun()
+    private DpwaTraining Started()
     {
-        if (_hasBegun)
+        if (_hasStarted)
             return this;
-        _hasBegun = true;
+        _hasStarted = true;
         Connection.Worker.BeginPlan(_request);
         Data.Describe(Connection);
         _rates.Publish();
-        Follow();
+        UpdateProgress();
         (_stepBefore, _epoch) = (_metrics.Step, EpochOfRun);
         if (WorldSize > 1)
             Reseed();
@@ -321,7 +309,7 @@ public abstract class DpwaTraining : IDisposable
         random.manual_seed((drawn.item<long>() + 10_007L * Rank + 1_000_003 * (long)_metrics.Step) & uint.MaxValue);
     }
 
-    private void Follow()
+    private void UpdateProgress()
     {
         bool continues = Connection.Worker.Continues(Timeout.InfiniteTimeSpan)!.Value;
         RunMetrics now = Connection.Metrics;
@@ -377,5 +365,5 @@ public sealed class DpwaTraining<TBatch> : DpwaTraining
     /// An epoch ends when the workers together have read the data, so a fast worker gets more batches than a slow one. After the final
     /// merge, there are no batches.
     /// </remarks>
-    public IEnumerable<TBatch> Loader => Turns().SelectMany(_ => ((IBatchSource<TBatch>)Data).Next(Connection));
+    public IEnumerable<TBatch> Loader => Iterations().SelectMany(_ => ((IBatchSource<TBatch>)Data).Next(Connection));
 }

@@ -40,7 +40,6 @@ public sealed class ModuleParameterSet : IParameterSet, IDisposable
     private readonly BoundOptimizer[] _optimizers;
     private readonly HashSet<string> _known;
     private readonly HashSet<string> _reported = new(StringComparer.Ordinal);
-    private readonly TensorRange[] _whole;
     private BoundTensor[] _bound = [];
     private int _fingerprint;
     private int _loads;
@@ -80,15 +79,11 @@ public sealed class ModuleParameterSet : IParameterSet, IDisposable
         _known = [.. byName.Keys];
         _segments = new(_selection.Tensors);
         _tensors = [.. _selection.Model.Select(s => new ExchangedTensor(byName[s.Info.Name], s.Info, byName[s.Info.Name].dtype))];
-        _whole = [.. Layout.Tensors.Select((tensor, i) => new TensorRange(i, 0, (int)tensor.ByteLength))];
         Bind();
     }
 
     /// <inheritdoc/>
     public ParameterLayout Layout => _segments.Layout;
-
-    /// <summary>true if any tensor is staged through a host buffer instead of being averaged in place; otherwise, false.</summary>
-    public bool IsStaged => Array.Exists(_bound, tensor => tensor.IsStaged);
 
     /// <summary>The names of the parameters that are not averaged only because they were frozen.</summary>
     internal IEnumerable<string> Frozen => _selection.Frozen.Select(tensor => tensor.Name);
@@ -110,9 +105,6 @@ public sealed class ModuleParameterSet : IParameterSet, IDisposable
 
     /// <summary>Waits until the GPUs that hold tensors of the module have finished their work.</summary>
     public void Synchronize() => Staging.AwaitKernels();
-
-    /// <summary>Prepares all tensors for access, and copies staged tensors to the host.</summary>
-    public void Load() => Load(_whole);
 
     /// <summary>
     /// Prepares ranges of the tensors for access, and copies them to the host if they are staged. Tensors that the module
@@ -137,9 +129,6 @@ public sealed class ModuleParameterSet : IParameterSet, IDisposable
 
     /// <summary>Makes the next load search the module for replaced tensors.</summary>
     internal void SearchNext() => _loads = 0;
-
-    /// <summary>Copies all staged tensors back to the module, after <see cref="Load()"/>.</summary>
-    public void Store() => Store(_whole);
 
     /// <summary>Copies ranges of staged tensors back to the module.</summary>
     /// <param name="ranges">The ranges, in ascending order and without overlaps. The last load must have included them.</param>

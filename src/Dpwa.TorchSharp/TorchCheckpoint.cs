@@ -1,6 +1,5 @@
 using Dpwa.Run.Checkpoints;
 using Dpwa.Run.Replicas;
-using Dpwa.TorchSharp.Binding;
 using Dpwa.TorchSharp.Checkpoints;
 using TorchSharp.Modules;
 using static TorchSharp.torch;
@@ -18,7 +17,7 @@ namespace Dpwa.TorchSharp;
 /// </para>
 /// <para>
 /// Save and load on the training thread, between <c>UpdateWait</c> and the next <c>UpdateSend</c>. The checkpoint includes
-/// the progress of <c>Steps</c> and <c>Batches</c>, from which a scheduler passed to <see cref="DpwaTorchAdapter.Follow"/>
+/// the progress of the run, from which a scheduler passed to <see cref="DpwaTorchAdapter.Follow"/>
 /// resumes. It does not include the state of other schedulers or of your own data loader: store what those need in the
 /// notes. The random state of GPUs is not saved, because TorchSharp does not expose it.
 /// </para>
@@ -50,7 +49,7 @@ public static class TorchCheckpoint
         IReadOnlyDictionary<string, string>? notes = null)
     {
         ArgumentNullException.ThrowIfNull(net);
-        Dictionary<string, string> worker = adapter is null ? [] : WorkerTexts.Of(adapter.Connection.Worker.ExportState());
+        Dictionary<string, string> worker = adapter is null ? [] : WorkerMetadata.Of(adapter.Connection.Worker.ExportState());
         SavedOptimizer? saved = optimizer is null ? null : new(optimizer, net);
         LiveTensor[] tensors = [.. TorchTensors.Of(net), .. saved?.Tensors ?? [], TorchTensors.Random()];
         CheckpointFile.Write(path, tensors, [.. worker, .. saved?.Texts ?? []], notes);
@@ -58,7 +57,7 @@ public static class TorchCheckpoint
 
     /// <summary>
     /// Loads a checkpoint into a model and an optimizer of the same kind as the saved ones. The model's tensors are
-    /// overwritten in place.
+    /// overwritten in place. Without an optimizer and an adapter, it loads only the model, for example for inference.
     /// </summary>
     /// <param name="path">The path of the checkpoint.</param>
     /// <param name="net">The model to load into.</param>
@@ -77,38 +76,22 @@ public static class TorchCheckpoint
     {
         ArgumentNullException.ThrowIfNull(net);
         using var file = new CheckpointFile(path);
+        if (optimizer is null && adapter is null)
+        {
+            file.Load([.. TorchTensors.Of(net)], skipsReserved: true);
+            return file.Notes;
+        }
 
         // A worker that rolls back keeps its clock. Otherwise, it would look stale and copy the discarded model back from a
         // peer.
-        WorkerState? worker = adapter is { Connection.Worker.Runtime.HasBegun: false } ? WorkerTexts.Read(file) : null;
+        WorkerState? worker = adapter is { Connection.Worker.Runtime.HasBegun: false } ? WorkerMetadata.Read(file) : null;
         SavedOptimizer? saved = optimizer is null ? null : new(optimizer, net);
         TorchTensors.CheckRandom(file);
         file.Load([.. TorchTensors.Of(net), .. saved?.Check(file) ?? [], TorchTensors.Random()]);
-        double[] rates = optimizer is null ? [] : FollowedSchedulers.RatesOf(optimizer);
-        saved?.FinishLoading();
-        if (optimizer is not null)
-            adapter?.Schedulers.Loaded(optimizer, rates);
+        saved?.FinishLoading(loadsRates: adapter?.AcceptLoadedRates(optimizer!) ?? true);
         if (worker is not null)
             adapter!.Connection.Worker.ImportState(worker);
         adapter?.WeightsLoaded();
-        return file.Notes;
-    }
-
-    /// <summary>
-    /// Loads only the model from a checkpoint, for evaluation or inference. If the model has an adapter, call
-    /// <see cref="DpwaTorchAdapter.WeightsLoaded"/> afterwards.
-    /// </summary>
-    /// <param name="path">The path of the checkpoint.</param>
-    /// <param name="net">The model to load into.</param>
-    /// <returns>The notes that were saved with the checkpoint.</returns>
-    /// <exception cref="DpwaCheckpointException">
-    /// The file is missing, is damaged or belongs to a different model. Nothing was changed.
-    /// </exception>
-    public static IReadOnlyDictionary<string, string> LoadModel(string path, nn.Module net)
-    {
-        ArgumentNullException.ThrowIfNull(net);
-        using var file = new CheckpointFile(path);
-        file.Load([.. TorchTensors.Of(net)], skipsReserved: true);
         return file.Notes;
     }
 }

@@ -29,7 +29,7 @@ public static class DpwaCheckpoint
         string path, DpwaConnection connection, ReadOnlyMemory<float> parameters, IReadOnlyDictionary<string, string>? notes = null)
     {
         ArgumentNullException.ThrowIfNull(connection);
-        CheckpointFile.Write(path, [Flat(MemoryMarshal.AsMemory(parameters))], WorkerTexts.Of(connection.Worker.ExportState()), notes);
+        CheckpointFile.Write(path, [Flat(MemoryMarshal.AsMemory(parameters))], WorkerMetadata.Of(connection.Worker.ExportState()), notes);
     }
 
     /// <summary>Saves the connection's parameter set and the worker's training state.</summary>
@@ -41,7 +41,7 @@ public static class DpwaCheckpoint
         IParameterSet set = SetOf(connection);
         WorkerState state = connection.Worker.ExportState();
         set.Load();
-        CheckpointFile.Write(path, LiveTensor.Of(set), WorkerTexts.Of(state), notes);
+        CheckpointFile.Write(path, LiveTensor.Of(set), WorkerMetadata.Of(state), notes);
     }
 
     /// <summary>Loads a checkpoint into a flat parameter vector.</summary>
@@ -55,7 +55,7 @@ public static class DpwaCheckpoint
     /// <returns>The notes that were saved with the checkpoint.</returns>
     /// <exception cref="DpwaCheckpointException">
     /// The file does not exist, is damaged or belongs to a different model. Nothing was changed, unless a read error occurred
-    /// after the file had been verified. In that case, <see cref="DpwaCheckpointException.IsTransient"/> is true.
+    /// after the file had been verified. In that case, <see cref="DpwaException.IsTransient"/> is true.
     /// </exception>
     public static IReadOnlyDictionary<string, string> Load(string path, DpwaConnection connection, Memory<float> parameters)
     {
@@ -80,7 +80,7 @@ public static class DpwaCheckpoint
     private static IReadOnlyDictionary<string, string> Load(string path, DpwaConnection connection, LiveTensor[] tensors)
     {
         using var file = new CheckpointFile(path);
-        WorkerState? state = connection.Worker.Runtime.HasBegun ? null : WorkerTexts.Read(file);
+        WorkerState? state = connection.Worker.Runtime.HasBegun ? null : WorkerMetadata.Read(file);
         file.Load(tensors);
         if (state is null)
             connection.WeightsLoaded();

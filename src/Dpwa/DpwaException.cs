@@ -6,13 +6,11 @@ namespace Dpwa;
 /// </summary>
 public abstract class DpwaException : Exception
 {
-    private protected DpwaException(string message, Exception? inner = null)
-        : base(message, inner)
-    {
-    }
+    private protected DpwaException(string message, bool isTransient, Exception? inner = null)
+        : base(message, inner) => IsTransient = isTransient;
 
     /// <summary>true if a retry may succeed; otherwise, false.</summary>
-    public abstract bool IsTransient { get; }
+    public bool IsTransient { get; }
 
     /// <summary>Returns the message without a stack trace, because the cause lies outside the code.</summary>
     public override string ToString() => Message;
@@ -24,15 +22,11 @@ public abstract class DpwaException : Exception
 /// </summary>
 public sealed class DpwaConfigurationException : DpwaException
 {
-    /// <summary>Creates an exception with these errors. The message has one line per error.</summary>
-    public DpwaConfigurationException(IReadOnlyList<ConfigurationError> errors)
-        : base(string.Join(Environment.NewLine, errors)) => Errors = errors;
+    internal DpwaConfigurationException(IReadOnlyList<ConfigurationError> errors)
+        : base(string.Join(Environment.NewLine, errors), isTransient: false) => Errors = errors;
 
     /// <summary>All errors, in the order of the file.</summary>
     public IReadOnlyList<ConfigurationError> Errors { get; }
-
-    /// <inheritdoc/>
-    public override bool IsTransient => false;
 }
 
 /// <summary>An error in a configuration.</summary>
@@ -61,28 +55,23 @@ public sealed record ConfigurationError(string? File, int Line, int Column, stri
 /// </summary>
 public sealed class DpwaBindException : DpwaException
 {
-    /// <summary>Creates an exception with this message.</summary>
-    public DpwaBindException(string message, Exception? inner = null)
-        : base(message, inner)
+    internal DpwaBindException(string message, Exception? inner = null)
+        : base(message, isTransient: true, inner)
     {
     }
-
-    /// <inheritdoc/>
-    public override bool IsTransient => true;
 }
 
 /// <summary>
 /// The exception that is thrown when a checkpoint cannot be saved or loaded: the file is missing, damaged, incomplete
 /// or not a checkpoint, or the disk is full. The message names the file.
 /// </summary>
+/// <remarks>An I/O error, such as a full disk, is transient. A missing or invalid file is not.</remarks>
 public sealed class DpwaCheckpointException : DpwaException
 {
-    /// <summary>Creates an exception with this message.</summary>
-    public DpwaCheckpointException(string message, Exception? inner = null, bool isTransient = false)
-        : base(message, inner) => IsTransient = isTransient;
-
-    /// <summary>true for an I/O error, such as a full disk; false if the file is missing or invalid.</summary>
-    public override bool IsTransient { get; }
+    internal DpwaCheckpointException(string message, Exception? inner = null, bool isTransient = false)
+        : base(message, isTransient, inner)
+    {
+    }
 }
 
 /// <summary>
@@ -91,12 +80,8 @@ public sealed class DpwaCheckpointException : DpwaException
 /// </summary>
 public sealed class DpwaCutOffException : DpwaException
 {
-    /// <summary>Creates an exception with this message.</summary>
-    public DpwaCutOffException(string message)
-        : base(message)
+    internal DpwaCutOffException(string message)
+        : base(message, isTransient: true)
     {
     }
-
-    /// <inheritdoc/>
-    public override bool IsTransient => true;
 }

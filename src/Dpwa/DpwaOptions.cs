@@ -258,11 +258,11 @@ public sealed record DpwaOptions
     /// <summary>Validates the options. The constructors of <see cref="DpwaConnection"/> call this method too.</summary>
     /// <exception cref="DpwaConfigurationException">The options are invalid. The exception lists every
     /// error.</exception>
-    public void Validate() => Configuration.OptionsValidator.ThrowIfInvalid(this);
+    internal void Validate() => Configuration.OptionsValidator.ThrowIfInvalid(this);
 
     /// <summary>Returns the worker with this name.</summary>
     /// <exception cref="DpwaConfigurationException">No worker has this name. The message lists the names.</exception>
-    public WorkerAddress Worker(string name) => Configuration.OptionsValidator.FindWorker(this, name);
+    internal WorkerAddress Worker(string name) => Configuration.OptionsValidator.FindWorker(this, name);
 
     /// <summary>Resolves a path in these options relative to the folder of the configuration file.</summary>
     internal string Locate(string path) =>

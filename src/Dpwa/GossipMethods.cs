@@ -21,7 +21,7 @@ public enum Topology
 }
 
 /// <summary>The built-in gossip methods, which <see cref="DpwaOptions.Method"/> selects by name.</summary>
-public static class GossipMethods
+internal static class GossipMethods
 {
     internal const string Auto = "auto", AdPsgd = "ad-psgd", Sparse = "sparse", GoSgd = "gosgd", Pull = "dpwa";
 

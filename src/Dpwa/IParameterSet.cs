@@ -27,33 +27,18 @@ public interface IParameterSet
     {
     }
 
-    /// <summary>
-    /// Copies the tensors from the device to host memory. It is called before <see cref="Segment"/>. The default
-    /// implementation does nothing.
-    /// </summary>
-    void Load()
-    {
-    }
-
-    /// <summary>
-    /// Copies the tensors back to the device. It is called after segments were modified. The default implementation does
-    /// nothing.
-    /// </summary>
-    void Store()
-    {
-    }
-
-    /// <summary>Copies ranges of the tensors to host memory. The default implementation calls <see cref="Load()"/>.</summary>
-    /// <remarks>
-    /// Only these ranges are accessed until the next load. A step usually needs only a small part of a large model, so
-    /// implement this method if copying is expensive.
-    /// </remarks>
+    /// <summary>Copies ranges of the tensors to host memory. The default implementation does nothing.</summary>
+    /// <remarks>It is called before <see cref="Segment"/>. Only these ranges are accessed until the next load.</remarks>
     /// <param name="ranges">The ranges, in ascending order and without overlaps.</param>
-    void Load(ReadOnlySpan<TensorRange> ranges) => Load();
+    void Load(ReadOnlySpan<TensorRange> ranges)
+    {
+    }
 
-    /// <summary>Copies the modified ranges back to the device. The default implementation calls <see cref="Store()"/>.</summary>
+    /// <summary>Copies the modified ranges back to the device. The default implementation does nothing.</summary>
     /// <param name="ranges">The ranges, in ascending order and without overlaps. The last load included all of them.</param>
-    void Store(ReadOnlySpan<TensorRange> ranges) => Store();
+    void Store(ReadOnlySpan<TensorRange> ranges)
+    {
+    }
 
     /// <summary>Resets the optimizer if its state is not finite. The default implementation does nothing.</summary>
     /// <remarks>
@@ -70,3 +55,11 @@ public interface IParameterSet
 /// <param name="Start">The offset of the first element in bytes.</param>
 /// <param name="Length">The length in bytes.</param>
 public readonly record struct TensorRange(int Tensor, int Start, int Length);
+
+/// <summary>Copies all tensors of a parameter set between the device and host memory.</summary>
+internal static class ParameterSetExtensions
+{
+    public static void Load(this IParameterSet set) => set.Load(set.Layout.AllTensors);
+
+    public static void Store(this IParameterSet set) => set.Store(set.Layout.AllTensors);
+}

@@ -14,10 +14,10 @@ namespace Dpwa;
 /// A <i>payload</i> is the sequence of all tensors' bytes. Each tensor starts at its <see cref="Offset"/>, a multiple of
 /// <see cref="Alignment"/>, and the padding between tensors is zero.
 /// </remarks>
-public sealed class ParameterLayout : IEquatable<ParameterLayout>
+public sealed class ParameterLayout
 {
     /// <summary>The alignment of tensors in a payload, in bytes. It allows aligned vector instructions.</summary>
-    public const int Alignment = 64;
+    internal const int Alignment = 64;
 
     /// <summary>The maximum size of a tensor in bytes (1 GiB). Use <see cref="Split"/> to divide a larger tensor.</summary>
     public const long MaxTensorBytes = 1L << 30;
@@ -61,13 +61,13 @@ public sealed class ParameterLayout : IEquatable<ParameterLayout>
     public ImmutableArray<TensorInfo> Tensors { get; }
 
     /// <summary>The length of a payload with this layout in bytes, including padding.</summary>
-    public long PayloadLength { get; }
+    internal long PayloadLength { get; }
 
     /// <summary>The number of elements of all tensors.</summary>
     public long Elements { get; }
 
     /// <summary>A 64-bit hash (XXH3) of the names, shapes, types and roles of all tensors.</summary>
-    public ulong Fingerprint { get; }
+    internal ulong Fingerprint { get; }
 
     /// <summary>The pieces in which a model of this layout is processed.</summary>
     internal ImmutableArray<Piece> Pieces => field.IsDefault ? field = Piece.Of(this) : field;
@@ -79,6 +79,9 @@ public sealed class ParameterLayout : IEquatable<ParameterLayout>
     internal int PieceSize { get; init; } = 256 * 1024;
 
     internal ByteRange Whole => new(0, PayloadLength);
+
+    /// <summary>One range for each whole tensor.</summary>
+    internal TensorRange[] AllTensors => field ??= [.. Tensors.Select((tensor, i) => new TensorRange(i, 0, (int)tensor.ByteLength))];
 
     /// <summary>The length of <see cref="Encode"/> in bytes.</summary>
     internal int EncodedLength { get; }
@@ -120,7 +123,7 @@ public sealed class ParameterLayout : IEquatable<ParameterLayout>
         Array.BinarySearch(_starts ??= [.. Pieces.Select(piece => piece.Offset)], offset) is var found && found >= 0 ? found : ~found - 1;
 
     /// <summary>Returns the offset of a tensor in a payload, in bytes.</summary>
-    public long Offset(int index) => _offsets[index];
+    internal long Offset(int index) => _offsets[index];
 
     /// <summary>Returns the layout as UTF-8, with a line for each tensor; see <see cref="TensorInfo.ToString"/>.</summary>
     internal byte[] Encode() => Encoding.UTF8.GetBytes(string.Join('\n', Tensors.Select(tensor => tensor.ToString().Replace('\n', ' '))));
@@ -138,16 +141,6 @@ public sealed class ParameterLayout : IEquatable<ParameterLayout>
             _ => null,
         };
     }
-
-    /// <inheritdoc/>
-    public bool Equals(ParameterLayout? other) =>
-        other is not null && Fingerprint == other.Fingerprint && Tensors.SequenceEqual(other.Tensors);
-
-    /// <inheritdoc/>
-    public override bool Equals(object? obj) => Equals(obj as ParameterLayout);
-
-    /// <inheritdoc/>
-    public override int GetHashCode() => Fingerprint.GetHashCode();
 
     /// <summary>Rounds a length up to a multiple of <see cref="Alignment"/>.</summary>
     internal static long Aligned(long length) => checked(length + (Alignment - 1)) & -Alignment;

@@ -60,7 +60,7 @@ public sealed record PeerStatus(
 
     /// <summary>
     /// true if the peer's heartbeats arrive, directly or through other workers; otherwise, false. In a run with more than
-    /// 32 workers that does not use <c>Steps</c> or <c>Batches</c>, heartbeats start only at the end.
+    /// 32 workers that does not use <c>Batches</c>, heartbeats start only at the end.
     /// </summary>
     public bool IsAlive { get; init; }
 

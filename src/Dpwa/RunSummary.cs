@@ -9,7 +9,7 @@ public enum RunOutcome
     Completed,
 
     /// <summary>
-    /// The workers finished a loop of their own, which did not use <c>Steps</c>, <c>Batches</c> or <c>OwnBatches</c>.
+    /// The workers finished a loop of their own, which did not use <c>Batches</c>.
     /// </summary>
     Finished,
 
@@ -71,7 +71,7 @@ public enum Contribution
 /// <param name="Name">The name of the worker.</param>
 /// <param name="Steps">The number of steps that the worker took.</param>
 /// <param name="Samples">
-/// The number of samples in those steps, or 0 if the loop did not use <c>Steps</c>, <c>Batches</c> or <c>OwnBatches</c>.
+/// The number of samples in those steps, or 0 if the loop did not use <c>Batches</c>.
 /// </param>
 /// <param name="Contribution">Whether the worker's last model is included in the final mean.</param>
 public sealed record WorkerShare(string Name, long Steps, long Samples, Contribution Contribution)
@@ -102,7 +102,7 @@ public sealed record WorkerShare(string Name, long Steps, long Samples, Contribu
 /// A summary of a run: how it ended, how many samples the final model was trained on, and how much work each worker did.
 /// </summary>
 /// <remarks>
-/// Samples are counted over all epochs. <c>Steps</c> does not know your batches, so with it each step counts as one sample.
+/// Samples are counted over all epochs.
 /// </remarks>
 public sealed record RunSummary
 {
@@ -116,8 +116,8 @@ public sealed record RunSummary
     public string? StopReason { get; init; }
 
     /// <summary>
-    /// The number of samples that the run was to train on, or 0 if the loop did not use <c>Steps</c>, <c>Batches</c> or
-    /// <c>OwnBatches</c>. With <c>OwnBatches</c>, the size of an absent worker's data set is estimated.
+    /// The number of samples that the run was to train on, or 0 if the loop did not use <c>Batches</c>.
+    /// With per-worker data sets, the size of an absent worker's data set is estimated.
     /// </summary>
     public long PlannedSamples { get; init; }
 

@@ -10,7 +10,7 @@ namespace Dpwa;
 /// together they cover the data set. The split is fixed: if fast workers should read the samples of slow or failed ones,
 /// use <see cref="DpwaConnection.Batches"/> instead.
 /// </remarks>
-public sealed class ShardedSampler
+internal sealed class ShardedSampler
 {
     private readonly Func<int, int[]> _epoch;
 
@@ -35,7 +35,7 @@ public sealed class ShardedSampler
         int count = (int)(((long)samples - shard.Rank + shard.WorldSize - 1) / shard.WorldSize);
         return new(count, epoch =>
         {
-            var order = new Permutation(samples, seed, (long)shard.Order, epoch);
+            var order = new Permutation(samples, seed, 0, epoch);
             int[] own = new int[count];
             for (int i = 0; i < count; i++)
                 own[i] = (int)order[shard.Rank + (long)i * shard.WorldSize];
@@ -69,7 +69,7 @@ public sealed class ShardedSampler
         int[] pieces = Shuffled(Enumerable.Range(0, checked(shard.WorldSize * piecesPerWorker)), seed);
         int[] own = [.. pieces.Skip(shard.Rank * piecesPerWorker).Take(piecesPerWorker)
             .SelectMany(piece => sorted[StartOf(piece)..StartOf(piece + 1)])];
-        return new(own.Length, epoch => Shuffled(own, seed, (long)shard.Order, shard.Rank, epoch));
+        return new(own.Length, epoch => Shuffled(own, seed, 0, shard.Rank, epoch));
 
         int StartOf(int piece) => (int)((long)piece * sorted.Length / pieces.Length);
     }

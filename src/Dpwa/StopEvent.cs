@@ -12,26 +12,26 @@ internal static class StopEvent
     /// <summary>The environment variable that tells a worker, and the processes that it starts, the name of its event.</summary>
     public const string Variable = "DPWA_STOP_EVENT";
 
-    /// <summary>Calls <paramref name="asked"/> when another process sets the event, until the result is disposed.</summary>
-    public static IDisposable Listen(string name, Action asked) =>
-        new Listener(new EventWaitHandle(initialState: false, EventResetMode.ManualReset, Everywhere(name)), asked);
+    /// <summary>Calls <paramref name="onStop"/> when another process sets the event, until the result is disposed.</summary>
+    public static IDisposable Listen(string name, Action onStop) =>
+        new Listener(new EventWaitHandle(initialState: false, EventResetMode.ManualReset, GlobalName(name)), onStop);
 
     /// <summary>Sets the event. Returns false if no process listens.</summary>
     public static bool Send(string name)
     {
-        if (!EventWaitHandle.TryOpenExisting(Everywhere(name), out EventWaitHandle? handle))
+        if (!EventWaitHandle.TryOpenExisting(GlobalName(name), out EventWaitHandle? handle))
             return false;
         using (handle)
             return handle.Set();
     }
 
     // A global name lets 'dpwa stop' in an ssh session reach a run that was started on the desktop.
-    private static string Everywhere(string name) => $@"Global\{name}";
+    private static string GlobalName(string name) => $@"Global\{name}";
 
-    private sealed class Listener(EventWaitHandle handle, Action asked) : IDisposable
+    private sealed class Listener(EventWaitHandle handle, Action onStop) : IDisposable
     {
         private readonly RegisteredWaitHandle _registration = ThreadPool.RegisterWaitForSingleObject(
-            handle, (_, _) => asked(), state: null, Timeout.Infinite, executeOnlyOnce: true);
+            handle, (_, _) => onStop(), state: null, Timeout.Infinite, executeOnlyOnce: true);
 
         public void Dispose()
         {

@@ -10,11 +10,11 @@ namespace Dpwa;
 /// Use it to handle preemption: end the training loop, save a checkpoint and dispose the connection, which notifies the
 /// peers. Schedulers send SIGTERM first and kill the process later, usually after 30 seconds.
 /// </remarks>
-/// <example><code>foreach (var batch in batches)
+/// <example><code>foreach (var batch in training.Loader)
 /// {
 ///     if (StopSignal.Token.IsCancellationRequested)
 ///         break;
-///     dpwa.Step(() => Train(batch));
+///     training.Step(Backward(batch));
 /// }</code></example>
 public static class StopSignal
 {
@@ -22,13 +22,13 @@ public static class StopSignal
     /// The time within which a second Ctrl-C counts as the same request; a later one ends the process immediately.
     /// <c>timeout</c> signals its child and then the whole process group.
     /// </summary>
-    private static readonly TimeSpan SameRequest = TimeSpan.FromSeconds(1);
+    private static readonly TimeSpan DebounceTime = TimeSpan.FromSeconds(1);
 
-    private static readonly TimeSpan TimeForHandlers = TimeSpan.FromMilliseconds(200);
+    private static readonly TimeSpan HandlerGracePeriod = TimeSpan.FromMilliseconds(200);
 
     private static readonly CancellationTokenSource Source = new();
     private static readonly Lazy<PosixSignalRegistration[]> Handlers = new(Register);
-    private static PosixSignalRegistration[]? s_processOne;
+    private static PosixSignalRegistration[]? s_initHandlers;
     private static IDisposable? s_stopEvent;
     private static long s_first;
 
@@ -45,17 +45,17 @@ public static class StopSignal
         }
     }
 
-    internal static bool HasCome => Source.IsCancellationRequested;
+    internal static bool IsRequested => Source.IsCancellationRequested;
 
     /// <summary>
     /// Adds signal handlers if this is the first process of a container. Without a handler, Linux ignores the signals
     /// for that process.
     /// </summary>
-    internal static void EndProcessOne()
+    internal static void HandleSignalsAsInit()
     {
         // Without an entry assembly, the host is a program in another language, which handles signals itself.
         if (Environment.ProcessId == 1 && Assembly.GetEntryAssembly() is not null)
-            s_processOne ??=
+            s_initHandlers ??=
             [
                 EndUnlessCancelled(PosixSignal.SIGINT, 128 + 2),
                 EndUnlessCancelled(PosixSignal.SIGTERM, 128 + 15),
@@ -68,7 +68,7 @@ public static class StopSignal
     {
         TerminalWriter.Protect();
         if (OperatingSystem.IsWindows() && Environment.GetEnvironmentVariable(StopEvent.Variable) is { Length: > 0 } name)
-            s_stopEvent = StopEvent.Listen(name, () => Request(impatient: false));
+            s_stopEvent = StopEvent.Listen(name, () => Request(forcesExit: false));
         return [Handle(PosixSignal.SIGINT), Handle(PosixSignal.SIGTERM), Handle(PosixSignal.SIGHUP)];
     }
 
@@ -76,7 +76,7 @@ public static class StopSignal
         PosixSignalRegistration.Create(signal, context =>
         {
             // The program's own handlers run after this one and may cancel the signal to shut down in an orderly way.
-            DedicatedTimers.Instance.CreateTimer(End, state: null, TimeForHandlers, Timeout.InfiniteTimeSpan);
+            DedicatedTimers.Instance.CreateTimer(End, state: null, HandlerGracePeriod, Timeout.InfiniteTimeSpan);
 
             void End(object? state)
             {
@@ -88,7 +88,7 @@ public static class StopSignal
     private static PosixSignalRegistration Handle(PosixSignal signal) => PosixSignalRegistration.Create(signal, static context =>
     {
         // Only a repeated Ctrl-C forces an exit. Slurm repeats SIGTERM at the time limit, while the program may be saving.
-        context.Cancel = Request(impatient: context.Signal is PosixSignal.SIGINT);
+        context.Cancel = Request(forcesExit: context.Signal is PosixSignal.SIGINT);
 
         // Windows ends a program whose console is closed when this method returns, or after 5 seconds.
         if (OperatingSystem.IsWindows() && context.Signal is not PosixSignal.SIGINT)
@@ -96,12 +96,12 @@ public static class StopSignal
     });
 
     /// <summary>Cancels the token. Returns false if the process should end immediately, because the user asks again.</summary>
-    private static bool Request(bool impatient)
+    private static bool Request(bool forcesExit)
     {
         long now = TimeProvider.System.GetTimestamp();
         bool isFirst = Interlocked.CompareExchange(ref s_first, now, 0) == 0;
         if (isFirst)
             Source.Cancel();
-        return isFirst || !impatient || TimeProvider.System.GetElapsedTime(s_first, now) < SameRequest;
+        return isFirst || !forcesExit || TimeProvider.System.GetElapsedTime(s_first, now) < DebounceTime;
     }
 }

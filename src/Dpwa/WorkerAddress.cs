@@ -13,7 +13,7 @@ public sealed record WorkerAddress(string Name, string Host, int Port)
     /// The name that <c>dpwa check</c> and other tools use when they query workers. With <c>tls</c> or
     /// <c>cluster_key</c>, no worker may have this name.
     /// </summary>
-    public const string Operator = "operator";
+    internal const string Operator = "operator";
 
     /// <summary>
     /// The local address to listen on, such as <c>0.0.0.0</c> or <c>::</c> for all interfaces. The default is null, which

@@ -3,7 +3,7 @@ using System.Text.Json.Serialization;
 namespace Dpwa;
 
 /// <summary>The current state of a worker's automatic decisions. <see cref="PolicyOptions"/> enables or disables them.</summary>
-public sealed record WorkerDecisions
+internal sealed record WorkerDecisions
 {
     /// <summary>The method that runs now. With <c>method: auto</c>, it is <c>ad-psgd</c> or <c>sparse</c>.</summary>
     public string Method { get; init; } = "";

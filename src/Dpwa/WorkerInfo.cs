@@ -36,8 +36,8 @@ public sealed class WorkerInfo
     /// <summary>The configuration of the cluster.</summary>
     public DpwaOptions Options { get; private set; }
 
-    /// <summary>The worker's rank and the world size, for <see cref="ShardedSampler"/>.</summary>
-    public DataShard Shard { get; }
+    /// <summary>The worker's rank and the world size.</summary>
+    internal DataShard Shard { get; }
 
     /// <summary>The rank of this worker, from 0 to <see cref="WorldSize"/> - 1.</summary>
     public int Rank => Shard.Rank;
@@ -254,7 +254,7 @@ public sealed class WorkerInfo
         options =
             options with { Workers = [own, .. options.Workers], Discovery = options.Discovery! with { Workers = shard?.WorldSize ?? 0 } };
         string description = $"This worker is {own.Name} (from {file}). It finds its peers through {options.Discovery}";
-        return new(own.Name, options, shard ?? DataShard.OfAll(own.Name), description);
+        return new(own.Name, options, shard ?? new(0, 1), description);
     }
 
     private static WorkerInfo InFile(string name, DpwaOptions options, string file)

@@ -1,7 +1,7 @@
 namespace Dpwa;
 
 /// <summary>The phase of training that a worker is in.</summary>
-public enum WorkerPhase
+internal enum WorkerPhase
 {
     /// <summary>The worker is training.</summary>
     Training,

@@ -9,7 +9,7 @@ namespace Dpwa;
 /// The status of a worker, as <c>dpwa status</c>, <c>dpwa top</c> and the dashboard show it.
 /// <see cref="DpwaConnection.Status"/> returns it for this worker.
 /// </summary>
-public sealed record WorkerStatus
+internal sealed record WorkerStatus
 {
     /// <summary>The maximum number of peers in a status.</summary>
     internal const int MaxPeers = 65_536;
@@ -202,7 +202,7 @@ public sealed record WorkerStatus
 /// <param name="Bytes">The number of payload bytes received.</param>
 /// <param name="Waited">How long <c>UpdateWait</c> blocked, in seconds.</param>
 /// <param name="Reason">The reason why nothing was averaged, or null after a success.</param>
-public readonly record struct ExchangeRecord(
+internal readonly record struct ExchangeRecord(
     long Number,
     DateTimeOffset At,
     long Round,

@@ -32,37 +32,21 @@ public sealed class AdapterTests : IDisposable
         UpdateResult result = pair.Average();
 
         Assert.Equal(("w2", 0.5, 0.5), (result.Peer, result.Factor, result.PeerLoss));
-        Assert.Equal(1, pair.Mine.Clock);
+        Assert.Equal(1, pair.Mine.Connection.Clock);
         AssertAll(2.5f, _mine);
         AssertAll(2.5f, _theirs);
     }
 
     [Fact]
-    public async Task Waiting_asynchronously_mixes_the_same()
+    public void Step_calls_UpdateSend_and_UpdateWait_around_the_batch()
     {
         using var pair = new Pair(_mine, _theirs);
-        pair.Theirs.UpdateSend(1);
-        pair.Mine.UpdateSend(1);
-        pair.LetExchangeEnd();
-
-        UpdateResult result = await pair.Mine.UpdateWaitAsync(1, TestContext.Current.CancellationToken);
-
-        Assert.Equal(UpdateOutcome.Averaged, result.Outcome);
-        AssertAll(2.5f, _mine);
-    }
-
-    [Fact]
-    public void A_step_in_one_call_is_the_two_calls_around_the_batch()
-    {
-        using var pair = new Pair(_mine, _theirs);
-        var told = new List<UpdateResult>();
-        pair.Mine.Exchanged += (_, result) => told.Add(result);
 
         Assert.Equal(UpdateOutcome.Skipped, pair.Theirs.Step(() => 0.5).Outcome);
         double clockInBatch = 0;
         UpdateResult result = pair.Mine.Step(() =>
         {
-            clockInBatch = pair.Mine.Clock;
+            clockInBatch = pair.Mine.Connection.Clock;
             pair.LetExchangeEnd();
             AssertAll(1, _mine);
             return 0.25;
@@ -70,7 +54,6 @@ public sealed class AdapterTests : IDisposable
 
         Assert.Equal((UpdateOutcome.Averaged, 0.5, 1.0), (result.Outcome, result.PeerLoss, clockInBatch));
         AssertAll(2.5f, _mine);
-        Assert.Equal([result], told);
 
         // The loss of a step is sent with the next snapshot.
         pair.Theirs.Step(() => 0.125);
@@ -78,7 +61,7 @@ public sealed class AdapterTests : IDisposable
     }
 
     [Fact]
-    public void A_batch_that_throws_mixes_nothing_and_the_next_step_finds_the_exchange()
+    public void A_step_that_throws_defers_its_exchange_to_the_next_step()
     {
         using var pair = new Pair(_mine, _theirs);
         pair.Theirs.UpdateSend(1);
@@ -91,7 +74,7 @@ public sealed class AdapterTests : IDisposable
     }
 
     [Fact]
-    public void Counters_and_excluded_tensors_stay_each_workers_own()
+    public void Counters_and_excluded_tensors_are_not_averaged()
     {
         (BatchNorm2d? mine, BatchNorm2d? theirs) = ((BatchNorm2d)_mine[1], (BatchNorm2d)_theirs[1]);
         using (Tensor batch = ones(4, 4, 1, 1))
@@ -132,7 +115,7 @@ public sealed class AdapterTests : IDisposable
     }
 
     [Fact]
-    public void Models_in_other_memory_orders_are_the_same_model()
+    public void Models_with_different_memory_formats_are_averaged()
     {
         using Tensor values = arange(24, dtype: ScalarType.Float32).view(1, 2, 3, 4);
         using var mine = new Bag(("w", new Parameter(values.permute(0, 2, 3, 1).contiguous().permute(0, 3, 1, 2))));
@@ -145,7 +128,7 @@ public sealed class AdapterTests : IDisposable
     }
 
     [Fact]
-    public void A_configuration_file_is_all_it_takes_and_a_name_that_it_has_not_is_refused()
+    public void The_adapter_reads_an_original_configuration_and_rejects_an_unknown_name()
     {
         using var directory = new TemporaryDirectory();
         string file = directory.File("dpwa.yaml");
@@ -154,8 +137,8 @@ public sealed class AdapterTests : IDisposable
         Assert.Throws<DpwaConfigurationException>(() => new DpwaTorchAdapter(_mine, name: "nobody", configFile: file));
         using var dpwa = new DpwaTorchAdapter(_mine, name: "w1", configFile: file);
         Assert.Equal(UpdateOutcome.NoPeer, dpwa.Step(() => 1).Outcome);
-        Assert.Empty(dpwa.Peers);
-        Assert.Equal(8, dpwa.Layout.Tensors.Length);
+        Assert.Empty(dpwa.Connection.Peers);
+        Assert.Equal(8, dpwa.Connection.ParameterSet!.Layout.Tensors.Length);
     }
 
     private static void AssertAll(float expected, nn.Module net) =>

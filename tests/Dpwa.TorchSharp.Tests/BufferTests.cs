@@ -9,7 +9,7 @@ namespace Dpwa.TorchSharp.Tests;
 public sealed class BufferTests
 {
     [Fact]
-    public void A_mask_a_memory_bank_and_a_queue_stay_each_workers_own()
+    public void Masks_memory_banks_and_queues_are_not_averaged()
     {
         using Bag mine = WithBuffers(1), theirs = WithBuffers(3);
         using var pair = new Pair(mine, theirs);
@@ -38,7 +38,8 @@ public sealed class BufferTests
         using var pair = new Pair(nn.Sequential(("vq", one)), nn.Sequential(("vq", two)), new DpwaTorchOptions { Include = include });
         pair.Average();
         Assert.Equal(isAveraged ? 2 : 1, Value(one, "codes"));
-        Assert.Equal(isAveraged, pair.Mine.Layout.Tensors.Any(t => t is { Name: "vq.codes", Role: TensorRole.Statistic }));
+        Assert.Equal(
+            isAveraged, pair.Mine.Connection.ParameterSet!.Layout.Tensors.Any(t => t is { Name: "vq.codes", Role: TensorRole.Statistic }));
         Assert.Equal(isAveraged ? 0 : 1, pair.Log.Count);
     }
 

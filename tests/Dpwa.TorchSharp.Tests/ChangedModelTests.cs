@@ -98,7 +98,7 @@ public sealed class ChangedModelTests : IDisposable
     }
 
     [Fact]
-    public void Layers_that_are_unfrozen_are_named_once_with_the_way_out()
+    public void Unfreezing_layers_logs_one_warning_with_the_remedy()
     {
         SetTrained(_mine.Head, false);
         SetTrained(_theirs.Head, false);
@@ -133,7 +133,7 @@ public sealed class ChangedModelTests : IDisposable
     }
 
     [Fact]
-    public void A_model_that_gets_a_wider_type_keeps_the_digits_that_the_exchanged_type_has_not()
+    public void A_model_converted_to_a_wider_type_keeps_its_precision()
     {
         using var pair = new Pair(_mine, _theirs);
         _mine.to(ScalarType.Float64).Filled(1 + 1e-12);
@@ -176,7 +176,7 @@ public sealed class ChangedModelTests : IDisposable
     }
 
     [Fact]
-    public void A_tensor_that_gets_other_memory_is_followed_also_if_that_has_another_order()
+    public void A_tensor_is_rebound_after_its_storage_or_strides_change()
     {
         using var net = new Bag(("w", new Parameter(zeros(2, 3), requires_grad: false)));
         using var set = new ModuleParameterSet(net, new DpwaTorchOptions { FrozenParameters = FrozenParameters.Include });
@@ -190,7 +190,7 @@ public sealed class ChangedModelTests : IDisposable
     }
 
     [Fact]
-    public void An_adapter_made_inside_a_dispose_scope_outlives_the_scope_and_refuses_every_use_after_its_own_end()
+    public void An_adapter_outlives_its_dispose_scope_and_throws_after_Dispose()
     {
         using Sequential net = Nets.Convolutional().Filled(4);
         ModuleParameterSet set;

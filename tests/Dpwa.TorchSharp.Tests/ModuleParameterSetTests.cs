@@ -25,11 +25,12 @@ public sealed class ModuleParameterSetTests
                 "bn.running_var float32[4] (statistic)",
             ],
             set.Layout.Tensors.Select(t => t.ToString()));
-        Assert.False(set.IsStaged);
+        set.Load();
+        Assert.Equal(0, set.Staging.CopiedBytes);
     }
 
     [Fact]
-    public void What_is_in_memory_twice_is_mixed_once_and_parts_that_do_not_overlap_are_all_mixed()
+    public void Tied_tensors_are_averaged_once_and_disjoint_views_separately()
     {
         Parameter shared = new(ones(2, 2)), whole = new(ones(4, 3));
         Tensor flat = arange(6, dtype: ScalarType.Float32);
@@ -51,7 +52,7 @@ public sealed class ModuleParameterSetTests
     }
 
     [Fact]
-    public void What_cannot_be_exchanged_is_refused_by_name()
+    public void An_unsupported_tensor_is_rejected_by_name()
     {
         Tensor flat = arange(6, dtype: ScalarType.Float32);
         AssertRefused("'a' and 'b' overlap in memory", ("a", flat.narrow(0, 0, 4)), ("b", flat.narrow(0, 2, 4)));
@@ -69,7 +70,7 @@ public sealed class ModuleParameterSetTests
     }
 
     [Fact]
-    public void A_larger_tensor_than_one_message_carries_is_given_in_pieces()
+    public void A_tensor_above_the_size_limit_is_split()
     {
         Assert.SkipUnless(GC.GetGCMemoryInfo().TotalAvailableMemoryBytes > 8L << 30, "Needs memory for a tensor beyond 2 GiB.");
 
@@ -85,7 +86,7 @@ public sealed class ModuleParameterSetTests
     }
 
     [Fact]
-    public void Once_bound_a_round_allocates_nothing()
+    public void Load_and_Store_allocate_nothing_after_binding()
     {
         using Sequential net = Nets.Convolutional();
         using Adam optimizer = optim.Adam(net.parameters());

@@ -83,13 +83,13 @@ public sealed class OptimizerTests : IDisposable
     }
 
     [Fact]
-    public void The_adapter_takes_the_optimizer_as_its_second_argument_which_may_be_null()
+    public void The_optimizer_argument_of_the_adapter_is_optional()
     {
         using SGD optimizer = optim.SGD(_net.parameters(), 0.1, momentum: 0.9);
         using (var dpwa = new DpwaTorchAdapter(_net, optimizer))
-            Assert.Equal(["w"], dpwa.Layout.Tensors.Select(tensor => tensor.Name));
-        using (var dpwa = new DpwaTorchAdapter(_net, null))
-            Assert.Equal(["w"], dpwa.Layout.Tensors.Select(tensor => tensor.Name));
+            Assert.Equal(["w"], dpwa.Connection.ParameterSet!.Layout.Tensors.Select(tensor => tensor.Name));
+        using (var dpwa = new DpwaTorchAdapter(_net))
+            Assert.Equal(["w"], dpwa.Connection.ParameterSet!.Layout.Tensors.Select(tensor => tensor.Name));
     }
 
     [Fact]
@@ -105,7 +105,10 @@ public sealed class OptimizerTests : IDisposable
     public void Of_several_optimizers_only_the_one_with_a_nan_is_reset()
     {
         OptimizerHelper[] optimizers = [optim.Adam(_net.parameters()), optim.Adam(_other.parameters())];
-        using var dpwa = new DpwaTorchAdapter([_net, _other], optimizers);
+        var both = new Bag();
+        both.register_module("first", _net);
+        both.register_module("second", _other);
+        using var dpwa = new DpwaTorchAdapter(both, optimizers);
         dpwa.Step(() => Train(_net, optimizers[0], 1) + Train(_other, optimizers[1], double.NaN));
         Assert.Equal([1, 0], optimizers.Select(optimizer => ((Adam.State)optimizer.state_dict().State[0]).step));
     }

@@ -58,7 +58,7 @@ internal sealed class Pair : IDisposable
     {
         Theirs.UpdateSend(1);
         Theirs.UpdateWait(1);
-        Assert.Equal("w2", Mine.Bootstrap().Peer);
+        Assert.Equal("w2", Mine.Connection.Bootstrap().Peer);
     }
 
     /// <summary>Both models become the mean of both, in the final merge.</summary>

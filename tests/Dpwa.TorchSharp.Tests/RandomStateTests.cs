@@ -11,7 +11,7 @@ public sealed class RandomStateTests
     [Theory]
     [InlineData(false)]
     [InlineData(true)]
-    public void Nothing_draws_from_a_random_state(bool stageAll)
+    public void Averaging_does_not_change_the_random_state(bool stageAll)
     {
         using Sequential net = Nets.Convolutional();
         _ = random.manual_seed(42);

@@ -13,8 +13,8 @@ public sealed class SeveralNetworksTests
         using Linear generator = nn.Linear(2, 3, hasBias: false), discriminator = nn.Linear(3, 1, hasBias: false);
         using SGD one = optim.SGD(generator.parameters(), 0.5, momentum: 0.9);
         using SGD two = optim.SGD(discriminator.parameters(), 2, momentum: 0.9);
-        using var dpwa = new DpwaTorchAdapter([generator, discriminator], [two, one]);
-        Assert.Equal(["0.weight", "1.weight"], dpwa.Layout.Tensors.Select(t => t.Name));
+        using var dpwa = new DpwaTorchAdapter(nn.Sequential(generator, discriminator), two, one);
+        Assert.Equal(["0.weight", "1.weight"], dpwa.Connection.ParameterSet!.Layout.Tensors.Select(t => t.Name));
     }
 
     [Fact]
@@ -25,7 +25,7 @@ public sealed class SeveralNetworksTests
         using SGD generatorOptimizer = optim.SGD(generator.parameters(), 0.5, momentum: 0.9);
         using SGD discriminatorOptimizer = optim.SGD(discriminator.parameters(), 2, momentum: 0.9);
         using var pair = new Pair(
-            new DpwaTorchAdapter.Networks([generator, discriminator]), new DpwaTorchAdapter.Networks([theirGenerator, theirDiscriminator]));
+            nn.Sequential(generator, discriminator), nn.Sequential(theirGenerator, theirDiscriminator));
 
         pair.Average();
 

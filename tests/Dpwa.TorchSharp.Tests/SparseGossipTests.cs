@@ -48,13 +48,13 @@ public sealed class SparseGossipTests
         private readonly Generator _random;
         private readonly Sequential _body = nn.Sequential(nn.Linear(Inputs, 16, hasBias: false), nn.BatchNorm1d(16));
         private readonly Linear _head = nn.Linear(16, 2, dtype: ScalarType.BFloat16);
-        private readonly DpwaTorchAdapter.Networks _net;
+        private readonly Sequential _net;
         private readonly SGD _optimizer;
         private readonly ModuleParameterSet _parameters;
 
         public Worker(VirtualCluster cluster, int index, bool stageAll)
         {
-            (_index, _random, _net) = (index, new((ulong)index + 1), new([_body, _head]));
+            (_index, _random, _net) = (index, new((ulong)index + 1), nn.Sequential(_body, _head));
             using (no_grad())
             {
                 using var same = new Generator(0);

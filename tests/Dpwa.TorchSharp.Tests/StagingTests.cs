@@ -16,7 +16,7 @@ public sealed class StagingTests
             ("column", new Parameter(whole.narrow(1, 1, 1), requires_grad: false)));
         using var set = new ModuleParameterSet(net, new DpwaTorchOptions { FrozenParameters = FrozenParameters.Include });
         set.Load();
-        Assert.True(set.IsStaged);
+        Assert.NotEqual(0, set.Staging.CopiedBytes);
         Assert.Equal("turned float32[3,2]", set.Layout.Tensors[0].ToString());
         Assert.Equal([0f, 3, 1, 4, 2, 5], set.Floats(0).ToArray());
         Assert.Equal([1f, 4], set.Floats(1).ToArray());
@@ -111,7 +111,7 @@ public sealed class StagingTests
         using var staged = new ModuleParameterSet(net, options: null, stageAll: true);
         direct.Load();
         staged.Load();
-        Assert.Equal(direct.Layout, staged.Layout);
+        Assert.Equal(direct.Layout.Fingerprint, staged.Layout.Fingerprint);
         for (int i = 0; i < types.Length; i++)
         {
             Assert.Equal(direct.Segment(i), staged.Segment(i));

@@ -12,7 +12,7 @@ internal static class Exchanges
         worker.UpdateSend(values, 1);
         while (true)
         {
-            UpdateResult result = await worker.UpdateWaitAsync(values, 1, TestContext.Current.CancellationToken);
+            UpdateResult result = await Task.Run(() => worker.UpdateWait(values, 1), TestContext.Current.CancellationToken);
             if (result.Outcome is not (UpdateOutcome.InProgress or UpdateOutcome.Skipped))
                 return result;
             await Task.Delay(1, TestContext.Current.CancellationToken);

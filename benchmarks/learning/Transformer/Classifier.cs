@@ -21,7 +21,7 @@ internal sealed class Classifier : ILearner
         (_recipe, _problem, _net, _random) = (recipe, problem, problem.Net(recipe.Seed), new(1000 * recipe.Seed + worker));
         int[] labels = [.. problem.Training.Answers.data<long>().Select(label => (int)label)];
         IEnumerable<int> own = recipe.ByLabel
-            ? ShardedSampler.ByLabel(new DataShard(worker, recipe.Workers), labels, recipe.Seed).Epoch(0)
+            ? Partitions.ByLabel(new DataShard(worker, recipe.Workers), labels, recipe.Seed)(0)
             : Enumerable.Range(0, labels.Length);
         _own = [.. own.Select(index => (long)index)];
         Parameter[] weights = [.. _net.parameters()];

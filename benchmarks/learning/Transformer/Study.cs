@@ -1,6 +1,6 @@
 using System.Globalization;
 using Dpwa.Benchmarks.Learning.Transformer.Rivals;
-using Dpwa.Examples.CharGpt.Model;
+using Dpwa.Benchmarks.Learning.Language;
 
 namespace Dpwa.Benchmarks.Learning.Transformer;
 

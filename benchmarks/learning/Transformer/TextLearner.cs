@@ -1,5 +1,4 @@
-using Dpwa.Examples.CharGpt.Model;
-using Dpwa.Examples.CharGpt.Text;
+using Dpwa.Benchmarks.Learning.Language;
 using Dpwa.Run.Progress;
 using Dpwa.TorchSharp;
 using TorchSharp;

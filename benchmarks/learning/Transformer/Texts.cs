@@ -1,5 +1,4 @@
-using Dpwa.Examples.CharGpt.Model;
-using Dpwa.Examples.CharGpt.Text;
+using Dpwa.Benchmarks.Learning.Language;
 
 namespace Dpwa.Benchmarks.Learning.Transformer;
 

@@ -1,5 +1,4 @@
 using System.Runtime.InteropServices;
-using Dpwa.Cluster.Rendezvous;
 using TorchSharp;
 
 namespace Dpwa.Examples.Vision.Data;
@@ -45,11 +44,11 @@ public sealed class ImageBatches(ImageSet set, int batchSize)
     public int Batches(int images) => (images + batchSize - 1) / batchSize;
 
     /// <summary>
-    /// Returns the augmented batches of an epoch, with the images in <paramref name="order"/>. The augmentation depends
-    /// only on <see cref="Seed"/> and <paramref name="epoch"/>, so a resumed training sees the same images as an
-    /// uninterrupted one.
+    /// Returns an augmented batch, which the caller disposes. The augmentation depends only on <see cref="Seed"/> and the arguments, so a
+    /// resumed training sees the same images as an uninterrupted one.
     /// </summary>
-    public IEnumerable<ImageBatch> Augmented(int[] order, int epoch) => Cut(order, Augmentation, new SplitMix64(Seed, (ulong)epoch));
+    public ImageBatch Augmented(int[] indices, int epoch) =>
+        Load(indices, Augmentation, new SplitMix64(Seed, (ulong)epoch, (ulong)indices[0]));
 
     /// <summary>
     /// Returns augmented batches like <see cref="Augmented"/>, with the images of <see cref="Indices"/> in random
@@ -59,7 +58,7 @@ public sealed class ImageBatches(ImageSet set, int batchSize)
     {
         int[] order = [.. Indices];
         new SplitMix64(Seed, (ulong)epoch, 1).Shuffle(order);
-        return Augmented(order, epoch);
+        return Cut(order, Augmentation, new SplitMix64(Seed, (ulong)epoch));
     }
 
     /// <summary>

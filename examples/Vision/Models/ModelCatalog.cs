@@ -19,10 +19,7 @@ public static class ModelCatalog
     public static ImmutableArray<ModelInfo> All { get; } =
     [
         new("lenet", 0.02, (shape, classes) => new LeNet(shape.Channels, shape.Width, classes)),
-        new("mobilenet", 0.1, (shape, classes) => new MobileNet(shape.Channels, classes)),
         new("preactresnet18", 0.1, (shape, classes) => new PreActResNet18(shape.Channels, classes)),
-        new("resnet18", 0.1, (shape, classes) => new ResNet18(shape.Channels, classes)),
-        new("vgg16", 0.05, (shape, classes) => new Vgg16(shape.Channels, classes)),
     ];
 
     /// <summary>Returns the model with this name, in upper or lower case.</summary>

@@ -1,5 +1,6 @@
 using System.Reflection;
 using Dpwa.Run.Progress;
+using Dpwa.Run.Training;
 using static TorchSharp.torch.optim;
 using static TorchSharp.torch.optim.lr_scheduler;
 
@@ -15,37 +16,38 @@ internal sealed class FollowedScheduler(LRScheduler scheduler, SchedulerInterval
     private double _steps;
     private double _calls = NumberIn(scheduler, "_step_count");
 
-    /// <summary>Why the scheduler cannot follow a run; null if it can.</summary>
-    public string? Problem { get; private set; }
-
-    /// <summary>Whether the length of the run has been compared with the scheduler.</summary>
-    public bool IsFitted => _pace is not null || Problem is not null;
-
-    /// <summary>Finds the pace from the interval or the scheduler's length, or else the <see cref="Problem"/>.</summary>
+    /// <summary>Finds the pace from the interval or the scheduler's length. Returns the problem if that fails, or null.</summary>
     /// <param name="run">The length of the run.</param>
     /// <param name="hasEpochs">Whether the run counts epochs, even if their number is not known.</param>
-    public void Fit(in RunLength run, bool hasEpochs)
+    public string? Fit(in RunLength run, bool hasEpochs)
     {
-        (_pace, _steps) = (SchedulePace.Of(interval, LengthOf(scheduler), run), run.Steps);
+        SchedulePace? pace = SchedulePace.Of(interval, LengthOf(scheduler), run);
         string name = scheduler.GetType().Name;
         string misfit = LengthOf(scheduler) is > 0 and var length
             ? FormattableString.Invariant($" Its length is {length:N0}, but the run has about {run.Steps * run.Stretch:N0} steps.")
             : "";
-        Problem = _pace is null
-            ? $"Dpwa cannot tell how often the scheduler {name} is meant to be stepped, and workers take different numbers of steps. Pass "
-                + "SchedulerInterval.Epoch if a single process would step it once per epoch, or SchedulerInterval.Step if after each "
-                + $"optimizer step.{misfit}"
-            : _pace.Value.IsByEpoch && !hasEpochs
-                ? $"The scheduler {name} is stepped once per epoch, but this run has no epochs. Use DpwaTraining.Join or Batches."
-            : null;
+        if (pace is null)
+        {
+            return $"Dpwa cannot tell how often the scheduler {name} is meant to be stepped, and workers take different numbers of steps. "
+                + "Pass SchedulerInterval.Epoch if a single process would step it once per epoch, or SchedulerInterval.Step if after each "
+                + $"optimizer step.{misfit}";
+        }
+
+        if (pace.Value.IsByEpoch && !hasEpochs)
+            return $"The scheduler {name} is stepped once per epoch, but this run has no epochs. Use DpwaTraining.Join or Batches.";
+        _pace = pace;
+        _steps = run.Steps;
+        return null;
     }
 
     /// <summary>Steps the scheduler up to the position of a connection's run.</summary>
     /// <exception cref="InvalidOperationException">The pace is unclear, or the program steps the scheduler too.</exception>
     public void Follow(DpwaConnection connection)
     {
-        if (Problem is not null)
-            throw new InvalidOperationException(Problem);
+        TrainingLoop loop = connection.Worker.Loop;
+        if (_pace is null
+            && Fit(new(loop.PlannedSteps, loop.PlannedEpochs, Stretch: 1, Accumulation: 1), loop.PlannedEpochs > 0) is { } problem)
+            throw new InvalidOperationException(problem);
         (bool isByEpoch, double rate) = _pace!.Value;
 
         // All workers end an epoch together, so a program's own call at that point does no harm.

@@ -23,7 +23,8 @@ internal sealed class SavedOptimizer
     private readonly Dictionary<string, string> _parameters = new(StringComparer.Ordinal);
     private readonly List<Option> _options = [];
     private readonly List<Field> _fields = [];
-    private readonly List<Action> _changes = [];
+    private readonly List<Option> _loadedOptions = [];
+    private Field[] _missingFields = [];
 
     /// <exception cref="ArgumentException">The optimizer's state has a field that is neither a tensor nor a
     /// number.</exception>
@@ -84,7 +85,7 @@ internal sealed class SavedOptimizer
         foreach (Option option in _options)
         {
             if (option.TryParse(file.Texts.GetValueOrDefault(option.Name), out object? value))
-                _changes.Add(() => option.Set(value));
+                _loadedOptions.Add(option with { Value = value });
             else
                 file.Refuse($"it has no valid '{option.Name}'");
         }
@@ -92,13 +93,20 @@ internal sealed class SavedOptimizer
         // The optimizer may have state that the file lacks, or the reverse, if only one of them has taken a step.
         HashSet<string> saved = [.. file.Tensors.Select(tensor => tensor.Name)];
         ILookup<bool, Field> fields = _fields.ToLookup(field => !field.IsTensor || saved.Contains(field.Name));
-        foreach (Field missing in fields[false])
-            _changes.Add(missing.Clear);
+        _missingFields = [.. fields[false]];
         return fields[true].Select(field => field.AsTensor());
     }
 
     /// <summary>Sets everything that is not a tensor.</summary>
-    public void FinishLoading() => _changes.ForEach(change => change());
+    public void FinishLoading(bool loadsRates)
+    {
+        Array.ForEach(_missingFields, field => field.Clear());
+        foreach (Option option in _loadedOptions)
+        {
+            if (loadsRates || !option.Name.EndsWith(".LearningRate", StringComparison.Ordinal))
+                option.Set(option.Value);
+        }
+    }
 
     /// <summary>A field in the state of a parameter.</summary>
     private sealed record Field(string Name, OptimizerState State, FieldInfo Info, Tensor Parameter)

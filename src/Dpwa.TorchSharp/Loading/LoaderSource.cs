@@ -38,8 +38,6 @@ internal sealed class LoaderSource<TSample, TBatch>(DataLoader<TSample, TBatch> 
     public PlanRequest RequestFor(int? epochs, long? steps, DpwaTrainingOptions options)
     {
         _isDivided = options.DivideData;
-        if (!_isDivided && steps is not null)
-            throw new ArgumentException("If each worker has its own data set, the length must be given in epochs.", nameof(steps));
         return PlanRequest.Of(
             _isDivided ? DataKind.Divided : DataKind.Own, samples, loader.batch_size * options.Accumulation, epochs, steps, options.Seed);
     }

@@ -130,7 +130,7 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
 
         return true;
 
-        bool IsFree() => _saving is null || model.End is not { IsNeeded: true } || StopSignal.HasCome;
+        bool IsFree() => _saving is null || model.End is not { IsNeeded: true } || StopSignal.IsRequested;
     }
 
     /// <summary>Starts a new run if the worker trains again after a final merge. Does nothing otherwise.</summary>

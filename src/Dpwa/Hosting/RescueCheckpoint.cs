@@ -62,7 +62,7 @@ internal sealed class RescueCheckpoint(WorkerParts worker, IParameterSet model)
         try
         {
             using var file = new CheckpointFile(File);
-            WorkerState state = WorkerTexts.Read(file);
+            WorkerState state = WorkerMetadata.Read(file);
             model.Load();
             file.Load([.. LiveTensor.Of(model)]);
             model.Store();
@@ -83,7 +83,7 @@ internal sealed class RescueCheckpoint(WorkerParts worker, IParameterSet model)
         try
         {
             model.Load();
-            CheckpointFile.Write(path, LiveTensor.Of(model), WorkerTexts.Of(RunCheckpoint.Export(worker.Clock, worker.Heartbeats)), null);
+            CheckpointFile.Write(path, LiveTensor.Of(model), WorkerMetadata.Of(RunCheckpoint.Export(worker.Clock, worker.Heartbeats)));
             return $"Its model is saved in {Path.GetFullPath(path)}.";
         }
         catch (DpwaCheckpointException e)

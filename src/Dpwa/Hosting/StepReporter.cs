@@ -13,9 +13,6 @@ internal sealed class StepReporter(string name, TimeProvider time, WorkerRuntime
     /// <summary>The start of the step in which the current exchange began; null unless exchanges are traced.</summary>
     private DateTimeOffset? _began;
 
-    /// <summary>Called with each result other than <see cref="UpdateOutcome.Skipped"/>.</summary>
-    public Action<UpdateResult>? Exchanged { get; set; }
-
     public void Sent()
     {
         if (++_sendsWithoutWait == ForgottenWaits)
@@ -37,7 +34,5 @@ internal sealed class StepReporter(string name, TimeProvider time, WorkerRuntime
 
         if (result.Outcome != UpdateOutcome.InProgress)
             _began = null;
-        if (result.Outcome != UpdateOutcome.Skipped)
-            Exchanged?.Invoke(result);
     }
 }

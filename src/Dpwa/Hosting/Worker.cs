@@ -51,7 +51,7 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
         (_self, Options, _series) = (options.Worker(name), options, series ?? TrainingSeries.OfThisProcess);
         if (options.Discovery is { Folder: { } folder })
             FolderDiscovery.Reserve(folder, name);
-        StopSignal.EndProcessOne();
+        StopSignal.HandleSignalsAsInit();
 
         WorkerStart start = _series.Next(options, _self, shard ?? DataShard.Of(options, name));
         Runtime = new(_self, options, network, start, waiter ?? new ThreadWaiter());
@@ -196,16 +196,6 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
     /// <summary>Ends a step. <paramref name="hasModel"/> may be false unless <see cref="StepCoordinator.WaitReadsModel"/>.</summary>
     public UpdateResult? Wait(double loss, TimeSpan limit, bool hasModel = true) => ResultOf(WaitAsync(loss, _block, limit, hasModel));
 
-    /// <summary>Ends a step without blocking the thread. The token cancels the wait, but not the exchange.</summary>
-    public async ValueTask<UpdateResult> WaitAsync(double loss, CancellationToken ct)
-    {
-        return (await WaitAsync(loss, Cancelable, Timeout.InfiniteTimeSpan, hasModel: true).ConfigureAwait(false))!.Value;
-
-        // Finite waits come after the result has been computed, so cancelling them would lose it.
-        ValueTask<bool> Cancelable(Func<bool> holds, TimeSpan limit) =>
-            Runtime.Waiter.WaitAsync(holds, limit, limit == Timeout.InfiniteTimeSpan ? ct : CancellationToken.None);
-    }
-
     /// <inheritdoc cref="StepCoordinator.WeightsLoaded"/>
     public void WeightsLoaded()
     {
@@ -222,7 +212,7 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
         TimeSpan? longest = Bounded(timeout) ?? DefaultMergeTimeout();
 
         // A worker that was told to stop has little time left. If all workers were told, they all arrive within moments.
-        isLeaving |= StopSignal.HasCome;
+        isLeaving |= StopSignal.IsRequested;
         if (isLeaving && (longest is null || longest > TimeToLeave))
             longest = TimeToLeave;
 
@@ -305,7 +295,8 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
         return _discovery.FirstRead.Wait(isLast ? left : limit) || isLast;
     }
 
-    private async ValueTask<UpdateResult?> WaitAsync(double loss, WaitUntil wait, TimeSpan limit, bool hasModel)
+    /// <summary>Ends a step, and waits with <paramref name="wait"/> if the method needs its exchange.</summary>
+    public async ValueTask<UpdateResult?> WaitAsync(double loss, WaitUntil wait, TimeSpan limit, bool hasModel)
     {
         using CallGuard.Scope call = _guard.Enter();
         long start = _waitingSince ??= Time.GetTimestamp();

@@ -1,5 +1,3 @@
-using System.Buffers;
-
 namespace Dpwa.Tensors;
 
 /// <summary>The vector that a program passes with each call, as a parameter set. Its memory is lent for that call only.</summary>
@@ -17,9 +15,6 @@ internal sealed unsafe class FlatVector(Action<IParameterSet> bind) : IParameter
     public Span<byte> Segment(int index) => _values == 0
         ? throw new InvalidOperationException("The parameter vector can be used only during the call that passed it.")
         : new((byte*)_values + Layout.Offset(index), checked((int)Layout.Tensors[index].ByteLength));
-
-    /// <inheritdoc cref="Lend(float*, int)"/>
-    public Loan Lend(in MemoryHandle parameters, int length) => Lend((float*)parameters.Pointer, length);
 
     /// <summary>Lends pinned memory until the result is disposed.</summary>
     /// <exception cref="ArgumentException">The vector is empty, or its length has changed.</exception>

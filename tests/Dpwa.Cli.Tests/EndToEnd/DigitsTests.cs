@@ -1,7 +1,6 @@
 using System.Globalization;
 using System.Text.Json;
 using Dpwa.Cli.Tests.Support;
-using Dpwa.Tests.Shared;
 
 namespace Dpwa.Cli.Tests.EndToEnd;
 
@@ -29,8 +28,8 @@ public sealed class DigitsTests : CommandTest
     [InlineData(true)]
     public async Task Alone_with_all_digits_it_learns_them_and_saves_the_net(bool areReal)
     {
-        string data = Path.Combine(Repository.Root, "..", "shared", "data", "digits", "digits.csv");
-        Assert.SkipWhen(areReal && !File.Exists(data), "The data is not here.");
+        string data = Path.Combine(Environment.GetEnvironmentVariable("DPWA_TEST_DATA") ?? "", "digits", "digits.csv");
+        Assert.SkipWhen(areReal && !File.Exists(data), "Set DPWA_TEST_DATA to a folder with digits/digits.csv.");
 
         string[] real = areReal ? ["--data", data] : [];
         await using DpwaProcess digits = Start(
@@ -52,7 +51,7 @@ public sealed class DigitsTests : CommandTest
     [InlineData("--lr must be above 0", "--lr", "NaN")]
     [InlineData("some.csv(2): expected 64 comma-separated pixels", "--data", "some.csv")]
     [InlineData("Cannot read none.csv", "--data", "none.csv")]
-    public async Task What_cannot_be_used_is_said_in_words(string words, params string[] arguments)
+    public async Task An_invalid_option_or_file_gives_an_error_without_a_stack_trace(string words, params string[] arguments)
     {
         Folder.Write("some.csv", "p1,p2,digit\n1,2,3\n");
 

@@ -218,10 +218,6 @@ public class ConnectionTests
 
         public Span<byte> Segment(int index) => MemoryMarshal.AsBytes(values.AsSpan());
 
-        public void Load()
-        {
-        }
-
-        public void Store() => Stores++;
+        public void Store(ReadOnlySpan<TensorRange> ranges) => Stores++;
     }
 }

@@ -117,7 +117,7 @@ public sealed class DurabilityTests : IDisposable
     }
 
     [Fact]
-    public void A_place_that_cannot_be_written_is_named()
+    public void An_unwritable_path_is_named_in_the_error()
     {
         File.WriteAllText(_scratch.Path, "a file where a folder should be");
         string path = Path.Combine(_scratch.Path, "w1.safetensors");

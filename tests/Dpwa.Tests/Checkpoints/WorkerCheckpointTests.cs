@@ -129,7 +129,7 @@ public sealed class WorkerCheckpointTests : IDisposable
     }
 
     [Fact]
-    public async Task Names_of_the_library_are_reserved()
+    public async Task The_dpwa_prefix_is_reserved_in_metadata()
     {
         await using var node = new DpwaConnection("w1", Alone);
         Assert.Throws<ArgumentException>(() =>
@@ -172,8 +172,8 @@ public sealed class WorkerCheckpointTests : IDisposable
 
         public Span<byte> Segment(int index) => _values[index];
 
-        public void Load() => Loads++;
+        public void Load(ReadOnlySpan<TensorRange> ranges) => Loads++;
 
-        public void Store() => Stores++;
+        public void Store(ReadOnlySpan<TensorRange> ranges) => Stores++;
     }
 }

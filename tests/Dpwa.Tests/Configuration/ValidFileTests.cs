@@ -9,14 +9,6 @@ public sealed class ValidFileTests : IDisposable
     public void Dispose() => folder.Delete(recursive: true);
 
     [Fact]
-    public void The_sample_has_the_default_values()
-    {
-        string path = Configs.RepositoryFile("samples", "config.yaml");
-        WorkerAddress[] nodes = [.. Enumerable.Range(0, 4).Select(i => new WorkerAddress($"w{i + 1}", "localhost", 23700 + i))];
-        Assert.Equal(new DpwaOptions { Workers = nodes, Source = path }, DpwaOptions.Load(path));
-    }
-
-    [Fact]
     public void The_sample_of_the_Python_library_loads_unchanged()
     {
         var expected = new DpwaOptions

@@ -55,18 +55,6 @@ public class TracingTests
         Assert.Null(exchange.GetTagItem("dpwa.factor"));
     }
 
-    [Fact]
-    public void Who_asked_is_told_of_each_exchange_on_the_trainers_thread()
-    {
-        using var mesh = VirtualMesh.Published([[1], [1]]);
-        var told = new List<(object? Sender, UpdateResult Result, int Thread)>();
-        mesh.Workers[0].Exchanged += (sender, result) => told.Add((sender, result, Environment.CurrentManagedThreadId));
-        float[] values = [2];
-        UpdateResult result = mesh.Step(0, values);
-        mesh.Workers[0].UpdateWait(values, 1);
-        Assert.Equal((mesh.Workers[0], result, Environment.CurrentManagedThreadId), Assert.Single(told));
-    }
-
     private sealed class Traces : IDisposable
     {
         private readonly ConcurrentQueue<Activity> _ended = new();

@@ -112,13 +112,5 @@ public class UnusualValuesTests
         public float Variance { get => _values[1]; set => _values[1] = value; }
 
         public Span<byte> Segment(int index) => MemoryMarshal.AsBytes(_values.AsSpan(index, 1));
-
-        public void Load()
-        {
-        }
-
-        public void Store()
-        {
-        }
     }
 }

@@ -100,14 +100,20 @@ public sealed class WorkerInfoTests : IDisposable
     }
 
     [Fact]
-    public void A_worker_among_members_needs_no_name_and_trains_on_all_data_in_an_order_of_its_own()
+    public void A_discovered_worker_needs_no_name_or_rank()
     {
         WorkerInfo place = Find("", "discovery: {folder: /shared/run}");
         Assert.Equal("box-12", place.Name);
         Assert.Equal(["box-12 at 10.0.0.7:0"], place.Options.Workers.Select(node => node.ToString()));
-        int[] own = ShardedSampler.ByIndex(place.Shard, 100).Epoch(0);
-        Assert.Equal(Enumerable.Range(0, 100), own.Order());
-        Assert.NotEqual(ShardedSampler.ByIndex(new DataShard(0, 1), 100).Epoch(0), own);
+        Assert.Equal(new DataShard(0, 1), place.Shard);
+    }
+
+    [Fact]
+    public void The_rank_is_the_position_in_the_configuration()
+    {
+        var options = new DpwaOptions { Workers = [new("c", "host", 1), new("a", "host", 2), new("b", "host", 3)] };
+        Assert.Equal(new DataShard(1, 3), DataShard.Of(options, "a"));
+        Assert.Throws<DpwaConfigurationException>(() => DataShard.Of(options, "d"));
     }
 
     [Fact]

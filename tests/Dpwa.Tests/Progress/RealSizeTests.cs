@@ -55,7 +55,8 @@ public sealed class RealSizeTests
             using var training = new Scenario(1);
             training.Connect(training[0]);
             long before = GC.GetAllocatedBytesForCurrentThread();
-            long[] batch = training[0].Dpwa.LongBatches(samples, 256, epochs: 2).First();
+            training[0].Dpwa.Worker.BeginPlan(PlanRequest.Of(DataKind.Divided, samples, 256, epochs: 2, steps: null, seed: 0));
+            long[] batch = EpochOrder.IndicesOf<long>(training[0].Dpwa.Worker.Loop.Draw(256), samples);
             return (batch, GC.GetAllocatedBytesForCurrentThread() - before);
         }
     }

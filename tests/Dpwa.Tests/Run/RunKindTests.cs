@@ -88,8 +88,8 @@ public sealed class RunKindTests : IDisposable
         using var training = new Scenario(2);
         List<int> small = [];
         List<double> schedule = [];
-        training.StartLoop(training[0], dpwa => dpwa.OwnBatches(80, 8, epochs: 1), small.AddRange);
-        training.StartLoop(training[1], dpwa => dpwa.OwnBatches(800, 8, epochs: 1), batch =>
+        training.StartLoop(training[0], dpwa => dpwa.Batches(80, 8, epochs: 1, divideData: false), small.AddRange);
+        training.StartLoop(training[1], dpwa => dpwa.Batches(800, 8, epochs: 1, divideData: false), batch =>
         {
             _read.AddRange(batch);
             schedule.Add(training[0].Dpwa.Progress ?? 0);
@@ -106,7 +106,7 @@ public sealed class RunKindTests : IDisposable
     public void The_own_data_of_a_dead_worker_are_reported_as_unread()
     {
         using var training = new Scenario(2);
-        Array.ForEach(training.Workers, worker => training.StartLoop(worker, dpwa => dpwa.OwnBatches(1600, 8, epochs: 1)));
+        Array.ForEach(training.Workers, worker => training.StartLoop(worker, dpwa => dpwa.Batches(1600, 8, epochs: 1, divideData: false)));
         training.Cluster.After(50 * Scenario.StepTime, () => training.Cluster.Kill(1));
         training.RunLoops();
 

@@ -39,10 +39,8 @@ public class DisposeTests
     }
 
     /// <summary>Only with a pull does <c>UpdateWait</c> wait for the whole exchange. Here, only the shutdown ends it.</summary>
-    [Theory]
-    [InlineData(false)]
-    [InlineData(true)]
-    public async Task Disposing_releases_a_trainer_that_waits_for_a_silent_peer(bool awaits)
+    [Fact]
+    public async Task Disposing_releases_a_trainer_that_waits_for_a_silent_peer()
     {
         using var silent = new TcpListener(IPAddress.Loopback, 0);
         silent.Start();
@@ -51,7 +49,7 @@ public class DisposeTests
         node.AddPeer(new("silent", "127.0.0.1", Pair.PortOf(silent.LocalEndpoint)));
         float[] model = [1];
         node.UpdateSend(model, 1);
-        Task<UpdateResult> waiting = awaits ? node.UpdateWaitAsync(model, 1).AsTask() : Mesh.OnAThread(() => node.UpdateWait(model, 1));
+        Task<UpdateResult> waiting = Mesh.OnAThread(() => node.UpdateWait(model, 1));
         await Eventually.Is(() => Inside.IsInUse(node) && Inside.Open(node) == 1, "the trainer waits");
 
         await node.DisposeAsync();
@@ -147,7 +145,6 @@ public class DisposeTests
         node.Dispose();
         Assert.Throws<ObjectDisposedException>(() => node.UpdateSend([1], 1));
         Assert.Throws<ObjectDisposedException>(() => node.UpdateWait(new float[1], 1));
-        await Assert.ThrowsAsync<ObjectDisposedException>(() => node.UpdateWaitAsync(new float[1], 1).AsTask());
         Assert.Empty(node.Peers);
         Assert.Equal(0, node.Clock);
     }

@@ -12,13 +12,12 @@ public class UpdateCallTests
 
     [Theory]
     [ClassData<EveryMethod>]
-    public async Task UpdateWait_without_UpdateSend_is_skipped(string method)
+    public void UpdateWait_without_UpdateSend_is_skipped(string method)
     {
         using var mesh = VirtualMesh.Start(2, EveryMethod.Options(method));
         Assert.Equal(default(UpdateResult) with { Outcome = UpdateOutcome.Skipped }, mesh.Workers[0].UpdateWait(_models[0], 1));
         mesh.Step(0, _models[0]);
         Assert.Equal(UpdateOutcome.Skipped, mesh.Workers[0].UpdateWait(_models[0], 1).Outcome);
-        Assert.Equal(UpdateOutcome.Skipped, (await mesh.Workers[0].UpdateWaitAsync(_models[0], 1)).Outcome);
         Assert.Equal([1, 2, 3], _models[0]);
     }
 
@@ -61,39 +60,17 @@ public class UpdateCallTests
     }
 
     [Fact]
-    public async Task Cancelling_UpdateWaitAsync_keeps_the_exchange_for_the_next_call()
+    public void A_concurrent_call_throws_and_does_not_disturb_the_first()
     {
         using var mesh = VirtualMesh.Published(_models, Waiting);
-        using var cancellation = new CancellationTokenSource();
         DpwaConnection node = mesh.Workers[0];
         node.UpdateSend(_models[0], 1);
-        ValueTask<UpdateResult> waiting = node.UpdateWaitAsync(_models[0], 1, cancellation.Token);
+        Exception?[] errors = [null];
+        mesh.Cluster.After(TimeSpan.Zero, () =>
+            errors = [Record.Exception(() => node.UpdateSend(_models[0], 1)), Record.Exception(() => node.UpdateWait(_models[0], 1))]);
 
-        mesh.Cluster.After(TimeSpan.Zero, cancellation.Cancel);
-        mesh.Cluster.Run(TimeSpan.Zero);
-
-        Assert.True(waiting.IsCanceled);
-
-        // A call that is cancelled before it starts changes nothing either.
-        await Assert.ThrowsAnyAsync<OperationCanceledException>(() => node.UpdateWaitAsync(_models[0], 1, cancellation.Token).AsTask());
-        Assert.Equal([1, 2, 3], _models[0]);
         Assert.Equal(UpdateOutcome.Averaged, node.UpdateWait(_models[0], 1).Outcome);
-        Assert.Equal([3, 3.5f, 4], _models[0]);
-    }
-
-    [Fact]
-    public async Task A_second_caller_is_told_and_the_first_is_not_disturbed()
-    {
-        using var mesh = VirtualMesh.Published(_models, Waiting);
-        DpwaConnection node = mesh.Workers[0];
-        node.UpdateSend(_models[0], 1);
-        ValueTask<UpdateResult> waiting = node.UpdateWaitAsync(_models[0], 1);
-
-        Assert.Throws<InvalidOperationException>(() => node.UpdateSend(_models[0], 1));
-        Assert.Throws<InvalidOperationException>(() => node.UpdateWait(_models[0], 1));
-
-        mesh.RunUntil(() => waiting.IsCompleted);
-        Assert.Equal(UpdateOutcome.Averaged, (await waiting).Outcome);
+        Assert.All(errors, error => Assert.IsType<InvalidOperationException>(error));
     }
 
     [Fact]

@@ -38,28 +38,7 @@ public class UpdateWaitTests
     }
 
     [Fact]
-    public async Task Many_trainers_that_await()
-    {
-        await using var mesh = Mesh.Published(12, Values, Options);
-        int[] averaged = await Task.WhenAll(mesh.Workers.Select(async (node, i) =>
-        {
-            float[] values = Values(i);
-            int count = 0;
-            for (int step = 0; step < 20; step++)
-            {
-                node.UpdateSend(values, 1);
-                count += IsWell(await node.UpdateWaitAsync(values, 1)) ? 1 : 0;
-            }
-
-            return count;
-        }));
-        EveryStepIsWell(mesh, averaged, 20);
-    }
-
-    [Theory]
-    [InlineData(false)]
-    [InlineData(true)]
-    public async Task A_trainer_under_a_synchronization_context_of_one_thread(bool awaits)
+    public async Task A_trainer_under_a_synchronization_context_of_one_thread()
     {
         await using var mesh = Mesh.Published(2, Values, Options);
         DpwaConnection node = mesh.Workers[0];
@@ -70,7 +49,8 @@ public class UpdateWaitTests
             for (int step = 0; step < 10; step++)
             {
                 node.UpdateSend(values, 1);
-                UpdateResult result = awaits ? await node.UpdateWaitAsync(values, 1) : node.UpdateWait(values, 1);
+                await Task.Yield();
+                UpdateResult result = node.UpdateWait(values, 1);
                 count += IsWell(result) ? 1 : 0;
             }
 

@@ -63,7 +63,7 @@ public sealed class ResumeTests : IDisposable
             rand(17).Dispose();
             Assert.NotEqual(whole, run.Bits());
             Assert.Equal($"{before}", TorchCheckpoint.Load(File, run.Net, run.Optimizer, run.Worker)["step"]);
-            Assert.Equal(before, run.Worker.Clock);
+            Assert.Equal(before, run.Worker.Connection.Clock);
             run.Train(after);
             rest = run.Bits();
         }

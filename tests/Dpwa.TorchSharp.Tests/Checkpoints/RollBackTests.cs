@@ -34,7 +34,7 @@ public sealed class RollBackTests : IDisposable
     }
 
     [Fact]
-    public void What_a_peer_has_sent_is_not_added_to_loaded_weights()
+    public void Pending_updates_are_not_added_to_loaded_weights()
     {
         using var pair = new Pair(_mine, _theirs);
         pair.Step(() =>
@@ -46,7 +46,7 @@ public sealed class RollBackTests : IDisposable
     }
 
     [Fact]
-    public void Workers_that_roll_back_some_steps_apart_keep_their_clocks_and_nothing_of_the_model_that_they_leave()
+    public void Staggered_rollbacks_keep_the_clocks_and_discard_the_old_model()
     {
         using var pair = new Pair(_mine, _theirs);
         pair.Average();
@@ -54,9 +54,9 @@ public sealed class RollBackTests : IDisposable
         for (int step = 1; step <= 20; step++)
             pair.Step(() => Array.ForEach([_mine, _theirs], net => net.Filled(2 + step)));
 
-        double clock = pair.Mine.Clock;
+        double clock = pair.Mine.Connection.Clock;
         TorchCheckpoint.Load(File, _mine, adapter: pair.Mine);
-        Assert.Equal(clock, pair.Mine.Clock);
+        Assert.Equal(clock, pair.Mine.Connection.Clock);
         for (int step = 0; step < 6; step++)
             pair.Step();
         TorchCheckpoint.Load(File, _theirs, adapter: pair.Theirs);

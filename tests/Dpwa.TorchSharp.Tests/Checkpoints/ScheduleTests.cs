@@ -14,15 +14,13 @@ public sealed class ScheduleTests : IDisposable
     private readonly TemporaryDirectory _directory = new();
 
     public static MatrixTheoryData<string, string> Programs =>
-        new(["cosine", "linear", "lambda", "one cycle", "sequential", "chained"], ["create load follow", "create follow load"]);
+        new(["cosine", "linear", "lambda", "one cycle", "sequential", "chained"], ["create follow load"]);
 
     public void Dispose() => _directory.Dispose();
 
     [Theory]
-    [InlineData("create load follow")]
     [InlineData("create follow load")]
-    [InlineData("load create follow")]
-    [InlineData("create load load follow")]
+    [InlineData("create follow load load")]
     public void A_resumed_cosine_schedule_is_not_decayed_twice(string order)
     {
         Train("cosine", "create follow", Stop);
@@ -55,12 +53,14 @@ public sealed class ScheduleTests : IDisposable
         Assert.All(Train("cosine", order), rate => Assert.Equal(saved, rate));
     }
 
-    [Fact]
-    public void A_scheduler_that_has_changed_the_loaded_rate_is_rejected()
+    [Theory]
+    [InlineData("create load follow")]
+    [InlineData("load create follow")]
+    public void Following_a_scheduler_after_a_load_is_rejected(string order)
     {
         Train("linear", "create follow", Stop);
-        InvalidOperationException error = Assert.Throws<InvalidOperationException>(() => Train("linear", "load create follow"));
-        Assert.Contains("create the scheduler before", error.Message, StringComparison.Ordinal);
+        InvalidOperationException error = Assert.Throws<InvalidOperationException>(() => Train("linear", order));
+        Assert.Contains("Call Follow before", error.Message, StringComparison.Ordinal);
     }
 
     private static LRScheduler Create(string kind, Adam optimizer) => kind switch
@@ -92,11 +92,13 @@ public sealed class ScheduleTests : IDisposable
         }
 
         var rates = new List<double>();
-        foreach (long step in dpwa.Steps(Steps).TakeWhile(step => step < stop))
+        foreach (long step in dpwa.Connection.Steps(Steps).TakeWhile(step => step < stop))
         {
             if (step == rollBackAt)
                 TorchCheckpoint.Load(file, net, optimizer, dpwa);
-            dpwa.Step(() => rates.Add(optimizer.ParamGroups.First().LearningRate));
+            dpwa.UpdateSend(0);
+            rates.Add(optimizer.ParamGroups.First().LearningRate);
+            dpwa.UpdateWait(0);
         }
 
         TorchCheckpoint.Save(file, net, optimizer, dpwa);

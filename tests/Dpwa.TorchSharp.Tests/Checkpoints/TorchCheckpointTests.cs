@@ -59,7 +59,7 @@ public sealed class TorchCheckpointTests : IDisposable
     [InlineData(ScalarType.Int32)]
     [InlineData(ScalarType.Int64)]
     [InlineData(ScalarType.Bool)]
-    public void Every_type_comes_back_in_place_in_whatever_order_it_lies_in_memory(ScalarType type)
+    public void Tensors_of_every_type_and_memory_format_are_loaded_in_place(ScalarType type)
     {
         using Tensor values = arange(24).remainder(2).to(type).reshape(2, 3, 4);
         using var saved = new Bag(
@@ -91,11 +91,12 @@ public sealed class TorchCheckpointTests : IDisposable
     public void An_adapter_that_has_bound_the_model_exchanges_what_was_loaded()
     {
         using Sequential saved = Nets.Convolutional().Filled(3);
-        TorchCheckpoint.Save(File, saved);
+        using Adam unneeded = optim.Adam(saved.parameters());
+        TorchCheckpoint.Save(File, saved, unneeded);
         using Sequential net = Nets.Convolutional().Filled(1);
         using var set = new ModuleParameterSet(net);
         set.Load();
-        TorchCheckpoint.LoadModel(File, net);
+        TorchCheckpoint.Load(File, net);
         set.Load();
         Assert.All(Enumerable.Range(0, set.Layout.Tensors.Length), i => Assert.All(set.Floats(i).ToArray(), v => Assert.Equal(3, v)));
     }
@@ -115,7 +116,7 @@ public sealed class TorchCheckpointTests : IDisposable
             peer.UpdateSend(0);
         using DpwaTorchAdapter back = Join(own, 0);
 
-        if (!back.Bootstrap().HasModel)
+        if (!back.Connection.Bootstrap().HasModel)
             TorchCheckpoint.Load(File, own, adapter: back);
         back.UpdateSend(0);
         Assert.Equal(expected, own.bias!.detach()[0].item<float>());
@@ -124,7 +125,7 @@ public sealed class TorchCheckpointTests : IDisposable
     }
 
     [Fact]
-    public void What_does_not_fit_is_named_and_nothing_is_changed()
+    public void A_mismatched_checkpoint_lists_the_differences_and_changes_nothing()
     {
         using Sequential saved = Nets.Convolutional().Filled(3);
         using SGD momentum = optim.SGD(saved.parameters(), 0.5, momentum: 0.9);
@@ -150,9 +151,8 @@ public sealed class TorchCheckpointTests : IDisposable
         using Sequential same = Nets.Convolutional().Filled(1);
         using Adam adam = optim.Adam(same.parameters());
         Assert.Contains("its optimizer is SGD, not Adam", Refusal(() => TorchCheckpoint.Load(File, same, adam)), StringComparison.Ordinal);
-        Assert.Contains(
-            "unexpected tensor dpwa.optimizer.conv", Refusal(() => TorchCheckpoint.Load(File, same)), StringComparison.Ordinal);
         using var worker = new DpwaTorchAdapter(same, "w1", new DpwaOptions { Workers = [new("w1", "127.0.0.1", 0)] });
+        Assert.Matches("unexpected tensor dpwa.optimizer.conv", Refusal(() => TorchCheckpoint.Load(File, same, adapter: worker)));
         using SGD right = optim.SGD(same.parameters(), 1, momentum: 0.5);
         Assert.Contains(
             "it contains no worker state", Refusal(() => TorchCheckpoint.Load(File, same, right, worker)), StringComparison.Ordinal);
@@ -162,7 +162,7 @@ public sealed class TorchCheckpointTests : IDisposable
     }
 
     [Fact]
-    public void A_momentum_that_was_not_there_yet_goes()
+    public void Loading_clears_momentum_that_the_checkpoint_lacks()
     {
         using Sequential net = Nets.Convolutional();
         using SGD optimizer = optim.SGD(net.parameters(), 0.5, momentum: 0.9);
@@ -205,7 +205,7 @@ public sealed class TorchCheckpointTests : IDisposable
     }
 
     [Fact]
-    public void Names_of_the_library_and_types_that_are_not_stored_are_refused()
+    public void Reserved_names_and_unsupported_types_are_rejected()
     {
         using var dpwa = new Bag(("x", zeros(1)));
         dpwa.register_module("dpwa", nn.Linear(1, 1));

@@ -49,7 +49,7 @@ public sealed class GettingStartedLearningTests
             Sequential net = nn.Sequential(nn.Linear(200, 64), nn.ReLU(), nn.Linear(64, 2));
             SGD optimizer = optim.SGD(net.parameters(), 0.1);
             var dpwa = new DpwaTorchAdapter(net, [optimizer], null, set => cluster.Connect(index, set));
-            return new(net, optimizer, dpwa, [.. ShardedSampler.ByIndex(dpwa.Shard, 60000).Epoch(0)]);
+            return new(net, optimizer, dpwa, [.. Enumerable.Range(20000 * index, 20000)]);
         }
     }
 }

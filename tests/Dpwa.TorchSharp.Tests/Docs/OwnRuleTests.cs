@@ -57,13 +57,5 @@ public class OwnRuleTests
         public float Number => BitConverter.ToSingle(_memory);
 
         public Span<byte> Segment(int index) => _memory;
-
-        public void Load()
-        {
-        }
-
-        public void Store()
-        {
-        }
     }
 }

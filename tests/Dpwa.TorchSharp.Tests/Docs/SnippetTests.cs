@@ -41,7 +41,7 @@ public sealed class SnippetTests
     }
 
     [Fact]
-    public void Tied_weights_make_one_step()
+    public void Tied_weights_are_updated_once_per_step()
     {
         using var net = new Tied();
         using optim.Optimizer optimizer = Snippets.TorchSharpTiedWeights(net);

@@ -9,8 +9,6 @@ namespace Dpwa.TorchSharp.Tests.Docs;
 /// <summary>The code of the documentation, so that it is compiled. DocumentTests looks for each block here.</summary>
 internal static class Snippets
 {
-    private static double Train(Tensor batch) => batch.sum().item<float>();
-
     private static double TrainStep(int[] batch) => batch.Length;
 
     private static void Readme(nn.Module<Tensor, Tensor> net, OptimizerHelper optimizer, IterableDataLoader loader)
@@ -33,7 +31,7 @@ internal static class Snippets
     private static void TorchSharpShards(nn.Module net, OptimizerHelper optimizer)
     {
         IEnumerable<string>[] files = [.. Directory.GetFiles("corpus").Order().Select(file => File.ReadLines(file))];
-        using var training = DpwaTraining.JoinShards(net, optimizer, files, batchSize: 32, epochs: 2);
+        using var training = DpwaTraining.JoinStream(net, optimizer, files, batchSize: 32, epochs: 2);
     }
 
     private static void TorchSharpScheduler(nn.Module net, OptimizerHelper optimizer, IterableDataLoader loader)
@@ -115,16 +113,6 @@ internal static class Snippets
         return options;
     }
 
-    private static void SlurmStopSignal(DpwaTorchAdapter dpwa, IEnumerable<Tensor> batches)
-    {
-        foreach (var batch in batches)
-        {
-            if (StopSignal.Token.IsCancellationRequested)
-                break;                              // leave the loop over epochs too, then save
-            dpwa.Step(() => Train(batch));
-        }
-    }
-
     private static void MonitoringLogs(nn.Module net)
     {
         using ILoggerFactory loggers = LoggerFactory.Create(b => b.AddJsonConsole());
@@ -143,14 +131,6 @@ internal static class Snippets
         connection.Bootstrap(x);                                // copies a peer's model if it is far ahead
         // Train here. Save between UpdateWait and the next UpdateSend:
         DpwaCheckpoint.Save(checkpoint, connection, x);
-    }
-
-    private static void Gpus(nn.Module net)
-    {
-        WorkerInfo worker = WorkerInfo.Find();
-        net.to(new Device(DeviceType.CUDA, worker.LocalRank % cuda.device_count()));
-        using var optimizer = optim.Adam(net.parameters());
-        using var dpwa = new DpwaTorchAdapter(net, worker, new DpwaTorchOptions { Optimizer = optimizer });
     }
 
     private static void TorchSharpFilter()

@@ -19,7 +19,7 @@ public sealed class ChecksTests
     }
 
     [Fact]
-    public void The_adapter_refuses_it_too()
+    public void The_adapter_rejects_a_scheduler_whose_interval_is_unclear()
     {
         using Linear mine = nn.Linear(1, 1), theirs = nn.Linear(1, 1);
         using SGD optimizer = optim.SGD(mine.parameters(), 0.1);
@@ -33,7 +33,7 @@ public sealed class ChecksTests
     [InlineData(0, 1, "in place of optimizer.step()")]
     [InlineData(3, 1, "Accumulation = 3")]
     [InlineData(3, 3, null)]
-    public void A_loop_must_step_as_often_as_it_has_said(int batchesPerStep, int accumulation, string? error)
+    public void The_batches_per_step_must_match_Accumulation(int batchesPerStep, int accumulation, string? error)
     {
         using var run = new JoinedRun(1);
         (DpwaTraining training, IEnumerable<IReadOnlyList<long>> loader, _, _) = run.Join(0, accumulation);
@@ -104,7 +104,7 @@ public sealed class ChecksTests
     }
 
     [Fact]
-    public void Random_augmentation_is_no_difference()
+    public void Random_augmentation_causes_no_data_mismatch_warning()
     {
         var random = new Random(1);
         using var run = new JoinedRun(2) { SampleAt = (_, index) => index + JoinedRun.Samples * random.Next(100) };
@@ -132,7 +132,7 @@ public sealed class ChecksTests
     [Theory]
     [InlineData(1, 1)]
     [InlineData(2, 0)]
-    public void Workers_that_take_the_same_first_step_are_told(double theirStep, int warnings)
+    public void Identical_first_steps_cause_a_warning(double theirStep, int warnings)
     {
         using Linear mine = nn.Linear(1, 1, hasBias: false), theirs = nn.Linear(1, 1, hasBias: false);
         using IDisposable noGradients = no_grad();

@@ -124,10 +124,10 @@ internal sealed class JoinedRun(int workers) : IDisposable
             return (indexed, indexed.Loader, net, optimizer);
         }
 
-        IEnumerable<long>[] shards = [Stream(rank, 0, 700), Stream(rank, 700, 800), Stream(rank, 800, Samples)];
-        DpwaTraining<IReadOnlyList<long>> streamed = Own(Data == "shards"
-            ? DpwaTraining.JoinShards(net, optimizer, shards, Batch, Epochs, options: options)
-            : DpwaTraining.JoinStream(net, optimizer, Stream(rank, 0, Samples), Batch, Epochs, options: options));
+        IEnumerable<long>[] shards = Data == "shards"
+            ? [Stream(rank, 0, 700), Stream(rank, 700, 800), Stream(rank, 800, Samples)]
+            : [Stream(rank, 0, Samples)];
+        DpwaTraining<IReadOnlyList<long>> streamed = Own(DpwaTraining.JoinStream(net, optimizer, shards, Batch, Epochs, options: options));
         return (streamed, streamed.Loader, net, optimizer);
     }
 
@@ -167,7 +167,8 @@ internal sealed class JoinedRun(int workers) : IDisposable
                     return;
                 }
 
-                await OnItsOwnAsync(() => training.Step(Backward(net, optimizer, batch, Seen, epoch, training.Adapter.Progress!.Value)));
+                await OnItsOwnAsync(
+                    () => training.Step(Backward(net, optimizer, batch, Seen, epoch, training.Adapter.Connection.Progress!.Value)));
                 if (training.Every(LogEvery) is { } step && training.IsMain)
                     Seen.Logs.Add((step, training.Metrics.LossSince(logged)));
                 logged = training.Every(LogEvery) is null ? logged : training.Metrics;

@@ -9,7 +9,6 @@ namespace Dpwa.TorchSharp.Tests.Vision;
 public sealed class ImageBatchesTests
 {
     private static readonly ImageSet Images = SyntheticImages.Images(50, seed: 1);
-    private static readonly int[] All = [.. Enumerable.Range(0, Images.Count)];
 
     [Fact]
     public void Shuffling_is_of_the_chosen_images_in_the_order_of_seed_and_epoch()
@@ -33,7 +32,7 @@ public sealed class ImageBatchesTests
         var seen = new HashSet<string>();
         for (int epoch = 0; epoch < 2_000; epoch++)
         {
-            float[] pixels = Pixels(new ImageBatches(set, 1) { Augmentation = Augmentation.CropAndFlip, Seed = 1 }.Augmented([0], epoch));
+            float[] pixels = Pixels(new ImageBatches(set.Take(1), 1) { Augmentation = Augmentation.CropAndFlip, Seed = 1 }.Shuffled(epoch));
             seen.Add(string.Join(' ', pixels.Select(p => (int)Math.Round(p))));
         }
 
@@ -53,7 +52,7 @@ public sealed class ImageBatchesTests
     {
         var batches = new ImageBatches(Images, 8);
         long before = Tensor.TotalCount;
-        foreach (ImageBatch batch in batches.Augmented(All, 0))
+        foreach (ImageBatch batch in batches.Shuffled(0))
             Assert.InRange(Tensor.TotalCount - before, 0, 2);
         Assert.InRange(Tensor.TotalCount - before, long.MinValue, 0);
     }

@@ -15,10 +15,7 @@ public sealed class ModelTests
 
     [Theory]
     [InlineData("lenet", 62_006)]
-    [InlineData("mobilenet", 3_217_226)]
     [InlineData("preactresnet18", 11_171_146)]
-    [InlineData("resnet18", 11_173_962)]
-    [InlineData("vgg16", 14_728_266)]
     public void Each_model_has_the_published_number_of_parameters_and_takes_pictures_and_digits(string name, long parameters)
     {
         foreach (ImageShape shape in new[] { Digit, Color })

@@ -50,7 +50,7 @@ public sealed class TrainingTests : IDisposable
     }
 
     [Theory]
-    [InlineData("vgg16", Shape)]
+    [InlineData("preactresnet18", Shape)]
     [InlineData("lenet", "1×28×28")]
     public void A_checkpoint_of_another_model_is_refused(string model, string images)
     {
@@ -72,10 +72,9 @@ public sealed class TrainingTests : IDisposable
     private static void Train(Module<Tensor, Tensor> net, SGD optimizer, ImageSet images, Range epochs)
     {
         var batches = new ImageBatches(images, 64) { Augmentation = Data.Augmentation, Seed = 1 };
-        var sampler = ShardedSampler.ByIndex(new DataShard(0, 1), images.Count);
         for (int epoch = epochs.Start.Value; epoch < epochs.End.Value; epoch++)
         {
-            foreach (ImageBatch batch in batches.Augmented(sampler.Epoch(epoch), epoch))
+            foreach (ImageBatch batch in batches.Shuffled(epoch))
             {
                 using DisposeScope scope = NewDisposeScope();
                 optimizer.zero_grad();

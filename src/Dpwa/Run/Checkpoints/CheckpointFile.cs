@@ -40,7 +40,7 @@ internal sealed class CheckpointFile : IDisposable
         {
             throw new DpwaCheckpointException($"The checkpoint '{path}' does not exist.", e);
         }
-        catch (Exception e) when (IsOfTheSystem(e))
+        catch (Exception e) when (IsIOError(e))
         {
             throw Unreadable(e);
         }
@@ -63,7 +63,7 @@ internal sealed class CheckpointFile : IDisposable
             _file.Dispose();
             if (e is FormatException)
                 throw new DpwaCheckpointException($"The checkpoint '{path}' {UntrustedText.Printable(e.Message)}.", e);
-            if (IsOfTheSystem(e))
+            if (IsIOError(e))
                 throw Unreadable(e);
             throw;
         }
@@ -136,7 +136,7 @@ internal sealed class CheckpointFile : IDisposable
                 }
             }
         }
-        catch (Exception e) when (IsOfTheSystem(e))
+        catch (Exception e) when (IsIOError(e))
         {
             throw new DpwaCheckpointException(
                 file is { IsInPlace: true }
@@ -263,7 +263,7 @@ internal sealed class CheckpointFile : IDisposable
         }
     }
 
-    private static bool IsOfTheSystem(Exception e) => e is IOException or UnauthorizedAccessException or NotSupportedException;
+    private static bool IsIOError(Exception e) => e is IOException or UnauthorizedAccessException or NotSupportedException;
 
     private DpwaCheckpointException Unreadable(Exception e) =>
         new($"The checkpoint '{_path}' could not be read: {e.Message}", e, isTransient: true);

@@ -16,7 +16,6 @@ internal sealed partial class DurableFile : IDisposable
 
     private readonly string _path, _folder, _temporary;
     private readonly FileStream _file;
-    private bool _isOpen = true;
 
     /// <summary>Starts a file, and deletes unfinished ones of killed processes.</summary>
     /// <param name="path">The path of the file. A symbolic link stays, and the file that it names is written.</param>
@@ -52,7 +51,6 @@ internal sealed partial class DurableFile : IDisposable
         _file.Flush(flushToDisk: true);
         _file.Dispose();
         File.Move(_temporary, _path, overwrite: true);
-        _isOpen = false;
         IsInPlace = true;
         if (!OperatingSystem.IsWindows())
             FlushFolder();
@@ -61,9 +59,8 @@ internal sealed partial class DurableFile : IDisposable
     /// <summary>Without a <see cref="Commit"/>, deletes the new file.</summary>
     public void Dispose()
     {
-        if (!_isOpen)
+        if (IsInPlace)
             return;
-        _isOpen = false;
         try
         {
             _file.Dispose();

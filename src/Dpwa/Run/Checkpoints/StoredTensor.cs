@@ -55,7 +55,7 @@ internal delegate void CopyElements(Span<byte> elements);
 /// <param name="Load">Passes buffers for all elements to the function to fill, in the same way.</param>
 internal sealed record LiveTensor(StoredTensor Stored, Action<CopyElements> Save, Action<CopyElements> Load)
 {
-    /// <summary>Returns the tensors of a parameter set, after its <see cref="IParameterSet.Load()"/>.</summary>
+    /// <summary>Returns the tensors of a parameter set, after its <see cref="IParameterSet.Load"/>.</summary>
     public static IEnumerable<LiveTensor> Of(IParameterSet parameters) => Of(parameters.Layout, (i, copy) => copy(parameters.Segment(i)));
 
     /// <summary>Returns the tensors of a snapshot.</summary>

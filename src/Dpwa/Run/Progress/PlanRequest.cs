@@ -22,6 +22,10 @@ internal sealed record PlanRequest(DataKind Data, LengthUnit Unit, double Length
         if (epochs is null == steps is null)
             throw new ArgumentException("Pass either epochs or steps, but not both.", nameof(epochs));
         ArgumentOutOfRangeException.ThrowIfNegative(epochs ?? steps!.Value, epochs is null ? nameof(steps) : nameof(epochs));
+
+        // Workers with their own data can take over each other's steps, but not each other's epochs.
+        if (data == DataKind.Own && steps is not null)
+            data = DataKind.Counted;
         return new(data, epochs is null ? LengthUnit.Steps : LengthUnit.Epochs, epochs ?? steps!.Value, samples, batchSize) { Seed = seed };
     }
 

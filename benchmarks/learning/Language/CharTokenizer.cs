@@ -1,13 +1,13 @@
 using System.Text;
 
-namespace Dpwa.Examples.CharGpt.Text;
+namespace Dpwa.Benchmarks.Learning.Language;
 
 /// <summary>
 /// Assigns one token to each character. Tokens are in the order of code points, so all workers that read the same text
 /// use the same tokens.
 /// </summary>
 /// <remarks>A character is a Unicode scalar value, never half of a surrogate pair.</remarks>
-public sealed class CharTokenizer
+internal sealed class CharTokenizer
 {
     private readonly Rune[] _characters;
     private readonly Dictionary<Rune, int> _tokens;
@@ -24,13 +24,13 @@ public sealed class CharTokenizer
     public int Count => _characters.Length;
 
     /// <summary>Returns the tokens of a text, each in [0, <see cref="Count"/>).</summary>
-    /// <exception cref="CharGptException">The tokenizer does not know a character of the text.</exception>
+    /// <exception cref="InvalidDataException">The tokenizer does not know a character of the text.</exception>
     public long[] Encode(string text)
     {
         ArgumentNullException.ThrowIfNull(text);
         return [.. text.EnumerateRunes().Select(c => _tokens.TryGetValue(c, out int token)
             ? token
-            : throw new CharGptException($"The character '{c}' (U+{c.Value:X4}) is not in the model's vocabulary."))];
+            : throw new InvalidDataException($"The character '{c}' (U+{c.Value:X4}) is not in the model's vocabulary."))];
     }
 
     /// <summary>Returns the text of some tokens.</summary>

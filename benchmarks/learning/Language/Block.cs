@@ -3,7 +3,7 @@ using TorchSharp.Modules;
 using static TorchSharp.torch;
 using static TorchSharp.torch.nn;
 
-namespace Dpwa.Examples.CharGpt.Model;
+namespace Dpwa.Benchmarks.Learning.Language;
 
 /// <summary>
 /// One transformer layer: causal self-attention, then a feed-forward network for each character. Both add to the

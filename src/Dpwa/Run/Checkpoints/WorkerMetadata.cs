@@ -5,7 +5,7 @@ using Dpwa.Transport;
 namespace Dpwa.Run.Checkpoints;
 
 /// <summary>Converts a worker's state to and from checkpoint metadata.</summary>
-internal static class WorkerTexts
+internal static class WorkerMetadata
 {
     private const string Clock = "dpwa.clock", Round = "dpwa.round", Run = "dpwa.run";
 

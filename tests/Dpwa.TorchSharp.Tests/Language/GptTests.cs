@@ -1,12 +1,10 @@
-using Dpwa.Examples.CharGpt.Model;
-using Dpwa.Examples.CharGpt.Text;
-using Dpwa.Examples.CharGpt.Training;
+using Dpwa.Benchmarks.Learning.Language;
 using Dpwa.TorchSharp.Tests.Vision;
 using TorchSharp;
 using TorchSharp.Modules;
 using static TorchSharp.torch;
 
-namespace Dpwa.TorchSharp.Tests.CharGpt;
+namespace Dpwa.TorchSharp.Tests.Language;
 
 [Collection(nameof(VisionCollection))]
 public sealed class GptTests
@@ -32,10 +30,11 @@ public sealed class GptTests
     [Fact]
     public void A_repetitive_text_is_learnt_in_a_few_steps()
     {
-        var corpus = new Corpus(string.Concat(Enumerable.Repeat("abcdefgh", 60)), "eight letters");
+        var corpus = new Corpus(string.Concat(Enumerable.Repeat("abcdefgh", 60)));
         using var net = new Gpt(Small with { Vocabulary = corpus.Tokenizer.Count }, seed: 1);
         using AdamW optimizer = optim.AdamW(net.parameters(), 1e-2);
-        double before = Evaluation.Loss(net, corpus.Validation);
+        WindowBatch heldOut = new Windows(corpus.Validation, 12, 8).InOrder().Single();
+        double before = net.Loss(heldOut.Inputs, heldOut.Targets).ToDouble();
         Assert.InRange(before, 1.5, 2.5);
 
         var windows = new Windows(corpus.Of(new DataShard(0, 1)), 12, 8);
@@ -48,23 +47,6 @@ public sealed class GptTests
             optimizer.step();
         }
 
-        Assert.InRange(Evaluation.Loss(net, corpus.Validation), 0, 0.3);
-        long[] start = corpus.Tokenizer.Encode("gh");
-        Assert.Equal("abcdefghabcdefghabcd", corpus.Tokenizer.Decode(Sampler.Sample(net, start, 20, seed: 1, temperature: 0.2)));
-    }
-
-    [Fact]
-    public void A_seed_fixes_the_sample_and_leaves_the_random_state_of_the_process_alone()
-    {
-        using var net = new Gpt(Small, seed: 1);
-        manual_seed(7);
-        float expected = rand(1).item<float>();
-        manual_seed(7);
-        long[][] samples = [.. new ulong[] { 1, 1, 2 }.Select(seed => Sampler.Sample(net, [3], 40, seed))];
-        Assert.Equal(expected, rand(1).item<float>());
-        Assert.Equal(samples[0], samples[1]);
-        Assert.NotEqual(samples[0], samples[2]);
-        Assert.All(samples, s => Assert.Equal(40, s.Length));
-        Assert.All(samples[0], t => Assert.InRange(t, 0, 10));
+        Assert.InRange(net.Loss(heldOut.Inputs, heldOut.Targets).ToDouble(), 0, 0.3);
     }
 }

@@ -1,9 +1,8 @@
-using Dpwa.Examples.CharGpt;
-using Dpwa.Examples.CharGpt.Text;
+using Dpwa.Benchmarks.Learning.Language;
 using TorchSharp;
 using static TorchSharp.torch;
 
-namespace Dpwa.TorchSharp.Tests.CharGpt;
+namespace Dpwa.TorchSharp.Tests.Language;
 
 public sealed class CorpusTests
 {
@@ -28,7 +27,7 @@ public sealed class CorpusTests
     {
         // All characters differ, so equal tokens are at the same position.
         string text = string.Concat(Enumerable.Range(0x100, 1_003).Select(c => (char)c));
-        var corpus = new Corpus(text, "all different");
+        var corpus = new Corpus(text);
         long[][] parts =
         [.. Enumerable.Range(0, workers).Select(w => corpus.Of(new DataShard(w, workers)).ToArray()), corpus.Validation.ToArray()];
         Assert.Equal(text, corpus.Tokenizer.Decode(parts.SelectMany(p => p)));

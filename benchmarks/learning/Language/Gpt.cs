@@ -3,14 +3,14 @@ using TorchSharp.Modules;
 using static TorchSharp.torch;
 using static TorchSharp.torch.nn;
 
-namespace Dpwa.Examples.CharGpt.Model;
+namespace Dpwa.Benchmarks.Learning.Language;
 
 /// <summary>
 /// A decoder-only transformer (GPT-2, Radford et al., 2019) with the architecture of nanoGPT: learned position
 /// embeddings, pre-norm blocks, and an output layer that shares its weights with the token embedding ("Using the output
 /// embedding to improve language models", arXiv 1608.05859). It has no dropout.
 /// </summary>
-public sealed class Gpt : Module<Tensor, Tensor>
+internal sealed class Gpt : Module<Tensor, Tensor>
 {
     private const double InitialDeviation = 0.02;
 

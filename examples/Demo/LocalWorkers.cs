@@ -11,11 +11,12 @@ internal sealed class WorkerFailedException(string message) : Exception(message)
 /// does this and more.
 /// </summary>
 /// <param name="names">The names of the workers.</param>
+/// <param name="config">The path of their configuration; null if each trains alone.</param>
 /// <param name="arguments">Returns the command line of a worker.</param>
 /// <param name="output">Called with the name of a worker and a line of its output. Returns true if the program handles
 /// the line; other lines are shown if a worker fails.</param>
 internal sealed class LocalWorkers(
-    IReadOnlyList<string> names, Func<string, IEnumerable<string>> arguments, Func<string, string, bool> output)
+    IReadOnlyList<string> names, string? config, Func<string, IEnumerable<string>> arguments, Func<string, string, bool> output)
 {
     private const int LinesOfAFailure = 20;
 
@@ -23,14 +24,14 @@ internal sealed class LocalWorkers(
     private readonly List<string> _errors = [];
 
     /// <summary>Writes a configuration for these workers, on free ports of this machine.</summary>
-    public static void WriteConfiguration(string path, IReadOnlyList<string> names, params IEnumerable<string> settings)
+    public static void WriteConfiguration(string path, IReadOnlyList<string> names)
     {
         // Stay below the ephemeral port range, which the system uses for outgoing connections.
         IEnumerable<int> used = IPGlobalProperties.GetIPGlobalProperties().GetActiveTcpListeners().Select(listener => listener.Port);
         int[] ports = [.. Enumerable.Range(20_000, 12_000).Except(used)];
         new Random().Shuffle(ports);
         IEnumerable<string> workers = names.Select((name, i) => $"  - {{ name: {name}, host: 127.0.0.1, port: {ports[i]} }}");
-        File.WriteAllLines(path, ["workers:", .. workers, .. settings]);
+        File.WriteAllLines(path, ["workers:", .. workers]);
     }
 
     /// <summary>
@@ -40,19 +41,15 @@ internal sealed class LocalWorkers(
     /// <exception cref="WorkerFailedException">A worker failed, and the others were stopped.</exception>
     /// <exception cref="OperationCanceledException"><paramref name="interrupted"/> was canceled, and all workers were
     /// stopped.</exception>
-    public async Task RunAsync(Task? done, CancellationToken interrupted)
+    public async Task RunAsync(Task done, CancellationToken interrupted)
     {
         var workers = new List<Process>();
         try
         {
             workers.AddRange(names.Select(Start));
             Task ended = EndAsync(workers);
-            if (done is not null)
-            {
-                await Task.WhenAny(done, ended).WaitAsync(interrupted);
-                workers.ForEach(worker => worker.StandardInput.Close());
-            }
-
+            await Task.WhenAny(done, ended).WaitAsync(interrupted);
+            workers.ForEach(worker => worker.StandardInput.Close());
             await ended.WaitAsync(interrupted);
         }
         finally
@@ -77,6 +74,10 @@ internal sealed class LocalWorkers(
             RedirectStandardOutput = true,
             RedirectStandardError = true,
         };
+
+        start.Environment["DPWA_NAME"] = config is null ? null : name;
+        start.Environment["DPWA_CONFIG"] = config;
+        start.Environment["DPWA_WORLD_SIZE"] = config is null ? "1" : null;
 
         // Each worker computes on one core, so that they do not slow each other down.
         start.Environment["OMP_NUM_THREADS"] = "1";

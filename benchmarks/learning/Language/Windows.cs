@@ -1,25 +1,24 @@
 using static TorchSharp.torch;
 
-namespace Dpwa.Examples.CharGpt.Text;
+namespace Dpwa.Benchmarks.Learning.Language;
 
 /// <summary>A batch of text windows, with the next character for each of their characters.</summary>
 /// <param name="Inputs">The tokens, batch × context.</param>
 /// <param name="Targets">The next token for each input token, batch × context.</param>
-public sealed record WindowBatch(Tensor Inputs, Tensor Targets);
+internal sealed record WindowBatch(Tensor Inputs, Tensor Targets);
 
 /// <summary>Cuts a text into batches of windows.</summary>
 /// <param name="tokens">The text, at least <paramref name="context"/> + 1 characters.</param>
 /// <param name="context">The number of characters per window.</param>
 /// <param name="batchSize">The number of windows per batch.</param>
-/// <exception cref="CharGptException">The text is too short.</exception>
-public sealed class Windows(ReadOnlyMemory<long> tokens, int context, int batchSize)
+/// <exception cref="InvalidDataException">The text is too short.</exception>
+internal sealed class Windows(ReadOnlyMemory<long> tokens, int context, int batchSize)
 {
     private readonly int _starts =
         tokens.Length > context
             ? tokens.Length - context
-            : throw new CharGptException(
-                $"A shard of {tokens.Length} characters is too short for a context of {context}. Use a longer text, fewer workers or a "
-                    + "smaller --context.");
+            : throw new InvalidDataException(
+                $"A shard of {tokens.Length} characters is too short for a context of {context}. Use a longer text or fewer workers.");
 
     /// <summary>Returns a batch of windows at random positions.</summary>
     public WindowBatch AtRandom(Random random) => Cut([.. Enumerable.Range(0, batchSize).Select(_ => random.Next(_starts))]);

@@ -1,4 +1,4 @@
-namespace Dpwa.Examples.CharGpt.Model;
+namespace Dpwa.Benchmarks.Learning.Language;
 
 /// <summary>The size of a <see cref="Gpt"/>.</summary>
 /// <param name="Vocabulary">The number of tokens.</param>
@@ -6,4 +6,4 @@ namespace Dpwa.Examples.CharGpt.Model;
 /// <param name="Layers">The number of blocks.</param>
 /// <param name="Heads">The number of attention heads per block. It must divide <paramref name="Embed"/>.</param>
 /// <param name="Embed">The embedding size.</param>
-public sealed record GptShape(int Vocabulary, int Context, int Layers, int Heads, int Embed);
+internal sealed record GptShape(int Vocabulary, int Context, int Layers, int Heads, int Embed);
