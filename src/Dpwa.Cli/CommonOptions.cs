@@ -36,7 +36,8 @@ internal static class CommonOptions
     {
         Description = "Configuration file.",
         HelpName = "FILE",
-        DefaultValueFactory = _ => RunDirectory.ConfigToShow(RunDirectory.DefaultPath) ?? RunFile.Newest("") ?? RunPlan.DefaultConfig,
+        DefaultValueFactory = _ =>
+            RunDirectory.ConfigToShow(RunDirectory.DefaultPath) ?? PublishedConfig.Newest("") ?? RunPlan.DefaultConfig,
     };
 
     public static Option<double> AnswerTimeout() =>

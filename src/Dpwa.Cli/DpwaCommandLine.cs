@@ -17,7 +17,6 @@ internal static class DpwaCommandLine
         new RunCommand(arguments),
         new TokenCommand(),
         new RelayCommand(),
-        new InviteCommand(),
         new StopCommand(),
         new StatusCommand(),
         new TopCommand(),

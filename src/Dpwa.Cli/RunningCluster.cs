@@ -6,10 +6,10 @@ namespace Dpwa.Cli;
 
 internal static class RunningCluster
 {
-    /// <summary>Returns true if <c>dpwa run</c> has written a worker into the configuration of an invited run as its own.</summary>
+    /// <summary>Returns true if <c>dpwa run</c> has written a worker into the configuration of a token's run as its own.</summary>
     public static bool IsHere(WorkerAddress worker) => worker is { Listen: not null, ListenPort: not null };
 
-    /// <summary>Returns a worker of an invited run with its address from here. That of a router often works only from outside.</summary>
+    /// <summary>Returns a worker of a token's run with its address from here. That of a router often works only from outside.</summary>
     public static WorkerAddress FromHere(WorkerAddress worker) =>
         IsHere(worker) ? worker with { Host = "127.0.0.1", Port = worker.ListenPort!.Value } : worker;
 

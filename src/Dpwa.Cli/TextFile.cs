@@ -1,28 +1,18 @@
 using System.Text;
-using Dpwa.Run.Checkpoints;
+using Dpwa.Storage;
 
 namespace Dpwa.Cli;
 
 /// <summary>Writes text files completely or not at all.</summary>
 internal static class TextFile
 {
-    public const UnixFileMode Secret = UnixFileMode.UserRead | UnixFileMode.UserWrite;
-
-    /// <summary>Creates a folder for secret files. Except on Windows, only its owner can open it.</summary>
-    public static void CreateSecretFolder(string path)
-    {
-        if (OperatingSystem.IsWindows()) Directory.CreateDirectory(path);
-        else Directory.CreateDirectory(path, Secret | UnixFileMode.UserExecute);
-    }
-
     /// <summary>Writes a file, and replaces an earlier one.</summary>
-    /// <param name="mode">The permissions; null for those of the earlier file, or the usual ones.</param>
     /// <exception cref="LaunchException">The file cannot be written.</exception>
-    public static void Write(string path, string text, UnixFileMode? mode = null)
+    public static void Write(string path, string text)
     {
         try
         {
-            using var file = new DurableFile(path, mode);
+            using var file = new DurableFile(path);
             file.Stream.Write(Encoding.UTF8.GetBytes(text));
             file.Commit();
         }

@@ -56,7 +56,7 @@ internal sealed class ClusterCheck(
         } : report)]);
     }
 
-    /// <summary>Checks the workers of an invited run, many of which can be reached only through a peer.</summary>
+    /// <summary>Checks the workers of a run with a token, many of which can be reached only through a peer.</summary>
     public async Task<IReadOnlyList<WorkerReport>> RunAsync(ClusterView view, CancellationToken ct = default) =>
         CompareModels(await Task.WhenAll(view.Workers.Select(async seen => seen switch
         {
@@ -69,7 +69,7 @@ internal sealed class ClusterCheck(
             { State: WatchState.Left } => new(seen.Endpoint, CheckState.NotRunning, [], IsLocal: false, []),
             { State: not WatchState.Running, Endpoint.HasAddress: false } =>
                 new(seen.Endpoint, CheckState.NotRunning, [], IsLocal: false,
-                    ["This worker has not joined yet. Run 'dpwa invite' to print the join command."]),
+                    ["This worker has not joined yet. Run 'dpwa token' to print the token for its machine."]),
             { Failure.IsAway: true, IsAbsent: false } => new(seen.Endpoint, CheckState.TimedOut, [], IsLocal: false,
                 [
                     "This worker does not respond, directly or through a peer. "

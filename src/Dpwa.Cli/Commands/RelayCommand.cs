@@ -3,9 +3,9 @@ using System.Globalization;
 using System.Net;
 using Dpwa.Cli.Join;
 using Dpwa.Cli.Output;
-using Dpwa.Cli.Run;
 using Dpwa.Cli.Watch;
 using Dpwa.Cluster.Rendezvous;
+using Dpwa.Storage;
 using Dpwa.Transport.Security;
 using Dpwa.Transport.Sockets;
 using static Dpwa.Cli.CommonOptions;
@@ -38,7 +38,7 @@ internal sealed class RelayCommand : DpwaCommand
     protected override async Task<int> RunAsync(ParseResult arguments, CancellationToken ct)
     {
         JoinToken token = TokenArgument.Read(arguments.GetValue(_token), "'dpwa relay'");
-        int port = arguments.GetValue(_port) ?? (await OwnPlace.FindOwnAsync(token.Addresses) ?? token.Addresses[0]).Port;
+        int port = arguments.GetValue(_port) ?? (await LocalAddresses.FindOwnAsync(token.Addresses) ?? token.Addresses[0]).Port;
         var options = new DpwaOptions { Cluster = token.Cluster, Discovery = new() { Gossip = token.Workers } };
         using IDisposable housekeeping = Housekeeping.Start();
         using var quit = new Quit(readsKeys: false, ct);
@@ -66,14 +66,10 @@ internal sealed class RelayCommand : DpwaCommand
     /// </summary>
     private static void RememberCompletion(Admission admission, string cluster)
     {
-        if (RunState.UserData is not { } data) return;
-        string folder = Path.Combine(data, "completed"), file = Path.Combine(folder, cluster);
-        BestEffort.Run(() => admission.CompletedBy = int.TryParse(File.ReadAllText(file), out int rank) ? rank : null);
-        admission.Completed += rank => BestEffort.Run(() =>
-        {
-            Directory.CreateDirectory(folder);
-            TextFile.Write(file, $"{rank}");
-        });
+        const string entry = "completed";
+        if (StateStore.OfRun(cluster) is not { } store) return;
+        admission.CompletedBy = int.TryParse(store.Read(entry), out int rank) ? rank : null;
+        admission.Completed += rank => BestEffort.Run(() => store.Write(entry, $"{rank}"));
     }
 
     /// <summary>Prints each change until the user stops the relay. A console that blocks does not hold up the traffic.</summary>

@@ -100,8 +100,10 @@ internal sealed class RunCommand : DpwaCommand
         TimeSpan grace = arguments.GetValue(_grace) is { } seconds ? TimeSpan.FromSeconds(seconds)
             : isUnderScheduler ? WorkerGroup.SchedulerGrace : WorkerGroup.DefaultGrace;
         using var directory = RunDirectory.Claim(RunDirectory.OfTask(arguments.GetRequiredValue(_logs)), grace, request.Names);
-        using RunFile? runFile = request.Launched is { } launched ? RunFile.TryWrite(launched.RunFile, launched.Options) : null;
+        using PublishedConfig? published =
+            request.Launched is { } launched ? PublishedConfig.TryWrite(launched.RunFile, launched.Options) : null;
         Action<LaunchEvent> show = Output(arguments);
+        if (joining is { Invites: true }) joining = Invitation.Resume(joining, request.Command, directory.Record.Logs!);
         await using JoinedRun? joined = joining is null ? null : await JoinAsync(joining, request, directory, show);
         if (joining is not null && joined is null) return ExitCode.Ok;
         request = joined is null ? request : request with { Config = joined.Config, Names = joined.Names, ArePortsChecked = true };
@@ -118,11 +120,11 @@ internal sealed class RunCommand : DpwaCommand
             OnStart = restartCount => joined?.RecordStart(restartCount),
             RunId = directory.Record.RunId,
             Record = directory.Record.ToJson(),
-            Files = directory.OpenLauncherFiles(),
+            Reports = directory.Record.Reports,
         };
         using CancellationTokenRegistration marking = group.Stopping.Register(directory.MarkStopping);
         using var signals = new StopSignals(group);
-        if (joined?.Invitation is { } token)
+        if (joining is { Invites: true, Token: var token })
             show(new RunInvites(new(token, request.Command, request.GpusPerWorker, request.Overrides.Method)));
         if (inBackground)
         {
@@ -152,7 +154,6 @@ internal sealed class RunCommand : DpwaCommand
         // Validate first, so that a typo does not use up a rank.
         RunPlan.FindProgram(request.Command[0]);
         request.Gpus.Check(joining.Local ?? 1, request.GpusPerWorker, request.Command);
-        directory.UseCommand(request.Command, request.GpusPerWorker, request.Overrides.Method);
         try
         {
             return await JoinedRun.EnterAsync(joining, request, directory, text => show(new RunWaits(text)));

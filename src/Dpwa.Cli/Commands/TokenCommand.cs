@@ -1,6 +1,10 @@
 using System.CommandLine;
+using Dpwa.Cli.Join;
+using Dpwa.Cli.Run;
 using Dpwa.Cluster.Rendezvous;
 using Dpwa.Configuration;
+using Dpwa.Transport.Security;
+using Dpwa.Transport.Sockets;
 using static Dpwa.Cli.CommonOptions;
 
 namespace Dpwa.Cli.Commands;
@@ -13,35 +17,57 @@ internal sealed class TokenCommand : DpwaCommand
             + $"The default port is {HostAndPort.DefaultPort}.",
         Arity = new(0, JoinToken.MaxAddresses),
     };
-    private readonly Option<int> _workers =
-        Value<int>("--workers", "N", "Maximum number of workers on all machines.").AtLeast(1).AtMost(WorkerNames.MaxWorkers);
+    private readonly Option<int?> _workers =
+        Value<int?>("--workers", "N", "Create a new run with at most this many workers on all machines.").AtLeast(1);
+    private readonly Option<string> _logs = Logs();
 
     public TokenCommand()
         : base(
             "token",
-            "Create the token of a new run, before any machine has started.",
+            "Create the token of a new run, or print that of the active run.",
             "dpwa token --workers 8 relay.example.com",
-            "dpwa token --workers 4 10.0.0.1 10.0.0.2:24000 > token.txt")
+            "dpwa token --workers 4 10.0.0.1 10.0.0.2:24000 > token.txt",
+            "dpwa token")
     {
-        _workers.Required = true;
         Add(_addresses);
-        AddOptions(_workers);
+        AddOptions(_workers, _logs);
     }
 
     protected override Task<int> RunAsync(ParseResult arguments, CancellationToken ct)
     {
-        WorkerAddress[] addresses = [.. arguments.GetValue(_addresses)?.Select(Parse) ?? []];
-        if (addresses is [])
+        HostAndPort[] addresses = [.. arguments.GetValue(_addresses)?.Select(Parse) ?? []];
+        int? workers = arguments.GetValue(_workers);
+        if (workers is not null && addresses is [])
             throw new LaunchException("Name a relay or a machine with an open port, as in 'dpwa token --workers 8 relay.example.com'.");
-        int workers = arguments.GetValue(_workers);
-        Console.Out.WriteLine(JoinToken.Of(JoinToken.NewKey(), workers, addresses)!.Encode());
-        Console.Error.WriteLine($"Workers will connect to {string.Join(" or ", addresses.Select(address => address.Address))}. "
+        JoinToken token = workers is { } count
+            ? TokenArgument.Create(count, addresses.Select(address => address.Anyone))
+            : OfActiveRun(arguments.GetRequiredValue(_logs), addresses);
+        Console.Out.WriteLine(token.Encode());
+        if (workers is null) Console.Error.WriteLine("This token belongs to the active run. For a new run, pass --workers.");
+        Console.Error.WriteLine($"Workers will connect to {string.Join(" or ", token.Addresses.Select(address => address.Address))}. "
             + "The token contains the run's secret key, so treat it like a password.");
         return Task.FromResult(ExitCode.Ok);
     }
 
+    /// <summary>Returns a token with the given addresses or this machine's, followed by those of the run's own token.</summary>
+    private static JoinToken OfActiveRun(string logs, HostAndPort[] addresses)
+    {
+        if (RunDirectory.ConfigInUse(logs) is { } config
+            && DpwaOptions.Load(config) is { Discovery.Gossip: { } workers, ClusterKey.File: { } file } options
+            && options.Workers.FirstOrDefault(RunningCluster.IsHere) is { } own)
+        {
+            IEnumerable<WorkerAddress> first = addresses.Select(address => address.Of(own)).DefaultIfEmpty(own);
+            IEnumerable<WorkerAddress> seeds = options.Discovery.Seeds.Select(seed => HostAndPort.TryParse(seed)!.Anyone)
+                .Where(seed => !OwnAddress.IsLoopback(seed.Host));
+            string key = SecretFile.ReadSecret(options.Locate(file), "the cluster key").Trim();
+            if (JoinToken.Of(key, workers, first.Concat(seeds)) is { } token) return token;
+        }
+
+        throw new LaunchException($"No run with a token is using {logs}. To create the token of a new run, pass --workers.");
+    }
+
     /// <summary>Also rejects an option, a lone port and a user name, which would be found out only on the machines.</summary>
-    private static WorkerAddress Parse(string text) =>
-        (text.StartsWith('-') || text.Contains('@') || text.All(char.IsAsciiDigit) ? null : HostAndPort.TryParse(text)?.Anyone)
+    private static HostAndPort Parse(string text) =>
+        (text.StartsWith('-') || text.Contains('@') || text.All(char.IsAsciiDigit) ? null : HostAndPort.TryParse(text))
         ?? throw new LaunchException($"{Words.Quote(text)} is not a host with an optional port, such as relay.example.com:23700.");
 }

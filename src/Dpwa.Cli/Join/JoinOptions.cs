@@ -1,21 +1,26 @@
 using System.CommandLine;
 using System.CommandLine.Parsing;
 using System.Net;
-using Dpwa.Cli.Run;
 using Dpwa.Cluster.Rendezvous;
 using Dpwa.Configuration;
+using Dpwa.Transport.Sockets;
 using static Dpwa.Cli.CommonOptions;
 
 namespace Dpwa.Cli.Join;
 
-/// <summary>The request to start a run that other machines can join, or to join one.</summary>
-/// <param name="Token">The token of the run to join; null to invite.</param>
-/// <param name="Workers">The maximum number of workers on all machines.</param>
+/// <summary>The request to join a run.</summary>
+/// <param name="Token">The token of the run.</param>
 /// <param name="Local">The number of workers on this machine.</param>
 /// <param name="Names">The workers to run; empty to use this machine's earlier ranks, or free ones.</param>
 /// <param name="Wait">How long to wait for a rank and for the other machines; null for the defaults.</param>
-internal sealed record JoinRequest(JoinToken? Token, int Workers, int? Local, IReadOnlyList<string> Names, TimeSpan? Wait)
+internal sealed record JoinRequest(JoinToken Token, int? Local, IReadOnlyList<string> Names, TimeSpan? Wait)
 {
+    /// <summary>Whether this machine has created the token, so that the machines wait for each other while the user copies it.</summary>
+    public bool Invites { get; init; }
+
+    /// <summary>A message for the user about the choice of the token, or null.</summary>
+    public string? Note { get; init; }
+
     /// <summary>The address at which others reach this machine; null for that of its network card.</summary>
     public HostAndPort? Address { get; init; }
 
@@ -46,7 +51,7 @@ internal sealed class JoinOptions(Option<int?> workers, Option<string[]> names)
     private readonly Option<int?> _port = Value<int?>(
         "--port", "PORT",
         "Port to listen on (with --invite or --join). "
-            + $"[default: the port of --address, {ConfigurationTemplate.DefaultFirstPort} with --invite, or a free port]")
+            + $"[default: the port of --address, {HostAndPort.DefaultPort} with --invite, or a free port]")
         .AtLeast(1).AtMost(IPEndPoint.MaxPort);
     private readonly Option<HostAndPort?> _via =
         Address("--via", "Connect to this address instead of the one in the token, such as a tunnel (with --join).");
@@ -65,7 +70,7 @@ internal sealed class JoinOptions(Option<int?> workers, Option<string[]> names)
         bool Has(Option option) => result.GetResult(option) is { Implicit: false };
         return (Has(_invite), Has(_join)) switch
         {
-            (true, true) => "--invite and --join cannot be combined. To invite from a machine that has joined, run 'dpwa invite' there.",
+            (true, true) => "--invite and --join cannot be combined. To invite from a machine that has joined, run 'dpwa token' there.",
             (true, _) when !Has(workers) => "--invite requires --workers, the total number of workers on all machines.",
             (true, _) when Has(_via) => "--via requires --join. To put another address into the token, use --address.",
             (_, true) when Has(workers) => "--workers cannot be combined with --join. To start several workers here, use --local.",
@@ -86,15 +91,23 @@ internal sealed class JoinOptions(Option<int?> workers, Option<string[]> names)
         Environment.SetEnvironmentVariable(TokenArgument.Variable, null);
         if (token is null && !arguments.GetValue(_invite)) return null;
 
-        int count = token?.Workers ?? arguments.GetValue(workers)!.Value;
+        HostAndPort? address = arguments.GetValue(_address);
+        if (token is null)
+        {
+            // --invite is 'dpwa token' with the address of this machine, followed by --join.
+            address = new(address?.Host ?? OwnAddress.Find(), address?.Port ?? arguments.GetValue(_port) ?? HostAndPort.DefaultPort);
+            token = TokenArgument.Create(arguments.GetValue(workers)!.Value, address.Anyone);
+        }
+
+        int count = token.Workers;
         (int? local, IReadOnlyList<string> chosen) = (arguments.GetValue(_local), [.. arguments.GetList(names).Distinct()]);
-        if (count > WorkerNames.MaxWorkers) throw new LaunchException($"--invite supports at most {WorkerNames.MaxWorkers} workers.");
         if (local > count) throw new LaunchException($"--local is {local}, but the whole run has only {count} workers.");
         if (chosen.FirstOrDefault(name => WorkerNames.IndexOf(name, count) is null) is { } unknown)
             throw new LaunchException($"Unknown worker {Words.Quote(unknown)}. The workers of this run are named w1 to w{count}.");
-        return new(token, count, local, chosen, arguments.GetValue(_wait) is { } wait ? TimeSpan.FromSeconds(wait) : null)
+        return new(token, local, chosen, arguments.GetValue(_wait) is { } wait ? TimeSpan.FromSeconds(wait) : null)
         {
-            Address = arguments.GetValue(_address),
+            Invites = arguments.GetValue(_invite),
+            Address = address,
             Port = arguments.GetValue(_port),
             Via = arguments.GetValue(_via),
         };

@@ -6,6 +6,7 @@ using Dpwa.Cluster.Discovery;
 using Dpwa.Cluster.Rendezvous;
 using Dpwa.Configuration;
 using Dpwa.Hosting;
+using Dpwa.Storage;
 using Dpwa.Transport;
 using Dpwa.Transport.Rpc;
 using Dpwa.Transport.Sockets;
@@ -24,28 +25,28 @@ internal sealed class JoinedRun : IAsyncDisposable
     private static readonly TimeSpan TimeToSpread = TimeSpan.FromSeconds(1);
 
     private readonly JoinRequest _request;
-    private readonly SavedRun _saved;
+    private readonly JoinState _saved;
     private readonly RunDirectory _directory;
-    private readonly OwnPlace _place;
+    private readonly LocalAddresses _local;
     private readonly DpwaOptions _settings;
     private readonly RunContacts _contacts;
     private readonly LeaseKeeper _keeper;
     private SocketHost? _lobby;
     private bool _goesAlone;
 
-    private JoinedRun(JoinRequest request, SavedRun saved, OwnPlace place, DpwaOptions settings, RunDirectory directory)
+    private JoinedRun(JoinRequest request, JoinState saved, LocalAddresses local, DpwaOptions settings, RunDirectory directory)
     {
-        (_request, _saved, _place, _directory, EarlierStarts) = (request, saved, place, directory, saved.Record.Starts);
+        (_request, _saved, _local, _directory, EarlierStarts) = (request, saved, local, directory, saved.Record.Starts);
         _settings = settings with
         {
             Cluster = saved.Record.Cluster,
             ClusterKey = new(saved.KeyFile),
             Tls = null,
-            Discovery = new() { Gossip = request.Workers, Seeds = [.. place.Seeds.Select(seed => seed.Address)] },
+            Discovery = new() { Gossip = request.Token.Workers, Seeds = [.. local.Seeds.Select(seed => seed.Address)] },
             Workers = [],
             Source = null,
         };
-        _contacts = new(_settings, place.Seeds, () => Known);
+        _contacts = new(_settings, local.Seeds, () => Known);
         _keeper = new(_contacts);
     }
 
@@ -55,19 +56,16 @@ internal sealed class JoinedRun : IAsyncDisposable
     /// <summary>The number of times that earlier launches have started this machine's workers in this run.</summary>
     public int EarlierStarts { get; }
 
-    public IReadOnlyList<string> Names => _saved.Record.Names;
+    public IReadOnlyList<string> Names => [.. _saved.Record.Leases.Select(lease => lease.Name)];
 
     /// <summary>Messages for the user about what was decided.</summary>
     public List<string> Notes { get; } = [];
-
-    /// <summary>The token for other machines if this one invites; otherwise, null.</summary>
-    public JoinToken? Invitation => _request.Token is null ? JoinToken.Of(_saved.ReadKey(), _request.Workers, _place.First) : null;
 
     /// <inheritdoc cref="LeaseKeeper.Lost"/>
     public Task<RankLease> Lost => _keeper.Lost;
 
     private IEnumerable<WorkerAddress> Known =>
-        AddressList.TryDecode(Encoding.UTF8.GetBytes(_saved.Record.Addresses), _request.Workers) ?? [];
+        AddressList.TryDecode(Encoding.UTF8.GetBytes(_saved.Record.Addresses), _request.Token.Workers) ?? [];
 
     /// <summary>The options with all addresses that are known. Two machines behind routers may have the same one.</summary>
     private DpwaOptions Options => _settings with
@@ -75,9 +73,9 @@ internal sealed class JoinedRun : IAsyncDisposable
         OutageTimeout = _goesAlone ? TimeSpan.Zero : _settings.OutageTimeout,
         Workers =
         [
-            .. Names.Select(_place.Of).Concat(Known)
+            .. Names.Select(_local.Of).Concat(Known)
                 .DistinctBy(worker => worker.Name).DistinctBy(worker => worker.Address, StringComparer.OrdinalIgnoreCase)
-                .OrderBy(worker => WorkerNames.IndexOf(worker.Name, _request.Workers)),
+                .OrderBy(worker => WorkerNames.IndexOf(worker.Name, _request.Token.Workers)),
         ],
     };
 
@@ -93,14 +91,21 @@ internal sealed class JoinedRun : IAsyncDisposable
     {
         string? file = run.Config ?? (File.Exists(RunPlan.DefaultConfig) ? RunPlan.DefaultConfig : null);
         DpwaOptions settings = run.Overrides.ApplyTo(file is null ? new() : ConfigurationReader.Load(file, workers: []));
-        (SavedRun saved, string? note) = RunChoice.Make(request, run.Command, directory.Record.Logs!);
+        var saved = JoinState.Open(request, run.Command, directory.Record.Logs!);
         JoinedRun? joined = null;
         try
         {
-            if (saved.Record.IsFinished) saved.WriteKey(request.Token!.Key);
-            int count = request.Names.Count > 0 ? request.Names.Count : request.Local ?? Math.Max(1, saved.Record.Names.Length);
-            joined = new(request, saved, await OwnPlace.ChooseAsync(request, count, saved.Record.Port), settings, directory);
-            if (note is not null) joined.Notes.Add(note);
+            saved.WriteKey(request.Token.Key);
+            int count = request.Names.Count > 0 ? request.Names.Count : request.Local ?? Math.Max(1, saved.Record.Leases.Length);
+            joined = new(request, saved, await LocalAddresses.ChooseAsync(request, count, saved.Record.Port), settings, directory);
+            if (request.Note is { } note) joined.Notes.Add(note);
+            if (!saved.Record.Command.SequenceEqual(run.Command))
+            {
+                // Machines may use different commands, for example for their batch sizes, so this is not an error.
+                joined.Notes.Add($"The command differs from the one used earlier ({Invitation.Format(saved.Record.Command)}), but the "
+                    + "token is the same, so the workers continue from that run's model. For a new experiment, use a new token.");
+            }
+
             if (file is not null) joined.Notes.Add($"This run uses the settings in {file}, except for its workers and encryption.");
             if (saved.Record.IsFinished) await joined.ReopenAsync();
             joined.OpenLobby();
@@ -109,10 +114,8 @@ internal sealed class JoinedRun : IAsyncDisposable
         }
         catch
         {
-            if (saved.Record.IsFinished) saved.DeleteKey();
-            if (saved.Record.Names.Length == 0) saved.Delete();
-            await (joined?.DisposeAsync() ?? default);
-            saved.Dispose();
+            if (joined is null) saved.Dispose();
+            else await joined.DisposeAsync();
             throw;
         }
     }
@@ -121,10 +124,10 @@ internal sealed class JoinedRun : IAsyncDisposable
     /// <exception cref="LaunchException">The run has stopped answering.</exception>
     public async Task MeetAsync(Action<string> say, CancellationToken ct)
     {
-        await Gathering.WaitAsync(_keeper, _request.Workers, _request.Wait, say, ct);
+        await Gathering.WaitAsync(_keeper, _request.Token.Workers, _request.Wait, say, ct);
         if (ct.IsCancellationRequested) return;
         _keeper.Start();
-        if (_lobby is not null && _request.Wait != TimeSpan.Zero && Names.Count < _request.Workers)
+        if (_lobby is not null && _request.Wait != TimeSpan.Zero && Names.Count < _request.Token.Workers)
             await Task.Delay(TimeToSpread, ct).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         await CloseLobbyAsync();
     }
@@ -136,7 +139,7 @@ internal sealed class JoinedRun : IAsyncDisposable
     public async Task WatchAsync(CancellationToken ct)
     {
         DpwaOptions options = Options;
-        using WorkerQuery query = Operator.Of(options, options.Timeout).Query(RunningCluster.FromHere(_place.Of(Names[0], 0)), options);
+        using WorkerQuery query = Operator.Of(options, options.Timeout).Query(RunningCluster.FromHere(_local.Of(Names[0], 0)), options);
         while (!ct.IsCancellationRequested)
         {
             await Task.Delay(RememberEvery, ct).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
@@ -162,11 +165,7 @@ internal sealed class JoinedRun : IAsyncDisposable
     }
 
     /// <summary>Stores that this machine's workers have succeeded, so that it does not train again by mistake.</summary>
-    public void Finish()
-    {
-        BestEffort.Run(() => _saved.Save(saved => saved with { IsFinished = true }));
-        _saved.DeleteKey();
-    }
+    public void Finish() => BestEffort.Run(() => _saved.Save(saved => saved with { IsFinished = true }));
 
     /// <inheritdoc cref="LeaseKeeper.CompleteAsync"/>
     public Task CompleteAsync(Action<string> say, CancellationToken ct) => _keeper.CompleteAsync(say, ct);
@@ -188,7 +187,7 @@ internal sealed class JoinedRun : IAsyncDisposable
         if (replies.All(reply => reply.Answer is null))
         {
             throw new LaunchException("The run of this token has already completed: this machine's workers have finished, and "
-                + $"{_request.Token!.Addresses[0]} no longer responds. To train again, create a new token.");
+                + $"{_request.Token.Addresses[0]} no longer responds. To train again, create a new token.");
         }
 
         _saved.Save(saved => saved with { IsFinished = false });
@@ -197,38 +196,30 @@ internal sealed class JoinedRun : IAsyncDisposable
     /// <summary>Answers at this machine's address in the token until its first worker does, so that machines can join meanwhile.</summary>
     private void OpenLobby()
     {
-        if (!_place.IsSeed) return;
-        bool invites = _request.Token is null;
+        if (!_local.IsSeed) return;
         _lobby = new(_settings, Lobby.Name);
-        var lobby = new Lobby(_settings, _lobby, isNew: invites && Names.Count == 0, isGathering: invites);
-        WorkerListener.Open(_lobby, _place.Of(Lobby.Name, 0), _settings, lobby.Endpoint.Log, lobby.Endpoint.Connections.AcceptedAsync);
+        var lobby = new Lobby(_settings, _lobby, isNew: _request.Invites && Names.Count == 0, isGathering: _request.Invites);
+        WorkerListener.Open(_lobby, _local.Of(Lobby.Name, 0), _settings, lobby.Endpoint.Log, lobby.Endpoint.Connections.AcceptedAsync);
     }
 
     private ValueTask CloseLobbyAsync() => Interlocked.Exchange(ref _lobby, null)?.DisposeAsync() ?? default;
 
     private async Task TakeRanksAsync(int count, Action<string> say)
     {
-        RankLease[] earlier = [.. Names.Zip(_saved.Record.Leases, (name, lease) => new RankLease(RankOf(name), lease))];
+        RankLease[] earlier = _saved.Record.Leases;
         var search = new RankSearch(_contacts, _request.Wait, say);
         for (int i = 0; i < count; i++)
         {
-            int? wanted = _request.Names.Count > 0 ? RankOf(_request.Names[i]) : null;
+            int? wanted = _request.Names.Count > 0 ? WorkerNames.IndexOf(_request.Names[i], _request.Token.Workers) : null;
             IEnumerable<RankLease> fitting = wanted is null ? earlier.Skip(i) : earlier.Where(lease => lease.Rank == wanted);
             _keeper.Add(await search.AcquireAsync(fitting.Cast<RankLease?>().FirstOrDefault(), wanted));
         }
 
         _goesAlone = search.GoesAlone;
-        _saved.Save(saved => saved with
-        {
-            Names = [.. _keeper.Leases.Select(lease => lease.Name)],
-            Leases = [.. _keeper.Leases.Select(lease => lease.Lease)],
-            Port = _place.First.ListenPort!.Value,
-        });
-        WriteConfig();
-        string share = $"{string.Join(", ", Names)} ({count} of {Screen.Plural(_request.Workers, "worker")})";
+        _saved.Save(saved => saved with { Leases = [.. _keeper.Leases], Port = _local.First.ListenPort!.Value });
+        _directory.WriteConfig(Options);
+        string share = $"{string.Join(", ", Names)} ({count} of {Screen.Plural(_request.Token.Workers, "worker")})";
         Notes.Add(earlier.Length == 0 ? $"This machine runs {share}." : $"This machine rejoins as {share}.");
-
-        int RankOf(string name) => WorkerNames.IndexOf(name, _request.Workers)!.Value;
     }
 
     private void Remember(IEnumerable<PeerStatus> peers)
@@ -237,17 +228,12 @@ internal sealed class JoinedRun : IAsyncDisposable
             .Select(peer => HostAndPort.TryParse(peer.Endpoint)?.Of(new(peer.Name, "", 0)));
         string addresses = Encoding.UTF8.GetString(AddressList.Encode(others.OfType<WorkerAddress>()));
         if (addresses == _saved.Record.Addresses) return;
-        try
+
+        // The run needs neither file at this moment, and the next change tries again.
+        BestEffort.Run(() =>
         {
             _saved.Save(saved => saved with { Addresses = addresses });
-            WriteConfig();
-            _directory.CopyConfig();
-        }
-        catch (LaunchException)
-        {
-            // The run needs neither file at this moment, and the next change tries again.
-        }
+            _directory.WriteConfig(Options);
+        });
     }
-
-    private void WriteConfig() => TextFile.Write(Config, Settings.Write(Options));
 }

@@ -52,7 +52,7 @@ internal sealed class RunContacts(DpwaOptions options, IReadOnlyList<WorkerAddre
     {
         { IsAway: true } or { Kind: FailureKind.NotReady } => $"""
             {reply.Failure.Text}.
-            - Check that 'dpwa relay' or a worker runs there. If that machine has failed, get a new token with 'dpwa invite' on another one.
+            - Check that 'dpwa relay' or a worker runs there. If that machine has failed, get a new token with 'dpwa token' on another one.
             - Check that its firewall allows port {reply.From.Port}.
             - If this machine reaches {reply.From.Host} at another address, pass --via. If it is this machine, pass --address {reply.From}.
             """,

@@ -1,13 +1,20 @@
 using Dpwa.Cli.Run.Processes;
 using Dpwa.Cluster.Rendezvous;
+using Dpwa.Configuration;
 using Dpwa.Transport.Security;
 
 namespace Dpwa.Cli.Join;
 
-/// <summary>Reads a token that is given directly, in a file or in an environment variable.</summary>
+/// <summary>Creates a token, or reads one that is given directly, in a file or in an environment variable.</summary>
 internal static class TokenArgument
 {
     public const string Variable = "DPWA_TOKEN";
+
+    /// <summary>Returns the token of a new run.</summary>
+    /// <exception cref="LaunchException">There are too many workers.</exception>
+    public static JoinToken Create(int workers, params IEnumerable<WorkerAddress> addresses) => workers <= WorkerNames.MaxWorkers
+        ? JoinToken.Of(JoinToken.NewKey(), workers, addresses)!
+        : throw new LaunchException($"--workers must be at most {WorkerNames.MaxWorkers} for a run with a token.");
 
     /// <summary>Returns the token of an argument, or that of the variable if there is no argument.</summary>
     /// <param name="argument">The argument, or null.</param>
@@ -28,6 +35,6 @@ internal static class TokenArgument
         return argument.TrimStart().StartsWith(JoinToken.Prefix, StringComparison.Ordinal)
             ? JoinToken.Parse(argument)
             : throw new LaunchException($"The value of {user} is neither a file nor a token (tokens start with '{JoinToken.Prefix}'). "
-                + "Create one with 'dpwa token', or print that of a current run with 'dpwa invite'.");
+                + "Get one from 'dpwa token'.");
     }
 }

@@ -24,9 +24,9 @@ namespace Dpwa.Cli.Output;
 [JsonSerializable(typeof(IReadOnlyList<Finding>), TypeInfoPropertyName = "Findings")]
 [JsonSerializable(typeof(IReadOnlyList<StoredRun>), TypeInfoPropertyName = "Runs")]
 [JsonSerializable(typeof(JsonObject))]
-[JsonSerializable(typeof(SavedRunRecord))]
+[JsonSerializable(typeof(JoinRecord))]
 [JsonSerializable(typeof(RunHistory))]
-[JsonSerializable(typeof(RunRecord))]
+[JsonSerializable(typeof(LaunchRecord))]
 [JsonSerializable(typeof(string[]))]
 [JsonSerializable(typeof(WorkerDecisions))]
 internal sealed partial class JsonTypes : JsonSerializerContext;

@@ -1,12 +1,13 @@
 using Dpwa.Cli.Run.Processes;
 using Dpwa.Cli.Run.Workers;
-using Dpwa.Hosting;
+using Dpwa.Cluster.Launchers;
+using Dpwa.Storage;
 
 namespace Dpwa.Cli.Run;
 
 /// <summary>
 /// The log directory of a run, which also identifies the run: one at a time can use it. It contains only logs and copies. The
-/// files that the run depends on are in its <see cref="RunState"/>.
+/// files that the run depends on are in the <see cref="StateStore"/>, because users delete, move and fill this directory.
 /// </summary>
 internal sealed class RunDirectory : IDisposable
 {
@@ -17,24 +18,27 @@ internal sealed class RunDirectory : IDisposable
     // A disk that hangs must not delay the end of a run.
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(5);
 
-    private readonly RunState? _state;
-    private FileStream? _lock;
+    /// <summary>The age at which the state of an earlier run is deleted.</summary>
+    private static readonly TimeSpan Lifetime = TimeSpan.FromDays(30);
 
-    private RunDirectory(string path, TimeSpan grace, RunState? state)
+    private readonly StateStore _logs;
+    private StateStore? _state;
+    private IDisposable? _stateLock, _logsLock;
+
+    private RunDirectory(string path, TimeSpan grace)
     {
-        (Location, _state) = (path, state);
+        _logs = new(path);
         Record = new(Guid.NewGuid().ToString("N"), ProcessIdentity.Own(), grace.TotalSeconds, Environment.MachineName)
         {
             Logs = Path.GetFullPath(path),
-            State = state?.Folder,
         };
     }
 
     public static string DefaultPath => OfTask(Root);
 
-    public string Location { get; }
+    public string Location => _logs.Folder;
 
-    public RunRecord Record { get; private set; }
+    public LaunchRecord Record { get; private set; }
 
     /// <summary>A message for the user if another directory is used or this one is not writable; otherwise, null.</summary>
     public string? Note { get; private set; }
@@ -45,7 +49,7 @@ internal sealed class RunDirectory : IDisposable
     public string SupervisorLog => Path.Combine(Location, "dpwa-run.log");
 
     /// <summary>The path of the configuration that this run writes if the user's has no list of workers.</summary>
-    public string TemporaryConfig => Path.GetFullPath(Path.Combine(_state?.Folder ?? Location, ConfigName));
+    public string TemporaryConfig => Path.GetFullPath((_state ?? _logs).PathOf(ConfigName));
 
     /// <summary>The path of the copy of <see cref="TemporaryConfig"/> for users and other machines.</summary>
     public string ConfigCopy => Path.Combine(Location, ConfigName);
@@ -59,10 +63,13 @@ internal sealed class RunDirectory : IDisposable
     /// <exception cref="LaunchException">Another run on this machine uses the directory.</exception>
     public static RunDirectory Claim(string path, TimeSpan grace, params IReadOnlyList<string> names)
     {
-        if (TryClaim(path, grace) is { } free) return free;
+        var directory = new RunDirectory(path, grace);
+        if (directory.TryClaim()) return directory;
+        directory.Unlock();
+
         // A run that has started at the same moment may not have written its record yet.
-        RunRecord? other = null;
-        SpinWait.SpinUntil(() => (other = RunRecord.Read(path)) is not null, TimeSpan.FromSeconds(2));
+        LaunchRecord? other = null;
+        SpinWait.SpinUntil(() => (other = LaunchRecord.Read(path)) is not null, TimeSpan.FromSeconds(2));
         if (other is { IsElsewhere: true })
         {
             RunDirectory own = Claim(OwnPart(path), grace);
@@ -100,21 +107,21 @@ internal sealed class RunDirectory : IDisposable
     {
         string[] candidates = [OwnPart(OfTask(path)), OfTask(path), OwnPart(path), path];
         // A run whose supervisor was killed may have left a record in one of the other directories.
-        return candidates.FirstOrDefault(folder => RunRecord.Read(folder) is { IsElsewhere: false, IsOver: false })
-            ?? candidates.FirstOrDefault(folder => RunRecord.Read(folder) is not null) ?? path;
+        return candidates.FirstOrDefault(folder => LaunchRecord.Read(folder) is { IsElsewhere: false, IsOver: false })
+            ?? candidates.FirstOrDefault(folder => LaunchRecord.Read(folder) is not null) ?? path;
     }
 
     /// <summary>Returns the directories of the runs that have joined the one in <paramref name="path"/>.</summary>
     public static IEnumerable<string> Joined(string path)
     {
         string prefix = Path.GetFullPath(Path.Combine(path, JoinedPrefix));
-        IEnumerable<string> recorded = RunState.All().Select(folder => RunRecord.ReadFile(folder)?.Logs).OfType<string>()
+        IEnumerable<string> recorded = (StateStore.OfMachine?.Children ?? []).Select(state => LaunchRecord.In(state)?.Logs).OfType<string>()
             .Where(logs => logs.StartsWith(prefix, StringComparison.Ordinal));
         return recorded.Union(Directory.Exists(path) ? Directory.GetDirectories(Path.GetFullPath(path), JoinedPrefix + "*") : []);
     }
 
     /// <summary>Returns the record of the active run that uses this log directory; null if none does.</summary>
-    public static RunRecord? ActiveRun(string path) => RunRecord.Find(Find(path)) is { IsOver: false } run ? run : null;
+    public static LaunchRecord? ActiveRun(string path) => LaunchRecord.Find(Find(path)) is { IsOver: false } run ? run : null;
 
     /// <summary>Returns the configuration of the run that uses this log directory; null if none does.</summary>
     public static string? ConfigInUse(string path) => ActiveRun(path) switch
@@ -160,29 +167,21 @@ internal sealed class RunDirectory : IDisposable
             Config = Path.GetRelativePath(Location, isGenerated ? ConfigCopy : path),
             GeneratedConfig = isGenerated ? path : null,
         };
-        CopyConfig();
-        if (_state is not null) BestEffort.Run(() => Record.Write(_state.Folder));
-        BestEffort.Run(() => Record.Write(Location));
+        Record.Write(Location);
     }
 
-    /// <summary>Updates the copy of a generated configuration.</summary>
-    public void CopyConfig()
+    /// <summary>Writes <see cref="TemporaryConfig"/> and its copy, and returns its path.</summary>
+    /// <exception cref="IOException">The file cannot be written.</exception>
+    public string WriteConfig(DpwaOptions options)
     {
-        if (Record.GeneratedConfig is { } config) BestEffort.Run(() => TextFile.Write(ConfigCopy, File.ReadAllText(config)));
+        string text = PublishedConfig.Format(options);
+        (_state ?? _logs).Write(ConfigName, text);
+        _logs.TryWrite(ConfigName, text);
+        return TemporaryConfig;
     }
 
     /// <summary>Records that the workers were asked to exit, so that <c>dpwa stop</c> waits and sends no second signal.</summary>
-    public void MarkStopping()
-    {
-        if (Record.StoppingFile is { } file) Task.Run(() => BestEffort.Run(() => File.WriteAllText(file, ""))).Wait(Timeout);
-    }
-
-    /// <summary>Notes the command that other machines should run. It is recorded with the configuration.</summary>
-    public void UseCommand(IReadOnlyList<string> command, int? gpusPerWorker, string? method) =>
-        Record = Record with { Command = command, GpusPerWorker = gpusPerWorker, Method = method };
-
-    /// <summary>Returns the files through which the workers report; null if this run has no writable state.</summary>
-    public LauncherFiles? OpenLauncherFiles() => _state?.Folder is { } folder ? new(Path.Combine(folder, $"workers-{Record.RunId}")) : null;
+    public void MarkStopping() => Task.Run(Record.MarkStopping).Wait(Timeout);
 
     public void Dispose() => Task.Run(Release).Wait(Timeout);
 
@@ -200,65 +199,81 @@ internal sealed class RunDirectory : IDisposable
 
     private static string OwnPart(string path) => Path.Combine(path, Environment.MachineName);
 
-    /// <summary>Returns null if another run uses the directory.</summary>
-    private static RunDirectory? TryClaim(string path, TimeSpan grace)
+    /// <summary>Runs at the end of a launch, so that a machine can still rejoin a run that has lasted longer.</summary>
+    private static void DeleteOldState()
     {
-        RunDirectory? own = null;
-        try
+        DateTime limit = TimeProvider.System.GetUtcNow().UtcDateTime - Lifetime;
+        foreach (StateStore state in StateStore.OfMachine?.Children ?? [])
         {
-            own = new(path, grace, RunState.Claim(path));
-            if (own.TryRecord()) return own;
+            if (Directory.GetLastWriteTimeUtc(state.Folder) > limit || LaunchRecord.In(state) is { IsOver: false }) continue;
+            if (state.TryLock() is not { } held) continue;
+            // Windows cannot delete a folder with an open file.
+            held.Dispose();
+            state.DeleteAll();
         }
-        catch (IOException e) when (RunState.IsLocked(e))
-        {
-            // Another run has locked the state or the log directory.
-        }
-
-        own?.Unlock();
-        return null;
     }
 
-    /// <summary>Locks the log directory if possible, and writes the record. Returns false if another run uses the directory.</summary>
-    private bool TryRecord()
+    /// <summary>Takes the locks, and writes the record. Returns false if another run uses the directory.</summary>
+    private bool TryClaim()
     {
-        TryWriteLogs(() => _lock = RunState.Lock(Directory.CreateDirectory(Location).FullName));
-
-        // The run may be on another machine, and some network file systems have no locks.
-        if (RunRecord.Read(Location) is { IsOver: false }) return false;
-        if (_state is not null) BestEffort.Run(() => Record.Write(_state.Folder));
-        TryWriteLogs(() => Record.Write(Location));
-        BestEffort.Run(RunState.DeleteOld);
+        // The record counts too, because the run may be on another machine, and some network file systems have no locks.
+        if (!TryLockState() || !TryLockLogs() || LaunchRecord.Read(Location) is { IsOver: false }) return false;
+        Record = Record with { State = _state?.Folder };
+        Record.Write(Location);
         return true;
     }
 
-    private void TryWriteLogs(Action write)
+    /// <summary>Falls back to a temporary folder, and then to none. Returns false only if another run holds the lock.</summary>
+    private bool TryLockState()
+    {
+        BestEffort.Run(() => Lock(LaunchRecord.StateOf(Location)));
+        if (_state is null) BestEffort.Run(() => Lock(new(Directory.CreateTempSubdirectory("dpwa-run-").FullName)));
+        return _state is null || _stateLock is not null;
+
+        void Lock(StateStore? state)
+        {
+            _stateLock = state?.TryLock();
+            _state = state;
+        }
+    }
+
+    /// <summary>Returns false only if another run holds the lock.</summary>
+    private bool TryLockLogs()
     {
         try
         {
-            write();
+            // Unlike the state, the logs have the usual permissions.
+            Directory.CreateDirectory(Location);
+            _logsLock = _logs.TryLock();
+            return _logsLock is not null;
         }
-        catch (Exception e) when (e is IOException or UnauthorizedAccessException && !RunState.IsLocked(e))
+        catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {
-            Note ??= $"Cannot write to {Location}: {LogFile.Reason(e)}. Training continues without log files until it is writable. "
-                + "Choose another directory with --logs.";
+            Note = $"Cannot write to {Location}: {LogFile.Reason(e.GetBaseException())}. Training continues without log files until it "
+                + "is writable. Choose another directory with --logs.";
+            return true;
         }
     }
 
     private void Release()
     {
+        // This includes the reports that a killed launch has left.
+        foreach (StateStore reports in _state?.Children ?? []) reports.DeleteAll();
         Record.Delete(Location);
         BestEffort.Run(() =>
         {
             // Runs that have joined this one restart their workers with its configuration.
-            if (_state is not null && !Joined(Location).Any(joined => RunRecord.Read(joined) is { IsOver: false }))
-                File.Delete(TemporaryConfig);
+            if (!Joined(Location).Any(joined => LaunchRecord.Read(joined) is { IsOver: false })) _state?.Delete(ConfigName);
         });
         Unlock();
+        BestEffort.Run(DeleteOldState);
     }
 
     private void Unlock()
     {
-        _lock?.Dispose();
-        _state?.Dispose();
+        _logsLock?.Dispose();
+        _stateLock?.Dispose();
+        // This deletes only an empty folder, because the next run may already use it.
+        if (_stateLock is not null) BestEffort.Run(() => Directory.Delete(_state!.Folder));
     }
 }

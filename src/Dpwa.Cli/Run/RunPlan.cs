@@ -3,7 +3,6 @@ using Dpwa.Cli.Output;
 using Dpwa.Cli.Run.Machine;
 using Dpwa.Cli.Run.Processes;
 using Dpwa.Cli.Run.Workers;
-using Dpwa.Cluster.Launchers;
 using Dpwa.Configuration;
 using Dpwa.Transport.Security;
 using Dpwa.Transport.Sockets;
@@ -127,16 +126,7 @@ internal sealed record RunPlan(string Config, IReadOnlyList<WorkerSpec> Workers,
     private static string WriteConfig(DpwaOptions options, RunDirectory directory)
     {
         options.Validate();
-        try
-        {
-            RunFile.Write(directory.TemporaryConfig, options);
-            return directory.TemporaryConfig;
-        }
-        catch (Exception e) when (e is IOException or UnauthorizedAccessException)
-        {
-            throw new LaunchException($"Cannot write {directory.TemporaryConfig}, which the workers need: {LogFile.Reason(e)}. "
-                + "Set XDG_DATA_HOME to a directory that you can write to.", e);
-        }
+        return directory.WriteConfig(options);
     }
 
     /// <summary>Returns the GPUs of a scheduler's task; null if there is nothing to choose from.</summary>
@@ -181,35 +171,24 @@ internal sealed record RunPlan(string Config, IReadOnlyList<WorkerSpec> Workers,
             .Replace("{rank}", $"{rank}", StringComparison.Ordinal);
     }
 
+    /// <summary>Returns a configuration that has workers. If the user has none, or only settings, it is generated.</summary>
     private static string FindConfig(RunRequest request, RunDirectory directory, List<string> notes)
     {
-        if ((request.Config ?? directory.JoinedConfig ?? (File.Exists(DefaultConfig) ? DefaultConfig : null)) is { } config)
-            return request.Workers is { } local ? WithWorkers(config, local, directory, notes) : config;
+        string? config = request.Config ?? directory.JoinedConfig ?? (File.Exists(DefaultConfig) ? DefaultConfig : null);
         if (request.Workers is not { } count)
         {
-            throw new LaunchException($"There is no {DefaultConfig} in this directory. Pass --workers N to run N local workers, "
-                + "create a configuration with 'dpwa init', or pass one with --config.");
+            return config ?? throw new LaunchException($"There is no {DefaultConfig} in this directory. Pass --workers N to run N local "
+                + "workers, create a configuration with 'dpwa init', or pass one with --config.");
         }
 
-        int first = FreePorts.FindRange(IPAddress.Loopback, count, new Random());
-        string path = directory.TemporaryConfig;
-        new ConfigurationTemplate(count, ConfigurationTemplate.DefaultHost, first).Write(path, overwrite: true);
-        string workers = Screen.Plural(count, "worker");
-        notes.Add($"There is no {DefaultConfig}, so this run uses a generated configuration with {workers}: {directory.ConfigCopy}");
-        return path;
-    }
-
-    /// <summary>Returns a configuration that has workers. If the user's has only settings, it is a copy with local workers.</summary>
-    private static string WithWorkers(string config, int count, RunDirectory directory, List<string> notes)
-    {
-        DpwaOptions settings = ConfigurationReader.Load(config, workers: [], prefersFile: true);
-        if (settings is not { Workers.Count: 0, Discovery: null }) return config;
+        DpwaOptions settings = config is null ? new() : ConfigurationReader.Load(config, workers: [], prefersFile: true);
+        if (settings is not { Workers.Count: 0, Discovery: null }) return config!;
         int first = FreePorts.FindRange(IPAddress.Loopback, count, new Random());
         IEnumerable<WorkerAddress> workers = Enumerable.Range(0, count)
             .Select(rank => new WorkerAddress(WorkerNames.NameOf(rank), ConfigurationTemplate.DefaultHost, first + rank));
-        RunFile.Write(directory.TemporaryConfig, settings with { Workers = [.. workers] });
-        notes.Add($"This run uses the settings in {config}, with {Screen.Plural(count, "local worker")}: {directory.ConfigCopy}");
-        return directory.TemporaryConfig;
+        string source = config is null ? "the default settings" : $"the settings in {config}";
+        notes.Add($"This run uses {source}, with {Screen.Plural(count, "local worker")}: {directory.ConfigCopy}");
+        return directory.WriteConfig(settings with { Workers = [.. workers] });
     }
 
     private static async Task<WorkerAddress[]> ChooseAsync(

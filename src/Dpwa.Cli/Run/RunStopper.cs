@@ -32,7 +32,7 @@ internal static class RunStopper
 
     private static async Task<(StopOutcome Outcome, int? ProcessId)> StopOneAsync(string directory, TimeSpan? grace, Action<string>? say)
     {
-        if (RunRecord.Find(directory) is not { } run) return (StopOutcome.NotRunning, null);
+        if (LaunchRecord.Find(directory) is not { } run) return (StopOutcome.NotRunning, null);
         if (run.IsElsewhere) throw new LaunchException($"The run that uses {directory} is on {run.Machine}. Run 'dpwa stop' there.");
         var most = TimeSpan.FromSeconds(run.GraceSeconds);
         var processes = new MarkedTree(run.RunId);
@@ -68,7 +68,7 @@ internal static class RunStopper
     }
 
     /// <summary>Sends a signal to the supervisor, and returns true if it ends in time.</summary>
-    private static async Task<bool> AskAsync(RunRecord run, PosixSignal signal, TimeSpan limit)
+    private static async Task<bool> AskAsync(LaunchRecord run, PosixSignal signal, TimeSpan limit)
     {
         // A second SIGTERM would kill workers that are saving.
         if (signal is PosixSignal.SIGTERM && run.IsStopping) return await ProcessTree.WaitAsync(() => !run.Supervisor.IsAlive, limit);

@@ -4,6 +4,7 @@ using Dpwa.Hosting;
 using Dpwa.Peers;
 using Dpwa.Run.Training;
 using Dpwa.Simulation.Network;
+using Dpwa.Storage;
 using Microsoft.Extensions.Logging;
 
 namespace Dpwa.Simulation.Machines;
@@ -74,7 +75,7 @@ internal sealed class VirtualCluster
     public Func<int, int, bool>? IsDropped { get; set; }
 
     /// <summary>The markers of ended runs that all workers share, or null if they have no common home directory.</summary>
-    public EndedRuns? EndedRuns { get; set; }
+    public StateStore? Store { get; set; }
 
     /// <inheritdoc cref="WorkerStart.RescueFolder"/>
     public string? RescueFolder { get; set; }
@@ -128,7 +129,7 @@ internal sealed class VirtualCluster
             Seed = HashCode(index, _incarnations),
             LoggerFactory = StrictLogger.Of(options, Events),
         };
-        TrainingSeries series = _series[index] ??= new(isRestarted, _ => EndedRuns) { RescueFolder = RescueFolder };
+        TrainingSeries series = _series[index] ??= new(isRestarted, _ => Store) { RescueFolder = RescueFolder };
         return new(new Worker(_peers.Names[index], options, host, new VirtualWaiter(host), series), parameters);
     }
 

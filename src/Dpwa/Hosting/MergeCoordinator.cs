@@ -5,6 +5,7 @@ using Dpwa.Methods;
 using Dpwa.Monitoring;
 using Dpwa.Run.Ending;
 using Dpwa.Run.Training;
+using Dpwa.Storage;
 using Dpwa.Tensors;
 using Dpwa.Transport.Rpc;
 
@@ -226,7 +227,7 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
 
         _saving = NewSaving(record);
         if (_rescueFile is { } rescue)
-            _saving.Confirmed += () => LeftoverFile.TryDelete(rescue);
+            _saving.Confirmed += () => BestEffort.Delete(rescue);
         _marked = summary.Outcome is not RunOutcome.Incomplete || summary.HasLostOwnData ? [] : null;
         MarkEnded(except: record.Live);
         WarnIfEndedApart();
@@ -260,7 +261,7 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
         if (_marked is null)
             return;
         string[] away = [.. Away(_final!).Except(except.Select(peer => peer.Name)).Where(_marked.Add)];
-        worker.Start.EndedRuns?.Write(away, _heartbeats.Id.Value, _saving!.Saver.Worker);
+        worker.Watch.MarkEnded(away, _saving!.Saver.Worker);
     }
 
     private Saving NewSaving(RecordView record)
@@ -303,9 +304,9 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
         string[] missed = [.. summary.Workers.Where(IsMissed).Select(share => share.Name)];
         bool isWhole = summary.Outcome is RunOutcome.Completed or RunOutcome.Finished && missed is [];
         uint run = _heartbeats.Id.Value;
-        bool isPassedOn = worker.Start.Launcher?.TryWrite(run, _endpoint.Name, summary) is true;
+        bool isPassedOn = worker.Start.Launcher?.TryWriteSummary(run, _endpoint.Name, summary) is true;
         if (isPassedOn && result.Saving is { } saving)
-            saving.Confirmed += () => worker.Start.Launcher!.TryWrite(run, _endpoint.Name, result.Summary);
+            saving.Confirmed += () => worker.Start.Launcher!.TryWriteSummary(run, _endpoint.Name, result.Summary);
         string text = (result.Saves && !isPassedOn) || _final is null ? summary.ToString() : Briefly(summary, missed);
         if (!isWhole)
             _endpoint.Log.Visible.RunEndedShort(text);

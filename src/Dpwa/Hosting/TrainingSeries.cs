@@ -1,7 +1,8 @@
 using System.Collections.Concurrent;
 using Dpwa.Cluster.Membership;
+using Dpwa.Configuration;
 using Dpwa.Run.StateTransfer;
-using Dpwa.Run.Training;
+using Dpwa.Storage;
 
 namespace Dpwa.Hosting;
 
@@ -28,11 +29,11 @@ internal sealed record WorkerStart
     /// <summary>For the first run under <c>dpwa run</c>, the time that the program has taken to get here; otherwise, zero.</summary>
     public TimeSpan Uptime { get; init; }
 
-    /// <summary>The markers of runs that have ended, or null.</summary>
-    public EndedRuns? EndedRuns { get; init; }
+    /// <summary>The state that the workers share through their home folder, or null.</summary>
+    public StateStore? Store { get; init; }
 
-    /// <summary>The files that <c>dpwa run</c> reads, or null.</summary>
-    public LauncherFiles? Launcher { get; init; }
+    /// <summary>The <see cref="WorkerReports"/> that <c>dpwa run</c> reads, or null.</summary>
+    public StateStore? Launcher { get; init; }
 
     /// <summary>The folder for the checkpoint of a worker that is cut off; null to write none.</summary>
     public string? RescueFolder { get; init; }
@@ -44,8 +45,8 @@ internal sealed record WorkerStart
 /// exception, it rejoins the previous run.
 /// </summary>
 /// <param name="isRestarted">Whether a launcher has restarted the process.</param>
-/// <param name="endedRuns">Returns the markers of runs that have ended.</param>
-internal sealed class TrainingSeries(bool isRestarted = false, Func<DpwaOptions, EndedRuns?>? endedRuns = null)
+/// <param name="store">Returns the <see cref="WorkerStart.Store"/>.</param>
+internal sealed class TrainingSeries(bool isRestarted = false, Func<DpwaOptions, StateStore?>? store = null)
 {
     private static readonly string[] RestartCounts = ["DPWA_RESTART_COUNT", "SLURM_RESTART_COUNT", "TORCHELASTIC_RESTART_COUNT"];
 
@@ -53,7 +54,8 @@ internal sealed class TrainingSeries(bool isRestarted = false, Func<DpwaOptions,
     private readonly ConcurrentDictionary<(string Cluster, string Worker), WorkerStart> _next = new();
 
     public static TrainingSeries OfThisProcess { get; } = new(
-        RestartCounts.Any(name => Environment.GetEnvironmentVariable(name) is not (null or "" or "0")), EndedRuns.OfThisUser)
+        RestartCounts.Any(name => Environment.GetEnvironmentVariable(name) is not (null or "" or "0")),
+        options => StateStore.OfRun(StateStore.Hash($"{options.Cluster}\n{WorkingDirectory.OrEmpty}")))
     {
         RescueFolder = ".",
     };
@@ -71,8 +73,8 @@ internal sealed class TrainingSeries(bool isRestarted = false, Func<DpwaOptions,
         {
             Shard = shard,
             Host = this == OfThisProcess ? Environment.MachineName : "",
-            EndedRuns = endedRuns?.Invoke(options),
-            Launcher = this == OfThisProcess ? LauncherFiles.OfThisProcess : null,
+            Store = store?.Invoke(options),
+            Launcher = this == OfThisProcess ? WorkerReports.OfThisProcess : null,
             RescueFolder = RescueFolder,
         };
     }
@@ -89,7 +91,7 @@ internal sealed class TrainingSeries(bool isRestarted = false, Func<DpwaOptions,
     }
 
     private TimeSpan UptimeAt(DateTimeOffset now) =>
-        this == OfThisProcess && long.TryParse(Environment.GetEnvironmentVariable(LauncherFiles.StartVariable), out long started)
+        this == OfThisProcess && long.TryParse(Environment.GetEnvironmentVariable(WorkerReports.StartVariable), out long started)
             ? TimeSpan.FromMilliseconds(Math.Clamp(now.ToUnixTimeMilliseconds() - started, 0, int.MaxValue))
             : TimeSpan.Zero;
 

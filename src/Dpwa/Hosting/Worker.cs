@@ -69,7 +69,7 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
     public StepReporter Reporter { get; }
 
     /// <summary>The file through which <c>dpwa status</c> finds this run, or null. It is removed when the worker shuts down.</summary>
-    public RunFile? RunFile { get; set; }
+    public PublishedConfig? RunFile { get; set; }
 
     public WorkerParts Parts => Runtime.Parts;
 

@@ -27,7 +27,7 @@ internal sealed class WorkerParts
         Heartbeats = new(endpoint, start.Shard.Rank, start.RunNumber, start.IsReturning, start.Host);
         Heartbeats.Backdate(start.Uptime);
         Addresses = endpoint.Options.Discovery?.Gossip is null ? null : new(endpoint, transport: endpoint);
-        Watch = new(endpoint, Heartbeats, start.EndedRuns);
+        Watch = new(endpoint, Heartbeats, start.Store);
         Loop = new(endpoint, Heartbeats, Clock, Watch, start.Shard);
         endpoint.Dialer.Relays = _seeds = endpoint.Options.HasToken ? new Seeds(endpoint, Addresses!, Heartbeats) : null;
         endpoint.Owner = _handler = new(endpoint, Heartbeats, Clock, Addresses);

@@ -14,7 +14,7 @@ public sealed class InviteTests : CommandTest
     [InlineData("--invite", "--invite requires --workers")]
     [InlineData("--invite --workers 2 --local 3", "the whole run has only 2 workers")]
     [InlineData("--invite --workers 2 --address 0.0.0.0", "--address must be a reachable host")]
-    [InlineData("--invite --workers 2 --join", "run 'dpwa invite' there")]
+    [InlineData("--invite --workers 2 --join", "run 'dpwa token' there")]
     [InlineData("--port 23700", "--port requires --invite or --join")]
     [InlineData("--join", "DPWA_TOKEN")]
     [InlineData("--join --no-pin dpwa1-secret", "The token must come directly after --join.")]
@@ -59,6 +59,8 @@ public sealed class InviteTests : CommandTest
         string token = await TokenAsync(first);
         await first.Output.FirstAsync(line => line.Contains("has share 1 of 3"));
 
+        Assert.Equal(token, (await Command.RunAsync(Folder.Location, Home("first"), "token", "--logs", "first")).OutputText);
+        Assert.Contains("pass --workers", (await DpwaAsync("token", "relay.example.com")).ErrorText);
         Assert.Contains("the token does not belong to the run", (await RunAsync("stranger", "--join", NewToken())).ErrorText);
         await using DpwaProcess second = Start("second", "--join", Folder.Write("token.txt", $"{token}\n"));
         await second.Output.FirstAsync(line => line.Contains("This machine runs w2 (1 of 3 workers)."));

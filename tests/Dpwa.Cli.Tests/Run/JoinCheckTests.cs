@@ -43,7 +43,7 @@ public sealed class JoinCheckTests : CommandTest
         WorkerSpec worker = new("w1", [Dpwa.Cli.Run.RunPlan.FindProgram("sleep"), "600"], []) { HasPeers = true };
         using var group = new WorkerGroup([worker], what => _ = what is WorkerHasNotJoined && warned.TrySetResult())
         {
-            Files = new(Folder["files"]),
+            Reports = new(Folder["files"]),
             TimeToJoin = TimeSpan.Zero,
         };
 

@@ -99,7 +99,7 @@ public sealed partial class LogTests : CommandTest
         string pipe = await PipeAsync("pipe");
         await using DpwaProcess dpwa = await DpwaProcess.RunAsync(
             Folder.Location, "run", "--workers", "1", "--detach", "--", "sh", "-c", "read line < pipe; echo after");
-        int supervisor = RunRecord.Read(Folder["dpwa-logs"])!.Supervisor.Id;
+        int supervisor = LaunchRecord.Read(Folder["dpwa-logs"])!.Supervisor.Id;
 
         Directory.Move(Folder["dpwa-logs"], Folder["gone"]);
         await File.WriteAllTextAsync(pipe, "go\n", TestContext.Current.CancellationToken);

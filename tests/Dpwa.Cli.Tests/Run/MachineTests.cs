@@ -2,6 +2,7 @@ using Dpwa.Cli.Run;
 using Dpwa.Cli.Run.Machine;
 using Dpwa.Cli.Run.Workers;
 using Dpwa.Cli.Tests.Support;
+using Dpwa.Storage;
 
 namespace Dpwa.Cli.Tests.Run;
 
@@ -58,7 +59,7 @@ public sealed class MachineTests : CommandTest
             RunDirectory?[] claimed = await Task.WhenAll(Enumerable.Range(0, 8).Select(_ => Task.Run(TryClaim)));
 
             RunDirectory owner = Assert.Single(claimed.OfType<RunDirectory>());
-            Assert.Equal(owner.Record.RunId, RunRecord.Read(Folder.Location)?.RunId);
+            Assert.Equal(owner.Record.RunId, LaunchRecord.Read(Folder.Location)?.RunId);
             owner.Dispose();
         }
     }
@@ -92,6 +93,21 @@ public sealed class MachineTests : CommandTest
         Assert.Equal(name, RunDirectory.SchedulerTask(variables.GetValueOrDefault));
     }
 
+    [Fact(Timeout = TestLimits.Milliseconds)]
+    public async Task A_run_deletes_its_own_state_and_old_state_that_is_not_locked()
+    {
+        TestLimits.NeedsLinux();
+        var machine = new StateStore(Folder[$"dpwa/machines/{Environment.MachineName}"]);
+        foreach (string name in (string[])["old", "locked", "recent"]) machine.Child(name).Write("key", "");
+        using IDisposable? held = machine.Child("locked").TryLock();
+        foreach (string name in (string[])["old", "locked"]) Directory.SetLastWriteTimeUtc(machine.PathOf(name), DateTime.UnixEpoch);
+
+        Dictionary<string, string> home = new() { ["XDG_DATA_HOME"] = Folder.Location };
+        await Command.RunAsync(Folder.Location, home, "run", "--workers", "1", "--", "true");
+
+        Assert.Equal(["locked", "recent"], machine.Children.Select(state => Path.GetFileName(state.Folder)));
+    }
+
     [Fact]
     public void A_run_starts_without_a_log_directory()
     {
@@ -117,7 +133,8 @@ public sealed class MachineTests : CommandTest
     private RunPlan Plan(params string[] workers) =>
         new(Folder["dpwa.yaml"], [.. workers.Select(name => new WorkerSpec(name, [], []))], []);
 
-    private void LeaveRecord(string machine) => new RunRecord("over", new(1, "long ago"), GraceSeconds: 1, machine).Write(Folder.Location);
+    private void LeaveRecord(string machine) =>
+        new LaunchRecord("over", new(1, "long ago"), GraceSeconds: 1, machine).Write(Folder.Location);
 
     private RunDirectory? TryClaim()
     {

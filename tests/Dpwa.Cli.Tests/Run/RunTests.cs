@@ -84,7 +84,7 @@ public sealed class RunTests : CommandTest
             "--workers", "3", "--logs", "exp1", "--", "sh", "-c", "test -f $DPWA_CONFIG && echo $DPWA_WORLD_SIZE");
 
         Assert.Equal(0, dpwa.ExitCode);
-        Assert.Contains("a generated configuration with 3 workers: exp1/dpwa-run.yaml", dpwa.OutputText);
+        Assert.Contains("the default settings, with 3 local workers: exp1/dpwa-run.yaml", dpwa.OutputText);
         Assert.Equal(["3"], Of(dpwa, "w3"));
         Assert.Equal("workers: []  # mine", File.ReadAllText(Folder["exp1/dpwa.yaml"]));
     }

@@ -162,7 +162,7 @@ public sealed class StopTests : IAsyncDisposable
         TestLimits.NeedsLinux();
         await using DpwaProcess dpwa = Start("--workers", "1", "--", "sh", "-c", SavesUntilGo);
         await ReadyAsync(dpwa, "w1");
-        RunRecord run = RunRecord.Read(Logs)!;
+        LaunchRecord run = LaunchRecord.Read(Logs)!;
         Assert.Equal((120, false), (run.GraceSeconds, run.IsStopping));
 
         await dpwa.SignalAsync("TERM");
@@ -222,7 +222,7 @@ public sealed class StopTests : IAsyncDisposable
 
         Assert.Equal(2, dpwa.ExitCode);
         Assert.Contains("There is no dpwa.yaml in this directory", dpwa.ErrorText);
-        Assert.Null(RunRecord.Read(Logs));
+        Assert.Null(LaunchRecord.Read(Logs));
     }
 
     [Fact(Timeout = TestLimits.Milliseconds)]
@@ -245,7 +245,7 @@ public sealed class StopTests : IAsyncDisposable
     {
         TestLimits.NeedsLinux();
         Directory.CreateDirectory(Logs);
-        new RunRecord("over", new(Environment.ProcessId, "long ago"), GraceSeconds: 1, Environment.MachineName).Write(Logs);
+        new LaunchRecord("over", new(Environment.ProcessId, "long ago"), GraceSeconds: 1, Environment.MachineName).Write(Logs);
 
         Command stop = await StopAsync();
 
@@ -274,7 +274,7 @@ public sealed class StopTests : IAsyncDisposable
         string log = Path.Combine(Logs, "w1.log");
         while (!File.Exists(log) || !File.ReadAllText(log).Contains("ready"))
             await again.WaitForNextTickAsync(TestContext.Current.CancellationToken);
-        return RunRecord.Read(Logs)!.Supervisor.Id;
+        return LaunchRecord.Read(Logs)!.Supervisor.Id;
     }
 
     private Task<Command> StopAsync(params string[] options) => Command.RunAsync(_folder.Location, ["stop", .. options]);

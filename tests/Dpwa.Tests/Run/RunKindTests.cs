@@ -285,7 +285,7 @@ public sealed class RunKindTests : IDisposable
     public void A_worker_that_returns_after_the_end_exits_if_it_finds_the_result_and_warns_otherwise(bool hasSameHome)
     {
         using var training = new Scenario(2);
-        training.Cluster.EndedRuns = hasSameHome ? new(_folder.FullName, scope: "") : null;
+        training.Cluster.Store = hasSameHome ? new(_folder.FullName) : null;
         Array.ForEach(training.Workers, worker => training.StartLoop(worker, dpwa => dpwa.Steps(100)));
         training.Cluster.After(20 * Scenario.StepTime, () => training.Cluster.Kill(1));
         training.RunLoops();

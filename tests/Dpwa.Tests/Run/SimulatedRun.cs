@@ -68,7 +68,7 @@ internal sealed class SimulatedRun : IDisposable
         {
             IsDropped = (from, to) => !CanConnect(from, to),
             Faults = scenario.BreaksConnections ? BrokenConnection : null,
-            EndedRuns = _random.Next(2) == 0 ? new(_folder.FullName, scope: "") : null,
+            Store = _random.Next(2) == 0 ? new(_folder.FullName) : null,
         };
         foreach (int rank in Enumerable.Range(0, _worldSize).Where(rank => scenario.HasOneSlowLink && rank != _hub))
             Cluster.Network.SetRate(rank, 1000 * SlowBytesPerSecond);

@@ -42,14 +42,14 @@ public sealed class LostLogsTests : CommandTest
         if (logs is "replaced by an old one")
         {
             Directory.CreateDirectory(Logs);
-            new RunRecord("old", new(1, "long ago"), GraceSeconds: 1, Environment.MachineName).Write(Logs);
+            new LaunchRecord("old", new(1, "long ago"), GraceSeconds: 1, Environment.MachineName).Write(Logs);
             Folder.Write("dpwa-logs/dpwa-run.yaml", "invalid");
         }
 
         Folder.Write("crash", "");
         await run.Output.FirstAsync(line => line.EndsWith("| start 1", StringComparison.Ordinal));
         Assert.Contains("The workers are starting", await OutputOfAsync("status", "--timeout", "60"));
-        if (invites) Assert.Contains("--join", await OutputOfAsync("invite"));
+        if (invites) Assert.StartsWith("dpwa1-", await OutputOfAsync("token"));
         Assert.Contains($"Stopped the run (pid {run.Id})", await OutputOfAsync("stop"));
         Assert.Equal(143, await run.ExitCodeAsync());
         if (!File.Exists(Logs)) Assert.Contains("start 1", File.ReadLines(Path.Combine(Logs, "w1.log")));

@@ -117,8 +117,8 @@ public class JoinTests
         await machines.KillAllAsync("w3");
         DpwaProcess again = users.Type("w3", line);
         await SeeAsync(again, "has share 3 of 3");
-        string invitation = await SeeAsync(users.Type("w2", users.Command("dpwa invite")), "--join");
-        DpwaProcess replacement = users.Type("w4", invitation);
+        string token = await SeeAsync(users.Type("w2", "dpwa token"), JoinToken.Prefix);
+        DpwaProcess replacement = users.Type("w4", line.Replace(line.Split(' ')[3], token));
 
         await SeeAsync(replacement, "has share 1 of 3");
         await Task.WhenAll(SeeAsync(again, "knows all"), SeeAsync(replacement, "knows all"));

@@ -1,3 +1,5 @@
+using Dpwa.Storage;
+
 namespace Dpwa.Cli.Run.Workers;
 
 /// <summary>
@@ -12,19 +14,12 @@ internal static class PythonHooks
     private const string Module = "sitecustomize.py", PathVariable = "PYTHONPATH";
 
     /// <summary>Writes the module, and returns its folder; null if the hooks are off or it cannot be written.</summary>
-    public static string? TryWrite(string parent)
+    public static string? TryWrite(StateStore launch)
     {
-        string? written = null;
         if (Environment.GetEnvironmentVariable(Switch) is "0") return null;
-        BestEffort.Run(() =>
-        {
-            string folder = Directory.CreateDirectory(Path.Combine(parent, "python")).FullName;
-            using Stream source = typeof(PythonHooks).Assembly.GetManifestResourceStream(Module)!;
-            using FileStream file = File.Create(Path.Combine(folder, Module));
-            source.CopyTo(file);
-            written = folder;
-        });
-        return written;
+        StateStore hooks = launch.Child("python");
+        using var source = new StreamReader(typeof(PythonHooks).Assembly.GetManifestResourceStream(Module)!);
+        return hooks.TryWrite(Module, source.ReadToEnd()) ? hooks.Folder : null;
     }
 
     /// <summary>Puts the folder of the module first on the path of a process.</summary>

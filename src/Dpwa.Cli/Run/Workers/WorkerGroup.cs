@@ -1,6 +1,6 @@
 using Dpwa.Cli.Run.Processes;
-using Dpwa.Cluster.Membership;
 using Dpwa.Hosting;
+using Dpwa.Storage;
 
 namespace Dpwa.Cli.Run.Workers;
 
@@ -49,11 +49,11 @@ internal sealed class WorkerGroup : IDisposable
 
     public string RunId { get; init; } = Guid.NewGuid().ToString("N");
 
-    /// <summary>The <see cref="RunRecord"/> that the workers carry; null for none.</summary>
+    /// <summary>The <see cref="LaunchRecord"/> that the workers carry; null for none.</summary>
     public string? Record { get; init; }
 
-    /// <summary>The files through which the workers report; null if they print their summaries themselves, and are not checked.</summary>
-    public LauncherFiles? Files { get; init; }
+    /// <summary>The folder in which the workers report; null if they print their summaries themselves, and are not checked.</summary>
+    public StateStore? Reports { get; init; }
 
     /// <summary>The time after which a worker that has not joined causes a warning; null if workers need not join.</summary>
     public TimeSpan? TimeToJoin { get; init; } =
@@ -109,13 +109,14 @@ internal sealed class WorkerGroup : IDisposable
             ThreadPool.SetMinThreads(threads + (2 * _workers.Length), ports);
         }
 
-        (Guard, Hooks) = (Guard.Start(Grace), Files is null ? null : PythonHooks.TryWrite(Files.Folder));
+        Guard = Guard.Start(Grace);
+        Hooks = Reports is null ? null : PythonHooks.TryWrite(Reports);
         WorkerResult[] results = await Task.WhenAll(_workers.Select(worker => worker.RunAsync()));
 
         // A daemon or a build server has left the session of its worker, but still has the variable of this run.
         await new MarkedTree(RunId).EndAsync(CleanupGrace, Killing);
         Guard?.Dismiss();
-        Raise(new GroupFinished(results, Files?.Take() ?? []));
+        Raise(new GroupFinished(results, Reports?.ReadSummaries() ?? []));
 
         // If the run ends by itself, wait until its output is read, for example by 'less'. If it was stopped, not for long.
         Task shown = _events.CompleteAsync();

@@ -68,7 +68,7 @@ internal sealed class WorkerProcess
         }
     }
 
-    private bool HasYetToJoin => _spec.HasPeers && _group is { TimeToJoin: not null, Files: not null } && !Has(WorkerMark.Joined);
+    private bool HasYetToJoin => _spec.HasPeers && _group is { TimeToJoin: not null, Reports: not null } && !Has(WorkerMark.Joined);
 
     /// <summary>Runs until the worker has ended and will not be restarted.</summary>
     public async Task<WorkerResult> RunAsync()
@@ -164,9 +164,9 @@ internal sealed class WorkerProcess
         (start.StandardOutputEncoding, start.StandardErrorEncoding) = (Encoding.UTF8, Encoding.UTF8);
         start.Environment[WorkerGroup.RunIdVariable] = _group.RunId;
         start.Environment[WorkerGroup.RestartCountVariable] = $"{restartCount}";
-        start.Environment[RunRecord.Variable] = _group.Record;
-        start.Environment[LauncherFiles.Variable] = _group.Files?.Folder;
-        start.Environment[LauncherFiles.StartVariable] = $"{DateTimeOffset.UtcNow.ToUnixTimeMilliseconds()}";
+        start.Environment[LaunchRecord.Variable] = _group.Record;
+        start.Environment[WorkerReports.Variable] = _group.Reports?.Folder;
+        start.Environment[WorkerReports.StartVariable] = $"{DateTimeOffset.UtcNow.ToUnixTimeMilliseconds()}";
         if (_spec.HasPeers && _group.Hooks is { } hooks) PythonHooks.AddTo(start.Environment, hooks);
         foreach (string variable in UnbufferedVariables) start.Environment.TryAdd(variable, "1");
         string stopEvent = $"dpwa-{Guid.NewGuid():N}";
@@ -211,7 +211,7 @@ internal sealed class WorkerProcess
         return exitCode != 0 ? WorkerOutcome.Failed : HasYetToJoin ? WorkerOutcome.NeverJoined : WorkerOutcome.Succeeded;
     }
 
-    private bool Has(WorkerMark mark) => _group.Files?.HasMark(Name, mark) ?? false;
+    private bool Has(WorkerMark mark) => _group.Reports?.HasMark(Name, mark) ?? false;
 
     private void WarnUnlessJoined()
     {

@@ -1,5 +1,6 @@
 using System.Text;
 using Dpwa.Configuration;
+using Dpwa.Storage;
 
 namespace Dpwa.Cluster.Discovery;
 
@@ -65,7 +66,7 @@ internal sealed class NameReservation : IDisposable
         lock (Gate)
         {
             // A leftover file is harmless without its lock.
-            LeftoverFile.TryDelete(_path);
+            BestEffort.Delete(_path);
 
             Held.Remove(_path);
             _file.Dispose();

@@ -305,8 +305,8 @@ internal sealed record LaunchedTask(string By, string Name, int Index, int Count
         return task.IsOnOneMachine ? task with { Folder = Path.Combine(here.TemporaryFolder, task.Run) } : task;
     }
 
-    private static string FileOf(string directory, string run) => Path.Combine(directory, Launchers.RunFile.Folder, $"{run}.yaml");
+    private static string FileOf(string directory, string run) => Path.Combine(directory, PublishedConfig.Folder, $"{run}.yaml");
 
     private LaunchedTask ContextOf(string directory) =>
-        this with { Folder = Path.Combine(directory, Launchers.RunFile.Folder, Run), RunFile = FileOf(directory, Run) };
+        this with { Folder = Path.Combine(directory, PublishedConfig.Folder, Run), RunFile = FileOf(directory, Run) };
 }

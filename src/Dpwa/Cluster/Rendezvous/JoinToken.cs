@@ -32,10 +32,8 @@ internal sealed class JoinToken(byte[] key, int workers, IReadOnlyList<WorkerAdd
 
     public IReadOnlyList<WorkerAddress> Addresses => addresses;
 
-    public string Cluster => ClusterOf(Key);
-
-    /// <summary>Returns the name of the cluster for a key in hexadecimal. It does not reveal the key.</summary>
-    public static string ClusterOf(string key) => $"training-{Convert.ToHexStringLower(SHA256.HashData(Convert.FromHexString(key)), 0, 6)}";
+    /// <summary>The name of the cluster. It does not reveal the key.</summary>
+    public string Cluster => $"training-{Convert.ToHexStringLower(SHA256.HashData(key), 0, 6)}";
 
     /// <summary>Returns a random key, in hexadecimal.</summary>
     public static string NewKey() => RandomNumberGenerator.GetHexString(2 * KeyBytes, lowercase: true);
@@ -52,7 +50,7 @@ internal sealed class JoinToken(byte[] key, int workers, IReadOnlyList<WorkerAdd
     {
         text = string.Concat(text.Where(c => !char.IsWhiteSpace(c)));
         if (!text.StartsWith(Prefix, StringComparison.Ordinal))
-            throw SecretFile.Wrong(null, $"This is not a token: tokens start with '{Prefix}'. Get one from 'dpwa token' or 'dpwa invite'.");
+            throw SecretFile.Wrong(null, $"This is not a token: tokens start with '{Prefix}'. Get one from 'dpwa token'.");
         return TryDecode(text.AsSpan(Prefix.Length))
             ?? throw SecretFile.Wrong(
                 null, "The token is damaged: part of it is missing or was changed. Copy the whole token again.");

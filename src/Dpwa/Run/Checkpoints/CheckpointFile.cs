@@ -2,6 +2,7 @@ using System.Buffers.Binary;
 using System.Collections.Immutable;
 using System.Security.Cryptography;
 using Dpwa.Configuration;
+using Dpwa.Storage;
 using Dpwa.Transport;
 
 namespace Dpwa.Run.Checkpoints;

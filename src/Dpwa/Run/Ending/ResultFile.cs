@@ -1,6 +1,7 @@
 using System.Globalization;
 using Dpwa.Cluster.Membership;
 using Dpwa.Configuration;
+using Dpwa.Storage;
 
 namespace Dpwa.Run.Ending;
 
@@ -56,7 +57,7 @@ internal sealed class ResultFile(string worker, uint run, Seal seal, Action paus
     public void Close()
     {
         if (!MayHaveRival())
-            _notes.ForEach(LeftoverFile.TryDelete);
+            _notes.ForEach(BestEffort.Delete);
     }
 
     private static string Whole(string path) => Path.TrimEndingDirectorySeparator(Path.GetFullPath(path));

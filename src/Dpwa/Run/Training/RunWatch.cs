@@ -1,15 +1,17 @@
 using Dpwa.Cluster.Membership;
+using Dpwa.Configuration;
 using Dpwa.Execution;
 using Dpwa.Monitoring;
 using Dpwa.Peers;
+using Dpwa.Storage;
 
 namespace Dpwa.Run.Training;
 
 /// <summary>Tells a worker that trains whether its run has ended, and warns before it trains on alone.</summary>
 /// <param name="context">This worker.</param>
 /// <param name="heartbeats">The record.</param>
-/// <param name="notes">The markers of runs that have ended, or null.</param>
-internal sealed class RunWatch(WorkerContext context, Heartbeats heartbeats, EndedRuns? notes)
+/// <param name="store">The store for the markers of runs that have ended, or null.</param>
+internal sealed class RunWatch(WorkerContext context, Heartbeats heartbeats, StateStore? store)
 {
     private RecordView? _checked;
     private bool _hasBegun, _isAlone;
@@ -45,7 +47,7 @@ internal sealed class RunWatch(WorkerContext context, Heartbeats heartbeats, End
             return;
         _hasBegun = true;
         RunId id = heartbeats.Id;
-        string? saver = notes?.Take(context.Name, id.Standing == RunStanding.Returning ? null : id.Value);
+        string? saver = TakeMarker(id.Standing == RunStanding.Returning ? null : id.Value);
         bool hasPeers = context.Peers.Count > 0 || context.Options.Discovery is not null;
         bool isResuming = id.Standing is RunStanding.Returning or RunStanding.Restored;
         if (!hasPeers || !isResuming || context.Peers.CountMet(static _ => false) > 0)
@@ -85,11 +87,34 @@ internal sealed class RunWatch(WorkerContext context, Heartbeats heartbeats, End
         // Ignore peers that shut down cleanly: they have been logged, and would have announced any final model.
         bool hasLostPeers = Array.Exists(record.Gone, static peer => peer is { Heartbeat: > 0, Stage: not RunStage.Left });
         if (hasLostPeers || _isAlone)
-            FoundNobody(notes?.Take(context.Name, heartbeats.Id.Value));
+            FoundNobody(TakeMarker(heartbeats.Id.Value));
     }
 
     /// <summary>Forgets the end of the last run.</summary>
     public void BeginNextRun() => (EndedBy, _isAlone, _warnsAt) = (null, false, null);
+
+    /// <summary>
+    /// Leaves a marker for each worker that is absent at the end. If it returns later, it has no peer to ask, and would finish the plan
+    /// alone. It finds its marker if it has the same home and working directory, as on one machine and on most Slurm clusters.
+    /// </summary>
+    public void MarkEnded(IEnumerable<string> absent, string saver)
+    {
+        const int maxMarkers = 128;
+        foreach (string worker in absent.Take(maxMarkers))
+            store?.TryWrite(MarkerOf(worker), $"{heartbeats.Id.Value}\n{saver}");
+    }
+
+    private static string MarkerOf(string worker) => $"ended-{StateStore.Hash(worker)}";
+
+    /// <summary>Deletes this worker's marker. Returns the name of the saver if it is of this run (null: any); otherwise, null.</summary>
+    private string? TakeMarker(uint? run)
+    {
+        string marker = MarkerOf(context.Name);
+        if (store?.Read(marker)?.Split('\n') is not [var id, var saver])
+            return null;
+        store.Delete(marker);
+        return run is null || id == $"{run}" ? UntrustedText.Printable(saver) : null;
+    }
 
     private void FoundNobody(string? saver)
     {

@@ -1,5 +1,6 @@
 using Dpwa.Cluster.Discovery;
 using Dpwa.Configuration;
+using Dpwa.Storage;
 
 namespace Dpwa.Cluster.Launchers;
 
@@ -7,45 +8,32 @@ namespace Dpwa.Cluster.Launchers;
 /// A file with the configuration of a run that a launcher has started. <c>dpwa status</c> and similar commands need it
 /// to find the workers.
 /// </summary>
-internal sealed class RunFile : IDisposable
+internal sealed class PublishedConfig(StateStore store, string name, string? discoveryFolder) : IDisposable
 {
     /// <summary>
     /// The name of the folder for the run's shared files, inside the folder where the run was started.
     /// </summary>
     public const string Folder = ".dpwa";
 
-    private readonly string _path;
-
-    private readonly string? _meeting;
-
-    private RunFile(string path, string? meeting) => (_path, _meeting) = (path, meeting);
-
     /// <summary>Writes the file. Training does not need it, so a full or read-only disk is not an error.</summary>
     /// <returns>The file, which is deleted on disposal; null if it could not be written.</returns>
-    public static RunFile? TryWrite(string? path, DpwaOptions options)
+    public static PublishedConfig? TryWrite(string? path, DpwaOptions options)
     {
         if (path is null)
             return null;
-        try
-        {
-            // If the workers find each other at run time, the first one writes the file. The others would write the
-            // same.
-            Directory.CreateDirectory(Path.GetDirectoryName(path)!);
-            if (options.Discovery is null or { Gossip: not null } || !File.Exists(path))
-                Write(path, options);
-            return new(path, options.Discovery?.Folder);
-        }
-        catch (Exception e) when (e is IOException or UnauthorizedAccessException)
-        {
-            return null;
-        }
+        var store = new StateStore(Path.GetDirectoryName(path)!);
+        string name = Path.GetFileName(path);
+
+        // If the workers find each other at run time, the first one writes the file. The others would write the same.
+        if (options.Discovery is null or { Gossip: not null } || !store.Has(name))
+            store.TryWrite(name, Format(options));
+        return store.Has(name) ? new(store, name, options.Discovery?.Folder) : null;
     }
 
-    /// <summary>Writes the options with absolute paths, because the file is in another folder.</summary>
-    /// <exception cref="IOException">The file cannot be written.</exception>
-    public static void Write(string path, DpwaOptions options)
+    /// <summary>Returns the options as YAML with absolute paths, for a file in another folder.</summary>
+    public static string Format(DpwaOptions options)
     {
-        File.WriteAllText(path, Settings.Write(options with
+        return Settings.Write(options with
         {
             // With discovery, tools get the current workers from the discovery source. With gossip, they ask those with a
             // known port.
@@ -55,7 +43,7 @@ internal sealed class RunFile : IDisposable
                 : options.Discovery,
             ClusterKey = options.ClusterKey is { File: { } file } ? new(FullPath(file)) : options.ClusterKey,
             Tls = options.Tls is { } tls ? new(FullPath(tls.Authority), FullPath(tls.Certificate), FullPath(tls.Key)) : null,
-        }));
+        });
 
         string FullPath(string file) => Path.GetFullPath(options.Locate(file));
     }
@@ -65,11 +53,9 @@ internal sealed class RunFile : IDisposable
     {
         try
         {
-            var runs = new DirectoryInfo(Path.Combine(folder, Folder));
-            FileInfo[] files = runs.Exists ? runs.GetFiles("*.yaml") : [];
-            return files.OrderByDescending(file => file.LastWriteTimeUtc).FirstOrDefault(file => !IsOver(file)) is { } newest
-                ? Path.Combine(folder, Folder, newest.Name)
-                : null;
+            var runs = new StateStore(Path.Combine(folder, Folder));
+            return runs.Entries.Reverse().Select(runs.PathOf)
+                .FirstOrDefault(file => Path.GetExtension(file) == ".yaml" && !IsOver(new(file)));
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException or DpwaConfigurationException)
         {
@@ -81,8 +67,8 @@ internal sealed class RunFile : IDisposable
     public void Dispose()
     {
         // A leftover file is harmless, because Newest prefers the next run's file.
-        if (!Directory.Exists(_meeting))
-            LeftoverFile.TryDelete(_path);
+        if (!Directory.Exists(discoveryFolder))
+            store.Delete(name);
     }
 
     /// <summary>Returns true if the workers were killed: those that meet in a folder update their files there while they run.</summary>

@@ -1,9 +1,8 @@
 using System.Runtime.InteropServices;
 using System.Text;
-using Dpwa.Configuration;
 using Microsoft.Win32.SafeHandles;
 
-namespace Dpwa.Run.Checkpoints;
+namespace Dpwa.Storage;
 
 /// <summary>
 /// A file that is written completely or not at all, even if the process is killed or the power fails. It is written
@@ -12,7 +11,8 @@ namespace Dpwa.Run.Checkpoints;
 /// </summary>
 internal sealed partial class DurableFile : IDisposable
 {
-    private const string Unfinished = ".saving";
+    /// <summary>The extension of a file that is still being written, or whose writer was killed.</summary>
+    public const string Unfinished = ".saving";
 
     private readonly string _path, _folder, _temporary;
     private readonly FileStream _file;
@@ -46,13 +46,14 @@ internal sealed partial class DurableFile : IDisposable
     public bool IsInPlace { get; private set; }
 
     /// <summary>Completes the file and replaces an earlier one.</summary>
-    public void Commit()
+    /// <param name="flush">false if the file need not survive a power failure, which saves the wait for the disk.</param>
+    public void Commit(bool flush = true)
     {
-        _file.Flush(flushToDisk: true);
+        _file.Flush(flushToDisk: flush);
         _file.Dispose();
         File.Move(_temporary, _path, overwrite: true);
         IsInPlace = true;
-        if (!OperatingSystem.IsWindows())
+        if (flush && !OperatingSystem.IsWindows())
             FlushFolder();
     }
 
@@ -71,7 +72,7 @@ internal sealed partial class DurableFile : IDisposable
         }
 
         // The disk may be gone. The first failure has been reported, and the next save deletes the file.
-        LeftoverFile.TryDelete(_temporary);
+        BestEffort.Delete(_temporary);
     }
 
     /// <summary>Follows symbolic links, also to a file that does not exist yet. A rename would replace the link itself.</summary>

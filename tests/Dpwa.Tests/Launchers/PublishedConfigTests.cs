@@ -3,7 +3,7 @@ using Dpwa.Cluster.Launchers;
 namespace Dpwa.Tests.Launchers;
 
 /// <summary>Tests the file with which commands find the workers that a launcher has started.</summary>
-public sealed class RunFileTests : IDisposable
+public sealed class PublishedConfigTests : IDisposable
 {
     private const string Step =
         "SLURM_LOCALID=0 SLURM_STEP_NUM_TASKS=2 SLURM_STEP_NODELIST=a[1-2] SLURM_STEP_TASKS_PER_NODE=1(x2) SLURM_JOB_ID=4711 "
@@ -18,16 +18,16 @@ public sealed class RunFileTests : IDisposable
     {
         Assert.Null(Find($"{Step} SLURM_NODEID=1").RunFile);
         WorkerInfo first = Find($"{Step} SLURM_NODEID=0");
-        using (RunFile.TryWrite(first.RunFile, first.Options with { ExchangeEvery = 7, ClusterKey = new("cluster.key") }))
+        using (PublishedConfig.TryWrite(first.RunFile, first.Options with { ExchangeEvery = 7, ClusterKey = new("cluster.key") }))
         {
-            string newest = RunFile.Newest(_directory.FullName)!;
+            string newest = PublishedConfig.Newest(_directory.FullName)!;
             Assert.Equal(Path.Combine(_directory.FullName, ".dpwa", "slurm-4711-0.yaml"), newest);
             var read = DpwaOptions.Load(newest);
             Assert.Equal(first.Options.Workers.Select(node => node.Address), read.Workers.Select(node => node.Address));
             Assert.Equal((7, Path.GetFullPath("cluster.key")), (read.ExchangeEvery, read.ClusterKey?.File));
         }
 
-        Assert.Null(RunFile.Newest(_directory.FullName));
+        Assert.Null(PublishedConfig.Newest(_directory.FullName));
     }
 
     [Fact]
@@ -35,38 +35,38 @@ public sealed class RunFileTests : IDisposable
     {
         WorkerInfo place = Find("OMPI_COMM_WORLD_RANK=2 OMPI_COMM_WORLD_SIZE=4 PMIX_NAMESPACE=115");
         string folder = Path.Combine(_directory.FullName, ".dpwa", "115");
-        RunFile file = RunFile.TryWrite(place.RunFile, place.Options)!;
-        Assert.Equal(folder, DpwaOptions.Load(RunFile.Newest(_directory.FullName)!).Discovery?.Folder);
+        PublishedConfig file = PublishedConfig.TryWrite(place.RunFile, place.Options)!;
+        Assert.Equal(folder, DpwaOptions.Load(PublishedConfig.Newest(_directory.FullName)!).Discovery?.Folder);
 
         // The file stays until the last worker has removed the folder.
         Directory.CreateDirectory(folder);
         file.Dispose();
-        Assert.NotNull(RunFile.Newest(_directory.FullName));
+        Assert.NotNull(PublishedConfig.Newest(_directory.FullName));
         Directory.Delete(folder);
         file.Dispose();
-        Assert.Null(RunFile.Newest(_directory.FullName));
+        Assert.Null(PublishedConfig.Newest(_directory.FullName));
     }
 
     [Fact]
     public void The_file_of_a_killed_run_is_passed_over()
     {
         WorkerInfo place = Find("OMPI_COMM_WORLD_RANK=2 OMPI_COMM_WORLD_SIZE=4 PMIX_NAMESPACE=115");
-        RunFile.TryWrite(place.RunFile, place.Options);
+        PublishedConfig.TryWrite(place.RunFile, place.Options);
         string worker = Path.Combine(Directory.CreateDirectory(place.Options.Discovery!.Folder!).FullName, "rank2@127.0.0.1@24000");
         File.WriteAllText(worker, "");
         DateTime before = File.GetLastWriteTimeUtc(worker) - TimeSpan.FromHours(1);
 
         File.SetLastWriteTimeUtc(place.RunFile!, before);
-        Assert.NotNull(RunFile.Newest(_directory.FullName));
+        Assert.NotNull(PublishedConfig.Newest(_directory.FullName));
         File.SetLastWriteTimeUtc(worker, before);
-        Assert.Null(RunFile.Newest(_directory.FullName));
+        Assert.Null(PublishedConfig.Newest(_directory.FullName));
     }
 
     [Fact]
     public void Without_a_place_to_write_the_worker_trains_all_the_same()
     {
         File.WriteAllText(Path.Combine(_directory.FullName, ".dpwa"), "");
-        Assert.Null(RunFile.TryWrite(Find($"{Step} SLURM_NODEID=0").RunFile, new DpwaOptions()));
+        Assert.Null(PublishedConfig.TryWrite(Find($"{Step} SLURM_NODEID=0").RunFile, new DpwaOptions()));
     }
 
     private WorkerInfo Find(string environment) => LaunchedTaskTests.Find(environment, _directory.FullName);

@@ -9,7 +9,7 @@ namespace Dpwa.Cli.Join;
 /// <param name="First">The address of the first worker, without a name. The others have the following ports.</param>
 /// <param name="Seeds">The addresses of the token.</param>
 /// <param name="IsSeed">Whether one of them is that of the first worker, so that this machine admits the others.</param>
-internal sealed record OwnPlace(WorkerAddress First, IReadOnlyList<WorkerAddress> Seeds, bool IsSeed)
+internal sealed record LocalAddresses(WorkerAddress First, IReadOnlyList<WorkerAddress> Seeds, bool IsSeed)
 {
     private static readonly TimeSpan LookupTimeout = TimeSpan.FromSeconds(3);
 
@@ -18,25 +18,22 @@ internal sealed record OwnPlace(WorkerAddress First, IReadOnlyList<WorkerAddress
     /// <param name="count">The number of workers on this machine.</param>
     /// <param name="earlierPort">The port from before a restart, or 0.</param>
     /// <exception cref="LaunchException">The user has chosen a port that is in use.</exception>
-    public static async Task<OwnPlace> ChooseAsync(JoinRequest request, int count, int earlierPort)
+    public static async Task<LocalAddresses> ChooseAsync(JoinRequest request, int count, int earlierPort)
     {
-        WorkerAddress[] seeds = [.. request.Token?.Addresses.Select((seed, i) => i == 0 ? request.Via?.Of(seed) ?? seed : seed) ?? []];
+        WorkerAddress[] seeds = [.. request.Token.Addresses.Select((seed, i) => i == 0 ? request.Via?.Of(seed) ?? seed : seed)];
         WorkerAddress? own = request.Address is { } given
             ? Array.Find(seeds, seed => given.Of(seed) == seed)
             : await FindOwnAsync(seeds);
         bool takesIt = own is not null && FreePorts.AreFree(IPAddress.Any, request.Port ?? own.Port, count);
         HostAndPort? address = takesIt ? new(own!.Host, own.Port) : request.Address;
 
-        int? chosen = request.Port ?? address?.Port ?? (request.Token is null ? HostAndPort.DefaultPort : null);
-        int port = ChoosePort(chosen, earlierPort, count, address?.Port ?? 0);
+        int port = ChoosePort(request.Port ?? address?.Port, earlierPort, count, address?.Port ?? 0);
         var first = new WorkerAddress("", OwnAddress.Find(), port) { Listen = OwnAddress.AllAddresses, ListenPort = port };
         first = address?.Of(first) ?? first;
 
         // The address of a router often works only from outside.
         var here = new WorkerAddress("", "127.0.0.1", port);
-        return request.Token is null
-            ? new(first, [here], IsSeed: true)
-            : new(first, [.. seeds.Select(seed => takesIt && seed == own ? here : seed).Distinct()], takesIt);
+        return new(first, [.. seeds.Select(seed => takesIt && seed == own ? here : seed).Distinct()], takesIt);
     }
 
     /// <summary>Returns the first address that belongs to a network card of this machine. A loopback address may be a tunnel.</summary>

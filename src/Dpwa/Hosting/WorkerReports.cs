@@ -1,0 +1,66 @@
+using Dpwa.Storage;
+
+namespace Dpwa.Hosting;
+
+/// <summary>An event that a worker reports to its launcher.</summary>
+internal enum WorkerMark
+{
+    /// <summary>The program has created a worker.</summary>
+    Joined,
+
+    /// <summary>The worker has the final model of a run to which training on would add nothing.</summary>
+    Completed,
+
+    /// <summary>The worker has lost the route to its peers, so a restart would make it finish alone.</summary>
+    CutOff,
+}
+
+/// <summary>
+/// The entries through which workers report to <c>dpwa run</c>: a few marks, and the summary of each run, which the launcher prints last,
+/// whatever the workers' logging hides.
+/// </summary>
+internal static class WorkerReports
+{
+    /// <summary>The environment variable with which the launcher names its folder for the reports.</summary>
+    public const string Variable = "DPWA_REPORTS";
+
+    /// <summary>The environment variable with the time at which the launcher has started the process, in Unix milliseconds.</summary>
+    public const string StartVariable = "DPWA_STARTED_AT";
+
+    private const string Summaries = "summaries";
+
+    /// <summary>The folder of the launcher that has started this process, or null.</summary>
+    public static StateStore? OfThisProcess { get; } =
+        Environment.GetEnvironmentVariable(Variable) is { Length: > 0 } set ? new(set) : null;
+
+    /// <summary>Sets a mark of a worker, if the folder can be written.</summary>
+    public static void Mark(this StateStore reports, string worker, WorkerMark mark) => reports.TryWrite(NameOf(worker, mark), "");
+
+    public static bool HasMark(this StateStore reports, string worker, WorkerMark mark) => reports.Has(NameOf(worker, mark));
+
+    /// <summary>Writes or replaces a worker's summary. Returns false if that fails.</summary>
+    public static bool TryWriteSummary(this StateStore reports, uint run, string worker, RunSummary summary)
+    {
+        bool hasModel = summary.Outcome is not (RunOutcome.Left or RunOutcome.AlreadyEnded);
+        string text = !hasModel ? $"{summary}".Replace("This worker", worker, StringComparison.Ordinal)
+            : summary.SavedTo is null ? $"{summary with { SavedBy = null }}\n  No worker has reported a path of the final model."
+            : $"{summary}";
+
+        // The saver's times end with the final model, whereas the others may have waited for their copies.
+        int priority = !hasModel ? 0 : (summary.SavedTo is null ? 1 : 3) + (summary.SavedBy == worker ? 1 : 0);
+        if (hasModel && (summary.Outcome is not RunOutcome.Incomplete || summary.HasLostOwnData))
+            reports.Mark(worker, WorkerMark.Completed);
+        return reports.Child(Summaries).TryWrite($"{run:x8}.{priority}.{StateStore.Hash(worker)}", text);
+    }
+
+    /// <summary>Returns the best-informed summary of each run, oldest first.</summary>
+    public static string[] ReadSummaries(this StateStore reports)
+    {
+        StateStore summaries = reports.Child(Summaries);
+        IEnumerable<string> best = summaries.Entries.GroupBy(name => name.Split('.')[0])
+            .Select(run => run.OrderBy(name => name.Split('.').ElementAtOrDefault(1), StringComparer.Ordinal).Last());
+        return [.. best.Select(summaries.Read).OfType<string>()];
+    }
+
+    private static string NameOf(string worker, WorkerMark mark) => $"{mark}-{StateStore.Hash(worker)}";
+}
