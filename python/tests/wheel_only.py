@@ -122,9 +122,6 @@ class WheelOnly(unittest.TestCase):
         dashboard.terminate()
         self.assertEqual(0, dashboard.wait(TIMEOUT))
 
-        self.assertEqual(update["run"], self.dpwa("dashboard --export report.html")["run"])
-        self.assertIn('"workers":["w1","w2"]', (self.folder / "report.html").read_text())
-
     def test_a_run_in_the_background_is_stopped(self):
         self.configure()
         self.addCleanup(self.execute, "dpwa", "stop", code=None)

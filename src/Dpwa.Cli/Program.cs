@@ -39,7 +39,8 @@ try
     return await parsed
         .InvokeAsync(new() { EnableDefaultExceptionHandler = false, ProcessTerminationTimeout = null });
 }
-catch (Exception e) when (e is LaunchException or DpwaConfigurationException or DpwaBindException or IOException or UnauthorizedAccessException)
+catch (Exception e) when (e is LaunchException or DpwaConfigurationException or DpwaBindException
+    or IOException or UnauthorizedAccessException)
 {
     Screen.PrintErrors(e.Message);
     return ExitCode.Usage;

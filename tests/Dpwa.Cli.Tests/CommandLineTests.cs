@@ -47,8 +47,6 @@ public sealed class CommandLineTests : CommandTest
     [InlineData("did you mean 'w1'", "run", "--config", "two.yaml", "--names", "w11", "--", "true")]
     [InlineData("An argument is empty", "run", "--names", "", "--", "true")]
     [InlineData("--grace must", "stop", "--grace", "1e300")]
-    [InlineData("recorded only while 'dpwa dashboard' is running", "dashboard", "--export", "report.html")]
-    [InlineData("--run requires --export", "dashboard", "--config", "two.yaml", "--run", "1")]
     [InlineData("not 'nowhere'", "dashboard", "--config", "two.yaml", "--listen", "nowhere")]
     [InlineData("not 'http://gpu1'", "dashboard", "--name", "http://gpu1")]
     [InlineData("missing.yaml", "dashboard", "missing.yaml")]

@@ -26,9 +26,9 @@ public sealed class OtlpTests : IDisposable
     }
 
     [Fact(Timeout = 60_000)]
-    public async Task The_exporter_of_OpenTelemetry_sends_the_meter_and_the_traces_to_a_collector()
+    public async Task The_exporter_of_OpenTelemetry_sends_the_metrics_to_a_collector()
     {
-        await using var collector = new MergeCollector();
+        await using var collector = new Collector();
         Environment.SetEnvironmentVariable(Endpoint, collector.Address);
         Environment.SetEnvironmentVariable(Protocol, "http/protobuf");
         await using var workers = new Workers(2);
@@ -37,22 +37,21 @@ public sealed class OtlpTests : IDisposable
         Snippets.Otlp(workers.AverageWithPlan);
 
         // Names are plain text within the protobuf messages.
-        string metrics = collector.Received("/v1/metrics"), traces = collector.Received("/v1/traces");
+        string metrics = collector.Received("/v1/metrics");
         string[] histograms =
         ["dpwa.exchange.duration", "dpwa.update_wait.duration", "dpwa.exchange.size", "dpwa.exchange.factor", "dpwa.exchange.staleness"];
         Assert.All(StatusMetric.All.Select(metric => metric.Name).Concat(histograms), name =>
             Assert.Contains(name, metrics, StringComparison.Ordinal));
-        Assert.Contains("dpwa.exchange", traces, StringComparison.Ordinal);
     }
 
     /// <summary>Accepts every request and reports success.</summary>
-    private sealed class MergeCollector : IAsyncDisposable
+    private sealed class Collector : IAsyncDisposable
     {
         private readonly HttpListener _listener = new();
         private readonly ConcurrentQueue<(string Path, string Body)> _received = new();
         private readonly Task _taking;
 
-        public MergeCollector()
+        public Collector()
         {
             Address = $"http://127.0.0.1:{FreePorts.FindRange(IPAddress.Loopback, 1, new Random())}/";
             _listener.Prefixes.Add(Address);

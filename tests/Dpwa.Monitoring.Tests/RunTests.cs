@@ -1,5 +1,4 @@
 using System.Text.Json;
-using System.Text.RegularExpressions;
 using Dpwa.Cli;
 using Dpwa.Cli.Dashboard;
 using Dpwa.Cli.Watch;
@@ -8,7 +7,7 @@ using Microsoft.Data.Sqlite;
 namespace Dpwa.Monitoring.Tests;
 
 /// <summary>Tests what the dashboard's page is told about a run, and what is stored of it.</summary>
-public sealed partial class RunTests : IDisposable
+public sealed class RunTests : IDisposable
 {
     private readonly TemporaryFolder _folder = new();
     private RunStore _store;
@@ -100,7 +99,7 @@ public sealed partial class RunTests : IDisposable
     }
 
     [Fact]
-    public void A_restarted_dashboard_continues_the_run_and_misses_who_has_died_meanwhile()
+    public void A_restarted_dashboard_continues_the_run_and_shows_workers_that_died_meanwhile()
     {
         ExchangeRecord[] first = [Views.Averaged(1, "w2"), Views.Averaged(2, "w2")];
         Add(0, Views.Running("w1", loss: 1, news: first), Views.Running("w2", loss: 2));
@@ -210,18 +209,6 @@ public sealed partial class RunTests : IDisposable
         Assert.Equal(before, File.ReadAllBytes(file));
     }
 
-    [Fact]
-    public void A_report_loads_nothing_and_takes_no_text_for_a_script()
-    {
-        Add(0, Views.Running("w1"), Views.Running("w2"));
-        Add(1, Views.Running("w1"), Views.Silent("w2", "</script><script>alert(1)</script>"));
-        string html = ReportWriter.Write(new(Data), 1)!;
-        Assert.Equal(3, Script().Count(html));
-        Assert.DoesNotMatch(Address(), html);
-        Assert.Contains("\"text\":\"w2 stopped responding: \\u003C/script\\u003E", html, StringComparison.Ordinal);
-        Assert.Null(ReportWriter.Write(new(Data), 2));
-    }
-
     /// <summary>Returns the update as the page gets it.</summary>
     private JsonElement Add(double seconds, params WorkerView[] workers) =>
         JsonSerializer.SerializeToElement(_recorder.Add(Views.At(seconds, workers)), PageFiles.Json);
@@ -242,10 +229,4 @@ public sealed partial class RunTests : IDisposable
         connection.Open();
         connection.Run(sql);
     }
-
-    [GeneratedRegex("<script")]
-    private static partial Regex Script();
-
-    [GeneratedRegex("(src|href)=\"(?!data:)|url\\(\"?http|@import")]
-    private static partial Regex Address();
 }

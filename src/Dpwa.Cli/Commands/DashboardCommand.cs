@@ -25,9 +25,6 @@ internal sealed class DashboardCommand : DpwaCommand
         Value<string?>("--data", "FILE", "SQLite file that stores the run history. [default: .dpwa/runs.db next to the configuration]");
     private readonly Option<double> _interval =
         Value("--interval", "SECONDS", "Time between updates.", 1.0).AtLeast(0.1).AtMostADay();
-    private readonly Option<string?> _export =
-        Value<string?>("--export", "FILE.html", "Export a stored run as a self-contained HTML file, and exit.");
-    private readonly Option<long?> _run = Value<long?>("--run", "NUMBER", "Run to export. [default: the most recent]");
     private readonly Option<bool> _json = JsonOption("Print the URL as JSON.");
 
     public DashboardCommand()
@@ -35,8 +32,7 @@ internal sealed class DashboardCommand : DpwaCommand
             "dashboard",
             "Monitor the workers in a browser and record the run history.",
             "dpwa dashboard",
-            "dpwa dashboard --config cluster.yaml --listen 0.0.0.0 --name gpu1.example",
-            "dpwa dashboard --export report.html")
+            "dpwa dashboard --config cluster.yaml --listen 0.0.0.0 --name gpu1.example")
     {
         _names.Validators.Add(result =>
         {
@@ -44,12 +40,7 @@ internal sealed class DashboardCommand : DpwaCommand
             foreach (string name in names.Where(name => Uri.CheckHostName(name) is UriHostNameType.Unknown))
                 result.AddError($"--name must be a host name such as gpu1.example, not '{name}'.");
         });
-        AddOptions(_path, _listen, _port, _names, _data, _interval, _export, _run, _json);
-        Validators.Add(result =>
-        {
-            if (result.GetResult(_run) is not null && result.GetResult(_export) is null)
-                result.AddError("--run requires --export. The live dashboard already lists all stored runs.");
-        });
+        AddOptions(_path, _listen, _port, _names, _data, _interval, _json);
     }
 
     protected override async Task<int> RunAsync(ParseResult arguments, CancellationToken ct)
@@ -57,8 +48,6 @@ internal sealed class DashboardCommand : DpwaCommand
         string path = arguments.GetRequiredValue(_path);
         string? folder = arguments.GetResult(_path) is { Implicit: false } ? Path.GetDirectoryName(path) : null;
         string data = arguments.GetValue(_data) ?? Path.Combine(folder ?? "", ".dpwa", "runs.db");
-        if (arguments.GetValue(_export) is { } report) return Export(data, arguments.GetValue(_run), report, arguments.GetValue(_json));
-
         DpwaOptions options = await RunningCluster.LoadAsync(path, ct);
         var interval = TimeSpan.FromSeconds(arguments.GetValue(_interval));
         // With this timeout, a worker that stops answering is noticed within two updates.
@@ -87,21 +76,6 @@ internal sealed class DashboardCommand : DpwaCommand
         }
 
         await server.WatchAsync(watch.WatchAsync(interval, quit.Token), quit.Token);
-        return ExitCode.Ok;
-    }
-
-    private static int Export(string data, long? number, string file, bool asJson)
-    {
-        var runs = new RunReader(data);
-        IReadOnlyList<StoredRun> known = runs.Runs();
-        if (known.Count == 0) throw new LaunchException($"There are no stored runs in {data} yet.");
-        long run = number ?? known[0].Id;
-        string others = string.Join(", ", known.Select(one => one.Id));
-        string page = ReportWriter.Write(runs, run)
-            ?? throw new LaunchException($"There is no run {run} in {data}. Stored runs: {others}.");
-        TextFile.Write(file, page);
-        if (asJson) Json.Print(new JsonObject { ["run"] = run, ["file"] = file });
-        else Console.Out.WriteLine($"Exported run {run} to {file}.");
         return ExitCode.Ok;
     }
 

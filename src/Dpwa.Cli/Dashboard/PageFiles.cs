@@ -15,10 +15,7 @@ internal static class PageFiles
         .Select(Read)
         .ToDictionary(file => file.Path, StringComparer.Ordinal);
 
-    /// <summary>
-    /// The JSON options for the page. Characters that could end a script element are escaped, so that the JSON can be
-    /// part of an HTML page. The page shows a dash for an infinity, which a sum may be.
-    /// </summary>
+    /// <summary>The JSON options for the page. They allow an infinity, which a sum may be.</summary>
     public static JsonSerializerOptions Json => JsonTypes.Default.Options;
 
     private static PageFile Read(string name)

@@ -29,11 +29,7 @@ internal static class RunDatabase
     public static SqliteConnection Open(string path, bool create)
     {
         if (!create && !File.Exists(path))
-        {
-            throw new LaunchException(
-                $"There are no stored runs: {path} does not exist. Runs are recorded only while 'dpwa dashboard' is running. "
-                + "To read another file, pass --data.");
-        }
+            throw new LaunchException($"There are no stored runs: {path} has been deleted. Restart 'dpwa dashboard' to create it again.");
 
         var connection = new SqliteConnection(new SqliteConnectionStringBuilder
         {

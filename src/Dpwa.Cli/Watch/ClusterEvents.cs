@@ -50,7 +50,7 @@ internal sealed class ClusterEvents
     private static IEnumerable<ClusterEvent> OfWorker(WorkerView before, WorkerView after, DateTimeOffset at)
     {
         string name = after.Endpoint.Name;
-        if (after.State is WatchState.Running && !IsSameLife(before, after))
+        if (after.State is WatchState.Running && !IsSameProcess(before, after))
         {
             string what = before.Status is null || before.State is WatchState.Left ? "started" : "restarted";
             yield return new(at, name, ClusterEventKind.Started, $"{name} {what} (pid {after.Status!.Process})");
@@ -78,7 +78,7 @@ internal sealed class ClusterEvents
             before.Workers.Zip(after.Workers).Where(pair => pair.Second.State is WatchState.Running))
         {
             string asker = second.Endpoint.Name;
-            if (!IsSameLife(first, second))
+            if (!IsSameProcess(first, second))
             {
                 // A peer that was missing when the worker started may be there now.
                 _failing.RemoveWhere(link => link.Asker == asker);
@@ -109,5 +109,5 @@ internal sealed class ClusterEvents
         }
     }
 
-    private static bool IsSameLife(WorkerView before, WorkerView after) => before.Status?.Incarnation == after.Status!.Incarnation;
+    private static bool IsSameProcess(WorkerView before, WorkerView after) => before.Status?.Incarnation == after.Status!.Incarnation;
 }

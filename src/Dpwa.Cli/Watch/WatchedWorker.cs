@@ -83,17 +83,17 @@ internal sealed class WatchedWorker(WorkerAddress worker, IWorkerQuery query, Ti
     private WorkerView Answered(WorkerStatus status, DateTimeOffset asked, TimeSpan roundTrip)
     {
         DateTimeOffset now = time.GetUtcNow();
-        bool isSameLife = _last?.Status?.Incarnation == status.Incarnation;
+        bool isSameProcess = _last?.Status?.Incarnation == status.Incarnation;
         IEnumerable<ExchangeRecord?> failures =
             status.Exchanges.Where(exchange => exchange.Outcome.IsFailure()).Select(exchange => (ExchangeRecord?)exchange);
         return _last = _rates.Apply(
-            new(worker, WatchState.Running, _last is { State: WatchState.Running } && isSameLife ? _last.Since : now)
+            new(worker, WatchState.Running, _last is { State: WatchState.Running } && isSameProcess ? _last.Since : now)
             {
                 Status = status,
                 AnsweredAt = now,
                 Through = _route?.Peer,
                 News = status.Exchanges,
-                LastFailure = failures.LastOrDefault() ?? (isSameLife ? _last?.LastFailure : null),
+                LastFailure = failures.LastOrDefault() ?? (isSameProcess ? _last?.LastFailure : null),
                 RoundTrip = roundTrip,
                 ClockOffset = status.Now - (asked + roundTrip / 2),
             },

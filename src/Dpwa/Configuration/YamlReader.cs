@@ -26,10 +26,8 @@ internal sealed record YamlMap(SourceLocation Location, List<YamlEntry> Entries)
 
 internal sealed record YamlEntry(SourceLocation Location, string Key, YamlValue Value)
 {
-    /// <summary>Translates <c>nodes</c>, the original Python library's name for <c>workers</c>. Other keys are unchanged.</summary>
-    public static string Canonical(string key) => key == "nodes" ? "workers" : key;
-
-    public bool Sets(string key) => Canonical(Key) == key;
+    /// <summary>Returns true if this entry has a key. The original Python library says <c>nodes</c> for <c>workers</c>.</summary>
+    public bool Sets(string key) => (Key == "nodes" ? "workers" : Key) == key;
 }
 
 /// <summary>

@@ -55,7 +55,7 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
 
         WorkerStart start = _series.Next(options, _self, shard ?? DataShard.Of(options, name));
         Runtime = new(_self, options, network, start, waiter ?? new ThreadWaiter());
-        Reporter = new(name, options.TimeProvider, Runtime);
+        Reporter = new(name, Runtime);
         _guard = new(release: () => Runtime.Steps?.Dispose());
         _block = Runtime.Waiter.Block;
         if (options.Discovery is { Gossip: null } discovery)

@@ -11,8 +11,6 @@ namespace Dpwa.Monitoring;
 /// </summary>
 internal static class DpwaMeter
 {
-    public const string Name = "Dpwa";
-
     /// <summary>
     /// The number of peers with their own time series. In larger clusters, the other peers share one.
     /// </summary>
@@ -23,7 +21,7 @@ internal static class DpwaMeter
         ?.InformationalVersion
         ?? "";
 
-    private static readonly Meter Meter = new(Name, Version);
+    private static readonly Meter Meter = new("Dpwa", Version);
     private static readonly ConcurrentDictionary<Observation, Func<WorkerStatus>> Observed = new();
 
     private static readonly double[] Seconds = [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60];

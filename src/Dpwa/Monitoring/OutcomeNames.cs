@@ -2,7 +2,7 @@ using System.Text.Json;
 
 namespace Dpwa.Monitoring;
 
-/// <summary>The names of outcomes in the attributes of metrics and activities: words with underscores.</summary>
+/// <summary>The names of outcomes in the attributes of metrics: words with underscores.</summary>
 internal static class OutcomeNames
 {
     /// <summary>The names, in the order of <see cref="UpdateOutcome"/>.</summary>

@@ -12,7 +12,7 @@ namespace Dpwa.Cli.Tests.Output;
 public sealed class JsonNamesTests : CommandTest
 {
     [Fact(Timeout = TestLimits.Milliseconds)]
-    public async Task Status_check_and_top_have_the_names_that_they_had()
+    public async Task The_JSON_fields_of_status_check_and_top_are_stable()
     {
         // w3 has another model, so an exchange with it fails and is reported. w4 exists only in the file, so check has
         // a finding about it.
@@ -56,7 +56,7 @@ public sealed class JsonNamesTests : CommandTest
     }
 
     [Fact(Timeout = TestLimits.Milliseconds)]
-    public async Task The_events_of_a_run_have_the_names_that_they_had()
+    public async Task The_JSON_fields_of_run_events_are_stable()
     {
         TestLimits.NeedsLinux();
 

@@ -12,7 +12,7 @@ public sealed partial class OutputTests : CommandTest
     [Theory(Timeout = TestLimits.Milliseconds)]
     [InlineData("--json")]
     [InlineData("")]
-    public async Task Top_ends_in_order_when_nobody_reads_it_any_more(string form)
+    public async Task Top_exits_cleanly_when_its_pipe_is_closed(string form)
     {
         TestLimits.NeedsLinux();
         await InitAsync();
@@ -26,7 +26,7 @@ public sealed partial class OutputTests : CommandTest
 
     /// <summary>The text before and after it in the file is preserved.</summary>
     [Fact(Timeout = TestLimits.Milliseconds)]
-    public async Task Top_writes_into_a_file_where_others_write_too()
+    public async Task Top_shares_an_output_file_with_other_writers()
     {
         TestLimits.NeedsLinux();
         await InitAsync();
@@ -84,7 +84,7 @@ public sealed partial class OutputTests : CommandTest
     [InlineData("0.5", "--interval", "0.1")]
     [InlineData("2", "--interval", "5")]
     [InlineData("0.2", "--interval", "5", "--timeout", "0.2")]
-    public async Task Top_waits_for_a_worker_as_long_as_a_round_unless_it_is_told(string seconds, params string[] arguments)
+    public async Task The_timeout_of_top_defaults_to_its_interval(string seconds, params string[] arguments)
     {
         using var silent = new TcpListener(IPAddress.Loopback, 0);
         silent.Start();

@@ -1,6 +1,5 @@
 using OpenTelemetry;
 using OpenTelemetry.Metrics;
-using OpenTelemetry.Trace;
 
 namespace Dpwa.Monitoring.Tests.Docs;
 
@@ -13,7 +12,6 @@ internal static class Snippets
     internal static void Otlp(Action train)
     {
         using MeterProvider metrics = Sdk.CreateMeterProviderBuilder().AddMeter("Dpwa").AddOtlpExporter().Build();
-        using TracerProvider traces = Sdk.CreateTracerProviderBuilder().AddSource("Dpwa").AddOtlpExporter().Build();
         train();
     }
 }

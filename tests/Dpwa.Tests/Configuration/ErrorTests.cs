@@ -91,7 +91,7 @@ public sealed class ErrorTests : IDisposable
     [InlineData("workers: !include x", "line 1, column 10: YAML tags are not supported; remove the word that starts with '!'")]
     [InlineData("<<: 1", "line 1, column 5: the merge key '<<' requires a map, but this is '1'")]
     [InlineData("seed: 1\n\0timeout_ms: 0", "line 1, column 1: this is not a text file: it contains a NUL character")]
-    public void Whole_files(string yaml, string error) => Assert.Equal(error, Configs.ErrorOf(yaml));
+    public void Errors_of_a_whole_file_are_reported(string yaml, string error) => Assert.Equal(error, Configs.ErrorOf(yaml));
 
     [Fact]
     public void All_errors_are_reported_at_once_in_the_order_of_the_file()
@@ -121,7 +121,7 @@ public sealed class ErrorTests : IDisposable
     }
 
     [Fact]
-    public void Files_that_cannot_be_read()
+    public void An_unreadable_file_is_reported()
     {
         string path = Path.Combine(folder.FullName, "dpwa.yaml");
         Assert.Equal($"{path}: the file does not exist (the full path is '{path}')", ErrorOf(path));

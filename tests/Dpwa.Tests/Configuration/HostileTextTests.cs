@@ -27,7 +27,7 @@ public class HostileTextTests
 
     [Theory(Timeout = MaxMilliseconds)]
     [MemberData(nameof(Texts))]
-    public async Task A_text_that_takes_too_much_is_rejected(string yaml, string message) =>
+    public async Task A_text_that_exceeds_the_parser_limits_is_rejected(string yaml, string message) =>
         Assert.Contains(message, Assert.Single(await ErrorsOf(yaml)).Message, StringComparison.Ordinal);
 
     [Fact(Timeout = MaxMilliseconds)]

@@ -36,7 +36,7 @@ public sealed partial class MethodsDocumentTests
     }
 
     [Fact]
-    public void Every_section_of_a_preset_is_of_one_that_there_is() =>
+    public void Every_documented_preset_exists() =>
         Assert.Equal(GossipMethods.Names, Heading().Matches(Page).Select(m => m.Groups["name"].Value));
 
     [Theory]

@@ -42,7 +42,7 @@ public class RoundTripTests
     [Theory(Timeout = 60_000)]
     [InlineData("")]
     [InlineData("- ")]
-    public Task What_is_written_is_read(string item) => Task.Run(
+    public Task Options_survive_a_round_trip_through_YAML(string item) => Task.Run(
         () => Options.Sample(o => Assert.Equal(o, DpwaOptions.Parse(Write(o, item))), iter: 1000, threads: 1),
         TestContext.Current.CancellationToken);
 

@@ -53,7 +53,7 @@ public class ValidatorTests
     }
 
     [Fact]
-    public void What_is_missing_is_named()
+    public void Missing_options_are_named_in_the_error()
     {
         Assert.Equal(["workers is empty; list every worker"], ErrorsOf(new()));
         Assert.Equal(

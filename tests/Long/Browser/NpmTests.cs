@@ -10,7 +10,7 @@ public sealed class NpmTests
     private static readonly string Project = Path.Combine(Repository.Root, "src", "Dpwa.Cli", "Dashboard");
 
     [Fact]
-    public async Task It_is_what_npm_installs_byte_by_byte()
+    public async Task The_vendored_chart_library_equals_the_npm_package()
     {
         using var folder = new TemporaryFolder();
         foreach (string file in (string[])["package.json", "package-lock.json", ".npmrc", "vendor.mjs"])

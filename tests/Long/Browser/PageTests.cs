@@ -13,7 +13,7 @@ public sealed partial class PageTests(Chromium chromium) : IClassFixture<Chromiu
     private readonly List<string> _complaints = [];
 
     [Fact(Timeout = 240_000)]
-    public async Task It_shows_a_run_live_and_what_becomes_of_a_worker_and_the_past_after_a_reload()
+    public async Task The_page_shows_a_kill_and_a_restart_live_and_keeps_the_history_after_a_reload()
     {
         await using LiveCluster cluster = await LiveCluster.StartAsync(4);
         IPage page = await chromium.OpenAsync(cluster.Address, _complaints, height: 1480);
@@ -45,7 +45,7 @@ public sealed partial class PageTests(Chromium chromium) : IClassFixture<Chromiu
     }
 
     [Fact(Timeout = 240_000)]
-    public async Task It_fits_a_phone_in_the_dark_and_a_report_is_the_same_page()
+    public async Task The_page_fits_a_phone_in_dark_mode()
     {
         await using LiveCluster cluster = await LiveCluster.StartAsync(4);
         IPage phone = await chromium.OpenAsync(cluster.Address, _complaints, width: 390, height: 844, scheme: ColorScheme.Dark);
@@ -58,19 +58,11 @@ public sealed partial class PageTests(Chromium chromium) : IClassFixture<Chromiu
         await wide.WaitForSelectorAsync("tr[data-worker=w2][data-state=notAnswering]");
         Assert.Equal(390, await phone.EvaluateAsync<int>("document.documentElement.scrollWidth"));
         await Picture(wide, "dashboard-dark");
-
-        using var folder = new TemporaryFolder();
-        string file = folder.File("report.html");
-        await File.WriteAllTextAsync(file, ReportWriter.Write(new(cluster.Data), 1), TestContext.Current.CancellationToken);
-        IPage report = await chromium.OpenAsync($"file://{file}", _complaints, height: 1480);
-        await report.WaitForSelectorAsync("#live[data-state=report]");
-        Assert.Equal(4, await report.Locator("tbody tr").CountAsync());
-        Assert.Contains("w2 stopped responding", await report.Locator("#events").InnerTextAsync(), StringComparison.Ordinal);
         Assert.Empty(_complaints);
     }
 
     [Fact(Timeout = 300_000)]
-    public async Task Thirty_two_workers_do_not_make_it_fall_behind()
+    public async Task The_page_keeps_up_with_32_workers()
     {
         await using LiveCluster cluster = await LiveCluster.StartAsync(32, inProcess: 16, stepMilliseconds: 1000);
         IPage page = await chromium.OpenAsync(cluster.Address, _complaints, height: 1480);

@@ -15,7 +15,7 @@ public sealed class PastTests(Chromium chromium) : IClassFixture<Chromium>
     private readonly List<string> _complaints = [];
 
     [Fact(Timeout = 120_000)]
-    public async Task Before_the_first_worker_it_says_what_it_waits_for()
+    public async Task The_page_says_that_it_waits_for_the_first_worker()
     {
         using var folder = new TemporaryFolder();
         await using DashboardServer server = await Start(folder);
@@ -110,7 +110,7 @@ public sealed class PastTests(Chromium chromium) : IClassFixture<Chromium>
     }
 
     [Fact(Timeout = 120_000)]
-    public async Task What_the_past_has_already_is_not_added_again()
+    public async Task Live_updates_do_not_duplicate_stored_data()
     {
         using var folder = new TemporaryFolder();
         await using DashboardServer server = await Start(folder);
@@ -123,7 +123,7 @@ public sealed class PastTests(Chromium chromium) : IClassFixture<Chromium>
     }
 
     [Fact(Timeout = 120_000)]
-    public async Task A_run_that_cannot_be_kept_is_shown_all_the_same()
+    public async Task A_run_that_cannot_be_stored_is_still_shown()
     {
         using var folder = new TemporaryFolder();
         await using DashboardServer server = await Start(folder);
@@ -154,7 +154,7 @@ public sealed class PastTests(Chromium chromium) : IClassFixture<Chromium>
     }
 
     [Fact(Timeout = 120_000)]
-    public async Task A_page_that_is_open_for_long_loads_what_is_kept_in_fewer_points()
+    public async Task A_page_with_too_many_points_reloads_the_downsampled_history()
     {
         using var folder = new TemporaryFolder();
         await using DashboardServer server = await Start(folder);
@@ -180,7 +180,7 @@ public sealed class PastTests(Chromium chromium) : IClassFixture<Chromium>
     }
 
     [Fact(Timeout = 120_000)]
-    public async Task A_page_goes_on_when_the_dashboard_is_started_again()
+    public async Task The_page_reconnects_after_a_restart_of_the_dashboard()
     {
         using var folder = new TemporaryFolder();
         IPage page;

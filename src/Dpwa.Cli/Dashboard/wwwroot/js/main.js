@@ -31,7 +31,7 @@ function nothing(started) {
   });
 }
 
-const isPast = () => run.id !== current || source.isReport;
+const isPast = () => run.id !== current;
 const isAny = (state) => run.last?.workers.some((worker) => worker.state === state) ?? false;
 const hasEnded = () => isAny("left") && !isAny("running") && !isAny("notAnswering");
 const load = async (id) => new Run(await source.history(id, innerWidth < 700 || cluster.workers.length > 16 ? 300 : 600));
@@ -64,7 +64,6 @@ function show() {
 
 /** Returns the state of the page, for the style sheet and as text. */
 function standing() {
-  if (source.isReport) return ["report", "Report"];
   if (isLost) return ["lost", "Dashboard not reachable"];
   if (!isPast() && run.last?.cluster.running > 0) return ["live", "Live"];
   if (current === null) return ["waiting", "Waiting for workers"];
@@ -218,4 +217,4 @@ try {
   failed(error);
 }
 draw("all", show);
-if (!source.isReport) source.live({ tick: told, lost, gap: () => !isLoading && run.id === current && run.id !== null && open(run.id).catch(failed) });
+source.live({ tick: told, lost, gap: () => !isLoading && run.id === current && run.id !== null && open(run.id).catch(failed) });

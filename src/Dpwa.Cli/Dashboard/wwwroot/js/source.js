@@ -1,9 +1,4 @@
-// The source of the data: the dashboard that serves this page, or the page itself if it is a report.
-
-const embedded = document.getElementById("report");
-
-/** True if the page is a report, which contains one run and sends no requests. */
-export const isReport = embedded !== null;
+// The source of the data: the dashboard that serves this page.
 
 async function get(address) {
   const answer = await fetch(address).catch(() => {
@@ -13,13 +8,9 @@ async function get(address) {
   return answer.json();
 }
 
-export async function cluster() {
-  if (!isReport) return get("api/cluster");
-  const { run } = JSON.parse(embedded.textContent);
-  return { title: run.title, workers: run.workers, interval: 1, runs: [run] };
-}
+export const cluster = () => get("api/cluster");
 
-export const history = async (run, points) => (isReport ? JSON.parse(embedded.textContent) : get(`api/runs/${run}?points=${points}`));
+export const history = (run, points) => get(`api/runs/${run}?points=${points}`);
 
 /**
  * Receives updates while the page is visible. Hidden pages disconnect, because browsers limit the number of connections
