@@ -10,19 +10,10 @@ HEADER = Path(__file__).parent.parent / "src" / "Dpwa.Native" / "dpwa.h"
 MODULE = Path(__file__).parent / "src" / "dpwa" / "_native" / "abi.py"
 
 PREAMBLE = '''"""ctypes declarations of the engine's C interface. Generated from dpwa.h by generate_abi.py; do not edit."""
-import ctypes
-from ctypes import POINTER, c_char_p, c_double, c_float, c_int32, c_int64, c_uint8, c_uint32, c_void_p
+from ctypes import CFUNCTYPE, POINTER, Structure, c_char_p, c_double, c_float, c_int32, c_int64, c_uint8, c_uint32, c_void_p
 from typing import Any
 
-Callback = ctypes.CFUNCTYPE(None, c_void_p)
-
-
-class Sized(ctypes.Structure):
-    """A structure whose first member is its size. The constructor sets that, and takes the other members."""
-
-    def __init__(self, *values: Any, **members: Any) -> None:
-        super().__init__(ctypes.sizeof(self), *values, **members)
-
+Callback = CFUNCTYPE(None, c_void_p)
 
 '''
 
@@ -47,9 +38,8 @@ def _constants(header: str) -> Iterator[tuple[str, int]]:
 
 def _structure(name: str, body: str) -> str:
     members = [_declaration(member) for member in body.split(";")[:-1]]
-    base = "Sized" if members[0][0] == "size" else "ctypes.Structure"
     fields = ", ".join(f'("{member}",\0{kind})' for member, kind in members)
-    return f"\n\nclass {_type(name)}({base}):\n" + _wrap(f"_fields_ = [{fields}]", 16)
+    return f"\n\nclass {_type(name)}(Structure):\n" + _wrap(f"_fields_ = [{fields}]", 16)
 
 
 def _function(result: str, name: str, parameters: str) -> str:

@@ -21,7 +21,7 @@ if [ "${1-}" = --arm64 ]; then
 fi
 
 python=/usr/bin/python3
-"$python" -c 'import torch, torchvision' 2> /dev/null || bash tests/install.sh python3-torch python3-torchvision
+"$python" -c 'import torch' 2> /dev/null || bash tests/install.sh python3-torch
 "$present" -m build --no-isolation --outdir "$work" python
 "$present" -m pip install --no-index --no-cache-dir --no-compile --target "$work/site" "$work"/*.whl
 timeout 300 "$python" python/tests/wheel_only.py "$work/site"
@@ -34,15 +34,8 @@ timeout 300 "$python" -m unittest discover -s python/tests
 DPWA_TEST_FRAMEWORKS=required timeout 900 "$present" -m pytest -q -p no:cacheprovider python/tests/test_{examples,notebook}.py \
   python/tests/test_islands.py::Loop::test_dpwa_run_restarts_an_island_whose_rank_has_died
 
-# Runs the example as its readers do, but with a local copy of the data set.
-if [ -d ../shared/data/mnist ]; then
-  mkdir -p "$work/data/MNIST/raw"
-  for file in ../shared/data/mnist/*.gz; do gzip -dc "$file" > "$work/data/MNIST/raw/$(basename "$file" .gz)"; done
-  example=$PWD/examples/pytorch/mnist.py
-  # The last options have no effect, but without them, Debian's torchrun fails with Debian's Python.
-  (cd "$work" && timeout 300 "$python" -m torch.distributed.run --nproc_per_node 2 --redirects 9:1 --tee 9:1 "$example") | tee "$work/example.log"
-  # Both may end at the same moment and write to one line.
-  [ "$(grep -oE 'Test accuracy: 9[0-9.]+% \(rank [01], world size 2\)' "$work/example.log" | wc -l)" = 2 ]
-else
-  echo "Skipped: the MNIST example needs ../shared/data/mnist."
-fi
+# Under torchrun, the workers find each other without the dpwa command.
+example=$PWD/examples/pytorch/quickstart.py
+(cd "$work" && timeout 300 "$present" -m torch.distributed.run --standalone --nproc-per-node 2 "$example") | tee "$work/example.log"
+# Both have the final model. They may end at the same moment, and write to one line.
+grep -oE 'Test accuracy: 9[0-9.]+%' "$work/example.log" | uniq -c | grep -q '^ *2 '

@@ -60,14 +60,6 @@ def plain_loop():
     assert result.summary.outcome == "completed"
 
 
-def context_manager():
-    model, optimizer, loader, scheduler = create()
-    with dpwa.Training(model, optimizer, loader=loader, epochs=EPOCHS, scheduler=scheduler) as training:
-        for epoch in range(training.epoch, EPOCHS):
-            train_epoch(model, optimizer, scheduler, training.loader)
-    assert training.done
-
-
 def one_curve():
     model, optimizer, loader, _ = create()
     loader, writer = dpwa.join(model, optimizer, loader, steps=30), mock.Mock()
@@ -202,9 +194,14 @@ def adapter_checkpoint():
     model, optimizer, _, _ = create()
     with DpwaPyTorchAdapter(model, optimizer=optimizer) as worker:
         parts = {"model": model, "optimizer": optimizer, "dpwa": worker}
-        for _ in worker.steps(5):
-            train_step(model, optimizer, dataset[:])
-            worker.step()
+        for indices in worker.batches(len(dataset), 32, epochs=2):
+            loss = compute_loss(model, dataset[indices])
+            optimizer.zero_grad()
+            loss.backward()
+            optimizer.step()
+            worker.step(loss)
+        result = worker.final_merge()
+        result.save("model.pt", lambda path: torch.save(model.state_dict(), path))
         for name, state in copy.deepcopy({name: part.state_dict() for name, part in parts.items()}).items():
             parts[name].load_state_dict(state)
 
@@ -251,7 +248,7 @@ def island():
 
     def state():
         weights, moments = get_state_dict(model, optimizer)
-        return {"model": weights, "optimizer": moments, "scheduler": scheduler, "dpwa": loader.training}
+        return {"model": weights, "optimizer": moments, "scheduler": scheduler}
 
     if found := sorted(glob.glob("checkpoint-*/.metadata")):
         loaded = state()
@@ -292,7 +289,7 @@ def with_fabric():
 
 
 if __name__ == "__main__":
-    for guide in (plain_loop, context_manager, one_curve, accumulation_and_mixed_precision, early_stopping, without_a_loader,
+    for guide in (plain_loop, one_curve, accumulation_and_mixed_precision, early_stopping, without_a_loader,
                   preemption_and_resume, best_model, adapter_checkpoint, original_library, safetensors_file):
         guide()
     if importlib.util.find_spec("lightning"):

@@ -13,8 +13,6 @@ torch.manual_seed(1)
 net = nn.Sequential(nn.Linear(2, 64), nn.LayerNorm(64), nn.ReLU(), nn.Linear(64, 10))
 optimizer = torch.optim.Adam(net.parameters(), lr=0.003)
 with DpwaPyTorchAdapter(net, optimizer=optimizer) as dpwa:
-    # Starts from the weights of the other worker, whose version of torch draws different random numbers.
-    dpwa.bootstrap()
     for _ in sys.stdin:
         labels = torch.randint(5, 10, (32,))
         angles = labels * (2 * torch.pi / 10)

@@ -102,7 +102,7 @@ def train(island):
         wait_for("ahead")
     training = globals()[f"_with_{island.framework}"](net, data, island)
     report = dict(net.notes, weights=[whole(one).tolist() for one in net.parameters()], summary=training.summary, is_main=training.is_main,
-                  is_main_worker=training.is_main_worker, state=training.state_dict(), steps=training.steps_taken)
+                  is_main_worker=training.is_main_worker, state=training._resumption.state(), steps=training.steps_taken)
     devices.assert_no_races()
     Path(f"report-{net.name}-{rank_in_island()}").write_bytes(pickle.dumps(report))
     training.close()
@@ -119,8 +119,9 @@ def _shard(net, mesh=None):
 
 
 def _note_checkpoint(training):
-    Path("saved.tmp").write_text(str(training.progress))
-    Path("saved.tmp").replace("saved")
+    if training.is_main:  # two ranks would race for the temporary file
+        Path("saved.tmp").write_text(str(training.progress))
+        Path("saved.tmp").replace("saved")
 
 
 @torch.no_grad()
@@ -146,7 +147,7 @@ def _with_loop(net, data, island):
     training = loader.training
 
     def state():
-        return dict(zip(("model", "optimizer"), get_state_dict(model, optimizer)), dpwa=training)
+        return dict(zip(("model", "optimizer"), get_state_dict(model, optimizer)))
 
     if island.resumes:
         dcp.load(loaded := state(), checkpoint_id="checkpoint")
@@ -173,8 +174,7 @@ def _with_loop(net, data, island):
                 optimizer.state_dict()  # the other ranks need not take part
             if training.is_main_worker and training.steps_taken == island.save_at:
                 dcp.save(state(), checkpoint_id="checkpoint")
-                if training.is_main:
-                    _note_checkpoint(training)
+                _note_checkpoint(training)
     result = loader.finish()
     net.notes.update(last_loss=_evaluate(model), average=[whole(one).tolist() for one in average.shadow_params])
     if island.is_sharded:
@@ -230,7 +230,7 @@ def _with_trainer(net, data, island):
             control.should_save |= island.save_at == trainer.dpwa.steps_taken
 
         def on_save(self, args, state, control, **_):
-            if island.save_at and trainer.is_world_process_zero():
+            if island.save_at:
                 _note_checkpoint(trainer.dpwa)
 
     if devices.DEVICE == "cpu":
@@ -272,8 +272,7 @@ def _with_lightning(net, data, island):
         def on_train_batch_end(self, *_):
             if island.save_at == strategy.training.steps_taken:
                 self.trainer.save_checkpoint("saved.ckpt")
-                if self.trainer.is_global_zero:
-                    _note_checkpoint(strategy.training)
+                _note_checkpoint(strategy.training)
 
         def configure_optimizers(self):
             return torch.optim.AdamW([one for one in self.parameters() if one.requires_grad], RATE)

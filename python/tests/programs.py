@@ -120,9 +120,10 @@ def with_loop():
     if os.path.exists("checkpoint.pt"):
         for part, state in zip(parts, torch.load("checkpoint.pt")):
             part.load_state_dict(state)
-    with dpwa.Training(model, optimizer, loader=loader, epochs=epochs, scheduler=scheduler, **options.dpwa) as training:
+    loader = dpwa.join(model, optimizer, loader, epochs=epochs, scheduler=scheduler, **options.dpwa)
+    with loader.training as training:
         for epoch in range(training.epoch, epochs):  # noqa: B007
-            train_epoch(model, optimizer, scheduler, training.loader)
+            train_epoch(model, optimizer, scheduler, loader)
             if training.is_main:
                 torch.save([part.state_dict() for part in parts], "checkpoint.pt")
     training.finish().save("model.pt", lambda path: torch.save(model.state_dict(), path))

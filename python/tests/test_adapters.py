@@ -38,6 +38,9 @@ PULL = "method: dpwa\nconstant: {value: 0.3}\ndivergence_threshold: 0\nfetch_pro
 # The default method. Tests fill models with any numbers, and wait for exchanges however long they take.
 DEFAULT = "timeout_ms: 60000\npolicies: {outlier_filter: false}\n"
 
+# A new worker copies the model of a peer that has taken this many steps.
+FAR_AHEAD = 100
+
 # Below the ports that the system gives to connections, one of which could take a free port before its worker does.
 # Each process of pytest-xdist has its own residue class, so that two tests never choose the same port.
 _PROCESS, _PROCESSES = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0")[2:]), int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", 1))
@@ -98,6 +101,15 @@ def alone(net, **options):
     return DpwaPyTorchAdapter(net, "w1", cluster(1, DEFAULT), **options)
 
 
+def join_late(trained, late):
+    config = cluster(settings=DEFAULT + "fetch_probability: 0\n")
+    with DpwaPyTorchAdapter(trained, "w1", config) as first:
+        for _ in range(FAR_AHEAD):
+            first.step(0)
+        with DpwaPyTorchAdapter(late, "w2", config) as second:
+            second.update_send()
+
+
 def train(net, optimizer, step=0, scale=1.0):
     """Makes a step on a batch that depends only on its number."""
     inputs = torch.arange(6.0).add(step).sin().view(2, 3).to(next(net.parameters()).dtype)
@@ -108,7 +120,7 @@ def train(net, optimizer, step=0, scale=1.0):
 
 
 class WorkingDirectory(unittest.TestCase):
-    def test_a_deleted_working_directory_is_no_obstacle(self):
+    def test_a_worker_runs_in_a_deleted_working_directory(self):
         self.addCleanup(os.chdir, os.getcwd())
         with tempfile.TemporaryDirectory() as folder:
             os.chdir(folder)
@@ -179,14 +191,12 @@ class Averaging(unittest.TestCase):
                 loss.backward()
                 optimizer.step()
                 worker.step(loss)
-                worker.add_samples(8)
             self.assertEqual((1, []), worker.final_merge())
 
         together(*(lambda w=w, n=n: work(w, n) for w, n in zip(workers, nets)))
         for a, b in zip(nets[0].parameters(), nets[1].parameters()):
             self.assertTrue(torch.equal(a, b))
         self.assertEqual(20, workers[0].status()["round"])
-        self.assertEqual(20 * 8, workers[0].status()["samples"])
         for worker in workers:
             worker.close()
 
@@ -263,7 +273,7 @@ class Optimizers(unittest.TestCase):
             self.assertEqual(set(net["used"].parameters()), set(optimizer.state))
             self.assertEqual(3 * 8, worker.status()["elements"])
 
-    def test_state_that_is_cleared_stays_so_and_state_that_is_loaded_is_followed(self):
+    def test_cleared_optimizer_state_stays_empty_and_loaded_state_is_repaired(self):
         net, optimizer, _, _ = self.twins(torch.optim.Adam)
         with alone(net, optimizer=optimizer) as worker:
             worker.step(train(net, optimizer))
@@ -290,13 +300,13 @@ class Optimizers(unittest.TestCase):
 
         (net, optimizer), (peer, peers), config = create(1), create(2), cluster(settings=DEFAULT)
         step(net, optimizer)
-        with DpwaPyTorchAdapter(peer, "w2", config + "fetch_probability: 0\n", optimizer=peers) as first:
-            for _ in range(5):
+        with DpwaPyTorchAdapter(peer, "w1", config + "fetch_probability: 0\n", optimizer=peers) as first:
+            for _ in range(FAR_AHEAD):
                 first.step(step(peer, peers))
-            with DpwaPyTorchAdapter(net, "w1", config, optimizer=optimizer) as late:
-                self.assertEqual("w2", late.bootstrap().peer)
-                self.assertIs(1, optimizer.state[net.weight]["step"])
+            with DpwaPyTorchAdapter(net, "w2", config, optimizer=optimizer) as late:
                 late.update_send()
+                self.assertTrue(torch.equal(peer.weight, net.weight))
+                self.assertIs(1, optimizer.state[net.weight]["step"])
                 step(filled(net, torch.nan), optimizer)
                 self.assertTrue(late.update_wait(0).model_was_replaced)
         self.assertIs(0, optimizer.state[net.weight]["step"])
@@ -307,7 +317,7 @@ class Optimizers(unittest.TestCase):
                 worker.step(train(net, optimizer))
         return lines
 
-    def test_an_optimizer_whose_state_cannot_be_used_is_named_once(self):
+    def test_an_unsupported_optimizer_gets_one_warning(self):
         def step(optimizer):
             for parameter in optimizer.param_groups[0]["params"]:
                 optimizer.state[parameter]["quantized"] = torch.zeros(1)
@@ -317,7 +327,7 @@ class Optimizers(unittest.TestCase):
             line, = self.warnings(net, type(name, (base,), {"step": step})(net.parameters(), *arguments))
             self.assertRegex(line, f"^UnknownOptimizer: .*{name}.*model_was_replaced")
 
-    def test_an_optimizer_of_copies_is_named_once(self):
+    def test_an_optimizer_with_master_weights_gets_one_warning(self):
         net = nn.Linear(3, 2)
         for tensors, names in (([torch.zeros(2, 3), torch.zeros(2)], "weight, bias"), ([torch.zeros(8)], "weight, bias"),
                                ([net.weight, torch.zeros(2)], "bias")):
@@ -325,7 +335,7 @@ class Optimizers(unittest.TestCase):
             self.assertRegex(line, "^OptimizerTrainsCopies: ")
             self.assertEqual(names, ", ".join(re.findall(r"\b(?:weight|bias)\b", line)))
 
-    def test_other_tensors_and_views_are_no_copies(self):
+    def test_other_tensors_and_views_are_not_mistaken_for_master_weights(self):
         net = nn.Linear(3, 2)
         for tensors in [*net.parameters(), torch.zeros(2)], [net.weight], [p.detach().float() for p in net.parameters()]:
             self.assertEqual([], self.warnings(net, torch.optim.Adam(tensors)))
@@ -475,9 +485,7 @@ class Buffers(unittest.TestCase):
 
     def test_a_late_worker_copies_the_statistics_and_keeps_its_own_buffers(self):
         late, trained = (with_buffers(v, running_mean=torch.full((2,), v), bank=torch.full((2,), v)) for v in (1.0, 3.0))
-        with Pair(late, trained) as pair:
-            pair.w2.step(0)
-            self.assertEqual("w2", pair.w1.bootstrap().peer)
+        join_late(trained, late)
         self.assertEqual((3, 3, 1), (late.weight[0, 0], late.running_mean[0], late.bank[0]))
 
     def test_infinities_and_nan_of_buffers_do_not_keep_a_model_from_being_averaged(self):
@@ -546,7 +554,7 @@ class ChangedModels(unittest.TestCase):
             net["head"].requires_grad_(False)
         self.change(lambda net: net.requires_grad_(True), "head.weight, head.bias. Pass include_frozen=True")
 
-    def test_frozen_parameters_that_change_are_named_once(self):
+    def test_frozen_parameters_that_change_get_one_warning(self):
         head = self.mine["head"].requires_grad_(False)
         changes = {"data": lambda: head.weight.data.add_(1), "load": lambda: head.load_state_dict({"weight": head.weight + 1}, False)}
         for (name, change), first in itertools.product(changes.items(), (1, 37)):
@@ -751,7 +759,7 @@ class Callbacks(unittest.TestCase):
         with self.assertRaises(SystemExit):
             self.during_store(handler)
         self.assert_averaged()
-        self.assertTrue(torch.equal(before["worker"], saved[0]["worker"]))
+        self.assertEqual([before], saved)
         with self.assertRaisesRegex(RuntimeError, "closed"):
             self.worker.update_send()
 
@@ -764,7 +772,7 @@ class Callbacks(unittest.TestCase):
         self.assertEqual("averaged", self.worker.update_wait(1).outcome)
         self.assert_averaged()
 
-    def test_a_worker_that_is_forgotten_ends_without_the_garbage_collector(self):
+    def test_an_unreferenced_worker_is_freed_without_the_garbage_collector(self):
         gc.disable()
         self.addCleanup(gc.enable)
         worker = alone(nn.Linear(2, 2))
@@ -811,14 +819,12 @@ class WrongUse(unittest.TestCase):
             self.assertEqual((0, 1), (alone.rank, alone.world_size))
         self.assertEqual("TrainsAlone", logs.records[0].event_name)
 
-    def test_no_message_names_a_method_of_dotnet(self):
+    def test_a_loop_without_update_wait_gets_a_warning(self):
         with DpwaPyTorchAdapter(nn.Linear(2, 2), "w1", cluster(1)) as worker:
             with self.assertLogs("dpwa", "WARNING") as logs:
                 for _ in range(20):
                     worker.update_send()
-            self.assertRegex(line_of(logs.records[0]), "^UpdateWaitMissing: .*update_send.* 20 .*update_wait")
-            with self.assertRaisesRegex(RuntimeError, "before the first update_send"):
-                worker.bootstrap()
+            self.assertRegex(line_of(logs.records[0]), "^UpdateWaitMissing: 20 .*update_wait")
 
 
 class Processes(unittest.TestCase):
@@ -893,7 +899,7 @@ class Processes(unittest.TestCase):
     def test_workers_of_a_data_loader(self):
         data = torch.utils.data.TensorDataset(torch.arange(20.0))
         with DpwaPyTorchAdapter(nn.Linear(2, 2), "w1", cluster(1)) as worker:
-            batches = torch.utils.data.DataLoader(data, batch_size=4, sampler=worker.sampler(data), num_workers=2)
+            batches = torch.utils.data.DataLoader(data, batch_size=4, shuffle=True, num_workers=2)
             for _ in range(2):
                 seen = []
                 for batch, in batches:
@@ -926,7 +932,7 @@ class Processes(unittest.TestCase):
             worker.close()
 
     @unittest.skipUnless(os.geteuid() == 0, "only root may make process namespaces")
-    def test_signals_of_a_container_are_the_programs(self):
+    def test_the_scripts_sigterm_handler_runs_in_a_containers_first_process(self):
         code = f"""if True:
             import os, signal, torch, dpwa.adapters.pytorch as p
             signal.signal(signal.SIGTERM, lambda *_: os._exit(7 if os.getpid() == 1 else 1))
@@ -943,23 +949,11 @@ class Processes(unittest.TestCase):
         self.assertEqual(0, subprocess.run([sys.executable, "-c", code], check=False).returncode)
 
 
-    def test_a_loss_of_the_graph_is_taken_without_a_warning(self):
+    def test_a_loss_that_requires_grad_causes_no_warning(self):
         net = nn.Linear(2, 2)
         with warnings.catch_warnings(), DpwaPyTorchAdapter(net, "w1", cluster(1)) as worker:
             warnings.simplefilter("error")
             worker.step(net(torch.ones(2)).sum())
-
-
-class Data(unittest.TestCase):
-    def test_the_shares_of_all_workers_are_the_data(self):
-        config = cluster(3)
-        workers = [DpwaNumpyAdapter(numpy.zeros(1, numpy.float32), f"w{i + 1}", config) for i in range(3)]
-        epochs = [[worker.samples(100, epoch) for worker in workers] for epoch in range(2)]
-        for shares in epochs:
-            self.assertEqual(list(range(100)), sorted(sum(shares, [])))
-        self.assertNotEqual(*epochs)
-        for worker in workers:
-            worker.close()
 
 
 class Checkpoints(unittest.TestCase):
@@ -975,7 +969,7 @@ class Checkpoints(unittest.TestCase):
         with DpwaPyTorchAdapter(nn.Linear(2, 2), "w1", cluster(1)) as resumed:
             resumed.load_state_dict(state)
             self.assertEqual(clock, resumed.status()["clock"])
-            self.assertTrue(torch.equal(state["worker"], resumed.state_dict()["worker"]))
+            self.assertEqual(state, resumed.state_dict())
         with DpwaPyTorchAdapter(nn.Linear(2, 2), "w1", cluster(1)) as other, self.assertRaises(ValueError):
             other.load_state_dict({"worker": state["worker"][:-1]})
 
@@ -987,11 +981,9 @@ class Checkpoints(unittest.TestCase):
             load.assert_not_called()
 
     def test_a_late_worker_copies_a_model(self):
-        config, nets = cluster(settings=DEFAULT), [convolutional(1), convolutional(2)]
-        with DpwaPyTorchAdapter(nets[0], "w1", config) as first, DpwaPyTorchAdapter(nets[1], "w2", config) as late:
-            first.step(0)
-            self.assertEqual("w1", late.bootstrap().peer)
-            self.assertTrue(torch.equal(nets[0][0].weight, nets[1][0].weight))
+        nets = convolutional(1), convolutional(2)
+        join_late(*nets)
+        self.assertTrue(torch.equal(nets[0][0].weight, nets[1][0].weight))
 
 
 class Loading(unittest.TestCase):
@@ -1025,7 +1017,7 @@ class Loading(unittest.TestCase):
             lines = map(line_of, logs.records)
             self.assertEqual(warnings, sum(line.startswith("DifferentInitialWeights:") and "w2" in line for line in lines))
 
-    def test_a_program_says_itself_that_it_has_copied_weights(self):
+    def test_weights_loaded_protects_weights_that_were_overwritten_in_place(self):
         def load():
             theirs[:] = 50
             pair.w2.weights_loaded()
@@ -1035,7 +1027,7 @@ class Loading(unittest.TestCase):
             pair.average(meanwhile=load)
         self.assertEqual((2, 50), (mine[0], theirs[0]))
 
-    def test_the_engine_hears_once_of_a_load_of_the_model_of_a_part_or_of_a_wrapper(self):
+    def test_loading_the_model_a_submodule_or_a_wrapper_is_reported_once(self):
         for module in self.net, self.net[0], nn.ModuleList([self.net]):
             self.assertEqual(1, self.loads(lambda: module.load_state_dict(module.state_dict())))
 
@@ -1082,8 +1074,9 @@ class Messages(unittest.TestCase):
             {setup}
             config = {cluster(settings=DEFAULT + "fetch_probability: 0")!r}
             first, late = (DpwaNumpyAdapter(numpy.ones(2), name, config) for name in ("w1", "w2"))
-            first.step(0)
-            late.bootstrap()
+            for _ in range({FAR_AHEAD}):
+                first.step(0)
+            late.update_send()
             """
         return subprocess.run([sys.executable, "-c", code], check=True, capture_output=True, text=True).stderr
 

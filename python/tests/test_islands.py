@@ -276,7 +276,8 @@ def _train_until_terminated(is_preempted):
         if not is_preempted and training.steps_taken == 2:
             islands.wait_for("left")
         optimizer.step()
-    outcome = training.stop().summary.outcome
+    training.stop()
+    outcome = training.finish().summary.outcome
     Path("left").touch()
     return outcome, training.steps_taken
 
@@ -324,7 +325,7 @@ class Ranks(IslandCase):
 
         self.assertEqual([((0, 2), True, "3"), *[((0, 2), False, "3")] * 2, *[((1, 2), False, "3")] * 3], ranks)
 
-    def test_every_rank_learns_what_is_wrong(self):
+    def test_errors_are_raised_in_every_rank(self):
         expected = ["2 ranks were launched as one worker .* but they have no process group", "OwnSampler shards the data", "w9",
                     "rank 0 is trying to stop the run, but rank 1 is trying to take a step", "has left the ranks .* out of sync"]
         for errors in self.run_ranks(_make_mistakes, (2, None)):

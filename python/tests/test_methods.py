@@ -138,7 +138,7 @@ class Simulated(unittest.TestCase):
             with self.subTest(text), self.assertRaisesRegex(error, text):
                 simulate(Scripted(visit))
 
-    def test_a_class_is_no_method(self):
+    def test_a_class_in_place_of_a_method_instance_is_rejected(self):
         with self.assertRaisesRegex(TypeError, r"Pass Halfway\(\)"):
             dpwa.simulate(resting, [Halfway])
 

@@ -41,9 +41,9 @@ class CommonLoop(unittest.TestCase):
             batches = [(batch, worker.step())[0] for batch in worker.batches(10, 4, epochs=2)]
             self.assertEqual([4, 4, 2] * 2, list(map(len, batches)))
             self.assertEqual(list(range(10)), sorted(sum(batches[3:], [])))
-            self.assertEqual(1, worker.progress)
+            self.assertEqual((1, 20), (worker.progress, worker.status()["samples"]))
             self.assertEqual([0, 1], [(step, worker.step())[0] for step in worker.steps(2)])
-            self.assertEqual((8, None), (worker.clock, worker.status().get("loss")))
+            self.assertEqual((8, None), (worker.status()["clock"], worker.status().get("loss")))
             with self.assertRaisesRegex(ValueError, "exactly one of epochs and steps"):
                 next(worker.batches(10, 4))
 
@@ -53,12 +53,12 @@ class CommonLoop(unittest.TestCase):
         def train(worker):
             for _ in worker.steps(10 ** 9):
                 if worker.step().outcome == "averaged" and worker is second:
-                    worker.end_training("it is good enough")
-            return worker.is_ending, worker.final_merge()
+                    worker.stop("it is good enough")
+            return worker.final_merge()
 
         with numpy_worker("w1", config) as first, numpy_worker("w2", config) as second:
-            endings, results = zip(*together(lambda: train(first), lambda: train(second)))
-        self.assertEqual(((True, True), ((1, []), (1, []))), (endings, results))
+            results = together(lambda: train(first), lambda: train(second))
+        self.assertEqual([(1, []), (1, [])], results)
         self.assertEqual(["w1", "w1"], [result.summary.saved_by for result in results])
         self.assertEqual(("stopped", "w2", "it is good enough"), operator.attrgetter("outcome", "stopped_by", "stop_reason")(results[0].summary))
         self.assertEqual(results[0].summary, pickle.loads(pickle.dumps(results[0])).summary)
@@ -76,12 +76,12 @@ class Process(unittest.TestCase):
                 for step in worker.steps(500):
                     os.environ[f"VARIABLE_{step}"] = "1"
                     worker.step()
-                print(worker.clock)"""
+                print(float(worker.status()["clock"]))"""
         self.assertEqual("500.0", run(program).splitlines()[-1])
 
 
 class WorkerInfo(unittest.TestCase):
-    def test_it_is_known_without_a_model(self):
+    def test_the_rank_is_known_without_a_model(self):
         self.assertEqual((1, 3, 0), dpwa.worker_info("w2", cluster(3)))
         with mock.patch.dict(os.environ, RANK="5", WORLD_SIZE="2"), self.assertRaisesRegex(dpwa.ConfigurationError, "RANK is 5"):
             dpwa.worker_info()
@@ -129,7 +129,7 @@ class Join(unittest.TestCase):
                 scheduler.step()
         return loader, copy.deepcopy([part.state_dict() for part in (net, optimizer, scheduler)])
 
-    def test_alone_it_changes_nothing_also_after_a_resume(self):
+    def test_a_single_worker_matches_plain_pytorch_also_after_a_resume(self):
         _, (expected, *_) = self.train(joins=False)
         with Warnings():
             loader, (whole, *_) = self.train(joins=True)

@@ -88,7 +88,7 @@ def look_and_train(me, _):
             if count == 3:
                 list(zip(range(5), loader))
             if count == 7:
-                list(loader.whole)
+                list(loader._feed.whole)
         list(loader)
     return loader.finish().summary.outcome
 
@@ -199,13 +199,6 @@ class Adapter(InFolder):
         self.assertEqual([sum(map(len, batches)) for batches in read], [share.samples for share in summary.workers])
         self.assertEqual(("completed", 1000, "w1", 1.0), (summary.outcome, summary.samples_read, summary.saved_by, first.progress))
         self.assertIn("1,000 of 1,000 read", str(summary))
-
-    def test_own_data_may_differ_in_size(self):
-        first, second = workers = self.workers(4, 4)
-        read, results = self.run_loops(workers, first.own_batches(50, 8, epochs=1), second.own_batches(700, 8, epochs=1))
-
-        self.assertEqual([set(range(50)), set(range(700))], [{sample for batch in batches for sample in batch} for batches in read])
-        self.assertEqual([(1, [])] * 2, list(results))
 
     def test_nobody_waits_for_a_worker_with_another_model(self):
         workers = self.workers(4, 5)

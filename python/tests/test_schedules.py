@@ -73,13 +73,13 @@ class DdpLength(unittest.TestCase):
                     _, [line] = self.begin(create, STEPS, workers)
                     self.assertIn(f"ends after about 192 steps, but the run will advance it by {STEPS * workers} steps", line)
 
-    def test_a_decay_over_the_whole_run_gets_none(self):
+    def test_a_decay_over_the_whole_run_gets_no_warning(self):
         for name, create in (DECLARED | FUNCTIONS).items():
             for workers in (1, 2, 8):
                 with self.subTest(name, workers=workers):
                     self.assertEqual((workers, []), self.begin(create, STEPS * workers, workers))
 
-    def test_other_schedules_get_none(self):
+    def test_other_schedules_get_no_warning(self):
         for name, create in OTHERS.items():
             with self.subTest(name):
                 self.assertEqual((2, []), self.begin(create, STEPS, 2))

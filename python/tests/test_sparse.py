@@ -61,7 +61,7 @@ class Updates(unittest.TestCase):
             self.apply([Update(shard, start, entries) for shard in shards])
             torch.testing.assert_close(torch.cat([shard.values for shard in shards]).cpu(), expected, rtol=0, atol=2 * torch.finfo(dtype).eps)
 
-    def test_the_deterministic_mode_is_no_obstacle_and_stays_on(self):
+    def test_updates_work_in_deterministic_mode_and_leave_it_on(self):
         tensor = torch.ones(10, device=DEVICE)
         entries, expected = random_update(tensor.cpu())
         self.addCleanup(torch.use_deterministic_algorithms, False)

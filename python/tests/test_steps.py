@@ -27,10 +27,13 @@ ORDERS = {
 
 @needs()
 class SeveralOptimizers(unittest.TestCase):
-    def begin(self, steps=100, **options):
+    def begin(self, steps=100, loader=None, create_scheduler=lambda: None, **options):
         self.nets = [nn.Linear(1, 1) for _ in "gc"]
         self.optimizers = dict(zip("gc", (torch.optim.SGD(net.parameters(), 1) for net in self.nets)))
-        training = dpwa.Training(self.nets, [*self.optimizers.values()], steps, name="w1", config_file=cluster(1, DEFAULT), **options)
+        self.scheduler, optimizers = create_scheduler(), [*self.optimizers.values()]
+        options.update(steps=steps, scheduler=self.scheduler, name="w1", config_file=cluster(1, DEFAULT))
+        self.loader = loader and dpwa.join(self.nets, optimizers, loader, **options)
+        training = self.loader.training if loader else dpwa.Training(self.nets, optimizers, **options)
         self.addCleanup(training.close)
         return training
 
@@ -50,7 +53,7 @@ class SeveralOptimizers(unittest.TestCase):
         for name, expected in ORDERS.items():
             with self.subTest(name):
                 training = self.begin(loader=DataLoader(range(100)))
-                self.assert_steps(training, training.loader, expected)
+                self.assert_steps(training, self.loader, expected)
 
     def test_without_a_loader_a_step_ends_when_all_have_stepped_or_else_when_done_is_read(self):
         for name, expected in ORDERS.items():
@@ -58,9 +61,9 @@ class SeveralOptimizers(unittest.TestCase):
                 training = self.begin()
                 self.assert_steps(training, iter(lambda: training.done, True), expected)
 
-    def test_a_step_has_all_its_batches_although_an_optimizer_rests(self):
+    def test_a_step_has_all_its_batches_although_an_optimizer_is_idle(self):
         training = self.begin(loader=DataLoader(range(100)), accumulation=3)
-        self.assert_steps(training, training.loader, "c c c| c c cg| c c c|")
+        self.assert_steps(training, self.loader, "c c c| c c cg| c c c|")
 
     def test_a_loop_that_never_ends_a_step_gets_a_warning(self):
         self.begin()
@@ -70,10 +73,9 @@ class SeveralOptimizers(unittest.TestCase):
         self.assertEqual(1, len(lines))
         self.assertIn("has not been averaged", lines[0])
 
-    def test_a_schedule_ends_with_the_run_although_an_optimizer_rests_in_every_other_step(self):
-        training = self.begin(steps=20)
-        scheduler = torch.optim.lr_scheduler.LinearLR(self.optimizers["c"], 1, 0, 20)
-        training.follow(scheduler)
+    def test_a_schedule_ends_with_the_run_although_an_optimizer_is_idle_in_every_other_step(self):
+        training = self.begin(steps=20, create_scheduler=lambda: torch.optim.lr_scheduler.LinearLR(self.optimizers["c"], 1, 0, 20))
+        scheduler = self.scheduler
         for letters in itertools.cycle(["cg", "c"]):
             if training.done:
                 break
@@ -83,7 +85,7 @@ class SeveralOptimizers(unittest.TestCase):
         self.assertEqual((20, 19), (training.steps_taken, scheduler.last_epoch))
 
     @needs("lightning")
-    def test_in_lightning_a_step_ends_with_its_batch_if_an_optimizer_rests(self):
+    def test_in_lightning_a_step_ends_with_its_batch_if_an_optimizer_is_idle(self):
         import lightning
 
         from dpwa.lightning import DpwaStrategy

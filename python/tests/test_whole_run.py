@@ -319,10 +319,11 @@ def train_to_plateau(me, events):
     """Returns the rate and the best metric before this worker's first step."""
     net, optimizer = begin(me, starts_alone=bool(events), events=events)
     scheduler = torch.optim.lr_scheduler.ReduceLROnPlateau(optimizer, factor=0.5, patience=0)
-    with dpwa.Training(net, optimizer, loader=DataLoader(NUMBERS, 8), epochs=5, scheduler=scheduler) as training:
+    loader = dpwa.join(net, optimizer, DataLoader(NUMBERS, 8), epochs=5, scheduler=scheduler)
+    with loader.training as training:
         epoch, first = training.epoch, (optimizer.param_groups[0]["lr"], scheduler.best)
         for _ in range(epoch, 5):
-            for batch in training.loader:
+            for batch in loader:
                 step(net, optimizer, batch)
             scheduler.step(1)
     return first
@@ -335,11 +336,11 @@ class Checks(InFolder):
             self.assertIn("DividesOtherData", warnings)
             self.assertEqual((None, "the workers' data differ"), (summary.samples_unread, summary.why_coverage_is_unknown))
 
-    def test_frozen_tensors_that_differ_are_named(self):
+    def test_frozen_tensors_that_differ_get_a_warning(self):
         for _, warnings in self.team(2).run(train_with_difference, "frozen", "frozen"):
             self.assertIn("HasOtherFrozenTensors", warnings)
 
-    def test_random_augmentation_is_no_difference(self):
+    def test_random_augmentation_is_not_reported_as_different_data(self):
         for summary, warnings in self.team(2).run(train_with_difference, "noise", "noise"):
             self.assertEqual((0, False), (summary.samples_unread, "DividesOtherData" in warnings))
 
@@ -355,10 +356,11 @@ class Checks(InFolder):
 
         net = nn.Linear(1, 1)
         for loader, why in (Warm(range(8)), "keeps an iterator"), (Bypassing(range(8)), "do not come from Dpwa's sampler"), ([1], "not a DataLoader"):
-            with Warnings(), self.assertRaisesRegex(TypeError, why), dpwa.Training(
-                    net, torch.optim.SGD(net.parameters(), RATE), loader=loader, epochs=1, name="w1",
-                    config_file=cluster(2, "timeout_ms: 200\n")) as training:
-                next(iter(training.loader))
+            with Warnings(), self.assertRaisesRegex(TypeError, why):
+                batches = dpwa.join(net, torch.optim.SGD(net.parameters(), RATE), loader, epochs=1, name="w1",
+                                    config_file=cluster(2, "timeout_ms: 200\n"))
+                with batches.training:
+                    next(iter(batches))
 
 
 @heard
@@ -370,7 +372,8 @@ def train_with_difference(me, kind):
     net, optimizer = begin(me)
     net.projection = nn.Parameter(torch.full((4,), float(kind == "frozen" and me.rank)), requires_grad=False)
     data = Augmented(960) if kind == "noise" else NUMBERS[::-1] if kind == "order" and me.rank else NUMBERS
-    with dpwa.Training(net, optimizer, 60 if kind == "noise" else 10 ** 9, loader=DataLoader(data, 8, shuffle=True)) as training:
-        batches = iter(training.loader)
+    loader = dpwa.join(net, optimizer, DataLoader(data, 8, shuffle=True), steps=60 if kind == "noise" else 10 ** 9)
+    with loader.training as training:
+        batches = iter(loader)
         train_until_both_have_warned(me, training, lambda: step(net, optimizer, next(batches)))
     return training.summary

@@ -1,5 +1,4 @@
 using System.Collections.Concurrent;
-using System.Runtime.InteropServices;
 using Microsoft.Extensions.Logging;
 
 namespace Dpwa.Native;
@@ -9,17 +8,14 @@ internal sealed class CallerLog : ILoggerFactory, ILogger
 {
     private const int MaxMessages = 1000;
 
-    private readonly ConcurrentQueue<(int Level, EventId Event, string Text)> _messages = new();
-    private readonly ConcurrentDictionary<string, nint> _names = new();
+    private readonly ConcurrentQueue<string> _messages = new();
 
     public static CallerLog Instance { get; } = new();
 
     public bool IsEmpty => _messages.IsEmpty;
 
-    public bool TryNext(out (int Level, EventId Event, string Text) message) => _messages.TryDequeue(out message);
-
-    /// <summary>Returns the name of an event as a C string. There are few names, so they are never freed.</summary>
-    public nint NameOf(EventId eventId) => _names.GetOrAdd(eventId.Name ?? "", Marshal.StringToCoTaskMemUTF8);
+    /// <summary>Returns the next message in the format of <c>dpwa_log</c>, or null.</summary>
+    public string? Next() => _messages.TryDequeue(out string? message) ? message : null;
 
     public ILogger CreateLogger(string categoryName) => this;
 
@@ -35,7 +31,7 @@ internal sealed class CallerLog : ILoggerFactory, ILogger
     {
         // Python's log levels are ten times those of .NET.
         string text = formatter(state, exception) + (exception is null ? "" : $" ({exception.GetType().Name}: {exception.Message})");
-        _messages.Enqueue(((int)logLevel * 10, eventId, Texts.ForCallers(text)));
+        _messages.Enqueue($"{(int)logLevel * 10} {eventId.Id} {eventId.Name} {text}");
         while (_messages.Count > MaxMessages)
             _messages.TryDequeue(out _);
     }

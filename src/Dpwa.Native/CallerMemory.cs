@@ -1,12 +1,11 @@
 using Dpwa.Tensors.Selection;
 using Dpwa.Tensors.Staging;
-using Dpwa.Transport;
 
 namespace Dpwa.Native;
 
 /// <summary>
 /// Tensors in the caller's memory. Their addresses hold for one call only, because PyTorch moves a parameter when it is assigned or
-/// changes its device. The caller passes all of them with the call, or its staging callback provides those that are needed.
+/// changes its device. The caller's staging callback provides those that are needed.
 /// </summary>
 internal sealed unsafe class CallerMemory(IReadOnlyList<TensorInfo> tensors) : IParameterSet, IDeviceQueue
 {
@@ -15,17 +14,12 @@ internal sealed unsafe class CallerMemory(IReadOnlyList<TensorInfo> tensors) : I
     /// <summary>The checked memory of the tensors that the current call may use.</summary>
     private readonly TensorMemory?[] _memory = new TensorMemory?[tensors.Count];
     private readonly nint[] _buffers = new nint[IDeviceQueue.Buffers];
-    private NativeStaging* _staging;
     private NativeRange[] _ranges = [];
-    private bool _arePassed;
 
     public ParameterLayout Layout => _segments.Layout;
 
-    /// <summary>true if the caller has set a staging callback; otherwise, false.</summary>
-    public bool HasStaging => _staging is not null;
-
-    /// <summary>true if the current call can read the model; otherwise, false.</summary>
-    public bool IsAvailable => _arePassed || HasStaging;
+    /// <summary>The staging callback; null in a simulation, whose tensors stay at one address.</summary>
+    public NativeStaging* Staging { get; set; }
 
     public bool CanQueue { get; private set; }
 
@@ -33,7 +27,7 @@ internal sealed unsafe class CallerMemory(IReadOnlyList<TensorInfo> tensors) : I
 
     public Action<long>? Arrived { get; set; }
 
-    private bool IsStaged => HasStaging && !_arePassed;
+    private bool IsStaged => Staging is not null;
 
     public Span<byte> Segment(int index)
     {
@@ -48,13 +42,13 @@ internal sealed unsafe class CallerMemory(IReadOnlyList<TensorInfo> tensors) : I
     {
         if (!IsStaged)
             return;
-        _staging->WantsBuffers = Arrived is null ? 0 : 1;
+        Staging->WantsBuffers = Arrived is null ? 0 : 1;
         Ask(StagingRequest.Synchronize, count: 0);
-        CanQueue = Arrived is not null && _staging->BufferBytes > 0 && _staging->Buffers is not null;
+        CanQueue = Arrived is not null && Staging->BufferBytes > 0 && Staging->Buffers is not null;
         if (!CanQueue || BufferBytes > 0)
             return;
-        new ReadOnlySpan<nint>(_staging->Buffers, _buffers.Length).CopyTo(_buffers);
-        BufferBytes = (int)Math.Min(_staging->BufferBytes, int.MaxValue);
+        new ReadOnlySpan<nint>(Staging->Buffers, _buffers.Length).CopyTo(_buffers);
+        BufferBytes = (int)Math.Min(Staging->BufferBytes, int.MaxValue);
     }
 
     public bool TryQueue(ReadOnlySpan<DeviceTransfer> transfers, long ticket)
@@ -66,7 +60,7 @@ internal sealed unsafe class CallerMemory(IReadOnlyList<TensorInfo> tensors) : I
             _ranges[i] = Translated(range) with { Action = (long)action, Buffer = buffer, Offset = offset };
         }
 
-        _staging->Ticket = ticket;
+        Staging->Ticket = ticket;
         return Ask(StagingRequest.Queue, transfers.Length);
     }
 
@@ -76,7 +70,7 @@ internal sealed unsafe class CallerMemory(IReadOnlyList<TensorInfo> tensors) : I
         if (IsStaged && !ranges.IsEmpty)
             Array.Clear(_memory);
         foreach (NativeRange range in Stage(ranges, StagingRequest.Load))
-            Accept((int)range.Tensor, _staging->Tensors[range.Tensor]);
+            Accept((int)range.Tensor, Staging->Tensors[range.Tensor]);
     }
 
     public void Store(ReadOnlySpan<TensorRange> ranges) => Stage(ranges, StagingRequest.Store);
@@ -87,40 +81,19 @@ internal sealed unsafe class CallerMemory(IReadOnlyList<TensorInfo> tensors) : I
             Ask(StagingRequest.Repair, count: 0);
     }
 
-    /// <summary>Sets the staging callback; null removes it.</summary>
-    /// <exception cref="ArgumentException">The structure is incomplete, or does not match the model.</exception>
-    /// <exception cref="InvalidOperationException">The current callback has buffers, which other threads may be using.</exception>
-    public void SetStaging(NativeStaging* staging)
-    {
-        ThrowIfQueueing();
-        if (staging is not null)
-        {
-            if (staging->Size < sizeof(NativeStaging) || staging->Copy is null)
-                throw new ArgumentException("The staging callback is missing, or the size of its structure is not set.");
-            CheckCount(staging->Tensors, staging->Count);
-        }
-
-        _staging = staging;
-    }
-
-    /// <summary>Sets the memory of all tensors for one call.</summary>
+    /// <summary>Sets the memory of all tensors, for a simulation.</summary>
     /// <exception cref="ArgumentException">The tensors do not match the model, so writing to them could overwrite other
     /// memory.</exception>
     public void Use(TensorMemory* memory, int count)
     {
-        ThrowIfQueueing();
-        CheckCount(memory, count);
+        if (memory is null || count != tensors.Count)
+            throw new ArgumentException($"Expected {tensors.Count} tensors, but got {(memory is null ? 0 : count)}.");
         for (int i = 0; i < count; i++)
             Accept(i, memory[i]);
-        _arePassed = true;
     }
 
     /// <summary>Forgets the memory after a call.</summary>
-    public void Release()
-    {
-        Array.Clear(_memory);
-        _arePassed = false;
-    }
+    public void Release() => Array.Clear(_memory);
 
     /// <summary>
     /// Calls the callback to copy ranges. Returns them as ranges of the caller's tensors, or none if there was nothing to
@@ -142,13 +115,13 @@ internal sealed unsafe class CallerMemory(IReadOnlyList<TensorInfo> tensors) : I
     {
         fixed (NativeRange* first = _ranges)
         {
-            _staging->Ranges = first;
-            (_staging->RangeCount, _staging->Request, _staging->Answer) = (count, request, CallerAnswer.None);
-            _staging->Copy(_staging);
+            Staging->Ranges = first;
+            (Staging->RangeCount, Staging->Request, Staging->Answer) = (count, request, CallerAnswer.None);
+            Staging->Copy(Staging);
         }
 
-        if (_staging->Answer == CallerAnswer.Done || (_staging->Answer, request) is (CallerAnswer.Refused, StagingRequest.Queue))
-            return _staging->Answer == CallerAnswer.Done;
+        if (Staging->Answer == CallerAnswer.Done || (Staging->Answer, request) is (CallerAnswer.Refused, StagingRequest.Queue))
+            return Staging->Answer == CallerAnswer.Done;
         throw new InvalidOperationException($"The staging callback failed to {request.ToString().ToLowerInvariant()} the tensors.");
     }
 
@@ -162,18 +135,6 @@ internal sealed unsafe class CallerMemory(IReadOnlyList<TensorInfo> tensors) : I
     {
         (int tensor, long offset, _) = _segments[range.Tensor];
         return new(tensor, offset + range.Start, range.Length);
-    }
-
-    private void ThrowIfQueueing()
-    {
-        if (BufferBytes > 0)
-            throw new InvalidOperationException("The staging callback has provided buffers, so it must stay the only source of tensors.");
-    }
-
-    private void CheckCount(TensorMemory* memory, int count)
-    {
-        if (memory is null || count != tensors.Count)
-            throw new ArgumentException($"Expected {tensors.Count} tensors, but got {(memory is null ? 0 : count)}.");
     }
 
     private void Accept(int index, TensorMemory memory)

@@ -1,5 +1,4 @@
 using System.Runtime.InteropServices;
-using Dpwa.Transport;
 
 namespace Dpwa.Native;
 
@@ -20,8 +19,8 @@ internal sealed unsafe class CallerMethod : OneWayMethod
     /// <exception cref="ArgumentException">The structure is incomplete.</exception>
     public CallerMethod(NativeMethod* method, long instance)
     {
-        if (method->Size < sizeof(NativeMethod) || method->Call is null || Texts.Read(method->Name) is not { Length: > 0 } name)
-            throw new ArgumentException("The method has no name or no callback, or the size of its structure is not set.");
+        if (method->Call is null || Texts.Read(method->Name) is not { Length: > 0 } name)
+            throw new ArgumentException("The method has no name or no callback.");
         _method = method;
         (_instance, Name, VisitInterval, RequiresCommonModel) = (instance, name, method->VisitInterval, method->RequiresCommonModel != 0);
     }

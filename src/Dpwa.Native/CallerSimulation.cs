@@ -1,7 +1,6 @@
 using Dpwa.Configuration;
 using Dpwa.Simulation;
 using Dpwa.Tensors.Selection;
-using Dpwa.Transport;
 
 namespace Dpwa.Native;
 

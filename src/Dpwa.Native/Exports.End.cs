@@ -11,79 +11,53 @@ internal static unsafe partial class Exports
     private static readonly ConcurrentDictionary<long, MergeResult> Merges = new();
     private static long s_lastMerge;
 
+    [UnmanagedCallersOnly(EntryPoint = "dpwa_stop")]
+    public static Status Stop(long worker, byte* reason) => Call(() => NativeWorker.Of(worker).Connection.EndTraining(Texts.Read(reason)));
+
     [UnmanagedCallersOnly(EntryPoint = "dpwa_final_merge")]
-    public static Status FinalMerge(
-        long worker, TensorMemory* tensors, int count, double loss, double wait, int isLeaving, int maxWait, long* merge) =>
-        Call(worker, tensors, count, own =>
+    public static Status FinalMerge(long worker, double wait, int isLeaving, long* merge) => OnModel(worker, own =>
     {
-        ArgumentNullException.ThrowIfNull(merge);
-        if (!own.Memory.IsAvailable)
-            return Status.Tensors;
+        ref long handle = ref At(merge);
         own.IsInStep = false;
-        if (own.Worker.Merge(wait < 0 ? null : TimeSpan.FromSeconds(wait), Limit(maxWait), isLeaving != 0) is not { } done)
-            return Status.Pending;
-        *merge = Interlocked.Increment(ref s_lastMerge);
-        Merges[*merge] = done;
-        return Status.Ok;
+        if (own.Worker.Merge(wait < 0 ? null : TimeSpan.FromSeconds(wait), MaxWait, isLeaving != 0) is not { } done)
+            return false;
+        handle = Interlocked.Increment(ref s_lastMerge);
+        Merges[handle] = done;
+        return true;
     });
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_merge_result")]
-    public static Status GetMergeResult(long merge, byte** json) => Call(() =>
-    {
-        ArgumentNullException.ThrowIfNull(json);
-        *json = Texts.Return(MergeJson.Of(MergeOf(merge)));
-        return Status.Ok;
-    });
+    public static Status GetMergeResult(long merge, nint* json) => Call(() => At(json) = Texts.Return(MergeJson.Of(MergeOf(merge))));
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_begin_save")]
-    public static Status BeginSave(long merge, byte* path) => Call(() =>
-    {
-        string text = PathOf(path);
-        MergeOf(merge).Saving?.Begin(text);
-        return Status.Ok;
-    });
+    public static Status BeginSave(long merge, byte* path) => Call(() => MergeOf(merge).Saving?.Begin(PathOf(path)));
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_await_saver")]
-    public static Status AwaitSaver(long merge, int maxWait, int* isDue) => Call(() =>
+    public static Status AwaitSaver(long merge, int* isDue) => Poll(() =>
     {
-        ArgumentNullException.ThrowIfNull(isDue);
         Saving? saving = MergeOf(merge).Saving;
-        if (saving?.TryAwaitTurn(Limit(maxWait)) == false)
-            return Status.Pending;
-        *isDue = saving is { IsDue: true } ? 1 : 0;
-        return Status.Ok;
+        if (saving?.TryAwaitTurn(MaxWait) == false)
+            return false;
+        At(isDue) = saving is { IsDue: true } ? 1 : 0;
+        return true;
     });
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_take_final_model")]
-    public static Status TakeFinalModel(long worker, TensorMemory* tensors, int count, int maxWait) => Call(worker, tensors, count, own =>
-        !own.Memory.IsAvailable ? Status.Tensors : own.Worker.TryTakeFinalModel(Limit(maxWait)) ? Status.Ok : Status.Pending);
+    public static Status TakeFinalModel(long worker) => OnModel(worker, static own => own.Worker.TryTakeFinalModel(MaxWait));
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_linger")]
-    public static Status Linger(long worker, int maxWait) =>
-        Caught(() => NativeWorker.Of(worker).Worker.TryLinger(Limit(maxWait)) ? Status.Ok : Status.Pending);
+    public static Status Linger(long worker) => Poll(() => NativeWorker.Of(worker).Worker.TryLinger(MaxWait));
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_temporary_path")]
-    public static Status TemporaryPath(long merge, byte* path, byte** temporary) => Call(() =>
-    {
-        ArgumentNullException.ThrowIfNull(temporary);
-        *temporary = Texts.Return(SavingOf(merge).TemporaryFor(PathOf(path)));
-        return Status.Ok;
-    });
+    public static Status TemporaryPath(long merge, byte* path, nint* temporary) =>
+        Call(() => At(temporary) = Texts.Return(SavingOf(merge).TemporaryFor(PathOf(path))));
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_confirm_save")]
-    public static Status ConfirmSave(long merge, byte* path, byte* written, byte** chosen) => Call(() =>
-    {
-        ArgumentNullException.ThrowIfNull(chosen);
-        *chosen = Texts.Return(SavingOf(merge).Confirm(written is null ? Texts.Read(path) ?? "" : PathOf(path), Texts.Read(written)));
-        return Status.Ok;
-    });
+    public static Status ConfirmSave(long merge, byte* path, byte* written, nint* chosen) => Call(() =>
+        At(chosen) = Texts.Return(SavingOf(merge).Confirm(written is null ? Texts.Read(path) ?? "" : PathOf(path), Texts.Read(written))));
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_fail_save")]
-    public static Status FailSave(long merge) => Caught(() =>
-    {
-        MergeOf(merge).Saving?.Fail();
-        return Status.Ok;
-    });
+    public static Status FailSave(long merge) => Call(() => MergeOf(merge).Saving?.Fail());
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_free_merge")]
     public static void FreeMerge(long merge) => Merges.TryRemove(merge, out _);

@@ -1,5 +1,3 @@
-using Dpwa.Transport;
-
 namespace Dpwa.Native;
 
 /// <summary><c>enum dpwa_event</c></summary>
@@ -38,13 +36,11 @@ internal unsafe struct NativeCall
 /// <summary><c>struct dpwa_method</c></summary>
 internal unsafe struct NativeMethod
 {
-    public uint Size;
     public int VisitInterval;
     public int RequiresCommonModel;
     public CallerAnswer Answer;
     public byte* Name;
     public delegate* unmanaged<NativeMethod*, void> Call;
-    public void* Context;
     public long Instance;
     public NativeCall Current;
 }

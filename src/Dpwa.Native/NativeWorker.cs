@@ -1,6 +1,7 @@
 using System.Collections.Concurrent;
 using Dpwa.Hosting;
 using Dpwa.Run.Replicas;
+using Dpwa.Run.Training;
 using Dpwa.Tensors.Selection;
 
 namespace Dpwa.Native;
@@ -19,6 +20,10 @@ internal sealed unsafe class NativeWorker : IDisposable
     public required DpwaConnection Connection { get; init; }
 
     public Worker Worker => Connection.Worker;
+
+    /// <exception cref="InvalidOperationException">The caller has declared no plan.</exception>
+    public TrainingLoop PlannedLoop =>
+        Worker.Loop.Request is null ? throw new InvalidOperationException("Call dpwa_begin_plan first.") : Worker.Loop;
 
     public required CallerMemory Memory { get; init; }
 
@@ -44,6 +49,8 @@ internal sealed unsafe class NativeWorker : IDisposable
     /// <param name="uses">Receives the use of each tensor.</param>
     public static long Open(in NativeOptions options, ModelTensor[] tensors, Span<TensorUse> uses)
     {
+        if (options.Staging is null || options.Staging->Copy is null || options.Staging->Tensors is null)
+            throw new ArgumentException("The staging callback or its tensors are missing.");
         var filter = new NameFilter(Texts.ReadLines(options.Include), Texts.ReadLines(options.Exclude));
         TensorSelection selection = new TensorSelector(filter, options.IncludeFrozen != 0).Select(tensors);
         var indices = new Dictionary<ModelTensor, int>(
@@ -57,6 +64,7 @@ internal sealed unsafe class NativeWorker : IDisposable
             Memory = memory,
             Filter = filter,
         };
+        memory.Staging = options.Staging;
         worker.Worker.Log.WarnOf(selection);
         uses.Clear();
         foreach (SelectedTensor selected in selection.Model)
@@ -78,55 +86,37 @@ internal sealed unsafe class NativeWorker : IDisposable
             worker.Dispose();
     }
 
-    /// <summary>Starts a call. <see cref="Exit"/> ends it.</summary>
+    /// <summary>Makes a call that needs the worker to itself.</summary>
     /// <param name="mayUseModel">true if the call may run the staging callback.</param>
+    /// <param name="call">The call.</param>
     /// <exception cref="InvalidOperationException">Another call is running.</exception>
-    public void Enter(bool mayUseModel)
+    public T Use<T>(bool mayUseModel, Func<NativeWorker, T> call)
     {
         ThrowIfInCallback();
         if (!_call.TryEnter())
             throw new InvalidOperationException("Another thread is using this worker. Use it from one thread at a time.");
         try
         {
-            if (mayUseModel && Memory.HasStaging)
-                _stateBeforeCall = StateAfterStep ?? Worker.ExportState();
             if (mayUseModel)
+            {
+                _stateBeforeCall = CurrentState();
                 StateAfterStep = null;
-        }
-        catch (InvalidOperationException)
-        {
-            // This call continues a pending one, so keep the state from before that call.
-        }
-    }
+            }
 
-    public void Exit()
-    {
-        Memory.Release();
-        _call.Exit();
+            return call(this);
+        }
+        finally
+        {
+            Memory.Release();
+            _call.Exit();
+        }
     }
 
     /// <summary>
     /// Returns the state for a checkpoint. Python runs signal handlers inside the staging callback too, and those may save one.
     /// </summary>
-    public WorkerState ExportState()
-    {
-        if (_call.IsHeldByCurrentThread && _stateBeforeCall is { } state)
-            return state;
-        Enter(mayUseModel: false);
-        try
-        {
-            return StateAfterStep ?? Worker.ExportState();
-        }
-        catch (InvalidOperationException) when (_stateBeforeCall is not null)
-        {
-            // A call is pending, such as a merge that waits. It has not changed the model yet.
-            return _stateBeforeCall;
-        }
-        finally
-        {
-            Exit();
-        }
-    }
+    public WorkerState ExportState() =>
+        _call.IsHeldByCurrentThread && _stateBeforeCall is { } state ? state : Use(mayUseModel: false, static own => own.CurrentState());
 
     public void Dispose()
     {
@@ -136,6 +126,19 @@ internal sealed unsafe class NativeWorker : IDisposable
         // Model-sized arrays are freed only by a full collection, which would never happen, because the caller allocates elsewhere.
         if (Worker.Parts is { Endpoint.Memory: null, Model.Parts.Replica.Bytes: >= MuchMemory })
             GC.Collect(GC.MaxGeneration, GCCollectionMode.Aggressive, blocking: true, compacting: true);
+    }
+
+    private WorkerState CurrentState()
+    {
+        try
+        {
+            return StateAfterStep ?? Worker.ExportState();
+        }
+        catch (InvalidOperationException) when (_stateBeforeCall is not null)
+        {
+            // A call is pending, such as a merge that waits. It has not changed the model yet.
+            return _stateBeforeCall;
+        }
     }
 
     private void ThrowIfInCallback()

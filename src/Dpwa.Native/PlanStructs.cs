@@ -1,13 +1,12 @@
 using Dpwa.Cluster.Membership;
-using Dpwa.Cluster.Rendezvous;
+using Dpwa.Hosting;
 using Dpwa.Run.Progress;
 
 namespace Dpwa.Native;
 
 /// <summary><c>struct dpwa_plan</c></summary>
-internal unsafe struct NativePlan
+internal struct NativePlan
 {
-    public uint Size;
     public int Data;
     public int Unit;
     public int Shards;
@@ -18,19 +17,17 @@ internal unsafe struct NativePlan
     public double StepsDone;
     public long Seed;
 
-    /// <exception cref="ArgumentException">There is no structure, or a member is invalid.</exception>
-    public static PlanRequest Read(NativePlan* plan)
+    /// <exception cref="ArgumentException">A member is invalid.</exception>
+    public readonly PlanRequest Read()
     {
-        if (plan is null || plan->Size < sizeof(NativePlan))
-            throw new ArgumentException("The plan is missing, or its size is not set.");
-        if (plan->Problem() is { } problem)
+        if (Problem() is { } problem)
             throw new ArgumentException(problem);
-        return new((DataKind)plan->Data, (LengthUnit)plan->Unit, plan->Length, plan->Samples, plan->Batch)
+        return new((DataKind)Data, (LengthUnit)Unit, Length, Samples, Batch)
         {
-            Seed = plan->Seed,
-            Shards = plan->Shards,
-            Prefetch = plan->Prefetch,
-            StepsDone = plan->StepsDone,
+            Seed = Seed,
+            Shards = Shards,
+            Prefetch = Prefetch,
+            StepsDone = StepsDone,
         };
     }
 
@@ -49,38 +46,25 @@ internal unsafe struct NativePlan
         : null;
 }
 
-/// <summary><c>struct dpwa_metrics</c></summary>
-internal struct NativeMetrics(RunMetrics metrics)
-{
-    public double Step = metrics.Step;
-    public double Epoch = metrics.Epoch;
-    public long Samples = metrics.Samples;
-    public long Tokens = metrics.Tokens;
-    public long LossSteps = metrics.LossSteps;
-    public double LossSum = metrics.LossSum;
-}
-
 /// <summary><c>struct dpwa_position</c></summary>
-internal struct NativeProgress
+internal struct NativePosition(Worker worker)
 {
-    public uint Size;
-    public int IsEnding;
-    public double Clock;
-    public double Progress;
-    public long Steps;
-    public NativeMetrics Metrics;
-
-    public void Set(DpwaConnection connection)
-    {
-        (IsEnding, Clock, Progress) = (connection.IsEnding ? 1 : 0, connection.Clock, connection.Progress ?? -1);
-        (Steps, Metrics) = (connection.Worker.Loop.PlannedSteps, new(connection.Metrics));
-    }
+    public int Rank = worker.Parts.Start.Shard.Rank;
+    public int WorldSize = worker.Parts.Start.Shard.WorldSize;
+    public double Clock = worker.Runtime.Clock;
+    public double Progress = worker.Loop.Progress ?? -1;
+    public long Steps = worker.Loop.PlannedSteps;
+    public double Step = worker.Loop.Metrics.Step;
+    public double Epoch = worker.Loop.Metrics.Epoch;
+    public long Samples = worker.Loop.Metrics.Samples;
+    public long Tokens = worker.Loop.Metrics.Tokens;
+    public long LossSteps = worker.Loop.Metrics.LossSteps;
+    public double LossSum = worker.Loop.Metrics.LossSum;
 }
 
 /// <summary><c>struct dpwa_step_state</c></summary>
 internal struct NativeStep
 {
-    public uint Size;
     public int Consumed;
     public int Counted;
     public int Continues;
@@ -90,53 +74,49 @@ internal struct NativeStep
     public int HasSchedules;
     public double Loss;
     public long Tokens;
-    public double Clock;
-    public double Progress;
-    public long Steps;
     public double RelativeSize;
     public double AdamFactor;
-    public NativeMetrics Metrics;
+    public NativePosition Position;
 
-    public void Set(DpwaConnection connection, bool continues)
+    public void Set(Worker worker, bool continues)
     {
-        (Continues, IsMain, IsFirst) =
-            (continues ? 1 : 0, connection.IsMain ? 1 : 0, connection.Worker.Parts.Heartbeats.View.IsFirstTrainer ? 1 : 0);
-        (Clock, Progress, Steps) = (connection.Clock, connection.Progress ?? -1, connection.Worker.Loop.PlannedSteps);
-        (RelativeSize, AdamFactor) = (connection.RelativeSize, connection.AdamFactor);
-        (Metrics, HasSchedules) = (new(connection.Metrics), connection.Worker.Schedules.HasCopy ? 1 : 0);
+        Continues = continues ? 1 : 0;
+        IsMain = worker.Parts.Heartbeats.View.IsMain ? 1 : 0;
+        IsFirst = worker.Parts.Heartbeats.View.IsFirstTrainer ? 1 : 0;
+        HasSchedules = worker.Schedules.HasCopy ? 1 : 0;
+        RelativeSize = worker.Parts.Heartbeats.View.RelativeSize;
+        AdamFactor = worker.Loop.AdamFactor;
+        Position = new(worker);
     }
 }
 
 /// <summary><c>struct dpwa_batch</c></summary>
-internal unsafe struct NativeBatch
+internal struct NativeBatch
 {
-    public uint Size;
     public int Count;
-    public long* Positions;
     public long Seed;
-    public int CreatorBatch;
+    public int FirstBatch;
     public int Fresh;
     public int Shard;
     public int Shards;
     public long ShardLength;
     public long FirstUnread;
 
-    public void Set(DrawnBatch batch)
+    public void Set(Span<long> positions, DrawnBatch batch)
     {
-        (Count, Seed, CreatorBatch, Fresh) = (0, batch.Plan.Seed, batch.Plan.Batch, batch.Fresh);
+        (Count, Seed, FirstBatch, Fresh) = (0, batch.Plan.Seed, batch.Plan.Batch, batch.Fresh);
         (Shard, Shards, ShardLength, FirstUnread) = (batch.Shard, batch.Plan.Shards, batch.ShardLength, batch.FirstUnread);
         foreach ((long first, int count) in batch.Samples)
         {
             for (int i = 0; i < count; i++)
-                Positions[Count++] = first + i;
+                positions[Count++] = first + i;
         }
     }
 }
 
 /// <summary><c>struct dpwa_hashes</c></summary>
-internal unsafe struct NativeHashes
+internal struct NativeHashes
 {
-    public uint Size;
     public uint FirstBatches;
     public uint Order;
     public uint ContentParts;
@@ -144,22 +124,5 @@ internal unsafe struct NativeHashes
     public uint FrozenParts;
     public uint Frozen;
 
-    /// <exception cref="ArgumentException">There is no structure.</exception>
-    public static DataHashes Read(NativeHashes* hashes) => hashes is null || hashes->Size < sizeof(NativeHashes)
-        ? throw new ArgumentException("The hashes are missing, or their size is not set.")
-        : new(hashes->FirstBatches, hashes->Order, new(hashes->ContentParts, hashes->Content), new(hashes->FrozenParts, hashes->Frozen));
-}
-
-/// <summary><c>struct dpwa_schedule</c></summary>
-internal struct NativeSchedule
-{
-    public uint Size;
-    public int Interval;
-    public double Declared;
-    public double Steps;
-    public double Epochs;
-    public double Stretch;
-    public int Accumulation;
-    public int IsByEpoch;
-    public double Rate;
+    public readonly DataHashes Read() => new(FirstBatches, Order, new(ContentParts, Content), new(FrozenParts, Frozen));
 }

@@ -1,6 +1,4 @@
-using Dpwa.Cluster.Launchers;
 using Dpwa.Simulation;
-using Dpwa.Transport;
 
 namespace Dpwa.Native;
 
@@ -23,8 +21,7 @@ internal struct NativeOutage
     public readonly WorkerOutage Read() =>
         new(Rank, TimeSpan.FromSeconds(Start), double.IsPositiveInfinity(End) ? null : TimeSpan.FromSeconds(End))
         {
-            IsPause =
-            IsPause != 0
+            IsPause = IsPause != 0,
         };
 }
 
@@ -42,7 +39,6 @@ internal struct NativePoint(CurvePoint point)
 /// <summary><c>struct dpwa_simulation</c></summary>
 internal unsafe struct NativeSimulation
 {
-    public uint Size;
     public int Workers;
     public int Points;
     public int Seed;
@@ -59,7 +55,6 @@ internal unsafe struct NativeSimulation
     public byte* Method;
     public NativeMethod* CustomMethod;
     public delegate* unmanaged<NativeSimulation*, void> Call;
-    public void* Context;
     public TrainerTask Task;
     public int Rank;
     public int WorldSize;

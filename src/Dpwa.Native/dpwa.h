@@ -6,12 +6,12 @@
  *
  * - Functions return DPWA_OK or another dpwa_status. After an error, dpwa_error() returns its message.
  * - A worker is identified by a number instead of a pointer, so using a closed worker is an error, not a crash.
- * - Strings are UTF-8. A returned string is valid until the same thread calls another function, except dpwa_error and
- *   dpwa_log.
+ * - Strings are UTF-8. A returned string belongs to the library. Copy it before you call a function that returns another.
  * - Use a worker from one thread at a time. The library calls back into your code only through callbacks that you set.
  * - On Linux, do not reset the handler of SIGRTMIN, because the library's garbage collector needs it.
  * - Do not call any function in the child of a fork(), which has none of the library's threads. See dpwa_sockets.
- * - Set the `size` member of each structure to its sizeof. Later versions add members only at the end. */
+ * - To pass your own data to a callback, make its structure the first member of a larger one.
+ * - Check that dpwa_abi() returns DPWA_ABI, because the structures differ between versions. */
 #ifndef DPWA_H
 #define DPWA_H
 #include <stdint.h>
@@ -19,18 +19,17 @@
 extern "C" {
 #endif
 
-#define DPWA_ABI 13
+#define DPWA_ABI 14
 
 enum dpwa_status {
   DPWA_OK = 0,
-  DPWA_PENDING = 1,       /* not finished within max_wait_ms: call the same function again */
-  DPWA_TENSORS = 2,       /* nothing was done: call again with the tensors. Never returned with a staging callback. */
-  DPWA_CONFIGURATION = 3, /* the configuration or a pattern is invalid; the message has one line for each problem */
-  DPWA_ADDRESS = 4,       /* the worker cannot listen on its address; a retry may help */
-  DPWA_ARGUMENT = 5,      /* an argument is invalid, or the size of a tensor has changed */
-  DPWA_STATE = 6,         /* the worker is closed, is in use or has already started training, its staging callback
+  DPWA_PENDING = 1,       /* not finished within 200 ms: call the same function again */
+  DPWA_CONFIGURATION = 2, /* the configuration or a pattern is invalid; the message has one line for each problem */
+  DPWA_ADDRESS = 3,       /* the worker cannot listen on its address; a retry may help */
+  DPWA_ARGUMENT = 4,      /* an argument is invalid, or the size of a tensor has changed */
+  DPWA_STATE = 5,         /* the worker is closed, is in use or has already started training, its staging callback
                              failed, or it is cut off from its peers in the final merge */
-  DPWA_INTERNAL = 7       /* a bug in the library; please report it */
+  DPWA_INTERNAL = 6       /* a bug in the library; please report it */
 };
 
 enum dpwa_kind {
@@ -73,12 +72,11 @@ enum dpwa_unit {
 
 /* Describes a tensor of the model. All workers must pass the same names, shapes and types in the same order. */
 typedef struct dpwa_tensor {
-  uint32_t size;
   int32_t kind;           /* dpwa_kind */
   const char *name;
   const char *type;       /* float32, float64, float16 or bfloat16; integers are skipped */
   const int64_t *shape;
-  const int64_t *strides; /* in elements; NULL: row-major */
+  const int64_t *strides; /* in elements */
   int32_t rank;
   int32_t is_frozen;      /* 1: it is not trained, so it is skipped unless include_frozen is set */
   const void *data;       /* used to detect tensors that share memory; NULL if unknown */
@@ -110,31 +108,14 @@ typedef struct dpwa_call {
 /* A gossip method of your own, as OneWayMethod in .NET. The library calls it from several threads, one call at a time.
  * Within a call, use only the dpwa_block functions. The structure must stay valid until dpwa_close returns. */
 typedef struct dpwa_method {
-  uint32_t size;
   int32_t visit_interval;        /* the steps in which each block should be visited once */
   int32_t requires_common_model; /* 1: a worker that is far behind copies a peer's anchor */
   int32_t answer;                /* set it to DPWA_REFUSED in the callback if a message is malformed */
   const char *name;              /* workers average only if their names are equal */
   void (*call)(struct dpwa_method *method);
-  void *context;                 /* for your own use */
   int64_t instance;              /* set by the library: 0, or in a simulation a new number for each process */
   dpwa_call current;             /* set by the library */
 } dpwa_method;
-
-typedef struct dpwa_options {
-  uint32_t size;
-  int32_t include_frozen;
-  const char *name;    /* the worker's name; NULL: taken from DPWA_NAME, Slurm, mpirun, torchrun or Kubernetes */
-  const char *config;  /* the path of a YAML file, or YAML text if it contains a newline; NULL: DPWA_CONFIG or dpwa.yaml */
-  const char *include; /* patterns for the names of the tensors to average, one per line, such as "encoder.*"; NULL: all */
-  const char *exclude; /* patterns for the tensors that are not averaged */
-  const char *const *environment; /* a NULL-terminated array of "NAME=value" to use instead of the process's environment.
-                                     If NULL, background threads read the environment, so do not call setenv afterwards. */
-  int32_t starts_from_first;      /* 1: `bootstrap: first` instead of `bootstrap: peer` */
-  int32_t ranks;                  /* the number of processes or GPUs in this worker (an island); 0 means 1 */
-  const char *method;             /* the name of a built-in method; NULL: as in the configuration */
-  dpwa_method *custom_method;     /* a method of your own, or NULL */
-} dpwa_options;
 
 /* The elements of a tensor in host memory, in row-major order. */
 typedef struct dpwa_memory {
@@ -172,13 +153,25 @@ typedef struct dpwa_range {
   int64_t offset; /* in that buffer, in bytes; a multiple of the element size, or with DPWA_UPDATE of an entry's */
 } dpwa_range;
 
-/* Provides the parts of the tensors that a call needs; see dpwa_set_staging. */
+/* The callback that provides the tensors, so that you copy only the ranges that a call needs. The library calls it on
+ * your thread, any number of times, with these requests:
+ * - DPWA_LOAD: for each tensor that the ranges refer to, point its entry in staging->tensors to host memory for the
+ *   whole tensor, and copy the ranges there. The memory must stay valid until the next load, or until the function
+ *   returns. The library accesses only the ranges, so the other pages need not be resident.
+ * - DPWA_STORE: copy the ranges back to the device. They were all part of the last load.
+ * - DPWA_SYNCHRONIZE: wait until the device is idle. For asynchronous staging, set the buffers here. They must stay the
+ *   same until dpwa_close returns, even if you temporarily set buffer_bytes to 0.
+ * - DPWA_QUEUE (only if there are buffers): queue the actions in order after the step, without waiting, and call
+ *   dpwa_arrived from another thread when they complete. All reads use the same buffer. It may also hold the additions,
+ *   so copy those to the device before any read reaches the host. Alternatively, answer DPWA_REFUSED and queue nothing.
+ *   Stay at most one step ahead of the device: wait for the last ticket before you call the library.
+ * - DPWA_REPAIR: the tensors were restored after a NaN or an infinity. Reset the optimizer if its state is not finite.
+ * For tensors in host memory, set their entries once, and answer each request with DPWA_DONE.
+ * Inside the callback, dpwa_close and all functions that may use the model fail for this worker, and dpwa_save returns
+ * the state from before the current call. The structure and its entries must stay valid until dpwa_close returns. */
 typedef struct dpwa_staging {
-  uint32_t size;
-  int32_t count;
-  dpwa_memory *tensors;     /* an entry for each tensor, in the order that dpwa_open describes */
+  dpwa_memory *tensors;     /* an entry for each exchanged tensor, in order */
   void (*copy)(struct dpwa_staging *staging);
-  void *context;            /* for your own use */
   const dpwa_range *ranges; /* set by the library for each callback; sorted and disjoint for loads and stores */
   int32_t range_count;      /* set by the library */
   int32_t request;          /* set by the library: a dpwa_request */
@@ -189,17 +182,26 @@ typedef struct dpwa_staging {
   int64_t ticket;           /* set by the library with DPWA_QUEUE */
 } dpwa_staging;
 
+typedef struct dpwa_options {
+  int32_t include_frozen;
+  const char *name;    /* the worker's name; NULL: taken from DPWA_NAME, Slurm, mpirun, torchrun or Kubernetes */
+  const char *config;  /* the path of a YAML file, or YAML text if it contains a newline; NULL: DPWA_CONFIG or dpwa.yaml */
+  const char *include; /* patterns for the names of the tensors to average, one per line, such as "encoder.*"; NULL: all */
+  const char *exclude; /* patterns for the tensors that are not averaged */
+  const char *const *environment; /* a NULL-terminated array of "NAME=value" to use instead of the process's environment.
+                                     If NULL, background threads read the environment, so do not call setenv afterwards. */
+  int32_t starts_from_first;      /* 1: `bootstrap: first` instead of `bootstrap: peer` */
+  int32_t ranks;                  /* the number of processes or GPUs in this worker (an island); 0 means 1 */
+  const char *method;             /* the name of a built-in method; NULL: as in the configuration */
+  dpwa_method *custom_method;     /* a method of your own, or NULL */
+  dpwa_staging *staging;          /* required by dpwa_open */
+} dpwa_options;
+
 typedef struct dpwa_result {
-  uint32_t size;
   int32_t outcome;            /* dpwa_outcome; the tensors may have changed with any outcome */
   int32_t model_was_replaced; /* 1: the model contained NaN or infinity and was replaced with the workers' shared state.
                                  Reset the optimizer unless your callback has handled DPWA_REPAIR. */
-  int32_t reserved;
   double factor;              /* x = (1 - factor) * x + factor * peer */
-  double clock;               /* this worker's step count, which is averaged like the model */
-  double peer_clock;
-  double peer_loss;
-  double waited;              /* how long the training was blocked, in seconds */
   int64_t bytes;              /* the number of bytes received */
   const char *peer;           /* NULL if no peer was contacted */
   const char *reason;         /* why nothing was averaged; may be NULL */
@@ -208,7 +210,6 @@ typedef struct dpwa_result {
 /* The plan of a run: its data and its length. Workers reject each other if they differ in data, unit or length, or in
  * samples with DPWA_DIVIDED and DPWA_STREAM. */
 typedef struct dpwa_plan {
-  uint32_t size;
   int32_t data;      /* dpwa_data */
   int32_t unit;      /* dpwa_unit */
   int32_t shards;    /* the number of parts into which you can split a stream without reading it; otherwise, 0 */
@@ -220,53 +221,43 @@ typedef struct dpwa_plan {
   int64_t seed;      /* the seed for shuffling; all workers use the first worker's seed */
 } dpwa_plan;
 
-/* The position of the run, and the totals of all workers, which lack only the last few steps of each peer. All are 0
- * without a plan. The mean loss between two readings is the difference in loss_sum divided by that in loss_steps. */
-typedef struct dpwa_metrics {
+/* The position of the run. The members from steps on are 0 without a plan. The totals of all workers lack only the last
+ * few steps of each peer. The mean loss between two readings is the difference in loss_sum divided by that in loss_steps. */
+typedef struct dpwa_position {
+  int32_t rank;
+  int32_t world_size;
+  double clock;       /* the mean of the workers' steps */
+  double progress;    /* the fraction of the plan that the model has trained on, from 0 to 1; negative without a plan */
+  int64_t steps;      /* the planned steps of each worker; 0 for epochs of a stream without a size */
   double step;        /* the global step, for the learning rate */
   double epoch;       /* the epochs that are done; 0 while the length of an epoch is not known */
   int64_t samples;
   int64_t tokens;
   int64_t loss_steps; /* the steps that had a finite loss */
   double loss_sum;
-} dpwa_metrics;
-
-typedef struct dpwa_position {
-  uint32_t size;
-  int32_t is_ending; /* 1: a worker has stopped the run, or the others have completed it */
-  double clock;      /* the mean of the workers' steps */
-  double progress;   /* the fraction of the plan that the model has trained on, from 0 to 1; negative without a plan */
-  int64_t steps;     /* the planned steps of each worker; 0 without a plan, and for epochs of a stream without a size */
-  dpwa_metrics metrics;
 } dpwa_position;
 
 typedef struct dpwa_step_state {
-  uint32_t size;
   int32_t consumed;     /* set by you: the drawn batches that the step has trained on; the library resets it to 0 */
   int32_t counted;      /* set by you: with a counted plan, the samples of the step; the library resets it to 0 */
-  int32_t continues;    /* the result of dpwa_continues */
+  int32_t continues;    /* 0 once the run is complete or has been stopped */
   int32_t is_main;      /* 1: this is the lowest rank whose steps advance, so it should write checkpoints */
   int32_t is_first;     /* 1: this is the lowest rank that is training, even if it has stalled, so it should log */
   int32_t has_messages; /* 1: call dpwa_log */
   int32_t has_schedules; /* 1: call dpwa_take_schedules */
   double loss;          /* set by you */
   int64_t tokens;       /* set by you: the tokens of the step, if you count them; the library resets it to 0 */
-  double clock;         /* clock, progress and steps are as in dpwa_position, before the next step is counted */
-  double progress;
-  int64_t steps;
   double relative_size; /* this worker's ranks divided by the mean over all workers seen in this run. Multiply Adam's
                            learning rate by its square root, so that a larger worker has more weight. */
   double adam_factor;   /* multiply Adam's learning rate by it in the next step, and divide AdamW's weight decay by it. For N
                            workers that train, it rises from 1 to sqrt(min(N, 8)) while progress goes from 0.1 to 0.3. */
-  dpwa_metrics metrics;
+  dpwa_position position; /* before the next step is counted */
 } dpwa_step_state;
 
 typedef struct dpwa_batch {
-  uint32_t size;
   int32_t count;         /* set by the library: the number of positions */
-  int64_t *positions;    /* your buffer. Position p stands for item p % samples in the order of epoch p / samples. */
   int64_t seed;          /* set by the library: derive each epoch's order from it, so that all workers agree */
-  int32_t founder_batch; /* set by the library: the first worker's batch size, for orders that depend on it */
+  int32_t first_batch;   /* set by the library: the first worker's batch size, for orders that depend on it */
   int32_t fresh;         /* set by the library: the number of leading positions that the model has not trained on */
   int32_t shard;         /* set by the library: the positions count through the passes over this part of the stream, ... */
   int32_t shards;        /* ... which you split into this many parts */
@@ -277,7 +268,6 @@ typedef struct dpwa_batch {
 /* Hashes that the workers compare. 0 means unknown. For content and frozen, hash only the parts that are equal in two
  * local reads. The values are compared only between workers that have hashed the same parts. */
 typedef struct dpwa_hashes {
-  uint32_t size;
   uint32_t first_batches; /* should differ between workers */
   uint32_t order;         /* the order of the samples that the workers shard */
   uint32_t content_parts; /* with DPWA_STREAM, 0 makes the summary say that the coverage is unknown */
@@ -285,19 +275,6 @@ typedef struct dpwa_hashes {
   uint32_t frozen_parts;
   uint32_t frozen;        /* the tensors that are neither trained nor averaged */
 } dpwa_hashes;
-
-/* A learning-rate schedule, and the length of the run that it should follow. */
-typedef struct dpwa_schedule {
-  uint32_t size;
-  int32_t interval;     /* a single process steps it after 0: each step, 1: each batch, 2: each epoch; -1: not stated */
-  double declared;      /* the number of steps after which it ends; 0 if its settings have none */
-  double steps;         /* the planned steps of each worker; 0 if unknown */
-  double epochs;        /* 0 if unknown */
-  double stretch;       /* the steps of a single process for each global step */
-  int32_t accumulation; /* the batches in a step */
-  int32_t is_by_epoch;  /* set by the library: 1 if it counts epochs, and 0 if it counts global steps */
-  double rate;          /* set by the library: its steps for each of those; 0 if that is unclear */
-} dpwa_schedule;
 
 enum dpwa_task { DPWA_CREATE, DPWA_TRAIN, DPWA_EVALUATE };
 
@@ -321,7 +298,6 @@ typedef struct dpwa_point {
 
 /* The settings of dpwa_simulate, and the arguments of its callback. Times are in seconds. */
 typedef struct dpwa_simulation {
-  uint32_t size;
   int32_t workers;
   int32_t points;             /* the measurements after the one at the start */
   int32_t seed;
@@ -338,7 +314,6 @@ typedef struct dpwa_simulation {
   const char *method;         /* a built-in method, "all-reduce" or "alone"; with custom_method, the name in warnings */
   dpwa_method *custom_method; /* a method of your own, or NULL */
   void (*call)(struct dpwa_simulation *simulation);
-  void *context;              /* for your own use */
   int32_t task;               /* set by the library: a dpwa_task */
   int32_t rank;               /* set by the library */
   int32_t world_size;         /* set by the library */
@@ -365,31 +340,11 @@ int32_t dpwa_sockets(uint8_t **table, int32_t *count);
  * config and environment options are read. */
 int32_t dpwa_worker_info(const dpwa_options *options, int32_t *rank, int32_t *world_size, int32_t *local_rank);
 
-/* Creates a worker and connects it to its peers. Sets uses[i] to the dpwa_use of each tensor. The functions below take
- * only the exchanged tensors, in order. */
+/* Creates a worker and connects it to its peers. Sets uses[i] to the dpwa_use of each tensor. */
 int32_t dpwa_open(const dpwa_options *options, const dpwa_tensor *tensors, int32_t count, uint8_t *uses, int64_t *worker);
 
 /* Sets *is_accepted to 1 if the include and exclude patterns select a name, such as that of a tensor added later. */
 int32_t dpwa_accepts(int64_t worker, const char *name, int32_t *is_accepted);
-
-/* Sets a callback for tensors in device memory, so that you copy only the ranges that a call needs. Then pass NULL as
- * the tensors of the functions below. They call staging->copy on your thread, any number of times, with these requests:
- * - DPWA_LOAD: for each tensor that the ranges refer to, point its entry in staging->tensors to host memory for the
- *   whole tensor, and copy the ranges there. The memory must stay valid until the next load, or until the function
- *   returns. The library accesses only the ranges, so the other pages need not be resident.
- * - DPWA_STORE: copy the ranges back to the device. They were all part of the last load.
- * - DPWA_SYNCHRONIZE: wait until the device is idle. For asynchronous staging, set the buffers here. They must stay the
- *   same until dpwa_close returns, even if you temporarily set buffer_bytes to 0.
- * - DPWA_QUEUE (only if there are buffers): queue the actions in order after the step, without waiting, and call
- *   dpwa_arrived from another thread when they complete. All reads use the same buffer. It may also hold the additions,
- *   so copy those to the device before any read reaches the host. Alternatively, answer DPWA_REFUSED and queue nothing.
- *   Stay at most one step ahead of the device: wait for the last ticket before you call the library.
- * - DPWA_REPAIR: the tensors were restored after a NaN or an infinity. Reset the optimizer if its state is not finite.
- * Inside the callback, dpwa_load, dpwa_set_staging, dpwa_close and all functions that take tensors fail for this
- * worker, and dpwa_save writes the state from before the current call.
- * The structure and its tensors must stay valid until you close the worker or set another one. Pass NULL to remove the
- * callback. */
-int32_t dpwa_set_staging(int64_t worker, dpwa_staging *staging);
 
 /* Reports that the actions of a ticket, and of all earlier tickets, have completed. It validates and publishes the data
  * that they read, which takes time, so do not call it on the training thread. */
@@ -398,42 +353,37 @@ int32_t dpwa_arrived(int64_t worker, int64_t ticket);
 /* Disconnects from the other workers and frees the worker. Takes a few seconds at most. */
 int32_t dpwa_close(int64_t worker);
 
-/* Starts a step, and starts an exchange with a peer in the background.
- * tensors: may be NULL if a staging callback provides them. Without a callback, DPWA_TENSORS means that they are
- *   needed.
- * loss: the loss of the previous batch, or 0.
- * max_wait_ms: how long to block before returning DPWA_PENDING; negative for no limit. With `bootstrap: peer`, the
- *   first call may block to copy a peer's model. */
-int32_t dpwa_update_send(int64_t worker, const dpwa_memory *tensors, int32_t count, double loss, int32_t max_wait_ms);
+/* Starts a step, and starts an exchange with a peer in the background. The first call may copy a peer's model.
+ * loss: the loss of the previous batch, or 0. */
+int32_t dpwa_update_send(int64_t worker, double loss);
 
-/* Ends a step, and averages the tensors in place. Call it after the optimizer step. tensors may be NULL, as above. */
-int32_t dpwa_update_wait(int64_t worker, const dpwa_memory *tensors, int32_t count, double loss, int32_t max_wait_ms, dpwa_result *result);
+/* Ends a step, and averages the tensors in place. Call it after the optimizer step. */
+int32_t dpwa_update_wait(int64_t worker, double loss, dpwa_result *result);
 
 /* Reports that you have set the weights. Call it after dpwa_open and whenever you load other weights. Before the first
  * step, it records the initial weights, to warn if they differ between workers. Later, it prevents the load from being
- * treated as a training step. It never modifies the tensors, which may be NULL, as above. */
-int32_t dpwa_weights_loaded(int64_t worker, const dpwa_memory *tensors, int32_t count);
-
-/* Adds to the sample count from which `dpwa status` computes the throughput. Pass the batch size in each step. */
-int32_t dpwa_add_samples(int64_t worker, int64_t samples);
+ * treated as a training step. It never modifies the tensors. */
+int32_t dpwa_weights_loaded(int64_t worker);
 
 /* Declares the plan of the run. If you resume, call dpwa_load first. After a final merge, it starts a new run. */
 int32_t dpwa_begin_plan(int64_t worker, const dpwa_plan *plan);
 
-/* Sets *continues to 1 until the model has trained on all samples of the plan or a worker has stopped the run. Call it
- * before each step. The first call may copy a peer's model. tensors may be NULL, as above. */
-int32_t dpwa_continues(int64_t worker, const dpwa_memory *tensors, int32_t count, int32_t max_wait_ms, int32_t *continues);
-
-/* Combines the calls between two steps: dpwa_consume, dpwa_update_wait, dpwa_continues and, if the loop continues,
- * dpwa_update_send. Call it once before the first step and then after each step. It needs the tensors or a staging
- * callback. */
-int32_t dpwa_step(int64_t worker, const dpwa_memory *tensors, int32_t count, int32_t max_wait_ms, dpwa_step_state *step);
+/* Ends a step as dpwa_update_wait does and, if the run continues, starts the next one as dpwa_update_send does. It is for
+ * loops that prefetch their batches with dpwa_draw. Call it once before the first step and then after each step. */
+int32_t dpwa_step(int64_t worker, dpwa_step_state *step);
 
 /* Replaces this worker's hashes. The workers warn if they train on the same batches, or differ in data or frozen tensors. */
 int32_t dpwa_describe_data(int64_t worker, const dpwa_hashes *hashes);
 
-/* Computes the pace of a schedule from its interval, or from a declared length that fits the run. */
-int32_t dpwa_schedule_pace(dpwa_schedule *schedule);
+/* Computes the pace of a schedule from its interval, or from a declared length that fits the run.
+ * interval: a single process steps it after 0: each step, 1: each batch, 2: each epoch; -1: not stated.
+ * declared: the number of steps after which it ends; 0 if its settings have none.
+ * steps, epochs: the planned steps of each worker, and the planned epochs; 0 if unknown.
+ * stretch: the steps of a single process for each global step.
+ * accumulation: the batches in a step.
+ * rate: receives its steps for each epoch (if *is_by_epoch is 1) or each global step; 0 if that is unclear. */
+int32_t dpwa_schedule_pace(int32_t interval, double declared, double steps, double epochs, double stretch, int32_t accumulation,
+                           int32_t *is_by_epoch, double *rate);
 
 /* Sets the state of your learning rates and schedulers, as text of up to 4,096 bytes in a format of your choice. A peer
  * that copies this worker's model gets it. Call it before the first step, and whenever the state has changed. */
@@ -442,13 +392,13 @@ int32_t dpwa_publish_schedules(int64_t worker, const char *state);
 /* Returns, once, the state of the peer whose model this worker has copied; otherwise, NULL. */
 int32_t dpwa_take_schedules(int64_t worker, const char **state);
 
-/* Returns the progress of the run, as of the last call to dpwa_continues. */
+/* Returns the progress of the run, as of the last call to dpwa_next_batch, dpwa_step or dpwa_final_merge. */
 int32_t dpwa_progress(int64_t worker, dpwa_position *position);
 
-/* Chooses the next count samples, without blocking. batch->positions must have room for count values. A worker without
+/* Chooses the next count samples, without blocking. Their positions count across all epochs. A worker without
  * peers gets fewer at the end of an epoch. If no unread samples are left, some are repeated, except in a stream, where
- * you fill the batch with items that you have at hand. With DPWA_COUNTED, batch may be NULL. */
-int32_t dpwa_draw(int64_t worker, int32_t count, dpwa_batch *batch);
+ * you fill the batch with items that you have at hand. */
+int32_t dpwa_draw(int64_t worker, int64_t *positions, int32_t count, dpwa_batch *batch);
 
 /* Reports that the shard of the last batch, whose shard_length was -1, ended after length items and before one of the
  * batch's positions. The batch is taken back, so draw another one. */
@@ -457,21 +407,18 @@ int32_t dpwa_shard_ended(int64_t worker, int64_t length);
 /* Replaces positions with indices in a dataset of this size, which is shuffled in each epoch. It needs no memory. */
 int32_t dpwa_shuffle(int64_t samples, int64_t seed, int64_t *positions, int32_t count);
 
-/* Reports that the current step trains on the oldest drawn batch. The next dpwa_update_wait records its samples as
- * read. */
-int32_t dpwa_consume(int64_t worker);
+/* Counts the oldest `consumed` batches towards the current step, and discards those that were drawn after them, so that
+ * their samples are drawn again. With including_consumed, it also discards those of the current step, for example after a
+ * pass that only evaluated the model. */
+int32_t dpwa_discard(int64_t worker, int32_t consumed, int32_t including_consumed);
 
-/* Discards the batches that were drawn but not consumed, so that their samples are drawn again. With
- * including_consumed, it also discards those of the current step, for example after a pass that only evaluated the
- * model. */
-int32_t dpwa_discard(int64_t worker, int32_t including_consumed);
-
-/* Draws and consumes the batch for one step, and writes its shuffled indices, which are the same as in .NET. Set
- * *length to the capacity of the buffer; on return, it is the number of indices. */
-int32_t dpwa_next_batch(int64_t worker, int64_t *indices, int32_t *length);
+/* Chooses the batch for the next step, and writes its shuffled indices, which are the same as in .NET. There must be room
+ * for the plan's batch. A plan without samples gets the single index 0. Sets *count to the number of indices, which is 0
+ * once the run is complete or has been stopped. The first call may copy a peer's model. */
+int32_t dpwa_next_batch(int64_t worker, int64_t *indices, int32_t *count);
 
 /* Stops the run for all workers, for example for early stopping. The reason appears in their summaries and may be NULL. */
-int32_t dpwa_end_training(int64_t worker, const char *reason);
+int32_t dpwa_stop(int64_t worker, const char *reason);
 
 /* Sets the tensors to the final model of the run. Each worker calls it once, after its last step. It does not stop the
  * other workers.
@@ -481,8 +428,7 @@ int32_t dpwa_end_training(int64_t worker, const char *reason);
  * is_leaving: 1 if this worker must shut down. It then returns without the final model if others are still training
  *   after two seconds.
  * merge: receives a handle for the functions below. It stays valid after dpwa_close, until dpwa_free_merge. */
-int32_t dpwa_final_merge(int64_t worker, const dpwa_memory *tensors, int32_t count, double loss, double wait,
-                         int32_t is_leaving, int32_t max_wait_ms, int64_t *merge);
+int32_t dpwa_final_merge(int64_t worker, double wait, int32_t is_leaving, int64_t *merge);
 
 /* Returns the result of a merge as JSON, without blocking. "merged" is the number of other workers in the average,
  * "missing" lists the workers that are not in it, "saves" is true in the one worker that saves the model,
@@ -496,15 +442,15 @@ int32_t dpwa_begin_save(int64_t merge, const char *path);
 
 /* Waits until another worker has confirmed the save (*is_due is 0), or until this worker must write it (1). That is
  * the case at once in the elected worker, and in the next one if that fails, exits or takes more than ten minutes. */
-int32_t dpwa_await_saver(int64_t merge, int32_t max_wait_ms, int32_t *is_due);
+int32_t dpwa_await_saver(int64_t merge, int32_t *is_due);
 
 /* Call it before a save that is due if "has_final_model" is false. The worker then computes the final model in place of
  * the one that has failed, and writes it to the tensors, unless you have changed them since dpwa_final_merge. */
-int32_t dpwa_take_final_model(int64_t worker, const dpwa_memory *tensors, int32_t count, int32_t max_wait_ms);
+int32_t dpwa_take_final_model(int64_t worker);
 
 /* Waits while peers still need this worker for the final model. dpwa_close does that without a limit, unless you have
  * called this function since the merge. */
-int32_t dpwa_linger(int64_t worker, int32_t max_wait_ms);
+int32_t dpwa_linger(int64_t worker);
 
 /* Returns a temporary path next to path, to which you write the model first. */
 int32_t dpwa_temporary_path(int64_t merge, const char *path, const char **temporary);
@@ -519,24 +465,11 @@ int32_t dpwa_fail_save(int64_t merge);
 /* Frees the result of a merge. */
 void dpwa_free_merge(int64_t merge);
 
-/* Copies the model from a peer that is already training (a state transfer). Call it in a worker that joins late, before
- * its first dpwa_update_send. result->peer is NULL if no peer has a model. */
-int32_t dpwa_bootstrap(int64_t worker, const dpwa_memory *tensors, int32_t count, int32_t max_wait_ms, dpwa_result *result);
-
-/* Writes the worker's state, which belongs in the same checkpoint as the model. Set *length to the capacity of the
- * buffer; on return, it is the size of the state, which varies. If the buffer is NULL or too small, nothing is written,
- * so call it again with a larger one. */
-int32_t dpwa_save(int64_t worker, void *buffer, int64_t *length);
+/* Returns the worker's state, which belongs in the same checkpoint as the model. */
+int32_t dpwa_save(int64_t worker, const char **state);
 
 /* Restores a state from dpwa_save into a new worker. A worker that has started training keeps its own state. */
-int32_t dpwa_load(int64_t worker, const void *buffer, int64_t length);
-
-/* Returns the rank of this worker, starting at 0, and the world size. */
-int32_t dpwa_rank(int64_t worker, int32_t *rank, int32_t *world_size);
-
-/* Writes the indices of this worker's shard for an epoch, which are the same as in .NET. Set *length to the capacity of
- * the buffer; on return, it is the number of indices. Pass a NULL buffer to get only the number. */
-int32_t dpwa_samples(int64_t worker, int32_t samples, int64_t seed, int32_t epoch, int32_t *indices, int32_t *length);
+int32_t dpwa_load(int64_t worker, const char *state);
 
 /* Returns the status of the worker and of its peers as JSON. */
 int32_t dpwa_status(int64_t worker, const char **json);
@@ -568,12 +501,11 @@ int32_t dpwa_block_is_outlier(float change, int32_t *is_outlier);
 int32_t dpwa_simulate(dpwa_simulation *simulation, dpwa_point *points);
 
 /* Returns the next log message from any worker in this process, or NULL if there is none. The last 1000 messages are
- * kept.
- * level: receives 20 (information), 30 (warning) or 40 (error). May be NULL.
- * event: receives the id of the kind of message. Ids from 100 are decisions about the model, which you should show to
- *   the user regardless of their level. May be NULL.
- * name: receives the name of the event, such as "PeerFailed". It stays valid until the process ends. May be NULL. */
-const char *dpwa_log(int32_t *level, int32_t *event, const char **name);
+ * kept. Three fields precede the text, each followed by a space:
+ * - The level: 20 (information), 30 (warning) or 40 (error).
+ * - The id of the event. Ids from 100 are decisions about the model, which you should show regardless of their level.
+ * - The name of the event, such as PeerFailed. */
+const char *dpwa_log(void);
 
 #ifdef __cplusplus
 }

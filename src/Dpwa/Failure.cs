@@ -129,7 +129,7 @@ internal readonly record struct Failure(FailureKind Kind, string Text)
         FailureKind.Checksum => "If this happens again, test the memory and the network of that machine",
         FailureKind.NotFinite => "The peer's training has diverged. Check its loss and lower its learning rate",
         FailureKind.BadState =>
-            "The peer's training has diverged, or it passes something other than the loss to UpdateSend. Check its loss",
+            "The peer's training has diverged, or it reports something other than its loss. Check its loss",
         FailureKind.OtherModel => "Use the same model, moving averages (ema=), include and exclude patterns, and method in every worker",
         FailureKind.OtherMethod => "They do not average during training. Use the same method in every worker",
         FailureKind.OtherCluster =>

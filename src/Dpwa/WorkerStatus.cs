@@ -70,7 +70,7 @@ internal sealed record WorkerStatus
     public double? Loss { get; init; }
 
     /// <summary>
-    /// The number of training samples so far; null if <see cref="DpwaConnection.AddSamples"/> was never called.
+    /// The number of training samples so far; null if Dpwa does not know the size of the batches.
     /// </summary>
     public long? Samples { get; init; }
 

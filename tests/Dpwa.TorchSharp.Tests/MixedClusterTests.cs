@@ -25,8 +25,8 @@ public sealed class MixedClusterTests
         int port = FreePorts.FindRange(IPAddress.Loopback, 2, new Random());
         await File.WriteAllTextAsync(
             config,
-            $"workers:\n  - {{name: python, host: 127.0.0.1, port: {port}}}\n  - {{name: net, host: 127.0.0.1, port: {port + 1}}}\n"
-                + "timeout_ms: 60000\n",
+            $"workers:\n  - {{name: net, host: 127.0.0.1, port: {port}}}\n  - {{name: python, host: 127.0.0.1, port: {port + 1}}}\n"
+                + "timeout_ms: 60000\nbootstrap: first\n", // the two versions of torch draw different initial weights
             TestContext.Current.CancellationToken);
 
         _ = random.manual_seed(1);

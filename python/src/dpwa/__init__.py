@@ -12,7 +12,8 @@ from .simulation import CurvePoint, LearningCurve, SimulatedWorker, simulate
 from .worker import UpdateResult, Worker
 
 if TYPE_CHECKING:
-    from .training import Training, join
+    from .loop import join
+    from .training import Training
 
 __all__ = ["ConfigurationError", "CurvePoint", "LearningCurve", "MergeResult", "Metrics", "OneWayMethod", "RunSummary", "SimulatedWorker",
            "Training", "UpdateResult", "WeightBlock", "Worker", "WorkerInfo", "WorkerShare", "init", "is_main_process", "join",
@@ -22,7 +23,7 @@ __all__ = ["ConfigurationError", "CurvePoint", "LearningCurve", "MergeResult", "
 def __getattr__(name: str) -> Any:
     # Imported lazily, because these two need PyTorch and the rest of the package does not.
     if name in ("Training", "join"):
-        return getattr(import_module(".training", __name__), name)
+        return getattr(import_module(".loop", __name__), name)
     if name == "__version__":
         return metadata.version(__name__)
     raise AttributeError(f"module 'dpwa' has no attribute '{name}'")

@@ -38,7 +38,7 @@ class Comparison:
         self.batches = FirstBatches(models, lambda digest: self._publish(first_batches=digest))
 
     def begin(self) -> None:
-        order, content = self._feed._hashes()
+        order, content = self._feed.hashes()
         self._frozen, self._is_active = self._read_frozen(), True
         self._publish(order=order, content_parts=content.parts, content=content.values)
 
@@ -48,7 +48,7 @@ class Comparison:
         if self._steps == FROZEN_STEP:
             frozen: StableHash = stable_hash([self._frozen], [self._read_frozen()])
             self._publish(frozen_parts=frozen.parts, frozen=frozen.values)
-        if self._hashes.content_parts and self._feed._has_stream_differed():
+        if self._hashes.content_parts and self._feed.has_stream_differed():
             self._publish(content_parts=0, content=0)
 
     def end(self) -> None:
@@ -63,18 +63,19 @@ class Comparison:
         for name, value in hashes.items():
             setattr(self._hashes, name, value)
         if self._is_active:
-            self._worker._describe_data(self._hashes)
+            self._worker._notify("describe_data", self._hashes)
 
 
 class FirstBatches:
     """Hashes the first two batches, so that workers can detect that they train on the same data.
 
     Args:
+        models: The models, or none if this worker has no peers.
         report: Receives the hash. It is not called if it sees two equal batches, as in full-batch training.
     """
 
     def __init__(self, models: Sequence[torch.nn.Module], report: Callable[[int], None]) -> None:
-        self._report: Callable[[int], None] | None = report
+        self._report: Callable[[int], None] | None = report if models else None
         self._hashes: list[int] = []
         self._has_loader = False
         self._models = models

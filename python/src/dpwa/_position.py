@@ -18,12 +18,8 @@ TOLERANCE = 1e-6
 class Position:
     """The position of the run as of this worker's last step. It has one measure, the global step; the others follow from it."""
 
-    def __init__(self, feed: Feed, steps: float | None, epochs: int | None) -> None:
-        if epochs is not None and feed.steps_per_epoch is None and not feed.is_common_stream:
-            raise TypeError("Cannot compute the steps per epoch because the loader has no length. Pass steps instead of epochs.")
-        if epochs is not None:
-            steps = epochs * (math.inf if feed.steps_per_epoch is None else feed.steps_per_epoch)
-        if steps is None or not steps >= 1:
+    def __init__(self, feed: Feed, steps: float) -> None:
+        if not steps >= 1:
             raise ValueError(f"The run must have at least one step, but it has {steps}. Check steps, epochs and the length of the "
                              "loader.")
         self.steps = math.ceil(min(steps, ENDLESS))
@@ -31,6 +27,9 @@ class Position:
         self.has_plan = self.known_steps is not None or feed.epochs is not None
         self.metrics = Metrics()
         self.clock_before = 0.0  #: the global step before this worker's last step
+        #: with dpwa.join, the position in the run at which the loop's current epoch has begun; a break makes it fractional
+        self.loop_epoch = 0.0
+        self.is_in_loop = False  #: whether a loop over that loader is running
         self._feed = feed
 
     @property
@@ -52,14 +51,15 @@ class Position:
 
     def move_to_step(self, step: abi.StepState) -> None:
         # The engine counts steps at the first worker's batch size. This worker's may differ, so convert via the progress.
-        clock = step.clock if not self.has_plan else step.progress * self.steps if self.known_steps else step.metrics.step
+        now = step.position
+        clock = now.clock if not self.has_plan else now.progress * self.steps if self.known_steps else now.step
         clock = round(clock) if abs(clock - round(clock)) < TOLERANCE else clock
-        self._move(min(clock, self.steps - 1) if step.continues else clock, step.metrics)
+        self._move(min(clock, self.steps - 1) if step.continues else clock, now)
 
-    def move_to_end(self, summary: RunSummary, totals: abi.Metrics) -> None:
+    def move_to_end(self, summary: RunSummary, totals: abi.Position) -> None:
         share = summary.samples_read / summary.planned_samples if summary.planned_samples else 0
         self._move(max(self.clock, self.steps * share if self.known_steps else totals.step), totals)
 
-    def _move(self, clock: float, totals: abi.Metrics) -> None:
+    def _move(self, clock: float, totals: abi.Position) -> None:
         epoch = clock / self._feed.steps_per_epoch if self._feed.steps_per_epoch else totals.epoch
         self.metrics = Metrics(float(clock), epoch, totals.samples, totals.tokens, totals.loss_steps, totals.loss_sum)

@@ -11,8 +11,8 @@ import weakref
 from dataclasses import dataclass, field
 from typing import Any, Callable, NamedTuple
 
-from ._native import abi, engine
-from ._native.engine import PIECE_MS, check, pass_messages
+from ._native import engine
+from ._native.engine import check, read_text, repeat
 
 
 @dataclass(frozen=True)
@@ -219,16 +219,13 @@ class Merge:
         return result
 
     def read(self) -> dict[str, Any]:
-        text = ctypes.c_char_p()
-        return self._description or check(engine.load().dpwa_merge_result(self.number, text), lambda: json.loads(text.value or b"{}"))
+        return self._description or json.loads(read_text(engine.load().dpwa_merge_result, self.number))
 
     def await_turn(self, path: str) -> bool:
         """Begins a save. Returns ``True`` if this worker must write it, and ``False`` once another worker has."""
         check(engine.load().dpwa_begin_save(self.number, os.fsencode(path)))
         is_due = ctypes.c_int32()
-        while (status := engine.load().dpwa_await_saver(self.number, PIECE_MS, is_due)) == abi.PENDING:
-            pass_messages()
-        return check(status, lambda: bool(is_due.value))
+        return check(repeat(engine.load().dpwa_await_saver, self.number, is_due), lambda: bool(is_due.value))
 
     def take_final_model(self) -> None:
         """Computes the final model if this worker has kept its own weights. In an island, that needs all ranks."""
@@ -248,8 +245,7 @@ class Merge:
         engine.load().dpwa_fail_save(self.number)
 
     def _path(self, function: Any, *arguments: Any) -> str:
-        path = ctypes.c_char_p()
-        return check(function(self.number, *arguments, path), lambda: os.fsdecode(path.value or b""))
+        return os.fsdecode(read_text(function, self.number, *arguments))
 
 
 def _appended_suffix(temporary: str) -> str:

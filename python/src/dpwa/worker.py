@@ -12,8 +12,8 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, Callable, NamedTuple, TypeVar
 
 from ._native import abi, engine, library, signals
-from ._native.abi import COUNTED, DIVIDED, EPOCHS, OWN_DATA, STEPS, Memory, Plan
-from ._native.engine import PIECE_MS, check, pass_messages, raise_if_failed
+from ._native.abi import COUNTED, DIVIDED, EPOCHS, STEPS, Memory, Plan
+from ._native.engine import PIECE_MS, check, pass_messages, raise_if_failed, read_text, repeat
 from ._native.library import ModelTensor, create_plan
 from ._native.staging import Range, Request, StagingCallback
 from ._process import common_seed
@@ -46,10 +46,6 @@ class UpdateResult(NamedTuple):
         outcome: The outcome of the exchange; see above.
         peer: The name of the peer, or ``None`` if no peer was contacted.
         factor: The mixing factor in ``x = (1 - factor) * x + factor * peer``.
-        clock: This worker's :attr:`~dpwa.Worker.clock`.
-        peer_clock: The peer's clock.
-        peer_loss: The loss that the peer reported.
-        waited: The time for which training was blocked, in seconds.
         bytes: The number of bytes received.
         reason: An explanation of a failure or of ``"no_peer"``.
         model_was_replaced: ``True`` if the model contained NaN or infinity and was replaced with the workers' shared
@@ -59,10 +55,6 @@ class UpdateResult(NamedTuple):
     outcome: str
     peer: str | None
     factor: float
-    clock: float
-    peer_clock: float
-    peer_loss: float
-    waited: float
     bytes: int
     reason: str | None
     model_was_replaced: bool
@@ -73,7 +65,7 @@ class Drawn(NamedTuple):
 
     positions: list[int]  #: counted across all epochs
     seed: int  #: the seed of the plan, the same in all workers
-    founder_batch: int  #: the batch size of the worker that created the plan
+    first_batch: int  #: the batch size of the worker that created the plan
     fresh: int  #: the number of leading positions that the model has not trained on
     shard: int  #: the part of a stream that the positions are in
     shards: int
@@ -94,6 +86,7 @@ class Worker:
 
     _ranks = 1  #: the number of processes that compute each step of this worker together
     _method: MethodCallback | None = None
+    _termination: signals.TerminationWatch | None = None  #: set by dpwa.Training
     _caller: int | None = None  #: the thread that is in the engine, and may be running the method
 
     def __init__(self, tensors: Sequence[ModelTensor], name: str | None, config_file: str | os.PathLike[str] | None,
@@ -113,20 +106,20 @@ class Worker:
         elif method is not None:
             self._method = MethodCallback(method)
             options.custom_method = ctypes.pointer(self._method.request)
+        self._memory = (Memory * len(tensors))()  #: the exchanged tensors come first
+        self._callback = StagingCallback(self._memory, self._copy)
+        options.staging = ctypes.pointer(self._callback.request)
         uses, number = (ctypes.c_uint8 * len(tensors))(), ctypes.c_int64()
         self._open(number, options, library.describe(tensors), len(tensors), uses, number)
         self._number = number.value
-        self._last_merge, self._state_buffer = ctypes.c_int64(), bytearray()
+        self._last_merge = ctypes.c_int64()
         self._merge_before: int | None = None  #: the id of the previous merge, while a merge is in progress
         self._finalizer = weakref.finalize(self, _close, self._engine, self._number, self._process, self._method)
         _close_at_exit_of_child(self._finalizer)
         self._names = [t.name for t, use in zip(tensors, uses) if use == abi.EXCHANGED]
         self._frozen_names = [t.name for t, use in zip(tensors, uses) if use == abi.FROZEN]
-        self._memory = (Memory * len(self._names))()
         self._result = abi.Result()
         self._step_state = abi.StepState()
-        self._callback = StagingCallback(self._memory, self._copy)
-        check(self._engine.dpwa_set_staging(self._number, self._callback.request))
 
     @property
     def _engine(self) -> ctypes.CDLL:
@@ -144,7 +137,7 @@ class Worker:
             loss (Tensor | float): The loss of the previous batch, as a number or a scalar tensor.
         """
         self._merge_before = None
-        self._call(self._engine.dpwa_update_send, self._read_loss(loss, ends_step=False), PIECE_MS)
+        self._call(self._engine.dpwa_update_send, self._read_loss(loss, ends_step=False))
 
     def update_wait(self, loss: Any = None) -> UpdateResult:
         """Ends a step, and averages the model in place with the parameters received from a peer.
@@ -177,35 +170,35 @@ class Worker:
         return result
 
     @property
-    def clock(self) -> float:
-        """An estimate of the workers' mean step count. Each step adds 1, and each exchange averages it with the peer's clock."""
-        return self._position().clock
+    def rank(self) -> int:
+        """The rank of this worker, from 0 to ``world_size - 1``."""
+        return self._position().rank
+
+    @property
+    def world_size(self) -> int:
+        """The number of workers in the run."""
+        return self._position().world_size
 
     @property
     def progress(self) -> float | None:
         """The fraction of the run that is complete, from 0 to 1. Use it to compute the learning rate.
 
-        It never decreases within a loop. It is ``None`` unless the loop uses :meth:`steps`, :meth:`batches` or
-        :meth:`own_batches`, which tell Dpwa the length of the run.
+        It never decreases within a loop. It is ``None`` unless the loop uses :meth:`steps` or :meth:`batches`,
+        which tell Dpwa the length of the run.
         """
         progress = self._position().progress
         return None if progress < 0 else progress
 
-    @property
-    def is_ending(self) -> bool:
-        """``True`` if a worker has stopped the run or the others have completed it. It is reset by :meth:`final_merge`."""
-        return bool(self._position().is_ending)
-
-    def end_training(self, reason: str | None = None) -> None:
+    def stop(self, reason: str | None = None) -> None:
         """Stops the run for all workers, for example for early stopping.
 
-        Loops over :meth:`steps` or :meth:`batches` end within a few steps. Any other loop should check
-        :attr:`is_ending`. Each worker then calls :meth:`final_merge` as usual.
+        Loops over :meth:`steps` or :meth:`batches` end within a few steps. Each worker then calls :meth:`final_merge` as usual.
 
         Args:
             reason: A reason to show in every worker's summary.
         """
-        check(self._engine.dpwa_end_training(self._number, reason.encode() if reason else None))
+        if not self._is_terminated:
+            self._notify("stop", reason.encode() if reason else None)
 
     def steps(self, steps: int) -> Iterator[int]:
         """Iterates until the workers have taken ``steps`` steps on average, or until a worker stops the run.
@@ -219,11 +212,9 @@ class Worker:
         Yields:
             The global step, which is ``progress * steps`` rounded down. Use it to compute the learning rate.
         """
-        self._begin_plan(create_plan(COUNTED, STEPS, min(steps, 2 ** 53), 0, 1))
-        while self._continues():
-            self._count(1)
+        for _ in self._batches(create_plan(COUNTED, STEPS, min(steps, 2 ** 53), 0, 1)):
             position = self._position()
-            yield min(int(position.metrics.step + 1e-6), position.steps - 1)
+            yield min(int(position.step + 1e-6), position.steps - 1)
 
     def batches(self, samples: int, batch_size: int, *, epochs: float | None = None, steps: int | None = None,
                 seed: int = 0) -> Iterator[list[int]]:
@@ -247,20 +238,6 @@ class Worker:
         unit, length = (STEPS, steps or 0) if epochs is None else (EPOCHS, epochs)
         return self._batches(create_plan(DIVIDED, unit, length, samples, batch_size, seed))
 
-    def own_batches(self, samples: int, batch_size: int, *, epochs: float, seed: int = 0) -> Iterator[list[int]]:
-        """Like :meth:`batches`, for workers that each have their own dataset. The datasets can differ in size.
-
-        The loop ends when every live worker has completed all epochs of its dataset. Until then, faster workers repeat
-        theirs.
-
-        Args:
-            samples: The size of this worker's dataset.
-            batch_size: The batch size of this worker.
-            epochs: The number of epochs.
-            seed: The seed for shuffling.
-        """
-        return self._batches(create_plan(OWN_DATA, EPOCHS, epochs, samples, batch_size, seed))
-
     def weights_loaded(self) -> None:
         """Tells Dpwa that you have overwritten the weights, for example to roll back to a checkpoint.
 
@@ -269,15 +246,7 @@ class Worker:
         """
         self._call(self._engine.dpwa_weights_loaded)
 
-    def add_samples(self, count: int) -> None:
-        """Adds to the sample count from which ``dpwa status`` and the dashboard compute the throughput.
-
-        Args:
-            count: The number of samples, typically the size of the batch.
-        """
-        check(self._engine.dpwa_add_samples(self._number, count))
-
-    def final_merge(self, *, loss: Any = 0.0, wait: float | None = None, leaving: bool = False) -> MergeResult:
+    def final_merge(self, *, wait: float | None = None, leaving: bool = False) -> MergeResult:
         """Averages the workers' models into the final model. Call it in every worker after the last batch.
 
         With sparse gossip, only the worker that saves may get that model; see :attr:`dpwa.MergeResult.has_final_model`.
@@ -287,7 +256,6 @@ class Worker:
         waits up to ``outage_timeout_ms``. Save the model before you close the worker.
 
         Args:
-            loss (Tensor | float): The loss of the last batch.
             wait: The maximum time to wait for other workers, in seconds. Default: ten minutes if the run is complete or
                 was stopped, and no limit if it is incomplete. If the run has no planned length, the default is the time
                 that one exchange may take.
@@ -312,53 +280,15 @@ class Worker:
         def merge(*arguments: Any) -> int:
             return self._engine.dpwa_final_merge(*arguments) if self._last_merge.value == before else abi.OK
 
-        self._call(merge, _number(loss), seconds, leaving, PIECE_MS, self._last_merge)
+        self._call(merge, seconds, leaving or self._is_terminated, self._last_merge)
         self._merge_before = None
         if self._method:
             self._method.log_error()
         return Merge(self._last_merge.value, self).result()
 
-    def bootstrap(self) -> UpdateResult:
-        """Copies the model from a peer that is already training (a state transfer).
-
-        Call it before the first step of a worker that joins late. With the default setting ``bootstrap: peer``, the
-        first step does this automatically.
-
-        Returns:
-            The outcome of the transfer. Its ``peer`` is ``None`` if no peer could provide a model.
-        """
-        return self._call(self._engine.dpwa_bootstrap, PIECE_MS, self._result, read=self._read_result)
-
-    @property
-    def rank(self) -> int:
-        """The rank of this worker, from 0 to ``world_size - 1``."""
-        return self._rank_and_world_size()[0]
-
-    @property
-    def world_size(self) -> int:
-        """The number of workers in the run."""
-        return self._rank_and_world_size()[1]
-
-    def samples(self, count: int, epoch: int = 0, seed: int = 0) -> list[int]:
-        """Returns the shuffled indices of this worker's fixed shard of a dataset, like ``DistributedSampler``.
-
-        Args:
-            count: The size of the whole dataset.
-            epoch: The epoch, starting at 0. Each epoch has a different order.
-            seed: The seed for shuffling. It must be the same in all workers.
-        """
-        if count >= 2 ** 31:
-            raise ValueError(f"A fixed shard is a list, which is too large for {count:,} samples. Use batches() or dpwa.join().")
-        length = ctypes.c_int32()
-        check(self._engine.dpwa_samples(self._number, count, seed, epoch, None, length))
-        indices = (ctypes.c_int32 * length.value)()
-        check(self._engine.dpwa_samples(self._number, count, seed, epoch, indices, length))
-        return list(indices)
-
     def status(self) -> dict[str, Any]:
         """Returns the status of this worker and of its peers as seen from here, as a JSON-compatible dictionary."""
-        text = ctypes.c_char_p()
-        return check(self._engine.dpwa_status(self._number, text), lambda: json.loads(text.value or b"{}"))
+        return json.loads(read_text(self._engine.dpwa_status, self._number))
 
     def close(self) -> None:
         """Disconnects from the other workers and frees this worker's memory. The model keeps its parameters.
@@ -379,6 +309,10 @@ class Worker:
 
     def __exit__(self, *_: object) -> None:
         self.close()
+
+    @property
+    def _is_terminated(self) -> bool:
+        return self._termination is not None and self._termination.has_come
 
     def _linger(self) -> None:
         """Keeps the worker open for saving, until the process exits or creates another worker."""
@@ -410,15 +344,10 @@ class Worker:
         raise_if_failed(*results[0])
 
     def _take_final_model(self) -> None:
-        self._call(self._engine.dpwa_take_final_model, PIECE_MS)
+        self._call(self._engine.dpwa_take_final_model)
 
     def _update_wait(self, loss: float) -> UpdateResult:
-        return self._call(self._engine.dpwa_update_wait, loss, PIECE_MS, self._result, read=self._read_result)
-
-    def _rank_and_world_size(self) -> tuple[int, int]:
-        rank, world_size = ctypes.c_int32(), ctypes.c_int32()
-        check(self._engine.dpwa_rank(self._number, rank, world_size))
-        return rank.value, world_size.value
+        return self._call(self._engine.dpwa_update_wait, loss, self._result, read=self._read_result)
 
     def _position(self) -> abi.Position:
         position = abi.Position()
@@ -428,64 +357,36 @@ class Worker:
     def _begin_plan(self, plan: Plan) -> None:
         check(self._engine.dpwa_begin_plan(self._number, plan))
 
-    def _continues(self) -> bool:
-        """Returns whether the loop should take another step. The first call copies the model from a peer that is far ahead."""
-        continues = ctypes.c_int32()
-        self._call(self._engine.dpwa_continues, PIECE_MS, continues)
-        return bool(continues.value)
-
     def _batches(self, plan: Plan) -> Iterator[list[int]]:
         self._begin_plan(plan)
-        while self._continues():
-            indices, length = (ctypes.c_int64 * plan.batch)(), ctypes.c_int32(plan.batch)
-            check(self._engine.dpwa_next_batch(self._number, indices, length))
-            yield indices[:length.value]
+        indices, count = (ctypes.c_int64 * plan.batch)(), ctypes.c_int32()
+        while batch := self._call(self._engine.dpwa_next_batch, indices, count, read=lambda: indices[:count.value]):
+            yield batch
 
     def _draw(self, count: int) -> Drawn:
-        positions = (ctypes.c_int64 * count)()
-        batch = abi.Batch(0, positions)
-        check(self._engine.dpwa_draw(self._number, count, batch))
+        positions, batch = (ctypes.c_int64 * count)(), abi.Batch()
+        check(self._engine.dpwa_draw(self._number, positions, count, batch))
         return Drawn(positions[:batch.count], *(getattr(batch, name) for name in Drawn._fields[1:]))
-
-    def _shard_ended(self, length: int) -> None:
-        check(self._engine.dpwa_shard_ended(self._number, length))
-
-    def _discard(self, consumed: int, including_consumed: bool) -> None:
-        """Marks the oldest ``consumed`` batches as consumed, and discards the batches that were drawn after them."""
-        for _ in range(consumed):
-            check(self._engine.dpwa_consume(self._number))
-        check(self._engine.dpwa_discard(self._number, including_consumed))
-
-    def _count(self, samples: int) -> None:
-        """Counts samples that the script chose itself towards the current step."""
-        check(self._engine.dpwa_draw(self._number, samples, None))
-        check(self._engine.dpwa_consume(self._number))
 
     def _step(self, loss: Any, consumed: int, counted: int, tokens: int) -> abi.StepState:
         """Ends a step and starts the next. This takes one call to the engine, unless it has to wait or has log messages."""
         step = self._step_state
         step.loss, step.consumed, step.counted = self._read_loss(loss, ends_step=True), step.consumed + consumed, step.counted + counted
         step.tokens += tokens
-        self._call(self._engine.dpwa_step, PIECE_MS, step, is_quiet=lambda: not step.has_messages)
+        self._call(self._engine.dpwa_step, step, is_quiet=lambda: not step.has_messages)
         return step
 
-    def _metrics(self) -> abi.Metrics:
-        return self._position().metrics
-
-    def _describe_data(self, hashes: abi.Hashes) -> None:
-        check(self._engine.dpwa_describe_data(self._number, hashes))
-
-    def _publish_schedules(self, state: str) -> None:
-        check(self._engine.dpwa_publish_schedules(self._number, state.encode()))
+    def _notify(self, function: str, *arguments: Any) -> None:
+        """Calls ``dpwa_<function>`` of dpwa.h. It must be one that neither waits nor uses the model."""
+        check(getattr(self._engine, f"dpwa_{function}")(self._number, *arguments))
 
     def _take_schedules(self) -> str:
-        state = ctypes.c_char_p()
-        return check(self._engine.dpwa_take_schedules(self._number, state), lambda: (state.value or b"").decode())
+        return read_text(self._engine.dpwa_take_schedules, self._number).decode()
 
     def _accepts(self, name: str) -> bool:
         """Whether the include and exclude patterns accept the name of a tensor."""
         is_accepted = ctypes.c_int32()
-        check(self._engine.dpwa_accepts(self._number, name.encode(), is_accepted))
+        self._notify("accepts", name.encode(), is_accepted)
         return bool(is_accepted.value)
 
     def _read_loss(self, loss: Any, ends_step: bool) -> float:
@@ -522,17 +423,11 @@ class Worker:
     def _free(self) -> None:
         """Frees the adapter's resources after the engine has stopped using them."""
 
-    def _save_state(self) -> bytearray:
-        while True:
-            buffer = self._state_buffer
-            length = ctypes.c_int64(len(buffer))
-            check(self._engine.dpwa_save(self._number, (ctypes.c_char * len(buffer)).from_buffer(buffer), length))
-            if length.value <= len(buffer):
-                return buffer[:length.value]
-            self._state_buffer = bytearray(2 * length.value)
+    def _save_state(self) -> str:
+        return read_text(self._engine.dpwa_save, self._number).decode()
 
-    def _load_state(self, state: bytes) -> None:
-        check(self._engine.dpwa_load(self._number, state, len(state)))
+    def _load_state(self, state: str) -> None:
+        check(self._engine.dpwa_load(self._number, state.encode()))
 
     def _call(self, function: Any, *arguments: Any, read: Callable[[], Any] = lambda: None,
               is_quiet: Callable[[], bool] = lambda: False) -> Any:
@@ -542,7 +437,7 @@ class Worker:
             while status == abi.PENDING:
                 caller, self._caller = self._caller, threading.get_ident()
                 try:
-                    status = self._callback.call(function, self._number, None, 0, *arguments)
+                    status = self._callback.call(function, self._number, *arguments)
                 finally:
                     self._caller = caller
                 if status == abi.PENDING:
@@ -559,8 +454,8 @@ class Worker:
 
     def _read_result(self) -> UpdateResult:
         r = self._result
-        return UpdateResult(OUTCOMES[r.outcome], r.peer and r.peer.decode(), r.factor, r.clock, r.peer_clock, r.peer_loss, r.waited,
-                            r.bytes, r.reason and r.reason.decode(), bool(r.model_was_replaced))
+        return UpdateResult(OUTCOMES[r.outcome], r.peer and r.peer.decode(), r.factor, r.bytes, r.reason and r.reason.decode(),
+                            bool(r.model_was_replaced))
 
 
 def _number(loss: Any) -> float:
@@ -578,8 +473,7 @@ def _close(loaded: ctypes.CDLL, number: int, process: int, method: MethodCallbac
     if os.getpid() != process:
         return  # a forked child, such as a worker of a DataLoader, has none of the engine's threads
     try:
-        while loaded.dpwa_linger(number, PIECE_MS) == abi.PENDING:
-            pass_messages()
+        repeat(loaded.dpwa_linger, number)
     finally:
         if loaded.dpwa_close(number) == abi.STATE and method is not None:
             # The garbage collector runs inside the method. Another thread can wait for that, and keeps the callback alive.

@@ -21,7 +21,7 @@ internal sealed class CallGuard(Action release)
     {
         ObjectDisposedException.ThrowIf(_state != Open, typeof(Worker));
         if (Unfinished is { } unfinished && unfinished != name)
-            throw new InvalidOperationException($"{unfinished} was interrupted. Call it again until it has finished.");
+            throw new InvalidOperationException($"{unfinished} was interrupted. Repeat the call until it has finished.");
         if (Interlocked.Exchange(ref _inUse, 1) != 0)
         {
             throw new InvalidOperationException(

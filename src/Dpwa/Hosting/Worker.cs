@@ -24,8 +24,8 @@ namespace Dpwa.Hosting;
 /// </remarks>
 internal sealed class Worker : IDisposable, IAsyncDisposable
 {
-    /// <summary>The public names of the calls that can be left unfinished.</summary>
-    private const string Joining = "Bootstrap", Merging = "FinalMerge", Saving = "Save";
+    /// <summary>The names of the calls that can be left unfinished.</summary>
+    private const string Joining = "The state transfer", Merging = "The final merge", Saving = "The save";
 
     public static readonly TimeSpan LongestWait = TimeSpan.FromDays(10);
 

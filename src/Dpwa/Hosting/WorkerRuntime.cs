@@ -143,6 +143,7 @@ internal sealed class WorkerRuntime
             SecondsLeft = Parts.Loop.TimeLeft?.TotalSeconds,
             AdamFactor = Parts.Loop.AdamFactor,
             RunLoss = Parts.Loop.RecentLoss,
+            Samples = Parts.Loop.Samples is null ? null : Parts.Loop.OwnSamples,
             RunSamples = Parts.Loop.Samples,
             IsMain = Parts.Heartbeats.View.IsMain,
         };

@@ -72,14 +72,14 @@ internal static partial class LogMessages
         31,
         LogLevel.Warning,
         "The last {Count} steps were discarded because each of them produced a NaN or an infinity. Lower the learning rate, or create a "
-            + "new optimizer if its state is not finite. If you clamp or normalize weights, do so after UpdateWait, because averaging can "
+            + "new optimizer if its state is not finite. If you clamp or normalize weights, do so after the step, because averaging can "
             + "violate such a constraint.")]
     public static partial void StepsAreLost(this ILogger logger, int count);
 
     [LoggerMessage(
         24,
         LogLevel.Warning,
-        "UpdateSend was called {Count} times without UpdateWait, so nothing is averaged. Call UpdateWait after each optimizer step.")]
+        "{Count} steps were started but not ended, so nothing is averaged. Call update_wait (in C#: UpdateWait) after each optimizer step.")]
     public static partial void UpdateWaitMissing(this ILogger logger, int count);
 
     [LoggerMessage(26, LogLevel.Information, "{Description}.")]
@@ -214,7 +214,7 @@ internal static partial class LogMessages
         106,
         LogLevel.Warning,
         "This worker rejoins the run that its process left earlier, and continues from the model of {Peer} ({Steps:0} steps). To start a "
-            + "new run instead, as in a sweep, end each run with FinalMerge or give each run its own 'cluster'.")]
+            + "new run instead, as in a sweep, end each run with the final merge or give each run its own 'cluster'.")]
     public static partial void Rejoined(this ILogger logger, string peer, double steps);
 
     [LoggerMessage(107, LogLevel.Information, "{Finding}.")]
@@ -274,7 +274,7 @@ internal static partial class LogMessages
         117,
         LogLevel.Warning,
         "The final merge is averaging the weights that {Workers} loaded with those of workers that did not load any. To use a "
-            + "checkpoint as the final model, load it on every worker, or load it after FinalMerge.")]
+            + "checkpoint as the final model, load it on every worker, or load it after the final merge.")]
     public static partial void MergeMixesLoaded(this ILogger logger, string workers);
 
     [LoggerMessage(

@@ -42,7 +42,7 @@ internal sealed record StatusMetric(
     public static IReadOnlyList<StatusMetric> All { get; } =
     [
         Counter("dpwa.steps", "{step}", "The number of steps that have started.", s => s.Round),
-        Counter("dpwa.samples", "{sample}", "The number of training samples, if AddSamples is called.", s => s.Samples),
+        Counter("dpwa.samples", "{sample}", "The number of training samples, if it is known.", s => s.Samples),
         Counter("dpwa.blocked.time", "s", "The total time that UpdateWait has blocked the training.", s => s.BlockedSeconds),
         Counter(
             "dpwa.model.replacements",

@@ -61,7 +61,7 @@ internal sealed class StepHistory(TimeProvider time)
             return status with
             {
                 Loss = _loss,
-                Samples = _samples,
+                Samples = _samples ?? status.Samples,
                 ModelReplacements = _replacements,
                 Outcomes = [.. _outcomes],
                 BlockedSeconds = _blocked,

@@ -91,6 +91,19 @@ def check(status: int, read: Callable[[], Any] = lambda: None) -> Any:
     return result
 
 
+def read_text(function: Any, *arguments: Any) -> bytes:
+    """Calls a function that returns a string in its last parameter."""
+    text = ctypes.c_char_p()
+    return check(function(*arguments, text), lambda: text.value or b"")
+
+
+def repeat(function: Any, *arguments: Any) -> int:
+    """Calls a function until it is no longer pending, and logs the messages in between. Returns its last status."""
+    while (status := function(*arguments)) == abi.PENDING:
+        pass_messages()
+    return status
+
+
 def raise_if_failed(status: int, error: str) -> None:
     kinds = {abi.CONFIGURATION: ConfigurationError, abi.ADDRESS: OSError, abi.ARGUMENT: ValueError}
     if status != abi.OK:
@@ -99,10 +112,9 @@ def raise_if_failed(status: int, error: str) -> None:
 
 def pass_messages() -> None:
     """Passes the engine's log messages to Python's logging. Each record has an ``event_name``, such as ``PeerFailed``."""
-    level, event, name = ctypes.c_int32(), ctypes.c_int32(), ctypes.c_char_p()
-    while message := load().dpwa_log(level, event, name):
-        extra = {"event_name": (name.value or b"").decode()}
-        (tell if event.value >= FIRST_DECISION else LOGGER.log)(level.value, "%s", message.decode(), extra=extra)
+    while message := load().dpwa_log():
+        level, event, name, text = message.decode().split(" ", 3)
+        (tell if int(event) >= FIRST_DECISION else LOGGER.log)(int(level), "%s", text, extra={"event_name": name})
 
 
 def tell(level: int, message: str, *arguments: Any, extra: dict[str, str] | None = None) -> None:

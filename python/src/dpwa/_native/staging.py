@@ -24,7 +24,7 @@ class Range(NamedTuple):
 
 
 class Request(NamedTuple):
-    """A staging request from the engine; see ``dpwa_set_staging`` in dpwa.h."""
+    """A staging request from the engine; see ``dpwa_staging`` in dpwa.h."""
 
     kind: int
     ranges: Sequence[Range]
@@ -42,7 +42,7 @@ class StagingCallback(Callback):
 
     def __init__(self, memory: ctypes.Array[abi.Memory], copy: Callable[[Request], bool]) -> None:
         self._copy: Callable[[], Any] = weakref.WeakMethod(copy)
-        super().__init__(abi.Staging(len(memory), memory), "copy")
+        super().__init__(abi.Staging(memory), "copy")
 
     def set_buffers(self, addresses: Sequence[int], size: int) -> None:
         """Offers host buffers for asynchronous staging; a size of 0 withdraws them."""

@@ -49,8 +49,8 @@ def _save(path: Any, write: Callable[[], None]) -> None:
         return os.fspath(path) if "://" in os.fspath(path) else os.path.abspath(path)
 
     training = identity.current_training()
-    if training is not None and training.summary is not None:
-        training.merge()._save_in_place("a checkpoint of Fabric", write_final, all_ranks=True)
+    if training and training._result:
+        training._result._save_in_place("a checkpoint of Fabric", write_final, all_ranks=True)
     elif identity.is_main_worker():
         write()
 

@@ -6,33 +6,19 @@ import ctypes
 import os
 import sys
 from collections.abc import Iterator
-from typing import NamedTuple, Protocol
+from typing import TYPE_CHECKING, NamedTuple
 
 from .._native import engine, library
-from ..result import MergeResult, RunSummary
 from . import machine
+
+if TYPE_CHECKING:
+    from ..training import Training
 
 # In an island, these variables describe the ranks of the island, not the workers of the run.
 TORCHRUN = ("RANK", "LOCAL_RANK", "WORLD_SIZE", "LOCAL_WORLD_SIZE", "MASTER_ADDR", "MASTER_PORT", "TORCHELASTIC_RUN_ID",
             "TORCHELASTIC_ERROR_FILE")
 
-
-class Run(Protocol):
-    """The members of :class:`dpwa.Training` that the patches of frameworks use."""
-
-    @property
-    def is_main(self) -> bool: ...
-
-    @property
-    def is_main_worker(self) -> bool: ...
-
-    @property
-    def summary(self) -> RunSummary | None: ...
-
-    def merge(self) -> MergeResult: ...
-
-
-_training: Run | None = None
+_training: Training | None = None
 _is_island: bool | None = None  #: the choice made in init(), or None to detect it
 
 
@@ -132,13 +118,13 @@ def main_process_first() -> Iterator[None]:
         yield
 
 
-def set_training(training: Run) -> None:
+def set_training(training: Training) -> None:
     """Registers the training that :func:`is_main_process` consults."""
     global _training
     _training = training
 
 
-def current_training() -> Run | None:
+def current_training() -> Training | None:
     """Returns the training that has started last."""
     return _training
 

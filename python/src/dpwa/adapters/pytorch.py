@@ -5,7 +5,7 @@ import ctypes
 import functools
 import os
 import weakref
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Sequence
 from typing import Any
 
 import torch
@@ -123,11 +123,11 @@ class DpwaPyTorchAdapter(Worker):
         super().update_send(loss)
         self._warn_of_frozen(self._frozen.step())
 
-    def final_merge(self, *, loss: Any = 0.0, wait: float | None = None, leaving: bool = False) -> MergeResult:
+    def final_merge(self, *, wait: float | None = None, leaving: bool = False) -> MergeResult:
         self._report_load()
         self._search()
         self._warn_of_frozen(self._frozen.changed())
-        return super().final_merge(loss=loss, wait=wait, leaving=leaving)
+        return super().final_merge(wait=wait, leaving=leaving)
 
     def weights_loaded(self) -> None:
         self._hooks.take()
@@ -135,27 +135,14 @@ class DpwaPyTorchAdapter(Worker):
         self._search()
         super().weights_loaded()
 
-    def sampler(self, data: Any, seed: int = 0) -> ShardedSampler:
-        """Returns a sampler that shards a dataset among the workers, like ``DistributedSampler``.
-
-        Pass it as ``DataLoader(data, sampler=...)``. It reshuffles on every iteration, so you need to call its
-        ``set_epoch()`` only when you resume. The shards have a fixed size. To let fast workers read more than slow
-        ones, use :meth:`~dpwa.Worker.batches` or :func:`dpwa.join`.
-
-        Args:
-            data (Dataset): The whole dataset. Only its length is used.
-            seed: The seed for shuffling. It must be the same in all workers.
-        """
-        return ShardedSampler(self, len(data), seed)
-
-    def state_dict(self) -> dict[str, torch.Tensor]:
+    def state_dict(self) -> dict[str, str]:
         """Returns the state of this worker. Save it in the same checkpoint as the model and the optimizer.
 
         This method does not read or modify the model.
         """
-        return {"worker": torch.frombuffer(self._save_state(), dtype=torch.uint8)}
+        return {"worker": self._save_state()}
 
-    def load_state_dict(self, state: dict[str, torch.Tensor]) -> None:
+    def load_state_dict(self, state: dict[str, str]) -> None:
         """Restores the state of this worker from a checkpoint.
 
         Call it before the first step. If you call it later, for example to roll back, the worker keeps its current
@@ -164,8 +151,7 @@ class DpwaPyTorchAdapter(Worker):
         Args:
             state: A dictionary returned by :meth:`state_dict`.
         """
-        saved = state["worker"].cpu().contiguous()
-        self._load_state(ctypes.string_at(saved.data_ptr(), saved.numel()))
+        self._load_state(state["worker"])
 
     def _step(self, loss: Any, consumed: int, counted: int, tokens: int) -> StepState:
         self._count_step()
@@ -329,24 +315,6 @@ class DpwaPyTorchAdapter(Worker):
 
     def _has_parameter(self, name: str) -> bool:
         return isinstance(find(self._net, name.split(".")), torch.nn.Parameter)
-
-
-class ShardedSampler(torch.utils.data.Sampler):
-    """Samples this worker's shard of a dataset. Together, the shards cover the dataset, which is reshuffled in each epoch."""
-
-    def __init__(self, worker: Worker, count: int, seed: int = 0) -> None:
-        self._worker, self._count, self._seed, self._epoch = worker, count, seed, 0
-
-    def set_epoch(self, epoch: int) -> None:
-        """Sets the epoch of the next iteration. You need it only to resume, because each iteration advances the epoch."""
-        self._epoch = epoch
-
-    def __iter__(self) -> Iterator[int]:
-        epoch, self._epoch = self._epoch, self._epoch + 1
-        return iter(self._worker.samples(self._count, epoch, self._seed))
-
-    def __len__(self) -> int:
-        return len(self._worker.samples(self._count, 0, self._seed))
 
 
 def _report_arrival(engine: ctypes.CDLL, worker: int, ticket: int) -> None:

@@ -23,7 +23,7 @@ from ._streams import PROBED, StreamOrder
 
 
 class Feed:
-    """Tells the engine which batches the script trains on. Pass it as the ``loader`` of a :class:`dpwa.Training`.
+    """Tells the engine which batches the script trains on.
 
     Call :meth:`begin_pass` before each iteration over the loader. Because loaders prefetch, also call :meth:`consume`
     for each batch that reaches the model. The engine then chooses the samples. Where it cannot, as with a stream that
@@ -34,22 +34,24 @@ class Feed:
             samples.
         epochs: The length of the run in epochs, or ``None`` if it is given in steps.
         accumulation: The number of batches per optimizer step.
-        is_own: Whether each worker has its own dataset.
+        is_own: Whether the script has said that each worker has its own dataset.
         is_read_fully: ``False`` if a pass ends before the loader is exhausted. Each worker then reads a fixed shard.
         steps_after_pass: Whether the last batch of a pass triggers an optimizer step even if the accumulation is
             incomplete.
         steps_per_epoch: The number of global steps in an epoch, or ``None`` if the loader has no length.
+        whole: The script's loader over the whole dataset, if it has called :func:`dpwa.join`.
     """
 
     def __init__(self, loader: Any = None, *, epochs: float | None = None, accumulation: int = 1, is_own: bool = False,
-                 is_read_fully: bool = True, steps_after_pass: bool = True, steps_per_epoch: int | None = None) -> None:
+                 is_read_fully: bool = True, steps_after_pass: bool = True, steps_per_epoch: int | None = None, whole: Any = None) -> None:
+        self.whole, self.is_own = whole, is_own
         self.loader, self.epochs, self.accumulation, self.steps_per_epoch = loader, epochs, accumulation, steps_per_epoch
         self.draws = False  #: whether the engine chooses the samples
         self.has_consumed = False  #: whether a batch has been consumed since the last step
         self.has_begun_pass = False
         self._share = share_of(loader) if is_read_fully else None
         self._stream = order if isinstance(order := self._share and self._share.order, StreamOrder) else None
-        self._is_own = is_own or (self._share is not None and self._share.is_own)
+        self._has_own_data = is_own or (self._share is not None and self._share.is_own)
         self._steps_after_pass, self._island = steps_after_pass, current_island()
         self._worker: Worker | None = None
         self._plan = create_plan(COUNTED, STEPS, 0, 0, 0)
@@ -65,7 +67,7 @@ class Feed:
         """Starts a pass over the loader. Samples that an earlier pass prefetched but did not consume are drawn again."""
         self.has_begun_pass, self._batches = True, 0
         if self.draws and self._worker and self._share:
-            self._worker._discard(self._take_consumed(), including_consumed=False)
+            self._worker._notify("discard", self._take_consumed(), False)
             self._share.next_pass = self
 
     def consume(self) -> None:
@@ -86,7 +88,7 @@ class Feed:
     def forget(self) -> None:
         """Records that the model did not train on the batches since the last step. Call :meth:`begin_pass` next."""
         if self._worker:
-            self._worker._discard(self._take_consumed(), including_consumed=True)
+            self._worker._notify("discard", self._take_consumed(), True)
         self.has_consumed = False
 
     @property
@@ -98,15 +100,15 @@ class Feed:
     def _reads(self) -> bool:
         return not self._is_dispatched or self._island.rank == 0
 
-    def _create_plan(self, steps: int | None, world_size: int, saved_data: int | None, is_resumed: bool) -> Plan:
+    def create_plan(self, steps: int | None, world_size: int, saved_data: int | None, is_resumed: bool) -> Plan:
         """Returns the plan for ``steps`` steps per worker. ``saved_data`` is the ``dpwa_data`` value in the checkpoint."""
         share, epochs, inner = self._share, self.epochs, innermost(self.loader)
         # A single worker uses its loader unchanged, unless it needs the ledger to resume or to find the end of an epoch.
         needs_ledger = saved_data == DIVIDED or (self._stream is not None and (is_resumed or steps is None))
         is_common = world_size > 1 or self._island.size > 1 or needs_ledger
-        self.draws = share is not None and (world_size > 1 and epochs is not None if self._is_own else is_common)
+        self.draws = share is not None and (world_size > 1 and epochs is not None if self._has_own_data else is_common)
         size = share.samples_per_batch if share else 1 if inner is None else _batch_size(inner) * self._island.size
-        data = OWN_DATA if self._is_own and epochs is not None else COUNTED if not self.draws else STREAM if self._stream else DIVIDED
+        data = OWN_DATA if self._has_own_data and epochs is not None else COUNTED if not self.draws else STREAM if self._stream else DIVIDED
         unit, length = (STEPS, steps or 0) if epochs is None else (EPOCHS, epochs)
         plan = create_plan(data, unit, length, 0, size * self.accumulation)
         if self.draws and share:
@@ -121,7 +123,7 @@ class Feed:
             plan.samples = max(1, round((steps or 0) / epochs)) * plan.batch
         return plan
 
-    def _begin(self, worker: Worker, plan: Plan, stream_state: Any) -> None:
+    def begin(self, worker: Worker, plan: Plan, stream_state: Any) -> None:
         if self.draws:
             install(self.loader)
         if self._stream and self.draws and stream_state and self._reads and not self._stream.resume(stream_state):
@@ -130,19 +132,19 @@ class Feed:
         worker._begin_plan(plan)
         self._worker, self._plan = worker, plan
 
-    def _stream_state(self) -> Any:
+    def stream_state(self) -> Any:
         return self._stream.state() if self._stream and self._plan.data == STREAM and self._reads else None
 
-    def _hashes(self) -> tuple[int, StableHash]:
+    def hashes(self) -> tuple[int, StableHash]:
         """Returns hashes of the order and of some samples that the workers shard. They are 0 if the workers shard none."""
         if self._stream and self._plan.data == STREAM and self._reads:
             return 0, self._stream.content
         return (self._order_hash(), self._content_hash()) if self._plan.data == DIVIDED else (0, StableHash())
 
-    def _has_stream_differed(self) -> bool:
+    def has_stream_differed(self) -> bool:
         return self._stream is not None and self._plan.data == STREAM and self._reads and not self._stream.content.parts
 
-    def _describe(self) -> str:
+    def describe(self) -> str:
         """Describes the samples that the ranks of an island shard, as the end of a sentence."""
         return "" if not self._share or self._stream else f" on {self._share.order.samples} samples (hash {self._order_hash():08x})"
 
@@ -164,24 +166,24 @@ class Feed:
             return stable_hash(reads[:len(entries)], reads[len(entries):])
         return StableHash()
 
-    def _end_step(self) -> tuple[int, int]:
+    def end_step(self) -> tuple[int, int]:
         """Returns the number of drawn batches in this step, and the number of samples that the script chose itself."""
         self.has_consumed = False
         return self._take_consumed(), 0 if self.draws else self._plan.batch
 
-    def _end(self) -> None:
+    def end(self) -> None:
         self._worker, self.draws = None, False
         if self._stream:
             self._stream.close()
 
-    def _over_all_data(self, whole: Any) -> Any:
+    def over_all_data(self) -> Any:
         """Returns the script's loader, or one like it whose shuffled order needs no memory."""
-        if self._share is None or self._is_own or self._island.size > 1 or not isinstance(self._share.order, ComputedOrder):
-            return whole
-        install(loader := divide(whole, WorkerInfo(0, 1, 0), seed=self._share.seed))
+        if self._share is None or self._has_own_data or self._island.size > 1 or not isinstance(self._share.order, ComputedOrder):
+            return self.whole
+        install(loader := divide(self.whole, WorkerInfo(0, 1, 0), seed=self._share.seed))
         return loader
 
-    def _has_run_out(self) -> bool:
+    def has_run_out(self) -> bool:
         """Returns whether the last batch that was drawn had no unread samples. All ranks of an island must call it."""
         return self._island.lead("read a stream", lambda: self._is_exhausted) if self._is_dispatched else self._is_exhausted
 
@@ -189,18 +191,18 @@ class Feed:
         consumed, self._consumed = self._consumed, 0
         return consumed
 
-    def _draw(self, count: int) -> Drawn | None:
+    def draw(self, count: int) -> Drawn | None:
         if self._worker is None:
             return None
         drawn = Worker._draw(self._worker, count) if self._is_dispatched else self._worker._draw(count)
         self._has_drawn, self._is_exhausted = True, not drawn.fresh
         return drawn
 
-    def _redraws(self, shard_length: int | None) -> bool:
+    def redraws(self, shard_length: int | None) -> bool:
         own = -1 if shard_length is None else shard_length
         ends = [length for length in ([own] if self._is_dispatched else self._island.gather("read a stream", own)) if length >= 0]
-        if ends and self._worker and self._island.rank == 0:
-            self._worker._shard_ended(min(ends))
+        if ends and self._worker:
+            self._worker._notify("shard_ended", min(ends))
         return bool(ends)
 
 

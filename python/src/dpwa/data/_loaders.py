@@ -23,7 +23,7 @@ INNER = ("base_dataloader", "_dataloader", "loader")
 # With these samplers, any slice of the order is a valid batch. Others may group samples, as for contrastive losses or
 # GRPO.
 UNGROUPED = {"SequentialSampler", "RandomSampler", "SubsetRandomSampler", "WeightedRandomSampler", "DistributedSampler",
-             "SeedableRandomSampler", "LengthGroupedSampler", "ShardedSampler"}
+             "SeedableRandomSampler", "LengthGroupedSampler"}
 
 ADVICE = "Use a plain DataLoader, or shard the data yourself with the rank and world size from dpwa.init(), and pass divide_data=False."
 
@@ -34,7 +34,7 @@ def divide(loader: Any, info: WorkerInfo, *, divide_data: bool | None = None, se
     Args:
         loader (DataLoader): A ``DataLoader`` over the whole dataset, or a wrapper of one from accelerate, Fabric or timm.
         info: The rank and world size of this worker.
-        divide_data: Whether to shard the data; see :class:`dpwa.Training`.
+        divide_data: Whether to shard the data; see :func:`dpwa.join`.
         seed: The seed for shuffling.
 
     Raises:
@@ -105,6 +105,10 @@ def length_of(loader: Any) -> int | None:
         return len(loader)
     except (TypeError, NotImplementedError):
         return None
+
+
+def steps_per_epoch(loader: Any, accumulation: int) -> int | None:
+    return None if (length := length_of(loader)) is None else math.ceil(length / accumulation)
 
 
 def share_of(loader: Any) -> Share | None:

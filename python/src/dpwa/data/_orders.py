@@ -110,7 +110,7 @@ class SamplerOrder(Order):
         return {**vars(self), "_reader": None}
 
     def look_up(self, drawn: Drawn) -> list[Any]:
-        key = drawn.seed, drawn.founder_batch
+        key = drawn.seed, drawn.first_batch
         if self._reader is None or self._reader[0] != key:
             self._reader = key, Reader(_Passes(functools.partial(self._sized_pass, *key)))
         fresh, repeated = drawn.positions[:drawn.fresh], drawn.positions[drawn.fresh:]

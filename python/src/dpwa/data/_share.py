@@ -17,10 +17,10 @@ from ._streams import StreamOrder
 class Draws(Protocol):
     """The engine, as a share sees it."""
 
-    def _draw(self, count: int) -> Drawn | None:
+    def draw(self, count: int) -> Drawn | None:
         """Returns the positions of the next batch, or ``None`` once the training has ended."""
 
-    def _redraws(self, shard_length: int | None) -> bool:
+    def redraws(self, shard_length: int | None) -> bool:
         """Reports whether the last batch has hit the end of its shard. Returns ``True`` if it must be drawn again."""
 
 
@@ -94,7 +94,7 @@ class Share:
                 yield from itertools.repeat(entries[part] if self.batching.size is None else entries[part::ranks], self.order.repeats)
 
     def _drawn(self, draws: Draws) -> Iterator[list[Any]]:
-        while drawn := draws._draw(self.samples_per_batch):
+        while drawn := draws.draw(self.samples_per_batch):
             if not isinstance(self.order, StreamOrder):
                 yield self._padded(self.order.look_up(drawn))
                 continue
@@ -102,7 +102,7 @@ class Share:
                 items, shard_length = self.order.look_up(drawn), None
             except EndOfShard as end:
                 items, shard_length = [], end.length
-            if not draws._redraws(shard_length):
+            if not draws.redraws(shard_length):
                 yield self.order.filled(items, self.samples_per_batch)
         if not isinstance(self.order, StreamOrder):
             yield from self._fixed()

@@ -46,7 +46,7 @@ class DpwaStrategy:
     The object is a ``SingleDeviceStrategy`` from ``lightning``, or from ``pytorch_lightning`` if your script has
     imported only that package. In an island, it has the class and the settings of ``strategy``.
 
-    See :class:`dpwa.Training` for the other keyword arguments.
+    See :func:`dpwa.join` for the other keyword arguments.
 
     Args:
         strategy (Strategy | None): A ``DDPStrategy`` or a ``ModelParallelStrategy`` to use between the Trainer's
@@ -90,13 +90,13 @@ class DpwaStrategy:
         self.training: Any = None
         self._base: Any = super()
         self._info, self._divide_data, self._seed = identity.worker_info(name, config_file), divide_data, seed
-        self._options: dict[str, Any] = dict(divide_data=divide_data, scale_lr=scale_lr, ema=ema, include=include, exclude=exclude,
+        self._options: dict[str, Any] = dict(scale_lr=scale_lr, ema=ema, include=include, exclude=exclude,
                                              include_frozen=include_frozen, method=method, name=name, config_file=config_file)
         self._rank_zero_only = importlib.import_module(f"{_package()}.utilities").rank_zero_only
         self._set_ranks()
         self._launcher = _Launcher(self._info.world_size, self._prepare_data)
         self._loops: Any = None
-        self._state: dict[str, str] | None = None
+        self._state: str | None = None
         self._steps, self._limits = math.inf, (-1, -1)
         self._is_batch_new = self._is_own = self._has_ended = self._is_in_step = False
         self._epochs_before = self._steps_before = 0  #: completed by earlier calls to fit()
@@ -135,7 +135,7 @@ class DpwaStrategy:
             return
         # A second fit() resumes an interrupted run. After a completed run, it trains for the increase in the limits.
         last, self.training, self._has_ended = self.training if trainer.global_step > 0 and not trainer.ckpt_path else None, None, False
-        self._state = last.state_dict() if last and not last.done else None
+        self._state = last._resumption.state() if last and not last.done else None
         if last is None:
             self._epochs_before = self._steps_before = 0
         elif last.done:
@@ -155,15 +155,17 @@ class DpwaStrategy:
         done = trainer.global_step if is_by_steps else max(min(1, trainer.global_step), trainer.current_epoch * steps_per_epoch)
         ema = _averages_of(trainer) if self._options["ema"] is None else self._options["ema"]
         options = {**self._options, "ema": ema}
+        if options["scale_lr"] is None:  # a stream that is only left alone still gets the factor
+            options["scale_lr"] = self._divide_data is not False
         options["include_frozen"] |= "BaseFinetuning" in _callbacks_of(trainer)  # it will unfreeze layers
-        training = self.training = Training(self.lightning_module, self.optimizers, self._steps, loader=feed,
+        training = self.training = Training(self.lightning_module, self.optimizers, self._steps, _feed=feed,
                                             steps_done=done if trainer.ckpt_path else 0, **options)
         if self._state:
-            training.load_state_dict(self._state)
+            self.optimizers[-1].param_groups[0]["dpwa"] = self._state
         has_epochs = feed.steps_per_epoch is not None or (feed.is_common_stream and self._info.world_size > 1)
         for config in self.lr_scheduler_configs if training._position.has_plan else []:
             if config.interval == "step" or has_epochs:
-                training._follow(config.scheduler, None, pace=Pace(config.interval == "epoch", 1 / config.frequency))
+                training._schedules.add(config.scheduler, pace=Pace(config.interval == "epoch", 1 / config.frequency))
         training.begin()
         is_shown = training._position.has_plan and (self._info.world_size > 1 or feed.draws)
         self._loops = RunLoops(trainer, training, feed.loader, (self._steps_before, self._epochs_before), is_shown)
@@ -172,15 +174,15 @@ class DpwaStrategy:
 
     def on_train_batch_start(self, batch: Any, *_: Any, **__: Any) -> None:
         self._is_batch_new = True
-        self.training._end_iteration()
+        self.training._steps.end_iteration()
         self._follow_training()
-        self.training.observe(batch)
+        self.training._comparison.batches.observe(batch)
 
     def training_step(self, *args: Any, **kwargs: Any) -> Any:
         # An optimizer such as LBFGS runs this several times for one batch.
         if self._is_batch_new:
             self._is_batch_new = False
-            self.training.feed.consume()
+            self.training._feed.consume()
         self._is_in_step = True
         try:
             output = self._base.training_step(*args, **kwargs)
@@ -203,7 +205,9 @@ class DpwaStrategy:
         trainer = self.lightning_module.trainer
         self._loops.remove()
         was_saver = self.training.done and self.training.is_main_worker
-        result = self.training.stop("its Trainer stopped early") if trainer.should_stop else self.training.merge()
+        if trainer.should_stop:
+            self.training.stop("its Trainer stopped early")
+        result = self.training._merge()
         save = functools.partial(_save_last, trainer, was_saver)
         has_checkpoints = self._info.world_size > 1 and trainer.checkpoint_callbacks
         if has_checkpoints and result._save_in_place("the last checkpoint", save, all_ranks=True) is None:
@@ -214,12 +218,12 @@ class DpwaStrategy:
         make_plain(checkpoint)
         write = functools.partial(self._base.save_checkpoint, checkpoint, storage_options=storage_options)
         if self.training and isinstance(self, AllRanks) and "optimizer_states" in checkpoint:
-            checkpoint["dpwa"] = self.training.state_dict()  # the loader of a sharded optimizer drops keys that it does not know
+            checkpoint["dpwa"] = self.training._resumption.state()  # the loader of a sharded optimizer drops keys that it does not know
         if self._has_ended:
             # The optimizer's hook has been removed by now.
             for state in filter(None, checkpoint.get("optimizer_states", [])[-1:]):
-                state["param_groups"][0]["dpwa"] = self.training.state_dict()["run"]
-            self.training.merge().save(filepath, functools.partial(self._write_fully, write), all_ranks=True)
+                state["param_groups"][0]["dpwa"] = self.training._resumption.state()
+            self.training._merge().save(filepath, functools.partial(self._write_fully, write), all_ranks=True)
         elif self.training.is_main_worker if self.training else self._info.rank == 0:
             write(filepath)
 

@@ -33,8 +33,8 @@ class RunLoops:
     def __init__(self, trainer: Any, training: Training, loader: Any, before: tuple[int, int], is_shown: bool) -> None:
         self._trainer, self._training, self._loader, self._is_shown = trainer, training, loader, is_shown
         self._steps_before, self._epochs_before = before
-        self._loop, self._per_epoch = trainer.fit_loop.epoch_loop, training.feed.steps_per_epoch
-        self._has_epochs = is_shown and (self._per_epoch is not None or (training.feed.is_common_stream and training.feed.draws))
+        self._loop, self._per_epoch = trainer.fit_loop.epoch_loop, training._feed.steps_per_epoch
+        self._has_epochs = is_shown and (self._per_epoch is not None or (training._feed.is_common_stream and training._feed.draws))
         resumed = min(trainer.global_step - self._steps_before, int(training._resumption.clock + 1e-6))
         self._step = self._step_before = self._epoch_start = max(int(training.clock + 1e-6), resumed)
         self._epoch = self._run_epoch()
@@ -93,7 +93,7 @@ class RunLoops:
 
     def _on_run_start(self, start: Callable[[Any], None], fetcher: Any) -> None:
         """Starts an epoch of the Trainer with batches that the engine chooses."""
-        self._training.feed.begin_pass()
+        self._training._feed.begin_pass()
         start(fetcher)
         if (share := share_of(self._loader)) is not None and share.next_pass is not None:
             # The Trainer may keep an iterator that it has created, and that has prefetched, before the training began.
@@ -109,7 +109,7 @@ class RunLoops:
 
     def _advance(self, advance: Callable[[Any], None], fetcher: Any) -> None:
         if self._has_epochs and fetcher.done:
-            self._training.feed.begin_pass()  # a fast worker needs more than one pass for an epoch of the run
+            self._training._feed.begin_pass()  # a fast worker needs more than one pass for an epoch of the run
             iter(fetcher)
         self._is_validation_due = False
         advance(fetcher)

@@ -68,7 +68,7 @@ class AllRanks:
     _info: identity.WorkerInfo
     _rank_zero_only: Any
     _launcher: Any
-    _state: dict[str, str] | None
+    _state: str | None
     global_rank: int
     local_rank: int
     world_size: int

@@ -31,10 +31,10 @@ class RunEvents(CallbackHandler):
         state.num_train_epochs = self.trainer._passes.epochs or int(self.trainer._passes)
         control = super().on_train_begin(args, state, control, **options)
         training = self._training = self.trainer.dpwa = self._create_training(args, state)
-        training._follow(self.trainer.lr_scheduler, None, pace=Pace(False, 1))
+        training._schedules.add(self.trainer.lr_scheduler, pace=Pace(False, 1))
         training.begin()
         self.trainer._earlier.joined_at(training.clock)
-        if training.feed.draws:
+        if training._feed.draws:
             args.ignore_data_skip = True  # the engine knows which samples remain
 
         # A checkpoint that was written without Dpwa has tokens that the run's totals lack.
@@ -47,7 +47,7 @@ class RunEvents(CallbackHandler):
         return control
 
     def on_epoch_begin(self, args: Any, state: Any, control: Any, **options: Any) -> Any:
-        self._training.feed.begin_pass()
+        self._training._feed.begin_pass()
         control.should_epoch_stop, was_in_epoch, self._is_in_epoch = False, self._is_in_epoch, True
         return control if was_in_epoch else super().on_epoch_begin(args, state, control, **options)
 
@@ -72,7 +72,7 @@ class RunEvents(CallbackHandler):
         return control
 
     def on_epoch_end(self, args: Any, state: Any, control: Any, **options: Any) -> Any:
-        feed = self._training.feed
+        feed = self._training._feed
         has_epochs = feed.steps_per_epoch is not None or (feed.is_common_stream and feed.draws)
         if has_epochs and not self._is_epoch_over and not control.should_training_stop:
             return control
@@ -97,14 +97,14 @@ class RunEvents(CallbackHandler):
         trainer = self.trainer
         steps_per_epoch = trainer._steps_per_epoch if length_of(trainer._loader) else None
         feed = Feed(trainer._loader, epochs=None if args.max_steps > 0 else args.num_train_epochs, steps_per_epoch=steps_per_epoch,
-                    accumulation=args.gradient_accumulation_steps, is_own=trainer._options["divide_data"] is False)
+                    accumulation=args.gradient_accumulation_steps, is_own=trainer._divide_data is False)
         # A checkpoint written without Dpwa may have had another world size, and so another number of steps per epoch.
         done = state.global_step if feed.epochs is None else round((state.epoch or 0) * trainer._steps_per_epoch)
-        return Training(trainer.model, trainer.optimizer, state.max_steps, loader=feed, steps_done=done, **trainer._options)
+        return Training(trainer.model, trainer.optimizer, state.max_steps, _feed=feed, steps_done=done, **trainer._options)
 
     def _show(self, state: Any) -> None:
         metrics: Metrics = self._training.metrics
-        per_epoch = self._training.feed.steps_per_epoch
+        per_epoch = self._training._feed.steps_per_epoch
         self._epoch = self._step / per_epoch if per_epoch else metrics.epoch + 1e-9
         state.global_step, state.num_input_tokens_seen = self._step, self._tokens_before + metrics.tokens
         # Until the length of a stream is known, the Trainer shows the fraction of its steps as the epoch.
@@ -114,7 +114,7 @@ class RunEvents(CallbackHandler):
         intervals = zip((args.save_strategy, args.eval_strategy, args.logging_strategy),
                         (state.save_steps, state.eval_steps, state.logging_steps))
         saves, evaluates, logs = (steps if strategy == "steps" else None for strategy, steps in intervals)
-        return [saves, evaluates, self._training.feed.steps_per_epoch, logs]
+        return [saves, evaluates, self._training._feed.steps_per_epoch, logs]
 
     def _is_standing_in(self, state: Any) -> bool:
         training = self.trainer.dpwa

@@ -45,7 +45,7 @@ def prepare_trainer(trainer: T, *, divide_data: bool | None = None, scale_lr: bo
     Once training has started, ``trainer.dpwa`` is the underlying :class:`dpwa.Training`. In an island, the Trainer
     keeps using DDP or FSDP2 between its ranks.
 
-    See :class:`dpwa.Training` for the keyword arguments.
+    See :func:`dpwa.join` for the keyword arguments.
 
     Args:
         trainer (Trainer): An instance of ``transformers.Trainer`` or of a subclass. It is modified in place.
@@ -84,9 +84,9 @@ def prepare_trainer(trainer: T, *, divide_data: bool | None = None, scale_lr: bo
         trainer.__class__ = type(type(trainer).__name__, (_Worker, type(trainer)), {})
         handler = trainer.callback_handler
         handler.__class__, handler.trainer = type(type(handler).__name__, (RunEvents, type(handler)), {}), trainer
-    options = dict(divide_data=divide_data, scale_lr=scale_lr, ema=ema, include=include, exclude=exclude, include_frozen=include_frozen,
+    options = dict(scale_lr=scale_lr, ema=ema, include=include, exclude=exclude, include_frozen=include_frozen,
                    method=method, name=name, config_file=config_file)
-    trainer._become_worker(info, options)
+    trainer._become_worker(info, divide_data, options)
     return trainer
 
 
@@ -97,8 +97,8 @@ class _Worker(Trainer):
     _loader: Any = None
     _is_setting_up = _is_after_epoch = _has_final_checkpoint = _has_written_last = False
 
-    def _become_worker(self, info: identity.WorkerInfo, options: dict[str, Any]) -> None:
-        self._info, self._options, self._island = info, options, current_island()
+    def _become_worker(self, info: identity.WorkerInfo, divide_data: bool | None, options: dict[str, Any]) -> None:
+        self._info, self._divide_data, self._options, self._island = info, divide_data, options, current_island()
         self._earlier = EarlierRun()
         self.state.is_world_process_zero = info.rank == self._island.rank == 0
 
@@ -142,7 +142,7 @@ class _Worker(Trainer):
         if not is_for_training:
             return loader
         seed = self.args.seed if self.args.data_seed is None else self.args.data_seed
-        self._loader = divide(loader, self._info, divide_data=self._options["divide_data"], seed=seed)
+        self._loader = divide(loader, self._info, divide_data=self._divide_data, seed=seed)
         return self._loader
 
     def set_initial_training_values(self, args: Any, dataloader: Any, *arguments: Any, **options: Any) -> Any:
@@ -155,8 +155,8 @@ class _Worker(Trainer):
         return super().get_total_train_batch_size(*args, **kwargs) * self._info.world_size
 
     def training_step(self, model: Any, inputs: Any, *args: Any, **kwargs: Any) -> Any:
-        self.dpwa.feed.consume()
-        self.dpwa.observe(inputs)
+        self.dpwa._feed.consume()
+        self.dpwa._comparison.batches.observe(inputs)
         loss = super().training_step(model, inputs, *args, **kwargs)
         self.dpwa.loss = self.dpwa.loss + loss
         return loss
@@ -166,7 +166,7 @@ class _Worker(Trainer):
         if _internal_call or not (self.dpwa and self.dpwa.done):
             if self._is_main_worker():
                 super().save_model(output_dir, _internal_call)
-        elif self.dpwa.merge().save(output_dir or self.args.output_dir, save, all_ranks=self.is_fsdp_enabled) and self.args.push_to_hub:
+        elif self.dpwa._merge().save(output_dir or self.args.output_dir, save, all_ranks=self.is_fsdp_enabled) and self.args.push_to_hub:
             self.push_to_hub(commit_message="Model save", revision=self.args.hub_revision)
 
     def _is_main_worker(self) -> bool:
@@ -193,7 +193,7 @@ class _Worker(Trainer):
     def _save_optimizer_and_scheduler(self, output_dir: str) -> None:
         super()._save_optimizer_and_scheduler(output_dir)
         if self.is_fsdp_enabled and self.is_world_process_zero():
-            Path(output_dir, RUN).write_text(self.dpwa.state_dict()["run"], "utf-8")
+            Path(output_dir, RUN).write_text(self.dpwa._resumption.state(), "utf-8")
 
     def _load_optimizer_and_scheduler(self, checkpoint: str | None) -> None:
         super()._load_optimizer_and_scheduler(checkpoint)
@@ -250,7 +250,8 @@ class _Worker(Trainer):
 
     def _end_run(self) -> None:
         """Merges the models if the Trainer has stopped early, and makes the result the last checkpoint."""
-        result = self.dpwa.stop("its Trainer stopped early")
+        self.dpwa.stop("its Trainer stopped early")
+        result = self.dpwa._merge()
 
         def save() -> None:
             if self.args.save_strategy in ("steps", "epoch"):

@@ -10,10 +10,9 @@ from typing import Any, Callable, TypeVar
 import torch
 
 from .._native import engine
-from .._native.abi import Hashes, Memory, Metrics, Plan, StepState
+from .._native.abi import Memory, Plan, StepState
 from .._native.engine import LOGGER
 from .._native.library import ModelTensor
-from .._native.signals import TerminationWatch
 from .._native.staging import Request, StagingCallback
 from ..adapters._averages import module_of
 from ..adapters._changes import sample_of
@@ -42,10 +41,8 @@ class IslandWorker(Worker):
 
     _island: Island
     _has_loaded = False  #: whether this rank has loaded weights since the last step
-    _state = bytearray()
-
-    termination: TerminationWatch | None = None
-    is_terminated = False  #: whether any rank had received SIGTERM as of the last step
+    _state = ""
+    _is_terminated = False  #: whether any rank had received SIGTERM as of the last step
 
     def __init__(self, tensors: Sequence[ModelTensor], *options: Any) -> None:
         def join() -> tuple[Any, ...]:
@@ -72,28 +69,27 @@ class IslandWorker(Worker):
     def weights_loaded(self) -> None:
         self._has_loaded = True
 
-    def end_training(self, reason: str | None = None) -> None:
-        if self._island.rank == 0:
-            super().end_training(reason)
+    def stop(self, reason: str | None = None) -> None:
+        self._agree("stop the run")
+        super().stop(reason)
 
-    def final_merge(self, *, loss: Any = 0.0, wait: float | None = None, leaving: bool = False) -> MergeResult:
+    def final_merge(self, *, wait: float | None = None, leaving: bool = False) -> MergeResult:
         own = None
 
         def merge() -> dict[str, Any]:
             nonlocal own
-            own = Worker.final_merge(self, loss=loss, wait=wait, leaving=leaving or self.is_terminated)._merge
+            own = Worker.final_merge(self, wait=wait, leaving=leaving)._merge
             return own.read()
 
         description = self._exchange("merge the models", merge)
         collective = CollectiveMerge(self._island, own, description, self)
         return (own or PassiveMerge(collective)).result(collective)
 
-    def agree(self, purpose: str) -> None:
+    def _agree(self, purpose: str) -> None:
         """Shares each rank's flags (weights loaded, SIGTERM received) with all ranks."""
-        has_signal = self.termination is not None and self.termination.has_come
-        flags = self._island.gather(purpose, LOADED * self._has_loaded | TERMINATED * has_signal)
+        flags = self._island.gather(purpose, LOADED * self._has_loaded | TERMINATED * super()._is_terminated)
         self._has_loaded = any(one & LOADED for one in flags)
-        self.is_terminated = any(one & TERMINATED for one in flags)
+        self._is_terminated = any(one & TERMINATED for one in flags)
 
     def _step(self, loss: Any, consumed: int, counted: int, tokens: int) -> StepState:
         return self._exchange("take a step", lambda: Worker._step(self, loss, consumed, counted, tokens))
@@ -103,12 +99,12 @@ class IslandWorker(Worker):
 
     def _exchange(self, purpose: str, call: Callable[[], T]) -> T:
         """Runs a call that may transfer the model. It also broadcasts the worker's state, so any rank can write a checkpoint alone."""
-        def run() -> tuple[T, bytearray]:
+        def run() -> tuple[T, str]:
             if self._has_loaded:
                 Worker.weights_loaded(self)
             return call(), Worker._save_state(self)
 
-        self.agree(purpose)
+        self._agree(purpose)
         result, self._state = self._island.run(purpose, run, serve=self._copy)
         self._has_loaded = False
         return result
@@ -123,32 +119,18 @@ class IslandWorker(Worker):
     def _draw(self, count: int) -> Drawn:
         return self._island.lead(f"read a batch of {count} samples", lambda: Worker._draw(self, count))
 
-    def _load_state(self, state: bytes) -> None:
+    def _load_state(self, state: str) -> None:
         self._island.lead("resume", lambda: Worker._load_state(self, state))
 
-    def _save_state(self) -> bytearray:
+    def _save_state(self) -> str:
         return self._state
 
-    def _discard(self, consumed: int, including_consumed: bool) -> None:
+    def _notify(self, function: str, *arguments: Any) -> None:
         if self._island.rank == 0:
-            super()._discard(consumed, including_consumed)
-
-    def _metrics(self) -> Metrics:
-        return self._island.lead("read the totals of the run", lambda: Worker._metrics(self))
-
-    def _describe_data(self, hashes: Hashes) -> None:
-        if self._island.rank == 0:
-            super()._describe_data(hashes)
-
-    def _publish_schedules(self, state: str) -> None:
-        if self._island.rank == 0:
-            super()._publish_schedules(state)
+            super()._notify(function, *arguments)
 
     def _take_schedules(self) -> str:
         return self._island.lead("copy the learning rates", lambda: Worker._take_schedules(self))
-
-    def _accepts(self, name: str) -> bool:
-        return self._island.rank == 0 and super()._accepts(name)
 
 
 class IslandAdapter(DpwaPyTorchAdapter, IslandWorker):
@@ -166,11 +148,11 @@ class IslandAdapter(DpwaPyTorchAdapter, IslandWorker):
         self._reshard()
         super().__init__(net, *arguments, ema=ema, **options)
 
-    def final_merge(self, *, loss: Any = 0.0, wait: float | None = None, leaving: bool = False) -> MergeResult:
+    def final_merge(self, *, wait: float | None = None, leaving: bool = False) -> MergeResult:
         # A program may stop during its validation, but a DTensor cannot be detached in inference mode.
         with torch.inference_mode(False):
             self._reshard()
-            return super().final_merge(loss=loss, wait=wait, leaving=leaving)
+            return super().final_merge(wait=wait, leaving=leaving)
 
     def _step(self, loss: Any, consumed: int, counted: int, tokens: int) -> StepState:
         self._reshard()

@@ -62,10 +62,10 @@ class StepRates:
             LOGGER.warning("This worker has %.2f times as many ranks as the average worker seen so far, so Dpwa also multiplies Adam's "
                            "learning rate by %.2f and SGD's by %.2f. Pass scale_lr=False to disable this.", size, math.sqrt(size), size)
 
-    def freeze(self, model: torch.nn.Module) -> None:
+    def freeze(self, models: Sequence[torch.nn.Module]) -> None:
         """Makes further steps no-ops. Each one also restores the running statistics that the forward pass has changed."""
         self.is_frozen, self.frozen_steps = True, 0
-        self._statistics = [(buffer, buffer.clone()) for name, buffer in model.named_buffers()
+        self._statistics = [(buffer, buffer.clone()) for name, buffer in torch.nn.ModuleList(models).named_buffers()
                             if name.endswith(STATISTICS)]
 
     def remove(self) -> None:

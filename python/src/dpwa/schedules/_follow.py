@@ -1,21 +1,19 @@
 """Drives learning rate schedules by the progress of the whole run instead of this worker's step count."""
 from __future__ import annotations
 
-import contextlib
+import ctypes
 import inspect
-import json
 import math
 import warnings
-from collections.abc import Sequence
 from typing import Any, Callable, NamedTuple
 
 import torch
 
-from .._native import abi, engine
+from .._native import engine
 from .._native.engine import LOGGER
 from ._length import declared_length, ends_near
 
-# In the order of dpwa_schedule.interval.
+# In the order of the interval of dpwa_schedule_pace.
 INTERVALS = ("step", "batch", "epoch")
 
 
@@ -33,93 +31,6 @@ class Pace(NamedTuple):
 
     is_by_epoch: bool
     rate: float
-
-
-class Schedules:
-    """The schedulers and schedule functions of a training, and the learning rates that go with a copy of the model."""
-
-    def __init__(self, optimizers: Sequence[torch.optim.Optimizer]) -> None:
-        self.all: list[Schedule] = []
-        self._optimizers = optimizers
-        self._functions: list[Callable[[float], float]] = []
-        self._published: Any = None
-
-    def add(self, scheduler: Any, interval: str | None, length: RunLength, pace: Pace | None = None) -> Schedule | None:
-        """Adds a scheduler or a function of the progress. A framework that steps the scheduler itself passes the ``pace``.
-
-        Raises:
-            TypeError: If it is neither, or if its interval is unclear.
-        """
-        if interval not in (None, *INTERVALS):
-            raise ValueError(f'The interval of a scheduler must be "step", "batch" or "epoch", but got {interval!r}.')
-        if hasattr(scheduler, "step"):
-            self.all.append(Schedule(scheduler, interval, length, pace))
-            return self.all[-1]
-        if not callable(scheduler):
-            raise TypeError(f"The scheduler is a {type(scheduler).__name__}, which has no step() method. Pass a scheduler, or a "
-                            "function that maps the progress (0 to 1) to a multiplier of the initial learning rate.")
-        if length.epochs and not length.steps:
-            raise TypeError("A function of the progress needs the length of the run, but the stream has none. Pass steps instead of "
-                            "epochs.")
-        self._functions.append(scheduler)
-        return None
-
-    def move(self, clock: float, progress: float, ends_step: bool) -> None:
-        """Moves to a position of the run, because a step has ended or the run has begun or ended."""
-        for schedule in self.all:
-            schedule.clock = clock
-            if schedule.pace and not schedule.pace.is_by_epoch:
-                schedule.move(clock, ends_step)
-        for function in self._functions:
-            for group in self._groups():
-                group["lr"] = group.setdefault("initial_lr", group["lr"]) * function(progress)
-
-    def move_epoch(self, epoch: float, was_skipped: bool = False) -> None:
-        """Ends an epoch, or skips to one that the run has reached without this worker."""
-        for schedule in self.all:
-            if schedule.pace and schedule.pace.is_by_epoch:
-                (schedule.skip_to if was_skipped else schedule.move)(epoch)
-
-    def release(self) -> None:
-        for schedule in self.all:
-            schedule.release()
-
-    def changed_state(self) -> str | None:
-        """Returns what a peer cannot compute from the progress, or ``None`` if that has not changed since the last call."""
-        by_metric = [one.scheduler for one in self.all if one.needs_metric]
-        has_own_rates = by_metric or not (self._functions or any(one.pace for one in self.all))
-        rates = [rate / base for rate, base in self._rates()] if has_own_rates else []
-        states = [{key: value for key, value in vars(one).items() if isinstance(value, (int, float))} for one in by_metric]
-        state = {"rates": rates[:1] if len(set(rates)) == 1 else rates, "states": states, "idle": [one.idle for one in self.all]}
-        if state == self._published:
-            return None
-        self._published = state
-        return json.dumps(state)
-
-    def copy(self, text: str, catch_up: Callable[[], None] = lambda: None) -> None:
-        """Takes the state of the peer whose model was copied. That of another program or language is ignored."""
-        state: Any = {}
-        with contextlib.suppress(ValueError, TypeError, KeyError):
-            read = json.loads(text)
-            idle, rates = [float(one) for one in read["idle"]], [float(one) for one in read["rates"]]
-            if len(idle) == len(self.all) and all(0 <= one < math.inf for one in (*idle, *rates)):
-                state = {"idle": idle, "rates": rates, "states": [dict(one) for one in read["states"]]}
-        for schedule, idle in zip(self.all, state.get("idle", ())):
-            schedule.idle = idle
-        catch_up()
-        for scheduler, values in zip((one.scheduler for one in self.all if one.needs_metric), state.get("states", ())):
-            vars(scheduler).update({key: value for key, value in values.items() if isinstance(vars(scheduler).get(key), (int, float))})
-        rates, groups = state.get("rates", []), [group for group in self._groups() if isinstance(group.get("lr"), (int, float))]
-        for group, (_, base), rate in zip(groups, self._rates(), rates * len(groups) if len(rates) == 1 else rates):
-            group["lr"] = base * rate
-
-    def _groups(self) -> list[dict[str, Any]]:
-        return [group for optimizer in self._optimizers for group in optimizer.param_groups]
-
-    def _rates(self) -> list[tuple[float, float]]:
-        """Returns each group's rate and its initial one, because workers may start from different rates."""
-        return [(group["lr"], float(group.get("initial_lr") or optimizer.defaults.get("lr") or 1))
-                for optimizer in self._optimizers for group in optimizer.param_groups if isinstance(group.get("lr"), (int, float))]
 
 
 class Schedule:
@@ -288,7 +199,7 @@ class _Wrapper:
 
 
 def _pace_of(scheduler: Any, interval: str | None, length: RunLength) -> Pace | None:
-    schedule = abi.Schedule(INTERVALS.index(interval) if interval else -1,
-                                declared_length(scheduler) or 0, *length)
-    engine.check(engine.load().dpwa_schedule_pace(schedule))
-    return Pace(bool(schedule.is_by_epoch), schedule.rate) if schedule.rate else None
+    is_by_epoch, rate = ctypes.c_int32(), ctypes.c_double()
+    number = INTERVALS.index(interval) if interval else -1
+    engine.check(engine.load().dpwa_schedule_pace(number, declared_length(scheduler) or 0, *length, is_by_epoch, rate))
+    return Pace(bool(is_by_epoch.value), rate.value) if rate.value else None

@@ -66,6 +66,9 @@ internal sealed class TrainingLoop(WorkerContext context, Heartbeats heartbeats,
     /// <summary>The samples that all workers have trained on; null if the plan counts only steps.</summary>
     public long? Samples => Request is null or { Data: DataKind.Counted, Batch: 1 } ? null : _samples;
 
+    /// <summary>The samples of a plan that this process has trained on.</summary>
+    public long OwnSamples { get; private set; }
+
     /// <summary>The number of epochs of the plan, or 0 if it is not known.</summary>
     public double PlannedEpochs => Request switch
     {
@@ -197,6 +200,7 @@ internal sealed class TrainingLoop(WorkerContext context, Heartbeats heartbeats,
     public void Trained(double loss)
     {
         long samples = _consumed.Count == 0 ? 0 : _consumed.Sum(batch => batch.Count);
+        OwnSamples += samples;
         _ownGain = clock.Trained(_consumed, Tally.Of(samples, _tokens, loss));
         heartbeats.CountStep(samples, context.Now - StepBeganAt ?? default);
         StepBeganAt = context.Now;

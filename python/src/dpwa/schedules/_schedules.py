@@ -1,0 +1,165 @@
+"""All learning rate schedules of a training."""
+from __future__ import annotations
+
+import contextlib
+import json
+import math
+from collections.abc import Sequence
+from typing import Any, Callable
+
+import torch
+
+from .._native.engine import LOGGER
+from .._position import TOLERANCE, Position
+from ..data import Feed, steps_per_epoch
+from ..islands._group import current_island
+from ._follow import INTERVALS, Pace, RunLength, Schedule
+
+# This many different learning rates in consecutive steps indicate a schedule.
+CHANGING_RATES = 4
+
+
+class Schedules:
+    """The schedulers and schedule functions of a training, and the learning rates that go with a copy of the model."""
+
+    def __init__(self, optimizers: Sequence[torch.optim.Optimizer], feed: Feed, position: Position, world_size: int) -> None:
+        self.all: list[Schedule] = []
+        self.epoch = 0  #: the epochs that have ended or were skipped
+        #: whether the script may still turn out to compute a schedule from its own step count
+        self.may_be_local = world_size > 1 and position.has_plan
+        self._optimizers, self._feed, self._position, self._world_size = optimizers, feed, position, world_size
+        #: the loader of dpwa.join ends its epochs itself, within a step of the run's
+        self._has_loop_epochs = feed.whole is not None and bool(feed.epochs)
+        self._functions: list[Callable[[float], float]] = []
+        self._first_rates: list[float] = []
+        self._published: Any = None
+
+    def add_all(self, schedulers: list[Any], intervals: Any) -> None:
+        intervals = intervals if isinstance(intervals, (list, tuple)) else [intervals] * len(schedulers)
+        if len(intervals) != len(schedulers):
+            raise ValueError(f"There are {len(schedulers)} schedulers, but scheduler_interval has {len(intervals)} entries.")
+        for scheduler, interval in zip(schedulers, intervals):
+            self.add(scheduler, interval)
+
+    def add(self, scheduler: Any, interval: str | None = None, pace: Pace | None = None) -> None:
+        """Adds a scheduler or a function of the progress. A framework that steps the scheduler itself passes the ``pace``.
+
+        Raises:
+            TypeError: If it is neither, or if its interval is unclear.
+        """
+        if interval not in (None, *INTERVALS):
+            raise ValueError(f'The interval of a scheduler must be "step", "batch" or "epoch", but got {interval!r}.')
+        feed, stretch = self._feed, self._stretch()
+        if type(scheduler).__name__ == "AcceleratedScheduler":
+            if scheduler.step_with_optimizer:
+                # Under DDP, it steps the scheduler once for each process.
+                workers = stretch if feed.epochs else self._world_size
+                interval, stretch = interval or "step", workers * (1 if scheduler.split_batches else current_island().size)
+            scheduler = scheduler.scheduler
+        steps, per_epoch = self._position.known_steps or 0, feed.steps_per_epoch
+        length = RunLength(steps, feed.epochs or (steps / per_epoch if per_epoch else 0), stretch, feed.accumulation)
+        if interval == "epoch" and not length.epochs and not feed.is_common_stream:
+            raise TypeError("A scheduler that is stepped once per epoch needs a loader, so that Dpwa knows the run's epochs. Pass a "
+                            "loader, or a function of the progress in place of the scheduler.")
+
+        self.may_be_local = False
+        if hasattr(scheduler, "step"):
+            self.all.append(Schedule(scheduler, interval, length, pace))
+            if self.all[-1].needs_metric and self._world_size > 1:
+                LOGGER.warning("The scheduler %s depends on a metric that each worker computes separately, so the workers' learning "
+                               "rates may diverge.", type(scheduler).__name__)
+            return
+        if not callable(scheduler):
+            raise TypeError(f"The scheduler is a {type(scheduler).__name__}, which has no step() method. Pass a scheduler, or a "
+                            "function that maps the progress (0 to 1) to a multiplier of the initial learning rate.")
+        if length.epochs and not length.steps:
+            raise TypeError("A function of the progress needs the length of the run, but the stream has none. Pass steps instead of "
+                            "epochs.")
+        self._functions.append(scheduler)
+
+    def begin(self) -> None:
+        """Enters the run, which may be ahead of the checkpoint."""
+        self.epoch = max(self._position.epoch, int(self._position.loop_epoch + TOLERANCE) if self._has_loop_epochs else 0)
+        for schedule in self.all:
+            schedule.begin(self._position.clock, self.epoch)
+
+    def warn_if_local(self) -> None:
+        """Warns if the script changes the learning rate in every step without reading the progress. Call it before each step."""
+        if not self.may_be_local:
+            return
+        self._first_rates.append(float(self._optimizers[-1].param_groups[0].get("lr") or 0))
+        self.may_be_local = len(self._first_rates) < CHANGING_RATES
+        if len(set(self._first_rates)) == CHANGING_RATES:
+            LOGGER.warning("The learning rate schedule follows this worker's own step count, but workers take different numbers of "
+                           "steps, so the schedule will not end when the run does. Pass scheduler= to dpwa.join() or dpwa.Training(), "
+                           "or compute the learning rate from training.progress.")
+
+    def move(self, ends_step: bool) -> None:
+        """Moves to the position of the run, because a step has ended or the run has begun or ended."""
+        position = self._position
+        for schedule in self.all:
+            schedule.clock = position.clock
+            if schedule.pace and not schedule.pace.is_by_epoch:
+                schedule.move(position.clock, ends_step)
+        for function in self._functions:
+            for group in self._groups():
+                group["lr"] = group.setdefault("initial_lr", group["lr"]) * function(position.progress)
+        if not self._has_loop_epochs and position.epoch > self.epoch:
+            self.move_epoch(position.epoch)
+
+    def move_epoch(self, epoch: int, was_skipped: bool = False) -> None:
+        """Ends an epoch, or skips to one that the run has reached without this worker."""
+        self.epoch = epoch
+        for schedule in self.all:
+            if schedule.pace and schedule.pace.is_by_epoch:
+                (schedule.skip_to if was_skipped else schedule.move)(epoch)
+
+    def release(self) -> None:
+        for schedule in self.all:
+            schedule.release()
+
+    def changed_state(self) -> str | None:
+        """Returns what a peer cannot compute from the progress, or ``None`` if that has not changed since the last call."""
+        by_metric = [one.scheduler for one in self.all if one.needs_metric]
+        has_own_rates = by_metric or not (self._functions or any(one.pace for one in self.all))
+        rates = [rate / base for rate, base in self._rates()] if has_own_rates else []
+        states = [{key: value for key, value in vars(one).items() if isinstance(value, (int, float))} for one in by_metric]
+        state = {"rates": rates[:1] if len(set(rates)) == 1 else rates, "states": states, "idle": [one.idle for one in self.all]}
+        if state == self._published:
+            return None
+        self._published = state
+        return json.dumps(state)
+
+    def copy(self, text: str, catch_up: Callable[[], None] = lambda: None) -> None:
+        """Takes the state of the peer whose model was copied. That of another program or language is ignored."""
+        state: Any = {}
+        with contextlib.suppress(ValueError, TypeError, KeyError):
+            read = json.loads(text)
+            idle, rates = [float(one) for one in read["idle"]], [float(one) for one in read["rates"]]
+            if len(idle) == len(self.all) and all(0 <= one < math.inf for one in (*idle, *rates)):
+                state = {"idle": idle, "rates": rates, "states": [dict(one) for one in read["states"]]}
+        for schedule, idle in zip(self.all, state.get("idle", ())):
+            schedule.idle = idle
+        catch_up()
+        for scheduler, values in zip((one.scheduler for one in self.all if one.needs_metric), state.get("states", ())):
+            vars(scheduler).update({key: value for key, value in values.items() if isinstance(vars(scheduler).get(key), (int, float))})
+        rates, groups = state.get("rates", []), [group for group in self._groups() if isinstance(group.get("lr"), (int, float))]
+        for group, (_, base), rate in zip(groups, self._rates(), rates * len(groups) if len(rates) == 1 else rates):
+            group["lr"] = base * rate
+
+    def _stretch(self) -> float:
+        """Returns the steps of a single process for each global step. A script creates its scheduler for the whole dataset."""
+        feed = self._feed
+        if not self._has_loop_epochs:
+            return 1
+        if not feed.steps_per_epoch:
+            return self._world_size
+        return (steps_per_epoch(feed.whole, feed.accumulation) or feed.steps_per_epoch) / feed.steps_per_epoch
+
+    def _groups(self) -> list[dict[str, Any]]:
+        return [group for optimizer in self._optimizers for group in optimizer.param_groups]
+
+    def _rates(self) -> list[tuple[float, float]]:
+        """Returns each group's rate and its initial one, because workers may start from different rates."""
+        return [(group["lr"], float(group.get("initial_lr") or optimizer.defaults.get("lr") or 1))
+                for optimizer in self._optimizers for group in optimizer.param_groups if isinstance(group.get("lr"), (int, float))]

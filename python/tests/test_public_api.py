@@ -1,0 +1,84 @@
+"""The public names of the package. A change of this file is a change of the API, so review it as one."""
+import dataclasses
+import inspect
+import pkgutil
+import re
+import unittest
+from pathlib import Path
+
+import torch
+from teams import needs
+
+import dpwa
+
+INDEX = Path(__file__).resolve().parents[2] / "docs" / "python-api.md"
+
+# The members that each class adds to its base class.
+MEMBERS = {
+    "Training": "begin clock close done epoch every finish is_main is_main_worker is_terminated loss metrics progress rank steps steps_taken "
+                "stop summary tokens worker world_size",
+    "loop.Loader": "finish stop training",
+    "Worker": "batches close final_merge progress rank status step steps stop update_send update_wait weights_loaded world_size",
+    "adapters.pytorch.DpwaPyTorchAdapter": "load_state_dict state_dict",
+    "adapters.numpy.DpwaNumpyAdapter": "",
+    "UpdateResult": "bytes factor model_was_replaced outcome peer reason",
+    "Metrics": "epoch loss_since loss_steps loss_sum samples step tokens",
+    "WorkerInfo": "local_rank rank world_size",
+    "ConfigurationError": "",
+    "MergeResult": "has_final_model merged missing save summary",
+    "RunSummary": "duration loss merge_time outcome planned_samples relative_throughput samples_read samples_read_twice samples_unread "
+                  "saved_by saved_to stop_reason stopped_by text why_coverage_is_unknown workers",
+    "WorkerShare": "bytes_sent contribution host idle_time name samples steps",
+    "OneWayMethod": "name receive requires_common_model reset visit visit_interval",
+    "WeightBlock": "add anchor budget index is_outlier length names random rank send_to send_to_all send_to_one set_anchor steps tensor "
+                   "update workers",
+    "SimulatedWorker": "progress rank world_size",
+    "LearningCurve": "bytes_sent consensus_distance evaluation loss merged method model steps time",
+    "CurvePoint": "bytes_sent consensus_distance evaluation loss steps time",
+}
+
+PARAMETERS = {
+    "init": "token invite address wait island",
+    "join": "model optimizer loader epochs steps accumulation divide_data seed options",
+    "Training": "model optimizer steps scheduler scheduler_interval steps_done scale_lr ema name config_file options",
+    "transformers.prepare_trainer": "trainer divide_data scale_lr ema include exclude include_frozen method name config_file",
+    "lightning.DpwaStrategy": "strategy divide_data seed scale_lr ema include exclude include_frozen method name config_file",
+    "adapters.pytorch.DpwaPyTorchAdapter": "net name config_file include exclude include_frozen same_start ema optimizer method",
+    "adapters.numpy.DpwaNumpyAdapter": "arrays name config_file method",
+    "worker_info": "name config_file",
+    "is_main_process": "",
+    "main_process_first": "",
+    "simulate": "create_worker methods workers duration step_time speeds bandwidth latency message_loss outages pauses evaluate points seed "
+                "config",
+}
+
+
+def public(names):
+    return [name for name in names if not name.startswith("_")]
+
+
+def members_of(kind):
+    fields = [field.name for field in dataclasses.fields(kind)] if dataclasses.is_dataclass(kind) else getattr(kind, "_fields", [])
+    names = {*vars(kind), *re.findall(r"\bself\.(\w+)", inspect.getsource(kind))} - set(dir(kind.__base__))
+    return sorted(public({*names, *fields}))
+
+
+@needs("transformers", "lightning")
+class PublicApi(unittest.TestCase):
+    def test_the_package_and_its_index_list_the_same_names(self):
+        names = {*MEMBERS, *PARAMETERS}
+        self.assertEqual(names, set(re.findall(r"^\| `dpwa\.([\w.]+)`", INDEX.read_text("utf-8"), re.MULTILINE)))
+        self.assertEqual({name for name in names if "." not in name}, set(dpwa.__all__))
+
+    def test_each_class_has_only_the_listed_members(self):
+        for name, members in MEMBERS.items():
+            self.assertEqual(members.split(), members_of(pkgutil.resolve_name(f"dpwa.{name}")), name)
+
+    def test_each_function_has_only_the_listed_parameters(self):
+        for name, parameters in PARAMETERS.items():
+            self.assertEqual(parameters.split(), public(inspect.signature(pkgutil.resolve_name(f"dpwa.{name}")).parameters), name)
+
+    def test_join_rejects_a_misspelled_option(self):
+        net = torch.nn.Linear(1, 1)
+        with self.assertRaisesRegex(TypeError, "unexpected keyword argument 'exlude'"):
+            dpwa.join(net, torch.optim.SGD(net.parameters(), 1), [1], epochs=1, exlude=["bias"])
