@@ -1,7 +1,7 @@
 using System.Diagnostics;
 using System.Net.NetworkInformation;
 
-namespace Dpwa.Examples;
+namespace Dpwa.Examples.Demo;
 
 /// <summary>Thrown if a worker failed. The message contains its last output.</summary>
 internal sealed class WorkerFailedException(string message) : Exception(message);

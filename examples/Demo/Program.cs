@@ -9,7 +9,6 @@
 //   dotnet run -c Release --project examples/Demo -- --json
 
 using Dpwa;
-using Dpwa.Examples;
 using Dpwa.Examples.Demo;
 
 try

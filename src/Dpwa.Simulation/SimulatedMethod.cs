@@ -9,7 +9,7 @@ public sealed class SimulatedMethod
 
     /// <summary>Selects a built-in method or a baseline.</summary>
     /// <param name="name">
-    /// One of <see cref="GossipMethods.Names"/>, or a baseline. With <c>all-reduce</c>, the running workers average their models after each
+    /// A <see cref="DpwaOptions.Method"/>, or a baseline. With <c>all-reduce</c>, the running workers average their models after each
     /// step, at the pace of the slowest. With <c>alone</c>, one worker trains at the speed 1, without outages.
     /// </param>
     /// <exception cref="ArgumentException">No method has this name.</exception>

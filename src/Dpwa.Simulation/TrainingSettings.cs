@@ -4,7 +4,7 @@ namespace Dpwa.Simulation;
 public sealed record TrainingSettings
 {
     /// <summary>
-    /// The configuration of all workers, such as <c>GossipMethods.Options("ad-psgd")</c>. If it lists no workers, one is
+    /// The configuration of all workers, such as <c>new() { Method = "ad-psgd" }</c>. If it lists no workers, one is
     /// added for each trainer. The default is null, which simulates synchronous training: after each step, all workers wait
     /// for the slowest one, and an all-reduce averages their models.
     /// </summary>

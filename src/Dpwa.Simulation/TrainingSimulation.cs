@@ -16,7 +16,7 @@ namespace Dpwa.Simulation;
 /// Measure the time to reach an accuracy when one worker is ten times slower than the others:
 /// <code>
 /// VirtualTrainer[] trainers = [.. nets.Select(net =&gt; new VirtualTrainer(new ModuleParameterSet(net), () =&gt; Train(net)))];
-/// var settings = new TrainingSettings { Options = GossipMethods.Options("ad-psgd"), Speeds = [0.1] };
+/// var settings = new TrainingSettings { Options = new() { Method = "ad-psgd" }, Speeds = [0.1] };
 /// var simulation = new TrainingSimulation(settings, trainers);
 /// int? steps = simulation.StepsUntil(() =&gt; Accuracy(nets[^1]) &gt;= 0.965, every: 25, maxSteps: 2000);
 /// Console.WriteLine($"{steps} steps in {simulation.Time}");

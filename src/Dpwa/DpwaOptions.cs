@@ -118,7 +118,9 @@ public sealed record DpwaOptions
     /// </summary>
     public double DivergenceThreshold { get; init; }
 
-    /// <summary>The gossip method (<c>method</c>), one of <see cref="GossipMethods.Names"/>. The default is <c>auto</c>.</summary>
+    /// <summary>
+    /// The gossip method (<c>method</c>): <c>auto</c> (default), <c>ad-psgd</c>, <c>sparse</c>, <c>gosgd</c> or <c>dpwa</c>.
+    /// </summary>
     public string Method { get; init; } = GossipMethods.Auto;
 
     /// <summary>

@@ -8,11 +8,11 @@ namespace Dpwa;
 
 /// <summary>
 /// Describes the tensors of a model: their order, names, shapes and types. Two workers exchange parameters only if their
-/// layouts have the same <see cref="Fingerprint"/>.
+/// layouts are the same.
 /// </summary>
 /// <remarks>
 /// A <i>payload</i> is the sequence of all tensors' bytes. Each tensor starts at its <see cref="Offset"/>, a multiple of
-/// <see cref="Alignment"/>, and the padding between tensors is zero.
+/// 64 bytes, and the padding between tensors is zero.
 /// </remarks>
 public sealed class ParameterLayout
 {

@@ -11,7 +11,7 @@ internal static class ConnectionExtensions
     /// <summary>Ends a step like <see cref="DpwaConnection.UpdateWait(double)"/>, without blocking the thread.</summary>
     public static async ValueTask<UpdateResult> UpdateWaitAsync(this DpwaConnection dpwa, double loss)
     {
-        WaitUntil wait = (holds, limit) => dpwa.Worker.Runtime.Waiter.WaitAsync(holds, limit);
+        WaitUntil wait = dpwa.Worker.Runtime.Waiter.WaitAsync;
         return (await dpwa.Worker.WaitAsync(loss, wait, Timeout.InfiniteTimeSpan, hasModel: true).ConfigureAwait(false))!.Value;
     }
 }

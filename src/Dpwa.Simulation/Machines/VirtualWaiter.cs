@@ -29,15 +29,13 @@ internal sealed class VirtualWaiter(VirtualHost host) : IWaiter
         return new(holds());
     }
 
-    public async ValueTask<bool> WaitAsync(Func<bool> holds, TimeSpan limit, CancellationToken ct = default)
+    public async ValueTask<bool> WaitAsync(Func<bool> holds, TimeSpan limit)
     {
         TimeSpan end = WakeAfter(holds, limit);
-        using CancellationTokenRegistration cancellation = ct.CanBeCanceled ? ct.Register(Changed) : default;
         while (!holds())
         {
             if (Events.Now >= end)
                 return false;
-            ct.ThrowIfCancellationRequested();
             await _change.WaitAsync().ConfigureAwait(false);
         }
 

@@ -3,7 +3,7 @@ using static TorchSharp.torch;
 namespace Dpwa.TorchSharp.Binding;
 
 /// <summary>
-/// A tensor of the module or of its optimizer, and the host memory in which its elements are read and averaged: its own, or a copy if it is
+/// A tensor of the module, and the host memory in which its elements are read and averaged: its own, or a copy if it is
 /// on a device, not in row-major order, or not of the type that is exchanged.
 /// </summary>
 internal sealed class BoundTensor : IDisposable

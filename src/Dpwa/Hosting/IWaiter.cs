@@ -16,6 +16,5 @@ internal interface IWaiter
     ValueTask<bool> Block(Func<bool> holds, TimeSpan limit);
 
     /// <summary>Waits until a condition holds. Returns false if it does not within the limit.</summary>
-    /// <exception cref="OperationCanceledException"><paramref name="ct"/> was cancelled.</exception>
-    ValueTask<bool> WaitAsync(Func<bool> holds, TimeSpan limit, CancellationToken ct = default);
+    ValueTask<bool> WaitAsync(Func<bool> holds, TimeSpan limit);
 }

@@ -49,7 +49,7 @@ internal sealed class ThreadWaiter : IWaiter
     }
 
     /// <inheritdoc/>
-    public async ValueTask<bool> WaitAsync(Func<bool> holds, TimeSpan limit, CancellationToken ct = default)
+    public async ValueTask<bool> WaitAsync(Func<bool> holds, TimeSpan limit)
     {
         long start = Stopwatch.GetTimestamp();
         while (!Holds(holds, out Task change))
@@ -57,8 +57,7 @@ internal sealed class ThreadWaiter : IWaiter
             TimeSpan left = Left(limit, start);
             if (left == TimeSpan.Zero)
                 return false;
-            await change.WaitAsync(left, ct).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-            ct.ThrowIfCancellationRequested();
+            await change.WaitAsync(left).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         }
 
         return true;

@@ -244,7 +244,7 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
     }
 
     /// <summary>Tells the peers that this worker shuts down, and ends its connections.</summary>
-    public ValueTask DisposeAsync() => CloseAsync((holds, limit) => Runtime.Waiter.WaitAsync(holds, limit), static task => task);
+    public ValueTask DisposeAsync() => CloseAsync(Runtime.Waiter.WaitAsync, static task => task);
 
     /// <summary>Does the same as <see cref="DisposeAsync"/>, without the thread pool.</summary>
     public void Dispose() => CloseAsync(_block, Block).AsTask().Wait();

@@ -2,7 +2,7 @@ using System.Diagnostics;
 using System.Globalization;
 using System.Text.RegularExpressions;
 using Dpwa.Cli.Tests.Support;
-using Dpwa.Examples;
+using Dpwa.Examples.Demo;
 using Dpwa.Tests.Shared;
 
 namespace Dpwa.Long.Tests.Commands;
