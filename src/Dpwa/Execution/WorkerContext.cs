@@ -55,7 +55,7 @@ internal class WorkerContext
     public TimeSpan Deadline => Options.DeadlineFor(PayloadBytes);
 
     /// <summary>Whether this worker has taken the last step of its run, so that it starts no more exchanges.</summary>
-    public bool IsEnding { get; set; }
+    public bool HasFinished { get; set; }
 
     /// <summary>Whether this worker shuts down, so that all background work must end.</summary>
     public bool IsClosing { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); }

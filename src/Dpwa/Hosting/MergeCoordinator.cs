@@ -14,18 +14,17 @@ namespace Dpwa.Hosting;
 /// <summary>The training thread's side of the end of a run: it publishes the last model, waits, takes the final one, and reports.</summary>
 internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
 {
-    private readonly WorkerContext _endpoint = worker.Endpoint;
+    private readonly WorkerContext _context = worker.Endpoint;
     private readonly Heartbeats _heartbeats = worker.Heartbeats;
-    private volatile bool _isActive;
-    private bool _hasBegun;
     private double _beganAt;
     private TimeSpan _endedAt;
 
-    /// <summary>
-    /// The final model that the background task obtained, and the one applied to the live model. They differ if a shutdown
-    /// ends the wait.
-    /// </summary>
-    private SealedModel? _reached, _final;
+    /// <summary>The background work of the merge, until the training thread has taken its result; otherwise, null.</summary>
+    private volatile Task<SealedModel?>? _merge;
+
+    /// <summary>The result of the last merge; null if this worker has ended without one.</summary>
+    private SealedModel? _final;
+
     private Saving? _saving;
     private MergeResult? _result;
 
@@ -36,7 +35,7 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
     private HashSet<string>? _marked;
 
     /// <summary>Whether this worker waits for the final model.</summary>
-    public bool IsActive => _isActive;
+    public bool IsActive => _merge is { IsCompleted: false };
 
     /// <summary>
     /// Whether the run has ended for this worker, so that its next step starts a new run. It is false if the worker only
@@ -46,7 +45,7 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
 
     /// <summary>The worker that has the final model if this one has kept its own weights; otherwise, null.</summary>
     public string? OtherSaver =>
-        _result is { HasFinalModel: false, Saving.Saver.Worker: var saver } && saver != _endpoint.Name ? saver : null;
+        _result is { HasFinalModel: false, Saving.Saver.Worker: var saver } && saver != _context.Name ? saver : null;
 
     /// <summary>The peers because of which the last merge has given up; empty if it has not.</summary>
     public string[] CutOffFrom { get; private set; } = [];
@@ -57,9 +56,9 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
     /// </summary>
     public async ValueTask<MergeResult?> MergeAsync(EndRequest request, WaitUntil wait, TimeSpan limit)
     {
-        while (!_hasBegun)
+        while (_merge is null)
         {
-            Resume();
+            ResetAfterMerge();
             if (model.Method.TryFinish() is not { } last)
             {
                 await wait(static () => false, RunEnd.ShortPause).ConfigureAwait(false);
@@ -68,20 +67,21 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
                 continue;
             }
 
-            (_endpoint.IsEnding, _reached, _final, _beganAt) = (true, null, null, worker.Clock.Version.Clock);
+            (_context.HasFinished, _final, _beganAt) = (true, null, worker.Clock.Version.Clock);
             worker.Loop.StepBeganAt = null;
 
             // The caller is about to save the model, so log instead of throwing.
             if (last == LastModel.NotFinite)
-                _endpoint.Log.Visible.KeepsOwnModel($"{model.Parts.Live.NotFiniteIn()} contains a NaN or an infinity");
+                _context.Log.Visible.KeepsOwnModel($"{model.Parts.Live.NotFiniteIn()} contains a NaN or an infinity");
             if (last == LastModel.NotFinite || worker.Watch.EndedBy is not null)
                 return End(endsRun: true);
-            Begin(request with { Relays = last == LastModel.Following });
+            _merge = Begin(request with { KeepsGossiping = last == LastModel.KeepsGossiping });
         }
 
-        if (!await wait(() => !_isActive || _endpoint.IsClosing, limit).ConfigureAwait(false))
+        if (!await wait(() => !IsActive || _context.IsClosing, limit).ConfigureAwait(false))
             return null;
-        (_hasBegun, _final) = (false, _isActive ? null : _reached);
+        _final = IsActive ? null : await _merge.ConfigureAwait(false);
+        _merge = null;
         if (model.Parts.Replica.HasRemoteUpdates)
             model.Parts.Live.TakeMergedModel();
         CutOffFrom = model.End!.CutOffFrom;
@@ -96,19 +96,19 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
     {
         if (_result is not { HasFinalModel: false, Saves: true } result || model.End is not { } end)
             return true;
-        if (!_hasBegun)
+        if (_merge is null)
         {
             if (!IsModelUnchanged())
                 return true;
-            _endpoint.Log.Visible.CollectsAgain();
-            RunInBackground(end.CollectAgainAsync);
+            _context.Log.Visible.CollectsAgain();
+            _merge = RunInBackground(end.CollectAgainAsync);
         }
 
-        if (!Block(() => !_isActive || _endpoint.IsClosing, limit))
+        if (!Block(() => !IsActive || _context.IsClosing, limit))
             return false;
-        _hasBegun = false;
-        if (_isActive)
+        if (IsActive)
             return true;
+        _merge = null;
         model.Parts.Live.TakeMergedModel();
         _final = end.Seals.Accepted;
         result.HasFinalModel = end.Seals.HoldsModel;
@@ -120,13 +120,14 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
     public async ValueTask<bool> LingerAsync(WaitUntil wait, TimeSpan limit)
     {
         // Only heartbeats can end the wait, so it lasts only as long as they run.
-        for (long beat = -1; !IsFree() && beat < (beat = _heartbeats.View.Self.Heartbeat);)
+        for (long beat = -1; !IsFree() && beat < _heartbeats.View.Self.Heartbeat;)
         {
-            if (_endpoint.Now > _endedAt + _endpoint.Options.Timeout)
-                _endpoint.Log.Visible.Once("lingers")?.StaysForPeers();
+            beat = _heartbeats.View.Self.Heartbeat;
+            if (_context.Now > _endedAt + _context.Options.Timeout)
+                _context.Log.Visible.Once("lingers")?.StaysForPeers();
             if (limit != Timeout.InfiniteTimeSpan)
                 return await WatchAsync(wait, IsFree, limit).ConfigureAwait(false);
-            await WatchAsync(wait, IsFree, 2 * _endpoint.Options.Timeout).ConfigureAwait(false);
+            await WatchAsync(wait, IsFree, 2 * _context.Options.Timeout).ConfigureAwait(false);
         }
 
         return true;
@@ -135,9 +136,9 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
     }
 
     /// <summary>Starts a new run if the worker trains again after a final merge. Does nothing otherwise.</summary>
-    public void Resume()
+    public void ResetAfterMerge()
     {
-        if (!_endpoint.IsEnding)
+        if (!_context.HasFinished)
             return;
         Close();
         model.Parts.LastSaver = OtherSaver;
@@ -149,8 +150,8 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
         else
             _heartbeats.Publish(self => self with { Stage = RunStage.Training });
         worker.Watch.BeginNextRun();
-        (_saving, model.End, HasEndedRun, _endpoint.IsEnding, CutOffFrom) = (null, null, false, false, []);
-        model.Method.Accept(true);
+        (_saving, model.End, HasEndedRun, _context.HasFinished, CutOffFrom) = (null, null, false, false, []);
+        model.Method.ResumeUpdates();
     }
 
     /// <summary>Ends the saving of a worker that shuts down or trains on.</summary>
@@ -160,19 +161,19 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
         _saving?.End();
     }
 
-    private void Begin(EndRequest request)
+    private Task<SealedModel?> Begin(EndRequest request)
     {
         bool isNonIid = _heartbeats.Stamp.Terms.Data == DataKind.Own || model.Parts.Policies.IsNonIid;
 
         // A flat vector cannot be changed later, as a save in place of another worker or the next run would need.
         IParameterSet live = model.Parts.Live.Parameters;
-        bool wantsModel = _endpoint.Options.FinalModel == FinalModelScope.Auto
+        bool wantsModel = _context.Options.FinalModel == FinalModelScope.Auto
             ? request.WantsModel || isNonIid || live is FlatVector || live.Layout.PayloadLength <= SealTransfer.SmallModel
-            : _endpoint.Options.FinalModel == FinalModelScope.All;
-        request = request with { IsNonIid = isNonIid, WantsModel = wantsModel, Step = model.Parts.Policies.Step };
+            : _context.Options.FinalModel == FinalModelScope.All;
+        request = request with { IsNonIid = isNonIid, WantsModel = wantsModel, Step = model.Parts.Policies.StepTime };
         RunEnd end = model.End = model.NewEnd(worker.Watch, request);
         end.StoodIn += () => _rescueFile = new RescueCheckpoint(worker, live).TrySaveFinal(model.Parts.Replica);
-        RunInBackground(async () => _reached = await end.RunAsync().ConfigureAwait(false));
+        return RunInBackground(end.RunAsync);
     }
 
     /// <summary>A flat vector is out of reach between calls, and a program may have converted or freed its tensors.</summary>
@@ -188,34 +189,22 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
         }
     }
 
-    private void RunInBackground(Func<Task> merge)
+    private Task<SealedModel?> RunInBackground(Func<Task<SealedModel?>> merge)
     {
         model.Parts.Replica.BeginMerge();
-        _hasBegun = _isActive = true;
-        _endpoint.RunInBackground(async () =>
-        {
-            try
-            {
-                await merge().ConfigureAwait(false);
-            }
-            finally
-            {
-                _isActive = false;
-                worker.Waiter.Changed();
-            }
-        });
+        return worker.RunForTrainer(merge, fallback: null);
     }
 
     private MergeResult End(bool endsRun)
     {
         // Discard the results of earlier exchanges, which the final model supersedes.
-        model.Method.Accept(false);
+        model.Method.StopUpdates();
         model.Parts.Results.Take(otherwise: default);
         HasEndedRun = endsRun;
-        _endedAt = _endpoint.Now;
+        _endedAt = _context.Now;
 
         RecordView record = _heartbeats.ViewWithCounts();
-        DataCheck.Compare(record, _endpoint.Log.Visible);
+        DataCheck.Compare(record, _context.Log.Visible);
         worker.Loop.Refresh();
         string? endedBy = worker.Watch.EndedBy ?? (record.Self.Stage == RunStage.Returned && _final is null ? record.Saved?.Worker : null);
         if (_final is null)
@@ -223,7 +212,7 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
         RunSummary summary = Summarize(record, endedBy);
         string[] missing = [.. summary.Workers.Where(share => share.IsMissing).Select(share => share.Name)];
         if (_final is null)
-            return Reported(new(0, [.. missing.Except([_endpoint.Name])]) { Summary = summary, HasFinalModel = false });
+            return Reported(new(0, [.. missing.Except([_context.Name])]) { Summary = summary, HasFinalModel = false });
 
         _saving = NewSaving(record);
         if (_rescueFile is { } rescue)
@@ -231,7 +220,7 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
         _marked = summary.Outcome is not RunOutcome.Incomplete || summary.HasLostOwnData ? [] : null;
         MarkEnded(except: record.Live);
         WarnIfEndedApart();
-        return Reported(_result = new(summary.Workers.Count(share => !share.IsMissing && share.Name != _endpoint.Name), missing)
+        return Reported(_result = new(summary.Workers.Count(share => !share.IsMissing && share.Name != _context.Name), missing)
         {
             Summary = summary,
             Saving = _saving,
@@ -240,9 +229,9 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
     }
 
     private RunSummary Summarize(RecordView record, string? endedBy) =>
-        Summaries.Of(record, _endpoint.Peers.Names, _final?.Ledger ?? worker.Clock.LiveLedger(new()), _final, endedBy, _heartbeats.Age) with
+        Summaries.Of(record, _context.Peers.Names, _final?.Ledger ?? worker.Clock.LiveLedger(new()), _final, endedBy, _heartbeats.Age) with
         {
-            MergeTime = _endpoint.Now - model.End?.MergeBegan ?? TimeSpan.Zero,
+            MergeTime = _context.Now - model.End?.MergeBegan ?? TimeSpan.Zero,
             Loss = worker.Loop.RecentLoss,
             IsOnlyInSaver = model.End is { IsForAll: false },
         };
@@ -251,7 +240,7 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
     private IEnumerable<string> Away(SealedModel final)
     {
         WorkerEntry[] known = [.. _heartbeats.View.All];
-        return _endpoint.Peers.Names.Except(final.Contributors).Except(known.Select(entry => entry.Name))
+        return _context.Peers.Names.Except(final.Contributors).Except(known.Select(entry => entry.Name))
             .Concat(known.Where(entry => entry.Seal != final.Seal).Select(entry => entry.Name));
     }
 
@@ -267,13 +256,13 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
     private Saving NewSaving(RecordView record)
     {
         SealedModel final = _final!;
-        bool hasPeers = _endpoint.Peers.Count > 0 || worker.Start.Shard.WorldSize > 1;
-        var file = new ResultFile(_endpoint.Name, _heartbeats.Id.Value, final.Seal, () => Block(static () => false, RunEnd.ShortPause))
+        bool hasPeers = _context.Peers.Count > 0 || worker.Start.Shard.WorldSize > 1;
+        var file = new ResultFile(_context.Name, _heartbeats.Id.Value, final.Seal, () => Block(static () => false, RunEnd.ShortPause))
         {
             MayHaveRival = () => Away(final).Any(),
             HasMetNobody = hasPeers && !record.Live.Concat(record.Gone).Any(peer => peer.Heartbeat > 0),
         };
-        return new(_endpoint, _heartbeats, file, Block);
+        return new(_context, _heartbeats, file, Block);
     }
 
     private bool Block(Func<bool> holds, TimeSpan limit) => WatchAsync(worker.Waiter.Block, holds, limit).AsTask().Result;
@@ -296,25 +285,25 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
     private MergeResult Reported(MergeResult result)
     {
         RunSummary summary = result.Summary;
-        int expected = _endpoint.Options.Discovery?.Workers ?? 0;
+        int expected = _context.Options.Discovery?.Workers ?? 0;
         if (summary.Workers.Count < expected && _final is not null)
-            _endpoint.Log.Visible.MergeWithoutUnknown(summary.Workers.Count, expected, _endpoint.Options.Discovery!.ToString());
+            _context.Log.Visible.MergeWithoutUnknown(summary.Workers.Count, expected, _context.Options.Discovery!.ToString());
 
         // With a token, the world size is only an upper limit.
         string[] missed = [.. summary.Workers.Where(IsMissed).Select(share => share.Name)];
         bool isWhole = summary.Outcome is RunOutcome.Completed or RunOutcome.Finished && missed is [];
         uint run = _heartbeats.Id.Value;
-        bool isPassedOn = worker.Start.Launcher?.TryWriteSummary(run, _endpoint.Name, summary) is true;
+        bool isPassedOn = worker.Start.Launcher?.TryWriteSummary(run, _context.Name, summary) is true;
         if (isPassedOn && result.Saving is { } saving)
-            saving.Confirmed += () => worker.Start.Launcher!.TryWriteSummary(run, _endpoint.Name, result.Summary);
+            saving.Confirmed += () => worker.Start.Launcher!.TryWriteSummary(run, _context.Name, result.Summary);
         string text = (result.Saves && !isPassedOn) || _final is null ? summary.ToString() : Briefly(summary, missed);
         if (!isWhole)
-            _endpoint.Log.Visible.RunEndedShort(text);
+            _context.Log.Visible.RunEndedShort(text);
         else if (summary.Workers.Count > 1)
-            _endpoint.Log.Visible.RunEnded(text);
+            _context.Log.Visible.RunEnded(text);
         return result;
 
-        bool IsMissed(WorkerShare share) => share.IsMissing && (share.Contribution != Contribution.Absent || !_endpoint.Options.HasToken);
+        bool IsMissed(WorkerShare share) => share.IsMissing && (share.Contribution != Contribution.Absent || !_context.Options.HasToken);
     }
 
     private static string Briefly(RunSummary summary, string[] missed) =>
@@ -327,6 +316,6 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
         const double minSteps = 50, minShare = 0.1;
         double clock = worker.Clock.Version.Clock;
         if (worker.Loop.Request is null && _beganAt >= minSteps && clock - _beganAt > Math.Max(minSteps, minShare * clock))
-            _endpoint.Log.Visible.Once("ended apart")?.EndedApart(_beganAt, clock);
+            _context.Log.Visible.Once("ended apart")?.EndedApart(_beganAt, clock);
     }
 }

@@ -102,7 +102,7 @@ internal sealed class RequestHandler(RpcEndpoint endpoint, Heartbeats heartbeats
     private ValueTask AnswerPingAsync(Link link, ModelParts? model)
     {
         if (Ping.Read(link).EndsDownload)
-            model?.Parts.Server.Frozen.Release(link.Peer);
+            model?.Parts.Server.Pinned.Release(link.Peer);
         return link.AnswerAsync(new Pong(clock.Info));
     }
 

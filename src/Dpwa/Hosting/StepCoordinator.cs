@@ -41,11 +41,11 @@ internal sealed class StepCoordinator(WorkerParts worker) : IDisposable
     public void UpdateSend(double loss)
     {
         Begin(hasStepped: false);
-        Merge.Resume();
+        Merge.ResetAfterMerge();
         worker.Watch.Begin();
         worker.Watch.Check();
         (_parts.Live.Loss, HasTrained) = (loss, true);
-        _parts.Server.Frozen.ReleaseExpired(worker.Heartbeats);
+        _parts.Server.Pinned.ReleaseExpired(worker.Heartbeats);
         _parts.LastSaver = null;
         _method.BeginStep(loss);
         if (worker.Loop.StepBeganAt is null)
@@ -70,23 +70,12 @@ internal sealed class StepCoordinator(WorkerParts worker) : IDisposable
         if (_join is null)
         {
             Begin(hasStepped: false);
-            Merge.Resume();
+            Merge.ResetAfterMerge();
             if (worker.Endpoint.Peers.Count > 0)
                 _parts.Live.PrepareDownload();
-            var joined = new TaskCompletionSource<BootstrapResult>();
-            _join = joined.Task;
-            worker.Endpoint.RunInBackground(async () =>
-            {
-                try
-                {
-                    joined.SetResult(await _method.JoinAsync(longest, isOptional).ConfigureAwait(false));
-                }
-                finally
-                {
-                    joined.TrySetResult(new(null, 0, 0, 0, default, "an internal error ended the transfer"));
-                    worker.Waiter.Changed();
-                }
-            });
+            _join = worker.RunForTrainer(
+                () => _method.JoinAsync(longest, isOptional),
+                fallback: new(null, 0, 0, 0, default, "an internal error ended the transfer"));
         }
 
         if (!await wait(() => _join.IsCompleted, limit).ConfigureAwait(false))
@@ -118,7 +107,7 @@ internal sealed class StepCoordinator(WorkerParts worker) : IDisposable
     public void Dispose()
     {
         _method.Dispose();
-        _parts.Server.Frozen.Release(static _ => true);
+        _parts.Server.Pinned.Release(static _ => true);
         _parts.Replica.Dispose();
     }
 

@@ -130,7 +130,7 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
     {
         using CallGuard.Scope call = _guard.Enter();
         TryLinger(Timeout.InfiniteTimeSpan);
-        Runtime.Steps?.Merge.Resume();
+        Runtime.Steps?.Merge.ResetAfterMerge();
         Loop.Begin(request);
     }
 
@@ -240,7 +240,7 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
     public bool TryLinger(TimeSpan limit)
     {
         _hasLingered = true;
-        return !Parts.Endpoint.IsEnding || ResultOf(Steps.Merge.LingerAsync(_block, limit));
+        return !Parts.Endpoint.HasFinished || ResultOf(Steps.Merge.LingerAsync(_block, limit));
     }
 
     /// <summary>Tells the peers that this worker shuts down, and ends its connections.</summary>
@@ -313,7 +313,7 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
     {
         if (!_guard.TryBeginClose())
             return;
-        if (!_hasLingered && Parts.Endpoint.IsEnding)
+        if (!_hasLingered && Parts.Endpoint.HasFinished)
             await Steps.Merge.LingerAsync(wait, Timeout.InfiniteTimeSpan).ConfigureAwait(false);
         if (_discovery is not null)
             await finish(_discovery.DisposeAsync()).ConfigureAwait(false);

@@ -80,6 +80,27 @@ internal sealed class WorkerParts
         });
     }
 
+    /// <summary>
+    /// Starts work that the training thread waits for. After an internal error, the result is <paramref name="fallback"/>.
+    /// </summary>
+    public Task<T> RunForTrainer<T>(Func<Task<T>> work, T fallback)
+    {
+        var done = new TaskCompletionSource<T>();
+        Endpoint.RunInBackground(async () =>
+        {
+            try
+            {
+                done.SetResult(await work().ConfigureAwait(false));
+            }
+            finally
+            {
+                done.TrySetResult(fallback);
+                Waiter.Changed();
+            }
+        });
+        return done.Task;
+    }
+
     /// <summary>Shuts down, and ends what is still in progress.</summary>
     public void Close()
     {

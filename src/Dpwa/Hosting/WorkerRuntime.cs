@@ -73,7 +73,7 @@ internal sealed class WorkerRuntime
     }
 
     private WorkerPhase Phase =>
-        _endpoint.IsEnding ? Steps!.Merge.IsActive ? WorkerPhase.Merging : WorkerPhase.Merged
+        _endpoint.HasFinished ? Steps!.Merge.IsActive ? WorkerPhase.Merging : WorkerPhase.Merged
         : Steps is { HasTrained: true } ? WorkerPhase.Training
         : WorkerPhase.Starting;
 

@@ -62,8 +62,8 @@ internal enum LastModel
     NotFinite,
 
     /// <summary>It is the shared state, and must not change until the merge.</summary>
-    Frozen,
+    StopsGossiping,
 
-    /// <summary>It is the shared state, and takes the updates of peers that still train.</summary>
-    Following,
+    /// <summary>It is the shared state, and the method takes or forwards the updates of peers that still train.</summary>
+    KeepsGossiping,
 }

@@ -14,7 +14,7 @@ internal sealed class LocalSteps(WorkerContext context, ReplicaClock clock, Work
     public bool Begin()
     {
         bool isDue = ExchangesNext && !context.IsClosing;
-        clock.Step();
+        clock.BeginStep();
         policies.StepBegan(context.Now);
         double probability = context.Options.FetchProbability;
         return isDue && (probability >= 1 || context.Peers.NextRandom() < probability);

@@ -44,8 +44,8 @@ internal sealed class PeerTable
     /// <summary>The index of this worker among all workers, or −1 if it is not one of them.</summary>
     public int Self { get; private set; }
 
-    /// <summary>All workers, including this one.</summary>
-    public IReadOnlyList<WorkerAddress> Workers => _workers.Workers;
+    /// <summary>The current list. Every change replaces it.</summary>
+    public PeerList List => _workers;
 
     /// <summary>The names of all workers.</summary>
     public IReadOnlyList<string> Names => _workers.Names;
@@ -244,9 +244,6 @@ internal sealed class PeerTable
 
         return chosen;
     }
-
-    /// <summary>The IDs of all workers, including this one.</summary>
-    public IReadOnlyList<ulong> AllIds => _workers.Ids;
 
     /// <summary>The IDs of all peers.</summary>
     public IEnumerable<ulong> Ids => _workers.Ids.Where(id => id != _self);

@@ -63,6 +63,21 @@ public class LinkTests
         Assert.EndsWith(limit, watchdog.ExpiredLimit, StringComparison.Ordinal);
     }
 
+    [Theory]
+    [InlineData(2, true)]
+    [InlineData(60, false)]
+    public async Task An_unanswered_heartbeat_ends_the_link_unless_this_process_was_suspended(int secondsUntilTimer, bool expires)
+    {
+        using Link link = LinkTo("a", MessageType.HeartbeatReply);
+        link.Watchdog.Stop();
+        link.SendHeartbeat([1], expectsReply: true);
+        _time.Skip(TimeSpan.FromSeconds(secondsUntilTimer));
+
+        await _time.ExpireAsync();
+
+        Assert.Equal(expires, link.Watchdog.HasExpired);
+    }
+
     private static Thread ThreadOf(Link link) =>
         new(() => link.ServeAsync(static _ => default, static _ => { }).AsTask().Wait()) { IsBackground = true };
 

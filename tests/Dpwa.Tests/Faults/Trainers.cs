@@ -142,7 +142,7 @@ internal sealed class Trainers
                 _decisions.Committing(node, plan, theirs, own!);
                 _exchanges.Committing(node, plan, theirs, own!, next);
             }
-            else if (plan.Action != ExchangeAction.Merge)
+            else if (plan.Action != ExchangeAction.AdoptFinal)
             {
                 Assert.True(own is null, "a swap was committed after the switch of the method");
                 _decisions.Downloaded();

@@ -42,7 +42,7 @@ internal sealed class HeartbeatTargets(RpcEndpoint endpoint, Action<Link> opened
     public void Dial(long tick, HashSet<ulong> heard, bool needsAny)
     {
         // In a large cluster, most peers are not in the record. One new connection in a tick keeps the gossip mixing.
-        IReadOnlyList<ulong> ids = endpoint.Peers.AllIds;
+        IReadOnlyList<ulong> ids = endpoint.Peers.List.Ids;
         int left = tick == _dialedAt ? 0 : ids.Count > RecordFormat.MaxEntries ? 1 : MaxDials;
         _dialedAt = tick;
         for (int tried = 0; tried < Math.Min(ids.Count, MaxCandidates) && left > 0; tried++)
@@ -56,7 +56,7 @@ internal sealed class HeartbeatTargets(RpcEndpoint endpoint, Action<Link> opened
             else if (tick >= due && (needsAny || !heard.Contains(id)) && endpoint.Peers.Find(id) is { HasAddress: true }
                 && endpoint.Peers.Record(id) is { } peer)
             {
-                pause = Math.Clamp(2 * pause, 1, endpoint.IsEnding ? MaxPauseAtEnd : MaxPause);
+                pause = Math.Clamp(2 * pause, 1, endpoint.HasFinished ? MaxPauseAtEnd : MaxPause);
                 (_retries[id], needsAny, left) = ((tick + pause, pause), false, left - 1);
                 endpoint.RunInBackground(() => OpenAsync(peer));
             }

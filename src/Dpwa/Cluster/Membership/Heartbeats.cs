@@ -39,11 +39,11 @@ internal sealed class Heartbeats
     private RunId _id;
     private RunTerms _terms;
     private TimeSpan _createdAt;
-    private int _expectedWorkers;
+    private PeerList? _expected;
     private bool _isStarted, _isClosed, _awaitsSilent;
     private volatile bool _hasSwitchedMethod;
 
-    /// <summary>Requests to the next round: to send the record to all peers at once, and to dial them without a back-off.</summary>
+    /// <summary>Requests to the next heartbeat: to send the record to all peers at once, and to dial them without a back-off.</summary>
     private bool _hasNews, _mustRedial;
 
     /// <summary>The speed of this worker's link at the end of a run; 0 if it is not known. See <see cref="Pace"/>.</summary>
@@ -517,14 +517,14 @@ internal sealed class Heartbeats
     /// <summary>Assumes that newly discovered peers are alive. Otherwise, a short run could end without waiting for them.</summary>
     private void ExpectNewPeers()
     {
-        if (_isStarted && _endpoint.Peers.WorkerCount != _expectedWorkers)
+        if (_isStarted && _endpoint.Peers.List != _expected)
             ExpectPeers();
     }
 
     private void ExpectPeers()
     {
-        _expectedWorkers = _endpoint.Peers.WorkerCount;
-        foreach ((int rank, string name) in _endpoint.Peers.Names.Take(RecordFormat.MaxEntries).Index())
+        _expected = _endpoint.Peers.List;
+        foreach ((int rank, string name) in _expected.Names.Take(RecordFormat.MaxEntries).Index())
             _record.Expect(name, rank);
         _view = null;
     }

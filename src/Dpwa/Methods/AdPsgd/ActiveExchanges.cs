@@ -46,7 +46,7 @@ internal sealed class ActiveExchanges(WorkerContext context, WorkerPolicies poli
 
     /// <summary>The number of overdue exchanges that do not count towards the limit: 0 or 1.</summary>
     private int Overdue =>
-        _all.Count > 0 && policies.Step is { Ticks: > 0 } step && context.Now - _all[0].Since > (step > MinOverdue ? step : MinOverdue)
+        _all.Count > 0 && policies.StepTime is { Ticks: > 0 } step && context.Now - _all[0].Since > (step > MinOverdue ? step : MinOverdue)
             ? 1
             : 0;
 

@@ -106,16 +106,18 @@ internal sealed class AdPsgdMethod : IMethod
         // A change since the last sync is a constraint, which averaging would undo, unless a step was local or has not been read.
         bool mayBeConstrained = _parts.Context.Options.ExchangeEvery == 1 && _staging is not { HasSkippedStep: true };
         if (mayBeConstrained && _live.TryPublishConstrained())
-            return LastModel.Frozen;
+            return LastModel.StopsGossiping;
         SyncResult result = _live.Sync();
         if (result.IsFinite)
-            return result.IsPublished ? LastModel.Following : null;
+            return result.IsPublished ? LastModel.KeepsGossiping : null;
 
         // The shared state has replaced the model, if there is one.
-        return _live.Recovers && _replica.Newest is not null ? LastModel.Following : LastModel.NotFinite;
+        return _live.Recovers && _replica.Newest is not null ? LastModel.KeepsGossiping : LastModel.NotFinite;
     }
 
-    public void Accept(bool accepts) => Swaps.Accept(accepts);
+    public void StopUpdates() => Swaps.Accept(false);
+
+    public void ResumeUpdates() => Swaps.Accept(true);
 
     public ValueTask AnswerAsync(ICall call) =>
         call.Message.Type == MessageType.Offer ? Swaps.AnswerAsync(call) : MethodMismatch.RefuseAsync(call, Name);

@@ -194,7 +194,7 @@ internal sealed class ModelSwap(
             call.Record?.Received(replica.Layout.PayloadLength, context.Now - (isOwn ? call.Record.AnsweredAt : began));
             results.Add(results.Of(theirs, plan.Factor, began, replica.Layout.PayloadLength));
         }
-        else if (isOwn && result.Outcome != CommitOutcome.Stale)
+        else if (isOwn && result.Outcome != CommitOutcome.Superseded)
         {
             results.Add(results.Rejection(theirs, decisions.WhyNotApplied(theirs, result)));
         }
@@ -202,7 +202,7 @@ internal sealed class ModelSwap(
 
     /// <summary>Estimates the steps that the workers have taken during an exchange.</summary>
     private double WorkSince(TimeSpan began, ICall call) =>
-        (call.Record?.Estimate.Step ?? policies.Step) is { Ticks: > 0 } step
+        (call.Record?.Estimate.Step ?? policies.StepTime) is { Ticks: > 0 } step
             ? comparison.Pace.Workers * ((context.Now - began) / step)
             : 0;
 

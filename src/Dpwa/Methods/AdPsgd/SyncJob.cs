@@ -45,7 +45,7 @@ internal sealed class SyncJob : IDeviceJob
     public ReadOnlySpan<DeviceTransfer> Begin()
     {
         if (_target is not null)
-            _parts.Clock.Corrected(_target.Ledger);
+            _parts.Clock.MergeIntoLive(_target.Ledger);
         _parts.Clock.LiveLedger(_ledger);
         _loss = _parts.Live.Loss;
         return _target is null ? _readOnly : _correctAndRead;
@@ -57,7 +57,7 @@ internal sealed class SyncJob : IDeviceJob
         _samples.Trained(samples);
         if (_target is not null)
             _samples.Corrected(samples[_samples.Bytes..]);
-        HasFoundNotFinite |= !_parts.Replica.PublishRead(_read, _target, _ledger, _loss);
+        HasFoundNotFinite |= !_parts.Replica.PublishRead(_read, _target, _ledger, _loss).IsFinite;
         Drop(isLost: false);
     }
 

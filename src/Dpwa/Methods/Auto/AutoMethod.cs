@@ -114,7 +114,9 @@ internal sealed class AutoMethod : IMethod
         return Current.TryFinish();
     }
 
-    public void Accept(bool accepts) => Current.Accept(accepts);
+    public void StopUpdates() => Current.StopUpdates();
+
+    public void ResumeUpdates() => Current.ResumeUpdates();
 
     public ValueTask AnswerAsync(ICall call) =>
         call.Message.Type == MessageType.Offer ? AdPsgd.AnswerAsync(call)
@@ -164,7 +166,7 @@ internal sealed class AutoMethod : IMethod
         string? reason;
         lock (_lock)
         {
-            _detector.Copied(AdPsgd.CopyTime, _parts.Policies.Step);
+            _detector.Copied(AdPsgd.CopyTime, _parts.Policies.StepTime);
             reason = _detector.Reason;
         }
 
@@ -174,7 +176,7 @@ internal sealed class AutoMethod : IMethod
 
     private void Observe(ulong peer, TimeSpan duration, bool isComplete)
     {
-        TimeSpan roundTrips = 2 * (_parts.Context.Peers.Record(peer)?.Estimate.RoundTrip ?? default), step = _parts.Policies.Step;
+        TimeSpan roundTrips = 2 * (_parts.Context.Peers.Record(peer)?.Estimate.RoundTrip ?? default), step = _parts.Policies.StepTime;
         lock (_lock)
             _detector.Swapped(peer, duration - roundTrips, isComplete, step, _parts.Context.Now);
     }

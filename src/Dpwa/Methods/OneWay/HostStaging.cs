@@ -29,7 +29,7 @@ internal sealed class HostStaging(MethodParts parts, MethodRunner runner)
     {
         TimeSpan began = parts.Context.Now;
         Sample();
-        VisitRound round = runner.NextRound(MaxShare * parts.Policies.Step);
+        VisitRound round = runner.NextRound(MaxShare * parts.Policies.StepTime);
         runner.BeginRound(round);
         Run(Pass.Update, round);
         runner.EndRound(round, parts.Context.Now - began);

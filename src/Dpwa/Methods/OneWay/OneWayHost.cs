@@ -134,7 +134,7 @@ internal sealed class OneWayHost : IMethod
         // A change since the last step is a constraint or a mask, which the peers' updates would violate.
         _parts.Live.AwaitDevice();
         bool isConstrained = _device is not { HasSkippedStep: true } && _host.Sample() > 0;
-        if (!TryMoveModelToAnchor(isConstrained))
+        if (!TryOverwriteAnchorWithWeights(isConstrained))
             return LastModel.NotFinite;
 
         _runner.SendLedger();
@@ -143,13 +143,11 @@ internal sealed class OneWayHost : IMethod
             Freeze();
 
         // Even with a frozen model, this worker must go on forwarding.
-        return LastModel.Following;
+        return LastModel.KeepsGossiping;
     }
 
-    public void Accept(bool accepts)
+    public void StopUpdates()
     {
-        if (accepts)
-            return;
         Residual?.IsPrivate |= MissedShare > MaxMissedShare;
         Close();
         Freeze();
@@ -187,7 +185,9 @@ internal sealed class OneWayHost : IMethod
             return false;
         TakeReplacement();
         bool isIncomplete = MissedShare > MaxMissedShare;
-        _parts.Clock.Stepped(_isInStep ? _runner.Workers : 1, isIncomplete);
+        _parts.Clock.JoinLedgers(isIncomplete);
+        if (_isInStep)
+            _parts.Clock.DiscountOwnStep(_runner.Workers);
         _privateSteps = Math.Clamp(_privateSteps + (_runner.Workers == 1 ? 1 : -1), 0, StepsToMix);
         _recency += (_parts.Clock.Info.Work - _recency) / Staleness.FewSteps;
         if (isIncomplete)
@@ -290,7 +290,7 @@ internal sealed class OneWayHost : IMethod
     /// <summary>
     /// Sets the anchor to the last live model, and keeps their difference as the residual. Returns false if the model is not finite.
     /// </summary>
-    private bool TryMoveModelToAnchor(bool isConstrained)
+    private bool TryOverwriteAnchorWithWeights(bool isConstrained)
     {
         if (isConstrained)
             _device?.Discard(isLost: false);
@@ -298,7 +298,7 @@ internal sealed class OneWayHost : IMethod
             _device?.Flush();
         if (_runner.HasFoundNotFinite && _parts.Live.Recovers)
             _runner.ResetAll();
-        _parts.Clock.Stepped(workers: 1, MissedShare > MaxMissedShare);
+        _parts.Clock.JoinLedgers(MissedShare > MaxMissedShare);
         _runner.Residual = !_sharesAnchor || _parts.Context.Peers.Count == 0 ? null : new(_parts.Replica.Layout)
         {
             IsPrivate = isConstrained || _privateSteps >= Math.Min(Staleness.FewSteps, _parts.Clock.Round / 2),

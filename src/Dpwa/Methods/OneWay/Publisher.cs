@@ -46,7 +46,7 @@ internal sealed class Publisher(MethodParts parts)
     public double Budget => Math.Max(0, (Neighbors?.Budget(Interval) ?? 0) - _overhead);
 
     /// <summary>The time since the last round of visits, without pauses of the training.</summary>
-    private TimeSpan Interval => parts.Policies.Step * Math.Clamp(parts.Clock.Round - _last.Round, 1, 1000);
+    private TimeSpan Interval => parts.Policies.StepTime * Math.Clamp(parts.Clock.Round - _last.Round, 1, 1000);
 
     public void ToAll(int block, ReadOnlySpan<byte> message) => Queue(_toAll, block, message);
 

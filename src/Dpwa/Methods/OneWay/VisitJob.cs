@@ -61,7 +61,7 @@ internal sealed class VisitJob : IDeviceJob
         _transfers.AddRange(_updates);
         _transfers.AddRange(_after);
         _denseBytes = 2 * _samples.Bytes;
-        _round = _runner.NextRound(MaxShare * _parts.Policies.Step, TryRead);
+        _round = _runner.NextRound(MaxShare * _parts.Policies.StepTime, TryRead);
     }
 
     public ReadOnlySpan<DeviceTransfer> Begin() => CollectionsMarshal.AsSpan(_transfers);

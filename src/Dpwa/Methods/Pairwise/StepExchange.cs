@@ -27,7 +27,7 @@ internal sealed class StepExchange(WorkerContext context, ITransport transport, 
     /// <summary>Whether no exchange and no connection attempt is in progress, in either direction.</summary>
     public bool IsIdle => !IsUnderWay && _dialing.Count == 0 && !method.IsAnswering;
 
-    private bool MayAsk => context is { IsClosing: false, IsEnding: false } && !transport.Pool.IsThrottled && method.IsFree;
+    private bool MayAsk => context is { IsClosing: false, HasFinished: false } && !transport.Pool.IsThrottled && method.IsFree;
 
     /// <summary>
     /// Starts an exchange, and returns at its first wait. Does nothing if the previous exchange still blocks new ones.

@@ -97,11 +97,13 @@ internal sealed class PullMethod : IMethod, IExchange
     public LastModel? TryFinish()
     {
         SyncResult result = _parts.Live.PublishCopy(_parts.Live.Loss);
-        return !result.IsFinite ? LastModel.NotFinite : result.IsPublished ? LastModel.Frozen : null;
+        return !result.IsFinite ? LastModel.NotFinite : result.IsPublished ? LastModel.StopsGossiping : null;
     }
 
     /// <summary>Drops the parameters of a last pull, which the final model supersedes.</summary>
-    public void Accept(bool accepts) => Dispose();
+    public void StopUpdates() => Dispose();
+
+    public void ResumeUpdates() => Dispose();
 
     public void Dispose() => Interlocked.Exchange(ref _fetched, null)?.Dispose();
 

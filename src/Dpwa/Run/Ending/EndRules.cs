@@ -33,6 +33,21 @@ internal sealed record OwnModel(Ledger Ledger, Seal[] Earlier, IReadOnlyCollecti
 /// <i>collects</i> the contributions of its peers, <i>seals</i> their mean, which marks it as final, and <i>saves</i> it. Meanwhile, the
 /// greatest seal <i>spreads</i> to all workers, with or without its weights.
 /// </summary>
+/// <remarks>
+/// <code>
+/// from            to          when                                                   published by
+/// Training        Finished    the last step is done                                  RunEnd
+/// Finished        Ready       no peer trains any more (Gather)                       RunEnd
+/// Ready           Collecting  all are ready, and this worker is elected (Gather)     RunEnd
+/// Collecting      Ready       its own model is stale or an outlier                   MergeCollector
+/// any             Fetching    it downloads the weights of a greater seal (Next)      SealTransfer
+/// any             Sealed      it has made a seal, or has accepted a greater one      SealTransfer
+/// Sealed          Agreed      all have the seal, and the saver is known (Spread)     RunEnd
+/// Sealed, Agreed  Returned    all have agreed, or this worker saves early (Spread)   RunEnd
+/// Returned        Agreed      its program waits in a save, ready to stand in         Saving, which then returns to Returned
+/// any             Left        it ends without a seal, or shuts down                  MergeCoordinator, Heartbeats
+/// </code>
+/// </remarks>
 internal static class EndRules
 {
     /// <summary>The reach of a worker that needs only a few peers, so that no other is better placed.</summary>
@@ -44,17 +59,22 @@ internal static class EndRules
     /// <summary>Returns the next step of this worker.</summary>
     /// <param name="record">The record.</param>
     /// <param name="own">This worker's last model.</param>
-    /// <param name="goesAhead">true if the main worker no longer waits for its peers to reach its own stage.</param>
-    public static EndStep Next(RecordView record, OwnModel own, bool goesAhead)
+    /// <param name="maySkipStragglers">true if the lowest rank may collect before its peers are ready.</param>
+    /// <param name="maySaveEarly">true if it may save before they have its seal.</param>
+    public static EndStep Next(RecordView record, OwnModel own, bool maySkipStragglers, bool maySaveEarly)
     {
         // Ignore seals that only dead workers hold, because their models cannot be downloaded.
         Seal best = record.Live.Where(peer => peer.Seal > record.Self.Seal && (peer.HoldsModel || !NeedsModel(record, own, peer.Seal)))
             .Select(peer => peer.Seal).Where(seal => Accepts(record, own, seal)).DefaultIfEmpty().Max();
-        goesAhead &= IsFirst(record) && !record.AnyIs(RunStage.Collecting);
-        return best.Exists ? new(RunStage.Fetching, best, NeedsModel(record, own, best))
-            : record.Self.Seal.Exists ? Spread(record, goesAhead)
-            : record.Saved is { } saved && Accepts(record, own, saved.Seal) ? new(RunStage.Returned)
-            : new(Gather(record, goesAhead && record.Self.Abstentions == 0));
+        if (best.Exists)
+            return new(RunStage.Fetching, best, NeedsModel(record, own, best));
+
+        bool leads = IsFirst(record) && !record.AnyIs(RunStage.Collecting);
+        if (record.Self.Seal.Exists)
+            return Spread(record, savesEarly: leads && maySaveEarly);
+        if (record.Saved is { } saved && Accepts(record, own, saved.Seal))
+            return new(RunStage.Returned);
+        return new(Gather(record, skipsStragglers: leads && maySkipStragglers && record.Self.Abstentions == 0));
     }
 
     /// <summary>Returns the <see cref="Seal.Progress"/> of a model.</summary>
@@ -121,15 +141,15 @@ internal static class EndRules
     /// The collector is elected when all are ready, so all elect it from the same entries, unless the main worker wins anyway. A worker
     /// that is cut off from peers does not collect, because each of them would do the same.
     /// </summary>
-    private static RunStage Gather(RecordView record, bool goesAhead)
+    private static RunStage Gather(RecordView record, bool skipsStragglers)
     {
         bool isUnderWay = record.AnyIs(RunStage.Collecting);
-        if (Awaited(record).Any() && !isUnderWay && !goesAhead)
+        if (Awaited(record).Any() && !isUnderWay && !skipsStragglers)
             return RunStage.Finished;
 
         // A peer that downloads from a dead saver is about to be ready again.
         bool areAllReady = record.Self.Stage == RunStage.Ready
-            && (goesAhead || !(record.AnyIs(RunStage.Finished) || record.AnyIs(RunStage.Fetching)));
+            && (skipsStragglers || !(record.AnyIs(RunStage.Finished) || record.AnyIs(RunStage.Fetching)));
         bool collects = areAllReady && !isUnderWay && record.CutOff is [] && CollectorIn(record) == record.Self;
         return collects ? RunStage.Collecting : RunStage.Ready;
     }
@@ -138,11 +158,11 @@ internal static class EndRules
     /// Returns the next step of a worker with a seal. It stays until all peers have the seal and know the saver, because it may be their
     /// only route. The main worker saves first, and waits for them when it shuts down. A saver without the weights collects again.
     /// </summary>
-    private static EndStep Spread(RecordView record, bool goesAhead)
+    private static EndStep Spread(RecordView record, bool savesEarly)
     {
         WorkerEntry self = record.Self;
         WorkerEntry? saver = record.Saved?.Seal >= self.Seal ? null : SaverElection.SaverIn(record);
-        bool savesNow = goesAhead && saver == self;
+        bool savesNow = savesEarly && saver == self;
         if (!savesNow && IsSpreading(record))
             return new(self.Stage == RunStage.Agreed ? RunStage.Agreed : RunStage.Sealed, Saves: self.Saves);
         if (saver == self && !self.HoldsModel)

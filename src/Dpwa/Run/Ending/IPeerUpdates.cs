@@ -12,9 +12,11 @@ internal interface IPeerUpdates
     /// <summary>The unpublished progress after the last step; null if the workers share no anchor.</summary>
     Residual? Residual => null;
 
-    /// <summary>
-    /// Starts or stops taking the peers' updates. After it has stopped, the shared state is final as soon as <see cref="IsExchanging"/> is
-    /// false.
-    /// </summary>
-    void Accept(bool accepts);
+    /// <summary>Stops taking the peers' updates. The shared state is final as soon as <see cref="IsExchanging"/> is false.</summary>
+    void StopUpdates();
+
+    /// <summary>Takes them again, if the method can do so without a step. A one-way method cannot: its anchor has been frozen.</summary>
+    void ResumeUpdates()
+    {
+    }
 }

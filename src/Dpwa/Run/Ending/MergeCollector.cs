@@ -133,7 +133,7 @@ internal sealed class MergeCollector(
         var request = new DownloadRequest(DownloadRequest.ForFinalMerge, FetchPurpose.Read);
         using DownloadedModel model = await transfer.DownloadAsync(better.Peer.Peer, request).ConfigureAwait(false);
         var evidence = new OutlierEvidence(better.Peer.Peer.Id, ClockRatio: double.PositiveInfinity) { IsAgreed = true };
-        if (model.Body is null || !transfer.Commit(model, new(ExchangeAction.Merge), evidence).IsApplied)
+        if (model.Body is null || !transfer.Commit(model, new(ExchangeAction.AdoptFinal), evidence).IsApplied)
             return;
         own.Residual?.IsPrivate = true;
         _replaced.Add((Owner, better));

@@ -14,7 +14,7 @@ namespace Dpwa.Run.Ending;
 internal sealed record EndRequest(TimeSpan? Wait, bool IsLeaving = false)
 {
     /// <summary>Whether it averages with them meanwhile.</summary>
-    public bool Relays { get; init; }
+    public bool KeepsGossiping { get; init; }
 
     /// <summary>Whether the workers' data differ, so that their models do too.</summary>
     public bool IsNonIid { get; init; }
@@ -112,10 +112,11 @@ internal sealed class RunEnd(
                 await context.PauseAsync(ShortPause).ConfigureAwait(false);
             Enter(new(RunStage.Finished));
             heartbeats.AwaitSilent(!request.IsLeaving);
+            if (!request.KeepsGossiping)
+                method.StopUpdates();
 
             // Finishing triggers another connection attempt to dead peers. Give it time, because the network may have
             // recovered.
-            method.Accept(request.Relays);
             if (Array.Exists(record.Gone, peer => peer.Stage != RunStage.Left))
                 await context.PauseAsync(heartbeats.Interval).ConfigureAwait(false);
             await FollowRulesAsync().ConfigureAwait(false);
@@ -124,15 +125,16 @@ internal sealed class RunEnd(
         finally
         {
             heartbeats.Changed -= _alarm.Ring;
-            method.Accept(false);
+            method.StopUpdates();
         }
     }
 
     /// <summary>Computes the final model again, in a worker that has returned without it and must now save.</summary>
-    public async Task CollectAgainAsync()
+    public async Task<SealedModel?> CollectAgainAsync()
     {
         await TakeAsync(new(RunStage.Collecting, Saves: true)).ConfigureAwait(false);
         heartbeats.Publish(self => self with { Stage = RunStage.Returned });
+        return seals.Accepted;
     }
 
     /// <summary>Ends the wait of a worker that shuts down.</summary>
@@ -152,8 +154,11 @@ internal sealed class RunEnd(
                 heartbeats.Publish(self => self with { HasStoppedWaiting = true });
             }
 
-            EndStep step = EndRules.Next(heartbeats.View, DescribeOwnModel(), GoesAhead(trainers));
-            method.Accept(step.Stage == RunStage.Finished && request.Relays);
+            EndStep step = EndRules.Next(heartbeats.View, DescribeOwnModel(), MaySkipStragglers(trainers), MaySaveEarly());
+            if (step.Stage == RunStage.Finished && request.KeepsGossiping)
+                method.ResumeUpdates();
+            else
+                method.StopUpdates();
             if (step.Stage != RunStage.Finished && method.IsExchanging)
             {
                 await context.PauseAsync(ShortPause).ConfigureAwait(false);
@@ -193,14 +198,15 @@ internal sealed class RunEnd(
     /// Returns true if the main worker need not wait for its peers. A straggler's last step adds nothing to a complete plan, but a
     /// silent worker may be completing the run on the other side of an outage.
     /// </summary>
-    private bool GoesAhead(WorkerEntry[] trainers)
+    private bool MaySkipStragglers(WorkerEntry[] trainers)
     {
-        if (seals.Accepted is not null)
-            return !request.IsLeaving && (own.Residual is not null || context.Now >= (_sealedAt ??= context.Now) + TimeToAgree);
         bool haveHadTime = context.Now >= _began + context.Options.Timeout + StragglerSteps * request.Step;
         bool areHeard = trainers.All(peer => peer.Heartbeat > 0 && !heartbeats.MayBeInOutage(peer.Id));
         return NeedsFewPeers && (trainers is [] || (haveHadTime && areHeard && Ledger.IsFull));
     }
+
+    private bool MaySaveEarly() => seals.Accepted is not null && !request.IsLeaving
+        && (own.Residual is not null || context.Now >= (_sealedAt ??= context.Now) + TimeToAgree);
 
     /// <summary>Takes a step. Returns false if nothing more can be done until the record changes.</summary>
     private async ValueTask<bool> TakeAsync(EndStep step)

@@ -134,7 +134,7 @@ internal sealed class SealTransfer(
         {
             (ulong last, TimeSpan at) = _turn;
             bool isOver = last == 0 || record.IsGone(last) || record.Live.Any(entry => entry.Id == last && entry.Seal == seal)
-                || (context.Now > at + heartbeats.Interval && !server.Frozen.IsDownloading(last));
+                || (context.Now > at + heartbeats.Interval && !server.Pinned.IsDownloading(last));
             if (!isOver && last != peer && replica.Layout.PayloadLength > SmallModel)
                 return false;
             _turn = (peer, context.Now);
@@ -206,7 +206,7 @@ internal sealed class SealTransfer(
             IsAgreed = offered.Contributors.Count > 1 || offered.HasJudged(context.Name),
             Majority = Math.Max(0, offered.Contributors.Count - (Accepted?.Contributors.Count ?? 1)),
         };
-        CommitResult result = transfer.Commit(model, new(ExchangeAction.Merge), evidence);
+        CommitResult result = transfer.Commit(model, new(ExchangeAction.AdoptFinal), evidence);
         if (result.Outcome == CommitOutcome.Rejected)
             context.Log.Visible.MergeRejects(string.Join(", ", offered.Contributors), DecisionLog.Times(result.TimesUsual));
         if (!result.IsApplied)

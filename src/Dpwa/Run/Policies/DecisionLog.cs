@@ -74,7 +74,7 @@ internal sealed class DecisionLog(WorkerContext context, Func<long> currentRound
     /// <summary>Reports an exchange whose transfer has completed.</summary>
     public void Exchanged(in ExchangePlan plan, in ModelInfo own, in ModelInfo theirs, in CommitResult result)
     {
-        if (result.Outcome is CommitOutcome.Stale or CommitOutcome.Unwritable)
+        if (result.Outcome is CommitOutcome.Superseded or CommitOutcome.Unwritable)
         {
             context.ReportOneSided(theirs.Sender, WhyNotApplied(theirs, result));
             return;
@@ -109,7 +109,7 @@ internal sealed class DecisionLog(WorkerContext context, Func<long> currentRound
         CommitOutcome.Rejected =>
             $"the model of {context.NameOf(theirs.Sender)} is an outlier, {Times(result.TimesUsual)} further from this worker's "
             + "model than usual",
-        CommitOutcome.Stale => "this worker's model was replaced or overtook the peer's during the exchange",
+        CommitOutcome.Superseded => "this worker's model was replaced or overtook the peer's during the exchange",
         _ => "the average could not be written, because all snapshots are in use or a value was not finite",
     };
 

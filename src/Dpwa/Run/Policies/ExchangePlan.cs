@@ -16,7 +16,7 @@ internal enum ExchangeAction
     Mix,
 
     /// <summary>This worker replaces its model, and no later exchange can correct it: in the final merge.</summary>
-    Merge,
+    AdoptFinal,
 }
 
 /// <summary>The decisions about an exchange, which are made before any parameters are sent.</summary>
@@ -26,7 +26,7 @@ internal readonly record struct ExchangePlan(ExchangeAction Action)
     /// <summary>The mixing factor: the peer's share of the result.</summary>
     public double Factor { get; init; } = Action switch
     {
-        ExchangeAction.Adopt or ExchangeAction.Merge => 1,
+        ExchangeAction.Adopt or ExchangeAction.AdoptFinal => 1,
         ExchangeAction.KeepOwn => 0,
         _ => 0.5,
     };

@@ -18,7 +18,7 @@ internal enum CommitOutcome
     Rejected,
 
     /// <summary>This worker's model was replaced after the plan was made, or has overtaken the model that was to replace it.</summary>
-    Stale,
+    Superseded,
 
     /// <summary>Readers hold every snapshot, or the result is not finite.</summary>
     Unwritable,

@@ -48,7 +48,7 @@ internal sealed class WorkerPolicies
     }
 
     /// <summary>The mean duration of the last steps; zero before the second.</summary>
-    public TimeSpan Step
+    public TimeSpan StepTime
     {
         get
         {

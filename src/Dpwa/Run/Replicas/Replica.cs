@@ -98,13 +98,13 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
         lock (_writer)
         {
             if (_state is ReplicaState.Anchored or ReplicaState.Disposed || own?.Sequence < _replacedAt)
-                return new(CommitOutcome.Stale);
+                return new(CommitOutcome.Superseded);
             if (plan.Action == ExchangeAction.Adopt)
                 return Adopt(plan, payload.Memory, theirs, ledger, own, evidence);
             if (plan.Action == ExchangeAction.KeepOwn)
                 return Apply(plan, theirs, ledger, own, next: null, new(CommitOutcome.Applied));
-            if (plan.Action == ExchangeAction.Merge)
-                return Merge(plan, payload.Memory, theirs, ledger, own!, evidence);
+            if (plan.Action == ExchangeAction.AdoptFinal)
+                return AdoptFinal(plan, payload.Memory, theirs, ledger, own!, evidence);
 
             using StreamingAverage? buffered = payload is StreamingAverage ? null : TryBeginAverage(own!, isInMemory: true);
             buffered?.Read(payload);
@@ -130,45 +130,46 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
         {
             _mayBeLoaded = _mayBeLoaded && HasMovedFar(model);
             bool isNewModel = Newest is null || _mayBeLoaded;
-            SyncResult result = isNewModel ? PublishCopy(model, loss)
-                : _state == ReplicaState.Tracking ? AddRemoteUpdates(model, loss)
-                : new(IsPublished: false, IsFinite: true);
+            if (!isNewModel && _state != ReplicaState.Tracking)
+                return OverwriteLiveModel(model, isFinite: true);
 
-            bool overwritesModel = result.IsFinite ? _state != ReplicaState.Tracking : policies.Options.Policies.NanRecovery;
-            if (Newest is null || !overwritesModel)
-                return result;
-
-            // A lost step stays in the ledger. Its batch may have caused the NaN, and would otherwise be retried forever.
-            clock.Synced(isReplaced: result.IsFinite);
-            ModelUpdate.Mix(model, Layout.Whole, Newest, a: 1);
-            Enter(ReplicaState.Tracking);
-            return result with { HasChanged = true, IsStep = false };
+            SyncResult result = isNewModel ? PublishCopy(model, loss) : AddRemoteUpdates(model, loss);
+            bool recovers = !result.IsFinite && Newest is not null && policies.Options.Policies.NanRecovery;
+            return recovers ? OverwriteLiveModel(model, isFinite: false) : result;
         }
     }
 
     /// <summary>
-    /// Publishes the progress in a copy of the live model from a device, <c>newest ← x + (newest − synced)</c>. Returns false if it is not
-    /// finite. If the next sync replaces the model, or readers hold every snapshot, the progress stays in the model.
+    /// Publishes the progress in a copy of the live model from a device, <c>newest ← x + (newest − synced)</c>.
+    /// If the next sync replaces the model, or readers hold every snapshot, the progress stays in the model.
     /// </summary>
     /// <param name="read">The copy, which is overwritten.</param>
     /// <param name="corrected">The result of <see cref="WriteCorrection"/> if the copy includes that correction; or null.</param>
     /// <param name="ledger">The work that it contains, which is overwritten too.</param>
     /// <param name="loss">The loss that is sent with it.</param>
-    public bool PublishRead(IParameterSet read, Snapshot? corrected, Ledger ledger, double loss)
+    public SyncResult PublishRead(IParameterSet read, Snapshot? corrected, Ledger ledger, double loss)
     {
         lock (_writer)
         {
             if (_state == ReplicaState.Tracking && corrected is not null)
                 _synced = corrected;
-            using Snapshot? copy = NeedsSync ? null : TryWrite()?.Lease();
-            if (copy is null || (HasRemoteUpdates ? TryWrite() : copy) is not { } next)
-                return true;
-            if (!ModelUpdate.Publish(read, copy) || (next != copy && !ModelUpdate.Sync(read, Newest!, _synced!, next, out _)))
-                return false;
-            clock.Shared(ledger);
+
+            // The device lacks the updates since its last correction. If there are any, its model and the shared state differ.
+            using Snapshot? onDevice = NeedsSync ? null : TryWrite()?.Lease();
+            Snapshot? next = onDevice is not null && HasRemoteUpdates ? TryWrite() : onDevice;
+            if (next is null)
+                return new(IsPublished: false, IsFinite: true);
+
+            bool isFinite = ModelUpdate.Publish(read, onDevice!);
+            if (isFinite && HasRemoteUpdates)
+                isFinite = ModelUpdate.Sync(read, Newest!, _synced!, next, out _);
+            if (!isFinite)
+                return new(IsPublished: false, IsFinite: false);
+
+            clock.MergeIntoShared(ledger);
             Publish(next, loss);
-            _synced = copy;
-            return true;
+            _synced = onDevice;
+            return new(IsPublished: true, IsFinite: true);
         }
     }
 
@@ -201,7 +202,7 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
                 DiscardSwaps();
             }
 
-            clock.Shared();
+            clock.CopyLiveToShared();
             Publish(next, loss);
 
             Enter(next.IsAnchor ? ReplicaState.Anchored : ReplicaState.Tracking);
@@ -306,9 +307,9 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
         {
             if (Newest is null)
                 return;
-            Committing?.Invoke(new(ExchangeAction.Merge), default, Newest, mean);
+            Committing?.Invoke(new(ExchangeAction.AdoptFinal), default, Newest, mean);
             foreach (Ledger ledger in ledgers)
-                clock.Shared(ledger);
+                clock.MergeIntoShared(ledger);
             Publish(mean, Newest.Loss);
         }
     }
@@ -370,7 +371,7 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
         if (Newest?.Ledger.Work > ledger.Work && !ledger.IsFull && !NeedsSameStartAs(theirs))
         {
             clock.JoinLineage(theirs.Version.Lineage, theirs.Incarnation);
-            return new(CommitOutcome.Stale);
+            return new(CommitOutcome.Superseded);
         }
 
         CommitResult result = default;
@@ -382,7 +383,7 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     private bool NeedsSameStartAs(in ModelInfo theirs) => Staleness.NeedSameStart(clock.Version, theirs.Version, policies.Options);
 
     /// <summary>Checks a model of the final merge, and publishes it in place as the shared state.</summary>
-    private CommitResult Merge(
+    private CommitResult AdoptFinal(
         in ExchangePlan plan, Snapshot model, in ModelInfo theirs, Ledger ledger, Snapshot own, in OutlierEvidence evidence)
     {
         CommitResult result = JudgeFinal(policies.Outliers.CanJudge ? ModelDistance.Between(model, own) : default, evidence);
@@ -421,12 +422,22 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
         clock.Synced(isReplaced: false);
         if (isFinite && next is not null)
         {
-            clock.Shared();
+            clock.CopyLiveToShared();
             Publish(next, loss);
         }
 
         Enter(ReplicaState.Tracking);
         return new(isFinite && next is not null, isFinite, hasChanged, IsStep: true);
+    }
+
+    /// <summary>Copies the shared state to a live model that has been replaced, or is not finite.</summary>
+    private SyncResult OverwriteLiveModel(IParameterSet model, bool isFinite)
+    {
+        // A lost step stays in the ledger. Its batch may have caused the NaN, and would otherwise be retried forever.
+        clock.Synced(isReplaced: isFinite);
+        ModelUpdate.Mix(model, Layout.Whole, Newest!, a: 1);
+        Enter(ReplicaState.Tracking);
+        return new(IsPublished: false, isFinite, HasChanged: true);
     }
 
     private Snapshot? TryWrite() => store.TryWrite(Newest, _synced);

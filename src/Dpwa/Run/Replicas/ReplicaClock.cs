@@ -7,6 +7,11 @@ namespace Dpwa.Run.Replicas;
 /// The history of a worker's model: its version, and the ledgers of the live model and of the shared state. Each method
 /// mirrors one way in which the weights can change.
 /// </summary>
+/// <remarks>
+/// The <see cref="Ledger"/> is the measure of progress: the steps of all workers, the share of the plan and the position of the schedule
+/// are all computed from it. Two counters remain beside it. <see cref="Round"/> counts this worker's own steps, whatever happens to its
+/// model. <see cref="ModelVersion.Clock"/> is the original library's clock, which is averaged like the weights.
+/// </remarks>
 /// <param name="incarnation">The worker's incarnation.</param>
 /// <param name="counter">The index of its step counter in a ledger.</param>
 internal sealed class ReplicaClock(ulong incarnation, int counter)
@@ -111,14 +116,14 @@ internal sealed class ReplicaClock(ulong incarnation, int counter)
     }
 
     /// <summary>Counts the start of a step.</summary>
-    public void Step()
+    public void BeginStep()
     {
         lock (_lock)
             (_version, _round) = (_version with { Clock = _version.Clock + 1 }, _round + 1);
     }
 
     /// <summary>Counts a step that has changed the live model. Returns the part of the plan that its batches have added.</summary>
-    public double Trained(List<DrawnBatch> batches, in Tally tally)
+    public double RecordBatches(List<DrawnBatch> batches, in Tally tally)
     {
         lock (_lock)
         {
@@ -159,21 +164,21 @@ internal sealed class ReplicaClock(ulong incarnation, int counter)
     }
 
     /// <summary>Records that the live model becomes the shared state.</summary>
-    public void Shared()
+    public void CopyLiveToShared()
     {
         lock (_lock)
             _shared.CopyFrom(_live);
     }
 
     /// <summary>Records that the live model gets a correction from an earlier shared state.</summary>
-    public void Corrected(Ledger shared)
+    public void MergeIntoLive(Ledger shared)
     {
         lock (_lock)
             _live.Join(shared);
     }
 
     /// <summary>Records that the progress of an earlier live model has been published. This modifies <paramref name="live"/>.</summary>
-    public void Shared(Ledger live)
+    public void MergeIntoShared(Ledger live)
     {
         lock (_lock)
         {
@@ -230,16 +235,22 @@ internal sealed class ReplicaClock(ulong incarnation, int counter)
     }
 
     /// <summary>Ends a step of a one-way method, after which the live model and the shared state contain the same work.</summary>
-    /// <param name="workers">The number of workers whose steps count; see <see cref="Received"/>.</param>
     /// <param name="isIncomplete">See <see cref="ModelVersion.IsIncomplete"/>.</param>
-    public void Stepped(int workers, bool isIncomplete)
+    public void JoinLedgers(bool isIncomplete)
     {
         lock (_lock)
         {
             _live.Join(_shared);
             _shared.CopyFrom(_live);
-            _version = _version with { Clock = Math.Max(0, _version.Clock - 1 + 1.0 / workers), IsIncomplete = isIncomplete };
+            _version = _version with { IsIncomplete = isIncomplete };
         }
+    }
+
+    /// <summary>Makes this worker's last step count 1 / <paramref name="workers"/>, like those in <see cref="Received"/>.</summary>
+    public void DiscountOwnStep(int workers)
+    {
+        lock (_lock)
+            _version = _version with { Clock = Math.Max(0, _version.Clock - 1 + 1.0 / workers) };
     }
 
     /// <summary>Joins a lineage without an exchange. If that is 0, it starts the same new one as the peer.</summary>

@@ -9,7 +9,7 @@ namespace Dpwa.Run.StateTransfer;
 /// <summary>Collects the inputs about a peer's model for <see cref="Staleness"/> and the <see cref="OutlierFilter"/>.</summary>
 internal sealed class ModelComparison(WorkerContext context, Heartbeats heartbeats, ReplicaClock clock, WorkerPolicies policies)
 {
-    public ClusterPace Pace => new(heartbeats.LiveWorkers, policies.Step);
+    public ClusterPace Pace => new(heartbeats.LiveWorkers, policies.StepTime);
 
     /// <summary>Decides whether an exchange is an average or a state transfer, and in which direction.</summary>
     public ExchangeAction Decide(

@@ -21,7 +21,7 @@ internal sealed class SnapshotServer(WorkerContext context, Replica replica, Rep
     /// <summary>The number of versions that are sent at a time. Slow receivers must not hold the memory that exchanges need.</summary>
     public int MaxVersions { get; set; } = 2;
 
-    public FrozenSnapshots Frozen { get; } = new(context);
+    public PinnedSnapshots Pinned { get; } = new(context);
 
     public async ValueTask AnswerAsync(ICall call, FetchRequest request)
     {
@@ -62,16 +62,16 @@ internal sealed class SnapshotServer(WorkerContext context, Replica replica, Rep
 
     private Snapshot? TryBegin(ulong peer, in FetchRequest request, out RefusalReason reason)
     {
-        using Snapshot? newest = replica.LeaseNewest(), frozen = Frozen.Lease(request.Sequence);
+        using Snapshot? newest = replica.LeaseNewest(), pinned = Pinned.Lease(request.Sequence);
         lock (_lock)
         {
-            Snapshot? wanted = request.Sequence == 0 || request.Sequence == newest?.Sequence ? newest : frozen;
+            Snapshot? wanted = request.Sequence == 0 || request.Sequence == newest?.Sequence ? newest : pinned;
             bool isSeries = request.Fragment != default;
 
             // An anchor is sent with the current version, which no longer describes one that has been replaced.
             reason = wanted is null || (wanted.IsAnchor && wanted != newest) ? RefusalReason.NotReady
                 : request.RangeIn(replica.Layout) is null ? RefusalReason.Unsupported
-                : !MayServe(peer, wanted.Sequence) || (isSeries && !Frozen.TryKeep(peer, wanted)) ? RefusalReason.Busy
+                : !MayServe(peer, wanted.Sequence) || (isSeries && !Pinned.TryKeep(peer, wanted)) ? RefusalReason.Busy
                 : RefusalReason.None;
             if (reason != RefusalReason.None)
                 return null;

@@ -201,7 +201,7 @@ internal sealed class TrainingLoop(WorkerContext context, Heartbeats heartbeats,
     {
         long samples = _consumed.Count == 0 ? 0 : _consumed.Sum(batch => batch.Count);
         OwnSamples += samples;
-        _ownGain = clock.Trained(_consumed, Tally.Of(samples, _tokens, loss));
+        _ownGain = clock.RecordBatches(_consumed, Tally.Of(samples, _tokens, loss));
         heartbeats.CountStep(samples, context.Now - StepBeganAt ?? default);
         StepBeganAt = context.Now;
         _adam.Stepped(Progress, clock.Version.Clock, heartbeats.Trainers);

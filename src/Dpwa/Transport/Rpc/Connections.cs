@@ -174,7 +174,7 @@ internal sealed class Connections(RpcEndpoint endpoint) : IConnectionPool
             return null;
 
         // A connection attempt may time out, and after its last step, a worker has no exchanges that could collide.
-        bool isEnough = (isForExchange && ExchangesAreMutual) || ((ConnectsAhead || endpoint.IsEnding) && !peer.HasAccepted);
+        bool isEnough = (isForExchange && ExchangesAreMutual) || ((ConnectsAhead || endpoint.HasFinished) && !peer.HasAccepted);
         return peer.IsUnreachable || isEnough ? theirs : null;
     }
 

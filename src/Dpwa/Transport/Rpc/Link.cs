@@ -218,7 +218,7 @@ internal sealed class Link : ICall, IDisposable
     public bool TrySayGoodbye(byte[] record)
     {
         // Closing first could reset the connection, and the peer would not learn that the model is saved.
-        bool lingers = TakesHeartbeats && record.Length > 0 && Endpoint.IsEnding;
+        bool lingers = TakesHeartbeats && record.Length > 0 && Endpoint.HasFinished;
         if (TryMove(LinkState.Idle, lingers ? LinkState.Lingering : LinkState.Closed))
         {
             Post(Endpoint.Encode(new RawMessage(MessageType.Goodbye, Record is null ? [] : record), Peer));
@@ -285,7 +285,7 @@ internal sealed class Link : ICall, IDisposable
         Memory<byte> content = Message.Begin(MessageChecks.ReadEnvelope(_envelope, Duplex));
         _isDraining = false;
         if (!content.IsEmpty && IsIdle)
-            Watchdog.Restart();
+            Watchdog.Start(2 * Endpoint.Options.Timeout);
         for (int have = 0; have < content.Length;)
         {
             await Duplex.WhenReadableAsync().ConfigureAwait(false);
@@ -302,16 +302,17 @@ internal sealed class Link : ICall, IDisposable
     {
         TakesHeartbeats = true;
         MarkUsed();
+        lock (_lock)
+        {
+            if (_state != LinkState.Asking)
+                Watchdog.Stop();
+        }
+
         notified(this);
         if (Message.Type == MessageType.Goodbye)
             throw new TransportException(new(FailureKind.Leaving, $"{Duplex.Remote} has shut down"));
-
         lock (_lock)
-        {
-            if (IsIdle)
-                Watchdog.Stop();
             FlushHeartbeat();
-        }
     }
 
     /// <summary>Resumes the caller that waits for the response, and waits until it has released the connection.</summary>
@@ -395,10 +396,8 @@ internal sealed class Link : ICall, IDisposable
             return;
         _heartbeat = null;
         HeartbeatSentAt = Endpoint.Now;
-
-        // A NAT router may drop an idle connection without telling either side.
-        if (expectsReply && !Watchdog.IsRunning)
-            Watchdog.Start(Endpoint.Options.Timeout);
+        if (expectsReply)
+            Watchdog.ExpectReply();
         Post(message);
     }
 

@@ -13,6 +13,7 @@ internal sealed class Watchdog : IDisposable
     /// </summary>
     private const int MinBytes = 4 * 1024;
 
+    private readonly Lock _lock = new();
     private readonly IDuplex _duplex;
     private readonly WorkerContext _context;
     private readonly ITimer _timer;
@@ -20,6 +21,10 @@ internal sealed class Watchdog : IDisposable
     private TimeSpan _deadline = TimeSpan.MaxValue;
     private bool _isDeadlineNext;
     private int _moved;
+    private bool _isStopped;
+
+    /// <summary>The time by which the reply to a heartbeat is due; null unless the timer runs for that.</summary>
+    private TimeSpan? _replyDueAt;
 
     /// <summary>Starts the timeout for the first message.</summary>
     public Watchdog(IDuplex duplex, WorkerContext context, bool isAsking)
@@ -28,8 +33,6 @@ internal sealed class Watchdog : IDisposable
         _timeout = TimeoutOf(isAsking);
         _timer = context.Time.CreateTimer(static self => ((Watchdog)self!).Expire(), this, _timeout, Timeout.InfiniteTimeSpan);
     }
-
-    public bool IsRunning { get; private set; } = true;
 
     public bool HasExpired { get; private set; }
 
@@ -56,13 +59,27 @@ internal sealed class Watchdog : IDisposable
     /// <summary>Gives the peer this time for the next <see cref="MinBytes"/>.</summary>
     public void Start(TimeSpan timeout)
     {
-        // Bytes that were on their way must not change which limit is reported.
-        if (HasExpired)
-            return;
-        TimeSpan left = _deadline - _context.Now;
-        (_timeout, _moved, _isDeadlineNext) = (timeout, 0, left < timeout);
-        IsRunning = true;
-        _timer.Change(TimeSpan.FromTicks(Math.Clamp(left.Ticks, 0, timeout.Ticks)), Timeout.InfiniteTimeSpan);
+        lock (_lock)
+        {
+            // Bytes that were on their way must not change which limit is reported.
+            if (HasExpired)
+                return;
+            TimeSpan left = _deadline - _context.Now;
+            (_timeout, _moved, _isDeadlineNext, _isStopped, _replyDueAt) = (timeout, 0, left < timeout, false, null);
+            _timer.Change(TimeSpan.FromTicks(Math.Clamp(left.Ticks, 0, timeout.Ticks)), Timeout.InfiniteTimeSpan);
+        }
+    }
+
+    /// <summary>Starts the timeout for the reply to a heartbeat, unless one runs. A NAT router may drop a connection in silence.</summary>
+    public void ExpectReply()
+    {
+        lock (_lock)
+        {
+            if (!_isStopped)
+                return;
+            Start(_context.Options.Timeout);
+            _replyDueAt = _context.Now + _timeout;
+        }
     }
 
     public void Restart() => Start(_timeout);
@@ -72,8 +89,11 @@ internal sealed class Watchdog : IDisposable
 
     public void Stop()
     {
-        IsRunning = false;
-        _timer.Change(Timeout.InfiniteTimeSpan, Timeout.InfiniteTimeSpan);
+        lock (_lock)
+        {
+            _isStopped = true;
+            _timer.Change(Timeout.InfiniteTimeSpan, Timeout.InfiniteTimeSpan);
+        }
     }
 
     public void Moved(int bytes)
@@ -90,7 +110,15 @@ internal sealed class Watchdog : IDisposable
 
     private void Expire()
     {
-        HasExpired = true;
+        lock (_lock)
+        {
+            // If the timer is late, this process was suspended, and the reply may be waiting to be read. The next heartbeat tells.
+            _isStopped |= _context.Now > _replyDueAt + _timeout / 5;
+            if (_isStopped)
+                return;
+            HasExpired = true;
+        }
+
         _duplex.Abort();
     }
 }

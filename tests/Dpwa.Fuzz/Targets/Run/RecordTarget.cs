@@ -34,7 +34,8 @@ internal sealed class RecordTarget : FuzzTarget
         var record = new RunRecord(new("w2", 1) { Incarnation = 2, Stage = RunStage.Ready });
         record.Merge(theirs);
         record.Tick();
-        EndRules.Next(record.ToView(), new(new(), [], []) { MustBeReplaced = input.Length % 2 == 0 }, goesAhead: input.Length % 3 == 0);
+        EndRules.Next(
+            record.ToView(), new(new(), [], []) { MustBeReplaced = input.Length % 2 == 0 }, input.Length % 3 == 0, input.Length % 5 == 0);
         RunSummary summary = Summaries.Of(record.ToView(), ["w1", "w2"], new(), final: null, endedBy: null, TimeSpan.FromMinutes(1));
         ForPeople.Check(summary.ToString(), lines: true, longest: 2000 + 4 * input.Length);
 

@@ -62,10 +62,10 @@ internal sealed class DecisionJudge(Evidence evidence)
 
     public void Decided(VirtualWorker node, in ModelInfo theirs, Snapshot own, CommitOutcome outcome)
     {
-        bool isRetired = outcome == CommitOutcome.Stale && node.Worker.Heartbeats.HasSwitchedMethod;
+        bool isRetired = outcome == CommitOutcome.Superseded && node.Worker.Heartbeats.HasSwitchedMethod;
         evidence.Count(Occurrence.SwitchDuringSwap, node.Worker.Heartbeats.HasSwitchedMethod);
         Assert.True(evidence.Plan.HasFaults || isRetired || outcome == CommitOutcome.Applied, $"without faults, a commit is {outcome}");
-        evidence.Count(Occurrence.StalePlan, outcome == CommitOutcome.Stale);
+        evidence.Count(Occurrence.StalePlan, outcome == CommitOutcome.Superseded);
         evidence.Count(Occurrence.OwnOutlier, outcome == CommitOutcome.AppliedToOutlier);
         evidence.Count(Occurrence.NewNormal, outcome == CommitOutcome.Tolerated);
         bool counts = outcome == CommitOutcome.Rejected

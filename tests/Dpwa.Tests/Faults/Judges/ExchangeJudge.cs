@@ -16,7 +16,7 @@ internal sealed class ExchangeJudge(Evidence evidence)
 
     public void Committing(VirtualWorker node, in ExchangePlan plan, in ModelInfo theirs, Snapshot own, Snapshot? next)
     {
-        if (plan.Action == ExchangeAction.Merge)
+        if (plan.Action == ExchangeAction.AdoptFinal)
             return;
         Assert.Equal(plan.Action != ExchangeAction.KeepOwn, next is not null);
         double[] before = evidence.Of(node, node.Worker.Model!.Parts.Replica.Newest!), after = next is null ? before : _values.Of(next);

@@ -55,7 +55,7 @@ internal sealed class ModelJudge(Evidence evidence, VirtualWorker node)
     public void Committing(in ExchangePlan plan, in ModelInfo theirs, Snapshot own, Snapshot? next)
     {
         _isCommitting = next is not null;
-        if (plan.Action == ExchangeAction.Merge)
+        if (plan.Action == ExchangeAction.AdoptFinal)
             return;
         Check();
         Assert.True(own.Sequence >= _replacedAt, "a plan was committed although the model has been replaced since");

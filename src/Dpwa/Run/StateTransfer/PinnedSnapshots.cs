@@ -5,7 +5,7 @@ using Dpwa.Run.Replicas;
 namespace Dpwa.Run.StateTransfer;
 
 /// <summary>Pins the snapshots that peers download in fragments, so that all are of one version, even after a reconnection.</summary>
-internal sealed class FrozenSnapshots(WorkerContext context)
+internal sealed class PinnedSnapshots(WorkerContext context)
 {
     /// <summary>The limits of the versions, each of which is a copy of the model, and of the clients, which can use any name.</summary>
     private const int MaxVersions = 2, MaxPeers = 64;
