@@ -131,7 +131,7 @@ class WheelOnly(unittest.TestCase):
         self.assertEqual(0, self.dpwa("status", code=1)["running"])
 
     def test_init_and_cert_write_their_files(self):
-        self.assertEqual(2, self.dpwa("init --workers 2")["workers"])
+        self.assertIn("2 workers", self.execute("dpwa", "init", "--workers", "2").stdout)
         certificates = self.dpwa("cert certs")["certificates"]
         self.assertEqual(["w1", "w2", "operator"], [certificate["name"] for certificate in certificates])
 

@@ -20,9 +20,6 @@ internal static class CommonOptions
     public static Option<T> Value<T>(string name, string helpName, string description, T usual) =>
         new(name) { Description = description, HelpName = helpName, DefaultValueFactory = _ => usual };
 
-    public static Option<string> Choice(string name, string description, string usual, params string[] words) =>
-        new Option<string>(name) { Description = description, DefaultValueFactory = _ => usual }.AcceptOnlyFromAmong(words);
-
     public static Option<bool> JsonOption(string description = "Print the result as JSON.") => Flag("--json", description);
 
     public static Option<string> Config(string description) =>

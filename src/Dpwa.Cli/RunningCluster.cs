@@ -1,6 +1,7 @@
 using System.Net.Sockets;
 using Dpwa.Cli.Run;
 using Dpwa.Cluster.Discovery;
+using Dpwa.Configuration;
 
 namespace Dpwa.Cli;
 
@@ -17,7 +18,7 @@ internal static class RunningCluster
     /// Reads the configuration. If workers discover each other at run time, the result contains the workers that are
     /// running now.
     /// </summary>
-    /// <param name="mayBeEmpty">true to return no workers if none is running; false to throw.</param>
+    /// <param name="mayBeEmpty">true to return no workers if none is running or the file has only settings; false to throw.</param>
     /// <exception cref="DpwaConfigurationException">The file is missing or invalid.</exception>
     /// <exception cref="LaunchException">There is no run here, no worker is running, or the list of workers cannot be read.</exception>
     public static async Task<DpwaOptions> LoadAsync(string path, CancellationToken ct, bool mayBeEmpty = false)
@@ -28,7 +29,7 @@ internal static class RunningCluster
                 + "Change to the run's directory, pass --config, or create a configuration with 'dpwa init'.");
         }
 
-        var options = DpwaOptions.Load(path);
+        DpwaOptions options = ConfigurationReader.Load(path, workers: mayBeEmpty ? [] : null, prefersFile: true);
         if (options.Discovery is not { } discovery) return options;
         if (discovery.Gossip is not null) return options with { Workers = [.. options.Workers.Select(FromHere)] };
         try

@@ -10,7 +10,7 @@ public sealed class CommandLineTests : CommandTest
 
     [Theory(Timeout = TestLimits.Milliseconds)]
     [MemberData(nameof(Commands))]
-    public async Task The_help_of_every_command_is_as_it_was_and_ends_with_an_example(string name)
+    public async Task The_help_of_every_command_matches_its_snapshot_and_ends_with_an_example(string name)
     {
         Command dpwa = await DpwaAsync([.. name.Split(' ', StringSplitOptions.RemoveEmptyEntries), "--help"]);
 
@@ -50,7 +50,7 @@ public sealed class CommandLineTests : CommandTest
     [InlineData("not 'nowhere'", "dashboard", "--config", "two.yaml", "--listen", "nowhere")]
     [InlineData("not 'http://gpu1'", "dashboard", "--name", "http://gpu1")]
     [InlineData("missing.yaml", "dashboard", "missing.yaml")]
-    public async Task A_mistake_is_told_in_words_and_ends_with_2(string told, params string[] arguments)
+    public async Task Invalid_arguments_print_an_error_and_exit_with_2(string told, params string[] arguments)
     {
         Folder.Write("two.yaml", "workers: [{name: w1, host: 127.0.0.1, port: 23700}, {name: w2, host: 127.0.0.1, port: 23701}]\n");
 

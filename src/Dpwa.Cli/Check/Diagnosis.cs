@@ -8,15 +8,10 @@ namespace Dpwa.Cli.Check;
 internal enum FindingKind
 {
     Version,
-    Clock,
     Configuration,
     // Others fail to exchange with the worker, although it is running.
     Link,
     SlowLink,
-    // The worker's parameters contained a NaN or an infinity.
-    NotFinite,
-    // Most of the worker's last exchanges failed.
-    Failing,
     // The worker's certificate or key is invalid or expires soon.
     Identity,
     // The worker answers, but does not report its status.
@@ -25,18 +20,14 @@ internal enum FindingKind
     OnlyHere,
     // Two processes use the worker's name.
     DuplicateName,
-    // Workers have made a decision that affects the model.
-    Decision,
 }
 
 /// <param name="IsProblem">true if exchanges fail or will fail; false if the finding is only a warning.</param>
 internal sealed record Finding(string Worker, FindingKind Kind, bool IsProblem, string Text);
 
-/// <summary>Finds problems from what running workers report, and suggests solutions.</summary>
+/// <summary>Finds problems of the setup and the network in what workers report. <c>dpwa status</c> shows those of the training.</summary>
 internal static class Diagnosis
 {
-    // Training does not depend on the time, but certificates and the times in logs do.
-    private static readonly TimeSpan ClockTolerance = TimeSpan.FromSeconds(2);
     private static readonly TimeSpan ExpiresSoon = TimeSpan.FromDays(14);
 
     // An exchange proves for this long that the peer is running.
@@ -53,12 +44,11 @@ internal static class Diagnosis
             IEnumerable<Finding?> seen = reports.Zip(
                 view.Workers, (report, worker) => report.Greeting is null ? OnlyHere(report, view) : NoStatus(worker));
             found.AddRange(seen.OfType<Finding>());
-            found.AddRange([.. DuplicateNames(view), .. Versions(view), .. Clocks(view)]);
+            found.AddRange([.. DuplicateNames(view), .. Versions(view)]);
 
             // With gossip, each machine has other addresses: its own, and those of its tunnels.
             found.AddRange(options.Discovery?.Gossip is null ? Configurations(view) : []);
-            found.AddRange([.. Links.Failures(view, links), .. Links.Slow(view, links), .. NotFinite(view), .. Failing(view)]);
-            found.AddRange(Decisions(view));
+            found.AddRange([.. Links.Failures(view, links), .. Links.Slow(view, links)]);
         }
 
         var indexes = reports.Select((report, index) => (report.Endpoint.Name, index)).ToDictionary(StringComparer.Ordinal);
@@ -143,20 +133,6 @@ internal static class Diagnosis
                    $"This worker runs Dpwa {version.Key}, but {others}. Install the same version on all machines.");
     }
 
-    private static IEnumerable<Finding> Clocks(ClusterView view)
-    {
-        foreach (WorkerView worker in view.Running)
-        {
-            // The comparison may be wrong by half of the round trip.
-            if (worker is not { ClockOffset: { } offset, RoundTrip: { } roundTrip }) continue;
-            if (offset.Duration() - roundTrip / 2 < ClockTolerance) continue;
-            string apart = $"{offset.Duration().TotalSeconds:N1} s {(offset > TimeSpan.Zero ? "ahead of" : "behind")}";
-            yield return Warning(worker.Endpoint.Name, FindingKind.Clock,
-                $"This worker's system clock is {apart} this machine's (±{roundTrip.TotalSeconds / 2:0.###} s). Log timestamps will not "
-                + "match, and certificates may appear expired or not yet valid. Synchronize both clocks with NTP.");
-        }
-    }
-
     /// <summary>
     /// Finds workers that do not know a worker of this configuration or expect it at another address. Usually they were
     /// started with another file; a program that adds and removes peers is another possible reason, so this is not a
@@ -186,37 +162,6 @@ internal static class Diagnosis
             }
         }
     }
-
-    private static IEnumerable<Finding> NotFinite(ClusterView view) =>
-        from worker in view.Running
-        let times = worker.Status!.ModelReplacements
-        where times > 0
-        select Warning(worker.Endpoint.Name, FindingKind.NotFinite,
-            $"This worker's parameters became NaN or infinite {(times == 1 ? "once" : $"{times:N0} times")} and were restored from "
-            + "the shared state. If this happens again, lower the learning rate, "
-            + "and reset the optimizer's momentum whenever UpdateResult.ModelWasReplaced is true.");
-
-    /// <summary>Finds workers for which more than half of the last exchanges failed. Older failures do not count.</summary>
-    private static IEnumerable<Finding> Failing(ClusterView view)
-    {
-        const int enough = 20;
-        if (view.Running.Count() < 2) yield break;
-        foreach (WorkerView worker in view.Running)
-        {
-            int failed = worker.News.Count(exchange => exchange.Outcome.IsFailure());
-            int tried = failed + worker.News.Count(exchange => exchange.Outcome is UpdateOutcome.Averaged);
-            if (tried < enough || failed * 2 <= tried) continue;
-            string last = worker.LastFailure?.Reason is { } reason ? $" Last error: {reason.TrimEnd('.')}." : "";
-            yield return Warning(
-                worker.Endpoint.Name, FindingKind.Failing, $"{failed:N0} of this worker's last {tried:N0} exchanges failed.{last}");
-        }
-    }
-
-    /// <summary>Returns the decisions as warnings, except the method, which needs no attention.</summary>
-    private static IEnumerable<Finding> Decisions(ClusterView view) =>
-        from decision in ClusterDecision.Of(view)
-        where decision.Kind is not DecisionKind.OneWayMethod
-        select Warning(decision.Worker, FindingKind.Decision, $"{decision.Text}. {decision.Advice}".TrimEnd());
 
     private static Finding Warning(string worker, FindingKind kind, string text) => new(worker, kind, IsProblem: false, text);
 }

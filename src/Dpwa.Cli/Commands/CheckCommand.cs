@@ -7,6 +7,7 @@ using Dpwa.Cli.Run;
 using Dpwa.Cli.Run.Machine;
 using Dpwa.Cli.Watch;
 using Dpwa.Hosting;
+using Dpwa.Transport.Security;
 using Spectre.Console;
 using static Dpwa.Cli.CommonOptions;
 
@@ -34,12 +35,7 @@ internal sealed class CheckCommand : DpwaCommand
         string path = arguments.GetRequiredValue(_path);
         DpwaOptions options = await RunningCluster.LoadAsync(path, ct, mayBeEmpty: true);
         var timeout = TimeSpan.FromSeconds(arguments.GetValue(_timeout));
-        var me = Operator.Of(options, timeout);
-        var probe = new WorkerProbe(me, options, timeout);
-        var check = new ClusterCheck(new SystemHostLookup(timeout), probe.ProbeAsync, new(me.Host, options));
-        (IReadOnlyList<WorkerReport> reports, ClusterView? view) = options.Discovery?.Gossip is null
-            ? await CheckListedAsync(check, me, options, ct)
-            : await CheckJoinedAsync(check, options, timeout, ct);
+        (IReadOnlyList<WorkerReport> reports, ClusterView? view) = await CheckAsync(options, timeout, ct);
         IReadOnlyList<Finding> findings = Diagnosis.Examine(options, reports, view);
         bool mustRun = arguments.GetValue(_running);
         bool isRight = !reports.Any(report => report.IsProblem) && !findings.Any(finding => finding.IsProblem)
@@ -49,18 +45,35 @@ internal sealed class CheckCommand : DpwaCommand
         return isRight ? ExitCode.Ok : ExitCode.Failed;
     }
 
-    /// <summary>Probes the workers, and gets the status of those that answer; the others would only cause more timeouts.</summary>
-    private static async Task<(IReadOnlyList<WorkerReport>, ClusterView?)> CheckListedAsync(
-        ClusterCheck check, Operator me, DpwaOptions options, CancellationToken ct)
+    private static async Task<(IReadOnlyList<WorkerReport>, ClusterView?)> CheckAsync(
+        DpwaOptions options, TimeSpan timeout, CancellationToken ct)
     {
+        if (options is { Workers: [], Discovery: null })
+        {
+            if (options.ClusterKey is { } key) ClusterKey.Load(options, key);
+            return ([], null);
+        }
+
+        var me = Operator.Of(options, timeout);
+        var check = new ClusterCheck(
+            new SystemHostLookup(timeout), new WorkerProbe(me, options, timeout).ProbeAsync, new(me.Host, options));
+        if (options.Discovery?.Gossip is not null)
+        {
+            // Get the status first, because a worker that answers through a peer is as good as one that can be reached.
+            using var gossip = ClusterWatch.Open(options, timeout, withSketches: false);
+            ClusterView all = await gossip.AskAsync(ct);
+            return (await check.RunAsync(all, ct), all.Running.Any() ? all : null);
+        }
+
+        // Get the status only of the workers that answer the probe, because the others would cause more timeouts.
         IReadOnlyList<WorkerReport> reports = await check.RunAsync(options.Workers, ct);
         WorkerAddress[] there = [.. reports.Where(report => report.Greeting is not null).Select(report => report.Endpoint)];
         if (there.Length == 0) return (reports, null);
-        using var watch = new ClusterWatch(there, worker => me.Query(worker, options), me.Timeout, TimeProvider.System)
+        using var watch = new ClusterWatch(there, worker => me.Query(worker, options), timeout, TimeProvider.System)
         {
             WithSketches = false,
         };
-        ClusterView view = await AskTwiceAsync(watch, ct);
+        ClusterView view = await watch.AskAsync(ct);
         var asked = view.Workers.ToDictionary(worker => worker.Endpoint.Name, StringComparer.Ordinal);
         return (reports, view with
         {
@@ -69,26 +82,6 @@ internal sealed class CheckCommand : DpwaCommand
                 .. options.Workers.Select(worker => asked.GetValueOrDefault(worker.Name) ?? new(worker, WatchState.Waiting, view.At)),
             ],
         });
-    }
-
-    /// <summary>Gets the status first, because a worker that answers through a peer is as good as one that can be reached.</summary>
-    private static async Task<(IReadOnlyList<WorkerReport>, ClusterView?)> CheckJoinedAsync(
-        ClusterCheck check, DpwaOptions options, TimeSpan timeout, CancellationToken ct)
-    {
-        using var watch = ClusterWatch.Open(options, timeout, withSketches: false);
-        ClusterView view = await AskTwiceAsync(watch, ct);
-        return (await check.RunAsync(view, ct), view.Running.Any() ? view : null);
-    }
-
-    /// <summary>
-    /// The first answer contains the last exchanges. The second one uses an open connection, so its comparison of the clocks is more exact.
-    /// </summary>
-    private static async Task<ClusterView> AskTwiceAsync(ClusterWatch watch, CancellationToken ct)
-    {
-        ClusterView first = await watch.AskAsync(ct), second = await watch.AskAsync(ct);
-        IEnumerable<WorkerView> workers =
-            first.Workers.Zip(second.Workers, (before, now) => now with { News = [.. before.News, .. now.News] });
-        return second with { Workers = [.. workers] };
     }
 
     private static void PrintJson(
@@ -102,23 +95,18 @@ internal sealed class CheckCommand : DpwaCommand
             ["config"] = path,
             ["ok"] = isRight,
             ["topology"] = Json.Word(options.Topology),
-            ["workers"] = Json.Array(reports.Select((report, index) => ToJson(report, view?.Workers[index]))),
+            ["workers"] = Json.Array(reports.Select(ToJson)),
             ["links"] = Json.Array((view is null ? [] : Links.Of(view)).Select(ToJson)),
             ["findings"] = Json.Of(findings, JsonTypes.Default.Findings),
         });
 
-    private static JsonObject ToJson(WorkerReport report, WorkerView? seen) => new()
+    private static JsonObject ToJson(WorkerReport report) => new()
     {
         ["name"] = report.Endpoint.Name,
         ["host"] = report.Endpoint.Host,
         ["port"] = report.Endpoint.Port,
         ["state"] = Json.Word(report.State),
-        ["clock"] = report.Greeting?.Clock,
-        ["step"] = report.Greeting?.Round,
         ["model"] = report.Greeting is { } greeting ? Model(greeting) : null,
-        ["version"] = seen?.Status?.Version,
-        ["clockOffsetSeconds"] = seen?.ClockOffset?.TotalSeconds,
-        ["roundTripSeconds"] = seen?.RoundTrip?.TotalSeconds,
         ["isLocal"] = report.IsLocal,
         ["addresses"] = Json.Array(report.Addresses.Select(address => address.ToString())),
         ["advice"] = Json.Array(report.Advice),
@@ -144,7 +132,10 @@ internal sealed class CheckCommand : DpwaCommand
         IAnsiConsole console = Screen.Create();
         if (reports.Count == 0)
         {
-            console.MarkupLineInterpolated($"[green]{path} is valid[/]. No running worker was found (discovery: {options.Discovery!}).");
+            string note = options.Discovery is { } discovery
+                ? $"No running worker was found (discovery: {discovery})"
+                : "It has only settings, so the workers come from --workers, a token or a scheduler";
+            console.MarkupLineInterpolated($"[green]{path} is valid[/]. {note}.");
             return;
         }
 
@@ -154,8 +145,7 @@ internal sealed class CheckCommand : DpwaCommand
             + (options.Method == GossipMethods.Pull ? $", interpolation {options.Interpolation}" : "")
             + (options.MaxUpload is { } limit ? FormattableString.Invariant($", upload limited to {limit} Mbit/s per worker") : "");
         console.MarkupLineInterpolated($"[green]{path} is valid[/]: {Screen.Plural(reports.Count, "worker")}, method {method}.");
-        Table table = new Table().Border(Screen.Border).AddColumns("worker", "address", "resolves to", "machine", "state")
-            .AddColumn(new TableColumn("clock").RightAligned()).AddColumn(new TableColumn("steps").RightAligned()).AddColumn("model");
+        Table table = new Table().Border(Screen.Border).AddColumns("worker", "address", "resolves to", "machine", "state", "model");
         foreach (WorkerReport report in reports)
         {
             table.AddRow(
@@ -164,8 +154,6 @@ internal sealed class CheckCommand : DpwaCommand
                 new Text(string.Join(", ", report.Addresses)),
                 new Text(report.Addresses.Count == 0 ? "" : report.IsLocal ? "local" : "remote"),
                 new Markup(Describe(report.State)),
-                new Text(report.Greeting?.Clock.ToString("0.##", CultureInfo.InvariantCulture) ?? ""),
-                new Text(report.Greeting?.Round.ToString(CultureInfo.InvariantCulture) ?? ""),
                 new Text(report.Greeting is { } greeting ? Model(greeting) ?? "none yet" : ""));
         }
 

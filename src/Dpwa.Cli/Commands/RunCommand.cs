@@ -13,7 +13,6 @@ namespace Dpwa.Cli.Commands;
 internal sealed class RunCommand : DpwaCommand
 {
     private const string OnFailure = "on-failure";
-    private const string Json = "json";
     private static readonly TimeSpan FirstDelay = TimeSpan.FromSeconds(1);
 
     private readonly IReadOnlyList<string> _all;
@@ -48,16 +47,13 @@ internal sealed class RunCommand : DpwaCommand
     private readonly Option<bool> _background = new("--background") { Hidden = true };
     private readonly Option<string> _logs = Logs();
     private readonly Option<string> _restart =
-        Choice("--restart", "Restart policy for failed workers. The delay doubles from 1 s up to 30 s.", "never", "never", OnFailure);
+        Value("--restart", "never|on-failure", "Restart policy for failed workers. The delay doubles from 1 s up to 30 s.", "never")
+        .AcceptOnlyFromAmong("never", OnFailure);
     private readonly Option<double?> _grace = Value<double?>(
         "--grace", "SECONDS",
         "Time that workers get to shut down before they are killed. [default: 120, or 600 under a scheduler]").AtLeast(0).AtMostADay();
     private readonly Option<bool> _noPin = Flag("--no-pin", "Do not pin each worker to its own CPUs.");
-    private readonly Option<string> _logFormat = Choice(
-        "--log-format",
-        "Output format: text, or one JSON object per line.",
-        "text", "text", Json);
-    private readonly Option<bool> _json = JsonOption("Same as --log-format json.");
+    private readonly Option<bool> _json = JsonOption("Print one JSON object per line.");
 
     public RunCommand(IReadOnlyList<string> all)
         : base(
@@ -74,7 +70,7 @@ internal sealed class RunCommand : DpwaCommand
         _command.Validators.Add(RequireDashes);
         Add(_command);
         AddOptions([_config, _workers, _names, _gpus, _method, _maxUpload, .. _joining.All]);
-        AddOptions([_detach, _background, _logs, _restart, _grace, _noPin, _logFormat, _json]);
+        AddOptions([_detach, _background, _logs, _restart, _grace, _noPin, _json]);
         Validators.Add(result =>
         {
             if (_joining.Problem(result) is { } problem) result.AddError(problem);
@@ -136,11 +132,12 @@ internal sealed class RunCommand : DpwaCommand
         }
 
         group.Raise(new RunPlanned(plan));
-        IReadOnlyList<WorkerResult> results = await RunWorkersAsync(group, joined, AsJson(arguments) ? null : plan);
+        IReadOnlyList<WorkerResult> results = await RunWorkersAsync(group, joined, arguments.GetValue(_json) ? null : plan);
         if (joined is not null && results.All(result => result.IsSuccess))
         {
             joined.Finish();
-            if (results.Any(result => result.HasCompletedRun)) await joined.CompleteAsync(text => show(new RunWaits(text)), group.Stopping);
+            if (results.Any(result => result.HasCompletedRun))
+                await joined.CompleteAsync(text => show(Notice.Waiting(text)), group.Stopping);
         }
 
         // A run that was stopped has not done its work: a shell loop must end, and Kubernetes must replace the pod.
@@ -156,11 +153,11 @@ internal sealed class RunCommand : DpwaCommand
         request.Gpus.Check(joining.Local ?? 1, request.GpusPerWorker, request.Command);
         try
         {
-            return await JoinedRun.EnterAsync(joining, request, directory, text => show(new RunWaits(text)));
+            return await JoinedRun.EnterAsync(joining, request, directory, text => show(Notice.Waiting(text)));
         }
         catch (RunCompletedException e)
         {
-            show(new RunWaits(e.Message));
+            show(Notice.Waiting(e.Message));
             return null;
         }
     }
@@ -168,7 +165,7 @@ internal sealed class RunCommand : DpwaCommand
     /// <param name="watched">The workers to ask for the progress of the run; null if it is not shown.</param>
     private static async Task<IReadOnlyList<WorkerResult>> RunWorkersAsync(WorkerGroup group, JoinedRun? joined, RunPlan? watched)
     {
-        if (joined is not null) await joined.MeetAsync(text => group.Raise(new RunWaits(text)), group.Stopping);
+        if (joined is not null) await joined.MeetAsync(text => group.Raise(Notice.Waiting(text)), group.Stopping);
         using IDisposable housekeeping = Housekeeping.Start();
         using var ended = new CancellationTokenSource();
         var helpers = Task.WhenAll(
@@ -177,7 +174,8 @@ internal sealed class RunCommand : DpwaCommand
         Task<IReadOnlyList<WorkerResult>> running = group.RunAsync();
         if (joined is not null && await Task.WhenAny(running, joined.Lost) != running)
         {
-            group.Raise(new RankLost((await joined.Lost).Name));
+            group.Raise(Notice.Error("rankLost", $"Another machine has taken over {(await joined.Lost).Name} while this one was "
+                + "unreachable, so this one stops. Run the same command again to get a free rank."));
             group.Stop();
         }
 
@@ -200,9 +198,7 @@ internal sealed class RunCommand : DpwaCommand
             : $"Put '--' before the command: dpwa run -- {first} …");
     }
 
-    private Action<LaunchEvent> Output(ParseResult arguments) => AsJson(arguments) ? RunJson.Show : new RunText().Show;
-
-    private bool AsJson(ParseResult arguments) => arguments.GetValue(_json) || arguments.GetValue(_logFormat) == Json;
+    private Action<LaunchEvent> Output(ParseResult arguments) => arguments.GetValue(_json) ? RunJson.Show : new RunText().Show;
 
     private RunRequest Request(ParseResult arguments, bool isJoining)
     {
@@ -215,7 +211,7 @@ internal sealed class RunCommand : DpwaCommand
             Variable = name => name == WorkerInfo.FileVariable && config is not null ? config : Environment.GetEnvironmentVariable(name),
         });
         string[] command = arguments.GetRequiredValue(_command);
-        return new(command, config, launched, workers, names, Pin: !arguments.GetValue(_noPin), AsJson(arguments))
+        return new(command, config, launched, workers, names, Pin: !arguments.GetValue(_noPin), arguments.GetValue(_json))
         {
             Gpus = GpuList.Own(),
             Overrides = new(arguments.GetValue(_method), arguments.GetValue(_maxUpload)),

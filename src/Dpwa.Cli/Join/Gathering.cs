@@ -8,7 +8,7 @@ namespace Dpwa.Cli.Join;
 /// <summary>Waits for the other machines. Without that, a short run could end before the user has pasted the token.</summary>
 internal static class Gathering
 {
-    public static readonly TimeSpan UsualWait = TimeSpan.FromMinutes(5);
+    public static readonly TimeSpan DefaultWait = TimeSpan.FromMinutes(5);
 
     private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(50), ReportAfter = TimeSpan.FromSeconds(1.5);
 
@@ -34,7 +34,7 @@ internal static class Gathering
             if (hasStarted || present.Count >= workers) return;
 
             if (keeper.Replies.Count == 0 && wait != TimeSpan.Zero) continue;
-            wait ??= answers.Any(answer => answer.IsGathering) ? UsualWait : TimeSpan.Zero;
+            wait ??= answers.Any(answer => answer.IsGathering) ? DefaultWait : TimeSpan.Zero;
             TimeSpan waited = Stopwatch.GetElapsedTime(start);
             if (waited >= wait && wait > TimeSpan.Zero && answers is [])
                 throw new LaunchException($"Cannot join the run: {RunContacts.Explain(keeper.Replies.First())}");

@@ -58,7 +58,7 @@ internal sealed class JoinOptions(Option<int?> workers, Option<string[]> names)
     private readonly Option<double?> _wait = Value<double?>(
         "--wait", "SECONDS",
         "Time to wait for a rank, and then for all workers to join (with --invite or --join). "
-            + $"[default: {RankSearch.UsualWait.TotalSeconds} for a rank; then {Gathering.UsualWait.TotalSeconds} if the token is from "
+            + $"[default: {RankSearch.DefaultWait.TotalSeconds} for a rank; then {Gathering.DefaultWait.TotalSeconds} if the token is from "
             + "--invite, otherwise 0]")
         .AtLeast(0).AtMostADay();
 

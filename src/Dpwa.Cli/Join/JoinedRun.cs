@@ -181,9 +181,7 @@ internal sealed class JoinedRun : IAsyncDisposable
     /// <exception cref="LaunchException">The run is over.</exception>
     private async Task ReopenAsync()
     {
-        RankReply[] replies = await _contacts.AskAsync(_contacts.Seeds, new(RankAction.Probe));
-        if (replies.FirstOrDefault(reply => reply.Answer?.Verdict == RankVerdict.Completed) is { } completed)
-            throw new RunCompletedException(completed.From);
+        RankReply[] replies = await _contacts.ProbeAsync(_contacts.Seeds);
         if (replies.All(reply => reply.Answer is null))
         {
             throw new LaunchException("The run of this token has already completed: this machine's workers have finished, and "

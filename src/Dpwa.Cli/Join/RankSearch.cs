@@ -23,14 +23,14 @@ internal sealed class RunCompletedException(WorkerAddress from)
 /// <param name="say">Receives the messages for the user.</param>
 internal sealed class RankSearch(RunContacts contacts, TimeSpan? wait, Action<string> say)
 {
-    public static readonly TimeSpan UsualWait = TimeSpan.FromMinutes(10);
+    public static readonly TimeSpan DefaultWait = TimeSpan.FromMinutes(10);
 
     private const uint MaxIncrement = 1 << 16;
 
     private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(500);
 
     private readonly long _start = Stopwatch.GetTimestamp();
-    private readonly TimeSpan _limit = wait ?? UsualWait;
+    private readonly TimeSpan _limit = wait ?? DefaultWait;
     private bool _hasSaidSilent, _hasSaidFull;
 
     /// <summary>Whether the machine starts without having reached the run, because its user does not want to wait at all.</summary>
@@ -67,9 +67,7 @@ internal sealed class RankSearch(RunContacts contacts, TimeSpan? wait, Action<st
     /// <summary>Returns the addresses that answer. Those that know the running workers come first.</summary>
     private async Task<WorkerAddress[]> ReachAsync(bool mayGoAlone)
     {
-        RankReply[] replies = await contacts.AskAsync(contacts.All, new(RankAction.Probe));
-        if (replies.FirstOrDefault(reply => reply.Answer?.Verdict == RankVerdict.Completed) is { } completed)
-            throw new RunCompletedException(completed.From);
+        RankReply[] replies = await contacts.ProbeAsync(contacts.All);
         WorkerAddress[] reached =
             [.. replies.Where(reply => reply.Answer is not null).OrderBy(reply => !reply.Answer!.HasStarted).Select(reply => reply.From)];
 

@@ -47,6 +47,16 @@ internal sealed class RunContacts(DpwaOptions options, IReadOnlyList<WorkerAddre
             return await AskAsync(query, address, request, CancellationToken.None);
         }));
 
+    /// <summary>Finds out which addresses answer.</summary>
+    /// <exception cref="RunCompletedException">One of them reports that the run is complete.</exception>
+    public async Task<RankReply[]> ProbeAsync(IEnumerable<WorkerAddress> addresses)
+    {
+        RankReply[] replies = await AskAsync(addresses, new(RankAction.Probe));
+        return replies.FirstOrDefault(reply => reply.Answer?.Verdict == RankVerdict.Completed) is { } completed
+            ? throw new RunCompletedException(completed.From)
+            : replies;
+    }
+
     /// <summary>Returns the description of a failed attempt to reach the run, with its remedies.</summary>
     public static string Explain(RankReply reply) => reply.Failure switch
     {

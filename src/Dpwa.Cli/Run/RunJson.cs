@@ -28,9 +28,7 @@ internal static class RunJson
             ["notes"] = Json.Array(plan.Notes),
         }),
         RunInvites invites => (Information, "invitation", invites.Invitation.ToJson()),
-        RunWaits waits => (Information, "waiting", new() { ["text"] = waits.Text }),
-        RankLost lost => (Error, "rankLost", new() { ["worker"] = lost.Worker }),
-        WorkerHasNotJoined late => (Warning, "notJoined", new() { ["worker"] = late.Worker, ["seconds"] = late.After.TotalSeconds }),
+        Notice notice => (Json.Word(notice.Level)!, notice.Name, new() { ["text"] = notice.Text }),
         RunDetached { Directory: var directory } =>
             (Information, "background", new() { ["supervisor"] = directory.Record.Supervisor.Id, ["log"] = directory.SupervisorLog }),
         WorkerStarted started => (Information, "started", new()
@@ -41,35 +39,12 @@ internal static class RunJson
             ["restarts"] = started.Restarts,
         }),
         WorkerOutput output => (output.IsError ? Warning : Information, "output", Describe(output)),
-        OutputMissing missing => (Warning, "outputMissing", new() { ["lines"] = missing.Lines, ["reason"] = missing.Why }),
-        LogIncomplete log => (Warning, "logIncomplete", new()
-        {
-            ["worker"] = log.Worker,
-            ["logFile"] = log.LogFile,
-            ["lines"] = log.Lines,
-            ["reason"] = log.Why,
-        }),
         WorkerExited exited => (exited.Outcome is WorkerOutcome.Succeeded or WorkerOutcome.Stopped ? Information : Error, "exited", new()
         {
             ["worker"] = exited.Worker,
             ["exitCode"] = exited.ExitCode,
             ["outcome"] = Json.Word(exited.Outcome),
         }),
-        WorkerLeftProcesses left => (Warning, "leftProcesses", new() { ["worker"] = left.Worker, ["processes"] = left.Processes }),
-        WorkerRestarting again => (Warning, "restarting", new()
-        {
-            ["worker"] = again.Worker,
-            ["delaySeconds"] = again.Delay.TotalSeconds,
-            ["restarts"] = again.Restarts,
-        }),
-        GroupStopping stopping =>
-            (Information, "stopping", new() { ["running"] = stopping.Running, ["graceSeconds"] = stopping.Grace.TotalSeconds }),
-        GroupStillStopping waiting => (Information, "stillStopping", new()
-        {
-            ["workers"] = Json.Array(waiting.Workers),
-            ["secondsLeft"] = waiting.Left.TotalSeconds,
-        }),
-        GroupKilling killing => (Warning, "killing", new() { ["workers"] = Json.Array(killing.Workers) }),
         GroupFinished { Results: var results } finished => (results.All(result => result.IsSuccess) ? Information : Error, "finished", new()
         {
             ["success"] = results.All(result => result.IsSuccess),

@@ -66,7 +66,8 @@ internal sealed record RunPlan(string Config, IReadOnlyList<WorkerSpec> Workers,
         string file = FindConfig(request, directory, notes);
         var configured = DpwaOptions.Load(file);
         DpwaOptions options = request.Overrides.ApplyTo(configured);
-        string config = options == configured ? Path.GetFullPath(file) : WriteConfig(options, directory);
+        options.Validate();
+        string config = options == configured ? Path.GetFullPath(file) : directory.WriteConfig(options);
         directory.UseConfig(config);
         WorkerAddress[] chosen = await ChooseAsync(request, file, options, notes, ct);
 
@@ -112,7 +113,8 @@ internal sealed record RunPlan(string Config, IReadOnlyList<WorkerSpec> Workers,
         // A worker that trains alone listens on any port, but 'dpwa status' has to know it.
         if (options is { Discovery: null, Workers: [{ Port: 0 } only] })
             options = options with { Workers = [only with { Port = FreePorts.FindRange(IPAddress.Loopback, 1, new Random()) }] };
-        string config = WriteConfig(options, directory);
+        options.Validate();
+        string config = directory.WriteConfig(options);
         directory.UseConfig(config);
         notes.Add($"{launched.Description}. Monitor the run with 'dpwa top'.");
         string? gpu = GpusUnderScheduler(request, launched, notes);
@@ -120,13 +122,6 @@ internal sealed record RunPlan(string Config, IReadOnlyList<WorkerSpec> Workers,
             ?? (request.Ranks > 1 ? Environment.ProcessorCount : null);
         WorkerSpec worker = Worker(request, config, launched.Name, launched.Shard.Rank, launched.Shard.WorldSize, threads, gpu);
         return new(config, [worker with { LogFile = directory.WorkerLogs([launched.Name])[0] }], notes);
-    }
-
-    /// <summary>Writes the configuration for the workers of this run, and returns its path.</summary>
-    private static string WriteConfig(DpwaOptions options, RunDirectory directory)
-    {
-        options.Validate();
-        return directory.WriteConfig(options);
     }
 
     /// <summary>Returns the GPUs of a scheduler's task; null if there is nothing to choose from.</summary>
@@ -185,7 +180,7 @@ internal sealed record RunPlan(string Config, IReadOnlyList<WorkerSpec> Workers,
         if (settings is not { Workers.Count: 0, Discovery: null }) return config!;
         int first = FreePorts.FindRange(IPAddress.Loopback, count, new Random());
         IEnumerable<WorkerAddress> workers = Enumerable.Range(0, count)
-            .Select(rank => new WorkerAddress(WorkerNames.NameOf(rank), ConfigurationTemplate.DefaultHost, first + rank));
+            .Select(rank => new WorkerAddress(WorkerNames.NameOf(rank), "127.0.0.1", first + rank));
         string source = config is null ? "the default settings" : $"the settings in {config}";
         notes.Add($"This run uses {source}, with {Screen.Plural(count, "local worker")}: {directory.ConfigCopy}");
         return directory.WriteConfig(settings with { Workers = [.. workers] });
@@ -209,7 +204,7 @@ internal sealed record RunPlan(string Config, IReadOnlyList<WorkerSpec> Workers,
         var machine = new LocalWorkers(new SystemHostLookup(), TimeProvider.System, Console.Error.WriteLine);
         (IReadOnlyList<WorkerAddress> local, IReadOnlyList<WorkerAddress> others, IReadOnlyList<WorkerAddress> unknown) =
             await machine.FindAsync(options.Workers, ct);
-        string unknownHosts = LocalWorkers.Some([.. unknown.Select(worker => $"{worker.Name} on {worker.Host}")]);
+        string unknownHosts = Screen.Names([.. unknown.Select(worker => $"{worker.Name} on {worker.Host}")]);
         if (local.Count == 0)
         {
             string why = unknown.Count == 0 ? "" : $" (host lookup failed for {unknownHosts})";
@@ -218,7 +213,7 @@ internal sealed record RunPlan(string Config, IReadOnlyList<WorkerSpec> Workers,
         }
 
         int all = options.Workers.Count;
-        string otherNames = LocalWorkers.Some([.. others.Select(worker => worker.Name)]);
+        string otherNames = Screen.Names([.. others.Select(worker => worker.Name)]);
         if (others.Count > 0)
             notes.Add($"{others.Count} of {all} workers belong to other machines and are not started here: {otherNames}.");
         if (unknown.Count > 0)

@@ -1,6 +1,7 @@
 using Dpwa.Cli.Output;
 using Dpwa.Cli.Run.Workers;
 using Dpwa.Cli.Watch;
+using Microsoft.Extensions.Logging;
 using Spectre.Console;
 
 namespace Dpwa.Cli.Run;
@@ -91,44 +92,22 @@ internal sealed class RunText
                     Console.Out.WriteLine($"The workers ended without a final merge. The last progress seen was {last.Percent}.");
                 if (finished.Results.Any(result => result.Outcome is WorkerOutcome.NeverJoined)) Console.Out.WriteLine(NeverJoined);
                 break;
-            case RunWaits waits:
-                foreach (string line in waits.Text.Split('\n')) Say(line.TrimEnd());
+            case Notice notice:
+                foreach (string line in notice.Text.Split('\n')) Say(line.TrimEnd(), isWrong: notice.Level is LogLevel.Error);
                 break;
-            default:
-                bool isWrong = what is OutputMissing or LogIncomplete or GroupKilling or RankLost
-                    or WorkerExited { Outcome: not (WorkerOutcome.Succeeded or WorkerOutcome.Stopped) };
-                Say(Describe(what), isWrong);
+            case WorkerStarted { Restarts: 0, Cpus: var cpus } started:
+                string pinned = cpus is null ? "" : $", {(cpus.Count == 1 ? "CPU" : "CPUs")} {cpus}";
+                Say($"{started.Worker} started (pid {started.ProcessId}{pinned}).");
+                break;
+            case WorkerStarted started:
+                Say($"{started.Worker} started again (pid {started.ProcessId}, restart {started.Restarts}).");
+                break;
+            case WorkerExited(var worker, var exitCode, var outcome):
+                string result = outcome is WorkerOutcome.Killed ? "was killed" : Describe(outcome, exitCode);
+                Say($"{worker} {result}.", isWrong: outcome is not (WorkerOutcome.Succeeded or WorkerOutcome.Stopped));
                 break;
         }
     }
-
-    private static string Describe(LaunchEvent what) => what switch
-    {
-        RankLost lost => $"Another machine has taken over {lost.Worker} while this one was unreachable, so this one stops. Run the same "
-            + "command again to get a free rank.",
-        WorkerHasNotJoined late => $"{late.Worker} has not joined the run after {late.After.TotalSeconds:0} s. That is normal while it "
-            + "loads. If it already trains, it trains alone: stop it, and add dpwa.join() to its loop.",
-        OutputMissing missing => $"The console dropped {Screen.Plural(missing.Lines, "line")} of output: {missing.Why}.",
-        LogIncomplete { Lines: { } lines } log =>
-            $"{log.LogFile} is missing {Screen.Plural(lines, "line")} of {log.Worker}'s output: {log.Why}.",
-        LogIncomplete log => $"{log.Worker} is still training, but its output cannot be written to {log.LogFile}: {log.Why}.",
-        WorkerStarted { Restarts: 0, Cpus: { } cpus } started =>
-            $"{started.Worker} started (pid {started.ProcessId}, {(cpus.Count == 1 ? "CPU" : "CPUs")} {cpus}).",
-        WorkerStarted { Restarts: 0 } started => $"{started.Worker} started (pid {started.ProcessId}).",
-        WorkerStarted started => $"{started.Worker} started again (pid {started.ProcessId}, restart {started.Restarts}).",
-        WorkerExited { Outcome: WorkerOutcome.Killed } exited => $"{exited.Worker} was killed.",
-        WorkerExited exited => $"{exited.Worker} {Describe(exited.Outcome, exited.ExitCode)}.",
-        WorkerLeftProcesses { Processes: 1 } left => $"{left.Worker} left 1 process running, which will be stopped.",
-        WorkerLeftProcesses left => $"{left.Worker} left {left.Processes} processes running, which will be stopped.",
-        WorkerRestarting again => $"{again.Worker} will restart in {Numbers.Duration(again.Delay)} (restart {again.Restarts}).",
-        GroupStopping { Running: 0 } => "The run is stopping.",
-        GroupStopping stopping => $"The run is stopping. Waiting up to {stopping.Grace.TotalSeconds:0.#} s (--grace) for "
-            + $"{Screen.Plural(stopping.Running, "worker")} to exit. Press Ctrl-C to kill {(stopping.Running == 1 ? "it" : "them")} now.",
-        GroupStillStopping waiting =>
-            $"The run is still waiting for {string.Join(", ", waiting.Workers)} to exit ({waiting.Left.TotalSeconds:0} s left).",
-        GroupKilling killing => $"The run is killing {string.Join(", ", killing.Workers)}.",
-        _ => $"{what}",
-    };
 
     private static string Describe(WorkerOutcome outcome, int exitCode) => outcome switch
     {
@@ -180,16 +159,15 @@ internal sealed class RunText
         return [$"{_out.Colour(Us.PadRight(_width), Ansi.Dim)} {_bar} {bar}  {text}"];
     }
 
-    private string Line(string worker, string text) =>
-        $"{_out.Colour(worker.PadRight(_width), Ansi.ForIndex(_indexes.GetValueOrDefault(worker)))} {_bar} {_out.Foreign(text)}";
-
-    private void Write(WorkerOutput output)
+    private string Line(string worker, string text, bool isError = false)
     {
-        (Ansi colours, TextWriter to) = output.IsError ? (_error, Console.Error) : (_out, Console.Out);
-        string name = colours.Colour(output.Worker.PadRight(_width), Ansi.ForIndex(_indexes.GetValueOrDefault(output.Worker)));
-        string bar = output.IsError ? colours.Colour($"{_bar}", Ansi.Red) : $"{_bar}";
-        to.WriteLine($"{name} {bar} {colours.Foreign(output.Text)}");
+        Ansi colours = isError ? _error : _out;
+        string name = colours.Colour(worker.PadRight(_width), Ansi.ForIndex(_indexes.GetValueOrDefault(worker)));
+        return $"{name} {(isError ? colours.Colour($"{_bar}", Ansi.Red) : _bar)} {colours.Foreign(text)}";
     }
+
+    private void Write(WorkerOutput output) =>
+        (output.IsError ? Console.Error : Console.Out).WriteLine(Line(output.Worker, output.Text, output.IsError));
 
     private void Say(string text, bool isWrong = false) =>
         Console.Out.WriteLine($"{_out.Colour(Us.PadRight(_width), Ansi.Dim)} {_bar} {_out.Colour(text, isWrong ? Ansi.Red : Ansi.Dim)}");

@@ -22,7 +22,7 @@ public sealed class CheckTests : CommandTest
     };
 
     [Fact(Timeout = TestLimits.Milliseconds)]
-    public async Task Each_worker_has_a_state_and_what_is_wrong_has_an_advice()
+    public async Task Check_reports_each_workers_state_with_advice_for_problems()
     {
         await using DpwaConnection up = new("up", Ours), other = new("other", Ours);
         await using var theirs = new DpwaConnection("theirs", Ours with { Cluster = "theirs" });
@@ -66,7 +66,7 @@ public sealed class CheckTests : CommandTest
     }
 
     [Fact(Timeout = TestLimits.Milliseconds)]
-    public async Task The_table_shows_how_far_a_worker_is_and_all_can_be_required_to_run()
+    public async Task Check_running_shows_the_model_and_fails_once_the_worker_has_exited()
     {
         await using var worker = new DpwaConnection("up", Ours with { Cluster = "" });
         Folder.Write("dpwa.yaml", $"workers:\n  - {{name: up, {At(worker.ListenEndPoint)}}}\n");
@@ -79,8 +79,8 @@ public sealed class CheckTests : CommandTest
         Command late = await DpwaAsync("check", "--running");
 
         Assert.Equal((0, 0, 1), (before.ExitCode, after.ExitCode, late.ExitCode));
-        Assert.Matches(@"\| up .*\| running +\| +0 +\| +0 +\| none yet +\|", before.OutputText);
-        Assert.Matches(@"\| up .*\| running +\| +2 +\| +2 +\| [0-9a-f]{16} +\|", after.OutputText);
+        Assert.Matches(@"\| up .*\| running +\| none yet +\|", before.OutputText);
+        Assert.Matches(@"\| up .*\| running +\| [0-9a-f]{16} +\|", after.OutputText);
     }
 
     [Theory(Timeout = TestLimits.Milliseconds)]
@@ -111,6 +111,18 @@ public sealed class CheckTests : CommandTest
 
         Assert.Equal(2, check.ExitCode);
         Assert.Equal(["bad.yaml:2", "bad.yaml:3"], check.Error.All.Select(line => string.Join(':', line.Split(':')[..2])));
+    }
+
+    [Fact(Timeout = TestLimits.Milliseconds)]
+    public async Task A_file_with_only_settings_is_valid_if_its_key_exists()
+    {
+        Folder.Write("dpwa.yaml", "method: sparse\ncluster_key: {file: cluster.key}\n");
+        Assert.Contains("cluster.key: the file does not exist", (await DpwaAsync("check")).ErrorText);
+
+        await EncryptionGuide.CreateKeysAsync(Folder.Location);
+
+        Assert.Equal(0, (await DpwaAsync("check")).ExitCode);
+        Assert.Equal(1, (await DpwaAsync("check", "--running")).ExitCode);
     }
 
     private static byte[] Answer(double clock, byte? version)

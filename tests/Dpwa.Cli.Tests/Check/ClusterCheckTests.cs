@@ -70,7 +70,7 @@ public sealed class ClusterCheckTests
     [InlineData(SocketError.NoData, true)]
     [InlineData(SocketError.TryAgain, false)]
     [InlineData(SocketError.Success, false)]
-    public async Task A_name_that_is_not_there_is_told_from_a_name_server_that_is_not(SocketError error, bool isAnswer)
+    public async Task An_unknown_host_is_distinguished_from_a_DNS_failure(SocketError error, bool isAnswer)
     {
         var time = new FakeTimeProvider();
         // SocketError.Success stands for a lookup that never completes.

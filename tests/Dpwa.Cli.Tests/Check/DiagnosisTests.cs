@@ -26,18 +26,9 @@ public sealed class DiagnosisTests
             _workers[name] = new(worker, WatchState.Running, Time.GetUtcNow())
             {
                 Status = FakeWorker.Fresh(name, Time) with { SnapshotBytes = 10_000_000 },
-                ClockOffset = TimeSpan.Zero,
-                RoundTrip = TimeSpan.FromMilliseconds(2),
             };
             foreach (string to in Names.Where(to => to != name)) See(name, to, peer => peer);
         }
-    }
-
-    [Fact]
-    public void A_rejected_model_is_a_warning_about_its_worker()
-    {
-        foreach (string name in Names[..2]) Change(name, status => status with { Decisions = new() { RejectedPeers = ["w3"] } });
-        Check(("w3", false, "w1 and w2 reject the model of w3 as an outlier. Check its data and its learning rate."));
     }
 
     [Fact]
@@ -48,19 +39,14 @@ public sealed class DiagnosisTests
     }
 
     [Fact]
-    public void Duplicate_names_a_rare_version_a_wrong_clock_and_NaN_are_reported_once()
+    public void Duplicate_names_and_a_different_version_are_reported_once()
     {
         Change("w1", status => status with { DuplicateNames = ["w2"] });
-        Change("w2", status => status with { DuplicateNames = ["w2"], Version = "2.0.0", ModelReplacements = 3 });
-        _workers["w2"] = _workers["w2"] with { ClockOffset = TimeSpan.FromSeconds(-75) };
-        // The clock of w3 may be right, because its answer has taken long.
-        _workers["w3"] = _workers["w3"] with { ClockOffset = TimeSpan.FromSeconds(2.5), RoundTrip = TimeSpan.FromSeconds(2) };
+        Change("w2", status => status with { DuplicateNames = ["w2"], Version = "2.0.0" });
 
         Check(
             ("w2", true, "Two processes are running as w2. Stop one of them, or give it a different name with DPWA_NAME."),
-            ("w2", false, "This worker runs Dpwa 2.0.0, but w1, w3 and w4 run 1.0.0. Install the same version on all machines."),
-            ("w2", false, "This worker's system clock is 75.0 s behind this machine's (±0.001 s)."),
-            ("w2", false, "This worker's parameters became NaN or infinite 3 times and were restored from the shared state."));
+            ("w2", false, "This worker runs Dpwa 2.0.0, but w1, w3 and w4 run 1.0.0. Install the same version on all machines."));
     }
 
     [Theory]
@@ -79,7 +65,7 @@ public sealed class DiagnosisTests
     }
 
     [Fact]
-    public void Two_workers_that_do_not_reach_each_other_have_something_between_them()
+    public void A_link_that_fails_in_both_directions_suggests_checking_the_route()
     {
         Fail("w1", "w2", FailureKind.ConnectTimedOut);
         Fail("w2", "w1", FailureKind.Unreachable);
@@ -143,28 +129,6 @@ public sealed class DiagnosisTests
                 + "Install the same version of Dpwa on all"),
             ("w4", false, "This worker receives parameters from w1 at only 2.0 MB/s (median of all links: 100.0 MB/s), "
                 + "so sending the 10.0 MB model takes 5 s."));
-    }
-
-    [Theory]
-    [InlineData(9, 12, "12 of this worker's last 21 exchanges failed. Last error: w1 is slow.")]
-    [InlineData(12, 9, null)]
-    [InlineData(9, 10, null)]
-    public void A_worker_whose_last_exchanges_mostly_failed_is_reported(int averaged, int failed, string? text)
-    {
-        // The counts over the worker's lifetime say the opposite of its last exchanges.
-        Change("w2", status => status with { Outcomes = text is null ? [0, 0, 1000] : [1000] });
-        _workers["w2"] = _workers["w2"] with
-        {
-            News =
-            [
-                .. Enumerable.Repeat(Exchange("w1"), averaged),
-                .. Enumerable.Repeat(Exchange("w1", UpdateOutcome.TimedOut), failed),
-                .. Enumerable.Repeat(Exchange("w1", UpdateOutcome.InProgress), 50),
-            ],
-            LastFailure = Exchange("w1", UpdateOutcome.TimedOut) with { Reason = "w1 is slow" },
-        };
-
-        Check(text is null ? [] : [("w2", false, text)]);
     }
 
     [Theory]

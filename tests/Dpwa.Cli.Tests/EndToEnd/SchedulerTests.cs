@@ -24,7 +24,7 @@ public sealed class SchedulerTests : CommandTest
     [Theory(Timeout = TestLimits.Milliseconds)]
     [InlineData("cluster_key: {file: cluster.key}", "/cluster.key\"")]
     [InlineData("tls: certs", "/certs/authority.pem\"")]
-    public async Task An_invited_worker_finds_the_keys_beside_the_configuration(string setting, string path)
+    public async Task Key_paths_of_a_task_are_relative_to_the_users_configuration(string setting, string path)
     {
         Folder.Write("dpwa.yaml", setting);
 

@@ -49,7 +49,7 @@ public sealed class StopSignalTests : CommandTest
     [InlineData(false, 128 + 15)]
     [InlineData(true, 128 + 15)]
     [InlineData(true, 3, "handled")]
-    public async Task A_program_that_knows_nothing_of_signals_ends_and_one_with_its_own_handler_in_its_own_time(
+    public async Task A_signal_ends_a_program_unless_it_has_its_own_handler(
         bool isProcessOne, int exitCode, params string[] handled)
     {
         await using DpwaProcess worker = Start(isProcessOne ? AsProcessOne : [], ["endless", .. handled]);

@@ -1,5 +1,4 @@
 using System.Net;
-using System.Text.Json;
 using Dpwa.Cli.Run.Machine;
 using Dpwa.Cli.Tests.Support;
 
@@ -10,7 +9,7 @@ public sealed class InitTests : CommandTest
     public static TheoryData<string> Methods => [.. GossipMethods.Names];
 
     [Fact(Timeout = TestLimits.Milliseconds)]
-    public async Task What_is_written_is_right_and_overwritten_only_when_forced()
+    public async Task Init_writes_a_valid_file_and_overwrites_only_with_force()
     {
         Folder.Write("dpwa.yaml", "mine");
         int port = FreePorts.FindRange(IPAddress.Loopback, 3, new Random());
@@ -19,11 +18,9 @@ public sealed class InitTests : CommandTest
         Assert.Equal((2, "mine"), (refused.ExitCode, File.ReadAllText(Folder["dpwa.yaml"])));
         Assert.Contains("--force", refused.ErrorText);
 
-        Command forced = await DpwaAsync("init", "--workers", "3", "--port", $"{port}", "--force", "--json");
+        Command forced = await DpwaAsync("init", "--workers", "3", "--port", $"{port}", "--force");
         Command check = await DpwaAsync("check");
         Assert.Equal((0, 0), (forced.ExitCode, check.ExitCode));
-        Assert.Equal(
-            Path.GetFullPath(Folder["dpwa.yaml"]), JsonDocument.Parse(forced.OutputText).RootElement.GetProperty("config").GetString());
         Assert.Contains("dpwa.yaml is valid: 3 workers", check.OutputText);
         Assert.Equal(3, check.Output.All.Count(line => line.Contains("not running")));
     }
@@ -52,7 +49,7 @@ public sealed class InitTests : CommandTest
     /// <summary>No other line of the file overrides what the method sets.</summary>
     [Theory(Timeout = TestLimits.Milliseconds)]
     [MemberData(nameof(Methods))]
-    public async Task Another_method_is_one_word(string method)
+    public async Task Changing_the_method_in_the_template_gives_that_methods_defaults(string method)
     {
         await DpwaAsync("init", "--workers", "12", "--host", "::1", "--port", "24000");
         string text = File.ReadAllText(Folder["dpwa.yaml"]).Replace("method: auto", $"method: {method}");

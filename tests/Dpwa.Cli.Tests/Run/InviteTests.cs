@@ -132,7 +132,7 @@ public sealed class InviteTests : CommandTest
     }
 
     [Fact(Timeout = TestLimits.Milliseconds)]
-    public async Task An_inviter_that_is_killed_while_it_waits_learns_again_who_has_come()
+    public async Task A_restarted_inviter_keeps_its_token_and_the_assigned_ranks()
     {
         string[] invite = ["--invite", "--workers", "3", "--address", $"127.0.0.1:{_port}"];
         await using DpwaProcess first = Start("first", invite);

@@ -52,7 +52,7 @@ public sealed class IslandTests : CommandTest
     }
 
     [Fact(Timeout = TestLimits.Milliseconds)]
-    public async Task The_line_for_other_machines_has_the_number_of_GPUs()
+    public async Task The_printed_join_command_has_the_number_of_GPUs()
     {
         int port = FreePorts.FindRange(IPAddress.Loopback, 1, new Random());
         string options = $"--invite --workers 2 --wait 0 --address 127.0.0.1:{port} --gpus-per-worker 2";

@@ -41,7 +41,7 @@ public sealed class JoinCheckTests : CommandTest
         Assert.SkipWhen(OperatingSystem.IsWindows(), "The worker is a command of Unix.");
         var warned = new TaskCompletionSource();
         WorkerSpec worker = new("w1", [Dpwa.Cli.Run.RunPlan.FindProgram("sleep"), "600"], []) { HasPeers = true };
-        using var group = new WorkerGroup([worker], what => _ = what is WorkerHasNotJoined && warned.TrySetResult())
+        using var group = new WorkerGroup([worker], what => _ = what is Notice { Name: "notJoined" } && warned.TrySetResult())
         {
             Reports = new(Folder["files"]),
             TimeToJoin = TimeSpan.Zero,

@@ -33,7 +33,7 @@ public class LocalWorkersTests
     [Theory(Timeout = TestLimits.Milliseconds)]
     [InlineData("172.17.0.1 gpu1")]
     [InlineData("172.17.0.1 gpu2")]
-    public async Task An_address_that_each_machine_has_is_refused_if_there_may_be_several(string hosts)
+    public async Task A_virtual_bridge_address_is_rejected_in_a_multi_machine_run(string hosts)
     {
         LaunchException refused = await Assert.ThrowsAsync<LaunchException>(() => FindAsync(hosts));
 
@@ -43,7 +43,7 @@ public class LocalWorkersTests
     }
 
     [Fact(Timeout = TestLimits.Milliseconds)]
-    public async Task A_name_that_is_not_known_yet_is_waited_for()
+    public async Task An_unresolved_host_name_is_retried()
     {
         Task<WorkerLocations> finding = FindAsync("late gpu2");
         string line = await _said.FirstAsync(_ => true);

@@ -13,7 +13,7 @@ namespace Dpwa.Cli.Tests.Run;
 public sealed partial class LogTests : CommandTest
 {
     [Fact(Timeout = TestLimits.Milliseconds)]
-    public async Task The_last_state_of_a_bar_long_lines_and_a_last_line_without_an_end_are_lines()
+    public async Task Progress_bars_long_lines_and_unterminated_output_are_split_into_lines()
     {
         TestLimits.NeedsLinux();
 

@@ -50,7 +50,7 @@ public sealed class MachineTests : CommandTest
     }
 
     [Fact(Timeout = TestLimits.Milliseconds)]
-    public async Task Of_many_that_find_a_run_that_is_over_one_gets_the_directory()
+    public async Task Only_one_of_concurrent_launches_claims_a_stale_log_directory()
     {
         for (int round = 0; round < 20; round++)
         {
@@ -65,7 +65,7 @@ public sealed class MachineTests : CommandTest
     }
 
     [Fact(Timeout = TestLimits.Milliseconds)]
-    public async Task In_a_folder_that_machines_share_each_run_has_a_directory_and_is_stopped_where_it_is()
+    public async Task Machines_that_share_a_log_directory_get_subdirectories_and_stop_only_their_own_run()
     {
         LeaveRecord("node01");
 

@@ -6,7 +6,7 @@ namespace Dpwa.Cli.Tests.Run;
 /// <summary>Tests how the progress bars of workers become one line each, with the sequences that tqdm writes.</summary>
 public class ProgressBarTests
 {
-    private static readonly TimeSpan Later = 2 * OutputScreen.Patience;
+    private static readonly TimeSpan Later = 2 * OutputScreen.SettleTime;
 
     private readonly OutputScreen _screen = new();
 

@@ -11,7 +11,7 @@ namespace Dpwa.Cli.Tests.Run;
 public sealed class RunTests : CommandTest
 {
     [Fact(Timeout = TestLimits.Milliseconds)]
-    public async Task Each_worker_is_told_who_it_is_and_has_a_log()
+    public async Task Each_worker_gets_its_name_rank_and_log_file()
     {
         TestLimits.NeedsLinux();
         string config = WriteConfig(2);
@@ -154,7 +154,7 @@ public sealed class RunTests : CommandTest
     }
 
     [Fact(Timeout = TestLimits.Milliseconds)]
-    public async Task Programs_can_follow_a_run_as_json_and_read_what_workers_write_of_it()
+    public async Task Json_output_has_the_events_and_the_JSON_lines_of_workers()
     {
         TestLimits.NeedsLinux();
         WriteConfig(1);
@@ -176,7 +176,7 @@ public sealed class RunTests : CommandTest
     }
 
     [Fact(Timeout = TestLimits.Milliseconds)]
-    public async Task What_follows_the_dashes_is_the_commands_alone()
+    public async Task Arguments_after_the_dashes_are_passed_to_the_command()
     {
         TestLimits.NeedsLinux();
         WriteConfig(1);
@@ -217,6 +217,6 @@ public sealed class RunTests : CommandTest
     private string WriteConfig(int workers)
     {
         int port = FreePorts.FindRange(IPAddress.Loopback, workers, new Random());
-        return Folder.Write("dpwa.yaml", new ConfigurationTemplate(workers, "127.0.0.1", port).Render());
+        return Folder.Write("dpwa.yaml", Commands.InitCommand.Render(workers, "127.0.0.1", port));
     }
 }

@@ -84,7 +84,7 @@ public sealed class StopTests : IAsyncDisposable
     [Theory(Timeout = TestLimits.Milliseconds)]
     [InlineData("sleep 1000 & echo child $!", "w1 left 1 process running, which will be stopped.")]
     [InlineData("setsid sh -c 'echo child $$; touch begun; exec sleep 1000' & until [ -e begun ]; do sleep 0.01; done", "w1 finished")]
-    public async Task What_a_worker_leaves_behind_when_it_ends_by_itself_is_ended(string script, string told)
+    public async Task Child_processes_of_an_exited_worker_are_stopped(string script, string told)
     {
         TestLimits.NeedsLinux();
 
@@ -96,7 +96,7 @@ public sealed class StopTests : IAsyncDisposable
     }
 
     [Theory(Timeout = TestLimits.Milliseconds)]
-    [InlineData("exit 5", "WorkerRestarting")]
+    [InlineData("exit 5", "restarting")]
     [InlineData("trap 'exit 5' TERM; echo ready; while :; do sleep 0.05; done", "WorkerOutput")]
     public async Task A_worker_that_is_stopped_is_not_started_again(string script, string when)
     {
@@ -104,7 +104,7 @@ public sealed class StopTests : IAsyncDisposable
         var events = new Lines<LaunchEvent>();
         using var group = new WorkerGroup([Worker(script)], events.Add) { RestartDelay = TimeSpan.FromSeconds(30) };
         Task<IReadOnlyList<WorkerResult>> running = group.RunAsync();
-        await events.FirstAsync(what => what.GetType().Name == when);
+        await events.FirstAsync(what => ((what as Notice)?.Name ?? what.GetType().Name) == when);
 
         group.Stop();
 
@@ -153,7 +153,7 @@ public sealed class StopTests : IAsyncDisposable
         if (outcome == "Stopped") _folder.Write("go", "");
 
         Assert.Equal(outcome, Assert.Single(await running).Outcome.ToString());
-        Assert.Equal(110, events.All.OfType<GroupStillStopping>().First().Left.TotalSeconds);
+        Assert.Contains("110 s left", events.All.OfType<Notice>().First(notice => notice.Name == "stillStopping").Text);
     }
 
     [Fact(Timeout = TestLimits.Milliseconds)]
@@ -214,7 +214,7 @@ public sealed class StopTests : IAsyncDisposable
     }
 
     [Fact(Timeout = TestLimits.Milliseconds)]
-    public async Task A_mistake_is_told_before_it_goes_into_the_background()
+    public async Task Detach_reports_errors_before_the_run_goes_to_the_background()
     {
         TestLimits.NeedsLinux();
 
@@ -226,7 +226,7 @@ public sealed class StopTests : IAsyncDisposable
     }
 
     [Fact(Timeout = TestLimits.Milliseconds)]
-    public async Task Stop_ends_what_a_killed_run_has_left()
+    public async Task Stop_ends_the_workers_of_a_killed_launcher()
     {
         TestLimits.NeedsLinux();
         int supervisor = await DetachAsync(Ignores, "--grace", "1000");

@@ -104,7 +104,7 @@ public sealed class DiscoveryWatchTests : IDisposable
     }
 
     [Fact]
-    public async Task A_place_that_cannot_be_read_is_reported_once_and_keeps_the_peers()
+    public async Task An_unreadable_discovery_source_is_reported_once_and_keeps_the_peers()
     {
         var peers = new ConcurrentDictionary<string, string>();
         int failures = 0;
@@ -120,7 +120,7 @@ public sealed class DiscoveryWatchTests : IDisposable
 
     /// <summary>A worker may be waiting for its first look at the list when another thread ends it.</summary>
     [Fact]
-    public async Task Nobody_waits_for_a_list_that_is_not_read_any_more()
+    public async Task Disposing_the_watch_ends_the_wait_for_the_first_read()
     {
         DiscoveryWatch watch = Watch(new("w1", "h", 1), new(), new FixedList(() => throw new IOException("no list")));
         Assert.False(watch.FirstRead.IsCompleted);
@@ -130,13 +130,13 @@ public sealed class DiscoveryWatchTests : IDisposable
 
     /// <summary>A name server returns all addresses of a name. localhost has one or two.</summary>
     [Fact]
-    public async Task A_host_name_tells_the_workers() =>
+    public async Task DNS_discovery_lists_the_addresses_of_a_host_name() =>
         Assert.Contains(
             "127.0.0.1 at 127.0.0.1:4000",
             (await new DnsDiscovery("localhost", 4000).ReadAsync(default)).Select(node => node.ToString()));
 
     [Fact]
-    public void A_worker_with_addresses_of_both_kinds_is_one_worker() =>
+    public void DNS_discovery_lists_a_worker_with_IPv4_and_IPv6_once() =>
         Assert.Equal(
             ["10.0.0.7", "10.0.0.8"],
             DnsDiscovery.Of([.. "fd00::7 10.0.0.7 fd00::8 10.0.0.8".Split(' ').Select(IPAddress.Parse)], 1).Select(node => node.Name));

@@ -54,7 +54,7 @@ public class LaunchedTaskTests
         "This worker is rank3, with rank 3 and world size 4 (from torchrun). It finds its peers through the folder "
             + "/temporary/7_y-attempt_0-42545")]
     [InlineData("", "This worker is training alone: there is no dpwa.yaml in the working directory, and DPWA_CONFIG is not set")]
-    public void A_worker_knows_its_place_by_what_has_started_it(string environment, string description) =>
+    public void Rank_and_world_size_come_from_the_launchers_variables(string environment, string description) =>
         Assert.Equal(description, Find(environment).Description);
 
     /// <summary>Most arrays are sweeps over settings, whose models must not mix.</summary>
@@ -125,7 +125,7 @@ public class LaunchedTaskTests
 
     /// <summary>Many scripts for <c>srun</c> set RANK for PyTorch, and DeepSpeed sets it for each of its workers.</summary>
     [Fact]
-    public void The_numbers_of_Slurm_count_unless_each_of_its_tasks_has_started_several_workers()
+    public void Slurm_ranks_apply_unless_each_task_has_started_several_workers()
     {
         Assert.Equal("node04-0", Find($"{SlurmStep} RANK=4 WORLD_SIZE=5").Name);
         Assert.Throws<DpwaConfigurationException>(() => Find($"{SlurmStep} RANK=8 WORLD_SIZE=10"));
@@ -182,19 +182,6 @@ public class LaunchedTaskTests
             ],
             Find(Pod).Options.Workers.Select(node => node.Address));
 
-    /// <summary>JobSet names the pods of its jobs in this way: https://jobset.sigs.k8s.io.</summary>
-    [Fact]
-    public void The_pods_of_all_jobs_of_a_JobSet_are_workers_of_one_cluster()
-    {
-        WorkerInfo place = Find(
-            "JOB_COMPLETION_INDEX=1 DPWA_WORLD_SIZE=6 DPWA_JOB_COUNT=3", host: "digits-worker-2-1.digits.default.svc.cluster.local");
-        Assert.Equal(("digits-worker-2-1", new DataShard(5, 6)), (place.Name, place.Shard));
-        Assert.Equal(
-            ["digits-worker-0-0", "digits-worker-0-1", "digits-worker-1-0", "digits-worker-1-1", "digits-worker-2-0", "digits-worker-2-1"],
-            place.Options.Workers.Select(node => node.Name));
-        Assert.Equal("digits-worker-1-0.digits.default.svc.cluster.local", place.Options.Workers[2].Host);
-    }
-
     [Theory]
     [InlineData("OMPI_COMM_WORLD_RANK=3", "OMPI_COMM_WORLD_RANK is set, but OMPI_COMM_WORLD_SIZE is not")]
     [InlineData("OMPI_COMM_WORLD_RANK=4 OMPI_COMM_WORLD_SIZE=4", "RANK is 4, but must be less than OMPI_COMM_WORLD_SIZE")]
@@ -216,9 +203,6 @@ public class LaunchedTaskTests
     [InlineData("RANK=1 WORLD_SIZE=2", "write dpwa.yaml with 'workers' or 'discovery', start them with 'dpwa run' or torchrun")]
     [InlineData("JOB_COMPLETION_INDEX=2", "set DPWA_WORLD_SIZE in the pod template to the Job's 'completions', or to 1")]
     [InlineData("JOB_COMPLETION_INDEX=4 DPWA_WORLD_SIZE=4", "JOB_COMPLETION_INDEX is 4 (zero-based), but DPWA_WORLD_SIZE is 4")]
-    [InlineData("JOB_COMPLETION_INDEX=2 DPWA_WORLD_SIZE=4 DPWA_JOB_COUNT=2", "is 2 (zero-based), but the number of pods per job is 2")]
-    [InlineData("JOB_COMPLETION_INDEX=2 DPWA_WORLD_SIZE=4 DPWA_JOB_COUNT=3", "set it to the total number of pods in the JobSet")]
-    [InlineData("JOB_COMPLETION_INDEX=2 DPWA_WORLD_SIZE=6 DPWA_JOB_COUNT=2", "'digits', which is not one of the 2 jobs of a JobSet")]
     [InlineData("JOB_COMPLETION_INDEX=1 DPWA_WORLD_SIZE=4", "give the pod template a 'subdomain' and create a headless Service")]
     [InlineData("DPWA_RANK=1", "DPWA_RANK is set, but DPWA_WORLD_SIZE is not")]
     [InlineData("DPWA_NAME=w1", "DPWA_NAME is 'w1', but there is no dpwa.yaml in /here; set DPWA_CONFIG to the path of the configuration")]

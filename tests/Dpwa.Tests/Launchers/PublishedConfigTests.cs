@@ -31,7 +31,7 @@ public sealed class PublishedConfigTests : IDisposable
     }
 
     [Fact]
-    public void Workers_that_meet_at_run_time_are_found_where_they_meet()
+    public void The_file_names_the_discovery_folder_and_stays_until_that_is_removed()
     {
         WorkerInfo place = Find("OMPI_COMM_WORLD_RANK=2 OMPI_COMM_WORLD_SIZE=4 PMIX_NAMESPACE=115");
         string folder = Path.Combine(_directory.FullName, ".dpwa", "115");
@@ -63,7 +63,7 @@ public sealed class PublishedConfigTests : IDisposable
     }
 
     [Fact]
-    public void Without_a_place_to_write_the_worker_trains_all_the_same()
+    public void An_unwritable_folder_is_not_an_error()
     {
         File.WriteAllText(Path.Combine(_directory.FullName, ".dpwa"), "");
         Assert.Null(PublishedConfig.TryWrite(Find($"{Step} SLURM_NODEID=0").RunFile, new DpwaOptions()));

@@ -38,7 +38,7 @@ public sealed class WorkerInfoTests : IDisposable
     }
 
     [Fact]
-    public void A_name_comes_before_every_launcher() =>
+    public void The_name_variable_overrides_every_launcher() =>
         Assert.Equal("w2", Find("DPWA_NAME=w2 OMPI_COMM_WORLD_RANK=0 OMPI_COMM_WORLD_SIZE=2", TwoWorkers).Name);
 
     [Theory]
@@ -54,7 +54,7 @@ public sealed class WorkerInfoTests : IDisposable
     }
 
     [Fact]
-    public void A_number_chooses_a_worker_of_the_file()
+    public void A_rank_selects_a_worker_of_the_file()
     {
         Assert.Equal("w2", Find("DPWA_RANK=1 DPWA_WORLD_SIZE=2", TwoWorkers).Name);
         Assert.StartsWith("DPWA_RANK is set, but", Error("DPWA_RANK=1", TwoWorkers), StringComparison.Ordinal);
@@ -117,11 +117,11 @@ public sealed class WorkerInfoTests : IDisposable
     }
 
     [Fact]
-    public void A_numbered_member_has_its_share_of_the_data() =>
+    public void A_discovered_worker_with_a_rank_gets_its_shard() =>
         Assert.Equal(new DataShard(2, 4), Find("DPWA_RANK=2 DPWA_WORLD_SIZE=4", "discovery: {folder: /shared/run}").Shard);
 
     [Fact]
-    public void Members_behind_a_host_name_are_called_by_their_addresses() =>
+    public void DNS_discovery_names_workers_by_their_addresses() =>
         Assert.Equal(
             "10.0.0.7 at 10.0.0.7:4000", Find("", "discovery: {dns: train.default.svc, port: 4000}").Options.Workers[0].ToString());
 
@@ -130,7 +130,7 @@ public sealed class WorkerInfoTests : IDisposable
     [InlineData("discovery: {folder: a, dns: b}", "discovery needs exactly one of gossip, folder and dns")]
     [InlineData("discovery: {port: 0}", "discovery.port must be an integer from 1 to 65535, but is '0'")]
     [InlineData("exchange_every: 7", "workers is missing")]
-    public void A_wrong_place_to_meet_is_an_error(string yaml, string message) =>
+    public void Invalid_discovery_settings_are_an_error(string yaml, string message) =>
         Assert.Contains(message, Error("", yaml), StringComparison.Ordinal);
 
     private string Error(string environment, string yaml) =>

@@ -3,7 +3,6 @@ import os
 import sys
 
 SWITCH = "DPWA_COMMON_SEED"
-TORCH_SEED = 2 ** 32
 
 
 def end() -> None:
@@ -20,5 +19,5 @@ def diverge() -> None:
     for module in map(sys.modules.get, ("random", "numpy.random")):
         if module and getattr(module.seed, "is_common", False):
             module.seed()
-    if (torch := sys.modules.get("torch")) and torch.initial_seed() == TORCH_SEED:
+    if (torch := sys.modules.get("torch")) and torch.initial_seed() == getattr(torch, "_dpwa_common_seed", None):
         torch.seed()

@@ -62,12 +62,10 @@ internal sealed record GpuList(IReadOnlyList<string> Devices)
     {
         0 => perWorker is null ? null : "No GPU was found on this machine, so --gpus-per-worker is ignored.",
         var count when perWorker > 1 => $"The run uses {workers * perWorker} of {count} GPUs, {perWorker} per worker.",
-        var count when count < workers => $"{workers} workers share {Gpus(count)}.",
+        var count when count < workers => $"{workers} workers share {Screen.Plural(count, "GPU")}.",
         var count when count == workers => workers == 1 ? null : $"Each worker has its own GPU ({string.Join(", ", Devices)}).",
         var count => $"The run uses {workers} of {count} GPUs, one per worker. Pass --gpus-per-worker to use more.",
     };
-
-    private static string Gpus(int count) => count == 1 ? "1 GPU" : $"{count} GPUs";
 
     // The driver creates a file for each GPU. A container has files only for its own GPUs, and CUDA numbers these from 0.
     private static int CountDevices()

@@ -1,4 +1,5 @@
 using System.Net;
+using Dpwa.Cli.Output;
 using Dpwa.Hosting;
 
 namespace Dpwa.Cli.Run.Machine;
@@ -61,15 +62,11 @@ internal sealed class LocalWorkers(IHostLookup hosts, TimeProvider time, Action<
             if (isFound || unknown.Length == 0 || time.GetElapsedTime(start) >= WorkerListener.OwnNameTimeout) return known;
             if (isFirst)
             {
-                say($"Cannot resolve the host{(unknown.Length == 1 ? "" : "s")} {Some(unknown)}. Retrying for up to "
+                say($"Cannot resolve the host{(unknown.Length == 1 ? "" : "s")} {Screen.Names(unknown)}. Retrying for up to "
                     + $"{WorkerListener.OwnNameTimeout.TotalSeconds} s. To skip the wait, select this machine's workers with --names.");
             }
 
             await Task.Delay(Pause, time, ct);
         }
     }
-
-    /// <summary>Joins up to ten names.</summary>
-    public static string Some(IReadOnlyCollection<string> names) =>
-        string.Join(", ", names.Take(10)) + (names.Count > 10 ? ", …" : "");
 }

@@ -1,5 +1,6 @@
 using System.Globalization;
 using System.Text;
+using Dpwa.Storage;
 using Microsoft.Win32.SafeHandles;
 
 namespace Dpwa.Cli.Run.Processes;
@@ -14,7 +15,9 @@ internal static class OwnArguments
     public static void Hide(string secret)
     {
         if (!OperatingSystem.IsLinux()) return;
-        try
+
+        // If this fails, the documentation advises a file or a variable on machines with other users.
+        BestEffort.Run(() =>
         {
             byte[] bytes = Encoding.UTF8.GetBytes(secret);
             int at = File.ReadAllBytes("/proc/self/cmdline").AsSpan().IndexOf(bytes);
@@ -24,10 +27,6 @@ internal static class OwnArguments
             Array.Fill(bytes, (byte)'x');
             using SafeFileHandle memory = File.OpenHandle("/proc/self/mem", FileMode.Open, FileAccess.Write, FileShare.ReadWrite);
             RandomAccess.Write(memory, bytes, start + at);
-        }
-        catch (Exception e) when (e is IOException or UnauthorizedAccessException)
-        {
-            // The documentation advises a file or a variable on machines with other users.
-        }
+        });
     }
 }

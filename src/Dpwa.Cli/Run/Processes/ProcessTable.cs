@@ -1,6 +1,7 @@
 using System.ComponentModel;
 using System.Diagnostics;
 using System.Globalization;
+using Dpwa.Storage;
 
 namespace Dpwa.Cli.Run.Processes;
 
@@ -56,15 +57,9 @@ internal static class ProcessTable
 
     public static bool IsShell(int id)
     {
-        try
-        {
-            string? program = Path.GetFileName(File.ResolveLinkTarget($"/proc/{id}/exe", returnFinalTarget: false)?.FullName);
-            return program is "sh" or "bash" or "dash" or "zsh" or "ksh" or "fish" or "busybox";
-        }
-        catch (Exception e) when (e is IOException or UnauthorizedAccessException)
-        {
-            return false;
-        }
+        string? program = null;
+        BestEffort.Run(() => program = new FileInfo($"/proc/{id}/exe").LinkTarget);
+        return Path.GetFileName(program) is "sh" or "bash" or "dash" or "zsh" or "ksh" or "fish" or "busybox";
     }
 
     /// <summary>Returns the environment of a process as <c>NAME=value</c> pairs; none if it has ended or belongs to another user.</summary>
@@ -73,14 +68,9 @@ internal static class ProcessTable
     // Returns an empty text if the process has ended or belongs to another user.
     private static string Read(string path)
     {
-        try
-        {
-            return File.ReadAllText(path);
-        }
-        catch (Exception e) when (e is IOException or UnauthorizedAccessException)
-        {
-            return "";
-        }
+        string text = "";
+        BestEffort.Run(() => text = File.ReadAllText(path));
+        return text;
     }
 }
 

@@ -32,7 +32,7 @@ internal static class OutputReader
 
         Pass(screen.End());
 
-        static Task Pause() => Task.Delay(OutputScreen.Patience, CancellationToken.None);
+        static Task Pause() => Task.Delay(OutputScreen.SettleTime, CancellationToken.None);
 
         void Pass(string[] lines)
         {

@@ -9,7 +9,7 @@ namespace Dpwa.Cli.Run.Workers;
 internal sealed class OutputScreen
 {
     /// <summary>The time for which the cursor must stay below a bar.</summary>
-    public static readonly TimeSpan Patience = TimeSpan.FromMilliseconds(250);
+    public static readonly TimeSpan SettleTime = TimeSpan.FromMilliseconds(250);
 
     /// <summary>Longer lines are split, so that output without line ends does not fill the memory.</summary>
     private const int MaxLine = 16 * 1024;
@@ -25,7 +25,7 @@ internal sealed class OutputScreen
     /// <summary>The present state of the bars.</summary>
     public string[] Bars => [.. _rows.Where(row => row.IsBar && !row.IsBlank).Select(row => row.Text.ToString().TrimEnd())];
 
-    /// <summary>Whether rows wait for <see cref="Patience"/> to pass.</summary>
+    /// <summary>Whether rows wait for <see cref="SettleTime"/> to pass.</summary>
     public bool IsWaiting => _cursor > 0;
 
     /// <summary>Takes more output, or none, and returns the lines that are finished by now.</summary>
@@ -38,7 +38,7 @@ internal sealed class OutputScreen
             else Append(c, now);
         }
 
-        while (_cursor > 0 && now >= _rows[0].LeftAt + Patience) FinishFirst();
+        while (_cursor > 0 && now >= _rows[0].LeftAt + SettleTime) FinishFirst();
         return TakeLines();
     }
 

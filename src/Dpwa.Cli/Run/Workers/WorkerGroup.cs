@@ -1,3 +1,4 @@
+using Dpwa.Cli.Output;
 using Dpwa.Cli.Run.Processes;
 using Dpwa.Hosting;
 using Dpwa.Storage;
@@ -39,7 +40,9 @@ internal sealed class WorkerGroup : IDisposable
     {
         _workers = [.. workers.Select(spec => new WorkerProcess(spec, this))];
         _killing.Token.Register(KillAll);
-        _events = new(ShowAll, (lines, why) => new OutputMissing(lines, why));
+        _events = new(
+            ShowAll,
+            (lines, why) => Notice.Error("outputMissing", $"The console dropped {Screen.Plural(lines, "line")} of output: {why}."));
 
         void ShowAll(IReadOnlyList<LaunchEvent> events)
         {
@@ -132,7 +135,10 @@ internal sealed class WorkerGroup : IDisposable
     {
         if (StopSignal is not null) return;
         StopSignal = signal;
-        Raise(new GroupStopping(Running().Length, Grace));
+        int running = Running().Length;
+        string wait = running == 0 ? "" : $" Waiting up to {Grace.TotalSeconds:0.#} s (--grace) for {Screen.Plural(running, "worker")} to "
+            + $"exit. Press Ctrl-C to kill {(running == 1 ? "it" : "them")} now.";
+        Raise(new Notice("stopping", $"The run is stopping.{wait}"));
         _stopping.Cancel();
         foreach (WorkerProcess worker in _workers) worker.Signal(signal);
         long start = Time.GetTimestamp();
@@ -161,13 +167,15 @@ internal sealed class WorkerGroup : IDisposable
 
     private void Remind(TimeSpan left)
     {
-        if (left > TimeSpan.Zero && Running() is { Length: > 0 } running) Raise(new GroupStillStopping(running, left));
+        string running = string.Join(", ", Running());
+        if (left > TimeSpan.Zero && running.Length > 0)
+            Raise(new Notice("stillStopping", $"The run is still waiting for {running} to exit ({left.TotalSeconds:0} s left)."));
     }
 
     private void KillAll()
     {
         string[] running = Running();
-        if (running.Length > 0) Raise(new GroupKilling(running));
+        if (running.Length > 0) Raise(Notice.Error("killing", $"The run is killing {string.Join(", ", running)}."));
         _stopping.Cancel();
         foreach (WorkerProcess worker in _workers) worker.Kill();
     }

@@ -135,7 +135,8 @@ internal sealed class WorkerProcess
         _group.Raise(new WorkerExited(Name, process.ExitCode, outcome));
         if (left > 0)
         {
-            _group.Raise(new WorkerLeftProcesses(Name, left));
+            string processes = left == 1 ? "1 process" : $"{left} processes";
+            _group.Raise(Notice.Warning("leftProcesses", $"{Name} left {processes} running, which will be stopped."));
             bool isGentle = await tree.EndAsync(_group.CleanupGrace, _group.Killing);
             if (outcome is WorkerOutcome.Stopped && !isGentle) outcome = WorkerOutcome.Killed;
             await FinishReadingAsync();
@@ -199,7 +200,7 @@ internal sealed class WorkerProcess
     {
         if (_group.RestartDelay is not { } first || _group.Stopping.IsCancellationRequested) return false;
         var delay = TimeSpan.FromSeconds(Math.Min(MaxDelay.TotalSeconds, first.TotalSeconds * Math.Pow(2, inRow)));
-        _group.Raise(new WorkerRestarting(Name, delay, restart));
+        _group.Raise(Notice.Warning("restarting", $"{Name} will restart in {Numbers.Duration(delay)} (restart {restart})."));
         await Task.Delay(delay, _group.Stopping).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         return !_group.Stopping.IsCancellationRequested;
     }
@@ -215,15 +216,18 @@ internal sealed class WorkerProcess
 
     private void WarnUnlessJoined()
     {
-        if (HasYetToJoin) _group.Raise(new WorkerHasNotJoined(Name, _group.TimeToJoin!.Value));
+        if (!HasYetToJoin) return;
+        _group.Raise(Notice.Warning("notJoined", $"{Name} has not joined the run after {_group.TimeToJoin?.TotalSeconds:0} s. That is "
+            + "normal while it loads. If it already trains, it trains alone: stop it, and add dpwa.join() to its loop."));
     }
 
     private void Take(IReadOnlyList<string> lines, bool isError)
     {
         _group.Raise([.. lines.Select(line => new WorkerOutput(Name, line, isError))]);
         _log?.Add(lines);
-        if (_log is { Trouble: { } why } && Interlocked.Exchange(ref _hasWarned, 1) == 0)
-            _group.Raise(new LogIncomplete(Name, _spec.LogFile!, Lines: null, why));
+        if (_log is not { Trouble: { } why } || Interlocked.Exchange(ref _hasWarned, 1) == 1) return;
+        _group.Raise(Notice.Error(
+            "logIncomplete", $"{Name} is still training, but its output cannot be written to {_spec.LogFile}: {why}."));
     }
 
     private async Task CloseLogAsync()
@@ -231,7 +235,8 @@ internal sealed class WorkerProcess
         if (_log is null) return;
         // A disk that hangs must not delay the end of the run. Its thread ends with this process.
         await Task.WhenAny(_log.CompleteAsync(), Task.Delay(DiskTimeout));
-        if (_log.Unwritten > 0)
-            _group.Raise(new LogIncomplete(Name, _spec.LogFile!, _log.Unwritten, _log.Trouble ?? "the disk is not responding"));
+        if (_log.Unwritten == 0) return;
+        _group.Raise(Notice.Error("logIncomplete", $"{_spec.LogFile} is missing {Screen.Plural(_log.Unwritten, "line")} of {Name}'s "
+            + $"output: {_log.Trouble ?? "the disk is not responding"}."));
     }
 }

@@ -24,6 +24,7 @@ def seed(module):
         return
     if module.__name__ == "torch":
         module.manual_seed(TORCH_SEED)
+        module._dpwa_common_seed = TORCH_SEED
         return
     original = module.seed
     original(0)

@@ -3,6 +3,7 @@ using System.IO.Hashing;
 using System.Numerics;
 using System.Runtime.InteropServices;
 using Dpwa.Peers;
+using Dpwa.Storage;
 using Dpwa.Transport.Sockets;
 using Dpwa.Transport.Wire;
 
@@ -168,17 +169,11 @@ internal sealed class DiscoveryWatch : IAsyncDisposable
         }
     }
 
-    private void Leave()
+    /// <summary>If this fails, the other workers will notice the outdated entry.</summary>
+    private void Leave() => BestEffort.Run(() =>
     {
-        try
-        {
-            // Release the name first, because the last worker can only remove an empty folder.
-            _name?.Dispose();
-            _list.Leave(_self);
-        }
-        catch (Exception e) when (e is IOException or UnauthorizedAccessException)
-        {
-            // The other workers will notice the outdated entry.
-        }
-    }
+        // Release the name first, because the last worker can only remove an empty folder.
+        _name?.Dispose();
+        _list.Leave(_self);
+    });
 }

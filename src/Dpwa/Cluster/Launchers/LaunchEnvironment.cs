@@ -1,6 +1,6 @@
 using System.Globalization;
 using System.Net;
-using System.Net.Sockets;
+using System.Numerics;
 using Dpwa.Configuration;
 using Dpwa.Transport.Sockets;
 
@@ -56,26 +56,13 @@ internal sealed record LaunchEnvironment
     public string? Text(string variable) => Variable(variable) is { Length: > 0 } value ? value : null;
 
     /// <summary>Returns a whole number from 0, or null if the variable is not set.</summary>
-    public int? Number(string variable)
-    {
-        if (Text(variable) is not { } text)
-            return null;
-        return int.TryParse(text, NumberStyles.None, CultureInfo.InvariantCulture, out int number)
-            ? number
-            : throw NoNumber(variable, text);
-    }
+    public int? Number(string variable) => Parse<int>(variable);
 
     /// <summary>
     /// Returns a job number, which may be too large for an <c>int</c>. It is required because
     /// <paramref name="because"/> is set.
     /// </summary>
-    public ulong JobNumber(string variable, string because)
-    {
-        string text = Text(variable) ?? throw Missing(variable, because);
-        return ulong.TryParse(text, NumberStyles.None, CultureInfo.InvariantCulture, out ulong number)
-            ? number
-            : throw NoNumber(variable, text);
-    }
+    public ulong JobNumber(string variable, string because) => Parse<ulong>(variable) ?? throw Missing(variable, because);
 
     /// <summary>Returns a number that is required because <paramref name="because"/> is set.</summary>
     public int Number(string variable, string because) => Number(variable) ?? throw Missing(variable, because);
@@ -104,8 +91,11 @@ internal sealed record LaunchEnvironment
     private DpwaConfigurationException Missing(string variable, string because) =>
         Wrong($"{because} is set, but {variable} is not");
 
-    private DpwaConfigurationException NoNumber(string variable, string text) =>
-        Wrong($"{variable} must be a non-negative integer, but is {Words.Quote(text)}");
+    private T? Parse<T>(string variable)
+        where T : struct, INumber<T> =>
+        Text(variable) is not { } text ? null
+        : T.TryParse(text, NumberStyles.None, CultureInfo.InvariantCulture, out T number) ? number
+        : throw Wrong($"{variable} must be a non-negative integer, but is {Words.Quote(text)}");
 
     public static DpwaConfigurationException Wrong(string message) => ErrorList.Fatal(default, message);
 

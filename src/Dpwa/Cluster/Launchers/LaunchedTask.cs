@@ -26,9 +26,6 @@ internal sealed record LaunchedTask(string By, string Name, int Index, int Count
     /// </summary>
     private const int Runs = 307;
 
-    /// <summary>The port of workers in Kubernetes, where each pod has its own address.</summary>
-    private const int PodPort = 23_700;
-
     public int LocalRank { get; init; }
 
     /// <summary>The number of workers on this machine; 0 if the launcher does not tell it.</summary>
@@ -232,7 +229,7 @@ internal sealed record LaunchedTask(string By, string Name, int Index, int Count
             .ContextOf(here.Text("SLURM_SUBMIT_DIR") ?? here.Directory);
     }
 
-    /// <summary>Detects a Job, or a JobSet of several identical Jobs; <c>DPWA_JOB_COUNT</c> is their number.</summary>
+    /// <summary>Detects an indexed Job.</summary>
     private static LaunchedTask? KubernetesJob(LaunchEnvironment here)
     {
         if (here.Number("JOB_COMPLETION_INDEX") is not { } index)
@@ -241,42 +238,22 @@ internal sealed record LaunchedTask(string By, string Name, int Index, int Count
             ?? throw LaunchEnvironment.Wrong(
                 "the world size is unknown, because Kubernetes does not pass it to the pods of a Job; set DPWA_WORLD_SIZE in the pod "
                     + "template to the Job's 'completions', or to 1 if each pod trains alone");
-        int jobs = here.Number("DPWA_JOB_COUNT") ?? 1, pods = workers / Math.Max(jobs, 1);
-        if (pods * jobs != workers)
-            throw LaunchEnvironment.Wrong(
-                $"DPWA_WORLD_SIZE is {workers}, which is not divisible by the {jobs} jobs (DPWA_JOB_COUNT); set it to the total number of "
-                    + "pods in the JobSet");
-        if (index >= pods)
-            throw LaunchEnvironment.Wrong(
-                $"JOB_COMPLETION_INDEX is {index} (zero-based), but {(jobs == 1 ? "DPWA_WORLD_SIZE is" : "the number of pods per job is")} "
-                    + $"{pods}");
+        if (index >= workers)
+            throw LaunchEnvironment.Wrong($"JOB_COMPLETION_INDEX is {index} (zero-based), but DPWA_WORLD_SIZE is {workers}");
 
         // The kubelet writes the pod's full name into /etc/hosts: digits-2.digits.default.svc.cluster.local.
         string own = FullName(here);
         string[] parts = own.Split('.', 2);
-        if (parts.Length < 2 || WithoutNumber(parts[0], index) is not { } job)
+        if (parts.Length < 2 || !parts[0].EndsWith($"-{index}", StringComparison.Ordinal))
             throw LaunchEnvironment.Wrong(
                 $"the other pods cannot resolve this pod's host name {Words.Quote(own)}; give the pod template a 'subdomain' and create a "
                     + "headless Service of that name");
-        if (jobs == 1)
-            return Pods(job, index, [.. Enumerable.Range(0, pods).Select(i => $"{job}-{i}")]);
-
-        // The jobs of a JobSet are numbered too: digits-worker-1-2 is pod 2 of job 1.
-        int number = Enumerable.Range(0, jobs).Where(i => WithoutNumber(job, i) is not null).DefaultIfEmpty(-1).First();
-        if (number < 0)
-            throw LaunchEnvironment.Wrong(
-                $"this pod's job is called {Words.Quote(job)}, which is not one of the {jobs} jobs of a JobSet (DPWA_JOB_COUNT)");
-        string set = WithoutNumber(job, number)!;
-        return Pods(set, number * pods + index, [.. Enumerable.Range(0, workers).Select(i => $"{set}-{i / pods}-{i % pods}")]);
-
-        static string? WithoutNumber(string name, int number) =>
-            name.EndsWith($"-{number}", StringComparison.Ordinal) ? name[..name.LastIndexOf('-')] : null;
-
-        LaunchedTask Pods(string run, int own, string[] names) => new($"Kubernetes job {run}", names[own], own, names.Length, run)
+        string job = parts[0][..parts[0].LastIndexOf('-')];
+        return new($"Kubernetes job {job}", parts[0], index, workers, job)
         {
-            Workers =
-                [.. names.Select(name =>
-                    new WorkerAddress(name, $"{name}.{parts[1]}", PodPort) { Listen = OwnAddress.AllAddresses })],
+            // Each pod has its own address, so all use the same port.
+            Workers = [.. Enumerable.Range(0, workers).Select(i =>
+                new WorkerAddress($"{job}-{i}", $"{job}-{i}.{parts[1]}", HostAndPort.DefaultPort) { Listen = OwnAddress.AllAddresses })],
         };
     }
 

@@ -1,6 +1,7 @@
 using System.Net.Security;
 using System.Security.Cryptography;
 using System.Security.Cryptography.X509Certificates;
+using Dpwa.Configuration;
 
 namespace Dpwa.Transport.Security;
 
@@ -45,8 +46,6 @@ internal sealed class WorkerIdentity
     /// <exception cref="DpwaConfigurationException">The options, a certificate or a key are invalid.</exception>
     public static WorkerIdentity? Load(DpwaOptions options, string name)
     {
-        ArgumentNullException.ThrowIfNull(options);
-        ArgumentNullException.ThrowIfNull(name);
         if (options is { Tls: null, ClusterKey: null })
             return null;
         options.Validate();
@@ -64,7 +63,6 @@ internal sealed class WorkerIdentity
     /// on this machine.</exception>
     public static WorkerIdentity? LoadOperator(DpwaOptions options)
     {
-        ArgumentNullException.ThrowIfNull(options);
         if (options.Tls is not { } tls)
             return Load(options, WorkerAddress.Operator);
         options.Validate();
@@ -113,7 +111,7 @@ internal sealed class WorkerIdentity
                 certificatePath, "this is not a worker certificate: its subject must be the worker's name (CN) and nothing else");
         if (expected is not null && called != expected)
             throw SecretFile.Wrong(
-                certificatePath, $"this is the certificate of '{UntrustedName(called)}', but this worker is '{expected}'");
+                certificatePath, $"this is the certificate of '{UntrustedText.Printable(called)}', but this worker is '{expected}'");
         ThrowUnlessSigned(certificate, authority, certificatePath, authorityPath, options.TimeProvider.GetUtcNow());
         return new(called, certificate, authority);
     }
@@ -137,8 +135,6 @@ internal sealed class WorkerIdentity
                     + $"{(isLate ? "renew it" : "check the clock of this machine")}"
                 : $"this certificate was not signed by the authority {authorityPath}; all workers need certificates from the same one");
     }
-
-    private static string UntrustedName(string name) => string.Concat(name.Take(255).Select(c => char.IsControl(c) ? ' ' : c));
 
     private static X509Certificate2 Parse(string path, Func<X509Certificate2> read)
     {
