@@ -17,17 +17,21 @@ internal sealed partial class DurableFile : IDisposable
     private readonly string _path, _folder, _temporary;
     private readonly FileStream _file;
 
-    /// <summary>Starts a file, and deletes unfinished ones of killed processes.</summary>
+    /// <summary>Starts a file.</summary>
     /// <param name="path">The path of the file. A symbolic link stays, and the file that it names is written.</param>
     /// <param name="mode">The permissions; null for those of the earlier file, or the usual ones.</param>
+    /// <param name="cleansUp">
+    /// Whether to delete the unfinished files of killed processes. That can hit a concurrent writer just before its rename.
+    /// </param>
     /// <exception cref="IOException">The file cannot be created.</exception>
     /// <exception cref="UnauthorizedAccessException">The file must not be created.</exception>
-    public DurableFile(string path, UnixFileMode? mode = null)
+    public DurableFile(string path, UnixFileMode? mode = null, bool cleansUp = true)
     {
         _path = TargetOf(Path.GetFullPath(path));
         _folder = Path.GetDirectoryName(_path) ?? throw new IOException("the path is a folder, not a file");
         Directory.CreateDirectory(_folder);
-        RemoveUnfinished(Path.GetFileName(_path));
+        if (cleansUp)
+            RemoveUnfinished(Path.GetFileName(_path));
 
         // A unique name, because two processes that save to the same path by mistake must not write into the same file.
         _temporary = $"{_path}.{Path.GetRandomFileName()}{Unfinished}";

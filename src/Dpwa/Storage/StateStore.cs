@@ -110,7 +110,8 @@ internal sealed class StateStore(string folder)
 
     private void Replace(string name, string text, UnixFileMode? mode, bool flush)
     {
-        using var file = new DurableFile(PathOf(name), mode);
+        // An entry may have several writers. The draft of a killed one is small, and is deleted with its folder.
+        using var file = new DurableFile(PathOf(name), mode, cleansUp: false);
         file.Stream.Write(Encoding.UTF8.GetBytes(text));
         file.Commit(flush);
     }

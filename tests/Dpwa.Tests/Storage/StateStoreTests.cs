@@ -20,20 +20,20 @@ public sealed class StateStoreTests : IDisposable
 
         Parallel.For(0, 400, i =>
         {
-            Store.TryWrite("entry", values[i % values.Length]!);
+            Assert.True(Store.TryWrite("entry", values[i % values.Length]!));
             Assert.Contains(Store.Read("entry"), values);
         });
     }
 
     [Fact]
-    public void The_draft_of_a_killed_writer_is_ignored_and_removed_by_the_next_write()
+    public void The_draft_of_a_killed_writer_is_ignored()
     {
         Store.Write("entry", "old");
         File.WriteAllText(Store.PathOf($"entry.{Path.GetRandomFileName()}{DurableFile.Unfinished}"), "ne");
 
         Assert.Equal("old", Store.Read(Assert.Single(Store.Entries)));
         Store.Write("entry", "new");
-        Assert.Single(Directory.GetFiles(Store.Folder));
+        Assert.Equal("new", Store.Read("entry"));
     }
 
     [Fact]
