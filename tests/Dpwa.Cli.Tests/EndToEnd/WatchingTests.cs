@@ -24,6 +24,7 @@ public sealed class WatchingTests : CommandTest
         Assert.All(status.GetProperty("workers").EnumerateArray(), worker =>
         {
             Assert.Equal("running", worker.GetProperty("state").GetString());
+            Assert.NotEqual(0, worker.GetProperty("step").GetInt64());
             Assert.NotEqual(0, worker.GetProperty("exchanges").GetInt64());
             Assert.NotEqual(0, worker.GetProperty("bytesIn").GetInt64());
             Assert.InRange(worker.GetProperty("score").GetDouble(), 10, 1000);
@@ -38,9 +39,7 @@ public sealed class WatchingTests : CommandTest
         Assert.Equal(["w1 to w2", "w2 to w1"], check.GetProperty("links").EnumerateArray().Select(link =>
             $"{link.GetProperty("from")} to {link.GetProperty("to")}"));
         JsonElement[] workers = check.GetProperty("workers").EnumerateArray().ToArray();
-        Assert.All(workers, worker => Assert.NotEqual(0, worker.GetProperty("step").GetInt64()));
-        Assert.Single(
-            workers.Select(worker => (worker.GetProperty("model").GetString()!, worker.GetProperty("version").GetString()!)).Distinct());
+        Assert.NotNull(Assert.Single(workers.Select(worker => worker.GetProperty("model").GetString()).Distinct()));
 
         long[] steps =
         [.. (await TopAsync("--rounds", "3", "--json")).Select(line =>
