@@ -48,7 +48,9 @@ def signature(name, function):
     for parameter in function.parameters:
         if parameter.kind is griffe.ParameterKind.keyword_only and "*" not in parts:
             parts.append("*")
-        if parameter.name != "self":
+        if parameter.kind is griffe.ParameterKind.var_keyword:
+            parts.append(f"**{parameter.name}")
+        elif parameter.name != "self" and not parameter.name.startswith("_"):
             parts.append(parameter.name + ("" if parameter.default is None else f"={parameter.default}"))
     listed = ", ".join(parts)
     if len(name + listed) > SIGNATURE_WIDTH:
@@ -68,7 +70,8 @@ def field(title, items):
 
 def named(item, anchor=""):
     kind = type_of(item.annotation)
-    return f"{anchor}**{item.name}**{kind and f' ({kind})'} &ndash; {item.description}"
+    name = item.name.replace("*", r"\*")
+    return f"{anchor}**{name}**{kind and f' ({kind})'} &ndash; {item.description}"
 
 
 def body(item, page):
