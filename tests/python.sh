@@ -56,6 +56,6 @@ DPWA_TEST_HALF=$PWD/python/tests/half.py PATH=$(dirname "$python"):$PATH \
 # The conformance suite runs on the simulated GPU for the frameworks, on the CPU for the plain loop, and on both for that with sparse gossip.
 DPWA_TEST_DEVICE=simulated pytest python/tests/test_{simulated_gpu,gpu_choice,async_staging,devices,sparse,end}.py \
   python/tests/test_conformance.py::{Trainer,Lightning,Accelerate,SparseLoop} python/tests/test_islands.py::Sparse \
-  python/tests/test_islands.py::{Loop::test_ddp_beside_fsdp2_in_islands_of_two,Frameworks::test_the_trainer_resumes_with_other_sizes}
+  python/tests/test_islands.py::{Loop::test_ddp_and_fsdp2_islands_train_one_model,Frameworks::test_the_trainer_resumes_with_different_island_sizes}
 wait "$linter"
 DPWA_TEST_DEVICE=cpu pytest python/tests -k 'not test_conformance or Loop' --ignore python/tests/test_examples.py

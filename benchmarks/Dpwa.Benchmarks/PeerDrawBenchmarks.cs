@@ -1,6 +1,5 @@
 using BenchmarkDotNet.Attributes;
 using Dpwa.Peers;
-using Dpwa.Transport.Wire;
 
 namespace Dpwa.Benchmarks;
 

@@ -1,7 +1,6 @@
 using System.IO.Hashing;
 using BenchmarkDotNet.Attributes;
 using Dpwa.Run.Replicas;
-using Dpwa.Tensors;
 
 namespace Dpwa.Benchmarks;
 

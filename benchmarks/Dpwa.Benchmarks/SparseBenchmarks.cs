@@ -1,4 +1,3 @@
-using System.Runtime.CompilerServices;
 using BenchmarkDotNet.Attributes;
 using Dpwa.Methods;
 using Dpwa.Methods.OneWay;

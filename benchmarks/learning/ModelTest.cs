@@ -1,4 +1,3 @@
-using Dpwa.Transport.Wire;
 using TorchSharp;
 using static TorchSharp.torch;
 

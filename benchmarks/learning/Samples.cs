@@ -1,5 +1,4 @@
 using Dpwa.Examples.Vision.Data;
-using TorchSharp;
 using static TorchSharp.torch;
 
 namespace Dpwa.Benchmarks.Learning;

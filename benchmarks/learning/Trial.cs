@@ -1,5 +1,4 @@
 using System.Globalization;
-using Dpwa.Cluster.Rendezvous;
 using Dpwa.Simulation;
 using TorchSharp;
 using static TorchSharp.torch;

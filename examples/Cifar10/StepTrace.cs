@@ -1,7 +1,6 @@
 using System.Diagnostics;
 using System.Globalization;
 using Dpwa.TorchSharp;
-using TorchSharp;
 using static TorchSharp.torch;
 
 namespace Dpwa.Examples.Cifar10;

@@ -56,7 +56,6 @@ return CommandLine.Run(args, settings =>
         double batchLoss = net.Step(train, [.. batch.Select(i => mine[i])], settings.RateAt(step));
         loss += 0.1 * (batchLoss - loss);
         Thread.Sleep(settings.Pause);
-        dpwa.AddSamples(batch.Length); // for 'dpwa top', which shows samples per second
 
         // [dpwa 3 of 3] Share this step with the peers, and apply finished exchanges.
         UpdateResult exchange = dpwa.UpdateWait(net.Parameters, loss);

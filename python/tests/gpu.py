@@ -25,8 +25,8 @@ ADAPTER += ["test_sparse"]
 WAYS = ["test_devices.Ways", "test_devices.SparseWays"]
 FRAMEWORKS = [f"test_conformance.{name}.test_a_run_resumes_with_more_workers" for name in ("Loop", "Accelerate", "Trainer", "Lightning")]
 ISLANDS = [f"test_islands.{name}" for name in (
-    "Loop.test_ddp_beside_fsdp2_in_islands_of_two", "Loop.test_a_nan_in_one_shard_is_replaced",
-    "Loop.test_all_resume_from_a_sharded_checkpoint_with_other_sizes", "Frameworks.test_the_trainer_resumes_with_other_sizes", "Sparse")]
+    "Loop.test_ddp_and_fsdp2_islands_train_one_model", "Loop.test_a_nan_in_one_shard_is_replaced",
+    "Loop.test_islands_of_different_sizes_resume_from_a_sharded_checkpoint", "Frameworks.test_the_trainer_resumes_with_different_island_sizes", "Sparse")]
 
 # The seconds after which a part counts as hanging, and the lines of a failure's output that the report has.
 TIMEOUT, SHOWN_LINES = 300, 30

@@ -147,23 +147,23 @@ class Averaging(unittest.TestCase):
             self.assertTrue(torch.equal(tensor, expected[name]), name)
         self.assertEqual(memory, [p.data_ptr() for p in mine.parameters()])
 
-    def test_shared_memory(self):
+    def test_workers_exchange_over_shared_memory(self):
         self.exchange("transport: shared_memory\n")
 
-    def test_tcp(self):
+    def test_workers_exchange_over_tcp(self):
         self.exchange("transport: tcp\n")
 
-    def test_encryption(self):
+    def test_workers_exchange_with_encryption(self):
         os.environ["DPWA_TEST_KEY"] = os.urandom(32).hex()
         self.exchange("transport: tcp\ncluster_key: {environment: DPWA_TEST_KEY}\n")
 
-    def test_float64(self):
+    def test_workers_exchange_float64_tensors(self):
         self.exchange("", dtype=torch.float64)
 
-    def test_tensors_in_another_order_of_memory(self):
+    def test_tensors_in_another_memory_format_are_averaged(self):
         self.exchange("", memory_format=torch.channels_last)
 
-    def test_numpy_and_pytorch_in_one_cluster(self):
+    def test_numpy_and_pytorch_workers_exchange(self):
         config = cluster()
         weight, net = numpy.full((2, 3), 1, numpy.float32), nn.Linear(3, 2, bias=False)
         nn.init.constant_(net.weight, 2)
@@ -179,7 +179,7 @@ class Averaging(unittest.TestCase):
             worker.step(loss)
         loss.detach.assert_called_once()
 
-    def test_steps_and_final_merge(self):
+    def test_the_final_merge_gives_all_workers_the_same_model(self):
         config, nets = cluster(settings=DEFAULT + "bootstrap: none\n"), [convolutional(), convolutional()]
         workers = [DpwaPyTorchAdapter(net, f"w{i + 1}", config) for i, net in enumerate(nets)]
 
@@ -238,7 +238,7 @@ class Optimizers(unittest.TestCase):
         nets = [filled(nn.Linear(3, 2), 0.5) for _ in range(2)]
         return nets[0], create(nets[0].parameters()), nets[1], create(nets[1].parameters())
 
-    def test_a_worker_trains_as_without_an_adapter_and_after_a_nan_goes_on_from_its_last_weights(self):
+    def test_the_adapter_does_not_alter_training_and_restores_the_last_weights_after_a_nan(self):
         for name, create in OPTIMIZERS.items():
             net, optimizer, twin, twins = self.twins(create)
             with self.subTest(name), Warnings() as lines, alone(net, optimizer=optimizer) as worker:
@@ -365,7 +365,7 @@ class Selection(unittest.TestCase):
             worker.update_send()
             return worker.status()["elements"]
 
-    def test_tied_frozen_filtered_and_counting_tensors(self):
+    def test_selection_handles_tied_frozen_filtered_and_counter_tensors(self):
         net = nn.ModuleDict({"a": nn.Linear(4, 4, bias=False), "b": nn.Linear(4, 4, bias=False), "norm": nn.BatchNorm1d(3)})
         self.assertEqual(16 + 16 + 4 * 3, self.elements(net))
         self.assertEqual(16, self.elements(net, include=["a.*"]))
@@ -383,7 +383,7 @@ class Selection(unittest.TestCase):
         self.assertEqual(4, self.elements(compiled, include=["weight"]))
         self.assertEqual(4, self.elements([compiled, nn.Linear(2, 2)], include=["0.weight"]))
 
-    def test_tensors_that_cannot_be_averaged(self):
+    def test_unsupported_tensors_are_rejected(self):
         net = nn.Linear(2, 2)
         net.phase = nn.Parameter(torch.zeros(2, dtype=torch.complex64))
         with self.assertRaisesRegex(ValueError, "'phase' has elements of type complex64"):
@@ -453,7 +453,7 @@ def with_buffers(value, **buffers):
 class Buffers(unittest.TestCase):
     """Of a model's buffers, only running means and variances are averaged."""
 
-    def test_a_mask_a_memory_bank_and_a_queue_stay_each_workers_own(self):
+    def test_masks_memory_banks_and_queues_are_not_averaged(self):
         own = ("mask", "bank", "queue", "running_means")
         mine, theirs = (with_buffers(v, **{name: torch.full((2,), v) for name in ("running_mean", *own)}) for v in (1.0, 3.0))
         with self.assertLogs("dpwa") as logs, Pair(mine, theirs) as pair:
@@ -496,7 +496,7 @@ class Buffers(unittest.TestCase):
         self.assertEqual((2, 2), (mine.weight[0, 0], theirs.weight[0, 0]))
         self.assertEqual(-torch.inf, mine.mask[0, 1])
 
-    def test_infinities_of_a_parameter_are_left_alone_and_its_other_elements_are_averaged(self):
+    def test_infinite_elements_of_a_parameter_are_preserved_and_the_rest_are_averaged(self):
         def masked(value):
             net = nn.Module()
             net.bias = nn.Parameter(torch.tensor([value, -torch.inf, value, torch.inf]))
@@ -526,30 +526,30 @@ class ChangedModels(unittest.TestCase):
         self.assertEqual(1 if expected else 0, len(lines), lines)
         self.assertIn(expected, "".join(lines))
 
-    def test_an_added_layer(self):
+    def test_an_added_layer_is_reported(self):
         self.change(lambda net: net.update({"extra": nn.Linear(2, 2)}), "extra.weight (new), extra.bias (new)")
 
-    def test_an_added_layer_that_is_excluded(self):
+    def test_an_excluded_new_layer_is_not_reported(self):
         self.change(lambda net: net.update({"hidden": nn.Linear(2, 2)}), "", exclude=["h*"])
 
-    def test_a_removed_layer(self):
+    def test_a_removed_layer_is_reported(self):
         self.change(lambda net: net.pop("head"), "head.weight (removed), head.bias (removed)")
 
-    def test_a_resized_layer(self):
+    def test_a_resized_layer_is_reported(self):
         self.change(lambda net: net.update({"head": nn.Linear(2, 5)}), "head.weight (shape changed), head.bias (shape changed)")
 
-    def test_a_replaced_layer(self):
+    def test_a_replaced_layer_is_averaged(self):
         self.change(lambda net: net.update({"head": nn.Linear(2, 2)}), "")
         self.assertEqual(self.mine["head"].weight.tolist(), self.theirs["head"].weight.tolist())
 
-    def test_tied_weights(self):
+    def test_tying_weights_causes_no_warning(self):
         self.change(lambda net: setattr(net["head"], "weight", net["body"].weight), "")
 
-    def test_another_type(self):
+    def test_changing_the_dtype_causes_no_warning(self):
         self.change(lambda net: net.bfloat16(), "")
         self.assertEqual(torch.bfloat16, self.mine["head"].weight.dtype)
 
-    def test_unfrozen_layers(self):
+    def test_unfrozen_layers_are_reported(self):
         for net in (self.mine, self.theirs):
             net["head"].requires_grad_(False)
         self.change(lambda net: net.requires_grad_(True), "head.weight, head.bias. Pass include_frozen=True")
@@ -568,7 +568,7 @@ class ChangedModels(unittest.TestCase):
                 self.assertEqual(1, len(lines))
                 self.assertRegex(lines[0], r"^FrozenParametersChange: .*: head.weight\. .* include_frozen=True")
 
-    def test_frozen_parameters_that_are_loaded_or_converted_have_not_changed(self):
+    def test_loading_or_converting_frozen_parameters_is_not_a_change(self):
         self.mine["head"].requires_grad_(False)
         with Warnings() as lines, alone(self.mine) as worker:
             filled(self.mine, 0.1)
@@ -580,7 +580,7 @@ class ChangedModels(unittest.TestCase):
         self.assertEqual([], lines)
 
     @unittest.skipUnless(torch.__version__ >= (2, 6), "this PyTorch has no FSDP 2")
-    def test_sharded_parameters(self):
+    def test_sharded_parameters_are_rejected_or_reported(self):
         from torch.distributed.fsdp import fully_shard
         torch.distributed.init_process_group("gloo", init_method=f"tcp://127.0.0.1:{free_ports(1)[0]}", rank=0, world_size=1)
         try:
@@ -607,7 +607,7 @@ def host(worker, tensor):
 class Ranges(unittest.TestCase):
     """The tests ask for ranges as the engine does. Tensors of another type or order are staged like those on a device."""
 
-    def test_exactly_the_ranges_are_copied_and_all_else_keeps_the_trainers_values(self):
+    def test_only_the_requested_ranges_are_copied(self):
         values = torch.arange(24.0).view(2, 3, 4)
         forms = {"type": lambda: values.double(), "order": lambda: values.permute(2, 0, 1).contiguous().permute(1, 2, 0),
                  "gaps": lambda: values.repeat_interleave(2, dim=2)[:, :, ::2]}
@@ -763,7 +763,7 @@ class Callbacks(unittest.TestCase):
         with self.assertRaisesRegex(RuntimeError, "closed"):
             self.worker.update_send()
 
-    def test_an_error_of_the_copy_fails_the_call_with_its_own_exception_and_the_worker_goes_on(self):
+    def test_a_copy_error_raises_the_original_exception_and_the_worker_continues(self):
         with mock.patch.object(torch.Tensor, "copy_", side_effect=MemoryError("no room")), self.assertRaisesRegex(MemoryError, "no room"):
             self.worker.update_wait(1)
         self.assertEqual(1, self.mine.weight[0, 0])
@@ -783,7 +783,7 @@ class Callbacks(unittest.TestCase):
 
 
 class WrongUse(unittest.TestCase):
-    def test_a_model_that_differs_from_the_peers(self):
+    def test_a_peer_with_a_different_model_is_rejected(self):
         config = cluster()
         with DpwaPyTorchAdapter(nn.Linear(2, 2), "w1", config) as w1, DpwaPyTorchAdapter(nn.Linear(2, 3), "w2", config) as w2:
             w2.update_send()
@@ -792,7 +792,7 @@ class WrongUse(unittest.TestCase):
         self.assertEqual("rejected", result.outcome)
         self.assertIn("weight", result.reason)
 
-    def test_a_closed_worker_and_wrong_types(self):
+    def test_a_closed_worker_and_wrong_types_raise_errors(self):
         worker = DpwaPyTorchAdapter(nn.Linear(2, 2), "w1", cluster(1))
         with self.assertRaises(ValueError):
             worker.update_send("high")
@@ -805,7 +805,7 @@ class WrongUse(unittest.TestCase):
         with self.assertRaises(TypeError):
             DpwaNumpyAdapter([1.0, 2.0], "w1", cluster(1))
 
-    def test_configurations(self):
+    def test_invalid_configurations_raise_errors(self):
         net = nn.Linear(2, 2)
         with self.assertRaisesRegex(dpwa.ConfigurationError, "did you mean 'fetch_probability'"):
             DpwaPyTorchAdapter(net, "w1", cluster(1, "fetch_probabilty: 1\n"))
@@ -828,7 +828,7 @@ class WrongUse(unittest.TestCase):
 
 
 class Processes(unittest.TestCase):
-    def test_a_forked_child_gets_an_error_and_the_parent_goes_on(self):
+    def test_a_forked_child_gets_an_error_and_the_parent_continues(self):
         with DpwaPyTorchAdapter(nn.Linear(2, 2), "w1", cluster(1)) as worker:
             child = os.fork()
             if child == 0:
@@ -896,7 +896,7 @@ class Processes(unittest.TestCase):
             finally:
                 logging.getLogger("dpwa").removeHandler(handler)
 
-    def test_workers_of_a_data_loader(self):
+    def test_the_sampler_works_with_data_loader_processes(self):
         data = torch.utils.data.TensorDataset(torch.arange(20.0))
         with DpwaPyTorchAdapter(nn.Linear(2, 2), "w1", cluster(1)) as worker:
             batches = torch.utils.data.DataLoader(data, batch_size=4, shuffle=True, num_workers=2)
@@ -957,7 +957,7 @@ class Processes(unittest.TestCase):
 
 
 class Checkpoints(unittest.TestCase):
-    def test_a_saved_state_is_continued(self):
+    def test_a_worker_resumes_from_its_state_dict(self):
         with DpwaPyTorchAdapter(nn.Linear(2, 2), "w1", cluster(1)) as saved:
             for _ in range(3):
                 saved.step(0)
@@ -1000,7 +1000,7 @@ class Loading(unittest.TestCase):
             action()
         return told.call_count
 
-    def test_what_a_peer_has_sent_is_not_added_to_loaded_weights(self):
+    def test_a_pending_peer_update_is_not_added_to_loaded_weights(self):
         mine, theirs = filled(nn.Linear(2, 2), 1), filled(nn.Linear(2, 2), 3)
         with Pair(mine, theirs) as pair:
             pair.average(meanwhile=lambda: theirs.load_state_dict(filled(nn.Linear(2, 2), 50).state_dict()))
@@ -1031,11 +1031,11 @@ class Loading(unittest.TestCase):
         for module in self.net, self.net[0], nn.ModuleList([self.net]):
             self.assertEqual(1, self.loads(lambda: module.load_state_dict(module.state_dict())))
 
-    def test_a_load_without_a_trained_parameter_is_part_of_the_training(self):
+    def test_a_load_without_trainable_parameters_is_ignored(self):
         self.assertEqual(0, self.loads(lambda: self.net[1:].load_state_dict(self.net[1:].state_dict())))
         self.assertEqual(0, self.loads(lambda: self.net.load_state_dict({}, strict=False)))
 
-    def test_a_scripted_model(self):
+    def test_loading_a_scripted_model_is_detected(self):
         net = torch.jit.trace(nn.Linear(2, 2), torch.ones(2))
         with alone(net):
             self.assertEqual(1, self.loads(lambda: net.load_state_dict(net.state_dict())))

@@ -56,7 +56,7 @@ class Unchanged(InFolder):
         first_batch = [int(word) for word in (self.folder / "samples-w1").read_text().split()[:8]]
         self.assertGreater(max(first_batch) - min(first_batch), 64, "DDP would have shuffled")
 
-    def test_the_hooks_leave_a_sitecustomize_working_import_nothing_early_and_have_a_switch(self):
+    def test_the_hooks_preserve_sitecustomize_import_lazily_and_can_be_disabled(self):
         (self.folder / "own/transformers").mkdir(parents=True)
         (self.folder / "own/sitecustomize.py").write_text("MARK = 'own'")
         (self.folder / "own/transformers/training_args.py").write_text("class TrainingArguments:\n    def __post_init__(self): pass")
@@ -109,7 +109,7 @@ class Unchanged(InFolder):
 
 
 class Versions(InFolder):
-    def test_the_package_has_the_bounds_of_the_error_and_the_oldest_versions_are_tested(self):
+    def test_package_version_bounds_match_the_error_and_the_oldest_versions_are_tested(self):
         here = Path(__file__).parent
         project, oldest = (here.parent / "pyproject.toml").read_text(), (here / "requirements-oldest.txt").read_text()
         for package, (first, limit) in versions.SUPPORTED.items():
@@ -117,7 +117,7 @@ class Versions(InFolder):
             self.assertIn(f"\n{package}=={first}.", oldest)
 
     @needs("transformers", "accelerate")
-    def test_a_trainer_without_an_overridden_method_is_refused_before_it_trains(self):
+    def test_a_trainer_without_an_overridden_method_is_rejected_before_it_trains(self):
         error, = self.team(1).run(without_method, "_determine_best_metric")
 
         self.assertRegex(error, r"transformers \S+, whose Trainer lacks _determine_best_metric.*'transformers>=4")
@@ -147,7 +147,7 @@ def without_method(me, name):
 
 @needs("lightning")
 class Fabric(InFolder):
-    def test_its_loader_is_divided_and_only_the_main_process_saves_and_prints(self):
+    def test_fabric_shards_the_loader_and_only_the_main_process_saves_and_prints(self):
         (first, weights), (second, same) = self.team(2).run(with_fabric, None, None)
 
         self.assertEqual([(0, 2, True), (1, 2, False)], [first, second])

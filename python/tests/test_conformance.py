@@ -22,18 +22,18 @@ class FrameworkCases:
         counted = [sum(self.samples(rank).values()) for rank in range(2)]
         self.assertEqual(counted, [share.samples for share in results[0][0].workers])
 
-    def test_a_fast_worker_reads_what_a_slow_one_leaves(self):
+    def test_a_fast_worker_reads_a_stragglers_remaining_samples(self):
         results = self.team(2).run(train, self.settings(follows=5), self.settings())
 
         self.assert_complete(results)
         _, fast = results[0][0].workers
         self.assertGreater(fast.steps, 1.5 * 120)
 
-    def test_own_data_of_any_size_are_read(self):
+    def test_local_datasets_of_any_size_are_read(self):
         small, large = (self.settings(samples=samples, divide_data=False) for samples in (range(100), range(100, 960)))
         self.assert_complete(self.team(2).run(train, small, large))
 
-    def test_the_survivor_reads_what_a_killed_worker_has_left_or_prefetched(self):
+    def test_the_survivor_reads_a_killed_workers_unread_and_prefetched_samples(self):
         dies = self.settings(loader_workers=1, events=[("meet", 12), ("kill", 12)])
         _, survivor = self.team(2).run(train, dies, self.settings(events=[("meet", 12)]))
         self.assert_complete([survivor])

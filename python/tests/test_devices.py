@@ -257,21 +257,21 @@ class Ways(InFolder):
     def test_a_compiled_model_and_step(self):
         self.train(Compiled)
 
-    def test_a_late_worker_that_recovers_from_a_nan(self):
+    def test_a_late_worker_recovers_from_a_nan(self):
         self.train(Diverging, late_steps=50)
 
-    def test_a_model_on_two_gpus_that_recovers_from_a_nan(self):
+    def test_a_model_on_two_gpus_recovers_from_a_nan(self):
         if torch.cuda.device_count() < 2:
             self.skipTest("needs two GPUs")
         self.train(OnTwoGpus, is_asynchronous=False)
 
-    def test_a_model_that_moves_to_the_gpu_and_back(self):
+    def test_a_model_can_move_to_the_gpu_and_back(self):
         self.train(Moving, is_asynchronous=False)
 
     def test_a_gan_whose_critic_steps_between_the_passes_of_its_generator(self):
         self.train(Gan)
 
-    def test_synchronous_staging(self):
+    def test_training_works_with_synchronous_staging(self):
         self.train(Program, settings=synchronous(SETTINGS), is_asynchronous=False)
 
 

@@ -52,12 +52,12 @@ class Scripts(InFolder):
         return run.stdout
 
     @needs()
-    def test_the_quick_start(self):
+    def test_the_quick_start_runs(self):
         self.assertEqual(code_of("quickstart.py"), first_block("quickstart-pytorch.md", "python"))
         self.assertGreater(float(self.run_example("quickstart.py", ACCURACY, "model.pt")), 90)
 
     @needs()
-    def test_the_plain_loop(self):
+    def test_the_plain_loop_example_runs(self):
         self.assertGreater(float(self.run_example("loop.py", ACCURACY, "model.pt")), 90)
 
     @needs()
@@ -71,7 +71,7 @@ class Scripts(InFolder):
         self.assertGreater(float(re.search(ACCURACY, output)[1]), 90)
 
     @needs("matplotlib")
-    def test_the_tutorial_on_your_own_method(self):
+    def test_the_custom_method_tutorial_runs(self):
         page = (REPOSITORY / "docs" / "your-own-method.md").read_text("utf-8")
         blocks = re.findall(r"```python\n(.*?)```", page, re.DOTALL)
         self.assertEqual(code_of("elastic_gossip.py").split(), "".join(blocks).split())
@@ -82,27 +82,27 @@ class Scripts(InFolder):
         self.assertLess(float(self.run_example("elastic_gossip.py", r"Test loss: ([\d.]+)", "model.pt")), 0.4)
 
     @needs("safetensors")
-    def test_the_other_blocks_of_the_guides(self):
+    def test_the_remaining_code_blocks_of_the_guides_run(self):
         self.run_python(str(Path(__file__).with_name("guides.py")))
 
     @needs("transformers")
-    def test_the_trainer(self):
+    def test_the_trainer_example_runs(self):
         self.assertLess(float(self.run_example("trainer.py", r"Test loss: ([\d.]+)", "out/model.safetensors")), 2.15)
 
     @needs("accelerate")
-    def test_accelerate(self):
+    def test_training_with_accelerate_works(self):
         self.assertGreater(float(self.run_example("with_accelerate.py", ACCURACY, "model.pt")), 90)
 
     @needs("lightning")
-    def test_lightning(self):
+    def test_the_lightning_example_runs(self):
         self.assertGreater(float(self.run_example("with_lightning.py", ACCURACY, "model.ckpt")), 90)
 
     @needs()
-    def test_fsdp_islands(self):
+    def test_the_fsdp_islands_example_runs(self):
         self.assertGreater(float(self.run_example("fsdp_islands.py", ACCURACY, "model.pt")), 90)
 
     @needs("transformers", "peft")
-    def test_lora(self):
+    def test_the_lora_example_runs(self):
         # A folder with the name of a model takes the place of the Hub.
         save_tiny_model(self.folder / "HuggingFaceTB" / "SmolLM2-135M")
         shutil.copy(REPOSITORY / "docs" / "protocol.md", self.folder / "book.txt")

@@ -46,7 +46,7 @@ class FrameworkCases:
         for report in reports:
             self.assertEqual((1e-3, True), (report["rates"][0], report["rates"][-1] < 2e-4))
 
-    def test_all_resume_after_a_kill_and_the_survivor_of_another_one_saves(self):
+    def test_all_resume_after_a_kill_and_the_survivor_of_a_second_kill_saves(self):
         options = "--epochs", 3, "--save-every", 10, *self.harder
         self.train(DPWA_RUN, *options, "--in-step", 70, "--kill", "0:70", "1:70", survivors=[])
         (report,), _ = self.train(DPWA_RUN, *options, "--in-step", 20, "--kill", "0:20", survivors=[1])
@@ -79,7 +79,7 @@ class FrameworkCases:
 class Trainer(FrameworkCases, unittest.TestCase):
     framework, saved, harder = "trainer", "out/*model.safetensors", ["--lora", "--bf16", "--accumulation", 2, "--best"]
 
-    def test_one_worker_stops_all_early_and_a_stream_is_divided(self):
+    def test_one_worker_stops_all_early_and_a_stream_is_sharded(self):
         reports, _ = self.train(TORCHRUN, "--stream", "--steps", 100_000, "--best", "--stop-early", "--save-every", 10, "--in-step", 30)
         first, second = (set(report["rows"][:4 * 20]) for report in reports)
         self.assertFalse(first & second)

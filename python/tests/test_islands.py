@@ -103,7 +103,7 @@ def _tensors_in(path):
 @needs()
 @needs_fsdp2
 class Loop(IslandCase):
-    def test_ddp_beside_fsdp2_in_islands_of_two(self):
+    def test_ddp_and_fsdp2_islands_train_one_model(self):
         reports = self.train(Island(2, is_sharded=True), Island(2), evaluates=True)
 
         self.assert_one_model(reports, 4)
@@ -116,7 +116,7 @@ class Loop(IslandCase):
         first = [word for file in self.folder.glob("samples*") for word in file.read_text().split()[:40]]
         self.assertEqual(160, len(set(first)))
 
-    def test_an_island_counts_for_its_ranks_beside_an_ordinary_worker_and_one_of_a_single_rank(self):
+    def test_an_island_is_weighted_by_its_number_of_ranks(self):
         reports = self.train(Island(2), Island(0), Island(1, is_sharded=True), together=20)
 
         self.assert_one_model(reports, 4)
@@ -130,7 +130,7 @@ class Loop(IslandCase):
         self.assertLess(reports[0]["last_loss"], reports[0]["initial_loss"] / 2)
         self.assertTrue(all(math.isfinite(report["early_loss"]) for report in reports))
 
-    def test_all_resume_from_a_sharded_checkpoint_with_other_sizes(self):
+    def test_islands_of_different_sizes_resume_from_a_sharded_checkpoint(self):
         self.train(Island(2), Island(2), is_sharded=True, save_at=10)
         reports = self.train(Island(1), Island(2), is_sharded=True, resumes=True)
 
@@ -198,7 +198,7 @@ def _train_one_tensor(own):
 class Sparse(IslandCase):
     method = "sparse"
 
-    test_ddp_beside_fsdp2_in_islands_of_two = Loop.test_ddp_beside_fsdp2_in_islands_of_two
+    test_ddp_and_fsdp2_islands_train_one_model = Loop.test_ddp_and_fsdp2_islands_train_one_model
     test_a_nan_in_one_shard_is_replaced = Loop.test_a_nan_in_one_shard_is_replaced
 
     def test_each_update_reaches_its_element_in_every_replica_and_shard(self):
@@ -208,13 +208,13 @@ class Sparse(IslandCase):
 @needs("transformers", "accelerate", "lightning")
 @needs_fsdp2
 class Frameworks(IslandCase):
-    def test_accelerate(self):
+    def test_training_with_accelerate_works(self):
         reports = self.train(Island(2), Island(0), framework="accelerate")
 
         self.assert_one_model(reports, 3)
         self.assertLess(min(report["last_rate"] for report in reports), 0.1)
 
-    def test_the_trainer_resumes_with_other_sizes(self):
+    def test_the_trainer_resumes_with_different_island_sizes(self):
         # accelerate has no FSDP for CPUs.
         common = dict(framework="trainer", is_sharded=devices.DEVICE == "cuda")
         self.train(Island(2), Island(2), save_at=10, **common)

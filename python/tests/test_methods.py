@@ -84,7 +84,7 @@ class Simulated(unittest.TestCase):
         self.assertEqual([("first", 2500, 2, {0}), ("first", 2500, 2, {0}), ("second", 3, 2, {1})],
                          [(*seen[index][:3], set(seen[index][3])) for index in range(3)])
 
-    def test_updates_and_parts_of_the_anchor(self):
+    def test_a_method_can_update_selected_weights_and_anchor_values(self):
         anchors = []
 
         def visit(block, weights):
@@ -110,7 +110,7 @@ class Simulated(unittest.TestCase):
 
         self.assertEqual({(f"w{one}", f"w{other}") for one in (1, 2, 3) for other in (1, 2, 3) if one != other}, answers)
 
-    def test_a_ring(self):
+    def test_a_method_can_send_in_a_ring(self):
         edges = set()
         simulate(Scripted(lambda block, _: block.send_to(block.names[(block.rank + 1) % len(block.names)], b""),
                           lambda peer, block, _: edges.add((peer, block.rank))), workers=3)
@@ -123,7 +123,7 @@ class Simulated(unittest.TestCase):
 
         self.assertRegex("".join(warnings), "Simulating Scripted, at .* sent a malformed message")
 
-    def test_mistakes_with_a_block(self):
+    def test_misusing_a_block_raises_an_error(self):
         kept = []
         for error, text, visit in [
             (ValueError, "Expected \\d+ values, but got 2", lambda block, _: block.add([1, 2])),
@@ -188,7 +188,7 @@ class Real(unittest.TestCase):
             together(*(worker.final_merge for worker in self.workers))
             self.assertEqual(*self.weights.tolist())
 
-    def test_workers_with_different_methods_are_told_so(self):
+    def test_a_method_mismatch_between_workers_is_reported(self):
         for other, name in (Scripted(), "Scripted"), (None, "ad-psgd"):
             with Warnings() as warnings:
                 self.join(Halfway(), other)

@@ -26,10 +26,10 @@ USUAL = Settings(seconds_per_batch=0.005)
 
 
 class OracleCases:
-    def test_indexed_data(self):
+    def test_indexed_data_match_the_oracle(self):
         self.compare(is_streamed=False)
 
-    def test_streamed_data(self):
+    def test_streamed_data_match_the_oracle(self):
         self.compare(is_streamed=True)
 
     def compare(self, is_streamed):

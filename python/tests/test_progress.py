@@ -66,7 +66,7 @@ class CommonLoop(unittest.TestCase):
 
 class Process(unittest.TestCase):
     @unittest.skipUnless(sys.platform == "linux", "the engine uses this signal only on Linux")
-    def test_it_survives_a_program_that_restores_all_signal_handlers_and_changes_its_environment(self):
+    def test_the_engine_survives_restored_signal_handlers_and_environment_changes(self):
         program = """
             import os, signal, numpy
             from dpwa.adapters.numpy import DpwaNumpyAdapter
@@ -140,7 +140,7 @@ class Join(unittest.TestCase):
         self.assertTrue(torch.equal(expected["weight"], whole["weight"]))
         self.assertTrue(torch.equal(expected["weight"], continued["weight"]))
 
-    def test_an_evaluation_is_no_epoch_and_epochs_after_an_early_end_change_nothing(self):
+    def test_evaluations_do_not_count_as_epochs_and_epochs_after_an_early_stop_are_no_ops(self):
         net = nn.Linear(3, 1)
         optimizer = torch.optim.AdamW(net.parameters())
         scheduler = torch.optim.lr_scheduler.StepLR(optimizer, 1)
@@ -172,7 +172,7 @@ class Join(unittest.TestCase):
                 self.assertAlmostEqual(factor, (before - net.weight.item()) / rate, places=3)
                 self.assertEqual(rate, optimizer.param_groups[0]["lr"])
 
-    def test_the_factor_of_adam_rises_from_1_to_that_of_the_two_of_four_workers_that_train(self):
+    def test_the_adam_lr_factor_ramps_up_and_counts_only_active_workers(self):
         config, optimizers, factors = cluster(4, "timeout_ms: 1000\n"), [], []
         with Warnings():
             for name in "w1", "w2":
@@ -193,7 +193,7 @@ class Join(unittest.TestCase):
 class Documents(unittest.TestCase):
     PAGES = ("quickstart-pytorch", "coming-from-ddp", "python", "frameworks", "notebooks", "checkpoints", "gpus", "islands")
 
-    def test_every_line_of_their_python_blocks_is_in_a_program_that_is_run(self):
+    def test_every_documented_python_line_is_in_a_tested_program(self):
         examples = REPOSITORY / "examples/pytorch"
         programs = [REPOSITORY / "python/tests/programs.py", REPOSITORY / "python/tests/guides.py", *examples.glob("*.py")]
         known = {code(line) for program in programs for line in program.read_text("utf-8").splitlines()}

@@ -17,7 +17,7 @@ from dpwa.adapters.numpy import DpwaNumpyAdapter
 
 @needs()
 class Loop(InFolder):
-    def test_the_share_of_a_late_worker_is_read(self):
+    def test_the_shard_of_a_late_worker_is_read(self):
         team = self.team(2)
         team.start(0, train, Settings(starts_alone=True, events=[("meet", 150), ("meet", 151)]))
         team.barrier.wait(TIMEOUT)
@@ -25,7 +25,7 @@ class Loop(InFolder):
 
         self.assert_complete([team.result(0), team.result(1)])
 
-    def test_batches_that_are_only_looked_at_or_evaluated_are_trained_on_later(self):
+    def test_peeked_or_evaluated_batches_are_trained_on_later(self):
         self.assertEqual(["completed"] * 2, self.team(2).run(look_and_train, None, None))
         self.assert_read()
 
@@ -38,7 +38,7 @@ class Loop(InFolder):
     def test_skipped_batches_cause_one_warning_and_evaluations_none(self):
         self.assertEqual([(0, 1)] * 2, self.team(2).run(evaluate_and_skip, None, None))
 
-    def test_a_distributed_sampler_is_not_divided_again(self):
+    def test_a_distributed_sampler_is_not_sharded_again(self):
         self.assertEqual(["completed"] * 2, self.team(2).run(train_with_sampler, None, None))
         self.assert_read()
         self.assertNotEqual(set(self.samples(0)), set(self.samples(1)))

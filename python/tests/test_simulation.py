@@ -149,7 +149,7 @@ class Machines(unittest.TestCase):
 
 
 class Mistakes(unittest.TestCase):
-    def test_arguments(self):
+    def test_invalid_arguments_are_rejected(self):
         for error, text, options in [
             (ValueError, "Unknown method 'ddp'", dict(methods=["sparse", "ddp"])),
             (ValueError, "Two methods", dict(methods=["sparse", "sparse"])),

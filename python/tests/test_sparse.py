@@ -93,7 +93,7 @@ class Pairs(unittest.TestCase):
     def merge(self):
         return together(*(worker.final_merge for worker in self.workers))
 
-    def test_every_weight_reaches_the_peer_in_every_dtype_and_order_of_memory(self):
+    def test_every_weight_reaches_the_peer_in_every_dtype_and_memory_format(self):
         nets = [nn.ParameterList(torch.zeros(90, 50, dtype=dtype, device=DEVICE).t() for dtype in DTYPES) for _ in range(2)]
         signs = (2 * torch.randint(2, (50, 90)) - 1).to(DEVICE)
         self.join(nets)

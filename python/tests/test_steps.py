@@ -49,7 +49,7 @@ class SeveralOptimizers(unittest.TestCase):
                 self.optimizers[letter].step()
         self.assertEqual(expected, "".join(events).strip())
 
-    def test_a_step_ends_when_all_have_stepped_or_else_at_the_next_batch(self):
+    def test_a_step_ends_after_all_optimizers_step_or_at_the_next_batch(self):
         for name, expected in ORDERS.items():
             with self.subTest(name):
                 training = self.begin(loader=DataLoader(range(100)))
@@ -134,13 +134,13 @@ class Hooks(unittest.TestCase):
         packages = {call.args[1]["__name__"].partition(".")[0] for call in compile_frame.call_args_list}
         self.assertEqual((3, {"torch"}), (training.steps_taken, packages))
 
-    def test_a_step_that_is_captured_in_a_cuda_graph_is_refused(self):
+    def test_a_step_that_is_captured_in_a_cuda_graph_is_rejected(self):
         _, optimizer = self.begin()
         is_capturing = mock.patch.multiple(torch.cuda, is_initialized=lambda: True, is_current_stream_capturing=lambda: True)
         with is_capturing, self.assertRaisesRegex(RuntimeError, "CUDA graph"):
             optimizer.step()
 
-    def test_the_adam_of_bitsandbytes_gets_the_rate_of_an_all_reduce_and_its_other_optimizers_do_not(self):
+    def test_only_the_adam_optimizers_of_bitsandbytes_get_learning_rate_scaling(self):
         class Optimizer2State(torch.optim.Optimizer):
             __module__ = "bitsandbytes.optim.optimizer"
 

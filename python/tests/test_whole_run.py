@@ -168,7 +168,7 @@ class OneWorker(InFolder):
         failures = [ConnectionError()]
         self.assertEqual(set(range(960)), self.read_all(Flaky()))
 
-    def test_a_stream_that_the_script_has_looked_at_is_read_from_its_beginning_and_left_there(self):
+    def test_a_peeked_stream_is_read_from_the_start_and_rewound(self):
         for peeked in (0, 3, 960):
             stream = Stream()
             list(itertools.islice(stream, peeked))
@@ -331,7 +331,7 @@ def train_to_plateau(me, events):
 
 @needs()
 class Checks(InFolder):
-    def test_files_in_another_order_are_named_and_the_summary_claims_no_coverage(self):
+    def test_files_in_another_order_are_reported_and_the_summary_claims_no_coverage(self):
         for summary, warnings in self.team(2).run(train_with_difference, "order", "order"):
             self.assertIn("DividesOtherData", warnings)
             self.assertEqual((None, "the workers' data differ"), (summary.samples_unread, summary.why_coverage_is_unknown))
@@ -344,7 +344,7 @@ class Checks(InFolder):
         for summary, warnings in self.team(2).run(train_with_difference, "noise", "noise"):
             self.assertEqual((0, False), (summary.samples_unread, "DividesOtherData" in warnings))
 
-    def test_a_loader_that_cannot_be_sharded_is_refused_before_the_first_step(self):
+    def test_a_loader_that_cannot_be_sharded_is_rejected_before_the_first_step(self):
         class Warm(DataLoader):
             def __init__(self, data):
                 super().__init__(data)

@@ -116,7 +116,9 @@ internal sealed unsafe class CallerMemory(IReadOnlyList<TensorInfo> tensors) : I
         fixed (NativeRange* first = _ranges)
         {
             Staging->Ranges = first;
-            (Staging->RangeCount, Staging->Request, Staging->Answer) = (count, request, CallerAnswer.None);
+            Staging->RangeCount = count;
+            Staging->Request = request;
+            Staging->Answer = CallerAnswer.None;
             Staging->Copy(Staging);
         }
 

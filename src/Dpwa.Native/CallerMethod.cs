@@ -22,7 +22,10 @@ internal sealed unsafe class CallerMethod : OneWayMethod
         if (method->Call is null || Texts.Read(method->Name) is not { Length: > 0 } name)
             throw new ArgumentException("The method has no name or no callback.");
         _method = method;
-        (_instance, Name, VisitInterval, RequiresCommonModel) = (instance, name, method->VisitInterval, method->RequiresCommonModel != 0);
+        _instance = instance;
+        Name = name;
+        VisitInterval = method->VisitInterval;
+        RequiresCommonModel = method->RequiresCommonModel != 0;
     }
 
     /// <summary>The block of the callback that is running on this thread.</summary>
@@ -83,7 +86,10 @@ internal sealed unsafe class CallerMethod : OneWayMethod
         {
             if (_method is null)
                 return true;
-            (_method->Current, _method->Instance, _method->Answer, s_block) = (call, _instance, CallerAnswer.None, block);
+            _method->Current = call;
+            _method->Instance = _instance;
+            _method->Answer = CallerAnswer.None;
+            s_block = block;
             _method->Call(_method);
             s_block = null;
             return _method->Answer != CallerAnswer.Refused;

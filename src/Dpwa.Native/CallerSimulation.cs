@@ -52,8 +52,12 @@ internal sealed unsafe class CallerSimulation(NativeSimulation* simulation)
 
     private double Ask(TrainerTask task, SimulatedWorker worker)
     {
-        (simulation->Task, simulation->Rank, simulation->WorldSize) = (task, worker.Rank, worker.WorldSize);
-        (simulation->Progress, simulation->Value, simulation->Answer) = (worker.Progress, double.NaN, CallerAnswer.None);
+        simulation->Task = task;
+        simulation->Rank = worker.Rank;
+        simulation->WorldSize = worker.WorldSize;
+        simulation->Progress = worker.Progress;
+        simulation->Value = double.NaN;
+        simulation->Answer = CallerAnswer.None;
         simulation->Call(simulation);
         return simulation->Answer == CallerAnswer.Done
             ? simulation->Value

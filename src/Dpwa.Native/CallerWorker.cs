@@ -49,7 +49,8 @@ internal static unsafe class CallerWorker
 
     private static WorkerInfo Launched(in NativeOptions options)
     {
-        (string? name, string? config) = (Texts.Read(options.Name), Texts.Read(options.Config));
+        string? name = Texts.Read(options.Name);
+        string? config = Texts.Read(options.Config);
         return WorkerInfo.FindIn(new LaunchEnvironment
         {
             Variable = variable => variable switch

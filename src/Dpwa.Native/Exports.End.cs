@@ -12,7 +12,7 @@ internal static unsafe partial class Exports
     private static long s_lastMerge;
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_stop")]
-    public static Status Stop(long worker, byte* reason) => Call(() => NativeWorker.Of(worker).Connection.EndTraining(Texts.Read(reason)));
+    public static Status Stop(long worker, byte* reason) => Call(() => NativeWorker.Of(worker).Connection.Stop(Texts.Read(reason)));
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_final_merge")]
     public static Status FinalMerge(long worker, double wait, int isLeaving, long* merge) => OnModel(worker, own =>

@@ -104,8 +104,14 @@ internal struct NativeBatch
 
     public void Set(Span<long> positions, DrawnBatch batch)
     {
-        (Count, Seed, FirstBatch, Fresh) = (0, batch.Plan.Seed, batch.Plan.Batch, batch.Fresh);
-        (Shard, Shards, ShardLength, FirstUnread) = (batch.Shard, batch.Plan.Shards, batch.ShardLength, batch.FirstUnread);
+        Count = 0;
+        Seed = batch.Plan.Seed;
+        FirstBatch = batch.Plan.Batch;
+        Fresh = batch.Fresh;
+        Shard = batch.Shard;
+        Shards = batch.Plan.Shards;
+        ShardLength = batch.ShardLength;
+        FirstUnread = batch.FirstUnread;
         foreach ((long first, int count) in batch.Samples)
         {
             for (int i = 0; i < count; i++)

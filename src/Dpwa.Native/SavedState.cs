@@ -3,18 +3,18 @@ using Dpwa.Run.Replicas;
 
 namespace Dpwa.Native;
 
-/// <summary>Converts a worker's state to and from text: the version, the clock, the round and the state of the run.</summary>
+/// <summary>Converts a worker's state to and from text: the version, the clock, the step and the state of the run.</summary>
 internal static class SavedState
 {
     private const string Version = "5";
 
-    public static string Write(WorkerState state) => FormattableString.Invariant($"{Version} {state.Clock} {state.Round} {state.Run}");
+    public static string Write(WorkerState state) => FormattableString.Invariant($"{Version} {state.Clock} {state.Step} {state.Run}");
 
     /// <exception cref="ArgumentException">The text is damaged.</exception>
     public static WorkerState Read(string? text) =>
-        text?.Split(' ') is [Version, var clockText, var roundText, [_, ..] run]
+        text?.Split(' ') is [Version, var clockText, var stepText, [_, ..] run]
         && double.TryParse(clockText, CultureInfo.InvariantCulture, out double clock)
-        && long.TryParse(roundText, CultureInfo.InvariantCulture, out long round)
-            ? new(clock, round, run)
+        && long.TryParse(stepText, CultureInfo.InvariantCulture, out long step)
+            ? new(clock, step, run)
             : throw new ArgumentException("The saved state is corrupted, or was written by a different version of Dpwa.");
 }

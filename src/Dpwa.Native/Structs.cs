@@ -44,7 +44,8 @@ internal unsafe struct NativeTensor
     private readonly ModelTensor Read(int index)
     {
         const int maxRank = 64;
-        if (Name is null || Type is null || Rank is < 0 or > maxRank || ((Shape is null || Strides is null) && Rank > 0) || Kind is < 1 or > 5)
+        if (Name is null || Type is null || Rank is < 0 or > maxRank || ((Shape is null || Strides is null) && Rank > 0)
+            || Kind is < 1 or > 5)
             throw new ArgumentException($"Tensor {index} has no name, type, kind, shape or strides.");
         string name = Texts.Read(Name)!;
         long[] shape = [.. new ReadOnlySpan<long>(Shape, Rank)];

@@ -15,7 +15,9 @@ public sealed class Distribution
         ArgumentOutOfRangeException.ThrowIfNegative(min);
         ArgumentOutOfRangeException.ThrowIfGreaterThan(min, max);
         ArgumentOutOfRangeException.ThrowIfEqual(double.IsFinite(max), false, nameof(max));
-        (_min, _max, _sigma) = (min, max, sigma);
+        _min = min;
+        _max = max;
+        _sigma = sigma;
     }
 
     /// <summary>The mean.</summary>

@@ -13,8 +13,12 @@ public readonly record struct CurvePoint(
 /// <summary>The result of one method in a <see cref="MethodComparison"/>.</summary>
 public sealed class LearningCurve
 {
-    internal LearningCurve(string method, IReadOnlyList<CurvePoint> points, CurvePoint merged) =>
-        (Method, Points, Merged) = (method, points, merged);
+    internal LearningCurve(string method, IReadOnlyList<CurvePoint> points, CurvePoint merged)
+    {
+        Method = method;
+        Points = points;
+        Merged = merged;
+    }
 
     /// <summary>The name of the method.</summary>
     public string Method { get; }

@@ -27,7 +27,8 @@ public sealed class SimulatedMethod
     public SimulatedMethod(Func<OneWayMethod> create, string? name = null)
     {
         ArgumentNullException.ThrowIfNull(create);
-        (_create, Name) = (create, name ?? create().Name);
+        _create = create;
+        Name = name ?? create().Name;
     }
 
     /// <summary>The name of the curve.</summary>

@@ -5,7 +5,11 @@ public sealed class SimulatedWorker
 {
     private readonly Func<double> _progress;
 
-    internal SimulatedWorker(DataShard shard, Func<double> progress) => (Shard, _progress) = (shard, progress);
+    internal SimulatedWorker(DataShard shard, Func<double> progress)
+    {
+        Shard = shard;
+        _progress = progress;
+    }
 
     /// <summary>The worker's share of the data.</summary>
     internal DataShard Shard { get; }

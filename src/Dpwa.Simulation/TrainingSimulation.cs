@@ -59,7 +59,8 @@ public sealed class TrainingSimulation
         if (settings.Speeds.Count > trainers.Count || !settings.Speeds.All(speed => speed > 0 && double.IsFinite(speed)))
             throw new ArgumentException($"The speeds must be up to {trainers.Count} positive numbers, one per worker.", nameof(settings));
 
-        (_settings, _trainers) = (settings, [.. trainers]);
+        _settings = settings;
+        _trainers = [.. trainers];
         _steps = new int[trainers.Count];
         _losses = new double[trainers.Count];
         _pausedUntil = new TimeSpan[trainers.Count];
@@ -75,7 +76,8 @@ public sealed class TrainingSimulation
         options = options with { Seed = settings.Seed };
         options.Validate();
         _cluster = new VirtualCluster(
-            options, i => new VirtualModel(trainers[i].Parameters), settings.Seed, settings.Network with { Round = settings.StepTime });
+            options, i => new VirtualModel(trainers[i].Parameters), settings.Seed,
+            settings.Network with { FailureInterval = settings.StepTime });
         StartTrainers();
     }
 
@@ -244,7 +246,8 @@ public sealed class TrainingSimulation
 
     private async ValueTask TrainAsync(int worker, bool isLate)
     {
-        (VirtualTrainer? trainer, VirtualWorker simulated) = (_trainers[worker], _cluster![worker]);
+        VirtualTrainer? trainer = _trainers[worker];
+        VirtualWorker simulated = _cluster![worker];
         if (trainer is null)
             return;
         DpwaOptions options = simulated.Worker.Endpoint.Options;

@@ -1,4 +1,3 @@
-using Dpwa.Cluster.Launchers;
 using Dpwa.Cluster.Membership;
 using Dpwa.Run.Progress;
 using Dpwa.TorchSharp.Binding;
@@ -63,7 +62,8 @@ public abstract class DpwaTraining : IDisposable
     {
         ArgumentNullException.ThrowIfNull(optimizer);
         ArgumentOutOfRangeException.ThrowIfLessThan(options.Accumulation, 1);
-        (Data, _accumulation) = (data, options.Accumulation);
+        Data = data;
+        _accumulation = options.Accumulation;
         _request = data.RequestFor(epochs, steps, options);
         Adapter = new(net, [optimizer], options.Tensors, options.Connect ?? (parameters => Launch(parameters, options)));
         _optimizer = new(optimizer, isScaled: options.ScaleLearningRate ?? options.DivideData);
@@ -114,7 +114,8 @@ public abstract class DpwaTraining : IDisposable
         {
             while (!Started().IsDone && _epoch <= LastEpoch)
             {
-                (int epoch, long before) = (_epoch, StepsTaken);
+                int epoch = _epoch;
+                long before = StepsTaken;
                 yield return epoch;
                 if (StepsTaken == before && !IsDone)
                     throw NoSteps();
@@ -209,7 +210,10 @@ public abstract class DpwaTraining : IDisposable
         _optimizer.Step(Connection.AdamFactor);
         Connection.Worker.Loop.AddTokens(tokens);
         UpdateResult result = Adapter.UpdateWait(_loss = loss);
-        (_isInStep, _batches, _stepBefore, StepsTaken) = (false, 0, _metrics.Step, StepsTaken + 1);
+        _isInStep = false;
+        _batches = 0;
+        _stepBefore = _metrics.Step;
+        StepsTaken++;
         UpdateProgress();
         return result;
     }
@@ -219,7 +223,7 @@ public abstract class DpwaTraining : IDisposable
     public void Stop(string? reason = null)
     {
         if (!Started().IsDone)
-            Connection.EndTraining(reason);
+            Connection.Stop(reason);
         Finish();
     }
 
@@ -247,7 +251,9 @@ public abstract class DpwaTraining : IDisposable
     {
         // The batches of an earlier loop that took no step were only looked at.
         Started().Connection.Worker.Loop.Discard(includingConsumed: true);
-        (int epoch, long before, _batches) = (_epoch, StepsTaken, 0);
+        int epoch = _epoch;
+        long before = StepsTaken;
+        _batches = 0;
         try
         {
             while (!IsDone && (StepsTaken == before || EpochOfRun <= epoch))
@@ -314,7 +320,8 @@ public abstract class DpwaTraining : IDisposable
         bool continues = Connection.Worker.Continues(Timeout.InfiniteTimeSpan)!.Value;
         RunMetrics now = Connection.Metrics;
         long steps = Connection.Worker.Loop.PlannedSteps;
-        (_metrics, _isMain) = (steps > 0 ? now with { Step = Math.Min(now.Step, steps - 1) } : now, Connection.IsMain);
+        _metrics = steps > 0 ? now with { Step = Math.Min(now.Step, steps - 1) } : now;
+        _isMain = Connection.IsMain;
         if (!continues)
             Finish();
     }

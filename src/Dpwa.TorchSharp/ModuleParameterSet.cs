@@ -61,7 +61,9 @@ public sealed class ModuleParameterSet : IParameterSet, IDisposable
     {
         ArgumentNullException.ThrowIfNull(net);
         options ??= new();
-        (_net, Staging, _includesFrozen) = (net, new(stageAll), options.FrozenParameters == FrozenParameters.Include);
+        _net = net;
+        Staging = new(stageAll);
+        _includesFrozen = options.FrozenParameters == FrozenParameters.Include;
         _selector = new(new(options.Include, options.Exclude), _includesFrozen);
         _optimizers = [.. (optimizers ?? []).Append(options.Optimizer).OfType<OptimizerHelper>().Select(one => new BoundOptimizer(one))];
         HashSet<nint> trained = TrainedHandles();

@@ -1,5 +1,3 @@
-using Dpwa.Cluster.Rendezvous;
-using Dpwa.Transport.Security;
 using Microsoft.Extensions.Logging;
 using Microsoft.Extensions.Logging.Abstractions;
 

@@ -69,7 +69,7 @@ public sealed class PeerChoice
     public int Self => _peers.Self;
 
     /// <summary>The number of steps that this worker has started.</summary>
-    public long Step => _peers.Round;
+    public long Step => _peers.Step;
 
     /// <summary>The worker's random number generator. Use it in your rule to keep simulations reproducible.</summary>
     public Random Generator => _peers.Random;

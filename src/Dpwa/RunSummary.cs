@@ -13,7 +13,7 @@ public enum RunOutcome
     /// </summary>
     Finished,
 
-    /// <summary>A worker called <c>EndTraining</c>; see <see cref="RunSummary.StoppedBy"/>.</summary>
+    /// <summary>A worker called <c>Stop</c>; see <see cref="RunSummary.StoppedBy"/>.</summary>
     Stopped,
 
     /// <summary>
@@ -109,10 +109,10 @@ public sealed record RunSummary
     /// <summary>The outcome of the run.</summary>
     public RunOutcome Outcome { get; init; }
 
-    /// <summary>The name of the worker that called <c>EndTraining</c>, or null if none did.</summary>
+    /// <summary>The name of the worker that called <c>Stop</c>, or null if none did.</summary>
     public string? StoppedBy { get; init; }
 
-    /// <summary>The reason that was passed to <c>EndTraining</c>, or null if no worker stopped the run.</summary>
+    /// <summary>The reason that was passed to <c>Stop</c>, or null if no worker stopped the run.</summary>
     public string? StopReason { get; init; }
 
     /// <summary>

@@ -96,11 +96,11 @@ public readonly record struct UpdateResult(
 /// <summary>The result of <c>Bootstrap</c>.</summary>
 /// <param name="Peer">The peer whose model was copied; null if no peer could provide one.</param>
 /// <param name="Clock">The clock of the copied model, from which this worker continues.</param>
-/// <param name="Round">The peer's step count, from which this worker continues.</param>
+/// <param name="Step">The peer's step count, from which this worker continues.</param>
 /// <param name="Bytes">The size of the model in bytes.</param>
 /// <param name="Waited">How long the call blocked.</param>
 /// <param name="Reason">The reason why no model was copied, or null if one was.</param>
-public readonly record struct BootstrapResult(string? Peer, double Clock, long Round, long Bytes, TimeSpan Waited, string? Reason)
+public readonly record struct BootstrapResult(string? Peer, double Clock, long Step, long Bytes, TimeSpan Waited, string? Reason)
 {
     /// <summary>true if a peer's model was copied; false if the parameters are unchanged.</summary>
     public bool HasModel => Peer is not null;

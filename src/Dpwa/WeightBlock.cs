@@ -36,8 +36,14 @@ public sealed class WeightBlock
     private Piece _piece;
     private bool _isWidened;
 
-    internal WeightBlock(PendingChanges changes, ChangeFilter filter, Publisher publisher, PeerTable peers, Random random) =>
-        (_changes, _filter, _publisher, _peers, Random) = (changes, filter, publisher, peers, random);
+    internal WeightBlock(PendingChanges changes, ChangeFilter filter, Publisher publisher, PeerTable peers, Random random)
+    {
+        _changes = changes;
+        _filter = filter;
+        _publisher = publisher;
+        _peers = peers;
+        Random = random;
+    }
 
     /// <summary>The index of the block, which is the same on all workers.</summary>
     public int Index { get; private set; }
@@ -112,7 +118,8 @@ public sealed class WeightBlock
     public void SetAnchor(ReadOnlySpan<int> indices, Span<float> values)
     {
         Span<byte> elements = Elements;
-        (ElementType type, float largest) = (Type, Type.MaxValue());
+        ElementType type = Type;
+        float largest = Type.MaxValue();
         ThrowUnlessFinite(values, indices.Length);
         _isWidened = false;
         Residual?.Clear(Index, indices);
@@ -190,8 +197,15 @@ public sealed class WeightBlock
     /// <summary>Moves to the block of the next call.</summary>
     internal void Select(Snapshot anchor, int index, in Piece piece, ulong source)
     {
-        (_anchor, Index, _piece, Source, Length) = (anchor, index, piece, source, piece.Count);
-        (_isWidened, Steps, Budget, TimesUsual) = (false, 0, 0, 0);
+        _anchor = anchor;
+        Index = index;
+        _piece = piece;
+        Source = source;
+        Length = piece.Count;
+        _isWidened = false;
+        Steps = 0;
+        Budget = 0;
+        TimesUsual = 0;
     }
 
     private static void ThrowUnlessFinite(ReadOnlySpan<float> values, int count)

@@ -1,4 +1,3 @@
-using Dpwa.Cluster.Discovery;
 using Dpwa.Cluster.Launchers;
 using Dpwa.Configuration;
 using Dpwa.Transport.Sockets;
@@ -27,8 +26,13 @@ public sealed class WorkerInfo
 
     private const string DefaultFile = "dpwa.yaml";
 
-    private WorkerInfo(string name, DpwaOptions options, DataShard shard, string description) =>
-        (Name, Options, Shard, Description) = (name, options, shard, description);
+    private WorkerInfo(string name, DpwaOptions options, DataShard shard, string description)
+    {
+        Name = name;
+        Options = options;
+        Shard = shard;
+        Description = description;
+    }
 
     /// <summary>The name of the worker, unique in its cluster.</summary>
     public string Name { get; }
@@ -224,7 +228,8 @@ public sealed class WorkerInfo
             : task.First is { } first && options.Discovery is null && task.Count <= WorkerNames.MaxWorkers
                 ? ByGossip(task, first, options, here)
             : ByLauncher(task, options, here);
-        (info.LocalRank, info.LocalCount) = (task.LocalRank, task.LocalCount);
+        info.LocalRank = task.LocalRank;
+        info.LocalCount = task.LocalCount;
         return info;
     }
 

@@ -39,7 +39,7 @@ internal sealed record WorkerStatus
     public double Clock { get; init; }
 
     /// <summary>The number of steps that this worker has started.</summary>
-    public long Round { get; init; }
+    public long Step { get; init; }
 
     /// <summary>The phase of training that the worker is in.</summary>
     public WorkerPhase Phase { get; init; }
@@ -96,7 +96,7 @@ internal sealed record WorkerStatus
     public long SnapshotBytes { get; init; }
 
     /// <summary>The step in which the current snapshot was published, or null before the first snapshot.</summary>
-    public long? PublishedRound { get; init; }
+    public long? PublishedStep { get; init; }
 
     /// <summary>
     /// The number of <c>UpdateWait</c> calls with each outcome, in the order of <see cref="UpdateOutcome"/>.
@@ -195,7 +195,7 @@ internal sealed record WorkerStatus
 /// <summary>A record of one exchange or failed attempt.</summary>
 /// <param name="Number">The sequence number of the exchange, counted from 1 since the worker started.</param>
 /// <param name="At">The time at which the exchange ended, in UTC by the machine's clock.</param>
-/// <param name="Round">The number of the step.</param>
+/// <param name="Step">The number of the step.</param>
 /// <param name="Outcome">The outcome.</param>
 /// <param name="Peer">The name of the peer, or null if none was tried.</param>
 /// <param name="Factor">The mixing factor.</param>
@@ -205,7 +205,7 @@ internal sealed record WorkerStatus
 internal readonly record struct ExchangeRecord(
     long Number,
     DateTimeOffset At,
-    long Round,
+    long Step,
     UpdateOutcome Outcome,
     string? Peer,
     double Factor,

@@ -64,7 +64,7 @@ public sealed class CommandLineTests : CommandTest
     }
 
     [Fact(Timeout = TestLimits.Milliseconds)]
-    public async Task The_dashboard_says_where_it_is_and_ends_when_it_is_asked_to()
+    public async Task The_dashboard_prints_its_URL_and_stops_on_request()
     {
         await DpwaAsync("init", "--workers", "2");
         await using DpwaProcess dashboard = StartDpwa("dashboard", "--port", "0", "--json");

@@ -34,21 +34,21 @@ internal static class ClusterScript
         this VirtualCluster cluster, int index, TimeSpan wait, Action<BootstrapResult> then, bool isOptional = false)
     {
         cluster.Events.Enter();
-        VirtualWorker node = cluster[index];
+        VirtualWorker worker = cluster[index];
         cluster.Events.Watch(RunAsync());
 
         async ValueTask RunAsync() =>
-            then((await node.Steps.JoinAsync(wait, isOptional, node.Wait, Forever).ConfigureAwait(false))!.Value);
+            then((await worker.Steps.JoinAsync(wait, isOptional, worker.Wait, Forever).ConfigureAwait(false))!.Value);
     }
 
     /// <summary>Merges the model of a worker with all others, and then calls <paramref name="then"/>.</summary>
     public static void FinalMerge(this VirtualCluster cluster, int index, TimeSpan wait, Action<MergeResult> then)
     {
         cluster.Events.Enter();
-        VirtualWorker node = cluster[index];
+        VirtualWorker worker = cluster[index];
         cluster.Events.Watch(RunAsync());
 
-        async ValueTask RunAsync() => then((await node.Steps.MergeAsync(new(wait), node.Wait, Forever).ConfigureAwait(false))!);
+        async ValueTask RunAsync() => then((await worker.Steps.MergeAsync(new(wait), worker.Wait, Forever).ConfigureAwait(false))!);
     }
 
     /// <summary>Shuts a worker down. It tells its peers.</summary>

@@ -1,6 +1,5 @@
 using System.Runtime.CompilerServices;
 using System.Text;
-using Dpwa.Configuration;
 
 namespace Dpwa.Fuzz;
 
@@ -83,11 +82,11 @@ internal abstract class FuzzTarget
     public static void Require(bool holds, string otherwise)
     {
         if (!holds)
-            throw new BrokenPromiseException(otherwise);
+            throw new InvariantViolationException(otherwise);
     }
 
     private static string Here([CallerFilePath] string here = "") => here;
 }
 
 /// <summary>The code under test has broken a promise that it must keep for every input.</summary>
-internal sealed class BrokenPromiseException(string message) : Exception(message);
+internal sealed class InvariantViolationException(string message) : Exception(message);

@@ -14,7 +14,7 @@ public sealed partial class ClusterMetricsTests
     [Fact]
     public async Task Each_worker_has_its_own_samples()
     {
-        WorkerStatus other = Status("w2") with { Round = 7, Loss = null, Samples = null, Sketch = [3, 0] };
+        WorkerStatus other = Status("w2") with { Step = 7, Loss = null, Samples = null, Sketch = [3, 0] };
         Dictionary<string, double> samples = await Scrape(Status("w1"), other);
         Assert.Equal(100, samples["""dpwa_steps_total{dpwa_worker="w1"}"""]);
         Assert.Equal(7, samples["""dpwa_steps_total{dpwa_worker="w2"}"""]);
@@ -31,7 +31,7 @@ public sealed partial class ClusterMetricsTests
         Assert.Equal(1, samples["dpwa_consensus_distance"]);
 
         // After a restart, counters start again, as Prometheus expects.
-        Assert.Equal(1, (await Scrape(Status("w1") with { Round = 1 }))["""dpwa_steps_total{dpwa_worker="w1"}"""]);
+        Assert.Equal(1, (await Scrape(Status("w1") with { Step = 1 }))["""dpwa_steps_total{dpwa_worker="w1"}"""]);
     }
 
     [Fact]
@@ -73,7 +73,7 @@ public sealed partial class ClusterMetricsTests
             Outcomes = [.. Enumerable.Repeat(1L, 1000)],
             BlockedSeconds = double.NaN,
             Clock = double.PositiveInfinity,
-            Round = long.MinValue,
+            Step = long.MinValue,
             Sketch = [float.NaN],
             Peers = [new("x\"} 1\nfake_metric 1\n", "", double.NaN, (PeerState)99, null, -5, long.MaxValue, 0, 0)],
         };
@@ -134,7 +134,7 @@ public sealed partial class ClusterMetricsTests
         Process = 1,
         Started = DateTimeOffset.UnixEpoch,
         Now = DateTimeOffset.UnixEpoch,
-        Round = 100,
+        Step = 100,
         Clock = 99.5,
         Loss = 0.25,
         Samples = 3200,

@@ -3,7 +3,6 @@ using System.Net;
 using System.Text;
 using Dpwa.Cli.Run.Machine;
 using Dpwa.Monitoring.Tests.Docs;
-using Dpwa.Transport;
 
 namespace Dpwa.Monitoring.Tests;
 

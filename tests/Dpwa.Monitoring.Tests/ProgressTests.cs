@@ -14,7 +14,7 @@ public sealed class ProgressTests
     }
 
     [Fact]
-    public void A_worker_that_has_finished_early_does_not_tell_the_time_left() =>
+    public void The_ETA_ignores_a_worker_that_finished_early() =>
         Assert.Equal(new(0.5, 70), Views.At(0, With("w1", 0.5, 10, WorkerPhase.Merging), With("w2", 0.4, 70)).Progress);
 
     [Fact]
@@ -27,7 +27,7 @@ public sealed class ProgressTests
     [InlineData(0.5, 58.0, "50%", "about 1 min left")]
     [InlineData(0.5, 9_000.0, "50%", "about 2.5 h left")]
     [InlineData(0.001, 259_200.0, "0%", "about 3 days left")]
-    public void The_figures_are_rounded(double done, double? seconds, string percent, string? left)
+    public void Progress_values_are_rounded(double done, double? seconds, string percent, string? left)
     {
         var progress = new RunProgress(done, seconds);
 

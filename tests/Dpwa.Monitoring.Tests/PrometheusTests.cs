@@ -4,7 +4,7 @@ using System.Text.Json;
 using Dpwa.Cli.Dashboard;
 using Dpwa.Cli.Run.Machine;
 using Dpwa.Cli.Watch;
-using Dpwa.Transport;
+using Dpwa.Tests.Shared;
 
 namespace Dpwa.Monitoring.Tests;
 
@@ -17,7 +17,7 @@ public sealed class PrometheusTests
     private const int Limit = 240_000;
 
     [Fact(Timeout = Limit)]
-    public async Task A_Prometheus_scrapes_live_workers_has_an_answer_to_every_query_of_the_dashboard_and_finds_nothing_wrong()
+    public async Task Prometheus_scrapes_live_workers_and_answers_every_dashboard_query_without_errors()
     {
         string[] folders = (Environment.GetEnvironmentVariable("PATH") ?? "").Split(Path.PathSeparator);
         string? program = folders.Select(path => Path.Combine(path, "prometheus")).FirstOrDefault(File.Exists);
@@ -25,7 +25,7 @@ public sealed class PrometheusTests
         await using var workers = new Workers(3);
         using var folder = new TemporaryFolder();
         await using DashboardServer dashboard = await DashboardServer.StartAsync(
-            new() { Title = "c", Workers = ["w1", "w2", "w3"], Data = folder.File("runs.db"), Port = 0 });
+            new() { Title = "c", Workers = ["w1", "w2", "w3"], Data = folder["runs.db"], Port = 0 });
         using var prometheus = new Server(program, folder, dashboard.Address.Port);
 
         // A proxy from the environment cannot reach this machine.
@@ -50,8 +50,8 @@ public sealed class PrometheusTests
         foreach (string query in ClusterMetricsTests.GrafanaQueries().Where(q => !q.StartsWith("label_values(", StringComparison.Ordinal)))
             Assert.True(await Count(http, query.Replace("$worker", ".*", StringComparison.Ordinal), ct) > 0, $"no answer: {query}");
 
-        await File.WriteAllTextAsync(folder.File("metrics"), await ClusterMetricsTests.Text(View(workers)), ct);
-        using var promtool = Process.Start("sh", ["-c", $"promtool check metrics < {folder.File("metrics")}"]);
+        await File.WriteAllTextAsync(folder["metrics"], await ClusterMetricsTests.Text(View(workers)), ct);
+        using var promtool = Process.Start("sh", ["-c", $"promtool check metrics < {folder["metrics"]}"]);
         await promtool.WaitForExitAsync(ct);
         Assert.True(promtool.ExitCode == 0, "promtool finds something wrong with the metrics");
     }
@@ -88,7 +88,7 @@ public sealed class PrometheusTests
         public Server(string program, TemporaryFolder folder, int target)
         {
             Port = FreePorts.FindRange(IPAddress.Loopback, 1, new Random());
-            string config = folder.File("prometheus.yml");
+            string config = folder["prometheus.yml"];
             File.WriteAllText(config, $$"""
                 global: { scrape_interval: 1s }
                 scrape_configs:
@@ -96,7 +96,7 @@ public sealed class PrometheusTests
                     static_configs: [{ targets: ['127.0.0.1:{{target}}'] }]
                 """);
             string[] arguments =
-                [$"--config.file={config}", $"--storage.tsdb.path={folder.File("data")}", $"--web.listen-address=127.0.0.1:{Port}"];
+                [$"--config.file={config}", $"--storage.tsdb.path={folder["data"]}", $"--web.listen-address=127.0.0.1:{Port}"];
             _process = Process.Start(
                 new ProcessStartInfo(program, arguments) { UseShellExecute = false, RedirectStandardError = true })!;
             _said = _process.StandardError.ReadToEndAsync();

@@ -2,6 +2,7 @@ using System.Text.Json;
 using Dpwa.Cli;
 using Dpwa.Cli.Dashboard;
 using Dpwa.Cli.Watch;
+using Dpwa.Tests.Shared;
 using Microsoft.Data.Sqlite;
 
 namespace Dpwa.Monitoring.Tests;
@@ -19,7 +20,7 @@ public sealed class RunTests : IDisposable
         _recorder = new(_store, "c", ["w1", "w2"]);
     }
 
-    private string Data => _folder.File("runs.db");
+    private string Data => _folder["runs.db"];
 
     private RunHistory History => new RunReader(Data).History(1, 100)!;
 
@@ -89,7 +90,7 @@ public sealed class RunTests : IDisposable
     }
 
     [Fact]
-    public void When_every_worker_has_restarted_it_is_another_run()
+    public void Restarting_every_worker_starts_a_new_run()
     {
         foreach ((ulong life1, ulong life2) in ((ulong, ulong)[])[(1, 1), (2, 1), (2, 2)])
             Assert.Equal(1, Add(life1 + life2, Views.Running("w1", life1), Views.Running("w2", life2)).GetProperty("run").GetInt64());
@@ -141,7 +142,7 @@ public sealed class RunTests : IDisposable
     }
 
     [Fact]
-    public void A_long_run_stays_within_its_points_and_loses_no_exchange()
+    public void A_long_run_is_downsampled_without_losing_exchanges()
     {
         const int seconds = RunStore.MaxPoints * 5;
         _store.Begin("c", ["w1"], Views.Start);
@@ -164,7 +165,7 @@ public sealed class RunTests : IDisposable
     }
 
     [Fact]
-    public void A_run_that_has_ended_stays_as_it_was_however_long_the_dashboard_is_open()
+    public void A_finished_run_is_unchanged_however_long_the_dashboard_stays_open()
     {
         foreach (int s in (int[])[0, 1, 2]) Add(s, Views.Running("w1"), Views.Running("w2"));
         foreach (int s in (int[])[3, 4, 100_000]) Add(s, Views.Silent("w1"), Views.Silent("w2"));
@@ -201,7 +202,7 @@ public sealed class RunTests : IDisposable
     [InlineData(null, "does not contain runs")]
     public void A_file_of_another_program_or_version_is_left_as_it_is(string? sql, string expected)
     {
-        string file = _folder.File("other");
+        string file = _folder["other"];
         if (sql is null) File.WriteAllText(file, new string('x', 4096));
         else Run(file, sql);
         byte[] before = File.ReadAllBytes(file);

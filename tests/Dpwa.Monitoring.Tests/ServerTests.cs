@@ -26,7 +26,7 @@ public sealed class ServerTests : IDisposable
     }
 
     [Fact(Timeout = Limit)]
-    public async Task The_page_may_load_nothing_from_elsewhere_and_is_not_sent_twice()
+    public async Task The_page_forbids_external_resources_and_is_cached()
     {
         await using DashboardServer server = await Start();
         using HttpResponseMessage page = await Ask(server);
@@ -51,7 +51,7 @@ public sealed class ServerTests : IDisposable
     [InlineData("Origin", "null", HttpStatusCode.Forbidden)]
     [InlineData("Sec-Fetch-Site", "cross-site", HttpStatusCode.Forbidden)]
     [InlineData("Sec-Fetch-Site", "same-origin", HttpStatusCode.OK)]
-    public async Task Other_sites_get_no_answer(string header, string value, HttpStatusCode expected)
+    public async Task Cross_site_requests_are_rejected(string header, string value, HttpStatusCode expected)
     {
         await using DashboardServer server = await Start(options => options with { Names = ["tunnel.example"] });
         Uri here = new UriBuilder("http", "127.0.0.1", server.Address.Port, "api/cluster").Uri;
@@ -120,7 +120,7 @@ public sealed class ServerTests : IDisposable
     }
 
     [Fact(Timeout = Limit)]
-    public async Task A_page_that_does_not_read_delays_nobody()
+    public async Task A_stalled_browser_does_not_block_others()
     {
         await using DashboardServer server = await Start();
         using var deaf = new TcpClient { ReceiveBufferSize = 1024 };
@@ -158,9 +158,9 @@ public sealed class ServerTests : IDisposable
     {
         await using DashboardServer server = await Start();
         LaunchException error = await Assert.ThrowsAsync<LaunchException>(() =>
-            Start(options => options with { Port = server.Address.Port, Data = _folder.File("other.db") }));
+            Start(options => options with { Port = server.Address.Port, Data = _folder["other.db"] }));
         Assert.Contains("--port", error.Message, StringComparison.Ordinal);
-        foreach (string file in Directory.GetFiles(_folder.Path)) File.Delete(file);
+        foreach (string file in Directory.GetFiles(_folder.Location)) File.Delete(file);
         using HttpResponseMessage answer = await Ask(server, path: "api/cluster");
         Assert.Equal(HttpStatusCode.InternalServerError, answer.StatusCode);
         Assert.Contains(
@@ -182,7 +182,7 @@ public sealed class ServerTests : IDisposable
 
     private Task<DashboardServer> Start(Func<DashboardOptions, DashboardOptions>? change = null)
     {
-        var options = new DashboardOptions { Title = "dpwa.yaml", Workers = ["w1", "w2"], Data = _folder.File("runs.db"), Port = 0 };
+        var options = new DashboardOptions { Title = "dpwa.yaml", Workers = ["w1", "w2"], Data = _folder["runs.db"], Port = 0 };
         return DashboardServer.StartAsync(change?.Invoke(options) ?? options, Ct);
     }
 

@@ -20,7 +20,7 @@ internal static class Views
                 Process = 1,
                 Started = Start,
                 Now = Start,
-                Round = step,
+                Step = step,
                 Clock = step,
                 Loss = loss,
                 Exchanges = news,

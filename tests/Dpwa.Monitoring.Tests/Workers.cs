@@ -1,6 +1,5 @@
 using System.Net;
 using Dpwa.Tests.Shared;
-using Dpwa.Transport.Rpc;
 
 namespace Dpwa.Monitoring.Tests;
 

@@ -5,8 +5,8 @@ internal static class Endless
 {
     public static void Run()
     {
-        using var node = new DpwaConnection("w1", new DpwaOptions { Workers = [new WorkerAddress("w1", "127.0.0.1", 0)] });
-        node.UpdateSend([1], 1);
+        using var worker = new DpwaConnection("w1", new DpwaOptions { Workers = [new WorkerAddress("w1", "127.0.0.1", 0)] });
+        worker.UpdateSend([1], 1);
         LineLogs.Say("training");
         Thread.Sleep(Timeout.Infinite);
     }

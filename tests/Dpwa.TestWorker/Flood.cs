@@ -21,16 +21,16 @@ internal sealed class Flood(IPEndPoint target, int count, bool drips, TimeSpan r
         do
         {
             // Closed connections may be checked more often, but bytes and lines are sent only once a second.
-            bool isNews = Stopwatch.GetElapsedTime(said) >= Second;
+            bool isUrgent = Stopwatch.GetElapsedTime(said) >= Second;
             var opening = new List<Task>();
             for (int i = 0; i < count; i++)
             {
-                if (!Lives(_sockets[i], drip: drips && isNews))
+                if (!Lives(_sockets[i], drip: drips && isUrgent))
                     opening.Add(OpenAsync(i));
             }
 
             await Task.WhenAll(opening);
-            if (!isNews)
+            if (!isUrgent)
                 continue;
             said = Stopwatch.GetTimestamp();
             LineLogs.Say($"flood {target} open {_sockets.Count(s => s is not null)} opened {_renewed}");

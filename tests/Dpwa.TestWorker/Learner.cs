@@ -15,18 +15,18 @@ internal static class Learner
         var random = new Random(name.Sum(letter => letter));
         float[] own = [.. Enumerable.Range(0, Length).Select(k => MathF.Sin(k) + 0.15f * Normal(random))];
         float[] x = [.. Enumerable.Range(0, Length).Select(_ => Normal(random))];
-        await using var node = new DpwaConnection(name, options);
+        await using var worker = new DpwaConnection(name, options);
         double loss = Loss(x, own, random);
         while (!StopSignal.Token.IsCancellationRequested)
         {
-            node.UpdateSend(x, loss);
+            worker.UpdateSend(x, loss);
             for (int k = 0; k < Length; k++)
                 x[k] -= Rate * (x[k] - own[k] + 0.4f * Normal(random));
             await Task.Delay(pause * (0.8 + 0.4 * random.NextDouble()), StopSignal.Token)
                 .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             loss = Loss(x, own, random);
-            node.AddSamples(Batch);
-            node.UpdateWait(x, loss);
+            worker.AddSamples(Batch);
+            worker.UpdateWait(x, loss);
         }
     }
 

@@ -17,9 +17,9 @@ internal sealed class LineLogs : ILoggerFactory, ILogger
     }
 
     /// <summary>Returns the peers in quarantine and their last failures, as the end of a step's line.</summary>
-    public static string Away(DpwaConnection node) =>
+    public static string Away(DpwaConnection worker) =>
         string.Concat(
-            node.Peers.Where(peer => peer.State == PeerState.BackingOff).Select(peer => $" without {peer.Name} ({peer.LastFailure})"));
+            worker.Peers.Where(peer => peer.State == PeerState.BackingOff).Select(peer => $" without {peer.Name} ({peer.LastFailure})"));
 
     public void Log<TState>(
         LogLevel logLevel,

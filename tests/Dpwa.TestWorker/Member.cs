@@ -14,21 +14,21 @@ internal static class Member
     public static void Run(string endFile)
     {
         using var logs = new LineLogs();
-        using var node = new DpwaConnection(WorkerInfo.Find(options => options with { LoggerFactory = logs }));
-        (int own, float[] x, bool knowsAll) = (node.Shard.Rank, new float[node.Shard.WorldSize + 1], false);
-        LineLogs.Say($"has share {own + 1} of {node.Shard.WorldSize}");
+        using var worker = new DpwaConnection(WorkerInfo.Find(options => options with { LoggerFactory = logs }));
+        (int own, float[] x, bool knowsAll) = (worker.Shard.Rank, new float[worker.Shard.WorldSize + 1], false);
+        LineLogs.Say($"has share {own + 1} of {worker.Shard.WorldSize}");
         var random = new Random(own);
         while (!File.Exists(endFile) && !StopSignal.Token.IsCancellationRequested)
         {
-            node.UpdateSend(x, 1);
+            worker.UpdateSend(x, 1);
             (x[own], x[^1]) = (x[own] + 0.1f * (1 - x[own]), x[^1] + 0.1f * (random.NextSingle() - 0.5f));
             Thread.Sleep(Pause);
-            node.UpdateWait(x, 1);
+            worker.UpdateWait(x, 1);
             if (!knowsAll && (knowsAll = x[..^1].All(value => value > 0.9)))
                 LineLogs.Say("knows all");
         }
 
-        MergeResult merge = node.FinalMerge(x, 1, TimeSpan.FromMinutes(1));
+        MergeResult merge = worker.FinalMerge(x, 1, TimeSpan.FromMinutes(1));
         string model = string.Join(' ', x.Select(value => value.ToString(CultureInfo.InvariantCulture)));
         LineLogs.Say($"merged without [{string.Join(' ', merge.Missing)}]: {model}");
         if (merge.Saves)

@@ -48,17 +48,17 @@ internal sealed class Mixer : IParameterSet
 
         // With sparse gossip, the parameters of a healthy model would disagree too.
         options = options with { LoggerFactory = logs, Method = options.Method == "auto" ? "ad-psgd" : options.Method };
-        await using var node = new DpwaConnection(_name, options, this);
+        await using var worker = new DpwaConnection(_name, options, this);
         for (int step = 1; step <= steps && !StopSignal.Token.IsCancellationRequested; step++)
         {
             tally.Begin();
-            node.UpdateSend(1);
+            worker.UpdateSend(1);
             tally.Pause();
             Train();
             if (pause > TimeSpan.Zero)
                 await Task.Delay(pause, StopSignal.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             tally.Resume();
-            UpdateResult result = node.UpdateWait(1);
+            UpdateResult result = worker.UpdateWait(1);
             tally.End(result);
             if (quiet && !tally.IsDue)
                 continue;
@@ -66,16 +66,16 @@ internal sealed class Mixer : IParameterSet
             if (tally.IsDue)
                 LineLogs.Say(tally.Line(lowest, highest));
             if (!quiet)
-                Say(step, result, node, lowest, highest);
+                Say(step, result, worker, lowest, highest);
         }
     }
 
-    private void Say(int step, in UpdateResult result, DpwaConnection node, float lowest, float highest) =>
+    private void Say(int step, in UpdateResult result, DpwaConnection worker, float lowest, float highest) =>
         LineLogs.Say(
             string.Create(
                 CultureInfo.InvariantCulture,
-                $"step {step} {result.Outcome} {result.Peer ?? "-"} clock {node.Clock:0.###} skipped {_skipped} held "
-                    + $"{result.Waited.TotalMilliseconds:0} from {lowest:R} to {highest:R}{LineLogs.Away(node)}"
+                $"step {step} {result.Outcome} {result.Peer ?? "-"} clock {worker.Clock:0.###} skipped {_skipped} held "
+                    + $"{result.Waited.TotalMilliseconds:0} from {lowest:R} to {highest:R}{LineLogs.Away(worker)}"
             ));
 
     /// <summary>Counts the steps that could not publish, because readers held leases on all snapshots.</summary>

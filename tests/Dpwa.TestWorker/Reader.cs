@@ -17,22 +17,22 @@ internal static class Reader
     public static void Run(int samples, int batchSize, int seed)
     {
         using var logs = new LineLogs();
-        using var node = new DpwaConnection(WorkerInfo.Find(options => options with { LoggerFactory = logs }));
+        using var worker = new DpwaConnection(WorkerInfo.Find(options => options with { LoggerFactory = logs }));
         float[] weights = new float[Features];
-        node.Bootstrap(weights, wait: TimeSpan.FromSeconds(1));
-        foreach (int[] batch in node.Batches(samples, batchSize, epochs: 1, seed: seed))
+        worker.Bootstrap(weights, wait: TimeSpan.FromSeconds(1));
+        foreach (int[] batch in worker.Batches(samples, batchSize, epochs: 1, seed: seed))
         {
-            node.UpdateSend(weights, LossOf(weights));
-            Step(weights, batch, seed, rate: 0.5 * (1 - node.Progress!.Value));
+            worker.UpdateSend(weights, LossOf(weights));
+            Step(weights, batch, seed, rate: 0.5 * (1 - worker.Progress!.Value));
             LineLogs.Say($"read {string.Join(' ', batch)}");
             Thread.Sleep(Pause);
-            node.UpdateWait(weights, LossOf(weights));
-            LineLogs.Say(string.Create(CultureInfo.InvariantCulture, $"at {node.Progress}"));
-            while (node.Progress >= double.Parse(File.ReadAllText("limit"), CultureInfo.InvariantCulture))
+            worker.UpdateWait(weights, LossOf(weights));
+            LineLogs.Say(string.Create(CultureInfo.InvariantCulture, $"at {worker.Progress}"));
+            while (worker.Progress >= double.Parse(File.ReadAllText("limit"), CultureInfo.InvariantCulture))
                 Thread.Sleep(Pause);
         }
 
-        RunSummary summary = node.FinalMerge(weights, LossOf(weights)).Summary;
+        RunSummary summary = worker.FinalMerge(weights, LossOf(weights)).Summary;
         LineLogs.Say($"summary {JsonSerializer.Serialize(summary)}");
         LineLogs.Say(string.Create(CultureInfo.InvariantCulture, $"loss {LossOf(weights):R}"));
     }

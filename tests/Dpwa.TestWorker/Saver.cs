@@ -1,7 +1,6 @@
 using System.Globalization;
 using System.Runtime.InteropServices;
 using Dpwa.Run.Checkpoints;
-using Dpwa.Tensors;
 
 namespace Dpwa.TestWorker;
 

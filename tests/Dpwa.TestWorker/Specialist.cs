@@ -14,19 +14,19 @@ internal static class Specialist
     public static async Task RunAsync(string name, DpwaOptions options, int steps)
     {
         float[] x = new float[options.Workers.Count];
-        int own = options.Workers.ToList().FindIndex(node => node.Name == name);
+        int own = options.Workers.ToList().FindIndex(worker => worker.Name == name);
         using var logs = new LineLogs();
-        await using var node = new DpwaConnection(name, options with { LoggerFactory = logs });
+        await using var worker = new DpwaConnection(name, options with { LoggerFactory = logs });
         for (int step = 0; step < steps; step++)
         {
-            node.UpdateSend(x, 1);
+            worker.UpdateSend(x, 1);
             x[own] += Rate * (1 - x[own]);
             await Task.Delay(Pause).ConfigureAwait(false);
-            node.UpdateWait(x, 1);
+            worker.UpdateWait(x, 1);
         }
 
         LineLogs.Say($"knows {string.Join(' ', x.Select(value => value.ToString(CultureInfo.InvariantCulture)))}");
-        MergeResult merge = node.FinalMerge(x, 1, TimeSpan.FromMinutes(1));
+        MergeResult merge = worker.FinalMerge(x, 1, TimeSpan.FromMinutes(1));
 
         // A pull waits at a firewall, so the hidden worker finishes long before its peers. Its model is then collected, but stale.
         IEnumerable<string> stale = merge.Summary.Workers.Where(w => w.Contribution == Contribution.Stale).Select(w => w.Name);

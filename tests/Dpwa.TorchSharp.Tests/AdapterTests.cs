@@ -1,5 +1,7 @@
 using System.Net;
 using Dpwa.Cli.Run.Machine;
+using Dpwa.Tests.Shared;
+using Dpwa.TorchSharp.Tests.Support;
 using TorchSharp;
 using TorchSharp.Modules;
 using static TorchSharp.torch;
@@ -130,8 +132,8 @@ public sealed class AdapterTests : IDisposable
     [Fact]
     public void The_adapter_reads_an_original_configuration_and_rejects_an_unknown_name()
     {
-        using var directory = new TemporaryDirectory();
-        string file = directory.File("dpwa.yaml");
+        using var directory = new TemporaryFolder();
+        string file = directory["dpwa.yaml"];
         int port = FreePorts.FindRange(IPAddress.Loopback, 1, new Random());
         File.WriteAllText(file, $"- nodes:\n  - {{name: w1, host: 127.0.0.1, port: {port}}}\n- interpolation: clock\n");
         Assert.Throws<DpwaConfigurationException>(() => new DpwaTorchAdapter(_mine, name: "nobody", configFile: file));

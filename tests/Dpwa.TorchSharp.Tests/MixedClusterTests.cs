@@ -2,6 +2,7 @@ using System.Diagnostics;
 using System.Net;
 using System.Security.Cryptography;
 using Dpwa.Cli.Run.Machine;
+using Dpwa.Tests.Shared;
 using TorchSharp;
 using TorchSharp.Modules;
 using static TorchSharp.torch;
@@ -16,12 +17,12 @@ namespace Dpwa.TorchSharp.Tests;
 public sealed class MixedClusterTests
 {
     [Fact(Timeout = 300_000)]
-    public async Task Each_side_knows_half_of_the_classes_and_both_learn_all()
+    public async Task Python_and_dotnet_workers_each_see_half_the_classes_and_learn_all()
     {
         string? script = Environment.GetEnvironmentVariable("DPWA_TEST_HALF");
         Assert.SkipWhen(script is null, "The Python package is not built: run tests/python.sh.");
-        using var folder = new TemporaryDirectory();
-        string config = folder.File("dpwa.yaml");
+        using var folder = new TemporaryFolder();
+        string config = folder["dpwa.yaml"];
         int port = FreePorts.FindRange(IPAddress.Loopback, 2, new Random());
         await File.WriteAllTextAsync(
             config,

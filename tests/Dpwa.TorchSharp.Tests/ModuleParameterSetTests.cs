@@ -1,4 +1,4 @@
-using TorchSharp;
+using Dpwa.TorchSharp.Tests.Support;
 using TorchSharp.Modules;
 using static TorchSharp.torch;
 
@@ -8,7 +8,7 @@ namespace Dpwa.TorchSharp.Tests;
 public sealed class ModuleParameterSetTests
 {
     [Fact]
-    public void Parameters_and_running_statistics_take_part_and_counters_do_not()
+    public void Parameters_and_running_statistics_are_averaged_but_not_counters()
     {
         using Sequential net = Nets.Convolutional();
         using var set = new ModuleParameterSet(net);

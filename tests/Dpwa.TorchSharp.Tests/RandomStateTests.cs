@@ -1,3 +1,4 @@
+using Dpwa.TorchSharp.Tests.Support;
 using TorchSharp.Modules;
 using static TorchSharp.torch;
 

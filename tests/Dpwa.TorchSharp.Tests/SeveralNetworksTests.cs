@@ -1,3 +1,4 @@
+using Dpwa.TorchSharp.Tests.Support;
 using TorchSharp;
 using TorchSharp.Modules;
 using static TorchSharp.torch;
@@ -8,7 +9,7 @@ namespace Dpwa.TorchSharp.Tests;
 public sealed class SeveralNetworksTests
 {
     [Fact]
-    public void The_tensors_of_each_network_have_its_number()
+    public void Tensor_names_are_prefixed_with_the_network_index()
     {
         using Linear generator = nn.Linear(2, 3, hasBias: false), discriminator = nn.Linear(3, 1, hasBias: false);
         using SGD one = optim.SGD(generator.parameters(), 0.5, momentum: 0.9);
@@ -18,7 +19,7 @@ public sealed class SeveralNetworksTests
     }
 
     [Fact]
-    public void Both_networks_are_averaged_and_each_optimizer_goes_on_from_the_mean()
+    public void Both_networks_are_averaged_and_each_optimizer_continues_from_the_mean()
     {
         using Linear generator = nn.Linear(2, 3).Filled(1), theirGenerator = nn.Linear(2, 3).Filled(4);
         using Sequential discriminator = Nets.Convolutional().Filled(10), theirDiscriminator = Nets.Convolutional().Filled(20);

@@ -1,4 +1,5 @@
 using Dpwa.Simulation.Machines;
+using Dpwa.TorchSharp.Tests.Support;
 using TorchSharp;
 using TorchSharp.Modules;
 using static TorchSharp.torch;

@@ -25,5 +25,5 @@ public sealed class TorchLoaderTests
     }
 
     [Fact]
-    public void An_unknown_library_is_refused() => Assert.Throws<InvalidDataException>(() => TorchLoader.Patch(new byte[4096]));
+    public void An_unknown_library_is_rejected() => Assert.Throws<InvalidDataException>(() => TorchLoader.Patch(new byte[4096]));
 }

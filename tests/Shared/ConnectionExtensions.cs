@@ -12,6 +12,6 @@ internal static class ConnectionExtensions
     public static async ValueTask<UpdateResult> UpdateWaitAsync(this DpwaConnection dpwa, double loss)
     {
         WaitUntil wait = dpwa.Worker.Runtime.Waiter.WaitAsync;
-        return (await dpwa.Worker.WaitAsync(loss, wait, Timeout.InfiniteTimeSpan, hasModel: true).ConfigureAwait(false))!.Value;
+        return (await dpwa.Worker.WaitAsync(loss, wait, Timeout.InfiniteTimeSpan).ConfigureAwait(false))!.Value;
     }
 }

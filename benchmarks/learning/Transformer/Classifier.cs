@@ -1,5 +1,4 @@
 using Dpwa.TorchSharp;
-using Dpwa.Transport.Wire;
 using TorchSharp;
 using TorchSharp.Modules;
 using static TorchSharp.torch;

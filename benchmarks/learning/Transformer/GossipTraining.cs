@@ -1,4 +1,3 @@
-using Dpwa.Configuration;
 using Dpwa.Simulation;
 
 namespace Dpwa.Benchmarks.Learning.Transformer;

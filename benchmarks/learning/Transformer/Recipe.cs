@@ -1,6 +1,4 @@
 using System.Globalization;
-using Dpwa.Cluster.Rendezvous;
-using Dpwa.Transport.Rpc;
 
 namespace Dpwa.Benchmarks.Learning.Transformer;
 

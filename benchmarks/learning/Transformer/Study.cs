@@ -1,6 +1,6 @@
 using System.Globalization;
-using Dpwa.Benchmarks.Learning.Transformer.Rivals;
 using Dpwa.Benchmarks.Learning.Language;
+using Dpwa.Benchmarks.Learning.Transformer.Rivals;
 
 namespace Dpwa.Benchmarks.Learning.Transformer;
 

@@ -1,5 +1,3 @@
-using Dpwa.Cluster.Launchers;
-using TorchSharp;
 using TorchSharp.Modules;
 using static TorchSharp.torch;
 

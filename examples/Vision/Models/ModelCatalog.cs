@@ -1,6 +1,5 @@
 using System.Collections.Immutable;
 using Dpwa.Examples.Vision.Data;
-using TorchSharp;
 using static TorchSharp.torch;
 using static TorchSharp.torch.nn;
 

@@ -4,9 +4,7 @@ using Dpwa.Cli.Output;
 using Dpwa.Cli.Run.Machine;
 using Dpwa.Cli.Watch;
 using Dpwa.Hosting;
-using Dpwa.Monitoring;
 using Dpwa.Transport;
-using Dpwa.Transport.Rpc;
 using Dpwa.Transport.Sockets;
 
 namespace Dpwa.Cli.Check;
@@ -16,7 +14,7 @@ internal enum CheckState
 {
     Running,
     OtherModel,
-    Stranger,
+    Mismatch,
     NotRunning,
     NoPort,
     Unresolved,
@@ -64,7 +62,7 @@ internal sealed class ClusterCheck(
                 new WorkerReport(seen.Endpoint, CheckState.Running, [], IsLocal: false,
                     [$"This worker is reachable only through {peer}. It is probably behind NAT."])
                 {
-                    Greeting = new(status.Name, status.Clock, (ulong)status.Round, status.Fingerprint),
+                    Greeting = new(status.Name, status.Clock, (ulong)status.Step, status.Fingerprint),
                 },
             { State: WatchState.Left } => new(seen.Endpoint, CheckState.NotRunning, [], IsLocal: false, []),
             { State: not WatchState.Running, Endpoint.HasAddress: false } =>
@@ -109,7 +107,7 @@ internal sealed class ClusterCheck(
         CheckState state = found.Outcome switch
         {
             ProbeOutcome.Running => CheckState.Running,
-            ProbeOutcome.Stranger => CheckState.Stranger,
+            ProbeOutcome.Mismatch => CheckState.Mismatch,
             ProbeOutcome.Refused => CheckState.NotRunning,
             ProbeOutcome.Silent or ProbeOutcome.TimedOut => CheckState.TimedOut,
             _ => CheckState.Unreachable,
@@ -217,7 +215,7 @@ internal enum ProbeOutcome
 {
     Running,
     // Another program, or a worker of another name or cluster, answers or closes the connection.
-    Stranger,
+    Mismatch,
     // Something accepts the connection but does not answer in time.
     Silent,
     // The machine answers, but no program listens on the port.
@@ -259,7 +257,7 @@ internal sealed class WorkerProbe(Operator me, DpwaOptions options, TimeSpan tim
                 (FailureKind.TimedOut, _) => new(ProbeOutcome.Silent),
                 // This side closed the connection because there was no answer.
                 (FailureKind.Closed, _) when late.IsCancellationRequested => new(ProbeOutcome.Silent),
-                _ => new(ProbeOutcome.Stranger, Failure: e.Failure),
+                _ => new(ProbeOutcome.Mismatch, Failure: e.Failure),
             };
         }
         catch (OperationCanceledException)

@@ -1,6 +1,5 @@
 using Dpwa.Cli.Output;
 using Dpwa.Cli.Watch;
-using Dpwa.Transport.Rpc;
 using Dpwa.Transport.Security;
 
 namespace Dpwa.Cli.Check;

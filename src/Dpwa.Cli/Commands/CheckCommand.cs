@@ -185,7 +185,7 @@ internal sealed class CheckCommand : DpwaCommand
     {
         CheckState.Running => "[green]running[/]",
         CheckState.OtherModel => "[red]different model[/]",
-        CheckState.Stranger => "[red]wrong process[/]",
+        CheckState.Mismatch => "[red]wrong process[/]",
         CheckState.NotRunning => "not running",
         CheckState.NoPort => "no fixed port",
         CheckState.Unresolved => "[red]unknown host[/]",

@@ -3,7 +3,6 @@ using System.Net;
 using System.Text.Json.Nodes;
 using Dpwa.Cli.Dashboard;
 using Dpwa.Cli.Output;
-using Dpwa.Cli.Run;
 using Dpwa.Cli.Watch;
 using Dpwa.Configuration;
 using static Dpwa.Cli.CommonOptions;

@@ -1,6 +1,5 @@
 using System.CommandLine;
 using Dpwa.Cli.Join;
-using Dpwa.Cli.Output;
 using Dpwa.Cli.Run;
 using Dpwa.Cli.Run.Machine;
 using Dpwa.Cli.Run.Workers;
@@ -66,7 +65,8 @@ internal sealed class RunCommand : DpwaCommand
             "dpwa run --workers 2 --gpus-per-worker 4 -- torchrun --standalone --nproc-per-node 4 train.py",
             "dpwa run --config cluster.yaml --detach -- ./train")
     {
-        (_all, _joining) = (all, new(_workers, _names));
+        _all = all;
+        _joining = new(_workers, _names);
         _command.Validators.Add(RequireDashes);
         Add(_command);
         AddOptions([_config, _workers, _names, _gpus, _method, _maxUpload, .. _joining.All]);

@@ -91,7 +91,7 @@ internal sealed class StatusCommand : DpwaCommand
             bool isNormal = worker.News.Count(exchange => exchange.Outcome.IsFailure()) * 20 <= worker.News.Count;
             if (isNormal || worker is not { Status: { } status, LastFailure: { Reason: { } reason } last }) continue;
             string ago = Numbers.Duration(status.Now - last.At);
-            yield return (name, false, $"an exchange failed {ago} ago, at step {Numbers.Count(last.Round)}: {reason}.");
+            yield return (name, false, $"an exchange failed {ago} ago, at step {Numbers.Count(last.Step)}: {reason}.");
         }
     }
 }

@@ -2,7 +2,6 @@ using System.Net;
 using System.Net.Http.Headers;
 using System.Security.Cryptography;
 using System.Text;
-using Dpwa.Transport;
 using Microsoft.AspNetCore.Http;
 
 namespace Dpwa.Cli.Dashboard;

@@ -33,7 +33,8 @@ internal sealed class RunReader(string path)
         {
             if (worker.Length > 0)
             {
-                (workers[worker].Loss[^1], workers[worker].Clock[^1]) = (values[1], values[^1]);
+                workers[worker].Loss[^1] = values[1];
+                workers[worker].Clock[^1] = values[^1];
                 continue;
             }
 

@@ -30,9 +30,15 @@ internal sealed class RunRecorder
 
     public RunRecorder(RunStore store, string title, IReadOnlyList<string> workers)
     {
-        (_store, _title) = (store, title);
+        _store = store;
+        _title = title;
         _indexes = workers.Select((name, index) => (name, index)).ToDictionary(StringComparer.Ordinal);
-        if (store.Last() is var (run, incarnations)) (_run, _started, _incarnations) = (run.Id, run.Started, incarnations);
+        if (store.Last() is var (run, incarnations))
+        {
+            _run = run.Id;
+            _started = run.Started;
+            _incarnations = incarnations;
+        }
     }
 
     /// <summary>Stores an update, and returns what the page gets as JSON.</summary>
@@ -83,7 +89,8 @@ internal sealed class RunRecorder
         if (!view.Running.Any(worker =>
             _incarnations.TryGetValue(worker.Endpoint.Name, out ulong known) && known == worker.Status!.Incarnation))
         {
-            (_run, _started) = (null, view.At);
+            _run = null;
+            _started = view.At;
             _incarnations.Clear();
             _unwritten.Clear();
         }
@@ -136,7 +143,7 @@ internal sealed class RunRecorder
         ["name"] = worker.Endpoint.Name,
         ["state"] = Json.Word(worker.State),
         ["condition"] = worker.Condition,
-        ["step"] = worker.Status?.Round,
+        ["step"] = worker.Status?.Step,
         ["clock"] = worker.Status?.Clock,
         ["loss"] = worker.Status?.Loss,
         ["steps"] = worker.StepsPerSecond,

@@ -33,7 +33,11 @@ internal sealed class RunStore : IDisposable
     private readonly FileStream _lock;
     private int _sinceMerge;
 
-    private RunStore(SqliteConnection connection, FileStream claimed) => (_connection, _lock) = (connection, claimed);
+    private RunStore(SqliteConnection connection, FileStream claimed)
+    {
+        _connection = connection;
+        _lock = claimed;
+    }
 
     /// <summary>Opens the file, or creates it and its folder.</summary>
     /// <exception cref="LaunchException">The file cannot be written, is not a run database, or is used by another dashboard.</exception>
@@ -150,7 +154,8 @@ internal sealed class RunStore : IDisposable
             run, time, all.Running, all.Loss, all.Consensus, all.Spread, all.Steps, all.Samples, all.Bytes, all.Averaged, all.Failed);
         foreach (WorkerView worker in update.View.Running)
         {
-            (string name, WorkerStatus status) = (worker.Endpoint.Name, worker.Status!);
+            string name = worker.Endpoint.Name;
+            WorkerStatus status = worker.Status!;
             _connection.Run(
                 "INSERT OR REPLACE INTO point (run, time, worker, loss, clock) VALUES ($0, $1, $2, $3, $4)",
                 run, time, name, status.Loss, status.Clock);

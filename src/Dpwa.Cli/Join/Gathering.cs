@@ -1,7 +1,6 @@
 using System.Diagnostics;
 using Dpwa.Cluster.Rendezvous;
 using Dpwa.Configuration;
-using Dpwa.Transport;
 
 namespace Dpwa.Cli.Join;
 

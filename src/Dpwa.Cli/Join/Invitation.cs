@@ -24,7 +24,8 @@ internal sealed record Invitation(JoinToken Token, IReadOnlyList<string> Command
     {
         get
         {
-            (string host, string address) = (Token.Addresses[0].Host, Token.Addresses[0].Address);
+            string host = Token.Addresses[0].Host;
+            string address = Token.Addresses[0].Address;
             yield return OwnAddress.IsLoopback(host)
                 ? $"Workers will connect to {address}, a loopback address, so other machines need a tunnel to this one."
                 : IPAddress.TryParse(host, out IPAddress? number) && Private.Any(network => network.Contains(number))

@@ -100,7 +100,8 @@ internal sealed class JoinOptions(Option<int?> workers, Option<string[]> names)
         }
 
         int count = token.Workers;
-        (int? local, IReadOnlyList<string> chosen) = (arguments.GetValue(_local), [.. arguments.GetList(names).Distinct()]);
+        int? local = arguments.GetValue(_local);
+        IReadOnlyList<string> chosen = [.. arguments.GetList(names).Distinct()];
         if (local > count) throw new LaunchException($"--local is {local}, but the whole run has only {count} workers.");
         if (chosen.FirstOrDefault(name => WorkerNames.IndexOf(name, count) is null) is { } unknown)
             throw new LaunchException($"Unknown worker {Words.Quote(unknown)}. The workers of this run are named w1 to w{count}.");

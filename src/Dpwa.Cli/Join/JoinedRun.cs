@@ -8,7 +8,6 @@ using Dpwa.Configuration;
 using Dpwa.Hosting;
 using Dpwa.Storage;
 using Dpwa.Transport;
-using Dpwa.Transport.Rpc;
 using Dpwa.Transport.Sockets;
 
 namespace Dpwa.Cli.Join;
@@ -36,7 +35,11 @@ internal sealed class JoinedRun : IAsyncDisposable
 
     private JoinedRun(JoinRequest request, JoinState saved, LocalAddresses local, DpwaOptions settings, RunDirectory directory)
     {
-        (_request, _saved, _local, _directory, EarlierStarts) = (request, saved, local, directory, saved.Record.Starts);
+        _request = request;
+        _saved = saved;
+        _local = local;
+        _directory = directory;
+        EarlierStarts = saved.Record.Starts;
         _settings = settings with
         {
             Cluster = saved.Record.Cluster,

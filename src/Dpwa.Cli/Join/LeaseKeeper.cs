@@ -3,7 +3,6 @@ using System.Collections.Immutable;
 using System.Diagnostics;
 using Dpwa.Cluster.Rendezvous;
 using Dpwa.Hosting;
-using Dpwa.Transport;
 
 namespace Dpwa.Cli.Join;
 

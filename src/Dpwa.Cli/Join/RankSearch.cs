@@ -1,9 +1,7 @@
 using System.Diagnostics;
 using System.Security.Cryptography;
-using Dpwa.Cluster.Launchers;
 using Dpwa.Cluster.Rendezvous;
 using Dpwa.Configuration;
-using Dpwa.Transport;
 
 namespace Dpwa.Cli.Join;
 
@@ -58,7 +56,8 @@ internal sealed class RankSearch(RunContacts contacts, TimeSpan? wait, Action<st
             RankReply[] replies = await contacts.AskAsync(reached, new(RankAction.Wait, lease.Rank, lease.Lease));
             if (replies.All(reply => reply.Answer?.Verdict != RankVerdict.Taken)) return lease;
             if (earlier is not null) say($"Another machine has taken over {lease.Name}, so this one needs a new rank.");
-            (earlier, number) = (null, NewNumber());
+            earlier = null;
+            number = NewNumber();
         }
     }
 

@@ -2,7 +2,6 @@ using Dpwa.Cli.Watch;
 using Dpwa.Cluster.Rendezvous;
 using Dpwa.Hosting;
 using Dpwa.Transport;
-using Dpwa.Transport.Rpc;
 
 namespace Dpwa.Cli.Join;
 

@@ -19,7 +19,8 @@ internal static class BackgroundRun
     public static async Task<int> StartAsync(IReadOnlyList<string> arguments)
     {
         ProcessStartInfo start = Programs.Again(arguments);
-        (start.RedirectStandardError, start.CreateNoWindow) = (true, true);
+        start.RedirectStandardError = true;
+        start.CreateNoWindow = true;
         using Process process = Process.Start(start)!;
         process.StandardInput.Close();
         process.ErrorDataReceived += (_, line) =>

@@ -128,7 +128,8 @@ internal sealed record RunPlan(string Config, IReadOnlyList<WorkerSpec> Workers,
     private static string? GpusUnderScheduler(RunRequest request, WorkerInfo launched, List<string> notes)
     {
         GpuList gpus = request.Gpus;
-        (int count, int? perWorker) = (gpus.Devices.Count, request.GpusPerWorker);
+        int count = gpus.Devices.Count;
+        int? perWorker = request.GpusPerWorker;
 
         // A scheduler shows a task either its own GPUs, or those of all tasks on the machine.
         bool areOwn = count == perWorker && Environment.GetEnvironmentVariable(GpuList.Variable) is not null;

@@ -48,7 +48,8 @@ internal sealed class RunText
                 _bars[(_indexes.GetValueOrDefault(bars.Worker), bars.IsError)] = [.. bars.Bars.Select(bar => Line(bars.Worker, bar))];
                 break;
             case RunProgressed progressed:
-                (_progress, _lastProgress) = (progressed.Progress, progressed.Progress ?? _lastProgress);
+                _progress = progressed.Progress;
+                _lastProgress = progressed.Progress ?? _lastProgress;
                 if (_footer is null && _progress is { } now && IsDue(Us, progressed.Time)) Say($"{now.Percent} of the run{now.Details}");
                 break;
             default:

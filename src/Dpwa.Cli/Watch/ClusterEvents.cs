@@ -40,7 +40,8 @@ internal sealed class ClusterEvents
 
     public IReadOnlyList<ClusterEvent> Next(ClusterView view)
     {
-        (ClusterView? before, _before) = (_before, view);
+        ClusterView? before = _before;
+        _before = view;
         if (before is null) return _decisions.Next(view);
         IEnumerable<ClusterEvent> ofWorkers =
             before.Workers.Zip(view.Workers).SelectMany(pair => OfWorker(pair.First, pair.Second, view.At));
@@ -101,7 +102,8 @@ internal sealed class ClusterEvents
         foreach (IGrouping<(string Peer, bool IsFailing), (string Asker, string Peer, string? Error)> change in
             changes.GroupBy(link => (link.Peer, IsFailing: link.Error is not null)).Take(MaxLinks))
         {
-            (string peer, string askers) = (change.Key.Peer, Screen.Names([.. change.Select(link => link.Asker)]));
+            string peer = change.Key.Peer;
+            string askers = Screen.Names([.. change.Select(link => link.Asker)]);
             string verb = change.Count() == 1 ? "exchanges" : "exchange";
             yield return change.Key.IsFailing
                 ? new(after.At, peer, ClusterEventKind.Failing, $"{askers} failed to exchange with {peer}: {change.First().Error}")

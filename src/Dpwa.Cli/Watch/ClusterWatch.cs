@@ -18,7 +18,8 @@ internal sealed class ClusterWatch : IDisposable
     public ClusterWatch(IReadOnlyList<WorkerAddress> workers, Func<WorkerAddress, IWorkerQuery> query, TimeSpan timeout, TimeProvider time)
     {
         _workers = [.. workers.Select(worker => new WatchedWorker(worker, query(worker), time))];
-        (_timeout, _time) = (timeout, time);
+        _timeout = timeout;
+        _time = time;
     }
 
     /// <summary>Whether to ask for sketches of the parameters, which <see cref="ClusterView.ConsensusDistance"/> needs.</summary>

@@ -54,7 +54,8 @@ internal sealed class DecisionEvents
 
     private Dictionary<Decision, DateTimeOffset> SeenOf(WorkerView worker)
     {
-        (string name, ulong incarnation) = (worker.Endpoint.Name, worker.Status!.Incarnation);
+        string name = worker.Endpoint.Name;
+        ulong incarnation = worker.Status!.Incarnation;
         if (!_workers.TryGetValue(name, out Reported? reported) || reported.Incarnation != incarnation)
             _workers[name] = reported = new(incarnation, []);
         return reported.Seen;

@@ -39,7 +39,8 @@ internal sealed class History
         double?[][] all = [.. rows.Select(row => row.TakeLast(width).Select(value => isRate ? value : Log(value)).ToArray())];
         double[] known = [.. all.SelectMany(row => row).OfType<double>().Where(double.IsFinite)];
         if (known.Length == 0) return [.. all.Select(_ => "")];
-        (double least, double most) = (isRate ? 0 : known.Min(), known.Max());
+        double least = isRate ? 0 : known.Min();
+        double most = known.Max();
         return [.. all.Select(row => string.Concat(row.Select(Block)).PadLeft(width))];
 
         static double? Log(double? value) => value > 0 ? Math.Log(value.Value) : null;

@@ -30,12 +30,12 @@ internal sealed class Rates
             _answers.Clear();
         while (_answers.TryPeek(out oldest) && at - oldest.At > Longest) _answers.Dequeue();
         (TimeSpan At, WorkerStatus Status) before = _answers.Reverse()
-            .FirstOrDefault(answer => at - answer.At >= Shortest && status.Round - answer.Status.Round >= Steps, oldest);
+            .FirstOrDefault(answer => at - answer.At >= Shortest && status.Step - answer.Status.Step >= Steps, oldest);
         _answers.Enqueue((at, status with { Sketch = [], Exchanges = [] }));
         double seconds = (at - before.At).TotalSeconds;
         return before.Status is null || seconds <= 0 ? ByExchanges(view) : view with
         {
-            StepsPerSecond = PerSecond(worker => worker.Round),
+            StepsPerSecond = PerSecond(worker => worker.Step),
             SamplesPerSecond = status.Samples is null ? null : PerSecond(worker => worker.Samples ?? 0),
             BytesInPerSecond = PerSecond(worker => worker.Peers.Sum(peer => peer.BytesReceived)),
             BytesOutPerSecond = PerSecond(worker => worker.BytesSent),
@@ -55,8 +55,8 @@ internal sealed class Rates
         ExchangeRecord from = status.Exchanges.FirstOrDefault(exchange => status.Now - exchange.At <= Longest, status.Exchanges[^1]);
         double seconds = (status.Now - from.At).TotalSeconds;
         // The first milliseconds of a run are too short for a meaningful rate.
-        if (seconds < FirstSeconds || status.Round - from.Round < Steps) return view;
-        double steps = (status.Round - from.Round) / seconds;
+        if (seconds < FirstSeconds || status.Step - from.Step < Steps) return view;
+        double steps = (status.Step - from.Step) / seconds;
         return view with { StepsPerSecond = steps, SamplesPerSecond = status.Samples * steps / status.Outcomes.Sum() };
     }
 }

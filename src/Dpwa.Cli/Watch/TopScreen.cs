@@ -37,7 +37,8 @@ internal sealed class TopScreen : IDisposable
         _history.Add(view);
         _events.AddRange(events);
         _events.RemoveRange(0, Math.Max(0, _events.Count - EventsKept));
-        (int width, int height) = (Math.Max(1, Console.WindowWidth), Math.Max(1, Console.WindowHeight));
+        int width = Math.Max(1, Console.WindowWidth);
+        int height = Math.Max(1, Console.WindowHeight);
         using var frame = new StringWriter();
         bool hasColours = AnsiConsole.Profile.Capabilities.ColorSystem is not ColorSystem.NoColors;
         IAnsiConsole console = AnsiConsole.Create(new()
@@ -46,7 +47,9 @@ internal sealed class TopScreen : IDisposable
             ColorSystem = hasColours ? ColorSystemSupport.Standard : ColorSystemSupport.NoColors,
             Out = new AnsiConsoleOutput(frame),
         });
-        (console.Profile.Width, console.Profile.Height, console.Profile.Capabilities.Unicode) = (width, height, true);
+        console.Profile.Width = width;
+        console.Profile.Height = height;
+        console.Profile.Capabilities.Unicode = true;
         console.Write(Build(view, width, height));
         IEnumerable<string> lines = frame.ToString().TrimEnd('\n').Split('\n').Concat(Enumerable.Repeat("", height)).Take(height);
         Console.Out.Write($"{Begin}{string.Join("\r\n", lines.Select(line => ClearLine + line.TrimEnd('\r')))}{End}");

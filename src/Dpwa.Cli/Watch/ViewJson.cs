@@ -34,7 +34,7 @@ internal static class ViewJson
         ["answeredAt"] = worker.AnsweredAt,
         ["version"] = worker.Status?.Version,
         ["process"] = worker.Status?.Process,
-        ["step"] = worker.Status?.Round,
+        ["step"] = worker.Status?.Step,
         ["progress"] = worker.Status?.Progress,
         ["clock"] = worker.Status?.Clock,
         ["loss"] = worker.Status?.Loss,
@@ -60,7 +60,7 @@ internal static class ViewJson
     private static JsonObject Of(ExchangeRecord exchange) => new()
     {
         ["at"] = exchange.At,
-        ["step"] = exchange.Round,
+        ["step"] = exchange.Step,
         ["peer"] = exchange.Peer,
         ["outcome"] = Json.Word(exchange.Outcome),
         ["reason"] = exchange.Reason,

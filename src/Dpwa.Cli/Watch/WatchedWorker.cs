@@ -1,7 +1,6 @@
 using System.Net.Sockets;
 using Dpwa.Hosting;
 using Dpwa.Transport;
-using Dpwa.Transport.Rpc;
 
 namespace Dpwa.Cli.Watch;
 
@@ -43,7 +42,11 @@ internal sealed class WatchedWorker(WorkerAddress worker, IWorkerQuery query, Ti
                 : ((TransportException)e).Failure;
             bool isAbsent = !worker.HasAddress || e.InnerException is SocketException { SocketErrorCode: SocketError.ConnectionRefused };
             if (_route is var (peer, _))
-                (failure, isAbsent) = (new(FailureKind.TimedOut, $"{worker} no longer responds through {peer}"), false);
+            {
+                failure = new(FailureKind.TimedOut, $"{worker} no longer responds through {peer}");
+                isAbsent = false;
+            }
+
             Route(null);
             return Failed(failure) with { IsAbsent = isAbsent };
         }

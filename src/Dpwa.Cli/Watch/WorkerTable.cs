@@ -19,7 +19,7 @@ internal static class WorkerTable
     [
         new("worker", 0, worker => worker.Endpoint.Name, IsLeft: true),
         new("state", 1, worker => worker.Condition, IsLeft: true),
-        new("step", 2, worker => Numbers.Count(worker.Status?.Round)),
+        new("step", 2, worker => Numbers.Count(worker.Status?.Step)),
         new("clock", 9, worker => worker.Status?.Clock.ToString("#,0.0", CultureInfo.InvariantCulture) ?? Numbers.Unknown),
         new("loss", 3, worker => Numbers.Show(worker.Status?.Loss)) { Curve = worker => worker.Status?.Loss },
         new("steps/s", 4, worker => Numbers.Show(worker.StepsPerSecond)) { Curve = worker => worker.StepsPerSecond, IsRate = true },

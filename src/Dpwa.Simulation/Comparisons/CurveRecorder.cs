@@ -20,7 +20,10 @@ internal sealed class CurveRecorder
 
     public CurveRecorder(MethodComparison comparison, SimulatedMethod method, Func<SimulatedWorker, VirtualTrainer> create)
     {
-        (_comparison, _method, _create, _workers) = (comparison, method, create, method.IsAlone ? 1 : comparison.Workers);
+        _comparison = comparison;
+        _method = method;
+        _create = create;
+        _workers = method.IsAlone ? 1 : comparison.Workers;
         DpwaOptions common = comparison.Settings.Options ?? new();
         TrainingSettings settings = comparison.Settings with
         {
@@ -87,7 +90,8 @@ internal sealed class CurveRecorder
     private CurvePoint Measure(TimeSpan time, IEnumerable<int> ranks)
     {
         VirtualTrainer[] trainers = [.. ranks.DefaultIfEmpty(_simulation.Running.First()).Select(_simulation.TrainerOf)];
-        (double loss, _trained) = (_trained.Sum / _trained.Losses, (_trained.Steps, 0, 0));
+        double loss = _trained.Sum / _trained.Losses;
+        _trained = (_trained.Steps, 0, 0);
         double evaluation = trainers.Average(trainer => trainer.Evaluate?.Invoke() ?? double.NaN);
         double distance = Models.ConsensusDistance([.. trainers.Select(trainer => trainer.Parameters)]);
         return new(time, _trained.Steps, loss, evaluation, distance, _simulation.BytesSent);

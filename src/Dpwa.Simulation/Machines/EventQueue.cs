@@ -55,7 +55,11 @@ internal sealed class EventQueue
     public void Extend(int index, int more) => EventAt(index).Argument += more;
 
     /// <summary>Cancels an event that has not run yet.</summary>
-    public void Cancel(int index) => (EventAt(index).Action, EventAt(index).Target) = (static (_, _) => { }, this);
+    public void Cancel(int index)
+    {
+        EventAt(index).Action = static (_, _) => { };
+        EventAt(index).Target = this;
+    }
 
     /// <summary>Returns an awaitable whose continuation runs in an event, on the thread of the simulation.</summary>
     public Moment Until(TimeSpan time, EventPhase phase = EventPhase.Network) => new(this, time, phase);
@@ -69,7 +73,8 @@ internal sealed class EventQueue
         if (!_instants.TryPeek(out long instant, out _))
             return false;
         (int first, int last) = _chains[instant];
-        (Event next, _events[first]) = (_events[first], default);
+        Event next = _events[first];
+        _events[first] = default;
         _free.Enqueue(first);
         if (next.Next == None)
             _chains.Remove(_instants.Dequeue());

@@ -2,7 +2,6 @@ using System.Buffers;
 using Dpwa.Cluster.Rendezvous;
 using Dpwa.Hosting;
 using Dpwa.Peers;
-using Dpwa.Run.Training;
 using Dpwa.Simulation.Network;
 using Dpwa.Storage;
 using Microsoft.Extensions.Logging;
@@ -43,7 +42,10 @@ internal sealed class VirtualCluster
     /// <summary>Creates a cluster in which no worker runs yet. Start them with <see cref="Connect"/>.</summary>
     public VirtualCluster(DpwaOptions options, int seed, VirtualNetworkSettings? network = null)
     {
-        (_options, _peers, _seed, Random) = (options, new PeerList(options.Workers), seed, new Random(seed));
+        _options = options;
+        _peers = new PeerList(options.Workers);
+        _seed = seed;
+        Random = new Random(seed);
         Network = new VirtualNetwork(network ?? new(), options.Workers.Count, seed);
         Buffers = ArrayPool<byte>.Create(maxArrayLength: int.MaxValue, maxArraysPerBucket: 2 * options.Workers.Count + 1);
         _log = StrictLogger.Of(options, Events);

@@ -10,11 +10,18 @@ internal sealed class VirtualModel : IParameterSet
 
     /// <summary>Creates tensors of zeros.</summary>
     /// <param name="layout">The names, types and shapes of the tensors.</param>
-    public VirtualModel(ParameterLayout layout) =>
-        (Layout, _tensors) = (layout, [.. layout.Tensors.Select(t => new byte[t.ByteLength])]);
+    public VirtualModel(ParameterLayout layout)
+    {
+        Layout = layout;
+        _tensors = [.. layout.Tensors.Select(t => new byte[t.ByteLength])];
+    }
 
     /// <summary>Uses the tensors of an existing model in place.</summary>
-    internal VirtualModel(IParameterSet live) => (Layout, _live) = (live.Layout, live);
+    internal VirtualModel(IParameterSet live)
+    {
+        Layout = live.Layout;
+        _live = live;
+    }
 
     /// <summary>The names, types and shapes of the tensors.</summary>
     public ParameterLayout Layout { get; }

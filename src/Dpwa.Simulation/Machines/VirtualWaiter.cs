@@ -1,6 +1,5 @@
 using Dpwa.Execution;
 using Dpwa.Hosting;
-using Dpwa.Transport.Rpc;
 
 namespace Dpwa.Simulation.Machines;
 

@@ -11,9 +11,12 @@ internal sealed class VirtualWorker
     public VirtualWorker(RpcEndpoint endpoint, DataShard shard, VirtualHost host, VirtualModel model)
     {
         var waiter = new VirtualWaiter(host);
-        (Worker, Host, Model) = (new(endpoint, new() { Shard = shard }, waiter), host, model);
+        Worker = new(endpoint, new() { Shard = shard }, waiter);
+        Host = host;
+        Model = model;
         Worker.Bind(model, memory: null);
-        (Steps, Wait) = (new(Worker), (holds, limit) => waiter.WaitAsync(holds, limit));
+        Steps = new(Worker);
+        Wait = (holds, limit) => waiter.WaitAsync(holds, limit);
         host.Accept = endpoint.Connections.AcceptedAsync;
         Worker.Begin();
     }

@@ -1,6 +1,5 @@
 using System.Threading.Tasks.Sources;
 using Dpwa.Simulation.Machines;
-using Dpwa.Transport;
 using Dpwa.Transport.Rpc;
 
 namespace Dpwa.Simulation.Network;
@@ -85,7 +84,8 @@ internal sealed class VirtualDuplex : IDuplex, IValueTaskSource<Moved>
             WakeLater();
         if (_continuation is not null)
             return new((_second = new(send, receive, new())).Done.Task);
-        (_send, _receive) = (send, receive);
+        _send = send;
+        _receive = receive;
         return new(this, token: 0);
     }
 
@@ -113,8 +113,11 @@ internal sealed class VirtualDuplex : IDuplex, IValueTaskSource<Moved>
     ValueTaskSourceStatus IValueTaskSource<Moved>.GetStatus(short token) => ValueTaskSourceStatus.Pending;
 
     void IValueTaskSource<Moved>.OnCompleted(
-        Action<object?> continuation, object? state, short token, ValueTaskSourceOnCompletedFlags flags) =>
-        (_continuation, _state) = (continuation, state);
+        Action<object?> continuation, object? state, short token, ValueTaskSourceOnCompletedFlags flags)
+    {
+        _continuation = continuation;
+        _state = state;
+    }
 
     private Moved? TryMove(ReadOnlyMemory<byte> send, Memory<byte> receive)
     {
@@ -124,7 +127,9 @@ internal sealed class VirtualDuplex : IDuplex, IValueTaskSource<Moved>
         if (received > 0)
         {
             _bytes.AsSpan(_head, received).CopyTo(receive.Span);
-            (_head, _ready, _filled) = (_head + received, _ready - received, _filled - received);
+            _head = _head + received;
+            _ready = _ready - received;
+            _filled = _filled - received;
             if (_filled == 0)
                 Return();
 
@@ -156,7 +161,8 @@ internal sealed class VirtualDuplex : IDuplex, IValueTaskSource<Moved>
             _bytes[_head + _filled + (int)(_fault.DamagedAt - _total)] ^= 0x10;
         _isForgotten |= Cluster.Now - _incoming.LastSent > _fault.ForgottenAfter;
         int delivered = _isForgotten ? 0 : (int)Math.Clamp(_fault.SilentFrom - _total, 0, count);
-        (_filled, _total) = (_filled + count, _total + count);
+        _filled = _filled + count;
+        _total = _total + count;
         for (int packet = Cluster.Network.MaxPacket; delivered > 0; delivered -= packet)
             Arrive(Math.Min(delivered, packet));
         if (_total == _fault.CutAt)
@@ -179,13 +185,15 @@ internal sealed class VirtualDuplex : IDuplex, IValueTaskSource<Moved>
         Buffer.BlockCopy(_bytes, _head, larger, 0, _filled);
         if (larger != _bytes)
             Return();
-        (_bytes, _head) = (larger, 0);
+        _bytes = larger;
+        _head = 0;
     }
 
     private void Return()
     {
         Cluster.Buffers.Return(_bytes);
-        (_bytes, _head) = ([], 0);
+        _bytes = [];
+        _head = 0;
     }
 
     /// <summary>Schedules the arrival of bytes, or of the end of the stream, from the other side.</summary>
@@ -224,7 +232,8 @@ internal sealed class VirtualDuplex : IDuplex, IValueTaskSource<Moved>
 
         if (!_owner.IsDown && _continuation is { } next && TryMove(_send, _receive) is { } moved)
         {
-            (_continuation, _moved) = (null, moved);
+            _continuation = null;
+            _moved = moved;
             next(_state);
         }
 

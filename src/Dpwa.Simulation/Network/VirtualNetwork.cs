@@ -3,7 +3,7 @@ using Dpwa.Simulation.Machines;
 namespace Dpwa.Simulation.Network;
 
 /// <summary>
-/// Calculates when messages arrive, and which are lost. Everything random depends on the seed; which pairs fail in a round depends on
+/// Calculates when messages arrive, and which are lost. Everything random depends on the seed; which pairs fail in an interval depends on
 /// nothing else.
 /// </summary>
 internal sealed class VirtualNetwork(VirtualNetworkSettings settings, int workers, int seed)
@@ -65,10 +65,10 @@ internal sealed class VirtualNetwork(VirtualNetworkSettings settings, int worker
         return drawn;
     }
 
-    /// <summary>Returns true if two workers cannot reach each other in the current round.</summary>
+    /// <summary>Returns true if two workers cannot reach each other in the current interval.</summary>
     public bool HasFailed(int a, int b, TimeSpan now) =>
         settings.FailureRate > 0
-        && NormalStream.Uniform(seed, now.Ticks / settings.Round.Ticks, Math.Min(a, b), Math.Max(a, b)) < settings.FailureRate;
+        && NormalStream.Uniform(seed, now.Ticks / settings.FailureInterval.Ticks, Math.Min(a, b), Math.Max(a, b)) < settings.FailureRate;
 
     /// <summary>Returns true if a partition separates two workers, so that messages between them are lost.</summary>
     public bool IsSeparated(int a, int b, TimeSpan now)
@@ -99,8 +99,13 @@ internal sealed class VirtualNetwork(VirtualNetworkSettings settings, int worker
     private void Send(int from, int to, int bytes, ref VirtualStream stream, TimeSpan now)
     {
         if (stream.LastSent != now || stream.Latency == TimeSpan.Zero)
-            (stream.LastSent, stream.Latency) = (now, Latency());
-        (int source, int target) = (from / settings.WorkersPerHost, to / settings.WorkersPerHost);
+        {
+            stream.LastSent = now;
+            stream.Latency = Latency();
+        }
+
+        int source = from / settings.WorkersPerHost;
+        int target = to / settings.WorkersPerHost;
         if (source == target && settings.WorkersPerHost > 1)
         {
             stream.LastArrival = Later(now + stream.Latency, stream.LastArrival);
@@ -108,7 +113,8 @@ internal sealed class VirtualNetwork(VirtualNetworkSettings settings, int worker
         }
 
         BytesBetweenHosts += bytes;
-        (TimeSpan up, TimeSpan down) = (Takes(source, bytes), Takes(target, bytes));
+        TimeSpan up = Takes(source, bytes);
+        TimeSpan down = Takes(target, bytes);
         TimeSpan left = Later(now, _uplinkFree[source]);
         _uplinkFree[source] = left + up;
 

@@ -14,7 +14,9 @@ internal sealed class BoundTensor : IDisposable
 
     public BoundTensor(ExchangedTensor tensor, Staging staging)
     {
-        (_tensor, _staging, IsStaged) = (tensor, staging, staging.IsNeededFor(tensor));
+        _tensor = tensor;
+        _staging = staging;
+        IsStaged = staging.IsNeededFor(tensor);
         Elements = Detach();
     }
 
@@ -77,7 +79,8 @@ internal sealed class BoundTensor : IDisposable
         Elements.Dispose();
         if (_copy is not null)
             _staging.Free(_copy);
-        (_copy, Address) = (null, 0);
+        _copy = null;
+        Address = 0;
     }
 
     /// <summary>Follows set_(), which gives the tensor other memory.</summary>

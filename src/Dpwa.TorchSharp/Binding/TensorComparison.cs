@@ -30,7 +30,8 @@ internal sealed class TensorComparison(nn.Module net, NameFilter filter, DpwaCon
         (uint trained, Dictionary<string, uint> frozen) = Read();
         StableHash stable = SampleHashes.OfStable([frozenBefore], [frozen]);
         connection.Worker.DescribeData(own => own with { FirstBatches = trained == trainedBefore ? 0 : trained, Frozen = stable });
-        (_isDone, _before) = (true, null);
+        _isDone = true;
+        _before = null;
     }
 
     private (uint Trained, Dictionary<string, uint> Frozen) Read()

@@ -1,7 +1,6 @@
 using System.Globalization;
 using System.Reflection;
 using Dpwa.Run.Checkpoints;
-using Dpwa.Transport;
 using TorchSharp.Modules;
 using static TorchSharp.torch;
 

@@ -1,7 +1,6 @@
 using System.Buffers.Binary;
 using Dpwa.Run.Checkpoints;
 using Dpwa.TorchSharp.Binding;
-using Dpwa.Transport;
 using TorchSharp;
 using static TorchSharp.torch;
 

@@ -1,5 +1,3 @@
-using Dpwa.Cluster.Rendezvous;
-
 namespace Dpwa.Configuration;
 
 /// <summary>Checks options that were set in code, by the same rules as a file, and settings that cannot be combined.</summary>

@@ -23,7 +23,8 @@ internal static class Settings
                 new TextSetting<DiscoveryOptions>("folder", o => o.Folder, (o, v) => o with { Folder = v }, TextRules.NotEmpty),
                 new TextSetting<DiscoveryOptions>("dns", o => o.Dns, (o, v) => o with { Dns = v }, TextRules.Host),
                 new NumberSetting<DiscoveryOptions>(
-                    "port", 1, 65_535, o => o.Port, (o, v) => o with { Port = (int)v }) { IsWhole = true }),
+                    "port", 1, 65_535, o => o.Port, (o, v) => o with { Port = (int)v })
+                { IsWhole = true }),
             new(), o => o.Discovery, (o, v) => o with { Discovery = v },
             "How workers find each other at run time, if you cannot list them in advance.")
         { Default = "none", More = "#discovery" },

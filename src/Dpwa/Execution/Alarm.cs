@@ -25,7 +25,8 @@ internal sealed class Alarm(WorkerContext context)
         lock (_lock)
         {
             _timer.Dispose();
-            (_timer, _hasRung) = (null, false);
+            _timer = null;
+            _hasRung = false;
         }
 
         void Resume(object? state)

@@ -42,7 +42,8 @@ internal sealed class Dispatcher
         public Continuation(Dispatcher? owner)
         {
             owner?.WaitUntilDispatched();
-            (_outer, s_current) = (s_current, (owner, false));
+            _outer = s_current;
+            s_current = (owner, false);
         }
 
         /// <summary>Keeps other threads from ending a wait until this one has left its scope. Call it before the wait begins.</summary>

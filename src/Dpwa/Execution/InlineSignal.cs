@@ -34,7 +34,8 @@ internal class InlineSignal(Action? begin = null, Action<Func<ValueTask>>? run =
 
     private void Continue(Action<object?> next)
     {
-        (object? state, _state) = (_state, null);
+        object? state = _state;
+        _state = null;
         Volatile.Write(ref _continuation, null);
         if (run is null)
             next(state);

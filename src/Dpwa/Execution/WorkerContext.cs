@@ -1,6 +1,5 @@
 using Dpwa.Monitoring;
 using Dpwa.Peers;
-using Dpwa.Transport.Wire;
 
 namespace Dpwa.Execution;
 

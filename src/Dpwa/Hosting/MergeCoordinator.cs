@@ -1,5 +1,4 @@
 using Dpwa.Cluster.Membership;
-using Dpwa.Configuration;
 using Dpwa.Execution;
 using Dpwa.Methods;
 using Dpwa.Monitoring;
@@ -7,7 +6,6 @@ using Dpwa.Run.Ending;
 using Dpwa.Run.Training;
 using Dpwa.Storage;
 using Dpwa.Tensors;
-using Dpwa.Transport.Rpc;
 
 namespace Dpwa.Hosting;
 
@@ -67,7 +65,9 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
                 continue;
             }
 
-            (_context.HasFinished, _final, _beganAt) = (true, null, worker.Clock.Version.Clock);
+            _context.HasFinished = true;
+            _final = null;
+            _beganAt = worker.Clock.Version.Clock;
             worker.Loop.StepBeganAt = null;
 
             // The caller is about to save the model, so log instead of throwing.
@@ -143,14 +143,20 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
         Close();
         model.Parts.LastSaver = OtherSaver;
         model.Parts.Hashes.Initial = [];
-        (_result, _marked, _rescueFile) = (null, null, null);
+        _result = null;
+        _marked = null;
+        _rescueFile = null;
         _heartbeats.AwaitSilent(false);
         if (HasEndedRun)
             _heartbeats.BeginNextRun();
         else
             _heartbeats.Publish(self => self with { Stage = RunStage.Training });
         worker.Watch.BeginNextRun();
-        (_saving, model.End, HasEndedRun, _context.HasFinished, CutOffFrom) = (null, null, false, false, []);
+        _saving = null;
+        model.End = null;
+        HasEndedRun = false;
+        _context.HasFinished = false;
+        CutOffFrom = [];
         model.Method.ResumeUpdates();
     }
 

@@ -1,7 +1,6 @@
 using Dpwa.Cluster.Discovery;
 using Dpwa.Cluster.Membership;
 using Dpwa.Cluster.Rendezvous;
-using Dpwa.Methods;
 using Dpwa.Peers;
 using Dpwa.Run.Replicas;
 using Dpwa.Run.StateTransfer;
@@ -32,10 +31,10 @@ internal sealed class RequestHandler(RpcEndpoint endpoint, Heartbeats heartbeats
     public Func<StatusRequest, byte[]>? Status { get; set; }
 
     /// <inheritdoc/>
-    public void WriteStamp(ref WireWriter writer) => (heartbeats.Stamp with { Round = (ulong)clock.Round }).Write(ref writer);
+    public void WriteStamp(ref WireWriter writer) => (heartbeats.Stamp with { Step = (ulong)clock.Step }).Write(ref writer);
 
     /// <inheritdoc/>
-    public void Heard(Link link) => link.Record?.Reached(RunStamp.Of(link).Round, endpoint.Now);
+    public void Heard(Link link) => link.Record?.Reached(RunStamp.Of(link).Step, endpoint.Now);
 
     /// <inheritdoc/>
     public Failure? ExplainRefusal(Link link) => link.Message.Envelope.Reason == RefusalReason.OtherMethod && _model is { } model
@@ -73,7 +72,8 @@ internal sealed class RequestHandler(RpcEndpoint endpoint, Heartbeats heartbeats
     /// <summary>Returns the reason to refuse the request on a link, or null.</summary>
     private RefusalReason? RefusalFor(Link link, ModelParts? model)
     {
-        (MessageType type, bool isPeer) = (link.Message.Type, endpoint.Peers.Find(link.Peer) is not null);
+        MessageType type = link.Message.Type;
+        bool isPeer = endpoint.Peers.Find(link.Peer) is not null;
         if (type is MessageType.Ping or MessageType.GreetingRequest or MessageType.StatusRequest)
             return null;
         if (type == MessageType.RankRequest)

@@ -28,12 +28,6 @@ internal sealed class StepCoordinator(WorkerParts worker) : IDisposable
     /// <summary>Whether this worker has begun a step.</summary>
     public bool HasTrained { get; private set; }
 
-    /// <summary>Whether the next <see cref="UpdateSend"/> reads the model.</summary>
-    public bool SendReadsModel => !_hasBegun || _method.SendReadsModel;
-
-    /// <summary>Whether the next <see cref="UpdateWaitAsync"/> may read the model.</summary>
-    public bool WaitReadsModel => _method.WaitReadsModel;
-
     /// <summary>Whether <see cref="WeightsLoaded"/> reads the model.</summary>
     public bool WeightsLoadedReadsModel => !_hasBegun;
 
@@ -44,7 +38,8 @@ internal sealed class StepCoordinator(WorkerParts worker) : IDisposable
         Merge.ResetAfterMerge();
         worker.Watch.Begin();
         worker.Watch.Check();
-        (_parts.Live.Loss, HasTrained) = (loss, true);
+        _parts.Live.Loss = loss;
+        HasTrained = true;
         _parts.Server.Pinned.ReleaseExpired(worker.Heartbeats);
         _parts.LastSaver = null;
         _method.BeginStep(loss);
@@ -53,13 +48,14 @@ internal sealed class StepCoordinator(WorkerParts worker) : IDisposable
     }
 
     /// <inheritdoc cref="IMethod.EndStepAsync"/>
-    public async ValueTask<UpdateResult?> UpdateWaitAsync(double loss, WaitUntil wait, TimeSpan limit, bool hasModel = true)
+    public async ValueTask<UpdateResult?> UpdateWaitAsync(double loss, WaitUntil wait, TimeSpan limit)
     {
         Begin(hasStepped: true);
         if (!_isWaiting)
             worker.Loop.Trained(loss);
-        (_parts.Live.Loss, _isWaiting) = (loss, true);
-        UpdateResult? result = await _method.EndStepAsync(loss, wait, limit, hasModel).ConfigureAwait(false);
+        _parts.Live.Loss = loss;
+        _isWaiting = true;
+        UpdateResult? result = await _method.EndStepAsync(loss, wait, limit).ConfigureAwait(false);
         _isWaiting = result is null;
         return result;
     }
@@ -80,7 +76,8 @@ internal sealed class StepCoordinator(WorkerParts worker) : IDisposable
 
         if (!await wait(() => _join.IsCompleted, limit).ConfigureAwait(false))
             return null;
-        (BootstrapResult result, _join) = (await _join.ConfigureAwait(false), null);
+        BootstrapResult result = await _join.ConfigureAwait(false);
+        _join = null;
         _parts.LastSaver = null;
         if (result.HasModel)
             _method.TakeJoinedModel();
@@ -119,7 +116,7 @@ internal sealed class StepCoordinator(WorkerParts worker) : IDisposable
         if (_hasBegun)
             return;
         _hasBegun = true;
-        if (worker.Clock.Round > 0)
+        if (worker.Clock.Step > 0)
             return;
         ulong[] hashes = hasStepped ? [] : _parts.Live.Hashes();
         uint first = hasStepped ? _created : PieceHashes.OfParameters(_parts.Replica.Layout, hashes);

@@ -48,7 +48,9 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
         string name, DpwaOptions options, INetwork network, IWaiter? waiter = null, TrainingSeries? series = null, DataShard? shard = null)
     {
         options.Validate();
-        (_self, Options, _series) = (options.Worker(name), options, series ?? TrainingSeries.OfThisProcess);
+        _self = options.Worker(name);
+        Options = options;
+        _series = series ?? TrainingSeries.OfThisProcess;
         if (options.Discovery is { Folder: { } folder })
             FolderDiscovery.Reserve(folder, name);
         StopSignal.HandleSignalsAsInit();
@@ -102,7 +104,7 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
         Runtime.Bind(model);
     }
 
-    /// <summary>Returns the clock, the round and the ledger. Save them with the model of the same moment, between two steps.</summary>
+    /// <summary>Returns the clock, the step and the ledger. Save them with the model of the same moment, between two steps.</summary>
     public WorkerState ExportState()
     {
         using CallGuard.Scope call = _guard.Enter();
@@ -159,7 +161,9 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
             return null;
         }
 
-        (_guard.Unfinished, _waitingSince, _hasAskedForModel) = (null, null, true);
+        _guard.Unfinished = null;
+        _waitingSince = null;
+        _hasAskedForModel = true;
         if (!joined.HasModel && !isOptional)
             Runtime.Log.NotBootstrapped(joined.Reason!);
         return joined with { Waited = Time.GetElapsedTime(start) };
@@ -193,8 +197,8 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
         Steps.UpdateSend(loss);
     }
 
-    /// <summary>Ends a step. <paramref name="hasModel"/> may be false unless <see cref="StepCoordinator.WaitReadsModel"/>.</summary>
-    public UpdateResult? Wait(double loss, TimeSpan limit, bool hasModel = true) => ResultOf(WaitAsync(loss, _block, limit, hasModel));
+    /// <summary>Ends a step.</summary>
+    public UpdateResult? Wait(double loss, TimeSpan limit) => ResultOf(WaitAsync(loss, _block, limit));
 
     /// <inheritdoc cref="StepCoordinator.WeightsLoaded"/>
     public void WeightsLoaded()
@@ -296,11 +300,11 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
     }
 
     /// <summary>Ends a step, and waits with <paramref name="wait"/> if the method needs its exchange.</summary>
-    public async ValueTask<UpdateResult?> WaitAsync(double loss, WaitUntil wait, TimeSpan limit, bool hasModel)
+    public async ValueTask<UpdateResult?> WaitAsync(double loss, WaitUntil wait, TimeSpan limit)
     {
         using CallGuard.Scope call = _guard.Enter();
         long start = _waitingSince ??= Time.GetTimestamp();
-        if (await Steps.UpdateWaitAsync(loss, wait, limit, hasModel).ConfigureAwait(false) is not { } ended)
+        if (await Steps.UpdateWaitAsync(loss, wait, limit).ConfigureAwait(false) is not { } ended)
             return null;
 
         _waitingSince = null;

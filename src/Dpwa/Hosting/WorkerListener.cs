@@ -27,7 +27,8 @@ internal static class WorkerListener
     public static IReadOnlyList<EndPoint> Open(
         INetwork network, WorkerAddress self, DpwaOptions options, WorkerLog log, Func<IDuplex, ValueTask> accepted)
     {
-        (self, TimeProvider time) = (OnOwnPort(self), DedicatedTimers.For(options.TimeProvider));
+        self = OnOwnPort(self);
+        TimeProvider time = DedicatedTimers.For(options.TimeProvider);
         long start = time.GetTimestamp();
         for (bool isFirst = true; ; isFirst = false)
         {

@@ -21,7 +21,9 @@ internal sealed class WorkerParts
     /// <summary>Creates the parts. The caller then lets the endpoint accept connections, and calls <see cref="Begin"/>.</summary>
     public WorkerParts(RpcEndpoint endpoint, WorkerStart start, IWaiter waiter)
     {
-        (Endpoint, Start, Waiter) = (endpoint, start, waiter);
+        Endpoint = endpoint;
+        Start = start;
+        Waiter = waiter;
         int counter = (int)((start.Shard.WorldSize > 1 ? (ulong)start.Shard.Rank : endpoint.Id) % Ledger.Counters);
         Clock = new(endpoint.Incarnation, counter);
         Heartbeats = new(endpoint, start.Shard.Rank, start.RunNumber, start.IsReturning, start.Host);
@@ -71,7 +73,8 @@ internal sealed class WorkerParts
     /// <summary>Sets the live model, once, and the memory for its snapshots if other processes should read them.</summary>
     public ModelParts Bind(IParameterSet model, ISlotMemory? memory)
     {
-        (Endpoint.PayloadBytes, Heartbeats.Fingerprint) = (model.Layout.PayloadLength, model.Layout.Fingerprint);
+        Endpoint.PayloadBytes = model.Layout.PayloadLength;
+        Heartbeats.Fingerprint = model.Layout.Fingerprint;
         return _handler.Model = new(new(Endpoint, transport: Endpoint, Heartbeats, Clock, model, memory, Start.IsRejoining)
         {
             Addresses = Addresses,

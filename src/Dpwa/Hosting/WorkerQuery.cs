@@ -22,7 +22,7 @@ internal interface IWorkerQuery : IDisposable
 }
 
 /// <summary>The answer of a worker to a greeting. The fingerprint is that of its model, or 0.</summary>
-internal readonly record struct WorkerGreeting(string Name, double Clock, ulong Round, ulong Fingerprint);
+internal readonly record struct WorkerGreeting(string Name, double Clock, ulong Step, ulong Fingerprint);
 
 /// <summary>
 /// A client that queries a worker on behalf of a tool, such as <c>dpwa status</c>. It keeps one connection, and reconnects
@@ -61,7 +61,11 @@ internal sealed class WorkerQuery : IWorkerQuery
 
         // A restarted worker counts its exchanges from 1 again.
         if (status.Incarnation != _incarnation)
-            (_incarnation, _after) = (status.Incarnation, 0);
+        {
+            _incarnation = status.Incarnation;
+            _after = 0;
+        }
+
         if (status.Exchanges.Count > 0)
             _after = (ulong)Math.Max(0, status.Exchanges[^1].Number);
         return status;
@@ -76,7 +80,7 @@ internal sealed class WorkerQuery : IWorkerQuery
             Greeting.Request, static (link, _) => (link.Message.Sender, Greeting.Read(link), RunStamp.Of(link)), maxBody: 0, ct)
             .ConfigureAwait(false);
         return sender == _worker.Id
-            ? new(greeting.Name, greeting.Clock, stamp.Round, stamp.Fingerprint)
+            ? new(greeting.Name, greeting.Clock, stamp.Step, stamp.Fingerprint)
             : throw new TransportException(new(FailureKind.WrongWorker,
                 $"a different worker is listening at the address of {_address}: {greeting.Name}"));
     }

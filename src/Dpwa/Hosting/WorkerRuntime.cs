@@ -8,7 +8,6 @@ using Dpwa.Transport;
 using Dpwa.Transport.Rpc;
 using Dpwa.Transport.SharedMemory;
 using Dpwa.Transport.Sockets;
-using Dpwa.Transport.Wire;
 
 namespace Dpwa.Hosting;
 
@@ -29,7 +28,9 @@ internal sealed class WorkerRuntime
     /// <exception cref="DpwaBindException">The address is in use or does not belong to this machine.</exception>
     public WorkerRuntime(WorkerAddress self, DpwaOptions options, INetwork network, WorkerStart start, IWaiter waiter)
     {
-        (_self, _options, _network) = (self, options, network);
+        _self = self;
+        _options = options;
+        _network = network;
         _started = options.TimeProvider.GetUtcNow();
         Random random = options.Seed is { } seed ? new Random(HashSeed(seed, self.Name)) : new Random();
         _endpoint = new(
@@ -78,7 +79,7 @@ internal sealed class WorkerRuntime
         : WorkerPhase.Starting;
 
     /// <summary>Whether the worker has made a step, or has taken a clock from a peer or a checkpoint.</summary>
-    public bool HasBegun => Parts.Clock.Round != 0 || Clock != 0;
+    public bool HasBegun => Parts.Clock.Step != 0 || Clock != 0;
 
     /// <summary>Throws if it is too late to restore a state.</summary>
     /// <exception cref="InvalidOperationException">Training has started, also if that was in an earlier run or by a peer.
@@ -87,7 +88,7 @@ internal sealed class WorkerRuntime
     {
         if (HasBegun)
             throw new InvalidOperationException(
-                $"Training has already started (round {Parts.Clock.Round}, clock {Clock:0.###}). Restore a state before the first "
+                $"Training has already started (step {Parts.Clock.Step}, clock {Clock:0.###}). Restore a state before the first "
                     + "UpdateSend of a new connection, and before you copy the model of a peer.");
     }
 
@@ -130,12 +131,12 @@ internal sealed class WorkerRuntime
             Now = _options.TimeProvider.GetUtcNow(),
             Phase = Phase,
             Clock = Clock,
-            Round = Parts.Clock.Round,
+            Step = Parts.Clock.Step,
             BytesSent = _endpoint.Upload.Bytes,
             Fingerprint = Parts.Layout?.Fingerprint ?? 0,
             Elements = Parts.Layout?.Elements ?? 0,
             SnapshotBytes = newest?.Length ?? 0,
-            PublishedRound = newest is { IsAnchor: true } ? Parts.Clock.Round : (long?)newest?.Round,
+            PublishedStep = newest is { IsAnchor: true } ? Parts.Clock.Step : (long?)newest?.Step,
             DuplicateNames = _endpoint.DuplicateNames(),
             Peers = Peers,
             Decisions = Parts.Model is { } model ? model.Method.Describe(model.Parts.Decisions.Status()) : new(),

@@ -14,20 +14,14 @@ internal interface IMethod : IPeerUpdates, IDisposable
     /// <summary>The name for the plan of the run, which says if it may change.</summary>
     string Description => Name;
 
-    /// <summary>Whether the next <see cref="BeginStep"/> reads the model.</summary>
-    bool SendReadsModel => true;
-
-    /// <summary>Whether the next <see cref="EndStepAsync"/> may read the model.</summary>
-    bool WaitReadsModel => true;
-
     /// <summary>Starts a training step, and counts it with <see cref="LocalSteps.Begin"/>.</summary>
     void BeginStep(double loss);
 
     /// <summary>
     /// Ends a step, and applies the updates from peers. Returns null if a wait has not ended within <paramref name="limit"/>; the next
-    /// call continues it. <paramref name="hasModel"/> may be false only if <see cref="WaitReadsModel"/> is false.
+    /// call continues it.
     /// </summary>
-    ValueTask<UpdateResult?> EndStepAsync(double loss, WaitUntil wait, TimeSpan limit, bool hasModel);
+    ValueTask<UpdateResult?> EndStepAsync(double loss, WaitUntil wait, TimeSpan limit);
 
     /// <summary>Copies the model of a peer before the first step; see <see cref="LateJoin.RunAsync"/>.</summary>
     Task<BootstrapResult> JoinAsync(TimeSpan timeout, bool isOptional);

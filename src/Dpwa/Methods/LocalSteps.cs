@@ -8,7 +8,7 @@ namespace Dpwa.Methods;
 internal sealed class LocalSteps(WorkerContext context, ReplicaClock clock, WorkerPolicies policies)
 {
     /// <summary>true if the next step may exchange; false if it is local because of <c>exchange_every</c>.</summary>
-    public bool ExchangesNext => (clock.Round + 1) % context.Options.ExchangeEvery == 0;
+    public bool ExchangesNext => (clock.Step + 1) % context.Options.ExchangeEvery == 0;
 
     /// <summary>Counts the start of a step. Returns true if the step exchanges; otherwise, false.</summary>
     public bool Begin()

@@ -16,12 +16,17 @@ internal sealed class MethodParts
         WorkerContext context, ITransport transport, Heartbeats heartbeats, ReplicaClock clock, IParameterSet model, ISlotMemory? memory,
         bool isRejoining)
     {
-        (Context, Heartbeats, Clock, Policies) = (context, heartbeats, clock, new(context.Options, model.Layout));
+        Context = context;
+        Heartbeats = heartbeats;
+        Clock = clock;
+        Policies = new(context.Options, model.Layout);
         Transport = transport;
         Replica = new(new(model.Layout, memory), clock, Policies, () => context.Now);
-        (Results, Decisions) = (new(context), new(context, () => clock.Round, Policies) { IsRejoining = isRejoining });
+        Results = new(context);
+        Decisions = new(context, () => clock.Step, Policies) { IsRejoining = isRejoining };
         Live = new(context, Replica, Policies, model);
-        (Steps, Contacts) = (new(context, clock, Policies), new(context, transport, model.Layout, clock, Results));
+        Steps = new(context, clock, Policies);
+        Contacts = new(context, transport, model.Layout, clock, Results);
         Comparison = new(context, heartbeats, clock, Policies);
         Hashes = new(clock);
         Transfer = new(context, transport, heartbeats, Replica, clock, Comparison, Hashes);

@@ -34,7 +34,7 @@ internal sealed class PeerContacts(
     {
         try
         {
-            PeerRecord? peer = context.Peers.Draw(_rule, context.Now, exchange, clock.Round, out bool choseNone);
+            PeerRecord? peer = context.Peers.Draw(_rule, context.Now, exchange, clock.Step, out bool choseNone);
             why = peer is not null || choseNone ? null : context.Peers.Count == 0 ? NoPeers : _whyNoneIsAvailable;
             return peer;
         }
@@ -80,7 +80,7 @@ internal sealed class PeerContacts(
         return new(FailureKind.OtherModel, $"{context.Describe(peer.Id)} runs another model: {UntrustedText.Printable(difference)}");
     }
 
-    public void Note(PeerRecord peer, in Failure failure, TimeSpan cost)
+    public void Note(PeerRecord peer, in Failure failure, TimeSpan cost = default)
     {
         if (failure.Kind is FailureKind.Busy)
             return;

@@ -39,7 +39,8 @@ internal sealed class StepResults(WorkerContext context)
     {
         lock (_lock)
         {
-            (UpdateResult result, _result) = (_result ?? otherwise, null);
+            UpdateResult result = _result ?? otherwise;
+            _result = null;
             return result;
         }
     }

@@ -1,7 +1,6 @@
 using System.Collections.Concurrent;
 using System.Diagnostics.Metrics;
 using System.Reflection;
-using Dpwa.Run.Policies;
 
 namespace Dpwa.Monitoring;
 

@@ -1,4 +1,3 @@
-using Dpwa.Cluster.Membership;
 using Microsoft.Extensions.Logging;
 
 namespace Dpwa.Monitoring;
@@ -79,7 +78,8 @@ internal static partial class LogMessages
     [LoggerMessage(
         24,
         LogLevel.Warning,
-        "{Count} steps were started but not ended, so nothing is averaged. Call update_wait (in C#: UpdateWait) after each optimizer step.")]
+        "{Count} steps were started but not ended, so nothing is averaged. Call update_wait (in C#: UpdateWait) after each "
+            + "optimizer step.")]
     public static partial void UpdateWaitMissing(this ILogger logger, int count);
 
     [LoggerMessage(26, LogLevel.Information, "{Description}.")]
@@ -187,7 +187,7 @@ internal static partial class LogMessages
     public static partial void PeerAccepted(this ILogger logger, string peer);
 
     [LoggerMessage(102, LogLevel.Information, "This worker continues from the model of {Peer}, which has trained {Steps:0} steps.")]
-    public static partial void TookOver(this ILogger logger, string peer, double steps);
+    public static partial void ModelCopied(this ILogger logger, string peer, double steps);
 
     [LoggerMessage(
         103,

@@ -22,7 +22,7 @@ internal static class StatusLimits
         && s.Sketch.Count <= ParameterSketch.Length
         && s.Outcomes.Count <= MaxOutcomes
         && AreFinite(s.Clock, s.Loss, s.RunLoss, s.BlockedSeconds, s.AdamFactor)
-        && AreCounts(s.Round, s.Samples, s.RunSamples, s.ModelReplacements, s.Elements, s.SnapshotBytes, s.BytesSent, s.PublishedRound)
+        && AreCounts(s.Step, s.Samples, s.RunSamples, s.ModelReplacements, s.Elements, s.SnapshotBytes, s.BytesSent, s.PublishedStep)
         && s.BlockedSeconds >= 0
         && s.Progress is null or (>= 0 and <= 1)
         && s.SecondsLeft is null or (>= 0 and <= MaxCounted)
@@ -32,7 +32,7 @@ internal static class StatusLimits
             AreFinite(p.Score, p.Throughput)
             && AreCounts(p.BytesReceived, p.BytesSent, p.Exchanges, p.Failures, p.FailuresInARow, p.BadPayloads))
         && s.Peers.Sum(p => (double)p.BytesReceived + p.BytesSent + p.Exchanges + p.Failures) <= MaxCounted
-        && s.Exchanges.All(e => AreFinite(e.Factor, e.Waited) && AreCounts(e.Number, e.Round, e.Bytes));
+        && s.Exchanges.All(e => AreFinite(e.Factor, e.Waited) && AreCounts(e.Number, e.Step, e.Bytes));
 
     private static bool AreFinite(params double?[] values) => values.OfType<double>().All(double.IsFinite);
 

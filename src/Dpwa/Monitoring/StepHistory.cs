@@ -23,7 +23,7 @@ internal sealed class StepHistory(TimeProvider time)
             _samples = (_samples ?? 0) + count;
     }
 
-    public void Waited(in UpdateResult result, double loss, long round)
+    public void Waited(in UpdateResult result, double loss, long step)
     {
         DateTimeOffset now = time.GetUtcNow();
         lock (_gate)
@@ -38,7 +38,7 @@ internal sealed class StepHistory(TimeProvider time)
             _last[_count % Kept] = new(
                 _count + 1,
                 now,
-                round,
+                step,
                 result.Outcome,
                 result.Peer,
                 result.Factor,

@@ -39,14 +39,15 @@ internal struct LinkEstimate
     }
 
     /// <summary>Records how many steps the peer has started.</summary>
-    public void Reached(ulong round, TimeSpan now)
+    public void Reached(ulong step, TimeSpan now)
     {
         const int fewSteps = 10;
-        if (round >= _counted && round < (ulong)_counted + fewSteps)
+        if (step >= _counted && step < (ulong)_counted + fewSteps)
             return;
-        if (round > _counted && _counted > 0)
-            _step = (float)(now - _countedAt).TotalSeconds / (round - _counted);
-        (_counted, _countedAt) = ((uint)Math.Min(round, uint.MaxValue), now);
+        if (step > _counted && _counted > 0)
+            _step = (float)(now - _countedAt).TotalSeconds / (step - _counted);
+        _counted = (uint)Math.Min(step, uint.MaxValue);
+        _countedAt = now;
     }
 
     /// <summary>Records the transfer time of a body.</summary>

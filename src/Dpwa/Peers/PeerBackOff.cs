@@ -69,8 +69,11 @@ internal sealed class PeerBackOff
     /// <summary>Records a successful exchange.</summary>
     public void Succeeded(TimeSpan now)
     {
-        (_score, _scoredAt) = (Math.Min(MaxScore, Score(now) + Reward), now);
-        (LastFailure, FailuresInARow, _kindsReported) = (default, 0, 0);
+        _score = Math.Min(MaxScore, Score(now) + Reward);
+        _scoredAt = now;
+        LastFailure = default;
+        FailuresInARow = 0;
+        _kindsReported = 0;
         EndBackOff();
     }
 
@@ -83,7 +86,8 @@ internal sealed class PeerBackOff
         uint kind = 1u << (int)(mayBeStarting ? FailureKind.NotReady : failure.IsAway ? FailureKind.Unreachable : failure.Kind);
         bool isFirstOfKind = (_kindsReported & kind) == 0;
         _kindsReported |= kind;
-        (_score, _scoredAt) = (Math.Max(MinScore, Score(now) - Penalty), now);
+        _score = Math.Max(MinScore, Score(now) - Penalty);
+        _scoredAt = now;
         LastFailure = failure;
         Failures += failure.IsNormal ? 0 : 1;
         BadPayloads += failure.IsBadPayload ? 1 : 0;
@@ -112,7 +116,11 @@ internal sealed class PeerBackOff
     public void Restarted(TimeSpan now, ulong before, ulong incarnation)
     {
         if (incarnation == _formerIncarnation)
-            (_returns, _returnedAt) = (now < _returnedAt + DuplicateNameMemory ? _returns + 1 : 1, now);
+        {
+            _returns = now < _returnedAt + DuplicateNameMemory ? _returns + 1 : 1;
+            _returnedAt = now;
+        }
+
         _formerIncarnation = before;
     }
 
@@ -129,11 +137,18 @@ internal sealed class PeerBackOff
                     or FailureKind.NoRoute
                     or FailureKind.NotReady;
         if (isRenewed)
-            (_score, _scoredAt) = (MaxScore, now);
+        {
+            _score = MaxScore;
+            _scoredAt = now;
+        }
+
         if (isRenewed || (wasAway && _stalledUntil is null))
             EndBackOff();
         else if (wasAway)
-            (Left, _retryAt) = (false, _stalledUntil!.Value);
+        {
+            Left = false;
+            _retryAt = _stalledUntil!.Value;
+        }
     }
 
     /// <summary>Starts a back-off with ±25 % jitter. It never shortens a back-off that is already running.</summary>
@@ -143,5 +158,11 @@ internal sealed class PeerBackOff
         _retryAt = next > _retryAt ? next : _retryAt;
     }
 
-    private void EndBackOff() => (Left, _retryAt, _backOffs, _stalledUntil) = (false, TimeSpan.MinValue, 0, null);
+    private void EndBackOff()
+    {
+        Left = false;
+        _retryAt = TimeSpan.MinValue;
+        _backOffs = 0;
+        _stalledUntil = null;
+    }
 }

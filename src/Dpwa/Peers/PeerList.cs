@@ -1,5 +1,4 @@
 using System.Collections.Immutable;
-using Dpwa.Transport.Wire;
 
 namespace Dpwa.Peers;
 

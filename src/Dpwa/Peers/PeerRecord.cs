@@ -81,8 +81,8 @@ internal sealed class PeerRecord(ulong id)
     /// <summary>Whether the peer was selected while it was not connected, and is still waiting for that exchange.</summary>
     public bool IsDue { get; set; }
 
-    /// <summary>This worker's round when it last compared its model with the peer's.</summary>
-    public long MetInRound { get; set; }
+    /// <summary>This worker's step when it last compared its model with the peer's.</summary>
+    public long MetInStep { get; set; }
 
     /// <summary>Whether the peer's last model was rejected as an outlier.</summary>
     public bool IsRejected { get; set; }
@@ -117,7 +117,10 @@ internal sealed class PeerRecord(ulong id)
             AnsweredAt = now;
             _estimate.Answered(latency);
             if (isOnOwnConnection)
-                (HasAccepted, IsUnreachable) = (true, false);
+            {
+                HasAccepted = true;
+                IsUnreachable = false;
+            }
         }
     }
 
@@ -126,7 +129,8 @@ internal sealed class PeerRecord(ulong id)
     {
         lock (_lock)
         {
-            (_exchanges, _bytesReceived) = (_exchanges + 1, _bytesReceived + bytes);
+            _exchanges = _exchanges + 1;
+            _bytesReceived = _bytesReceived + bytes;
             _estimate.Moved(bytes, time);
         }
     }
@@ -190,15 +194,17 @@ internal sealed class PeerRecord(ulong id)
                 (_backOff ??= new()).Restarted(now, Incarnation, incarnation);
             _backOff?.MessageReceived(now, isRestarted);
             WasMetDirectly = !isRelayed || (WasMetDirectly && !isRestarted);
-            (Incarnation, HeardAt, HungUpAt) = (incarnation, now, TimeSpan.MinValue);
+            Incarnation = incarnation;
+            HeardAt = now;
+            HungUpAt = TimeSpan.MinValue;
         }
     }
 
     /// <inheritdoc cref="LinkEstimate.Reached"/>
-    public void Reached(ulong round, TimeSpan now)
+    public void Reached(ulong step, TimeSpan now)
     {
         lock (_lock)
-            _estimate.Reached(round, now);
+            _estimate.Reached(step, now);
     }
 
     public PeerStatus StatusAs(WorkerAddress worker, TimeSpan now)

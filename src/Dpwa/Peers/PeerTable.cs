@@ -1,5 +1,4 @@
 using System.Diagnostics.CodeAnalysis;
-using Dpwa.Transport.Wire;
 
 namespace Dpwa.Peers;
 
@@ -24,7 +23,9 @@ internal sealed class PeerTable
 
     public PeerTable(PeerList workers, ulong self, Random random)
     {
-        (_self, Random, _choice) = (self, random, new PeerChoice(this));
+        _self = self;
+        Random = random;
+        _choice = new PeerChoice(this);
         Use(workers);
     }
 
@@ -35,7 +36,7 @@ internal sealed class PeerTable
     public Random Random { get; }
 
     /// <summary>The number of steps that this worker has started.</summary>
-    public long Round { get; private set; }
+    public long Step { get; private set; }
 
     public int Count => _workers.Workers.Length - (Self >= 0 ? 1 : 0);
 
@@ -168,11 +169,11 @@ internal sealed class PeerTable
     /// <paramref name="choseNone"/> is true if it selected none although peers were available.
     /// </summary>
     /// <exception cref="ArgumentException">The rule has chosen a worker that does not exist, or this one.</exception>
-    public PeerRecord? Draw(GossipRule rule, TimeSpan now, ulong exchange, long round, out bool choseNone)
+    public PeerRecord? Draw(GossipRule rule, TimeSpan now, ulong exchange, long step, out bool choseNone)
     {
         lock (_lock)
         {
-            Prepare(now, exchange, round);
+            Prepare(now, exchange, step);
             string? name = rule.ChoosePeer(_choice);
             choseNone = name is null && (Count > _records.Count || _records.Values.Any(IsEligible));
             if (name is null)
@@ -207,7 +208,12 @@ internal sealed class PeerTable
     public string[] DuplicateNames(TimeSpan now) => NamesOf(record => record.HasDuplicateName(now));
 
     /// <summary>Sets the time and the exchange for which eligibility and scores are computed.</summary>
-    internal void Prepare(TimeSpan now, ulong exchange, long round = 0) => (_now, _exchange, Round) = (now, exchange, round);
+    internal void Prepare(TimeSpan now, ulong exchange, long step = 0)
+    {
+        _now = now;
+        _exchange = exchange;
+        Step = step;
+    }
 
     public bool IsAvailable(string name)
     {
@@ -234,12 +240,16 @@ internal sealed class PeerTable
                 return _workers.Workers[index];
         }
 
-        (double best, WorkerAddress? chosen) = (0, null);
+        double best = 0;
+        WorkerAddress? chosen = null;
         for (int index = 0; index < WorkerCount; index++)
         {
             double? sum = ScoreOf(index) + (high - low) * Random.NextDouble();
             if (sum > best)
-                (best, chosen) = (sum.Value, _workers.Workers[index]);
+            {
+                best = sum.Value;
+                chosen = _workers.Workers[index];
+            }
         }
 
         return chosen;
@@ -277,5 +287,9 @@ internal sealed class PeerTable
 
     /// <summary>Sets the list of workers, and caches this worker's index in it.</summary>
     [MemberNotNull(nameof(_workers))]
-    private void Use(PeerList workers) => (_workers, Self) = (workers, workers.IndexOf(_self));
+    private void Use(PeerList workers)
+    {
+        _workers = workers;
+        Self = workers.IndexOf(_self);
+    }
 }

@@ -42,7 +42,8 @@ internal sealed unsafe class FlatVector(Action<IParameterSet> bind) : IParameter
         }
         catch
         {
-            (_values, _layout) = (0, null);
+            _values = 0;
+            _layout = null;
             throw;
         }
     }

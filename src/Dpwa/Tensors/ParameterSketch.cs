@@ -1,6 +1,5 @@
 using System.Runtime.InteropServices;
 using System.Runtime.Intrinsics;
-using Dpwa.Cluster.Rendezvous;
 
 namespace Dpwa.Tensors;
 

@@ -41,7 +41,8 @@ internal readonly record struct Piece(int Index, TensorInfo Tensor, int Start, l
     /// <summary>Cuts the piece into parts of nearly equal length with up to <paramref name="maxCount"/> elements.</summary>
     public IEnumerable<Piece> Cut(int maxCount)
     {
-        (int size, int parts) = (Tensor.Type.Size(), (Count - 1) / maxCount + 1);
+        int size = Tensor.Type.Size();
+        int parts = (Count - 1) / maxCount + 1;
         for (int part = 0; part < parts; part++)
         {
             int start = Count * part / parts * size, end = Count * (part + 1) / parts * size;

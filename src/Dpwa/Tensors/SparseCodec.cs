@@ -46,7 +46,8 @@ internal sealed class SparseCodec
         long sum = 0;
         foreach (int level in levels[..indices.Length])
             sum += Zigzag(level);
-        (int gapShift, int levelShift) = (GapShift(length, indices.Length), BitOperations.Log2((ulong)(sum / indices.Length)));
+        int gapShift = GapShift(length, indices.Length);
+        int levelShift = BitOperations.Log2((ulong)(sum / indices.Length));
         var writer = new BitWriter(_bytes);
         writer.Write(BitConverter.SingleToUInt32Bits(step) >> StepBits, StepBits);
         writer.Write((uint)indices.Length - 1, CountBits);
@@ -74,13 +75,16 @@ internal sealed class SparseCodec
         _bytes.AsSpan(message.Length, 2 * sizeof(ulong)).Clear();
         var reader = new BitReader(_bytes, message.Length);
         float step = Step = BitConverter.UInt32BitsToSingle(reader.Read(StepBits) << StepBits);
-        (int count, int levelShift) = ((int)reader.Read(CountBits) + 1, (int)reader.Read(ShiftBits));
+        int count = (int)reader.Read(CountBits) + 1;
+        int levelShift = (int)reader.Read(ShiftBits);
         if (!(step > 0) || count > length || levelShift > LevelBits)
             return null;
         for (int i = 0, next = 0, gapShift = GapShift(length, count); i < count; next = indices[i++] + 1)
         {
-            (long index, long level) = (next + reader.ReadRice(gapShift), reader.ReadRice(levelShift));
-            (indices[i], values[i]) = ((int)index, step * (level >> 1 ^ -(level & 1)));
+            long index = next + reader.ReadRice(gapShift);
+            long level = reader.ReadRice(levelShift);
+            indices[i] = (int)index;
+            values[i] = step * (level >> 1 ^ -(level & 1));
             if (index >= length || level >> LevelBits != 0 || !float.IsFinite(values[i]))
                 return null;
         }
@@ -104,9 +108,12 @@ internal sealed class SparseCodec
         [MethodImpl(MethodImplOptions.AggressiveInlining)]
         public void Write(ulong value, int count)
         {
-            (_bits, _count) = (_bits | value << _count, _count + count);
+            _bits = _bits | value << _count;
+            _count = _count + count;
             WriteUInt64LittleEndian(_bytes[_full..], _bits);
-            (_full, _bits, _count) = (_full + _count / 8, _bits >> (_count & ~7), _count & 7);
+            _full = _full + _count / 8;
+            _bits = _bits >> (_count & ~7);
+            _count = _count & 7;
         }
 
         /// <summary>Writes the high part of a value as that many zeros and a one, and then its low bits.</summary>

@@ -1,4 +1,3 @@
-using Dpwa.Execution;
 using Dpwa.Peers;
 using Dpwa.Transport.Wire;
 

@@ -1,5 +1,4 @@
 using Dpwa.Configuration;
-using Dpwa.Transport.Rpc;
 using Dpwa.Transport.Wire;
 
 namespace Dpwa.Transport;

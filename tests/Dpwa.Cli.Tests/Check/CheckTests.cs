@@ -6,7 +6,6 @@ using Dpwa.Cli.Tests.Docs;
 using Dpwa.Cli.Tests.Support;
 using Dpwa.Cluster.Rendezvous;
 using Dpwa.Peers;
-using Dpwa.Transport;
 using Dpwa.Transport.Rpc;
 using Dpwa.Transport.Wire;
 
@@ -28,20 +27,20 @@ public sealed class CheckTests : CommandTest
         await using var theirs = new DpwaConnection("theirs", Ours with { Cluster = "theirs" });
         up.UpdateSend([1, 2, 3], loss: 1);
         byte[] http = "HTTP/1.1 400 Bad Request\r\n"u8.ToArray().Concat(new byte[200]).ToArray();
-        await using OneAnswer web = new(http), half = new(http[..20]), closes = new([]);
-        await using OneAnswer newer = new(Answer(clock: 1, version: 200)), broken = new(Answer(clock: double.NaN, version: null));
+        await using FixedResponseServer web = new(http), half = new(http[..20]), closes = new([]);
+        await using FixedResponseServer newer = new(Answer(clock: 1, version: 200)), broken = new(Answer(clock: double.NaN, version: null));
         int free = FreePorts.FindRange(IPAddress.Loopback, 2, new Random());
         (string Name, string Address, string State, string Advice)[] workers =
         [
             // It listens at one of the addresses of this name.
             ("up", $"host: localhost, port: {PortOf(up.ListenEndPoint)}", "running", ""),
-            ("wrong", At(other.ListenEndPoint), "stranger", "configurations disagree on names or addresses."),
-            ("theirs", At(theirs.ListenEndPoint), "stranger", "A worker of another cluster is using"),
-            ("web", At(web.EndPoint), "stranger", "does not speak the Dpwa protocol"),
-            ("half", At(half.EndPoint), "stranger", "in the middle of an exchange"),
-            ("closes", At(closes.EndPoint), "stranger", "has reached its connection limit"),
-            ("newer", At(newer.EndPoint), "stranger", "protocol version 200"),
-            ("broken", At(broken.EndPoint), "stranger", "Another program or a different version of Dpwa is listening"),
+            ("wrong", At(other.ListenEndPoint), "mismatch", "configurations disagree on names or addresses."),
+            ("theirs", At(theirs.ListenEndPoint), "mismatch", "A worker of another cluster is using"),
+            ("web", At(web.EndPoint), "mismatch", "does not speak the Dpwa protocol"),
+            ("half", At(half.EndPoint), "mismatch", "in the middle of an exchange"),
+            ("closes", At(closes.EndPoint), "mismatch", "has reached its connection limit"),
+            ("newer", At(newer.EndPoint), "mismatch", "protocol version 200"),
+            ("broken", At(broken.EndPoint), "mismatch", "Another program or a different version of Dpwa is listening"),
             ("down", $"host: 127.0.0.1, port: {free}", "notRunning", ""),
             ("elsewhere", $"host: localhost, port: {free + 1}, listen: 192.0.2.1", "cannotListen", "is not an address of this machine"),
             ("lost", "host: no-such-host.invalid, port: 1", "unresolved", "host 'no-such-host.invalid'"),
@@ -86,7 +85,7 @@ public sealed class CheckTests : CommandTest
     [Theory(Timeout = TestLimits.Milliseconds)]
     [InlineData("")]
     [InlineData("cluster_key: {file: cluster.key}\n")]
-    public async Task A_program_that_does_not_answer_is_asked_once(string encryption)
+    public async Task An_unresponsive_program_is_queried_once(string encryption)
     {
         if (encryption.Length > 0) await EncryptionGuide.CreateKeysAsync(Folder.Location);
         using var silent = new TcpListener(IPAddress.Loopback, 0);
@@ -103,7 +102,7 @@ public sealed class CheckTests : CommandTest
     }
 
     [Fact(Timeout = TestLimits.Milliseconds)]
-    public async Task Every_error_of_a_file_has_its_line()
+    public async Task Every_configuration_error_has_a_line_number()
     {
         Folder.Write("bad.yaml", "workers:\n  - {name: w1, host: localhost, port: 99999}\nfetch_probabilty: 1\n");
 

@@ -21,7 +21,7 @@ public sealed class ClusterCheckTests
     [InlineData(ProbeOutcome.Unreachable, "::1", "Cannot reach ::1.")]
     [InlineData(ProbeOutcome.Running, "nowhere", "Unknown host 'nowhere'.")]
     [InlineData(ProbeOutcome.Running, "offline", "Cannot resolve the host 'offline': the DNS lookup failed.")]
-    public async Task A_machine_that_cannot_be_reached_is_a_problem_with_an_advice(object found, string host, string advice)
+    public async Task An_unreachable_machine_is_reported_with_advice(object found, string host, string advice)
     {
         WorkerReport report = Assert.Single(await CheckAsync((ProbeOutcome)found, "", There with { Host = host }));
 
@@ -41,13 +41,13 @@ public sealed class ClusterCheckTests
     }
 
     [Fact(Timeout = TestLimits.Milliseconds)]
-    public async Task Of_two_workers_with_one_address_both_are_named()
+    public async Task An_address_conflict_names_both_workers()
     {
         WorkerAddress here = There with { Name = "here", Host = "localhost" }, again = here with { Name = "again", Host = "::1" };
 
-        IReadOnlyList<WorkerReport> reports = await CheckAsync(ProbeOutcome.Stranger, "", here, again, here with { Port = 1 });
+        IReadOnlyList<WorkerReport> reports = await CheckAsync(ProbeOutcome.Mismatch, "", here, again, here with { Port = 1 });
 
-        Assert.Equal([CheckState.CannotListen, CheckState.CannotListen, CheckState.Stranger], reports.Select(report => report.State));
+        Assert.Equal([CheckState.CannotListen, CheckState.CannotListen, CheckState.Mismatch], reports.Select(report => report.State));
         Assert.Contains("the same address and port as again.", Assert.Single(reports[0].Advice));
         Assert.Contains("the same address and port as here.", Assert.Single(reports[1].Advice));
     }
@@ -55,7 +55,7 @@ public sealed class ClusterCheckTests
     [Theory(Timeout = TestLimits.Milliseconds)]
     [InlineData("1220", "a", "b and c")]
     [InlineData("75", "b", "a")]
-    public async Task The_worker_whose_model_differs_from_most_or_from_the_first_is_a_problem(string models, string differs, string others)
+    public async Task A_model_that_differs_from_the_majority_or_the_first_is_reported(string models, string differs, string others)
     {
         IReadOnlyList<WorkerReport> reports = await CheckAsync(
             ProbeOutcome.Running, models, [.. "abcd".Take(models.Length).Select(name => There with { Name = $"{name}" })]);
@@ -96,7 +96,7 @@ public sealed class ClusterCheckTests
 
         Task<ProbeResult> Probe(WorkerAddress worker, IPEndPoint at, CancellationToken ct) => Task.FromResult(new ProbeResult(
             found,
-            models.Length == 0 ? null : new WorkerGreeting(worker.Name, Clock: 1, Round: 1, (ulong)(models[worker.Name[0] - 'a'] - '0'))));
+            models.Length == 0 ? null : new WorkerGreeting(worker.Name, Clock: 1, Step: 1, (ulong)(models[worker.Name[0] - 'a'] - '0'))));
     }
 
     private sealed class Hosts : IHostLookup

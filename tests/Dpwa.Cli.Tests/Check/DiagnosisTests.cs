@@ -1,9 +1,9 @@
 using Dpwa.Cli.Check;
 using Dpwa.Cli.Tests.Docs;
-using Dpwa.Cli.Tests.Support;
 using Dpwa.Cli.Tests.Watch;
 using Dpwa.Cli.Watch;
 using Dpwa.Hosting;
+using Dpwa.Tests.Shared;
 using Microsoft.Extensions.Time.Testing;
 
 namespace Dpwa.Cli.Tests.Check;
@@ -54,7 +54,7 @@ public sealed class DiagnosisTests
         "w1, w2 and w4",
         "No other worker can reach it. Check that host-w3 is a valid address on their network, and that its firewall allows port 45000.")]
     [InlineData("w1", "The opposite direction works. Check that the firewall on w3's machine allows port 45000.")]
-    public void A_worker_that_can_be_reached_in_one_direction_only_has_a_firewall(string askers, string advice)
+    public void One_way_reachability_is_diagnosed_as_a_firewall(string askers, string advice)
     {
         // The other workers see w3 as available, because it can connect to them. That none of them can connect to it
         // matters more.
@@ -90,7 +90,7 @@ public sealed class DiagnosisTests
     }
 
     [Fact]
-    public void Only_a_failure_that_continues_is_a_problem_and_a_busy_peer_has_none()
+    public void Only_persistent_failures_are_reported_and_a_busy_peer_is_not()
     {
         Fail("w1", "w2", FailureKind.Closed, times: 100);
         Fail("w3", "w2", FailureKind.Closed, times: 2);

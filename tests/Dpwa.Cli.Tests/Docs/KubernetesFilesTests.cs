@@ -16,7 +16,7 @@ public sealed class KubernetesFilesTests
     };
 
     [Fact]
-    public void They_have_no_unknown_keys_and_fit_together()
+    public void The_manifests_are_consistent_and_have_no_unknown_keys()
     {
         string[] files = Directory.GetFiles(Path.Combine(Repository.Root, "examples", "kubernetes"), "*.yaml");
         object[] all =

@@ -12,7 +12,7 @@ internal static class DigitsRun
 {
     private const int Workers = 4;
 
-    public static async Task LearnsAllTenAsync(TemporaryFolder folder, string method)
+    public static async Task LearnsAllTenAsync(string folder, string method)
     {
         JsonElement[] results = await RunAsync(folder, $"method: {method}", pause: 10);
 
@@ -28,22 +28,24 @@ internal static class DigitsRun
 
     /// <summary>Returns the result of each worker.</summary>
     public static async Task<JsonElement[]> RunAsync(
-        TemporaryFolder folder, string setting, int pause, int steps = 600, Action<DpwaProcess>? check = null)
+        string folder, string setting, int pause, int steps = 600, Action<DpwaProcess>? check = null)
     {
         int port = FreePorts.FindRange(IPAddress.Loopback, Workers, new Random());
         string workers = string.Concat(
             Enumerable.Range(0, Workers).Select(i => $"  - {{name: w{i + 1}, host: 127.0.0.1, port: {port + i}}}\n"));
-        folder.Write("dpwa.yaml", $"workers:\n{workers}{setting}\ntransport: tcp\nseed: 1\ntimeout_ms: 60000\n");
+        File.WriteAllText(
+            Path.Combine(folder, "dpwa.yaml"), $"workers:\n{workers}{setting}\ntransport: tcp\nseed: 1\ntimeout_ms: 60000\n");
 
         // The pause makes the run last several seconds, so a worker that a busy machine starts late still finds the
         // others.
         await using DpwaProcess run = await DpwaProcess.RunAsync(
-            folder.Location,
+            folder,
             ["run", "--", "dotnet", DpwaProcess.PathOf("Digits.dll"), "--non-iid", "--steps", $"{steps}", "--pause", $"{pause}", "--json"]);
 
         Assert.True(run.ExitCode == 0, run.OutputText + run.ErrorText);
         check?.Invoke(run);
-        IEnumerable<IEnumerable<string>> logs = Enumerable.Range(1, Workers).Select(i => File.ReadLines(folder[$"dpwa-logs/w{i}.log"]));
+        IEnumerable<IEnumerable<string>> logs =
+            Enumerable.Range(1, Workers).Select(i => File.ReadLines(Path.Combine(folder, $"dpwa-logs/w{i}.log")));
         return [.. logs.Select(log => JsonDocument.Parse(log.Single(line => line.StartsWith('{'))).RootElement)];
     }
 }

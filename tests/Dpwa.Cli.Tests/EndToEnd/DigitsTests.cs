@@ -13,7 +13,7 @@ public sealed class DigitsTests : CommandTest
     {
         TestLimits.NeedsLinux();
 
-        JsonElement[] results = await DigitsRun.RunAsync(Folder, setting: "", pause: 0, steps: 100, run =>
+        JsonElement[] results = await DigitsRun.RunAsync(Folder.Location, setting: "", pause: 0, steps: 100, run =>
         {
             Assert.Matches(@"\nThe run [^\n]*\n(  [^\n]*\n)*  No worker has reported a path of the final model\.\s*$", run.OutputText);
             Assert.DoesNotContain("B  included", run.ErrorText);
@@ -26,7 +26,7 @@ public sealed class DigitsTests : CommandTest
     [Theory(Timeout = TestLimits.Milliseconds)]
     [InlineData(false)]
     [InlineData(true)]
-    public async Task Alone_with_all_digits_it_learns_them_and_saves_the_net(bool areReal)
+    public async Task A_single_worker_learns_all_digits_and_saves_the_model(bool areReal)
     {
         string data = Path.Combine(Environment.GetEnvironmentVariable("DPWA_TEST_DATA") ?? "", "digits", "digits.csv");
         Assert.SkipWhen(areReal && !File.Exists(data), "Set DPWA_TEST_DATA to a folder with digits/digits.csv.");

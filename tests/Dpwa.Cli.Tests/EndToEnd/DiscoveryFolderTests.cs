@@ -6,7 +6,7 @@ namespace Dpwa.Cli.Tests.EndToEnd;
 public sealed class DiscoveryFolderTests : CommandTest
 {
     [Fact(Timeout = TestLimits.Milliseconds)]
-    public async Task A_second_experiment_is_refused_but_a_killed_worker_comes_back_at_once()
+    public async Task A_second_experiment_is_rejected_but_a_killed_worker_comes_back_at_once()
     {
         Folder.Write("dpwa.yaml", "discovery: {folder: members}");
         await using (DpwaProcess first = Start())

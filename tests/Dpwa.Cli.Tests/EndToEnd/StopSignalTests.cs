@@ -17,7 +17,7 @@ public sealed class StopSignalTests : CommandTest
     [InlineData("TERM", false)]
     [InlineData("TERM", true)]
     [InlineData("HUP", false)]
-    public async Task A_worker_ends_its_loop_and_leaves_in_order(string signal, bool isProcessOne)
+    public async Task A_signaled_worker_ends_its_loop_and_shuts_down_cleanly(string signal, bool isProcessOne)
     {
         await using DpwaProcess worker = Start(isProcessOne ? AsProcessOne : []);
         await worker.Output.FirstAsync(line => line.StartsWith("step 2 ", StringComparison.Ordinal));
@@ -31,7 +31,7 @@ public sealed class StopSignalTests : CommandTest
     }
 
     [Fact(Timeout = TestLimits.Milliseconds)]
-    public async Task Below_nohup_a_worker_outlives_its_terminal()
+    public async Task Under_nohup_a_worker_outlives_its_terminal()
     {
         await using DpwaProcess worker = Start(["nohup"]);
         await worker.Output.FirstAsync(line => line.StartsWith("step 2 ", StringComparison.Ordinal));

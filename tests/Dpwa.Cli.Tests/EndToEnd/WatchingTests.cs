@@ -11,7 +11,7 @@ public sealed class WatchingTests : CommandTest
     private const string Enter = "\e[?1049h", Leave = "\e[?1049l";
 
     [Fact(Timeout = TestLimits.Milliseconds)]
-    public async Task Status_top_and_check_see_the_workers_of_a_run_and_one_signal_ends_them_in_order()
+    public async Task Status_top_and_check_see_a_runs_workers_and_one_signal_stops_them_cleanly()
     {
         TestLimits.NeedsLinux();
         await using DpwaProcess run = StartDpwa("run", "--workers", "2", "--grace", "100", "--", "dotnet", DpwaProcess.Worker);

@@ -42,9 +42,9 @@ public sealed partial class OutputTests : CommandTest
     }
 
     [Fact(Timeout = TestLimits.Milliseconds)]
-    public async Task A_sentence_that_is_piped_stays_in_one_line_however_long()
+    public async Task Piped_messages_are_not_wrapped()
     {
-        await using var web = new OneAnswer([]);
+        await using var web = new FixedResponseServer([]);
         string config = Folder.Write(
             $"{new string('x', 200)}.yaml", $"workers:\n  - {{name: w1, host: 127.0.0.1, port: {((IPEndPoint)web.EndPoint).Port}}}\n");
 
@@ -58,7 +58,7 @@ public sealed partial class OutputTests : CommandTest
     }
 
     [Fact(Timeout = TestLimits.Milliseconds)]
-    public async Task On_a_small_terminal_nothing_is_wider_than_it_nor_erased_behind_the_last_column()
+    public async Task Output_fits_a_narrow_terminal_and_keeps_its_last_column()
     {
         TestLimits.NeedsLinux();
         await InitAsync();

@@ -97,7 +97,7 @@ public sealed class IslandTests : CommandTest
     }
 
     [Fact(Timeout = TestLimits.Milliseconds)]
-    public async Task A_worker_is_no_island_if_torchrun_has_started_its_launcher()
+    public async Task A_worker_is_not_an_island_if_torchrun_has_started_its_launcher()
     {
         Dictionary<string, string> variables =
             new() { ["TORCHELASTIC_RUN_ID"] = "7", ["RANK"] = "1", ["WORLD_SIZE"] = "2", ["LOCAL_WORLD_SIZE"] = "2" };

@@ -1,7 +1,7 @@
 using System.Net;
 using System.Net.Sockets;
 using System.Text.Json;
-using Dpwa.Cli.Run;
+using Dpwa.Cli.Commands;
 using Dpwa.Cli.Run.Machine;
 using Dpwa.Cli.Tests.Support;
 
@@ -119,7 +119,7 @@ public sealed class RunTests : CommandTest
         "workers: [{name: w1, host: 127.0.0.1, port: FREE}, {name: w2, host: localhost, port: FREE}]",
         "worker 'w2' has the same address and port as 'w1'")]
     [InlineData("{workers: [{name: w1, host: 127.0.0.1, port: FREE}], tls: certs}", "authority.pem: the file does not exist")]
-    public async Task No_worker_starts_if_one_of_them_could_not(string config, string reason)
+    public async Task No_worker_starts_unless_all_can_start(string config, string reason)
     {
         TestLimits.NeedsLinux();
         using var listener = new TcpListener(IPAddress.Loopback, 0);
@@ -138,7 +138,7 @@ public sealed class RunTests : CommandTest
     }
 
     [Fact(Timeout = TestLimits.Milliseconds)]
-    public async Task A_worker_that_failed_is_started_again_when_asked_for()
+    public async Task A_worker_that_failed_is_restarted_when_asked_for()
     {
         TestLimits.NeedsLinux();
         WriteConfig(1);
@@ -217,6 +217,6 @@ public sealed class RunTests : CommandTest
     private string WriteConfig(int workers)
     {
         int port = FreePorts.FindRange(IPAddress.Loopback, workers, new Random());
-        return Folder.Write("dpwa.yaml", Commands.InitCommand.Render(workers, "127.0.0.1", port));
+        return Folder.Write("dpwa.yaml", InitCommand.Render(workers, "127.0.0.1", port));
     }
 }

@@ -2,6 +2,7 @@ using System.Runtime.InteropServices;
 using Dpwa.Cli.Run;
 using Dpwa.Cli.Run.Workers;
 using Dpwa.Cli.Tests.Support;
+using Dpwa.Tests.Shared;
 using Microsoft.Extensions.Time.Testing;
 
 namespace Dpwa.Cli.Tests.Run;
@@ -66,7 +67,7 @@ public sealed class StopTests : IAsyncDisposable
     [InlineData("TERM", "setsid sh -c 'echo child $$; exec sleep 1000' & wait")]
     [InlineData("QUIT", "trap '' TERM INT; sleep 1000 & echo child $!; while :; do sleep 0.05; done")]
     [InlineData("KILL", "trap '' TERM INT; sleep 1000 & echo child $!; while :; do sleep 0.05; done")]
-    public async Task No_descendant_is_left(string signal, string script)
+    public async Task Stopping_kills_all_descendant_processes(string signal, string script)
     {
         TestLimits.NeedsLinux();
         await using DpwaProcess dpwa = Start("--workers", "1", "--grace", signal is "QUIT" ? "80000" : "1", "--", "sh", "-c", script);
@@ -98,7 +99,7 @@ public sealed class StopTests : IAsyncDisposable
     [Theory(Timeout = TestLimits.Milliseconds)]
     [InlineData("exit 5", "restarting")]
     [InlineData("trap 'exit 5' TERM; echo ready; while :; do sleep 0.05; done", "WorkerOutput")]
-    public async Task A_worker_that_is_stopped_is_not_started_again(string script, string when)
+    public async Task A_worker_that_is_stopped_is_not_restarted(string script, string when)
     {
         TestLimits.NeedsLinux();
         var events = new Lines<LaunchEvent>();
@@ -174,7 +175,7 @@ public sealed class StopTests : IAsyncDisposable
     }
 
     [Fact(Timeout = TestLimits.Milliseconds)]
-    public async Task A_run_in_the_background_goes_on_until_it_is_stopped()
+    public async Task A_run_in_the_background_continues_until_it_is_stopped()
     {
         TestLimits.NeedsLinux();
         int supervisor = await DetachAsync(Saves, "--grace", "1000");

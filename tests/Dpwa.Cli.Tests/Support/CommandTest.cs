@@ -1,3 +1,5 @@
+using Dpwa.Tests.Shared;
+
 namespace Dpwa.Cli.Tests.Support;
 
 /// <summary>Tests that run commands in a folder of their own, which is deleted afterwards.</summary>

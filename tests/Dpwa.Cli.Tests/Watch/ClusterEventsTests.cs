@@ -40,7 +40,7 @@ public sealed class ClusterEventsTests : IDisposable
     }
 
     [Fact]
-    public async Task A_peer_that_fails_is_one_event_for_all_who_notice_and_one_when_it_recovers()
+    public async Task A_failing_peer_causes_one_failure_event_and_one_recovery_event()
     {
         await ExpectAsync();
         foreach (FakeWorker worker in _workers[..4]) worker.Knows("w5", 900, PeerState.BackingOff, "w5 is slow", failures: 1);

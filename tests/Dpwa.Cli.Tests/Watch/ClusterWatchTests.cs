@@ -36,7 +36,7 @@ public sealed class ClusterWatchTests : IDisposable
     }
 
     [Fact]
-    public async Task The_first_answer_has_a_rate_from_the_times_of_its_exchanges()
+    public async Task The_first_status_derives_its_rate_from_exchange_times()
     {
         for (int second = 0; second < 90; second++)
         {
@@ -68,16 +68,16 @@ public sealed class ClusterWatchTests : IDisposable
         WorkerView gone = (await NextAsync()).Workers[0];
         Assert.Equal(
             (WatchState.NotAnswering, start + 3 * Second, start + 2 * Second, 50L),
-            (gone.State, gone.Since, gone.AnsweredAt, gone.Status!.Round));
+            (gone.State, gone.Since, gone.AnsweredAt, gone.Status!.Step));
         Assert.Equal((null, null), (gone.StepsPerSecond, gone.BytesInPerSecond));
 
         _w1.Status = FakeWorker.Fresh("w1", _cluster.Time, incarnation: 2);
         WorkerView back = (await NextAsync()).Workers[0];
-        Assert.Equal((WatchState.Running, start + 5 * Second, 0L, null), (back.State, back.Since, back.Status!.Round, back.StepsPerSecond));
+        Assert.Equal((WatchState.Running, start + 5 * Second, 0L, null), (back.State, back.Since, back.Status!.Step, back.StepsPerSecond));
     }
 
     [Fact]
-    public async Task A_worker_that_has_shut_down_stays_so_until_it_is_started_again()
+    public async Task A_worker_that_has_shut_down_stays_so_until_it_is_restarted()
     {
         _w3.Status = null;
         _w1.Knows("w3", 500, PeerState.Left);
@@ -138,7 +138,7 @@ public sealed class ClusterWatchTests : IDisposable
     }
 
     [Fact]
-    public async Task A_clock_is_compared_with_the_middle_of_the_query()
+    public async Task Clock_skew_is_measured_at_the_query_midpoint()
     {
         (_w1.Takes, _w1.Ahead) = (TimeSpan.FromMilliseconds(200), TimeSpan.FromMinutes(-1));
 
@@ -181,7 +181,7 @@ public sealed class ClusterWatchTests : IDisposable
         Assert.Equal((2, null, 97), (view.Workers[0].StepsPerSecond, view.Workers[2].StepsPerSecond, view.ClockSpread));
 
         static void Set(FakeWorker worker, WorkerPhase phase, long step) =>
-            worker.Status = worker.Status! with { Phase = phase, Round = step, Clock = step };
+            worker.Status = worker.Status! with { Phase = phase, Step = step, Clock = step };
     }
 
     [Fact]

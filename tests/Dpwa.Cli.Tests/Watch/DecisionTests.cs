@@ -22,7 +22,7 @@ public sealed class DecisionTests : IDisposable
     }
 
     [Fact]
-    public async Task Equal_decisions_share_a_sentence_and_those_that_cost_work_are_warnings()
+    public async Task Equal_decisions_share_a_message_and_those_that_discard_work_are_warnings()
     {
         var nonIid = new WorkerDecisions { IsNonIid = true };
         Decide(nonIid with { RejectedPeers = ["w3"], WaitsForExchanges = true }, 0, 1);
@@ -40,7 +40,7 @@ public sealed class DecisionTests : IDisposable
     }
 
     [Fact]
-    public async Task Sparse_gossip_is_one_sentence_with_the_median_figures_and_a_worker_that_misses_most_messages_is_a_warning()
+    public async Task Sparse_gossip_is_summarized_with_medians_and_high_message_loss_is_a_warning()
     {
         Decide(new() { Method = "sparse", StepsPerVisit = 7.6, SendRate = 1.3e6 }, 0);
         Decide(new() { Method = "sparse", StepsPerVisit = 8.4, SendRate = 1.2e6, MissedShare = 0.4 }, 1);
@@ -59,7 +59,7 @@ public sealed class DecisionTests : IDisposable
     }
 
     [Fact]
-    public async Task The_change_to_sparse_gossip_is_one_event_whatever_its_figures_do()
+    public async Task The_switch_to_sparse_gossip_is_one_event_even_if_its_metrics_change()
     {
         Decide(new() { Method = "ad-psgd" }, 0, 1, 2, 3);
         await ExpectAsync();
@@ -137,7 +137,7 @@ public sealed class DecisionTests : IDisposable
     }
 
     [Fact]
-    public async Task Invented_names_cause_a_limited_number_of_sentences_about_the_worker_that_reports_them()
+    public async Task Forged_names_cause_a_bounded_number_of_messages_about_the_reporting_worker()
     {
         Decide(new() { RejectedPeers = [.. Enumerable.Range(0, 1000).Select(i => $"x{i}")] }, 1);
         Assert.Equal(Enumerable.Repeat("w2", 100), (await ShownAsync()).Select(decision => decision.Worker));

@@ -2,7 +2,6 @@ using System.Net.Sockets;
 using Dpwa.Cli.Watch;
 using Dpwa.Hosting;
 using Dpwa.Transport;
-using Dpwa.Transport.Rpc;
 using Microsoft.Extensions.Time.Testing;
 
 namespace Dpwa.Cli.Tests.Watch;
@@ -71,7 +70,7 @@ internal sealed class FakeWorker(string name, FakeTimeProvider time) : IWorkerQu
     public void Step(int steps = 1, long samples = 0, double? loss = null) =>
         Status = Status! with
         {
-            Round = Status.Round + steps,
+            Step = Status.Step + steps,
             Clock = Status.Clock + steps,
             Samples = samples > 0 ? (Status.Samples ?? 0) + samples : Status.Samples,
             Loss = loss ?? Status.Loss,
@@ -81,7 +80,7 @@ internal sealed class FakeWorker(string name, FakeTimeProvider time) : IWorkerQu
     public void Exchange(string? peer, UpdateOutcome outcome = UpdateOutcome.Averaged, string? reason = null)
     {
         Step();
-        var exchange = new ExchangeRecord(++_exchanges, time.GetUtcNow(), Status!.Round, outcome, peer, 0.5, 100, 0.01, reason);
+        var exchange = new ExchangeRecord(++_exchanges, time.GetUtcNow(), Status!.Step, outcome, peer, 0.5, 100, 0.01, reason);
         IEnumerable<long> outcomes = Enum.GetValues<UpdateOutcome>()
             .Select(which => Status.Outcomes.ElementAtOrDefault((int)which) + (which == outcome ? 1 : 0));
         Status = Status with { Exchanges = [.. Status.Exchanges, exchange], Outcomes = [.. outcomes] };

@@ -1,5 +1,4 @@
 using System.Text.RegularExpressions;
-using Dpwa.Transport.Wire;
 using Mono.Cecil;
 
 namespace Dpwa.Tests.Architecture;

@@ -1,11 +1,13 @@
+using Dpwa.Tests.Shared;
+
 namespace Dpwa.Tests.Configuration;
 
 /// <summary>Tests the errors of files. The first line is always valid, so a wrong line is line 2.</summary>
 public sealed class ErrorTests : IDisposable
 {
-    private readonly DirectoryInfo folder = Directory.CreateTempSubdirectory("dpwa-config-");
+    private readonly TemporaryFolder folder = new();
 
-    public void Dispose() => folder.Delete(recursive: true);
+    public void Dispose() => folder.Dispose();
 
     [Theory]
     [InlineData("fetchProbabilty: 1", 1, "unknown key 'fetchProbabilty'; did you mean 'fetch_probability'?")]
@@ -123,9 +125,9 @@ public sealed class ErrorTests : IDisposable
     [Fact]
     public void An_unreadable_file_is_reported()
     {
-        string path = Path.Combine(folder.FullName, "dpwa.yaml");
+        string path = Path.Combine(folder.Location, "dpwa.yaml");
         Assert.Equal($"{path}: the file does not exist (the full path is '{path}')", ErrorOf(path));
-        Assert.Equal($"{folder.FullName}: this is a directory; pass the path of the configuration file in it", ErrorOf(folder.FullName));
+        Assert.Equal($"{folder.Location}: this is a directory; pass the path of the configuration file in it", ErrorOf(folder.Location));
         Assert.Contains("the file cannot be read", ErrorOf("a\0b"), StringComparison.Ordinal);
 
         File.WriteAllText(path, Configs.OneNode + "seed: x\n");

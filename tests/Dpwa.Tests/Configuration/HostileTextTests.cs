@@ -31,7 +31,7 @@ public class HostileTextTests
         Assert.Contains(message, Assert.Single(await ErrorsOf(yaml)).Message, StringComparison.Ordinal);
 
     [Fact(Timeout = MaxMilliseconds)]
-    public async Task A_flood_of_errors_is_cut()
+    public async Task A_long_error_list_is_truncated()
     {
         IReadOnlyList<ConfigurationError> errors = await ErrorsOf($"workers: [{Repeat("0,", 50_000)}]");
         Assert.Equal(101, errors.Count);

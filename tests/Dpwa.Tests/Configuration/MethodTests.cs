@@ -6,7 +6,7 @@ public class MethodTests
     private const string Workers = "workers: [{name: w1, host: localhost, port: 1}]";
 
     [Fact]
-    public void New_options_are_those_of_a_file_without_settings()
+    public void Default_options_match_a_file_without_settings()
     {
         var file = DpwaOptions.Parse(Workers);
         Assert.Equal(file, new DpwaOptions { Workers = file.Workers });

@@ -1,12 +1,13 @@
 using System.Text;
+using Dpwa.Tests.Shared;
 
 namespace Dpwa.Tests.Configuration;
 
 public sealed class ValidFileTests : IDisposable
 {
-    private readonly DirectoryInfo folder = Directory.CreateTempSubdirectory("dpwa-config-");
+    private readonly TemporaryFolder folder = new();
 
-    public void Dispose() => folder.Delete(recursive: true);
+    public void Dispose() => folder.Dispose();
 
     [Fact]
     public void The_sample_of_the_Python_library_loads_unchanged()
@@ -20,7 +21,7 @@ public sealed class ValidFileTests : IDisposable
         Assert.Equal(expected, DpwaOptions.Parse(Configs.Original));
 
         // Editors on Windows write byte order marks and other line ends.
-        string path = Path.Combine(folder.FullName, "dpwa.yaml");
+        string path = Path.Combine(folder.Location, "dpwa.yaml");
         foreach (Encoding encoding in new Encoding[] { new UTF8Encoding(true), Encoding.Unicode, Encoding.BigEndianUnicode })
         {
             File.WriteAllText(path, Configs.Original.ReplaceLineEndings("\r\n"), encoding);
@@ -138,7 +139,7 @@ public sealed class ValidFileTests : IDisposable
     [Fact]
     public void Workers_know_their_position_in_the_file()
     {
-        string path = Path.Combine(folder.FullName, "dpwa.yaml");
+        string path = Path.Combine(folder.Location, "dpwa.yaml");
         File.WriteAllText(path, Configs.OneNode);
         Assert.Equal($"{path}:1:11", DpwaOptions.Load(path).Workers[0].Source);
     }

@@ -1,5 +1,3 @@
-using Dpwa.Transport;
-
 namespace Dpwa.Tests.Configuration;
 
 /// <summary>Tests the validation of options that are created in code.</summary>
@@ -79,7 +77,7 @@ public class ValidatorTests
         Assert.Equal(message, Assert.Throws<DpwaConfigurationException>(() => (Valid with { Source = "dpwa.yaml" }).Worker(name)).Message);
 
     [Fact]
-    public void Of_many_workers_only_some_are_listed()
+    public void A_long_worker_list_is_truncated_in_errors()
     {
         DpwaOptions options =
             new() { Workers = [.. Enumerable.Range(0, 1000).Select(i => new WorkerAddress($"worker{i}", "localhost", 0))] };

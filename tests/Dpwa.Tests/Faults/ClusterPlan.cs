@@ -1,4 +1,3 @@
-using Dpwa.Cluster.Rendezvous;
 using Dpwa.Methods;
 using Dpwa.Simulation;
 using Dpwa.Simulation.Machines;

@@ -1,5 +1,3 @@
-using Dpwa.Run.StateTransfer;
-
 namespace Dpwa.Tests.Faults;
 
 /// <summary>The things that random clusters must really do, or their judges would have nothing to judge; see <see cref="Sweep"/>.</summary>

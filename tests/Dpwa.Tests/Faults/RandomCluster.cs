@@ -1,7 +1,7 @@
 using Dpwa.Monitoring;
 using Dpwa.Run.Policies;
 using Dpwa.Simulation.Machines;
-using Dpwa.Tests.Faults.Judges;
+using Dpwa.Tests.Faults.Checkers;
 
 namespace Dpwa.Tests.Faults;
 
@@ -14,7 +14,7 @@ internal sealed class RandomCluster
     private readonly ClusterPlan _plan;
     private readonly VirtualCluster _cluster;
     private readonly Evidence _evidence;
-    private readonly DecisionJudge _decisions;
+    private readonly DecisionChecker _decisions;
     private readonly Trainers _trainers;
     private readonly FaultSchedule _faults;
 
@@ -52,7 +52,7 @@ internal sealed class RandomCluster
         if (_plan.Options.Method == "auto")
             AllSwitch();
         TimeSpan connected = AllAverageWithEachOtherAgain();
-        var merge = new MergeJudge(_evidence);
+        var merge = new MergeChecker(_evidence);
         _cluster.Run(_faults.BeforeMerge());
 
         // No more steps: what is under way ends.
@@ -91,7 +91,7 @@ internal sealed class RandomCluster
         string? MethodOf(int worker) => _cluster[worker].Worker.Model!.Method.Describe(new()).Method;
     }
 
-    /// <summary>No failure, rejection, takeover or load keeps two healthy workers apart for good. Returns when all had met.</summary>
+    /// <summary>No failure, rejection, state transfer or load keeps two healthy workers apart for good. Returns when all had met.</summary>
     private TimeSpan AllAverageWithEachOtherAgain()
     {
         // A worker that has hung may not have published its last jump yet.
@@ -125,7 +125,7 @@ internal sealed class RandomCluster
         return isFar || (filter.CanJudge && filter.TimesUsual(distance * distance) > OutlierFilter.ManyTimesUsual);
     }
 
-    private long Round(int worker) => _cluster[worker].Worker.Clock.Round;
+    private long Round(int worker) => _cluster[worker].Worker.Clock.Step;
 
     private void TrainUntil(int seconds, Func<string?> problem)
     {

@@ -7,7 +7,7 @@ public class RandomClusterTests
     public void Without_faults_every_exchange_counts_for_both() => AssertRight(Sweep.FirstFailure(first: 1, seeds: 10, hasFaults: false));
 
     [Fact]
-    public void Whatever_goes_wrong_models_are_whole_and_every_exchange_follows_the_equation() =>
+    public void Under_any_fault_models_stay_intact_and_exchanges_follow_the_equation() =>
         AssertRight(Sweep.FirstFailure(first: 1, seeds: 30, hasFaults: true));
 
     [Fact]

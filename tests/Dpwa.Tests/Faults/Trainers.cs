@@ -5,7 +5,7 @@ using Dpwa.Monitoring;
 using Dpwa.Run.Policies;
 using Dpwa.Run.Progress;
 using Dpwa.Simulation.Machines;
-using Dpwa.Tests.Faults.Judges;
+using Dpwa.Tests.Faults.Checkers;
 
 namespace Dpwa.Tests.Faults;
 
@@ -14,9 +14,9 @@ internal sealed class Trainers
 {
     private readonly ClusterPlan _plan;
     private readonly Evidence _evidence;
-    private readonly ExchangeJudge _exchanges;
-    private readonly DecisionJudge _decisions;
-    private readonly PullJudge _pulls;
+    private readonly ExchangeChecker _exchanges;
+    private readonly DecisionChecker _decisions;
+    private readonly PullChecker _pulls;
     private readonly Process[] _processes;
 
     /// <summary>The steps of all processes of each worker.</summary>
@@ -27,7 +27,7 @@ internal sealed class Trainers
     private double _loss;
     private int _switches;
 
-    public Trainers(Evidence evidence, IReadOnlyList<RandomModel> models, DecisionJudge decisions)
+    public Trainers(Evidence evidence, IReadOnlyList<RandomModel> models, DecisionChecker decisions)
     {
         (_plan, _evidence, Models, _decisions) = (evidence.Plan, evidence, models, decisions);
         (_exchanges, _pulls) = (new(evidence), new(evidence, decisions));
@@ -53,7 +53,7 @@ internal sealed class Trainers
         process.Parts.Replica.Published = copy => _evidence.Publish(process.Node, copy);
         Cluster.Bootstrap(worker, TimeSpan.FromSeconds(5), result =>
         {
-            // A process that is killed after the last fragment has still logged its takeover.
+            // A process that is killed after the last fragment has still logged its state transfer.
             if (result.HasModel)
                 _decisions.Copied();
             if (process.Node.Host.IsDown)
@@ -120,7 +120,7 @@ internal sealed class Trainers
     {
         Process process = _processes[worker] = new(Cluster[worker]);
         _plan.Configure(process.Parts);
-        OneWayJudge.WhenOneWay(process.Node.Worker.Model!.Method, host =>
+        OneWayChecker.WhenOneWay(process.Node.Worker.Model!.Method, host =>
         {
             Assert.True(process.OneWay is null, "a worker has switched its method twice");
             (process.OneWay, process.Model) = (new(_evidence, process.Node, host), null);
@@ -131,16 +131,16 @@ internal sealed class Trainers
 
     private void Begin(Process process)
     {
-        VirtualWorker node = process.Node;
-        process.Model = process.OneWay is null ? new(_evidence, node) : null;
+        VirtualWorker worker = process.Node;
+        process.Model = process.OneWay is null ? new(_evidence, worker) : null;
         process.Model?.Begin();
         process.Parts.Replica.Committing = (plan, theirs, own, next) => _evidence.Judge(() =>
         {
             if (process.Model is { } model)
             {
                 model.Committing(plan, theirs, own!, next);
-                _decisions.Committing(node, plan, theirs, own!);
-                _exchanges.Committing(node, plan, theirs, own!, next);
+                _decisions.Committing(worker, plan, theirs, own!);
+                _exchanges.Committing(worker, plan, theirs, own!, next);
             }
             else if (plan.Action != ExchangeAction.AdoptFinal)
             {
@@ -148,14 +148,14 @@ internal sealed class Trainers
                 _decisions.Downloaded();
             }
         });
-        IMethod method = node.Worker.Model!.Method;
+        IMethod method = worker.Worker.Model!.Method;
         (method as AdPsgdMethod ?? (method as AutoMethod)?.AdPsgd)?.Swaps.Decided = (theirs, own, outcome) => _evidence.Judge(() =>
         {
-            _decisions.Decided(node, theirs, own, outcome);
-            _exchanges.Decided(node, theirs, own, outcome);
+            _decisions.Decided(worker, theirs, own, outcome);
+            _exchanges.Decided(worker, theirs, own, outcome);
         });
         process.Parts.Replica.Published = next => _evidence.Judge(() => process.Model?.Published(next));
-        Cluster.After(_plan.Seconds(0.001, 0.1), () => Train(node.Host.Index, process));
+        Cluster.After(_plan.Seconds(0.001, 0.1), () => Train(worker.Host.Index, process));
     }
 
     private void Train(int worker, Process process)
@@ -178,7 +178,7 @@ internal sealed class Trainers
         _changes[worker]?.Invoke();
         (_changes[worker], _steps[worker]) = (null, _steps[worker] + 1);
         process.Trained();
-        (OneWayJudge? oneWay, float work) = (process.OneWay, node.Worker.Clock.LiveLedger(new()).Work);
+        (OneWayChecker? oneWay, float work) = (process.OneWay, node.Worker.Clock.LiveLedger(new()).Work);
         Cluster.UpdateWait(worker, _loss, result =>
         {
             if (node.Host.IsDown)
@@ -198,15 +198,15 @@ internal sealed class Trainers
     }
 
     /// <summary>A process, and the judge of its model: one for a pairwise method, or one for a one-way method.</summary>
-    private sealed class Process(VirtualWorker node)
+    private sealed class Process(VirtualWorker worker)
     {
-        public VirtualWorker Node => node;
+        public VirtualWorker Node => worker;
 
-        public MethodParts Parts => node.Worker.Model!.Parts;
+        public MethodParts Parts => worker.Worker.Model!.Parts;
 
-        public ModelJudge? Model { get; set; }
+        public ModelChecker? Model { get; set; }
 
-        public OneWayJudge? OneWay { get; set; }
+        public OneWayChecker? OneWay { get; set; }
 
         /// <summary>Whether the program has loaded weights in this step.</summary>
         public bool HasLoaded { get; set; }

@@ -8,7 +8,7 @@ using Dpwa.Tests.Support;
 namespace Dpwa.Tests.Methods;
 
 /// <summary>
-/// Workers that minimize a noisy quadratic through the public API, in virtual time. Unlike <see cref="Decisions.Scenario"/>, the model is
+/// Workers that minimize a noisy quadratic through the public API, in virtual time. Unlike <see cref="Scenario"/>, the model is
 /// large enough to fill a link, and its loss is exact. Every run is the same.
 /// </summary>
 internal sealed class NoisyQuadratic(int workers) : IDisposable

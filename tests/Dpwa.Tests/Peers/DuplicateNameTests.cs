@@ -30,7 +30,7 @@ public class DuplicateNameTests
     }
 
     [Fact]
-    public void A_worker_that_restarts_is_not_taken_for_two()
+    public void A_restarted_worker_is_not_reported_as_a_duplicate()
     {
         var peer = new PeerRecord(1);
         for (ulong life = 1; life < 20; life++)
@@ -42,7 +42,7 @@ public class DuplicateNameTests
     }
 
     [Fact]
-    public void Of_two_workers_with_one_name_a_silent_one_is_forgotten()
+    public void A_duplicate_worker_is_forgotten_once_it_is_silent()
     {
         var peer = new PeerRecord(1);
         for (ulong i = 0; i < 10; i++)

@@ -1,6 +1,5 @@
 using Dpwa.Methods;
 using Dpwa.Peers;
-using Dpwa.Transport.Wire;
 
 namespace Dpwa.Tests.Peers;
 
@@ -13,9 +12,9 @@ public class PeerTableTests
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(2.5);
     private static readonly GossipRule Selector = new RandomRule();
 
-    private static PeerTable Table(int nodes, int seed = 1) =>
+    private static PeerTable Table(int workers, int seed = 1) =>
         new(
-            new PeerList(Enumerable.Range(0, nodes).Select(i => new WorkerAddress($"w{i}", "host", 1 + i))),
+            new PeerList(Enumerable.Range(0, workers).Select(i => new WorkerAddress($"w{i}", "host", 1 + i))),
             NameHash.Of("w0"),
             new Random(seed));
 
@@ -52,7 +51,7 @@ public class PeerTableTests
 
     /// <summary>A simulation of 10,000 workers has a record for each pair that has met.</summary>
     [Fact]
-    public void A_record_of_a_peer_that_works_is_small()
+    public void A_healthy_peers_record_is_small()
     {
         long before = GC.GetAllocatedBytesForCurrentThread();
         var record = new PeerRecord(1);
@@ -75,7 +74,7 @@ public class PeerTableTests
     }
 
     [Fact]
-    public void A_peer_is_never_given_up_for_good()
+    public void A_failing_peer_is_always_retried()
     {
         PeerTable table = Table(3);
         PeerRecord bad = Record(table, "w1");
@@ -90,7 +89,7 @@ public class PeerTableTests
     }
 
     [Fact]
-    public void A_peer_that_starts_or_restarts_is_asked_at_once()
+    public void A_peer_that_starts_or_restarts_is_contacted_at_once()
     {
         PeerTable table = Table(2);
         PeerRecord late = Record(table, "w1");
@@ -113,10 +112,10 @@ public class PeerTableTests
     /// the rule itself.
     /// </summary>
     [Fact]
-    public void Peers_that_work_are_drawn_as_often_as_the_rule_says()
+    public void Healthy_peers_are_sampled_as_often_as_the_rule_specifies()
     {
-        const int nodes = 6, draws = 60_000;
-        PeerTable table = Table(nodes, seed: 5);
+        const int workers = 6, draws = 60_000;
+        PeerTable table = Table(workers, seed: 5);
         PeerRecord weaker = Record(table, "w1");
         for (int i = 0; i < 3; i++)
             weaker.Failed(TimeSpan.Zero, new(FailureKind.Busy, "busy"), TimeSpan.Zero, table.NextRandom());
@@ -129,7 +128,7 @@ public class PeerTableTests
             table.Prepare(now, exchange);
             byTable += table.DrawByScore()?.Name == "w1" ? 1 : 0;
             double own = score + 10 + 990 * random.NextDouble();
-            double others = Enumerable.Range(0, nodes - 2).Max(_ => 1000 + 10 + 990 * random.NextDouble());
+            double others = Enumerable.Range(0, workers - 2).Max(_ => 1000 + 10 + 990 * random.NextDouble());
             byRule += own > others ? 1 : 0;
         }
 

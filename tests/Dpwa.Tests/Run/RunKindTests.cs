@@ -1,5 +1,5 @@
 using Dpwa.Monitoring;
-using Dpwa.Tests.Decisions;
+using Dpwa.Tests.Shared;
 using Dpwa.Tests.Support;
 
 namespace Dpwa.Tests.Run;
@@ -9,16 +9,16 @@ public sealed class RunKindTests : IDisposable
 {
     private const int Samples = 2400;
 
-    private readonly DirectoryInfo _folder = Directory.CreateTempSubdirectory("dpwa-run-");
+    private readonly TemporaryFolder _folder = new();
     private readonly List<int> _read = [];
 
-    public void Dispose() => _folder.Delete(recursive: true);
+    public void Dispose() => _folder.Dispose();
 
     [Fact]
     public void Workers_with_different_batch_sizes_and_seeds_read_every_sample_of_every_epoch()
     {
         using var training = new Scenario(3);
-        foreach (Trainee worker in training.Workers)
+        foreach (ScenarioWorker worker in training.Workers)
             training.StartLoop(worker, dpwa => dpwa.Batches(Samples, 8 << worker.Index, epochs: 3, seed: worker.Index), _read.AddRange);
         training.RunLoops();
 
@@ -32,7 +32,7 @@ public sealed class RunKindTests : IDisposable
     }
 
     [Fact]
-    public void A_batch_that_is_only_looked_at_before_the_loop_is_still_trained_on()
+    public void A_batch_peeked_before_the_loop_is_still_trained_on()
     {
         using var training = new Scenario(1);
         training.StartLoop(training[0], PeekAndTrain, _read.AddRange);
@@ -71,7 +71,7 @@ public sealed class RunKindTests : IDisposable
         using var training = new Scenario(2);
         for (int trial = 0; trial < 3; trial++)
         {
-            foreach (Trainee worker in training.Workers)
+            foreach (ScenarioWorker worker in training.Workers)
                 training.StartLoop(worker, dpwa => dpwa.Steps(20), after: trial == 1 ? 100 * worker.Index : 0);
             training.RunLoops();
 
@@ -83,7 +83,7 @@ public sealed class RunKindTests : IDisposable
     }
 
     [Fact]
-    public void Own_data_of_different_sizes_are_all_read_and_end_in_one_model()
+    public void Local_datasets_of_different_sizes_are_fully_read_and_give_one_model()
     {
         using var training = new Scenario(2);
         List<int> small = [];
@@ -103,7 +103,7 @@ public sealed class RunKindTests : IDisposable
     }
 
     [Fact]
-    public void The_own_data_of_a_dead_worker_are_reported_as_unread()
+    public void A_dead_workers_local_data_are_reported_as_unread()
     {
         using var training = new Scenario(2);
         Array.ForEach(training.Workers, worker => training.StartLoop(worker, dpwa => dpwa.Batches(1600, 8, epochs: 1, divideData: false)));
@@ -116,7 +116,7 @@ public sealed class RunKindTests : IDisposable
     }
 
     [Fact]
-    public void The_share_of_a_late_worker_is_read()
+    public void The_shard_of_a_late_worker_is_read()
     {
         using var training = new Scenario(2);
         training.StartLoop(training[0], OneEpoch, _read.AddRange);
@@ -164,7 +164,7 @@ public sealed class RunKindTests : IDisposable
     }
 
     [Fact]
-    public void The_size_of_a_worker_is_relative_to_the_living_and_the_dead_but_not_to_the_absent()
+    public void Relative_size_counts_live_and_dead_workers_but_not_those_that_never_joined()
     {
         using var training = new Scenario(4) { Ranks = [1, 4, 7, 100] };
         Array.ForEach(training.Workers[..3], worker => training.StartLoop(worker, dpwa => dpwa.Steps(100)));
@@ -178,7 +178,7 @@ public sealed class RunKindTests : IDisposable
     [Fact]
     public void A_resumed_worker_knows_its_relative_size_before_it_meets_a_peer()
     {
-        string checkpoint = Path.Combine(_folder.FullName, "checkpoint");
+        string checkpoint = Path.Combine(_folder.Location, "checkpoint");
         SaveAfterSomeSteps(checkpoint, seed: 1, steps: 20, ranks: [2, 3, 1]);
         using var training = new Scenario(3) { Ranks = [8, 3, 1] };
         training.Connect(training[0]);
@@ -192,7 +192,7 @@ public sealed class RunKindTests : IDisposable
     [Theory]
     [InlineData(Samples + 1, 1, "w2 at virtual:2 .*2,401 samples.* 2,400")]
     [InlineData(Samples, 50, "w2 at virtual:2 .*50 epochs.* 1 epoch")]
-    public void A_peer_with_other_terms_is_told_which_and_is_not_waited_for(int samples, int epochs, string values)
+    public void A_peer_with_a_different_run_plan_reports_the_mismatch_and_is_not_waited_for(int samples, int epochs, string values)
     {
         using var training = new Scenario(2);
         training.StartLoop(training[0], OneEpoch, _read.AddRange);
@@ -243,12 +243,12 @@ public sealed class RunKindTests : IDisposable
     [InlineData(5)]
     public void A_run_resumes_with_another_world_size(int workers)
     {
-        string checkpoint = Path.Combine(_folder.FullName, "checkpoint");
+        string checkpoint = Path.Combine(_folder.Location, "checkpoint");
         SaveAfterSomeSteps(checkpoint, seed: 1, steps: 40);
         int before = _read.Count;
 
         using var resumed = new Scenario(workers);
-        foreach (Trainee worker in resumed.Workers)
+        foreach (ScenarioWorker worker in resumed.Workers)
         {
             resumed.Connect(worker);
             DpwaCheckpoint.Load(checkpoint, worker.Dpwa);
@@ -265,9 +265,9 @@ public sealed class RunKindTests : IDisposable
     public void Checkpoints_of_two_experiments_never_mix()
     {
         using var training = new Scenario(2);
-        foreach (Trainee worker in training.Workers)
+        foreach (ScenarioWorker worker in training.Workers)
         {
-            string checkpoint = Path.Combine(_folder.FullName, $"experiment{worker.Index}");
+            string checkpoint = Path.Combine(_folder.Location, $"experiment{worker.Index}");
             SaveAfterSomeSteps(checkpoint, seed: worker.Index, steps: 20, startsAfter: 1 + worker.Index);
             training.Connect(worker);
             DpwaCheckpoint.Load(checkpoint, worker.Dpwa);
@@ -285,7 +285,7 @@ public sealed class RunKindTests : IDisposable
     public void A_worker_that_returns_after_the_end_exits_if_it_finds_the_result_and_warns_otherwise(bool hasSameHome)
     {
         using var training = new Scenario(2);
-        training.Cluster.Store = hasSameHome ? new(_folder.FullName) : null;
+        training.Cluster.Store = hasSameHome ? new(_folder.Location) : null;
         Array.ForEach(training.Workers, worker => training.StartLoop(worker, dpwa => dpwa.Steps(100)));
         training.Cluster.After(20 * Scenario.StepTime, () => training.Cluster.Kill(1));
         training.RunLoops();
@@ -322,7 +322,7 @@ public sealed class RunKindTests : IDisposable
         Assert.Equal(peerReturns ? 0 : 1, training[1].Logs.Of(nameof(LogMessages.TrainsOnAlone)).Length);
         Assert.Equal(peerReturns ? 1 : 0, training[1].Logs.Of(nameof(LogMessages.NoLongerAlone)).Length);
 
-        void Restart(Trainee worker)
+        void Restart(ScenarioWorker worker)
         {
             training.Connect(worker, isRestarted: true);
             training.StartLoop(worker, dpwa => dpwa.Steps(steps));
@@ -360,6 +360,6 @@ public sealed class RunKindTests : IDisposable
         Array.ForEach(first.Workers, worker => first.Cluster.Kill(worker.Index));
     }
 
-    private static string DifferencesOf(Trainee worker) =>
+    private static string DifferencesOf(ScenarioWorker worker) =>
         string.Join('\n', worker.Logs.Of(nameof(LogMessages.PeerIsInOtherRun)).Select(line => line["Difference"]));
 }

@@ -1,5 +1,4 @@
 using Dpwa.Cluster.Membership;
-using Dpwa.Cluster.Rendezvous;
 using Dpwa.Methods.OneWay;
 using Dpwa.Peers;
 using Dpwa.Run.Ending;
@@ -14,12 +13,12 @@ using static Dpwa.Tests.Faults.Mutants;
 
 namespace Dpwa.Tests.Run;
 
-/// <summary>Breaks one rule of the run at a time in the compiled library. The <see cref="RunJudge"/> must notice each.</summary>
+/// <summary>Breaks one rule of the run at a time in the compiled library. The <see cref="RunChecker"/> must notice each.</summary>
 internal static class RunMutants
 {
     public static readonly Dictionary<string, (string Scenario, Action<ModuleDefinition> Mutate)> All = new()
     {
-        ["a takeover keeps the loser's samples"] = ("everything", module =>
+        ["a state transfer keeps the loser's samples"] = ("everything", module =>
             Argument(Method(module, typeof(ReplicaClock), "Combine"), "isReplaced", 0)),
         ["leaving ends the run"] = ("crash, leave", LeavingEndsTheRun),
         ["stale weights count half"] = ("sleep", module => Returns(Method(module, typeof(Staleness), "IsStale"), 0)),

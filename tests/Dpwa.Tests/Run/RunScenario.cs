@@ -1,5 +1,3 @@
-using Dpwa.Cluster.Rendezvous;
-
 namespace Dpwa.Tests.Run;
 
 internal enum RunFault

@@ -20,7 +20,7 @@ internal static class RunSweep
             try
             {
                 run.Run();
-                broken = [.. RunJudge.Check(run)];
+                broken = [.. RunChecker.Check(run)];
             }
             catch (Exception e)
             {
@@ -45,6 +45,6 @@ internal static class RunSweep
     {
         Save save = run.Saves.MaxBy(save => save.Seal)!;
         double planned = Math.Max(1, save.Summary.PlannedSamples), read = run.Workers.Sum(worker => worker.Samples);
-        return ((read - save.Summary.SamplesRead) / planned, RunJudge.LostIn(save) / planned, run.WasCutOff, run.Saves.Count > 1);
+        return ((read - save.Summary.SamplesRead) / planned, RunChecker.LostIn(save) / planned, run.WasCutOff, run.Saves.Count > 1);
     }
 }

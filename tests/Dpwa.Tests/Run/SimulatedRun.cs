@@ -5,6 +5,7 @@ using Dpwa.Run.Replicas;
 using Dpwa.Simulation;
 using Dpwa.Simulation.Machines;
 using Dpwa.Simulation.Network;
+using Dpwa.Tests.Shared;
 using Dpwa.Tests.Simulation;
 using Dpwa.Tests.Support;
 
@@ -13,7 +14,7 @@ namespace Dpwa.Tests.Run;
 /// <summary>A model that a worker has saved.</summary>
 internal sealed record Save(SimulatedWorker Worker, Seal Seal, RunSummary Summary, uint Run, bool IsAtGivenPath, TimeSpan At);
 
-/// <summary>One whole run of real workers in virtual time, with the faults that a seed draws. <see cref="RunJudge"/> checks it.</summary>
+/// <summary>One whole run of real workers in virtual time, with the faults that a seed draws. <see cref="RunChecker"/> checks it.</summary>
 internal sealed class SimulatedRun : IDisposable
 {
     public static readonly TimeSpan StepTime = TimeSpan.FromMilliseconds(100);
@@ -24,7 +25,7 @@ internal sealed class SimulatedRun : IDisposable
     private static readonly TimeSpan Recovery = TimeSpan.FromSeconds(8);
 
     private readonly Random _random;
-    private readonly DirectoryInfo _folder = Directory.CreateTempSubdirectory("dpwa-run-");
+    private readonly TemporaryFolder _folder = new();
     private readonly List<NetworkPartition> _partitions = [];
     private readonly Dictionary<int, (float[], WorkerState)> _checkpoints = [];
     private readonly (int Batch, double Slowdown, int OwnSamples)[] _machines;
@@ -68,7 +69,7 @@ internal sealed class SimulatedRun : IDisposable
         {
             IsDropped = (from, to) => !CanConnect(from, to),
             Faults = scenario.BreaksConnections ? BrokenConnection : null,
-            Store = _random.Next(2) == 0 ? new(_folder.FullName) : null,
+            Store = _random.Next(2) == 0 ? new(_folder.Location) : null,
         };
         foreach (int rank in Enumerable.Range(0, _worldSize).Where(rank => scenario.HasOneSlowLink && rank != _hub))
             Cluster.Network.SetRate(rank, 1000 * SlowBytesPerSecond);
@@ -191,7 +192,7 @@ internal sealed class SimulatedRun : IDisposable
 
     public void Save(SimulatedWorker worker)
     {
-        string path = Path.Combine(_folder.FullName, "model.dat");
+        string path = Path.Combine(_folder.Location, "model.dat");
         (Seal seal, uint id) = (Inside.RecordOf(worker.Dpwa).View.Self.Seal, Inside.RecordOf(worker.Dpwa).Id.Value);
         string temporary = worker.Result!.Saving!.TemporaryFor(path);
         File.WriteAllText(temporary, "weights");
@@ -202,7 +203,7 @@ internal sealed class SimulatedRun : IDisposable
     public void Dispose()
     {
         Workers.ForEach(worker => worker.Dpwa.Dispose());
-        _folder.Delete(recursive: true);
+        _folder.Dispose();
     }
 
     private static ConnectionFault BrokenConnection(Random random) => random.Next(6) switch
@@ -301,7 +302,7 @@ internal sealed class SimulatedRun : IDisposable
                     StartLater(rank, 1 + 9 * _random.NextDouble(), isRestarted: false);
                 break;
             case RunFault.Stop when victim is { IsAwake: true, IsTraining: true }:
-                victim.Dpwa.EndTraining("early stopping");
+                victim.Dpwa.Stop("early stopping");
                 WasStopped = true;
                 break;
             case RunFault.Outage:

@@ -2,7 +2,7 @@ using System.Numerics.Tensors;
 using Dpwa.Simulation;
 using Dpwa.Simulation.Comparisons;
 using Dpwa.Simulation.Machines;
-using Dpwa.Tests.Decisions;
+using Dpwa.Tests.Support;
 
 namespace Dpwa.Tests.Simulation;
 

@@ -1,7 +1,6 @@
 using Dpwa.Methods;
 using Dpwa.Peers;
 using Dpwa.Simulation;
-using Dpwa.Transport.Wire;
 
 namespace Dpwa.Tests.Simulation;
 
@@ -19,7 +18,7 @@ public class HostTopologyTests
     [Theory]
     [InlineData(1)]
     [InlineData(16)]
-    public void With_one_worker_on_each_machine_and_with_one_machine_it_is_random(int perHost) =>
+    public void The_hosts_topology_is_random_with_one_host_or_one_worker_per_host(int perHost) =>
         Assert.InRange(Run("hosts", perHost).Loss, 0, 1.02 * Run("random", perHost).Loss);
 
     /// <summary>With <c>members</c>, each worker knows only itself at first.</summary>

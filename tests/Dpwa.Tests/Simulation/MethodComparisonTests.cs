@@ -1,6 +1,6 @@
 using Dpwa.Simulation;
 using Dpwa.Simulation.Machines;
-using Dpwa.Tests.Methods;
+using Dpwa.Tests.Methods.OneWay;
 
 namespace Dpwa.Tests.Simulation;
 

@@ -9,8 +9,8 @@ internal static class Simulations
     /// <summary>The options of the original library's method.</summary>
     public static DpwaOptions Pull { get; } = new() { Method = "dpwa" };
 
-    public static DpwaOptions Workers(this DpwaOptions options, int nodes) =>
-        options with { Workers = [.. Enumerable.Range(1, nodes).Select(i => new WorkerAddress($"w{i}", "virtual", i))] };
+    public static DpwaOptions Workers(this DpwaOptions options, int workers) =>
+        options with { Workers = [.. Enumerable.Range(1, workers).Select(i => new WorkerAddress($"w{i}", "virtual", i))] };
 
     /// <summary>Returns settings in which each step takes exactly one second. Without options, workers use an all-reduce.</summary>
     public static TrainingSettings Lockstep(DpwaOptions? options, int seed = 1) =>

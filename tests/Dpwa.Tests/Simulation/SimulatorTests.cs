@@ -2,6 +2,7 @@ using System.Diagnostics;
 using System.Numerics.Tensors;
 using Dpwa.Simulation;
 using Dpwa.Simulation.Network;
+using Dpwa.Tests.Support;
 using static Dpwa.Tests.Simulation.Simulations;
 
 namespace Dpwa.Tests.Simulation;

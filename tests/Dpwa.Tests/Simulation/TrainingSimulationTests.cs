@@ -62,7 +62,7 @@ public sealed class TrainingSimulationTests
     [InlineData(0, 1)]
     [InlineData(1, 10)]
     [InlineData(4, 3)]
-    public void Slow_workers_take_nothing_from_what_the_others_learn(int count, double slowdown)
+    public void Stragglers_do_not_reduce_the_progress_of_other_workers(int count, double slowdown)
     {
         Model[] models = Models(8, _ => 0);
         TrainingSimulation simulation =

@@ -2,7 +2,7 @@ using Dpwa.Simulation.Machines;
 
 namespace Dpwa.Tests.Simulation;
 
-/// <summary>Tests the simulator itself. Other tests cover the nodes that run in it.</summary>
+/// <summary>Tests the simulator itself. Other tests cover the workers that run in it.</summary>
 public class VirtualClusterTests
 {
     private static readonly DpwaOptions Options = new()
@@ -65,10 +65,10 @@ public class VirtualClusterTests
         cluster.Run(TimeSpan.FromMilliseconds(100));
         for (int step = 0; step < 5; step++)
         {
-            for (int node = 1; node <= 2; node++)
+            for (int worker = 1; worker <= 2; worker++)
             {
-                cluster.UpdateSend(node, 1);
-                Assert.Equal((ulong)step + 2, cluster[node].Worker.Model!.Parts.Replica.Newest!.Round);
+                cluster.UpdateSend(worker, 1);
+                Assert.Equal((ulong)step + 2, cluster[worker].Worker.Model!.Parts.Replica.Newest!.Step);
             }
         }
     }

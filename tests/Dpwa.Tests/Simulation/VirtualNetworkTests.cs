@@ -4,7 +4,7 @@ using Dpwa.Simulation.Network;
 
 namespace Dpwa.Tests.Simulation;
 
-/// <summary>Tests the simulated network, and how nodes behave in it.</summary>
+/// <summary>Tests the simulated network, and how workers behave in it.</summary>
 public class VirtualNetworkTests
 {
     private static readonly DpwaOptions Pair = GossipMethods.Options("dpwa").Workers(2);
@@ -29,7 +29,7 @@ public class VirtualNetworkTests
     [InlineData(10)]
     public void A_transfer_is_limited_by_the_bandwidth_and_does_not_time_out_while_it_progresses(int milliseconds)
     {
-        // Ten seconds are four timeouts, so the exchange succeeds only if the node sees progress.
+        // Ten seconds are four timeouts, so the exchange succeeds only if the worker sees progress.
         const int values = 1_000_000;
         VirtualCluster cluster = Cluster(
             new() { BytesPerSecond = values * sizeof(float) / (double)milliseconds }, values);
@@ -43,7 +43,7 @@ public class VirtualNetworkTests
     [Fact]
     public void Concurrent_downloads_share_the_link_of_the_sender()
     {
-        // Only the first node has published, so all others fetch from it. Its link transfers one model per second.
+        // Only the first worker has published, so all others fetch from it. Its link transfers one model per second.
         const int values = 1_000_000;
         var network = new VirtualNetworkSettings { BytesPerSecond = values * sizeof(float) };
         var cluster = new VirtualCluster(GossipMethods.Options("dpwa").Workers(4), ParameterLayout.Flat(values), seed: 1, network);
@@ -69,15 +69,15 @@ public class VirtualNetworkTests
     public void Exchanges_take_as_long_as_the_slower_link_of_the_two()
     {
         const int values = 100_000;
-        const int nodes = 12;
+        const int workers = 12;
         const int seed = 3;
         var rates = Distribution.LogNormal(values * sizeof(float), 1);
-        double[] takes = [.. VirtualNetwork.Rates(rates, nodes, seed).Select(rate => values * sizeof(float) / rate)];
+        double[] takes = [.. VirtualNetwork.Rates(rates, workers, seed).Select(rate => values * sizeof(float) / rate)];
         Assert.True(takes.Max() > 3 * takes.Min(), $"from {takes.Min()} to {takes.Max()} s");
-        DpwaOptions options = new DpwaOptions { Method = "dpwa", Timeout = TimeSpan.FromSeconds(60) }.Workers(nodes);
-        for (int i = 1; i < nodes; i++)
+        DpwaOptions options = new DpwaOptions { Method = "dpwa", Timeout = TimeSpan.FromSeconds(60) }.Workers(workers);
+        for (int i = 1; i < workers; i++)
         {
-            // Only the first node has published.
+            // Only the first worker has published.
             var cluster = new VirtualCluster(
                 options, ParameterLayout.Flat(values), seed, new VirtualNetworkSettings { BytesPerSecond = rates });
             cluster.UpdateSend(0, 1);
@@ -124,7 +124,7 @@ public class VirtualNetworkTests
         Assert.InRange(within.Waited, Pair.Timeout, 2 * Pair.Timeout);
         cluster.Run(TimeSpan.FromSeconds(120));
 
-        // The node first connects to the peer again in the background.
+        // The worker first connects to the peer again in the background.
         Step(cluster);
         cluster.Run(TimeSpan.FromSeconds(1));
         Assert.Equal(UpdateOutcome.Averaged, Step(cluster).Outcome);
@@ -198,7 +198,7 @@ public class VirtualNetworkTests
     }
 
     [Fact]
-    public void A_lost_message_costs_a_time_out()
+    public void A_lost_message_costs_a_timeout()
     {
         VirtualCluster cluster = Cluster(new() { MessageLoss = 1 });
         UpdateResult result = Step(cluster);

@@ -1,13 +1,13 @@
 using Dpwa.Storage;
-using Dpwa.Tests.Support;
+using Dpwa.Tests.Shared;
 
 namespace Dpwa.Tests.Storage;
 
 public sealed class StateStoreTests : IDisposable
 {
-    private readonly Folder _folder = new();
+    private readonly TemporaryFolder _folder = new();
 
-    private StateStore Store => new(_folder.Of("state"));
+    private StateStore Store => new(_folder["state"]);
 
     public void Dispose() => _folder.Dispose();
 

@@ -1,5 +1,4 @@
 using Dpwa.Peers;
-using Dpwa.Transport;
 using Dpwa.Transport.Rpc;
 using Dpwa.Transport.Wire;
 
@@ -62,7 +61,7 @@ internal static class Frames
         Sequence = 1,
         Clock = 1,
         Loss = 1,
-        Round = 1,
+        Step = 1,
         Fingerprint = request.Fingerprint,
     };
 
@@ -77,7 +76,7 @@ internal static class Frames
             Request = request,
             Clock = 1,
             Loss = 1,
-            Round = 1,
+            Step = 1,
             Fingerprint = fingerprint,
         };
 }

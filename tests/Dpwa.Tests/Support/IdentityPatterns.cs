@@ -9,7 +9,7 @@ internal static class IdentityPatterns
     /// <summary>Matches the failure of the side that found the fault. In the detail, * stands for any text.</summary>
     public static string Found(IdentityFault fault, string detail = "")
     {
-        Failure failure = IdentityFailures.Found("*", fault, detail);
+        Failure failure = IdentityFailures.Detected("*", fault, detail);
         Assert.Contains(detail, failure.Text, StringComparison.Ordinal);
         return PatternOf(failure);
     }

@@ -1,6 +1,5 @@
 using System.Collections.Concurrent;
 using Dpwa.Execution;
-using Dpwa.Transport.Rpc;
 
 namespace Dpwa.Tests.Support;
 

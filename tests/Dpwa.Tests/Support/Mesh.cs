@@ -4,18 +4,20 @@ namespace Dpwa.Tests.Support;
 /// <remarks>Use it only for what needs sockets or threads. Tests of behavior use <see cref="VirtualMesh"/>.</remarks>
 internal sealed class Mesh : IAsyncDisposable
 {
-    private Mesh(DpwaConnection[] nodes) => Workers = nodes;
+    private Mesh(DpwaConnection[] workers) => Workers = workers;
 
     /// <summary>The default options. Nothing times out, however busy the machine is, and <c>auto</c> stays with AD-PSGD.</summary>
-    public static DpwaOptions Options { get; } = new() { Seed = 1, Transport = TransportChoice.Tcp, TimeProvider = new StandingTime() };
+    public static DpwaOptions Options { get; } = new(
+        )
+    { Seed = 1, Transport = TransportChoice.Tcp, TimeProvider = new FrozenTimeProvider() };
 
     public DpwaConnection[] Workers { get; }
 
     public static Mesh Start(int count, DpwaOptions? options = null)
     {
-        DpwaConnection[] nodes = Strangers(count, options);
-        Introduce(nodes);
-        return new Mesh(nodes);
+        DpwaConnection[] workers = Strangers(count, options);
+        Introduce(workers);
+        return new Mesh(workers);
     }
 
     /// <summary>
@@ -24,15 +26,15 @@ internal sealed class Mesh : IAsyncDisposable
     /// </summary>
     public static Mesh Published(int count, Func<int, float[]> values, DpwaOptions? options = null)
     {
-        DpwaConnection[] nodes = Strangers(count, options);
+        DpwaConnection[] workers = Strangers(count, options);
         for (int i = 0; i < count; i++)
         {
-            nodes[i].UpdateSend(values(i), 1);
-            nodes[i].UpdateWait(values(i), 1);
+            workers[i].UpdateSend(values(i), 1);
+            workers[i].UpdateWait(values(i), 1);
         }
 
-        Introduce(nodes);
-        return new Mesh(nodes);
+        Introduce(workers);
+        return new Mesh(workers);
     }
 
     /// <summary>Runs a trainer on a thread of its own, as a process would.</summary>
@@ -56,14 +58,14 @@ internal sealed class Mesh : IAsyncDisposable
         return [.. Enumerable.Range(0, count).Select(i => new DpwaConnection(Address(i).Name, options with { Workers = [Address(i)] }))];
     }
 
-    private static void Introduce(DpwaConnection[] nodes)
+    private static void Introduce(DpwaConnection[] workers)
     {
-        foreach (DpwaConnection node in nodes)
+        foreach (DpwaConnection worker in workers)
         {
-            for (int i = 0; i < nodes.Length; i++)
+            for (int i = 0; i < workers.Length; i++)
             {
-                if (node != nodes[i])
-                    node.AddPeer(Address(i) with { Port = Pair.PortOf(nodes[i].ListenEndPoint) });
+                if (worker != workers[i])
+                    worker.AddPeer(Address(i) with { Port = Pair.PortOf(workers[i].ListenEndPoint) });
             }
         }
     }

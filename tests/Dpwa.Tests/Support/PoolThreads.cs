@@ -1,5 +1,5 @@
 using System.Runtime.CompilerServices;
-using Dpwa.Tests.Runtime;
+using Dpwa.Tests.Hosting;
 
 namespace Dpwa.Tests.Support;
 

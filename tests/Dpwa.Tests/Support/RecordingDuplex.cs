@@ -1,4 +1,3 @@
-using Dpwa.Transport;
 using Dpwa.Transport.Rpc;
 
 namespace Dpwa.Tests.Support;

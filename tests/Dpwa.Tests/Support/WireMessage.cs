@@ -33,7 +33,7 @@ internal readonly record struct WireMessage
     public RunTerms Terms { get; init; }
     public ulong Fingerprint { get; init; }
     public bool HasSwitchedMethod { get; init; }
-    public ulong Round { get; init; }
+    public ulong Step { get; init; }
 
     // The description of a model, and the action of an acceptance.
     public byte Action { get; init; }
@@ -94,7 +94,7 @@ internal readonly record struct WireMessage
             Terms = stamp.Fixed<RunTerms>(),
             Fingerprint = stamp.Fixed<ulong>(),
             HasSwitchedMethod = stamp.Flag(),
-            Round = stamp.Fixed<ulong>(),
+            Step = stamp.Fixed<ulong>(),
             Action = envelope.Type == MessageType.Acceptance ? fields.Fixed<byte>() : default,
         };
         if (!message.HasModel)
@@ -106,7 +106,7 @@ internal readonly record struct WireMessage
             Lineage = fields.Fixed<ushort>(),
             InitialWeights = fields.Fixed<InitialWeights>(),
             Clock = fields.Fixed<double>(),
-            Round = fields.Fixed<ulong>(),
+            Step = fields.Fixed<ulong>(),
             Work = fields.Fixed<float>(),
             Grace = fields.Fixed<float>(),
             Sequence = fields.Fixed<ulong>(),
@@ -126,10 +126,10 @@ internal readonly record struct WireMessage
     public byte[] Encode()
     {
         byte[] stamp = Incarnation == 0 ? []
-            : [.. Bytes(Run), .. Bytes(Terms), .. Bytes(Fingerprint), .. Bytes(HasSwitchedMethod), .. Bytes(Round)];
+            : [.. Bytes(Run), .. Bytes(Terms), .. Bytes(Fingerprint), .. Bytes(HasSwitchedMethod), .. Bytes(Step)];
         byte[] model = !HasModel ? [] :
         [
-            Notes, Loads, .. Bytes(Lineage), .. Bytes(InitialWeights), .. Bytes(Clock), .. Bytes(Round), .. Bytes(Work), .. Bytes(Grace),
+            Notes, Loads, .. Bytes(Lineage), .. Bytes(InitialWeights), .. Bytes(Clock), .. Bytes(Step), .. Bytes(Work), .. Bytes(Grace),
             .. Bytes(Sequence), .. Bytes(AgeMicroseconds), .. Bytes(Loss),
         ];
         byte[] content = [.. stamp, .. Type == MessageType.Acceptance ? Bytes(Action) : [], .. model, .. Rest ?? DefaultRest];

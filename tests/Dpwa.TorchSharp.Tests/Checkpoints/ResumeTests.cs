@@ -1,6 +1,6 @@
 using System.Reflection;
-using Dpwa.Hosting;
 using Dpwa.Run.Replicas;
+using Dpwa.Tests.Shared;
 using TorchSharp;
 using TorchSharp.Modules;
 using static TorchSharp.torch;
@@ -14,7 +14,7 @@ namespace Dpwa.TorchSharp.Tests.Checkpoints;
 [Collection(nameof(RandomStateTests))]
 public sealed class ResumeTests : IDisposable
 {
-    private readonly TemporaryDirectory _directory = new();
+    private readonly TemporaryFolder _directory = new();
 
     public static TheoryData<string> Optimizers => [.. Made.Keys];
 
@@ -35,13 +35,13 @@ public sealed class ResumeTests : IDisposable
         ["RMSProp"] = p => optim.RMSProp(p, 0.01, momentum: 0.9, centered: true),
     };
 
-    private string File => _directory.File("w1.safetensors");
+    private string File => _directory["w1.safetensors"];
 
     public void Dispose() => _directory.Dispose();
 
     [Theory]
     [MemberData(nameof(Optimizers))]
-    public void A_resumed_run_without_peers_is_the_uninterrupted_one_bit_for_bit(string optimizer)
+    public void A_resumed_run_without_peers_matches_an_uninterrupted_one_bit_for_bit(string optimizer)
     {
         const int before = 4, after = 5;
         byte[] whole, rest;
@@ -136,9 +136,9 @@ public sealed class ResumeTests : IDisposable
 
             using Tensor random = torch.random.get_rng_state();
             bits.Write(random.bytes);
-            WorkerState node = Worker.Connection.Worker.ExportState();
-            bits.Write(BitConverter.GetBytes(node.Clock));
-            bits.Write(BitConverter.GetBytes(node.Round));
+            WorkerState worker = Worker.Connection.Worker.ExportState();
+            bits.Write(BitConverter.GetBytes(worker.Clock));
+            bits.Write(BitConverter.GetBytes(worker.Step));
             return bits.ToArray();
         }
 

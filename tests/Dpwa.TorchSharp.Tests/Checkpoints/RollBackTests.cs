@@ -1,3 +1,5 @@
+using Dpwa.Tests.Shared;
+using Dpwa.TorchSharp.Tests.Support;
 using TorchSharp.Modules;
 using static TorchSharp.torch;
 
@@ -7,10 +9,10 @@ namespace Dpwa.TorchSharp.Tests.Checkpoints;
 [Collection(nameof(RandomStateTests))]
 public sealed class RollBackTests : IDisposable
 {
-    private readonly TemporaryDirectory _directory = new();
+    private readonly TemporaryFolder _directory = new();
     private readonly Linear _mine = nn.Linear(2, 2).Filled(1), _theirs = nn.Linear(2, 2).Filled(3);
 
-    private string File => _directory.File("w1.safetensors");
+    private string File => _directory["w1.safetensors"];
 
     public void Dispose()
     {

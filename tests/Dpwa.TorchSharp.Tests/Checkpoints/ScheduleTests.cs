@@ -1,3 +1,4 @@
+using Dpwa.Tests.Shared;
 using TorchSharp.Modules;
 using static TorchSharp.torch;
 using static TorchSharp.torch.optim.lr_scheduler;
@@ -11,7 +12,7 @@ public sealed class ScheduleTests : IDisposable
     private const int Steps = 100, Stop = 38;
     private const double Rate = 0.01;
 
-    private readonly TemporaryDirectory _directory = new();
+    private readonly TemporaryFolder _directory = new();
 
     public static MatrixTheoryData<string, string> Programs =>
         new(["cosine", "linear", "lambda", "one cycle", "sequential", "chained"], ["create follow load"]);
@@ -76,7 +77,7 @@ public sealed class ScheduleTests : IDisposable
     /// <summary>Makes the calls in <paramref name="order"/>, trains, saves a checkpoint and returns the rate of each step.</summary>
     private List<double> Train(string kind, string order, int stop = Steps, int rollBackAt = -1)
     {
-        string file = _directory.File("checkpoint");
+        string file = _directory["checkpoint"];
         using Linear net = nn.Linear(1, 1);
         using Adam optimizer = optim.Adam(net.parameters(), Rate), other = optim.Adam(net.parameters(), Rate);
         using var dpwa = new DpwaTorchAdapter(net, "w1", new DpwaOptions { Workers = [new("w1", "127.0.0.1", 0)] });

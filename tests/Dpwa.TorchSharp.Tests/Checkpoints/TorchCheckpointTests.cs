@@ -1,6 +1,8 @@
 using System.Diagnostics;
 using Dpwa.Run.Checkpoints;
 using Dpwa.Simulation.Machines;
+using Dpwa.Tests.Shared;
+using Dpwa.TorchSharp.Tests.Support;
 using TorchSharp;
 using TorchSharp.Modules;
 using static TorchSharp.torch;
@@ -14,9 +16,9 @@ namespace Dpwa.TorchSharp.Tests.Checkpoints;
 [Collection(nameof(RandomStateTests))]
 public sealed class TorchCheckpointTests : IDisposable
 {
-    private readonly TemporaryDirectory _directory = new();
+    private readonly TemporaryFolder _directory = new();
 
-    private string File => _directory.File("w1.safetensors");
+    private string File => _directory["w1.safetensors"];
 
     public void Dispose() => _directory.Dispose();
 
@@ -30,7 +32,7 @@ public sealed class TorchCheckpointTests : IDisposable
     }
 
     [Fact]
-    public void The_tensors_have_the_names_of_the_state_and_their_own_types()
+    public void Saved_tensors_keep_their_state_dict_names_and_types()
     {
         using Sequential net = Nets.Convolutional();
         using Adam optimizer = optim.Adam(net.parameters(), 0.25);
@@ -88,7 +90,7 @@ public sealed class TorchCheckpointTests : IDisposable
     }
 
     [Fact]
-    public void An_adapter_that_has_bound_the_model_exchanges_what_was_loaded()
+    public void An_attached_adapter_exchanges_the_loaded_weights()
     {
         using Sequential saved = Nets.Convolutional().Filled(3);
         using Adam unneeded = optim.Adam(saved.parameters());
@@ -176,7 +178,7 @@ public sealed class TorchCheckpointTests : IDisposable
     [Theory]
     [InlineData("dpwa.random.cpu", "U8", "its random state is invalid")]
     [InlineData("dpwa.optimizer.fc.bias.momentum_buffer", "I64", "'dpwa.optimizer.fc.bias.momentum_buffer' is I64[2], expected F32[2]")]
-    public void Values_that_would_crash_torch_are_refused_before_anything_is_changed(string name, string type, string why)
+    public void Values_that_would_crash_torch_are_rejected_before_anything_is_changed(string name, string type, string why)
     {
         using Sequential saved = Nets.Convolutional().Filled(3);
         using SGD momentum = optim.SGD(saved.parameters(), 0.5, momentum: 0.9);

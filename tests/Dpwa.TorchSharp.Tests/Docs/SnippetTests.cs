@@ -1,4 +1,5 @@
-using TorchSharp;
+using Dpwa.Tests.Shared;
+using Dpwa.TorchSharp.Tests.Support;
 using TorchSharp.Modules;
 using static TorchSharp.torch;
 
@@ -12,10 +13,10 @@ public sealed class SnippetTests
     [InlineData(7)]
     [InlineData(10)]
     [InlineData(23)]
-    public void A_scheduler_goes_on_where_a_resumed_run_was_saved(int first)
+    public void A_scheduler_resumes_from_the_saved_step(int first)
     {
-        using var directory = new TemporaryDirectory();
-        string file = directory.File("checkpoint");
+        using var directory = new TemporaryFolder();
+        string file = directory["checkpoint"];
         using Linear net = nn.Linear(1, 1);
         using SGD optimizer = optim.SGD(net.parameters(), 1);
         optim.lr_scheduler.LRScheduler scheduler = optim.lr_scheduler.StepLR(optimizer, 10);

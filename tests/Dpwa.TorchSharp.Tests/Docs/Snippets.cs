@@ -1,6 +1,4 @@
-using System.Diagnostics;
 using Microsoft.Extensions.Logging;
-using TorchSharp;
 using TorchSharp.Modules;
 using static TorchSharp.torch;
 

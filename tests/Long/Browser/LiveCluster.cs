@@ -4,7 +4,7 @@ using System.Net;
 using Dpwa.Cli.Dashboard;
 using Dpwa.Cli.Run.Machine;
 using Dpwa.Cli.Watch;
-using Dpwa.Monitoring.Tests;
+using Dpwa.Tests.Shared;
 
 namespace Dpwa.Long.Tests.Browser;
 
@@ -37,9 +37,9 @@ internal sealed class LiveCluster : IAsyncDisposable
 
     public string Address => _server!.Address.AbsoluteUri;
 
-    public string Data => _folder.File("runs.db");
+    public string Data => _folder["runs.db"];
 
-    private string Config => _folder.File("dpwa.yaml");
+    private string Config => _folder["dpwa.yaml"];
 
     /// <summary>Starts the workers, <paramref name="inProcess"/> in each process, and the dashboard.</summary>
     public static async Task<LiveCluster> StartAsync(int workers, int inProcess = 1, int stepMilliseconds = 60)

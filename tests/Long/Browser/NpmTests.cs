@@ -1,5 +1,4 @@
 using System.Diagnostics;
-using Dpwa.Monitoring.Tests;
 using Dpwa.Tests.Shared;
 
 namespace Dpwa.Long.Tests.Browser;
@@ -14,11 +13,11 @@ public sealed class NpmTests
     {
         using var folder = new TemporaryFolder();
         foreach (string file in (string[])["package.json", "package-lock.json", ".npmrc", "vendor.mjs"])
-            File.Copy(Path.Combine(Project, file), folder.File(file));
-        Directory.CreateDirectory(folder.File("wwwroot/vendor"));
-        Assert.SkipUnless(await Run(folder.Path, "npm", "ci", "--ignore-scripts"), "npm is not installed, or reaches no registry.");
-        Assert.True(await Run(folder.Path, "npm", "run", "vendor"));
-        foreach (string file in Directory.GetFiles(folder.File("wwwroot/vendor")))
+            File.Copy(Path.Combine(Project, file), folder[file]);
+        Directory.CreateDirectory(folder["wwwroot/vendor"]);
+        Assert.SkipUnless(await Run(folder.Location, "npm", "ci", "--ignore-scripts"), "npm is not installed, or reaches no registry.");
+        Assert.True(await Run(folder.Location, "npm", "run", "vendor"));
+        foreach (string file in Directory.GetFiles(folder["wwwroot/vendor"]))
             Assert.Equal(
                 await File.ReadAllTextAsync(file, TestContext.Current.CancellationToken),
                 await File.ReadAllTextAsync(Served(Path.GetFileName(file)), TestContext.Current.CancellationToken));

@@ -1,6 +1,4 @@
 using System.Text.RegularExpressions;
-using Dpwa.Cli.Dashboard;
-using Dpwa.Monitoring.Tests;
 using Dpwa.Tests.Shared;
 using Microsoft.Playwright;
 using static Microsoft.Playwright.Assertions;

@@ -10,7 +10,7 @@ public sealed partial class ElasticGossipTests : IDisposable
 {
     private static readonly string Project = Path.Combine(Repository.Root, "examples", "ElasticGossip");
 
-    private readonly DirectoryInfo _folder = Directory.CreateTempSubdirectory();
+    private readonly TemporaryFolder _folder = new();
 
     [Fact]
     public void The_page_shows_parts_of_the_example()
@@ -30,7 +30,7 @@ public sealed partial class ElasticGossipTests : IDisposable
 
         double[] losses = [.. Loss().Matches(output).Select(line => double.Parse(line.Groups[1].Value, CultureInfo.InvariantCulture))];
         Assert.True(losses is [var own, _, var allReduce, var alone] && own < Math.Min(allReduce, alone), output);
-        Assert.Equal(1 + 4 * 22, File.ReadLines(Path.Combine(_folder.FullName, "curves.csv")).Count());
+        Assert.Equal(1 + 4 * 22, File.ReadLines(Path.Combine(_folder.Location, "curves.csv")).Count());
     }
 
     [Fact]
@@ -39,10 +39,10 @@ public sealed partial class ElasticGossipTests : IDisposable
         string output = await RunAsync("train");
 
         Assert.InRange(double.Parse(Loss().Match(output).Groups[1].Value, CultureInfo.InvariantCulture), 0, 0.5);
-        Assert.True(File.Exists(Path.Combine(_folder.FullName, "model.dat")), output);
+        Assert.True(File.Exists(Path.Combine(_folder.Location, "model.dat")), output);
     }
 
-    public void Dispose() => _folder.Delete(recursive: true);
+    public void Dispose() => _folder.Dispose();
 
     [GeneratedRegex(@"(?:evaluation|Test loss:) ([\d.]+)")]
     private static partial Regex Loss();
@@ -59,7 +59,7 @@ public sealed partial class ElasticGossipTests : IDisposable
         string[] build = Environment.GetEnvironmentVariable("CI") is null ? [] : ["--no-build"];
         var start = new ProcessStartInfo("dotnet", ["run", "-c", "Release", .. build, "--project", Project, "--", mode])
         {
-            WorkingDirectory = _folder.FullName,
+            WorkingDirectory = _folder.Location,
             UseShellExecute = false,
             RedirectStandardOutput = true,
         };

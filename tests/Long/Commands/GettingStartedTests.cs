@@ -1,7 +1,6 @@
 using System.Diagnostics;
 using System.Globalization;
 using System.Text.RegularExpressions;
-using Dpwa.Cli.Tests.Support;
 using Dpwa.Examples.Demo;
 using Dpwa.Tests.Shared;
 
@@ -15,7 +14,7 @@ public sealed partial class GettingStartedTests : IDisposable
     public void Dispose() => _directory.Dispose();
 
     [Fact]
-    public async Task It_trains_alone_where_there_is_no_cluster()
+    public async Task The_program_trains_alone_without_a_cluster()
     {
         (double accuracy, string errors) = await Run(name: null);
         Assert.InRange(accuracy, 85, 94);

@@ -1,8 +1,6 @@
 using Dpwa.Cli;
 using Dpwa.Cli.Run;
 using Dpwa.Cli.Run.Machine;
-using Dpwa.Cli.Tests;
-using Dpwa.Cli.Tests.Run;
 using Dpwa.Cli.Tests.Support;
 
 namespace Dpwa.Long.Tests.Commands;

@@ -1,6 +1,7 @@
 using System.Text.Json;
 using Dpwa.Cli.Tests.EndToEnd;
 using Dpwa.Cli.Tests.Support;
+using Dpwa.Tests.Shared;
 
 namespace Dpwa.Long.Tests.Commands;
 
@@ -18,7 +19,7 @@ public sealed class TrainingRunTests : IDisposable
     public async Task Workers_that_see_two_or_three_of_the_digits_learn_all_ten_from_each_other(string method)
     {
         TestLimits.NeedsLinux();
-        await DigitsRun.LearnsAllTenAsync(_folder, method);
+        await DigitsRun.LearnsAllTenAsync(_folder.Location, method);
     }
 
     [Fact]
@@ -29,7 +30,7 @@ public sealed class TrainingRunTests : IDisposable
         const long firstWeights = 9664;
 
         // One that starts late copies the model of another, so nobody publishes more than the first weights, which all have.
-        JsonElement[] results = await DigitsRun.RunAsync(_folder, "fetch_probability: 0\nexchange_every: 1000", pause: 0);
+        JsonElement[] results = await DigitsRun.RunAsync(_folder.Location, "fetch_probability: 0\nexchange_every: 1000", pause: 0);
 
         Assert.All(results, result =>
         {
@@ -40,7 +41,7 @@ public sealed class TrainingRunTests : IDisposable
     }
 
     [Fact]
-    public async Task Each_task_starts_the_worker_of_its_place_and_they_find_each_other()
+    public async Task Each_task_starts_the_worker_of_its_rank_and_they_find_each_other()
     {
         TestLimits.NeedsLinux();
         string digits = Path.Combine(AppContext.BaseDirectory, "Digits.dll");

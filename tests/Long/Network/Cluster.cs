@@ -4,6 +4,7 @@ using System.Text.Json;
 using Dpwa.Cli.Run.Machine;
 using Dpwa.Cli.Run.Workers;
 using Dpwa.Cli.Tests.Support;
+using Dpwa.Tests.Shared;
 
 namespace Dpwa.Long.Tests.Network;
 

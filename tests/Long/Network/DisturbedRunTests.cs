@@ -3,6 +3,7 @@ using System.Net;
 using System.Text.Json;
 using Dpwa.Cli.Run.Machine;
 using Dpwa.Cli.Tests.Support;
+using Dpwa.Tests.Shared;
 
 namespace Dpwa.Long.Tests.Network;
 

@@ -1,7 +1,5 @@
 using System.Text.Json;
-using Dpwa.Cli.Tests.EndToEnd;
 using Dpwa.Cli.Tests.Support;
-using Dpwa.Transport.Rpc;
 
 namespace Dpwa.Long.Tests.Network;
 

@@ -1,4 +1,3 @@
-using Dpwa.Cli.Tests.EndToEnd;
 using Dpwa.Cli.Tests.Support;
 
 namespace Dpwa.Long.Tests.Network;
@@ -14,7 +13,7 @@ public class FreezeTests
     private const int Timeout = 500;
 
     [Fact(Timeout = TestLimits.Milliseconds)]
-    public async Task Who_stands_still_while_it_sends_is_too_slow()
+    public async Task A_peer_that_freezes_while_sending_times_out()
     {
         TestLimits.NeedsLinux();
         await using Cluster cluster = Mixers();
@@ -32,7 +31,7 @@ public class FreezeTests
     }
 
     [Fact(Timeout = TestLimits.Milliseconds)]
-    public async Task Who_stands_still_while_it_receives_is_hung_up_on()
+    public async Task A_peer_that_freezes_while_receiving_is_disconnected()
     {
         TestLimits.NeedsLinux();
         await using Cluster cluster = Mixers();

@@ -14,7 +14,7 @@ public class JoinTests
     private const string Patient = " --timeout 60";
 
     [Fact(Timeout = TestLimits.Milliseconds)]
-    public async Task Two_machines_behind_routers_join_with_one_line_also_after_a_crash()
+    public async Task Two_machines_behind_NAT_join_with_one_command_even_after_a_crash()
     {
         await using Machines machines = await Machines.CreateAsync(1);
         await machines.AddBehindRouterAsync("w2");
@@ -103,7 +103,7 @@ public class JoinTests
 
     /// <summary>w3 is behind a router, and its line leads to the machine that is lost.</summary>
     [Fact(Timeout = TestLimits.Milliseconds)]
-    public async Task If_the_first_machine_is_lost_the_others_go_on_and_invite_its_replacement()
+    public async Task If_the_first_machine_is_lost_the_others_continue_and_invite_its_replacement()
     {
         await using Machines machines = await Machines.CreateAsync(2);
         await machines.AddBehindRouterAsync("w3");

@@ -1,5 +1,4 @@
 using System.Globalization;
-using Dpwa.Cli.Tests.EndToEnd;
 using Dpwa.Cli.Tests.Support;
 
 namespace Dpwa.Long.Tests.Network;
@@ -21,7 +20,7 @@ public class KillTests
     private static int Cycles => int.Parse(Environment.GetEnvironmentVariable("DPWA_KILL_CYCLES") ?? "3", CultureInfo.InvariantCulture);
 
     [Fact(Timeout = TestLimits.Milliseconds)]
-    public Task Who_is_killed_while_it_sends_to_me() => KillAsync("sending over TCP", OneWay, async (cluster, one) =>
+    public Task A_worker_survives_a_peer_killed_while_sending() => KillAsync("sending over TCP", OneWay, async (cluster, one) =>
         {
             await Traffic.LeavingAsync(cluster.ProcessOf("w2"), cluster.PortOf("w2"), 1_000_000);
             await cluster.SignalAsync("w2", "KILL");
@@ -31,7 +30,7 @@ public class KillTests
         });
 
     [Fact(Timeout = TestLimits.Milliseconds)]
-    public Task Who_is_killed_while_it_receives_from_me() => KillAsync("receiving over TCP", OneWay, async (cluster, one) =>
+    public Task A_worker_survives_a_peer_killed_while_receiving() => KillAsync("receiving over TCP", OneWay, async (cluster, one) =>
     {
         await Traffic.LeavingAsync(cluster.ProcessOf("w1"), cluster.PortOf("w1"), 1_000_000);
         await cluster.SignalAsync("w2", "STOP");
@@ -44,7 +43,7 @@ public class KillTests
     [Theory(Timeout = TestLimits.Milliseconds)]
     [InlineData("tcp")]
     [InlineData("shared_memory")]
-    public Task Who_is_killed_while_both_read_the_model_of_the_other(string transport) =>
+    public Task A_worker_survives_a_peer_killed_during_a_swap(string transport) =>
         KillAsync($"swapping, {transport}", $"{transport}\nmethod: ad-psgd", async (cluster, one) =>
         {
             await cluster.SignalAsync("w2", "KILL");

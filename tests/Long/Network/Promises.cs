@@ -1,5 +1,4 @@
 using System.Globalization;
-using Dpwa.Cli.Tests.EndToEnd;
 
 namespace Dpwa.Long.Tests.Network;
 

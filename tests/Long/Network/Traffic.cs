@@ -1,5 +1,4 @@
 using System.Globalization;
-using Dpwa.Transport.Rpc;
 
 namespace Dpwa.Long.Tests.Network;
 

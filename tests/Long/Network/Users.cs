@@ -1,5 +1,6 @@
 using System.Text.RegularExpressions;
 using Dpwa.Cli.Tests.Support;
+using Dpwa.Tests.Shared;
 
 namespace Dpwa.Long.Tests.Network;
 

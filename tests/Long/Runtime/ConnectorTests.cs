@@ -1,7 +1,6 @@
 using System.Net;
 using System.Net.Sockets;
 using Dpwa.Transport;
-using Dpwa.Transport.Rpc;
 using Dpwa.Transport.Sockets;
 
 namespace Dpwa.Long.Tests.Runtime;
@@ -10,12 +9,12 @@ public class ConnectorTests
 {
     /// <summary>Once, the socket was disposed between its connection and its first use, which ended the process.</summary>
     [Fact]
-    public void A_connection_that_is_given_up_as_it_opens_fails_like_any_other()
+    public void A_connection_aborted_while_opening_fails_like_any_other()
     {
         using var listener = new Socket(AddressFamily.InterNetwork, SocketType.Stream, ProtocolType.Tcp);
         listener.Bind(new IPEndPoint(IPAddress.Loopback, 0));
         listener.Listen();
-        var node = new WorkerAddress("w1", "127.0.0.1", ((IPEndPoint)listener.LocalEndPoint!).Port);
+        var worker = new WorkerAddress("w1", "127.0.0.1", ((IPEndPoint)listener.LocalEndPoint!).Port);
         var random = new Random(1);
         for (int i = 0; i < 2000; i++)
         {
@@ -30,7 +29,7 @@ public class ConnectorTests
             });
             giveUp.Start();
             start.SignalAndWait();
-            Exception? failure = Record.Exception(() => SocketConnector.Connect(node, proxy: null, late.Token).Dispose());
+            Exception? failure = Record.Exception(() => SocketConnector.Connect(worker, proxy: null, late.Token).Dispose());
             giveUp.Join();
             Assert.True(failure is null or TransportException, $"{failure}");
             while (listener.Poll(0, SelectMode.SelectRead))

@@ -1,6 +1,4 @@
 using Dpwa.Monitoring;
-using Dpwa.Tests;
-using Dpwa.Tests.Peers;
 using Dpwa.Tests.Support;
 
 namespace Dpwa.Long.Tests.Simulated;
@@ -28,7 +26,7 @@ public sealed class DiscoveryTests : IDisposable
     [Theory]
     [InlineData(false)]
     [InlineData(true)]
-    public void They_do_also_if_the_first_dies_after_each_has_reached_it_once(bool silently)
+    public void Discovery_completes_even_if_the_seed_worker_dies_after_first_contact(bool silently)
     {
         using VirtualMesh mesh = Joined(200);
         mesh.RunUntil(() => mesh.Workers[0].Peers[^1].Endpoint.Length > 0 && mesh.Workers[0].Peers.All(peer => peer.Endpoint.Length > 0));
@@ -49,7 +47,7 @@ public sealed class DiscoveryTests : IDisposable
     }
 
     [Fact]
-    public void Workers_behind_routers_average_through_the_reachable_one_without_a_failure_or_a_warning()
+    public void Workers_behind_NAT_average_through_the_reachable_one_without_a_failure_or_a_warning()
     {
         using VirtualMesh mesh = Joined(4, isDropped: (_, to) => to != 0);
         float[][] models = Models(mesh);
@@ -65,7 +63,7 @@ public sealed class DiscoveryTests : IDisposable
 
     /// <summary>The worker behind the router takes no steps, as in a long evaluation, and nobody else can open the connection.</summary>
     [Fact]
-    public void A_worker_without_a_connection_keeps_calling()
+    public void A_disconnected_worker_keeps_reconnecting()
     {
         using VirtualMesh mesh = Joined(2, isDropped: (_, to) => to != 0);
         mesh.Cluster.Run(TimeSpan.FromSeconds(1));
@@ -78,7 +76,7 @@ public sealed class DiscoveryTests : IDisposable
     }
 
     [Fact]
-    public void A_late_worker_behind_a_router_copies_the_model_before_its_first_step()
+    public void A_late_worker_behind_NAT_copies_the_model_before_its_first_step()
     {
         using VirtualMesh mesh = Joined(6, isDropped: (_, to) => to != 0);
         float[][] models = Models(mesh);
@@ -94,7 +92,7 @@ public sealed class DiscoveryTests : IDisposable
     }
 
     [Fact]
-    public void A_worker_that_finds_nobody_says_so_once()
+    public void A_worker_that_finds_no_peers_logs_it_once()
     {
         using var mesh = new VirtualMesh(3, new() { Discovery = new() { Gossip = 3 }, LoggerFactory = _logs });
         mesh.Connect(1, options: Knowing(mesh, 1));

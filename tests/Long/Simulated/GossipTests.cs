@@ -1,8 +1,6 @@
 using Dpwa.Methods.AdPsgd;
 using Dpwa.Simulation;
 using Dpwa.Simulation.Machines;
-using Dpwa.Tests;
-using Dpwa.Tests.Simulation;
 
 namespace Dpwa.Long.Tests.Simulated;
 
@@ -18,7 +16,7 @@ public sealed class GossipTests
     [InlineData(5, 1)]
     [InlineData(8, 30)]
     [InlineData(8, 100)]
-    public void What_has_been_learnt_is_conserved(int nodes, double latency)
+    public void Gossip_conserves_the_sum_of_updates(int workers, double latency)
     {
         for (int seed = 1; seed <= 20; seed++)
         {
@@ -26,7 +24,7 @@ public sealed class GossipTests
             var cluster = new VirtualCluster(
                 GossipMethods.Options("ad-psgd") with
                 {
-                    Workers = [.. Enumerable.Range(0, nodes).Select(i => new WorkerAddress($"w{i}", "virtual", 1 + i))],
+                    Workers = [.. Enumerable.Range(0, workers).Select(i => new WorkerAddress($"w{i}", "virtual", 1 + i))],
                     Timeout = TimeSpan.FromSeconds(60),
                     Bootstrap = BootstrapSource.None,
                 },
@@ -36,46 +34,46 @@ public sealed class GossipTests
 
             // Far from 0, because a model that is suddenly far away for its size would be rejected.
             const float start = 50;
-            double learnt = nodes * start;
+            double learnt = workers * start;
             int averaged = 0;
-            for (int node = 0; node < nodes; node++)
+            for (int worker = 0; worker < workers; worker++)
             {
-                cluster.Model(node).Values().Fill(start);
-                Step(node, 100);
+                cluster.Model(worker).Values().Fill(start);
+                Step(worker, 100);
             }
 
             cluster.Run(TimeSpan.FromHours(1));
-            for (int node = 0; node < nodes; node++)
-                cluster.UpdateWait(node, 1);
+            for (int worker = 0; worker < workers; worker++)
+                cluster.UpdateWait(worker, 1);
             cluster.Run(TimeSpan.FromMinutes(1));
-            for (int node = 0; node < nodes; node++)
-                ((AdPsgdMethod)cluster[node].Worker.Model!.Method).ApplyRemoteUpdates();
-            Assert.Equal(learnt, Enumerable.Range(0, nodes).Sum(i => (double)cluster.Model(i).Values()[0]), 0.001);
+            for (int worker = 0; worker < workers; worker++)
+                ((AdPsgdMethod)cluster[worker].Worker.Model!.Method).ApplyRemoteUpdates();
+            Assert.Equal(learnt, Enumerable.Range(0, workers).Sum(i => (double)cluster.Model(i).Values()[0]), 0.001);
             Assert.True(averaged > 50, $"{averaged}");
-            Assert.All(Enumerable.Range(0, nodes), i => Assert.False(cluster[i].Worker.Model!.Parts.Replica.Newest!.IsLeased));
+            Assert.All(Enumerable.Range(0, workers), i => Assert.False(cluster[i].Worker.Model!.Parts.Replica.Newest!.IsLeased));
 
-            void Step(int node, int left)
+            void Step(int worker, int left)
             {
                 if (left == 0)
                     return;
-                Train(node);
-                cluster.UpdateSend(node, 1);
-                cluster.After(TimeSpan.FromMilliseconds(random.Next(1, 100) * (node + 1)), () =>
+                Train(worker);
+                cluster.UpdateSend(worker, 1);
+                cluster.After(TimeSpan.FromMilliseconds(random.Next(1, 100) * (worker + 1)), () =>
                 {
-                    Train(node);
-                    cluster.UpdateWait(node, 1, result =>
+                    Train(worker);
+                    cluster.UpdateWait(worker, 1, result =>
                     {
                         averaged += result.Outcome == UpdateOutcome.Averaged ? 1 : 0;
-                        cluster.After(TimeSpan.FromMilliseconds(random.Next(1, 50)), () => Step(node, left - 1));
+                        cluster.After(TimeSpan.FromMilliseconds(random.Next(1, 50)), () => Step(worker, left - 1));
                     });
                 });
             }
 
-            void Train(int node)
+            void Train(int worker)
             {
                 float what = random.Next(-8, 9) / 8f;
                 learnt += what;
-                foreach (ref float value in cluster.Model(node).Values())
+                foreach (ref float value in cluster.Model(worker).Values())
                     value += what;
             }
         }

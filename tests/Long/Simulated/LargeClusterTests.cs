@@ -1,5 +1,5 @@
-using Dpwa.Tests;
 using Dpwa.Tests.Simulation;
+using Dpwa.Tests.Support;
 using static Dpwa.Tests.Simulation.Simulations;
 
 namespace Dpwa.Long.Tests.Simulated;

@@ -1,5 +1,5 @@
-using Dpwa.Tests.Devices;
 using Dpwa.Tests.Faults;
+using Dpwa.Tests.Tensors.Staging;
 using Mono.Cecil;
 
 namespace Dpwa.Long.Tests.Simulated;

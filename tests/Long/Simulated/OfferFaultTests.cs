@@ -1,7 +1,5 @@
 using Dpwa.Hosting;
 using Dpwa.Simulation.Machines;
-using Dpwa.Tests;
-using Dpwa.Tests.Simulation;
 
 namespace Dpwa.Long.Tests.Simulated;
 
@@ -21,7 +19,7 @@ public class OfferFaultTests
     [Theory]
     [InlineData(0)]
     [InlineData(1)]
-    public void Whenever_one_of_a_swap_dies_the_other_has_the_whole_step_or_none(int victim)
+    public void A_swap_is_atomic_for_the_survivor_if_its_peer_dies(int victim)
     {
         HashSet<float> seen = [];
         for (double at = 0; at < 12; at += 0.25)

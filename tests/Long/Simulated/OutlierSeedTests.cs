@@ -1,5 +1,6 @@
 using Dpwa.Monitoring;
-using Dpwa.Tests.Decisions;
+using Dpwa.Tests.Run.Policies;
+using Dpwa.Tests.Support;
 
 namespace Dpwa.Long.Tests.Simulated;
 

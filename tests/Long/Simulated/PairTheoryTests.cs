@@ -1,6 +1,6 @@
 using System.Numerics.Tensors;
-using Dpwa.Tests;
 using Dpwa.Tests.Simulation;
+using Dpwa.Tests.Support;
 using static Dpwa.Tests.Simulation.Simulations;
 
 namespace Dpwa.Long.Tests.Simulated;
@@ -57,7 +57,7 @@ public class PairTheoryTests
     [Theory]
     [InlineData(true)]
     [InlineData(false)]
-    public void Noise_and_matching_swaps_come_to_a_steady_distance(bool stepsBeforeSend)
+    public void Noisy_matching_swaps_reach_a_steady_consensus_distance(bool stepsBeforeSend)
     {
         // UpdateWait publishes the training step, so it makes no difference whether the step was before or after UpdateSend.
         const double predicted = 2.0 * (N - 1) * (N - 1) / N;

@@ -1,5 +1,4 @@
 using System.Numerics.Tensors;
-using Dpwa.Tests;
 using Dpwa.Tests.Simulation;
 using static Dpwa.Tests.Simulation.Simulations;
 
@@ -17,7 +16,7 @@ public class PullTheoryTests
     private const double Contraction = (N - 2.0) * (2 * N - 3) / (4 * (N - 1) * (N - 1));
 
     [Fact]
-    public void Everyone_pulling_at_once_contracts_by_the_predicted_factor()
+    public void Simultaneous_pulls_contract_by_the_predicted_factor()
     {
         Estimate.AgreesWith(Contraction, [.. Enumerable.Range(0, 150).SelectMany(Factors)], sharpness: 0.06);
 
@@ -41,7 +40,7 @@ public class PullTheoryTests
     [Theory]
     [InlineData(true, Contraction)]
     [InlineData(false, 0.25)]
-    public void Noise_and_pulling_come_to_a_steady_distance(bool stepsBeforeSend, double keptOfStep)
+    public void Noisy_pulls_reach_a_steady_consensus_distance(bool stepsBeforeSend, double keptOfStep)
     {
         // In the steady state, V = Contraction·V + kept·(N − 1)·η²σ². A step before UpdateSend is contracted like
         // everything else. Of a step during the fetch, half is kept.

@@ -1,4 +1,3 @@
-using Dpwa.Cluster.Rendezvous;
 using Dpwa.Tests.Run;
 
 namespace Dpwa.Long.Tests.Simulated;

@@ -1,4 +1,3 @@
-using Dpwa.Cluster.Rendezvous;
 using Dpwa.Tests.Faults;
 
 namespace Dpwa.Long.Tests.Simulated;
@@ -14,7 +13,7 @@ public class SeedTests
     private static readonly string? Method = Environment.GetEnvironmentVariable("DPWA_FAULT_METHOD") is { Length: > 0 } name ? name : null;
 
     [Fact]
-    public void Whatever_goes_wrong_models_are_whole_and_every_exchange_follows_the_equation() =>
+    public void Under_any_fault_models_stay_intact_and_exchanges_follow_the_equation() =>
         Sweep.AssertAllPass(First, Seeds, Method);
 
     [Fact]

@@ -1,8 +1,6 @@
 using Dpwa.Simulation;
 using Dpwa.Simulation.Machines;
 using Dpwa.Simulation.Network;
-using Dpwa.Tests;
-using Dpwa.Tests.Exchange;
 using Dpwa.Tests.Simulation;
 
 namespace Dpwa.Long.Tests.Simulated;
@@ -23,7 +21,7 @@ public class SilentAddressTests
     [Theory]
     [InlineData("ad-psgd")]
     [InlineData("dpwa")]
-    public void Steps_that_take_longer_than_a_time_out_go_on_averaging(string method)
+    public void Steps_that_take_longer_than_a_timeout_continue_averaging(string method)
     {
         const int silent = 14, steps = 200;
         VirtualCluster cluster = Cluster(method, silent, power: TimeSpan.FromHours(10));
@@ -42,7 +40,7 @@ public class SilentAddressTests
 
     [Theory]
     [MemberData(nameof(Cases))]
-    public void Training_waits_for_one_time_out_in_all_and_goes_on_averaging(string method, int silent)
+    public void Training_waits_one_timeout_in_total_and_keeps_averaging(string method, int silent)
     {
         // Far more than the steps take.
         var power = TimeSpan.FromMinutes(2);
@@ -91,13 +89,13 @@ public class SilentAddressTests
     [Fact]
     public void In_a_large_cluster_a_step_connects_to_one_peer_and_meets_a_new_one()
     {
-        const int nodes = 500, steps = 200;
-        DpwaOptions options = GossipMethods.Options("ad-psgd").Workers(nodes);
+        const int workers = 500, steps = 200;
+        DpwaOptions options = GossipMethods.Options("ad-psgd").Workers(workers);
         var cluster = new VirtualCluster(options, ParameterLayout.Flat(1), seed: 1, new()
         {
             Partitions = [new NetworkPartition(First: 0, Last: 0, From: TimeSpan.Zero, To: TimeSpan.FromSeconds(1))],
         });
-        for (int i = 0; i < nodes; i++)
+        for (int i = 0; i < workers; i++)
             cluster.UpdateSend(i, 1);
         cluster.Run(TimeSpan.FromSeconds(10));
 

@@ -3,16 +3,16 @@ using Dpwa.Monitoring;
 using Dpwa.Run.Progress;
 using Dpwa.Run.StateTransfer;
 using Dpwa.Simulation;
-using Dpwa.Tests.Devices;
 using Dpwa.Tests.Support;
+using Dpwa.Tests.Tensors.Staging;
 using Dpwa.Transport;
 using Dpwa.Transport.Rpc;
-using static Dpwa.Tests.Devices.DeviceCluster;
+using static Dpwa.Tests.Tensors.Staging.DeviceCluster;
 
 namespace Dpwa.Long.Tests.Simulated;
 
 /// <summary>
-/// Tests late joins, takeovers and merges on links that need many steps for the model. <see cref="Dpwa.Tests.Methods.PacingTests"/> has the
+/// Tests late joins, state transfers and merges on links that need many steps for the model. <c>PacingTests</c> has the
 /// training in between.
 /// </summary>
 public class SlowLinkTests
@@ -30,7 +30,7 @@ public class SlowLinkTests
     [InlineData(2, 2)]
     [InlineData(4, 5)]
     [InlineData(8, 10)]
-    public void A_dense_merge_gives_all_workers_the_exact_mean_in_a_few_crossings(int workers, int crossings)
+    public void A_dense_merge_gives_all_workers_the_exact_mean_in_a_few_transfers(int workers, int crossings)
     {
         using var cluster = new DeviceCluster(workers, Layout, Slow, new() { Method = "gosgd", Timeout = 30 * StepTime });
         cluster.Train(60);
@@ -49,7 +49,7 @@ public class SlowLinkTests
 
     /// <summary>Workers that hear each other at different times must not let their clocks drift apart.</summary>
     [Fact]
-    public void On_a_full_link_the_run_switches_and_all_clocks_and_all_models_stay_together()
+    public void On_a_saturated_link_the_run_switches_and_clocks_and_models_stay_in_sync()
     {
         var layout = ParameterLayout.Flat(1 << 15);
         using var cluster = new DeviceCluster(4, layout, Link(layout.PayloadLength, steps: 16));
@@ -125,7 +125,7 @@ public class SlowLinkTests
     [Theory]
     [InlineData("sparse")]
     [InlineData("auto")]
-    public void A_takeover_replaces_the_model_wholly_while_the_worker_trains_on(string method)
+    public void A_state_transfer_replaces_the_whole_model_during_training(string method)
     {
         var apart = new NetworkPartition(0, 0, TimeSpan.Zero, 130 * StepTime);
         using var cluster = new DeviceCluster(2, Layout, Slow with { Partitions = [apart] }, Impatient with { Method = method });

@@ -120,7 +120,8 @@ internal sealed class CpuSet(IEnumerable<int> cpus)
         CpuSet Share(int index)
         {
             if (workers >= Count) return workers % Count == 0 ? new([Cpus[index % Count]]) : this;
-            (int each, int left) = (Count / workers, Count % workers);
+            int each = Count / workers;
+            int left = Count % workers;
             return new(Cpus.Skip((index * each) + Math.Min(index, left)).Take(each + (index < left ? 1 : 0)));
         }
     }

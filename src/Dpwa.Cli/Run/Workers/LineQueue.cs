@@ -22,7 +22,8 @@ internal sealed class LineQueue<T>
     /// <param name="gap">Returns the message for a number of dropped lines and the reason.</param>
     public LineQueue(Action<IReadOnlyList<T>> write, Func<int, string, T> gap)
     {
-        (_write, _gap) = (write, gap);
+        _write = write;
+        _gap = gap;
         _written = Task.Factory.StartNew(WriteAll, CancellationToken.None, TaskCreationOptions.LongRunning, TaskScheduler.Default);
     }
 

@@ -29,7 +29,8 @@ internal sealed class LogFile(string path) : TextWriter
         _exists = false;
         Directory.CreateDirectory(Path.GetDirectoryName(Path.GetFullPath(path))!);
         using var file = new FileStream(path, _mode, FileAccess.Write, FileShare.ReadWrite | FileShare.Delete, bufferSize: 0);
-        (_mode, _exists) = (FileMode.Append, true);
+        _mode = FileMode.Append;
+        _exists = true;
         file.Write(Encoding.GetBytes(buffer, index, count));
     }
 }

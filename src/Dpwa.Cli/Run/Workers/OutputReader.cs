@@ -11,7 +11,9 @@ internal static class OutputReader
     public static async Task ReadAsync(
         TextReader output, Action<IReadOnlyList<string>> takeLines, Action<IReadOnlyList<string>> takeBars, CancellationToken ct)
     {
-        (char[] buffer, OutputScreen screen, long began) = (new char[4096], new OutputScreen(), Stopwatch.GetTimestamp());
+        char[] buffer = new char[4096];
+        var screen = new OutputScreen();
+        long began = Stopwatch.GetTimestamp();
         string[] bars = [];
         try
         {

@@ -52,7 +52,12 @@ internal sealed class OutputScreen
 
     private void Append(char c, TimeSpan now)
     {
-        if (_hasReturned) (_rows[_cursor], _hasReturned) = (new() { IsBar = true }, false);
+        if (_hasReturned)
+        {
+            _rows[_cursor] = new() { IsBar = true };
+            _hasReturned = false;
+        }
+
         StringBuilder text = _rows[_cursor].Text.Append(c);
         if (c == Up[^1] && text.Length >= Up.Length && text.ToString(text.Length - Up.Length, Up.Length) == Up)
             MoveUp();
@@ -69,7 +74,8 @@ internal sealed class OutputScreen
     private void MoveDown(TimeSpan now)
     {
         Row row = _rows[_cursor];
-        (row.LeftAt, _hasReturned) = (now, false);
+        row.LeftAt = now;
+        _hasReturned = false;
         if (++_cursor == _rows.Count) _rows.Add(new());
 
         // An empty row between two bars is only passed. Any other plain line ends the bars above it.

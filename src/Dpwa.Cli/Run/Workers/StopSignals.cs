@@ -21,7 +21,8 @@ internal sealed class StopSignals : IDisposable
     /// <summary>Registers the signal handlers. Call this before the group runs.</summary>
     public StopSignals(WorkerGroup group, TimeProvider? time = null)
     {
-        (_group, _time) = (group, time ?? TimeProvider.System);
+        _group = group;
+        _time = time ?? TimeProvider.System;
         PosixSignal[] signals = [PosixSignal.SIGINT, PosixSignal.SIGTERM, PosixSignal.SIGHUP, PosixSignal.SIGQUIT];
         _registrations = [.. signals.Select(signal => PosixSignalRegistration.Create(signal, context =>
         {

@@ -50,7 +50,8 @@ internal sealed class WorkerProcess
 
     public WorkerProcess(WorkerSpec spec, WorkerGroup group)
     {
-        (_spec, _group) = (spec, group);
+        _spec = spec;
+        _group = group;
         if (spec.LogFile is null) return;
         var file = new LogFile(spec.LogFile);
         _log = new(
@@ -162,7 +163,8 @@ internal sealed class WorkerProcess
     {
         _group.OnStart(restartCount);
         ProcessStartInfo start = Programs.InSession([.. LineBuffered, .. _spec.Command]);
-        (start.StandardOutputEncoding, start.StandardErrorEncoding) = (Encoding.UTF8, Encoding.UTF8);
+        start.StandardOutputEncoding = Encoding.UTF8;
+        start.StandardErrorEncoding = Encoding.UTF8;
         start.Environment[WorkerGroup.RunIdVariable] = _group.RunId;
         start.Environment[WorkerGroup.RestartCountVariable] = $"{restartCount}";
         start.Environment[LaunchRecord.Variable] = _group.Record;

@@ -4,7 +4,6 @@ using Dpwa.Execution;
 using Dpwa.Monitoring;
 using Dpwa.Peers;
 using Dpwa.Transport;
-using Dpwa.Transport.Rpc;
 using Dpwa.Transport.Wire;
 
 namespace Dpwa.Cluster.Discovery;
@@ -93,7 +92,8 @@ internal sealed class AddressGossip(WorkerContext context, ITransport transport)
             foreach (WorkerAddress worker in addresses)
                 _announced[NameHash.Of(worker.Name)] = worker;
             context.Peers.Learn(addresses);
-            (_list, _pause) = (AddressList.Encode(_announced.Values), _announced.Count > before ? MinPause : _pause);
+            _list = AddressList.Encode(_announced.Values);
+            _pause = _announced.Count > before ? MinPause : _pause;
         }
     }
 
@@ -143,7 +143,10 @@ internal sealed class AddressGossip(WorkerContext context, ITransport transport)
     public void SeedWasTried(in Failure failure)
     {
         lock (_lock)
-            (_seedsStarting, _lastFailure) = (_seedsStarting - 1, !failure.Exists ? _lastFailure : failure);
+        {
+            _seedsStarting = _seedsStarting - 1;
+            _lastFailure = !failure.Exists ? _lastFailure : failure;
+        }
     }
 
     private async Task RunAsync()
@@ -204,7 +207,10 @@ internal sealed class AddressGossip(WorkerContext context, ITransport transport)
         {
             _asking.Remove(peer.Id);
             if (failure.Exists)
-                (_lastFailure, _hasFailed) = (failure, _hasFailed || _asking.Count == 0);
+            {
+                _lastFailure = failure;
+                _hasFailed = _hasFailed || _asking.Count == 0;
+            }
         }
     }
 
@@ -224,14 +230,14 @@ internal sealed class AddressGossip(WorkerContext context, ITransport transport)
             || AddressList.TryDecode(await call.ReceiveAsync(length).ConfigureAwait(false), workers) is not { } addresses)
             throw call.Violation($"sent an address list that is invalid for {workers} workers");
         lock (_lock)
-            Announce([.. addresses.Where(worker => IsNews(worker, from: call.Message.Sender))]);
+            Announce([.. addresses.Where(worker => IsUpdate(worker, from: call.Message.Sender))]);
     }
 
     /// <summary>
     /// Returns true if an address should be accepted. A known address is replaced only by its own worker, or if it is
     /// unreachable.
     /// </summary>
-    private bool IsNews(WorkerAddress worker, ulong from)
+    private bool IsUpdate(WorkerAddress worker, ulong from)
     {
         ulong id = NameHash.Of(worker.Name);
         if (context.Peers.Record(id) is not { } peer)

@@ -5,7 +5,6 @@ using System.Runtime.InteropServices;
 using Dpwa.Peers;
 using Dpwa.Storage;
 using Dpwa.Transport.Sockets;
-using Dpwa.Transport.Wire;
 
 namespace Dpwa.Cluster.Discovery;
 
@@ -49,7 +48,12 @@ internal sealed class DiscoveryWatch : IAsyncDisposable
         IDiscovery list, WorkerAddress self, int workers, Action<WorkerAddress> add, Action<string> remove,
         Action<string> warn, TimeProvider time)
     {
-        (_list, _self, _workers, _add, _remove, _warn) = (list, self, workers, add, remove, warn);
+        _list = list;
+        _self = self;
+        _workers = workers;
+        _add = add;
+        _remove = remove;
+        _warn = warn;
         _time = DedicatedTimers.For(time);
         _name = (list as FolderDiscovery)?.UseName(self.Name);
         DedicatedThreads.Start(Run);

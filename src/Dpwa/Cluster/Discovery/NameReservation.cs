@@ -24,7 +24,11 @@ internal sealed class NameReservation : IDisposable
     private readonly FileStream _file;
     private bool _isInUse;
 
-    private NameReservation(string path, FileStream file) => (_path, _file) = (path, file);
+    private NameReservation(string path, FileStream file)
+    {
+        _path = path;
+        _file = file;
+    }
 
     /// <summary>Reserves a name for this process. A worker that fails before <see cref="Use"/> can try again.</summary>
     /// <exception cref="DpwaConfigurationException">A running worker has the name.</exception>

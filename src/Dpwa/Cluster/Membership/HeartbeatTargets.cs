@@ -57,7 +57,9 @@ internal sealed class HeartbeatTargets(RpcEndpoint endpoint, Action<Link> opened
                 && endpoint.Peers.Record(id) is { } peer)
             {
                 pause = Math.Clamp(2 * pause, 1, endpoint.HasFinished ? MaxPauseAtEnd : MaxPause);
-                (_retries[id], needsAny, left) = ((tick + pause, pause), false, left - 1);
+                _retries[id] = (tick + pause, pause);
+                needsAny = false;
+                left = left - 1;
                 endpoint.RunInBackground(() => OpenAsync(peer));
             }
         }

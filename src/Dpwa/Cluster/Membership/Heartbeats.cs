@@ -44,13 +44,13 @@ internal sealed class Heartbeats
     private volatile bool _hasSwitchedMethod;
 
     /// <summary>Requests to the next heartbeat: to send the record to all peers at once, and to dial them without a back-off.</summary>
-    private bool _hasNews, _mustRedial;
+    private bool _hasUrgentChange, _mustRedial;
 
     /// <summary>The speed of this worker's link at the end of a run; 0 if it is not known. See <see cref="Pace"/>.</summary>
     private double _bytesPerSecond;
 
     /// <summary>While paced: whether this worker's own entry has changed, and when the changes of others are passed on.</summary>
-    private (bool HasOwnNews, TimeSpan? ForwardsAt) _paced;
+    private (bool HasOwnChange, TimeSpan? ForwardsAt) _paced;
 
     /// <summary>The last heartbeat of the previous run, for peers that are still waiting for that run to end.</summary>
     private (RunId Run, byte[] Message)? _previousRun;
@@ -63,8 +63,12 @@ internal sealed class Heartbeats
     public Heartbeats(RpcEndpoint endpoint, int rank, byte number, bool isReturning, string host)
     {
         _host = string.Concat(host.Where(char.IsAscii).Take(RecordFormat.MaxHost));
-        (_endpoint, _rank, _alarm, _targets) = (endpoint, rank, new(endpoint), new(endpoint, Announce));
-        (_record, _id) = (NewRecord(), NewId(number) with { Standing = isReturning ? RunStanding.Returning : RunStanding.Drawn });
+        _endpoint = endpoint;
+        _rank = rank;
+        _alarm = new(endpoint);
+        _targets = new(endpoint, Announce);
+        _record = NewRecord();
+        _id = NewId(number) with { Standing = isReturning ? RunStanding.Returning : RunStanding.Drawn };
     }
 
     /// <summary>Occurs on any thread when the record has changed.</summary>
@@ -120,7 +124,7 @@ internal sealed class Heartbeats
     /// <summary>The fingerprint of the model's layout; 0 until that is known.</summary>
     public ulong Fingerprint { get; set; }
 
-    /// <summary>The stamp of this worker's messages, without its round.</summary>
+    /// <summary>The stamp of this worker's messages, without its step.</summary>
     public RunStamp Stamp
     {
         get
@@ -141,7 +145,10 @@ internal sealed class Heartbeats
     public void AwaitSilent(bool awaits)
     {
         lock (_lock)
-            (_awaitsSilent, _view) = (awaits, null);
+        {
+            _awaitsSilent = awaits;
+            _view = null;
+        }
     }
 
     /// <summary>
@@ -261,7 +268,10 @@ internal sealed class Heartbeats
             if (_isClosed)
                 return;
             last = _endpoint.Encode(new RawMessage(MessageType.HeartbeatReply, Leave()), to: 0);
-            (_previousRun, _id, _record, _view) = ((_id, last), NewId(_id.NextNumber), NewRecord(), null);
+            _previousRun = (_id, last);
+            _id = NewId(_id.NextNumber);
+            _record = NewRecord();
+            _view = null;
             _bytesPerSecond = 0;
             ExpectPeers();
         }
@@ -276,7 +286,8 @@ internal sealed class Heartbeats
     /// </summary>
     public RefusalReason? Admit(Link link)
     {
-        (Envelope message, RunStamp theirs) = (link.Message.Envelope, RunStamp.Of(link));
+        Envelope message = link.Message.Envelope;
+        var theirs = RunStamp.Of(link);
         lock (_lock)
         {
             RunId? id = _id.Meet(theirs.Run, _record.Knows(message.Sender, message.Incarnation));
@@ -316,7 +327,11 @@ internal sealed class Heartbeats
         // The training thread may start the next run at any time, and this message must not be merged into that run's
         // record.
         lock (_lock)
-            (refusal, record) = (Admit(link), _record);
+        {
+            refusal = Admit(link);
+            record = _record;
+        }
+
         if (refusal is null && !link.Message.Fields.Rest.IsEmpty)
         {
             RecordMessage theirs = RecordFormat.TryDecode(link.Message.Fields.Rest)
@@ -324,7 +339,7 @@ internal sealed class Heartbeats
             Start();
             lock (_lock)
             {
-                _hasNews |= record.Merge(theirs);
+                _hasUrgentChange |= record.Merge(theirs);
                 if (record == _record)
                     BeginBy(_endpoint.Now - theirs.Age);
                 _view = null;
@@ -339,7 +354,7 @@ internal sealed class Heartbeats
             link.SendHeartbeat(reply, expectsReply: false);
         }
 
-        if (Volatile.Read(ref _hasNews))
+        if (Volatile.Read(ref _hasUrgentChange))
             _alarm.Ring();
         Changed?.Invoke();
     }
@@ -390,63 +405,68 @@ internal sealed class Heartbeats
     {
         Link[] links = _targets.Open();
         byte[] message;
-        byte[]? ownNews;
+        byte[]? ownChange;
         int entries;
         HashSet<ulong> heard;
         long tick;
-        bool hasNews, mustRedial;
+        bool isUrgent, mustRedial;
         lock (_lock)
         {
             bool wasStalled = _record.Self.IsStalled;
             if (isTick)
                 _record.Tick();
-            _hasNews |= _record.Self.IsStalled != wasStalled;
+            _hasUrgentChange |= _record.Self.IsStalled != wasStalled;
             ExpectNewPeers();
             foreach (Link link in links.Where(link => link.IsTransferring))
                 _record.HeardDirectly(link.Peer, link.Record?.Incarnation ?? 0);
             _record.Judge(EvidenceOf, IsUnanswered());
             RecordMessage record = _record.ToMessage();
             _view = null;
-            hasNews = TakeNews(record, links.Length);
-            ownNews = _paced.HasOwnNews ? Encode(MessageType.HeartbeatReply, record with { Entries = [record.Entries[0]] }) : null;
-            _paced.HasOwnNews = false;
-            (mustRedial, _mustRedial) = (_mustRedial, false);
-            message = links.Length > 0 && (hasNews || isTick) ? Encode(MessageType.Heartbeat, record) : [];
-            (tick, heard, entries) = (_record.Ticks, _record.RecentlyHeard(), record.Entries.Count);
+            isUrgent = TakeUrgentChange(record, links.Length);
+            ownChange = _paced.HasOwnChange ? Encode(MessageType.HeartbeatReply, record with { Entries = [record.Entries[0]] }) : null;
+            _paced.HasOwnChange = false;
+            mustRedial = _mustRedial;
+            _mustRedial = false;
+            message = links.Length > 0 && (isUrgent || isTick) ? Encode(MessageType.Heartbeat, record) : [];
+            tick = _record.Ticks;
+            heard = _record.RecentlyHeard();
+            entries = record.Entries.Count;
         }
 
         int fanout = _bytesPerSecond > 0 ? 1 : Fanout;
-        Link[] due = hasNews ? links : isTick ? _targets.Next(links, fanout, quietSince: _endpoint.Now - Interval / 2) : [];
+        Link[] due = isUrgent ? links : isTick ? _targets.Next(links, fanout, quietSince: _endpoint.Now - Interval / 2) : [];
         foreach (Link link in due)
             link.SendHeartbeat(message, expectsReply: true);
-        foreach (Link link in ownNews is null ? [] : links.Except(due))
-            link.SendHeartbeat(ownNews!, expectsReply: false);
+        foreach (Link link in ownChange is null ? [] : links.Except(due))
+            link.SendHeartbeat(ownChange!, expectsReply: false);
         if (mustRedial)
             _targets.RetryAll();
         _targets.Dial(tick, heard, needsAny: links.Length < Fanout);
         Changed?.Invoke();
-        return hasNews ? entries : 0;
+        return isUrgent ? entries : 0;
     }
 
     /// <summary>Returns true if the record has changes that are now due for all connections.</summary>
-    private bool TakeNews(RecordMessage record, int links)
+    private bool TakeUrgentChange(RecordMessage record, int links)
     {
-        if (_hasNews && _bytesPerSecond > 0 && _paced.ForwardsAt is null)
+        if (_hasUrgentChange && _bytesPerSecond > 0 && _paced.ForwardsAt is null)
         {
             double seconds = RecordFormat.Encode(record).Length * links / _bytesPerSecond;
             _paced.ForwardsAt = _endpoint.Now + TimeSpan.FromSeconds(seconds / MaxShareOfLink);
         }
 
-        if (!_hasNews || _endpoint.Now < _paced.ForwardsAt)
+        if (!_hasUrgentChange || _endpoint.Now < _paced.ForwardsAt)
             return false;
-        _hasNews = false;
+        _hasUrgentChange = false;
         _paced.ForwardsAt = null;
         return true;
     }
 
     private Evidence EvidenceOf(WorkerEntry entry)
     {
-        (PeerRecord? peer, IRelays? relays, TimeSpan now) = (_endpoint.Peers.Record(entry.Id), _endpoint.Dialer.Relays, _endpoint.Now);
+        PeerRecord? peer = _endpoint.Peers.Record(entry.Id);
+        IRelays? relays = _endpoint.Dialer.Relays;
+        TimeSpan now = _endpoint.Now;
 
         // A peer also closes connections that it no longer needs, so an earlier end means nothing.
         TimeSpan recently = now - (FailureDetector.Dead + FailureDetector.Usual) * Interval;
@@ -497,10 +517,11 @@ internal sealed class Heartbeats
         {
             if (!change(_record))
                 return;
-            (_hasNews, _view) = (true, null);
+            _hasUrgentChange = true;
+            _view = null;
 
             // The main worker does not wait to hear that its peers are ready.
-            _paced.HasOwnNews |= _bytesPerSecond > 0 && _record.Self is not { Stage: RunStage.Ready, Abstentions: 0 };
+            _paced.HasOwnChange |= _bytesPerSecond > 0 && _record.Self is not { Stage: RunStage.Ready, Abstentions: 0 };
             ExpectNewPeers();
         }
 

@@ -156,11 +156,13 @@ internal static class RecordFormat
 
     private static WorkerEntry ReadEntry(ref WireReader reader)
     {
-        (string name, int rank) = (ReadName(ref reader), (int)reader.Number(int.MaxValue));
+        string name = ReadName(ref reader);
+        int rank = (int)reader.Number(int.MaxValue);
         long bits = reader.Number(StoppedWaitingBit | SavesBit | HasRanksBit | StalledBit | HasHashesBit | HoldsModelBit | HasDetailsBit);
         int ranks = (bits & HasRanksBit) == 0 ? 1 : (int)reader.Number(DpwaOptions.MaxRanks);
         reader.Require(ranks > 0);
-        (ulong incarnation, long heartbeat) = (reader.Fixed<ulong>(), reader.Number(MaxCount));
+        ulong incarnation = reader.Fixed<ulong>();
+        long heartbeat = reader.Number(MaxCount);
         (long abstentions, long stage) = Math.DivRem(reader.Number(sbyte.MaxValue), Stages);
         var entry = new WorkerEntry(name, rank)
         {

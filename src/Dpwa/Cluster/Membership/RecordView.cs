@@ -33,13 +33,17 @@ internal sealed record RecordView(WorkerEntry Self, WorkerEntry[] Live, WorkerEn
     {
         get
         {
-            (long ranks, int workers) = (Self.Ranks, 1);
+            long ranks = Self.Ranks;
+            int workers = 1;
             foreach (WorkerEntry[] peers in (ReadOnlySpan<WorkerEntry[]>)[Live, Gone])
             {
                 foreach (WorkerEntry peer in peers)
                 {
                     if (peer.IsHeardOf)
-                        (ranks, workers) = (ranks + peer.Ranks, workers + 1);
+                    {
+                        ranks = ranks + peer.Ranks;
+                        workers = workers + 1;
+                    }
                 }
             }
 

@@ -177,11 +177,11 @@ internal sealed class RunRecord(WorkerEntry self, Func<long>? bytesSent = null, 
     /// </summary>
     public bool Merge(RecordMessage theirs)
     {
-        bool isNews = Merge(theirs.Stop) | Merge(theirs.Saved);
+        bool isUrgent = Merge(theirs.Stop) | Merge(theirs.Saved);
         foreach ((WorkerEntry entry, int silence) in theirs.Entries)
-            isNews |= entry.Id == _self.Id ? ContinueAfter(entry) : Merge(entry, silence);
+            isUrgent |= entry.Id == _self.Id ? ContinueAfter(entry) : Merge(entry, silence);
         Trim();
-        return isNews;
+        return isUrgent;
     }
 
     /// <summary>Merges a stop request. All workers resolve a conflict in the same way. Returns true if the record changed.</summary>
@@ -249,9 +249,9 @@ internal sealed class RunRecord(WorkerEntry self, Func<long>? bytesSent = null, 
         _detector.Heard(entry.Id, isFresh ? 0 : silence + 1);
         return known is null
             ? entry.Stage != RunStage.Training && _peers.Count < RecordFormat.MaxEntries
-            : NewsIn(known) != NewsIn(entry);
+            : UrgentFieldsOf(known) != UrgentFieldsOf(entry);
 
-        static (RunStage, Seal, int, bool, bool, bool) NewsIn(WorkerEntry one) =>
+        static (RunStage, Seal, int, bool, bool, bool) UrgentFieldsOf(WorkerEntry one) =>
             (one.Stage, one.Seal, one.Abstentions, one.Saves, one.HasStoppedWaiting, one.IsStalled);
     }
 

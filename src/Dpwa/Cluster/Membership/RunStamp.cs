@@ -1,5 +1,4 @@
 using Dpwa.Transport;
-using Dpwa.Transport.Rpc;
 using Dpwa.Transport.Wire;
 
 namespace Dpwa.Cluster.Membership;
@@ -9,8 +8,8 @@ namespace Dpwa.Cluster.Membership;
 /// <param name="Terms">The terms of its plan.</param>
 /// <param name="Fingerprint">The fingerprint of its model's layout; 0 until that is known.</param>
 /// <param name="HasSwitchedMethod">Whether its run has left AD-PSGD for sparse gossip, or has started with that.</param>
-/// <param name="Round">The number of steps that it has started, from which peers estimate its speed.</param>
-internal readonly record struct RunStamp(RunId Run, RunTerms Terms, ulong Fingerprint, bool HasSwitchedMethod, ulong Round = 0)
+/// <param name="Step">The number of steps that it has started, from which peers estimate its speed.</param>
+internal readonly record struct RunStamp(RunId Run, RunTerms Terms, ulong Fingerprint, bool HasSwitchedMethod, ulong Step = 0)
 {
     /// <summary>Returns the stamp of the last message of a call; <c>default</c> if it has no valid one.</summary>
     public static RunStamp Of(ICall call)
@@ -26,7 +25,7 @@ internal readonly record struct RunStamp(RunId Run, RunTerms Terms, ulong Finger
         writer.Fixed(Terms);
         writer.Fixed(Fingerprint);
         writer.Flag(HasSwitchedMethod);
-        writer.Fixed(Round);
+        writer.Fixed(Step);
     }
 
     /// <summary>Explains why a peer is not in this worker's run. Between the runs of a sweep, that is normal for a while.</summary>

@@ -25,5 +25,10 @@ internal sealed class StallDetector
         IsStalled |= _isLate;
     }
 
-    public void Stepped() => (IsStalled, _isLate, _idleTicks) = (_isLate, false, 0);
+    public void Stepped()
+    {
+        IsStalled = _isLate;
+        _isLate = false;
+        _idleTicks = 0;
+    }
 }

@@ -1,7 +1,5 @@
-using Dpwa.Cluster.Launchers;
 using Dpwa.Peers;
 using Dpwa.Run.Ending;
-using Dpwa.Transport.Wire;
 
 namespace Dpwa.Cluster.Membership;
 

@@ -1,7 +1,6 @@
 using Dpwa.Configuration;
 using Dpwa.Execution;
 using Dpwa.Transport;
-using Dpwa.Transport.Rpc;
 using Dpwa.Transport.Wire;
 
 namespace Dpwa.Cluster.Rendezvous;

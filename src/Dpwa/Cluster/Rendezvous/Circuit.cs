@@ -1,5 +1,4 @@
 using System.Buffers;
-using Dpwa.Tensors;
 using Dpwa.Transport.Rpc;
 
 namespace Dpwa.Cluster.Rendezvous;
@@ -15,7 +14,8 @@ internal static class Circuit
     /// <summary>Serves both directions until one side has closed its connection.</summary>
     public static Task RunAsync(Link one, Link other)
     {
-        (TaskCompletionSource ended, int running) = (new(), 2);
+        TaskCompletionSource ended = new();
+        int running = 2;
         one.Watchdog.EndCall();
         other.Watchdog.EndCall();
         foreach ((Link from, Link to) in new[] { (one, other), (other, one) })

@@ -1,5 +1,4 @@
 using Dpwa.Transport;
-using Dpwa.Transport.Rpc;
 using Dpwa.Transport.Wire;
 
 namespace Dpwa.Cluster.Rendezvous;

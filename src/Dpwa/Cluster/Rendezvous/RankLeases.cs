@@ -1,5 +1,3 @@
-using Dpwa.Transport;
-
 namespace Dpwa.Cluster.Rendezvous;
 
 /// <summary>
@@ -38,7 +36,8 @@ internal sealed class RankLeases(int workers, TimeSpan lifetime, bool isNew)
     public RankAnswer Answer(RankRequest request, TimeSpan now, DateTimeOffset date, Func<int, bool> isRunning)
     {
         _firstAt = _askedAt is null ? now : _firstAt;
-        (_reachableSince, _askedAt) = (now - _askedAt < lifetime ? _reachableSince : now, now);
+        _reachableSince = now - _askedAt < lifetime ? _reachableSince : now;
+        _askedAt = now;
         HasStarted |= request.Action == RankAction.Run;
         CompletedBy ??= request.Action == RankAction.Complete ? request.Rank : null;
         RankAnswer answer = CompletedBy is not null ? new(RankVerdict.Completed) : request.Action switch

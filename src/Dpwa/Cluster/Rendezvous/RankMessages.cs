@@ -1,7 +1,5 @@
-using Dpwa.Cluster.Launchers;
 using Dpwa.Configuration;
 using Dpwa.Transport;
-using Dpwa.Transport.Rpc;
 using Dpwa.Transport.Wire;
 
 namespace Dpwa.Cluster.Rendezvous;

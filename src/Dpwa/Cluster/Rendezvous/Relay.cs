@@ -1,6 +1,5 @@
 using Dpwa.Cluster.Discovery;
 using Dpwa.Peers;
-using Dpwa.Transport;
 using Dpwa.Transport.Rpc;
 using Dpwa.Transport.Wire;
 
@@ -24,7 +23,8 @@ internal sealed class Relay : Lobby
     public Relay(DpwaOptions options, IHost host)
         : base(Name, options with { MaxConnections = Math.Max(options.MaxConnections, 4 * options.Discovery!.Gossip!.Value) }, host)
     {
-        (_addresses, Switchboard) = (new(Endpoint, transport: Endpoint), new(Endpoint, Admission));
+        _addresses = new(Endpoint, transport: Endpoint);
+        Switchboard = new(Endpoint, Admission);
         Admission.Running = () => Switchboard.Connected;
     }
 

@@ -37,7 +37,9 @@ internal sealed class Switchboard(RpcEndpoint endpoint, Admission admission)
         lock (_lock)
         {
             Line line = _lines.GetValueOrDefault(link.Peer) ?? (_lines[link.Peer] = new());
-            (line.WasSteady, line.Link, line.AskedAt) = (line.Link == link && IsOpen(line), link, endpoint.Now);
+            line.WasSteady = line.Link == link && IsOpen(line);
+            line.Link = link;
+            line.AskedAt = endpoint.Now;
             line.Timeout = timeout;
             request = line.Request = new(link);
             request.Timer = After(line.Unannounced > 0 ? TimeSpan.Zero : 0.4 * line.Timeout, () => Announce(line, request));
@@ -114,7 +116,9 @@ internal sealed class Switchboard(RpcEndpoint endpoint, Admission admission)
             // A call may have started the timer again while it was firing.
             if (request.IsAnswered)
                 return;
-            (request.IsAnswered, calls, line.Unannounced) = (true, line.Unannounced, 0);
+            request.IsAnswered = true;
+            calls = line.Unannounced;
+            line.Unannounced = 0;
             line.Request = line.Request == request ? null : line.Request;
         }
 

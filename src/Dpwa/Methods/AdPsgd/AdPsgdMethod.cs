@@ -1,4 +1,3 @@
-using Dpwa.Execution;
 using Dpwa.Methods.Pairwise;
 using Dpwa.Monitoring;
 using Dpwa.Run.Policies;
@@ -29,12 +28,15 @@ internal sealed class AdPsgdMethod : IMethod
 
     public AdPsgdMethod(MethodParts parts)
     {
-        (_parts, _live, _replica) = (parts, parts.Live, parts.Replica);
+        _parts = parts;
+        _live = parts.Live;
+        _replica = parts.Replica;
         Swaps = new(
             parts.Context, parts.Transport, _replica, parts.Clock, parts.Policies, parts.Comparison, parts.Decisions, parts.Results,
             parts.Schedules);
         Exchange = new(parts.Context, parts.Transport, Swaps, parts.Contacts, parts.ExchangeEnded);
-        (_hasExchanged, _beginExchange) = (() => !Exchange.IsUnderWay, Exchange.Begin);
+        _hasExchanged = () => !Exchange.IsUnderWay;
+        _beginExchange = Exchange.Begin;
         parts.Transport.Pool.ExchangesAreMutual = true;
         if ((_staging = _live.Queue) is null)
             return;
@@ -51,9 +53,7 @@ internal sealed class AdPsgdMethod : IMethod
     /// <summary>The time that the training thread has spent on copying the model in the last step.</summary>
     public TimeSpan CopyTime { get; private set; }
 
-    public bool SendReadsModel => _replica.Newest is null;
-
-    public bool WaitReadsModel => _replica.HasRemoteUpdates || _parts.Steps.ExchangesNext;
+    private bool IsSyncDue => _replica.HasRemoteUpdates || _parts.Steps.ExchangesNext;
 
     public bool IsExchanging => Exchange.IsUnderWay || Swaps.IsAnswering;
 
@@ -62,7 +62,8 @@ internal sealed class AdPsgdMethod : IMethod
         if (_replica.Newest is null)
             _live.Sync();
         bool exchanges = _parts.Steps.Begin() && _ahead.Count == 0;
-        (_ahead, CopyTime) = (default, default);
+        _ahead = default;
+        CopyTime = default;
 
         // The exchange waits until the last read has been published, so that the peer does not get an older model.
         if (exchanges && _staging?.TryDefer(_beginExchange) != true)
@@ -70,12 +71,10 @@ internal sealed class AdPsgdMethod : IMethod
     }
 
     /// <summary>With non-IID data, this may also start the next exchange and wait for it.</summary>
-    public async ValueTask<UpdateResult?> EndStepAsync(double loss, WaitUntil wait, TimeSpan limit, bool hasModel)
+    public async ValueTask<UpdateResult?> EndStepAsync(double loss, WaitUntil wait, TimeSpan limit)
     {
         UpdateOutcome quiet = Exchange.IsUnderWay ? UpdateOutcome.InProgress : UpdateOutcome.Skipped;
         UpdateResult result = _parts.Results.Take(StepResults.Nothing(quiet));
-        if (!hasModel)
-            return result;
         result = result with { ModelWasReplaced = ShareProgress() };
         while (TryExchangeAhead() is { } time)
         {
@@ -128,7 +127,7 @@ internal sealed class AdPsgdMethod : IMethod
     private bool ShareProgress()
     {
         // UpdateSend creates the shared state, because it may copy the model of a peer first.
-        if (_replica.Newest is null || !WaitReadsModel)
+        if (_replica.Newest is null || !IsSyncDue)
             return false;
 
         // On the device, a NaN is found one or two steps late, and then handled by a sync.

@@ -2,7 +2,6 @@ using System.Runtime.CompilerServices;
 using Dpwa.Cluster.Membership;
 using Dpwa.Execution;
 using Dpwa.Methods.Pairwise;
-using Dpwa.Monitoring;
 using Dpwa.Peers;
 using Dpwa.Run.Policies;
 using Dpwa.Run.Progress;
@@ -181,7 +180,7 @@ internal sealed class ModelSwap(
     {
         if (result.Outcome is CommitOutcome.Rejected or CommitOutcome.AppliedToOutlier)
             policies.Disturbed();
-        call.Record?.MetInRound = clock.Round;
+        call.Record?.MetInStep = clock.Step;
         if (result.IsApplied)
         {
             policies.Averaged(theirs, call.Record?.Estimate.Step);
@@ -207,5 +206,5 @@ internal sealed class ModelSwap(
             : 0;
 
     private ModelInfo Describe(Snapshot own, PeerRecord peer) =>
-        policies.Annotate(clock.InfoOf(own, context.Now) with { Rejects = peer.IsRejected }, clock.Round);
+        policies.Annotate(clock.InfoOf(own, context.Now) with { Rejects = peer.IsRejected }, clock.Step);
 }

@@ -22,7 +22,8 @@ internal sealed class SyncJob : IDeviceJob
 
     public SyncJob(MethodParts parts, IDeviceQueue device)
     {
-        (_parts, _samples) = (parts, parts.Live.Samples);
+        _parts = parts;
+        _samples = parts.Live.Samples;
         _read = new(device, parts.Replica.Layout, Index: 0, Offset: (int)ParameterLayout.Aligned(2 * _samples.Bytes));
         _correction = _read with { Index = 1, Offset = 0 };
         DeviceTransfer[] before = _samples.Transfers(_read.Index, offset: 0), after = _samples.Transfers(_read.Index, _samples.Bytes);

@@ -37,7 +37,9 @@ internal sealed class AutoMethod : IMethod
     /// <param name="reason">The reason to start with sparse gossip, or null.</param>
     public AutoMethod(MethodParts parts, Func<OneWayHost> createSparse, string? reason)
     {
-        (_parts, _createSparse, _detector) = (parts, createSparse, new(parts.Replica.Layout.PayloadLength));
+        _parts = parts;
+        _createSparse = createSparse;
+        _detector = new(parts.Replica.Layout.PayloadLength);
         AdPsgd = new(parts);
         AdPsgd.Swaps.Retired = () => parts.Heartbeats.HasSwitchedMethod;
         AdPsgd.Swaps.Swapped = (peer, duration) => Observe(peer, duration, isComplete: true);
@@ -54,10 +56,6 @@ internal sealed class AutoMethod : IMethod
 
     public string Description => _sparse?.Name ?? $"{Name} ({GossipMethods.Sparse} if the links are slow)";
 
-    public bool SendReadsModel => Current.SendReadsModel;
-
-    public bool WaitReadsModel => Current.WaitReadsModel;
-
     public bool IsExchanging => AdPsgd.IsExchanging;
 
     public bool IsSending => Current.IsSending;
@@ -71,9 +69,9 @@ internal sealed class AutoMethod : IMethod
         Current.BeginStep(loss);
     }
 
-    public async ValueTask<UpdateResult?> EndStepAsync(double loss, WaitUntil wait, TimeSpan limit, bool hasModel)
+    public async ValueTask<UpdateResult?> EndStepAsync(double loss, WaitUntil wait, TimeSpan limit)
     {
-        UpdateResult? result = await Current.EndStepAsync(loss, wait, limit, hasModel).ConfigureAwait(false);
+        UpdateResult? result = await Current.EndStepAsync(loss, wait, limit).ConfigureAwait(false);
         AdPsgd.Swaps.ListTransfers(_swaps);
         if (_sparse is { } sparse)
         {
@@ -82,7 +80,7 @@ internal sealed class AutoMethod : IMethod
         }
 
         Watch();
-        if (hasModel && _parts.Heartbeats.HasSwitchedMethod && _parts.Replica.Newest is not null)
+        if (_parts.Heartbeats.HasSwitchedMethod && _parts.Replica.Newest is not null)
         {
             // The live model gets the last swaps. A later one would change the version, but not the weights.
             _parts.Replica.DiscardSwaps();

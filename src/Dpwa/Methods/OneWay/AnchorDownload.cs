@@ -48,7 +48,8 @@ internal sealed class AnchorDownload(MethodParts parts, MethodRunner runner, boo
     {
         lock (_lock)
         {
-            (bool hasReplaced, _hasReplaced) = (_hasReplaced, false);
+            bool hasReplaced = _hasReplaced;
+            _hasReplaced = false;
             return hasReplaced;
         }
     }
@@ -78,7 +79,8 @@ internal sealed class AnchorDownload(MethodParts parts, MethodRunner runner, boo
 
         _context.RunInBackground(async () =>
         {
-            (ModelInfo own, TimeSpan began) = (parts.Clock.Info, _context.Now);
+            ModelInfo own = parts.Clock.Info;
+            TimeSpan began = _context.Now;
             Response<ModelInfo> copied = await RunAsync(peer, request).ConfigureAwait(false);
             string name = _context.NameOf(peer.Id);
             if (copied.IsSuccess)
@@ -89,7 +91,7 @@ internal sealed class AnchorDownload(MethodParts parts, MethodRunner runner, boo
             }
             else if (!copied.Failure.IsNormal)
             {
-                _context.Log.Visible.Sometimes("takeover failed", name)?.StateTransferFailed(name, copied.Failure.Text);
+                _context.Log.Visible.Sometimes("transfer failed", name)?.StateTransferFailed(name, copied.Failure.Text);
             }
         });
     }
@@ -112,7 +114,8 @@ internal sealed class AnchorDownload(MethodParts parts, MethodRunner runner, boo
 
             // The random part separates two workers that have each tried to copy the other.
             _backOff = (_context.Now + _context.Options.Timeout * (0.5 + _context.Peers.NextRandom()), failed);
-            (_current, _source) = (null, null);
+            _current = null;
+            _source = null;
         }
     }
 
@@ -182,14 +185,16 @@ internal sealed class AnchorDownload(MethodParts parts, MethodRunner runner, boo
         // A forwarding peer may be as far behind as this worker.
         ModelInfo own = parts.Clock.Info;
         bool isNewer = model.Info.Work > own.Work || own.Version.InitialWeights.DifferFrom(model.Info.Version.InitialWeights);
-        if (own.Round > 0 && !isNewer && !IsModelLost && parts.LastSaver is null)
+        if (own.Step > 0 && !isNewer && !IsModelLost && parts.LastSaver is null)
             return new(new(FailureKind.NothingNewer, $"the model of {_context.Describe(model.Info.Sender)} is not newer"));
         Response<ModelInfo> result = parts.Transfer.Adopt(model);
         if (!result.IsSuccess)
             return result;
-        (_hasReplaced, IsModelLost) = (true, false);
+        _hasReplaced = true;
+        IsModelLost = false;
         runner.Adopt();
-        (_current, _source) = (null, null);
+        _current = null;
+        _source = null;
         return result;
     }
 }

@@ -108,7 +108,8 @@ internal sealed class BlockChange
     {
         if (_addition is not null)
             spare.Push(_addition);
-        (_addition, _length) = (null, 0);
+        _addition = null;
+        _length = 0;
         _updates.Clear();
     }
 

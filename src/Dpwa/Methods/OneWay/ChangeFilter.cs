@@ -95,12 +95,17 @@ internal sealed class ChangeFilter(bool isOn, int tensors)
 
             // The usual change rises slowly, so that a worker that diverges over several cycles does not take it along.
             if (history.RejectedCycles >= MaxRejectedCycles)
-                (history.Usual, history.RejectedCycles) = (history.Rejected, 0);
+            {
+                history.Usual = history.Rejected;
+                history.RejectedCycles = 0;
+            }
             else if (history.Accepted > 0 && ++history.Cycles <= MinCycles)
                 history.Usual = history.Accepted;
             else if (history.Accepted > 0)
                 history.Usual = Math.Clamp(history.Accepted, 0.7f * history.Usual, 2 * history.Usual);
-            (history.Accepted, history.Rejected, history.HasRecovered) = (0, 0, false);
+            history.Accepted = 0;
+            history.Rejected = 0;
+            history.HasRecovered = false;
         }
     }
 

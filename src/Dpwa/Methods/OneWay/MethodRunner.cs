@@ -60,9 +60,12 @@ internal sealed class MethodRunner
     public MethodRunner(MethodParts parts, OneWayMethod method)
     {
         ParameterLayout layout = parts.Replica.Layout;
-        (_parts, _method, Blocks) = (parts, method, layout.Blocks);
+        _parts = parts;
+        _method = method;
+        Blocks = layout.Blocks;
         _pending = new(Blocks.Length, MaxPendingBytes);
-        (_filter, _publisher) = (new(parts.Context.Options.Policies.OutlierFilter, layout.Tensors.Length), new(parts));
+        _filter = new(parts.Context.Options.Policies.OutlierFilter, layout.Tensors.Length);
+        _publisher = new(parts);
         var random = new Random(parts.Context.Peers.NextRandom(int.MaxValue));
         _schedule = new(Blocks, Math.Max(1, method.VisitInterval), first: random.Next(Blocks.Length));
         _block = new(_pending, _filter, _publisher, parts.Context.Peers, random);
@@ -149,7 +152,10 @@ internal sealed class MethodRunner
     public void Adopt()
     {
         lock (_lock)
-            (_hasWholeAnchor, _hasFoundNotFinite) = (_anchor is not null, false);
+        {
+            _hasWholeAnchor = _anchor is not null;
+            _hasFoundNotFinite = false;
+        }
     }
 
     /// <summary>Gives up the anchor, and returns its lease; null if there is none.</summary>
@@ -157,7 +163,9 @@ internal sealed class MethodRunner
     {
         lock (_lock)
         {
-            (Snapshot? anchor, _anchor, _hasWholeAnchor) = (_anchor, null, false);
+            Snapshot? anchor = _anchor;
+            _anchor = null;
+            _hasWholeAnchor = false;
             return anchor;
         }
     }
@@ -214,7 +222,8 @@ internal sealed class MethodRunner
             if (_cycle.Visits >= Blocks.Length)
             {
                 _filter.EndCycle();
-                (usual, _cycle) = (new(_cycle.Residual, _cycle.Size, _cycle.Size), default);
+                usual = new(_cycle.Residual, _cycle.Size, _cycle.Size);
+                _cycle = default;
             }
         }
 
@@ -346,7 +355,9 @@ internal sealed class MethodRunner
         if (anchor != _anchor)
             ResetMethod();
         _anchor?.Dispose();
-        (_anchor, _hasWholeAnchor, _hasFoundNotFinite) = (anchor, isWhole, false);
+        _anchor = anchor;
+        _hasWholeAnchor = isWhole;
+        _hasFoundNotFinite = false;
         _arrived = isWhole ? [] : new int[Blocks.Length];
     }
 
@@ -399,7 +410,8 @@ internal sealed class MethodRunner
             return;
         }
 
-        (_cycle.Residual, _cycle.Size) = (_cycle.Residual + squared, _cycle.Size + TensorPrimitives.SumOfSquares(_block.Anchor));
+        _cycle.Residual = _cycle.Residual + squared;
+        _cycle.Size = _cycle.Size + TensorPrimitives.SumOfSquares(_block.Anchor);
         if (Workers == 1 || _block.Tensor.Role == TensorRole.MovingAverage)
         {
             elements.CopyTo(_block.Elements);
@@ -482,7 +494,11 @@ internal sealed class MethodRunner
     {
         (string Tensor, double Times)? discarded;
         lock (_lock)
-            (discarded, _discarded) = (_discarded, null);
+        {
+            discarded = _discarded;
+            _discarded = null;
+        }
+
         if (discarded is var (tensor, times))
             _parts.Context.Log.Visible.Sometimes("own updates")?.OwnUpdatesDiscarded(tensor, DecisionLog.Times(times));
     }

@@ -54,9 +54,13 @@ internal sealed class OneWayHost : IMethod
     /// </param>
     public OneWayHost(MethodParts parts, OneWayMethod method, bool sharesAnchor = false)
     {
-        (_parts, Name, _requiresCommonModel, _runner) = (parts, method.Name, method.RequiresCommonModel, new(parts, method));
+        _parts = parts;
+        Name = method.Name;
+        _requiresCommonModel = method.RequiresCommonModel;
+        _runner = new(parts, method);
         _sharesAnchor = sharesAnchor;
-        (_host, _download) = (new(parts, _runner), new(parts, _runner, _sharesAnchor));
+        _host = new(parts, _runner);
+        _download = new(parts, _runner, _sharesAnchor);
     }
 
     public string Name { get; }
@@ -99,7 +103,7 @@ internal sealed class OneWayHost : IMethod
         _isInStep = true;
     }
 
-    public ValueTask<UpdateResult?> EndStepAsync(double loss, WaitUntil wait, TimeSpan limit, bool hasModel)
+    public ValueTask<UpdateResult?> EndStepAsync(double loss, WaitUntil wait, TimeSpan limit)
     {
         _runner.ThrowIfFailed();
         bool isRestored = _streams is not null && Share();
@@ -248,7 +252,8 @@ internal sealed class OneWayHost : IMethod
         if (_runner.HasAnchor && !_download.TakeReplaced())
         {
             // Weights that are not finite cannot be an anchor, so they are restored from the old one.
-            (double step, double distance) = (_host.Sample(), _host.Measure());
+            double step = _host.Sample();
+            double distance = _host.Measure();
             _runner.HasFoundNotFinite |= !double.IsFinite(distance);
             if (!double.IsFinite(distance) || (step <= LoadedStep * usual && IsSmall(distance)))
                 return;
@@ -257,7 +262,7 @@ internal sealed class OneWayHost : IMethod
         _download.Cancel();
         _privateSteps = StepsToMix;
         _parts.Clock.Load();
-        _parts.Policies.Loaded(_parts.Clock.Round);
+        _parts.Policies.Loaded(_parts.Clock.Step);
         _runner.Release()?.Dispose();
         TryCreateAnchor();
 
@@ -301,7 +306,7 @@ internal sealed class OneWayHost : IMethod
         _parts.Clock.JoinLedgers(MissedShare > MaxMissedShare);
         _runner.Residual = !_sharesAnchor || _parts.Context.Peers.Count == 0 ? null : new(_parts.Replica.Layout)
         {
-            IsPrivate = isConstrained || _privateSteps >= Math.Min(Staleness.FewSteps, _parts.Clock.Round / 2),
+            IsPrivate = isConstrained || _privateSteps >= Math.Min(Staleness.FewSteps, _parts.Clock.Step / 2),
             Recency = (long)_recency,
             UsualRate = _streams?.Neighbors.UsualRate() ?? 0,
         };
@@ -348,7 +353,7 @@ internal sealed class OneWayHost : IMethod
                 return false;
             if (_download.IsActive)
                 return !_download.Admits(theirs) || !_runner.Receive(origin, messages).IsMalformed;
-            ModelInfo own = _parts.Policies.Annotate(_parts.Clock.Info, _parts.Clock.Round);
+            ModelInfo own = _parts.Policies.Annotate(_parts.Clock.Info, _parts.Clock.Step);
             if (_download.IsModelLost)
                 _download.Begin(neighbor);
             if (!_runner.HasAnchor || LoadIsolation.KeepsApart(own, theirs))
@@ -386,7 +391,7 @@ internal sealed class OneWayHost : IMethod
             _parts.Clock.Received(theirs, ledger, _runner.Workers);
             _parts.Policies.Averaged(theirs, peerStep: null);
             _parts.Results.Received(theirs, bytes);
-            _parts.Context.Peers.Record(theirs.Sender)?.MetInRound = _parts.Clock.Round;
+            _parts.Context.Peers.Record(theirs.Sender)?.MetInStep = _parts.Clock.Step;
         }
 
         // A diverging peer has outliers only in some packets, and stays reported as rejected in between.

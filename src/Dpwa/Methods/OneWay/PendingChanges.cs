@@ -69,7 +69,8 @@ internal sealed class PendingChanges(int blocks, long maxBytes)
     public void Reset(int block)
     {
         Remove(block);
-        (_changes[block], _resets) = (ResetMark, _resets + 1);
+        _changes[block] = ResetMark;
+        _resets = _resets + 1;
     }
 
     /// <summary>Removes the changes or the mark of a block.</summary>
@@ -82,7 +83,8 @@ internal sealed class PendingChanges(int blocks, long maxBytes)
             _spare.Push(change);
         }
 
-        (_resets, _changes[block]) = (_resets - (Resets(block) ? 1 : 0), null);
+        _resets = _resets - (Resets(block) ? 1 : 0);
+        _changes[block] = null;
     }
 
     /// <summary>

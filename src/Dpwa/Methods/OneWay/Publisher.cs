@@ -22,7 +22,7 @@ internal sealed class Publisher(MethodParts parts)
     private ulong? _drawn;
 
     private int _overhead = Frame.HeaderSize;
-    private (long Round, long Bytes) _last;
+    private (long Step, long Bytes) _last;
 
     /// <summary>The peers of the current run; null between runs.</summary>
     public INeighbors? Neighbors { get; set; }
@@ -46,7 +46,7 @@ internal sealed class Publisher(MethodParts parts)
     public double Budget => Math.Max(0, (Neighbors?.Budget(Interval) ?? 0) - _overhead);
 
     /// <summary>The time since the last round of visits, without pauses of the training.</summary>
-    private TimeSpan Interval => parts.Policies.StepTime * Math.Clamp(parts.Clock.Round - _last.Round, 1, 1000);
+    private TimeSpan Interval => parts.Policies.StepTime * Math.Clamp(parts.Clock.Step - _last.Step, 1, 1000);
 
     public void ToAll(int block, ReadOnlySpan<byte> message) => Queue(_toAll, block, message);
 
@@ -84,7 +84,7 @@ internal sealed class Publisher(MethodParts parts)
         Flush();
         double seconds = Interval.TotalSeconds;
         Rate = seconds > 0 ? Rate + 0.1 * (_last.Bytes / seconds - Rate) : Rate;
-        _last = (parts.Clock.Round, 0);
+        _last = (parts.Clock.Step, 0);
     }
 
     private bool IsConnected(ulong peer) => Neighbors?.SendsTo(peer) is true;
@@ -126,7 +126,7 @@ internal sealed class Publisher(MethodParts parts)
 
     private void Begin(Packet packet)
     {
-        ModelInfo status = parts.Policies.Annotate(parts.Clock.Info, parts.Clock.Round);
+        ModelInfo status = parts.Policies.Annotate(parts.Clock.Info, parts.Clock.Step);
         var writer = new WireWriter(packet.Reserve(PacketFormat.MaxStatusBytes(parts.Clock.SharedLedger(_ledger))));
         PacketFormat.WriteStatus(ref writer, status with { Loss = parts.Live.Loss }, _ledger);
         (packet.Length, _overhead) = (writer.Length, Frame.HeaderSize + writer.Length);
@@ -149,7 +149,8 @@ internal sealed class Publisher(MethodParts parts)
             Neighbors?.Broadcast(packet.Bytes);
         else
             Neighbors?.Send(packet.Peer, packet.Bytes);
-        (_last.Bytes, packet.Length) = (_last.Bytes + packet.Length, 0);
+        _last.Bytes = _last.Bytes + packet.Length;
+        packet.Length = 0;
     }
 
     private sealed class Packet(ulong peer)

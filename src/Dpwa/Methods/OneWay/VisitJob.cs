@@ -38,9 +38,14 @@ internal sealed class VisitJob : IDeviceJob
     /// <summary>Creates the first job, or the second one.</summary>
     public VisitJob(MethodParts parts, IDeviceQueue device, MethodRunner runner, VisitJob? first = null)
     {
-        (_parts, _device, _runner, _samples, _blocks) = (parts, device, runner, parts.Live.Samples, runner.Blocks);
+        _parts = parts;
+        _device = device;
+        _runner = runner;
+        _samples = parts.Live.Samples;
+        _blocks = runner.Blocks;
         (_dense, _sparse, _isRead) = first is null ? (0, 1, new bool[_blocks.Length]) : (2, 3, first._isRead);
-        (_before, _after) = (_samples.Transfers(_dense, offset: 0), _samples.Transfers(_dense, _samples.Bytes));
+        _before = _samples.Transfers(_dense, offset: 0);
+        _after = _samples.Transfers(_dense, _samples.Bytes);
     }
 
     public void Prepare()
@@ -50,7 +55,8 @@ internal sealed class VisitJob : IDeviceJob
         _changed.Clear();
         _reads.Clear();
         _transfers.AddRange(_before);
-        (_denseBytes, _sparseBytes) = (0, 0);
+        _denseBytes = 0;
+        _sparseBytes = 0;
         ChangeSink sink = TryAdd;
         for (int count = 0; count < _blocks.Length; count++, _next = (_next + 1) % _blocks.Length)
         {

@@ -45,15 +45,20 @@ internal sealed class VisitSchedule(Piece[] blocks, int interval, int first)
     public VisitRound Next(bool hasRoom, TimeSpan time, Func<int, bool>? tryClaim)
     {
         int steps = Volatile.Read(ref _steps);
-        (_credit, _creditedSteps) = (Math.Min(_values, _credit + (double)(steps - _creditedSteps) * _values / interval), steps);
+        _credit = Math.Min(_values, _credit + (double)(steps - _creditedSteps) * _values / interval);
+        _creditedSteps = steps;
         if (!hasRoom && _credit < _values)
             return default;
         double limit = Math.Min(_credit, Math.Max(MinValues, _secondsPerValue > 0 ? time.TotalSeconds / _secondsPerValue : 0));
-        (int start, int count, long values, long published) = (_next, 0, 0, 0);
+        int start = _next;
+        int count = 0;
+        long values = 0;
+        long published = 0;
         for (; count < blocks.Length && values < limit && tryClaim?.Invoke(_next) != false; _next = (_next + 1) % blocks.Length)
         {
             ref readonly Piece block = ref blocks[_next];
-            (count, values) = (count + 1, values + block.Count);
+            count = count + 1;
+            values = values + block.Count;
             published += block.Tensor.Role == TensorRole.MovingAverage ? 0 : block.Count;
         }
 

@@ -28,9 +28,11 @@ internal sealed class PullMethod : IMethod, IExchange
 
     public PullMethod(MethodParts parts)
     {
-        (_parts, _context, _factor) = (parts, parts.Context, new(parts.Context, parts.Clock));
-        (_client, Exchange) =
-            (new(parts.Transport, parts.Replica), new(parts.Context, parts.Transport, this, parts.Contacts, parts.ExchangeEnded));
+        _parts = parts;
+        _context = parts.Context;
+        _factor = new(parts.Context, parts.Clock);
+        _client = new(parts.Transport, parts.Replica);
+        Exchange = new(parts.Context, parts.Transport, this, parts.Contacts, parts.ExchangeEnded);
         _hasExchanged = () => !Exchange.IsUnderWay;
 
         // Each peer gets the snapshot of the step in which it asks.
@@ -40,8 +42,6 @@ internal sealed class PullMethod : IMethod, IExchange
     public string Name => GossipMethods.Pull;
 
     public StepExchange Exchange { get; }
-
-    public bool SendReadsModel => _parts.Steps.ExchangesNext;
 
     public bool IsExchanging => Exchange.IsUnderWay;
 
@@ -79,7 +79,7 @@ internal sealed class PullMethod : IMethod, IExchange
         return default;
     }
 
-    public async ValueTask<UpdateResult?> EndStepAsync(double loss, WaitUntil wait, TimeSpan limit, bool hasModel)
+    public async ValueTask<UpdateResult?> EndStepAsync(double loss, WaitUntil wait, TimeSpan limit)
     {
         if (!await wait(_hasExchanged, limit).ConfigureAwait(false))
             return null;

@@ -113,9 +113,14 @@ internal sealed class SparseGossip : OneWayMethod
     /// <summary>Publishes the chosen weights as multiples of half their mean residual. The rounding error stays in the residual.</summary>
     private void Publish(WeightBlock block, ReadOnlySpan<float> weights, Span<float> residual, ReadOnlySpan<int> indices)
     {
-        (float sum, float largest) = (0, 0);
+        float sum = 0;
+        float largest = 0;
         foreach (int index in indices)
-            (sum, largest) = (sum + Math.Abs(residual[index]), Math.Max(largest, Math.Abs(weights[index])));
+        {
+            sum = sum + Math.Abs(residual[index]);
+            largest = Math.Max(largest, Math.Abs(weights[index]));
+        }
+
         float step = SparseCodec.StepFor(sum / indices.Length / 2, largest);
         Span<float> values = _values.AsSpan(0, indices.Length);
         for (int i = 0; i < indices.Length; i++)

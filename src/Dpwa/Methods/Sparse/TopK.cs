@@ -26,17 +26,28 @@ internal static class TopK
         TensorPrimitives.Abs(values, sizes);
 
         // Fewer than count values exceed high, and at least count exceed low, unless low is 0.
-        (float low, float high, int aboveLow, int aboveHigh) = (0, TensorPrimitives.Max<float>(sizes), values.Length, 0);
+        float low = 0;
+        float high = TensorPrimitives.Max<float>(sizes);
+        int aboveLow = values.Length;
+        int aboveHigh = 0;
         for (int pass = 0; pass < MaxPasses && aboveLow - count > count / 16; pass++)
         {
             float middle = low / 2 + high / 2;
             if (CountAbove(sizes, middle) is var above && above >= count)
-                (low, aboveLow) = (middle, above);
+            {
+                low = middle;
+                aboveLow = above;
+            }
             else
-                (high, aboveHigh) = (middle, above);
+            {
+                high = middle;
+                aboveHigh = above;
+            }
         }
 
-        (int found, int between, int i) = (0, count - aboveHigh, 0);
+        int found = 0;
+        int between = count - aboveHigh;
+        int i = 0;
         for (var limit = Vector128.Create(low); i < sizes.Length; i += Vector128<float>.Count)
         {
             uint candidates = i + Vector128<float>.Count <= sizes.Length
@@ -57,7 +68,8 @@ internal static class TopK
     private static int CountAbove(ReadOnlySpan<float> sizes, float threshold)
     {
         // A comparison gives −1 for each value that is above.
-        (Vector<int> counts, Vector<float> limit) = (Vector<int>.Zero, new(threshold));
+        Vector<int> counts = Vector<int>.Zero;
+        Vector<float> limit = new(threshold);
         ReadOnlySpan<Vector<float>> vectors = MemoryMarshal.Cast<float, Vector<float>>(sizes);
         foreach (Vector<float> vector in vectors)
             counts -= Vector.GreaterThan(vector, limit);

@@ -3,7 +3,6 @@ using System.Collections.Immutable;
 using System.Security.Cryptography;
 using Dpwa.Configuration;
 using Dpwa.Storage;
-using Dpwa.Transport;
 
 namespace Dpwa.Run.Checkpoints;
 

@@ -12,7 +12,8 @@ internal static class RunCheckpoint
     /// <summary>Returns the state that belongs to the live model.</summary>
     public static WorkerState Export(ReplicaClock clock, Heartbeats heartbeats)
     {
-        (RunId id, Ledger ledger) = (heartbeats.Id, clock.LiveLedger(new()));
+        RunId id = heartbeats.Id;
+        Ledger ledger = clock.LiveLedger(new());
         (WorkerEntry, int)[] counts =
         [
             .. heartbeats.ViewWithCounts().All.Where(entry => entry.Steps > 0).Take(RecordFormat.MaxEntries)
@@ -28,7 +29,7 @@ internal static class RunCheckpoint
         writer.Fixed(continues ? clock.Version.Lineage : default);
         writer.Number(continues && heartbeats.HasSwitchedMethod ? 1 : 0);
         LedgerFormat.Write(ref writer, ledger);
-        return new(clock.Version.Clock, clock.Round, Convert.ToBase64String([.. bytes.AsSpan(0, writer.Length), .. record]));
+        return new(clock.Version.Clock, clock.Step, Convert.ToBase64String([.. bytes.AsSpan(0, writer.Length), .. record]));
     }
 
     /// <summary>Returns the reason why a state is invalid, or null.</summary>
@@ -57,7 +58,9 @@ internal static class RunCheckpoint
     private static Contents? TryDecode(string text)
     {
         var reader = new WireReader(Base64.IsValid(text) ? Convert.FromBase64String(text) : []);
-        (uint id, ushort lineage, Ledger ledger) = (reader.Fixed<uint>(), reader.Fixed<ushort>(), new Ledger());
+        uint id = reader.Fixed<uint>();
+        ushort lineage = reader.Fixed<ushort>();
+        var ledger = new Ledger();
         bool hasSwitchedMethod = reader.Number(max: 1) == 1;
         LedgerFormat.Read(ref reader, ledger);
         return RecordFormat.TryDecode(reader.Rest) is { } record ? new(id, lineage, hasSwitchedMethod, ledger, record) : null;

@@ -1,18 +1,17 @@
 using System.Globalization;
 using Dpwa.Run.Replicas;
-using Dpwa.Transport;
 
 namespace Dpwa.Run.Checkpoints;
 
 /// <summary>Converts a worker's state to and from checkpoint metadata.</summary>
 internal static class WorkerMetadata
 {
-    private const string Clock = "dpwa.clock", Round = "dpwa.round", Run = "dpwa.run";
+    private const string Clock = "dpwa.clock", Step = "dpwa.step", Run = "dpwa.run";
 
     public static Dictionary<string, string> Of(WorkerState state) => new(StringComparer.Ordinal)
     {
         [Clock] = state.Clock.ToString("R", CultureInfo.InvariantCulture),
-        [Round] = state.Round.ToString(CultureInfo.InvariantCulture),
+        [Step] = state.Step.ToString(CultureInfo.InvariantCulture),
         [Run] = state.Run,
     };
 
@@ -20,10 +19,10 @@ internal static class WorkerMetadata
     public static WorkerState Read(CheckpointFile file)
     {
         if (double.TryParse(file.Texts.GetValueOrDefault(Clock), CultureInfo.InvariantCulture, out double clock)
-            && long.TryParse(file.Texts.GetValueOrDefault(Round), CultureInfo.InvariantCulture, out long round)
+            && long.TryParse(file.Texts.GetValueOrDefault(Step), CultureInfo.InvariantCulture, out long step)
             && file.Texts.TryGetValue(Run, out string? run))
         {
-            var state = new WorkerState(clock, round, run);
+            var state = new WorkerState(clock, step, run);
             if (RunCheckpoint.ProblemOf(state) is { } problem)
                 file.Refuse(problem);
             return state;

@@ -49,7 +49,8 @@ internal sealed class ProfileJudge(WorkerContext context, Replica replica, Model
     public void Report(ModelProfile own, Verdict verdict)
     {
         WorkerLog log = context.Log.Visible;
-        (string peer, ModelProfile theirs) = (verdict.Peer.Name, verdict.Peer.Profile!);
+        string peer = verdict.Peer.Name;
+        ModelProfile theirs = verdict.Peer.Profile!;
         if (verdict.IsAccepted && own.Info.Version.Loads != theirs.Info.Version.Loads)
             log.Once("merged load")?.MergeMixesLoaded(own.Info.Version.IsLoadedAfter(theirs.Info.Version) ? context.Name : peer);
         if (verdict.IsOutlier)

@@ -1,6 +1,5 @@
 using System.Globalization;
 using Dpwa.Cluster.Membership;
-using Dpwa.Configuration;
 using Dpwa.Storage;
 
 namespace Dpwa.Run.Ending;

@@ -2,7 +2,6 @@ using Dpwa.Cluster.Membership;
 using Dpwa.Execution;
 using Dpwa.Monitoring;
 using Dpwa.Peers;
-using Dpwa.Transport.Wire;
 
 namespace Dpwa.Run.Ending;
 
@@ -135,7 +134,8 @@ internal sealed class Saving(WorkerContext context, Heartbeats heartbeats, Resul
     /// <summary>Ends this worker's part, because it shuts down or trains on. That confirms nothing.</summary>
     public void End()
     {
-        (_record, _isOver) = (Record, true);
+        _record = Record;
+        _isOver = true;
         file.Close();
     }
 

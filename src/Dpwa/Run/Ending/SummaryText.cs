@@ -49,7 +49,8 @@ internal static class SummaryText
 
     private static string Samples(RunSummary run, bool knowsRepeats)
     {
-        (long planned, long read) = (run.PlannedSamples, run.SamplesRead);
+        long planned = run.PlannedSamples;
+        long read = run.SamplesRead;
         string done = planned == 0 ? Invariant($"{read:N0}") : Invariant($"{read:N0} of {planned:N0}");
         string twice = knowsRepeats ? Invariant($", {run.SamplesReadTwice:N0} read twice") : "";
         string why = run.WhyCoverageIsUnknown ?? "the end of the stream was not reached";

@@ -9,13 +9,13 @@ namespace Dpwa.Run.Policies;
 /// Reports the decisions of the policies, in the log when they change and in the status. Do not hold a lock when you call
 /// it, because the user's logger may be slow.
 /// </summary>
-internal sealed class DecisionLog(WorkerContext context, Func<long> currentRound, WorkerPolicies policies)
+internal sealed class DecisionLog(WorkerContext context, Func<long> currentStep, WorkerPolicies policies)
 {
     private readonly Lock _lock = new();
     private Toggle _nonIid, _waits, _staging;
     private bool _isIsolated;
     private int _timesRejected;
-    private (string? Peer, long Round, double Steps) _transfer;
+    private (string? Peer, long Step, double Steps) _transfer;
 
     /// <summary>Whether this worker has loaded weights, and has not warned since that a peer has not.</summary>
     private bool _hasLoaded;
@@ -31,14 +31,15 @@ internal sealed class DecisionLog(WorkerContext context, Func<long> currentRound
     /// <summary>Returns the current decisions.</summary>
     public WorkerDecisions Status()
     {
-        (PolicyState state, string[] rejected) = (policies.StateIn(currentRound()), context.Peers.Rejected());
+        PolicyState state = policies.StateIn(currentStep());
+        string[] rejected = context.Peers.Rejected();
         lock (_lock)
         {
             return new()
             {
                 RejectedPeers = [.. rejected.Order(StringComparer.Ordinal)],
                 StateTransferSource = _transfer.Peer,
-                StateTransferRound = _transfer.Round,
+                StateTransferRound = _transfer.Step,
                 DiscardedSteps = _transfer.Steps,
                 IsNonIid = state.IsNonIid,
                 WaitsForExchanges = state.Waits,
@@ -51,19 +52,20 @@ internal sealed class DecisionLog(WorkerContext context, Func<long> currentRound
     /// <summary>Logs the decisions that have changed since the last step.</summary>
     public void Stepped()
     {
-        long round = currentRound();
-        PolicyState state = policies.StateIn(round);
+        long step = currentStep();
+        PolicyState state = policies.StateIn(step);
         bool isNonIid = state.IsNonIid;
-        if (_nonIid.Changes(isNonIid, round))
+        if (_nonIid.Changes(isNonIid, step))
             Log.DataDistribution(
                 isNonIid ? "The workers' data seem to be non-IID, because their updates consistently point in different "
                     + "directions" : "The workers' data no longer appear to be "
                     + "non-IID");
-        if (_waits.Changes(state.Waits, round))
+        if (_waits.Changes(state.Waits, step))
             context.Log.Switched(_waits.Verb, "waiting for short exchanges", "wait_for_exchange");
-        if (_staging.Changes(StagesAsynchronously, round))
+        if (_staging.Changes(StagesAsynchronously, step))
             context.Log.Switched(_staging.Verb, "copying its model from the device in the background", "async_staging");
-        (bool wasIsolated, _isIsolated) = (_isIsolated, state.IsIsolated);
+        bool wasIsolated = _isIsolated;
+        _isIsolated = state.IsIsolated;
         _hasLoaded |= _isIsolated;
         if (_isIsolated && !wasIsolated)
             Log.Sometimes("isolated")?.Isolated(LoadIsolation.Steps);
@@ -98,7 +100,7 @@ internal sealed class DecisionLog(WorkerContext context, Func<long> currentRound
     {
         bool hasOtherWeights = own.Version.InitialWeights.DifferFrom(theirs.Version.InitialWeights);
         if (action == ExchangeAction.Adopt)
-            TookOver(own, theirs, hasOtherWeights);
+            ReportTransfer(own, theirs, hasOtherWeights);
         else if (hasOtherWeights && action != ExchangeAction.KeepOwn)
             Log.Once("initial weights")?.DifferentInitialWeights(context.NameOf(theirs.Sender));
     }
@@ -116,11 +118,11 @@ internal sealed class DecisionLog(WorkerContext context, Func<long> currentRound
     /// <summary>Formats a ratio for the log.</summary>
     public static string Times(double ratio) => ratio < 1e6 ? $"{ratio:0} times" : "millions of times";
 
-    private void TookOver(in ModelInfo own, in ModelInfo theirs, bool hasOtherWeights)
+    private void ReportTransfer(in ModelInfo own, in ModelInfo theirs, bool hasOtherWeights)
     {
         string peer = context.NameOf(theirs.Sender);
         lock (_lock)
-            _transfer = (peer, currentRound(), own.Clock);
+            _transfer = (peer, currentStep(), own.Clock);
         if (own.Version.Lineage != 0 && own.Version.Lineage == theirs.Version.Lineage)
             Log.WeightsWereStale(context.Name, peer, theirs.Work - own.Work);
         else if (own.Clock >= Staleness.FewSteps)
@@ -133,14 +135,14 @@ internal sealed class DecisionLog(WorkerContext context, Func<long> currentRound
         else if (hasOtherWeights)
             Log.InitialWeightsDiscarded(context.Name, peer, theirs.Clock);
         else
-            Log.TookOver(peer, theirs.Clock);
+            Log.ModelCopied(peer, theirs.Clock);
     }
 
     private void NoteVerdict(in ModelInfo theirs, in CommitResult result)
     {
         bool isRejected = result.Outcome == CommitOutcome.Rejected;
         PeerRecord? peer = context.Peers.Record(theirs.Sender);
-        bool isNews = peer is not null && peer.IsRejected != isRejected;
+        bool isUrgent = peer is not null && peer.IsRejected != isRejected;
         peer?.IsRejected = isRejected;
 
         _timesRejected = theirs.Rejects ? _timesRejected + 1 : 0;
@@ -148,7 +150,7 @@ internal sealed class DecisionLog(WorkerContext context, Func<long> currentRound
             Log.Sometimes("own outlier")?.OwnModelIsRejected(_timesRejected);
         if (isRejected)
             DpwaMeter.OutlierRejected(context.Name);
-        if (!isNews)
+        if (!isUrgent)
             return;
         string name = context.NameOf(theirs.Sender);
         if (isRejected)
@@ -169,12 +171,13 @@ internal sealed class DecisionLog(WorkerContext context, Func<long> currentRound
         public readonly string Verb => IsOn ? "starts" : "stops";
 
         /// <summary>Returns true if the decision has changed and should be logged now; otherwise, false.</summary>
-        public bool Changes(bool isOn, long round)
+        public bool Changes(bool isOn, long step)
         {
-            if (isOn == IsOn || round < _quietUntil)
+            if (isOn == IsOn || step < _quietUntil)
                 return false;
             _pause = Math.Max(200, 2 * _pause);
-            (IsOn, _quietUntil) = (isOn, round + _pause);
+            IsOn = isOn;
+            _quietUntil = step + _pause;
             return true;
         }
     }

@@ -18,13 +18,16 @@ internal sealed class LoadIsolation(bool isOn)
     public static bool KeepsApart(in ModelInfo one, in ModelInfo other) =>
         one.Version.Loads != other.Version.Loads && (one.IsIsolated || other.IsIsolated);
 
-    public bool IsActive(long round) => round < _until;
+    public bool IsActive(long step) => step < _until;
 
     /// <summary>Starts the isolation. Further loads do not prolong it, so it ends even if a program loads in each step.</summary>
-    public void Loaded(long round)
+    public void Loaded(long step)
     {
         if (isOn && _hasAveraged)
-            (_until, _hasAveraged) = (round + Steps, false);
+        {
+            _until = step + Steps;
+            _hasAveraged = false;
+        }
     }
 
     public void Averaged() => _hasAveraged = true;

@@ -72,7 +72,8 @@ internal sealed class NonIidDetector(bool isOn)
     /// <summary>Records a step, with samples of it and of the correction that gossip had applied before it.</summary>
     public void Stepped(ReadOnlySpan<float> step, ReadOnlySpan<float> correction)
     {
-        (_disturbed, _stragglerSeesBias) = (Math.Max(0, _disturbed - 1), Math.Max(0, _stragglerSeesBias - 1));
+        _disturbed = Math.Max(0, _disturbed - 1);
+        _stragglerSeesBias = Math.Max(0, _stragglerSeesBias - 1);
         if (isOn)
             Measure(step, correction);
     }
@@ -94,7 +95,9 @@ internal sealed class NonIidDetector(bool isOn)
     {
         if (_groups.Length == 0)
         {
-            (_meanCorrection, _meanSteps, _steps) = (new float[step.Length], new float[step.Length], new float[step.Length]);
+            _meanCorrection = new float[step.Length];
+            _meanSteps = new float[step.Length];
+            _steps = new float[step.Length];
             _groups = new (double, double, int)[(step.Length - 1) / GroupSize + 1];
         }
 
@@ -134,18 +137,25 @@ internal sealed class NonIidDetector(bool isOn)
 
     private bool IsBiased()
     {
-        (double cc, double cs, double ss, double corrections, double steps) = (0, 0, 0, 0, 0);
+        double cc = 0;
+        double cs = 0;
+        double ss = 0;
+        double corrections = 0;
+        double steps = 0;
         for (int group = 0; group < _groups.Length; group++)
         {
             (double squaredCorrection, double squaredSteps, int count) = _groups[group];
             if (count < MinCount)
                 continue;
             ReadOnlySpan<float> c = _meanCorrection.AsSpan(SamplesOf(group)), s = _meanSteps.AsSpan(SamplesOf(group));
-            (cc, cs, ss) = (cc + TensorPrimitives.Dot(c, c), cs + TensorPrimitives.Dot(c, s), ss + TensorPrimitives.Dot(s, s));
+            cc = cc + TensorPrimitives.Dot(c, c);
+            cs = cs + TensorPrimitives.Dot(c, s);
+            ss = ss + TensorPrimitives.Dot(s, s);
 
             // Hysteresis: the remedies reduce the bias, which must not switch them off again.
             double factor = _isBiased ? 0.5 : Math.Max(1, Chance / (Chance + count) / Threshold);
-            (corrections, steps) = (corrections + factor * squaredCorrection, steps + factor * squaredSteps);
+            corrections = corrections + factor * squaredCorrection;
+            steps = steps + factor * squaredSteps;
         }
 
         // A much faster worker drags the model towards its own data and cannot distinguish that from speed, so it trusts a

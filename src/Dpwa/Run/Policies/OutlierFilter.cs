@@ -241,7 +241,8 @@ internal sealed class OutlierFilter
     private void AcceptUsual(double squared, ulong peer)
     {
         _rejections.Remove(peer);
-        (_asOutlier, _sinceMeasured) = (0, _sinceMeasured + 1);
+        _asOutlier = 0;
+        _sinceMeasured = _sinceMeasured + 1;
         Remember(squared);
     }
 

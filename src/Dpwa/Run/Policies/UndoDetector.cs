@@ -29,7 +29,10 @@ internal sealed class UndoDetector
         double corrected = TensorPrimitives.SumOfSquares(correction);
         double surviving = TensorPrimitives.SumOfSquares(step) + 2 * TensorPrimitives.Dot(step, correction) + corrected;
         if (_steps < FirstSteps)
-            (_steps, _firstSteps) = (_steps + 1, Math.Max(_firstSteps, surviving));
+        {
+            _steps = _steps + 1;
+            _firstSteps = Math.Max(_firstSteps, surviving);
+        }
         else if (corrected > MinGrowth * _firstSteps && !IsUndone)
             _repeats = surviving < MaxSurviving * corrected ? _repeats + 1 : 0;
     }

@@ -19,8 +19,11 @@ internal sealed class WorkerPolicies
 
     public WorkerPolicies(DpwaOptions options, ParameterLayout layout)
     {
-        (Options, Outliers) = (options, new(options, layout));
-        (_nonIid, _isolation, _wait) = (new(options.Policies.NonIidDetection), new(options.Policies.LoadIsolation), new(options, _steps));
+        Options = options;
+        Outliers = new(options, layout);
+        _nonIid = new(options.Policies.NonIidDetection);
+        _isolation = new(options.Policies.LoadIsolation);
+        _wait = new(options, _steps);
     }
 
     public DpwaOptions Options { get; }
@@ -58,10 +61,10 @@ internal sealed class WorkerPolicies
     }
 
     /// <summary>Returns the current decisions.</summary>
-    public PolicyState StateIn(long round)
+    public PolicyState StateIn(long step)
     {
         lock (_lock)
-            return new(_nonIid.IsNonIid, _wait.NextWait(_nonIid.IsNonIid) is not null, _isolation.IsActive(round), _undo.IsUndone);
+            return new(_nonIid.IsNonIid, _wait.NextWait(_nonIid.IsNonIid) is not null, _isolation.IsActive(step), _undo.IsUndone);
     }
 
     /// <summary>Records the start of a step.</summary>
@@ -84,10 +87,10 @@ internal sealed class WorkerPolicies
     }
 
     /// <summary>Records that the program has loaded weights.</summary>
-    public void Loaded(long round)
+    public void Loaded(long step)
     {
         lock (_lock)
-            _isolation.Loaded(round);
+            _isolation.Loaded(step);
     }
 
     /// <summary>Returns how long the training thread waits for one more exchange; null if it does not.</summary>
@@ -98,10 +101,10 @@ internal sealed class WorkerPolicies
     }
 
     /// <summary>Adds the findings that peers need to the description of a model.</summary>
-    public ModelInfo Annotate(in ModelInfo info, long round)
+    public ModelInfo Annotate(in ModelInfo info, long step)
     {
         lock (_lock)
-            return info with { IsNonIid = _nonIid.SeesBias, IsIsolated = _isolation.IsActive(round), HasJumped = _jumps.HasJumped };
+            return info with { IsNonIid = _nonIid.SeesBias, IsIsolated = _isolation.IsActive(step), HasJumped = _jumps.HasJumped };
     }
 
     /// <summary>Records the duration of an exchange that this worker has begun.</summary>

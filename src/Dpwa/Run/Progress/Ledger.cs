@@ -91,7 +91,8 @@ internal sealed class Ledger
     /// <summary>Starts a plan with no samples read.</summary>
     public void Begin(in TrainingPlan plan, int creator)
     {
-        (Plan, Creator) = (plan, creator);
+        Plan = plan;
+        Creator = creator;
         if (_cursors.Length != plan.Lanes)
             _cursors = new long[plan.Lanes];
         Array.Clear(_cursors);

@@ -76,7 +76,8 @@ internal static class LedgerFormat
 
     private static Tally ReadTally(ref WireReader reader)
     {
-        (long samples, long tokens) = (reader.Number(Tally.MaxCount), reader.Number(Tally.MaxCount));
+        long samples = reader.Number(Tally.MaxCount);
+        long tokens = reader.Number(Tally.MaxCount);
         long steps = reader.Number(Tally.MaxCount);
         double sum = steps > 0 ? reader.Fixed<double>() : 0;
         return reader.Require(Math.Abs(sum) <= Tally.MaxLoss * Tally.MaxCount) ? new(samples, tokens, steps, sum) : default;

@@ -14,7 +14,7 @@ internal readonly record struct ModelInfo
     public ModelVersion Version { get; init; }
 
     /// <summary>The number of steps that the worker has started.</summary>
-    public ulong Round { get; init; }
+    public ulong Step { get; init; }
 
     /// <summary>The steps of all workers that the model contains. A ledger has the exact number.</summary>
     public float Work { get; init; }
@@ -68,7 +68,7 @@ internal readonly record struct ModelInfo
                 InitialWeights = fields.Fixed<InitialWeights>(),
                 Clock = NonNegative(fields.Fixed<double>(), "clock"),
             },
-            Round = fields.Fixed<ulong>(),
+            Step = fields.Fixed<ulong>(),
             Work = (float)NonNegative(fields.Fixed<float>(), "step count"),
             Grace = (float)NonNegative(fields.Fixed<float>(), "lag"),
             Sequence = fields.Fixed<ulong>(),
@@ -98,7 +98,7 @@ internal readonly record struct ModelInfo
         writer.Fixed(Version.Lineage);
         writer.Fixed(Version.InitialWeights);
         writer.Fixed(Version.Clock);
-        writer.Fixed(Round);
+        writer.Fixed(Step);
         writer.Fixed(Work);
         writer.Fixed(Grace);
         writer.Fixed(Sequence);

@@ -21,7 +21,8 @@ internal readonly struct Permutation
 
     public Permutation(long size, params ReadOnlySpan<long> key)
     {
-        (_size, _key) = ((ulong)size, XxHash3.HashToUInt64(MemoryMarshal.AsBytes(key)));
+        _size = (ulong)size;
+        _key = XxHash3.HashToUInt64(MemoryMarshal.AsBytes(key));
         _halfBits = Math.Max(MinHalfBits, BitOperations.Log2((ulong)Math.Max(1, size - 1)) / 2 + 1);
     }
 

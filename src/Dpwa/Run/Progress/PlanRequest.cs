@@ -1,5 +1,4 @@
 using Dpwa.Cluster.Membership;
-using Dpwa.Cluster.Rendezvous;
 
 namespace Dpwa.Run.Progress;
 

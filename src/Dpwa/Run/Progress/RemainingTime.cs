@@ -15,9 +15,17 @@ internal sealed class RemainingTime
     public void Reached(double progress, TimeSpan now)
     {
         if (_newer is not { } newer || progress < newer.Progress)
-            (_older, _newer, _ticks) = ((progress, now), (progress, now), -1);
+        {
+            _older = (progress, now);
+            _newer = (progress, now);
+            _ticks = -1;
+        }
         else if (now > newer.At + Window)
-            (_older, _newer) = (newer, (progress, now));
+        {
+            _older = newer;
+            _newer = (progress, now);
+        }
+
         (double before, TimeSpan then) = _older!.Value;
         if (progress > before && now >= then + MinSpan)
             _ticks = (long)Math.Min(Longest.Ticks, (now - then).Ticks * (1 - progress) / (progress - before));

@@ -94,7 +94,9 @@ internal sealed class SampleSelector(PlanRequest request, int rank, ulong id)
             long end = Math.Min(start + Math.Min(count, inEpoch), Math.Min((start / plan.Chunk + 1) * plan.Chunk, ledger.LengthOf(lane)));
             batch.Samples.Add(new(first, (int)(end - start)));
             batch.Claims.Add(new(lane, start, end));
-            (ledger.Cursors[lane], _reading, count) = (end, (lane, end), count - (int)(end - start));
+            ledger.Cursors[lane] = end;
+            _reading = (lane, end);
+            count = count - (int)(end - start);
             if (end - start == inEpoch)
                 break;
         }
@@ -107,7 +109,8 @@ internal sealed class SampleSelector(PlanRequest request, int rank, ulong id)
     {
         if (rank >= ledger.Plan.WorldSize || ledger.Cursors[rank] == TrainingPlan.WholeShare)
             return count;
-        (long start, long all) = (ledger.Cursors[rank], request.SamplesOfAllEpochs);
+        long start = ledger.Cursors[rank];
+        long all = request.SamplesOfAllEpochs;
         long first = OwnPosition(start);
         int taken = (int)Math.Min(count, all - first);
         batch.Samples.Add(new(first, taken));
@@ -124,7 +127,8 @@ internal sealed class SampleSelector(PlanRequest request, int rank, ulong id)
     /// </summary>
     private int NextShard(Ledger ledger)
     {
-        (int chosen, double oldest) = (0, double.PositiveInfinity);
+        int chosen = 0;
+        double oldest = double.PositiveInfinity;
         for (int shard = 0; shard < ledger.Plan.Shards; shard++)
         {
             if (ledger.FirstUnread(shard) is not { } first)
@@ -132,7 +136,10 @@ internal sealed class SampleSelector(PlanRequest request, int rank, ulong id)
             long length = ledger.Stream!.Lengths[shard];
             double pass = (length > 0 ? first / length : 0) + (shard == rank ? 0 : 1.25 + Lot(shard) / 2);
             if (pass < oldest)
-                (chosen, oldest) = (shard, pass);
+            {
+                chosen = shard;
+                oldest = pass;
+            }
         }
 
         return chosen;
@@ -150,12 +157,16 @@ internal sealed class SampleSelector(PlanRequest request, int rank, ulong id)
         if (isCurrent && stop % plan.Chunk != 0 && stop < ledger.LengthOf(reading))
             return reading;
 
-        (int chosen, double oldest) = (-1, double.PositiveInfinity);
+        int chosen = -1;
+        double oldest = double.PositiveInfinity;
         for (int lane = shard; lane < plan.Lanes; lane += plan.Shards)
         {
             long cursor = ledger.Cursors[lane];
             if (cursor < ledger.LengthOf(lane) && TurnOf(plan, lane, cursor, isAlone) is var turn && turn < oldest)
-                (chosen, oldest) = (lane, turn);
+            {
+                chosen = lane;
+                oldest = turn;
+            }
         }
 
         return chosen;

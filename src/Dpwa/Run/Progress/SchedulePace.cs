@@ -31,12 +31,16 @@ internal readonly record struct SchedulePace(bool IsByEpoch, double Rate)
             (SchedulerInterval.Batch, new(false, run.Stretch * run.Accumulation)), (SchedulerInterval.Batch, new(false, run.Accumulation)),
             (SchedulerInterval.Epoch, new(true, 1)),
         ];
-        (SchedulePace? best, double least) = (null, Tolerance);
+        SchedulePace? best = null;
+        double least = Tolerance;
         foreach ((_, SchedulePace pace) in candidates.Where(candidate => interval is null || candidate.Interval == interval))
         {
             double length = pace.Rate * (pace.IsByEpoch ? run.Epochs : run.Steps);
             if (declared > 0 && length > 0 && Math.Abs(declared / length - 1) is var error && error < least)
-                (best, least) = (pace, error);
+            {
+                best = pace;
+                least = error;
+            }
         }
 
         return best ?? (interval is null ? null : Array.Find(candidates, candidate => candidate.Interval == interval).Pace);

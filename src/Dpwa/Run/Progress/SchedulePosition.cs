@@ -18,7 +18,11 @@ internal sealed class SchedulePosition
     public double Value { get; private set; }
 
     /// <summary>Advances the position without extrapolating, as after loading a checkpoint.</summary>
-    public void Reach(double coverage) => (_coverage, Value) = (coverage, Math.Max(Value, coverage));
+    public void Reach(double coverage)
+    {
+        _coverage = coverage;
+        Value = Math.Max(Value, coverage);
+    }
 
     /// <summary>Records a step.</summary>
     /// <param name="coverage">The part of the plan that the model contains now.</param>
@@ -38,15 +42,24 @@ internal sealed class SchedulePosition
 
     private void Remember(double gain)
     {
-        (_history[_gains % _history.Length], _stepsSinceGain) = ((gain, _stepsSinceGain), 0);
+        _history[_gains % _history.Length] = (gain, _stepsSinceGain);
+        _stepsSinceGain = 0;
         int count = Math.Min(++_gains, _history.Length);
         if (count == 1)
             return;
 
         // The largest gain is left out, because one from a state transfer or after a partition does not repeat.
-        (double gains, int steps, (double Gain, int Steps) largest) = (0, 0, default);
+        double gains = 0;
+        int steps = 0;
+        (double Gain, int Steps) largest = default;
         foreach ((double Gain, int Steps) known in _history)
-            (gains, steps, largest) = (gains + known.Gain, steps + known.Steps, known.Gain > largest.Gain ? known : largest);
-        (_gainPerStep, _usualGain) = ((gains - largest.Gain) / (steps - largest.Steps), (gains - largest.Gain) / (count - 1));
+        {
+            gains = gains + known.Gain;
+            steps = steps + known.Steps;
+            largest = known.Gain > largest.Gain ? known : largest;
+        }
+
+        _gainPerStep = (gains - largest.Gain) / (steps - largest.Steps);
+        _usualGain = (gains - largest.Gain) / (count - 1);
     }
 }

@@ -30,7 +30,11 @@ internal sealed class StreamLengths
     {
         _plan = plan;
         if (_lengths.Length != plan.Shards)
-            (_lengths, _limits) = (new long[plan.Shards], new long[plan.Shards]);
+        {
+            _lengths = new long[plan.Shards];
+            _limits = new long[plan.Shards];
+        }
+
         Array.Fill(_lengths, Unknown);
         Update();
     }

@@ -156,7 +156,9 @@ internal sealed class StreamShare<T>(Func<int, int, IEnumerable<T>> open, Action
         private void Open(long start, bool forgets)
         {
             _pass?.Dispose();
-            (_pass, _start, _next) = (shard.GetEnumerator(), start, start);
+            _pass = shard.GetEnumerator();
+            _start = start;
+            _next = start;
             if (!forgets)
                 return;
             _kept.Clear();

@@ -75,7 +75,8 @@ internal readonly record struct TrainingPlan(RunTerms Terms, long Total, int Wor
     public long CursorAfter(int lane, long samples)
     {
         (long rows, long rest) = Math.DivRem(samples, Row);
-        (int firstRow, long width) = (lane / WorldSize, WidthOf(rows));
+        int firstRow = lane / WorldSize;
+        long width = WidthOf(rows);
         long whole = (rows - firstRow + LanesPerRank - 1) / LanesPerRank * Chunk;
         return whole + (rows % LanesPerRank == firstRow ? Math.Clamp(rest - ColumnOf(lane) * width, 0, width) : 0);
     }

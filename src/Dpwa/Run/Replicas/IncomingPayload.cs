@@ -27,7 +27,10 @@ internal class IncomingPayload(Snapshot memory) : IPayloadSink, IDisposable
     /// <summary>Prepares for the next body, or for another part of it.</summary>
     public IncomingPayload Expect(ByteRange range)
     {
-        (Range, IsFinite, _used, _held) = (range, true, 0, 1);
+        Range = range;
+        IsFinite = true;
+        _used = 0;
+        _held = 1;
         return this;
     }
 

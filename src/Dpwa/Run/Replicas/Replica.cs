@@ -198,7 +198,7 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
             if (_mayBeLoaded)
             {
                 clock.Load();
-                policies.Loaded(clock.Round);
+                policies.Loaded(clock.Step);
                 DiscardSwaps();
             }
 
@@ -444,7 +444,9 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
 
     private void Publish(Snapshot next, double loss)
     {
-        (next.Sequence, next.Loss, next.PublishedAt) = (++_lastSequence, loss, now());
+        next.Sequence = ++_lastSequence;
+        next.Loss = loss;
+        next.PublishedAt = now();
         next.IsAnchor = _state == ReplicaState.AwaitingAnchor;
         clock.Stamp(next);
 

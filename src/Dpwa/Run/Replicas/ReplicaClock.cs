@@ -9,7 +9,7 @@ namespace Dpwa.Run.Replicas;
 /// </summary>
 /// <remarks>
 /// The <see cref="Ledger"/> is the measure of progress: the steps of all workers, the share of the plan and the position of the schedule
-/// are all computed from it. Two counters remain beside it. <see cref="Round"/> counts this worker's own steps, whatever happens to its
+/// are all computed from it. Two counters remain beside it. <see cref="Step"/> counts this worker's own steps, whatever happens to its
 /// model. <see cref="ModelVersion.Clock"/> is the original library's clock, which is averaged like the weights.
 /// </remarks>
 /// <param name="incarnation">The worker's incarnation.</param>
@@ -19,7 +19,7 @@ internal sealed class ReplicaClock(ulong incarnation, int counter)
     private readonly Lock _lock = new();
     private readonly Ledger _live = new(), _shared = new();
     private ModelVersion _version;
-    private long _round;
+    private long _step;
     private double _grace;
 
     public ModelVersion Version
@@ -32,7 +32,7 @@ internal sealed class ReplicaClock(ulong incarnation, int counter)
     }
 
     /// <summary>The number of steps that have started.</summary>
-    public long Round => Volatile.Read(ref _round);
+    public long Step => Volatile.Read(ref _step);
 
     /// <inheritdoc cref="ModelHistory.Grace"/>
     public double Grace { get => Volatile.Read(ref _grace); set => Volatile.Write(ref _grace, value); }
@@ -43,7 +43,7 @@ internal sealed class ReplicaClock(ulong incarnation, int counter)
         get
         {
             lock (_lock)
-                return new() { Version = _version, Round = (ulong)_round, Work = _shared.Work, Grace = (float)Grace };
+                return new() { Version = _version, Step = (ulong)_step, Work = _shared.Work, Grace = (float)Grace };
         }
     }
 
@@ -51,7 +51,7 @@ internal sealed class ReplicaClock(ulong incarnation, int counter)
     public ModelInfo InfoOf(Snapshot snapshot, TimeSpan now) => new()
     {
         Version = snapshot.Version,
-        Round = snapshot.Round,
+        Step = snapshot.Step,
         Work = snapshot.Ledger.Work,
         Grace = (float)Grace,
         Sequence = snapshot.Sequence,
@@ -64,7 +64,8 @@ internal sealed class ReplicaClock(ulong incarnation, int counter)
     {
         lock (_lock)
         {
-            (next.Version, next.Round) = (_version, (ulong)_round);
+            next.Version = _version;
+            next.Step = (ulong)_step;
             next.Ledger.CopyFrom(_shared);
         }
     }
@@ -97,7 +98,8 @@ internal sealed class ReplicaClock(ulong incarnation, int counter)
     {
         lock (_lock)
         {
-            (_version, _round) = (new() { Clock = state.Clock, Lineage = lineage }, state.Round);
+            _version = new() { Clock = state.Clock, Lineage = lineage };
+            _step = state.Step;
             _live.CopyFrom(ledger ?? new());
             if (ledger is null)
                 _live.Steps[counter] = (uint)Math.Min(state.Clock, int.MaxValue);
@@ -119,7 +121,10 @@ internal sealed class ReplicaClock(ulong incarnation, int counter)
     public void BeginStep()
     {
         lock (_lock)
-            (_version, _round) = (_version with { Clock = _version.Clock + 1 }, _round + 1);
+        {
+            _version = _version with { Clock = _version.Clock + 1 };
+            _step = _step + 1;
+        }
     }
 
     /// <summary>Counts a step that has changed the live model. Returns the part of the plan that its batches have added.</summary>
@@ -260,8 +265,8 @@ internal sealed class ReplicaClock(ulong incarnation, int counter)
             _version = _version with { Lineage = Joined(lineage, peerIncarnation) };
     }
 
-    /// <summary>Continues with the round of the peer whose model was copied before the first step.</summary>
-    public void JoinedLate(long round) => Volatile.Write(ref _round, round);
+    /// <summary>Continues with the step of the peer whose model was copied before the first step.</summary>
+    public void JoinedLate(long step) => Volatile.Write(ref _step, step);
 
     private static void Combine(Ledger target, Ledger source, bool isReplaced)
     {
@@ -273,7 +278,9 @@ internal sealed class ReplicaClock(ulong incarnation, int counter)
 
     private void Move(Ledger target, in ExchangePlan plan, ModelVersion own, in ModelInfo theirs, Ledger ledger)
     {
-        (ModelVersion now, ModelVersion peer, double a) = (_version, theirs.Version, plan.Factor);
+        ModelVersion now = _version;
+        ModelVersion peer = theirs.Version;
+        double a = plan.Factor;
         bool isReplaced = a == 1 && plan.Action != ExchangeAction.Mix;
 
         _version = plan.Action switch

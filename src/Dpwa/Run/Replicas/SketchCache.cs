@@ -26,7 +26,8 @@ internal sealed class SketchCache(TimeProvider time)
             long now = time.GetTimestamp();
             if ((snapshot.Sequence == _sequence && !snapshot.IsAnchor) || now < _due)
                 return _last;
-            (_last, _sequence) = (ParameterSketch.Of(snapshot), snapshot.Sequence);
+            _last = ParameterSketch.Of(snapshot);
+            _sequence = snapshot.Sequence;
             _due = now + (long)(snapshot.Layout.PayloadLength / BytesPerSecond * time.TimestampFrequency);
             return _last;
         }

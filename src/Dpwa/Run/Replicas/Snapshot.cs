@@ -24,7 +24,7 @@ internal sealed class Snapshot(ParameterLayout layout, Func<long, int, Memory<by
     public double Loss { get; internal set; }
 
     /// <summary>The number of steps that the worker had started when it published the snapshot.</summary>
-    public ulong Round { get; internal set; }
+    public ulong Step { get; internal set; }
 
     /// <summary>The time of publication, by the worker's own time.</summary>
     public TimeSpan PublishedAt { get; internal set; }

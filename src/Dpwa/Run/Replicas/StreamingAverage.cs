@@ -26,7 +26,9 @@ internal sealed class StreamingAverage(Snapshot result) : IncomingPayload(result
     {
         Expect(Result.Layout.Whole);
         Result.Lease();
-        (_own, _basis, SquaredDistance) = (own.Lease(), basis.Lease(), 0);
+        _own = own.Lease();
+        _basis = basis.Lease();
+        SquaredDistance = 0;
         _nonTemporal = ModelUpdate.UsesNonTemporalStores(Range.Length);
         return this;
     }
@@ -59,7 +61,8 @@ internal sealed class StreamingAverage(Snapshot result) : IncomingPayload(result
     {
         _own!.Dispose();
         _basis!.Dispose();
-        (_own, _basis) = (null, null);
+        _own = null;
+        _basis = null;
         base.Release();
     }
 

@@ -7,7 +7,6 @@ using Dpwa.Run.Policies;
 using Dpwa.Run.Progress;
 using Dpwa.Run.Replicas;
 using Dpwa.Transport;
-using Dpwa.Transport.Wire;
 
 namespace Dpwa.Run.StateTransfer;
 
@@ -35,7 +34,7 @@ internal sealed class LateJoin(
     public Func<ModelInfo, bool> CatchesUpWith { get; init; } = static _ => false;
 
     /// <summary>
-    /// Makes a peer's model the shared state, with its clock, round and ledger. Ends when it has arrived, when no peer has one that has
+    /// Makes a peer's model the shared state, with its clock, step and ledger. Ends when it has arrived, when no peer has one that has
     /// been trained longer, or after a timeout without progress.
     /// </summary>
     /// <param name="timeout">The timeout.</param>
@@ -57,7 +56,7 @@ internal sealed class LateJoin(
             ulong id = Choose(failures.Keys);
             if (context.Peers.Record(id) is { } peer)
             {
-                (Failure failure, BootstrapResult copied) = await CopyAsync(peer, isOptional || clock.Round > 0).ConfigureAwait(false);
+                (Failure failure, BootstrapResult copied) = await CopyAsync(peer, isOptional || clock.Step > 0).ConfigureAwait(false);
                 if (!failure.Exists)
                     return copied;
                 why = failure.Text;
@@ -94,7 +93,7 @@ internal sealed class LateJoin(
             if (RouteTo(id) is { } peer && await new Ping().SendAsync(transport, peer).ConfigureAwait(false) is { IsSuccess: true } pong)
             {
                 heardAt = context.Now;
-                if (clock.Round == 0 && pong.Value.Version.InitialWeights == clock.Version.InitialWeights)
+                if (clock.Step == 0 && pong.Value.Version.InitialWeights == clock.Version.InitialWeights)
                     return null;
                 (Failure failure, BootstrapResult copied) = await CopyFromAsync(peer).ConfigureAwait(false);
                 if (failure.Kind is FailureKind.None or FailureKind.NothingNewer or FailureKind.OtherModel or FailureKind.OtherRun)
@@ -146,12 +145,12 @@ internal sealed class LateJoin(
         if (!copied.IsSuccess)
             return (copied.Failure, default);
         ModelInfo source = copied.Value;
-        clock.JoinedLate((long)source.Round);
+        clock.JoinedLate((long)source.Step);
         if (Saver is null)
             decisions.Met(ExchangeAction.Adopt, own, source);
         else
             context.Log.Visible.StartsFromPeer(Saver);
         await schedules.FetchAsync(peer.Id).ConfigureAwait(false);
-        return (default, new(context.NameOf(peer.Id), source.Clock, (long)source.Round, context.PayloadBytes, default, null));
+        return (default, new(context.NameOf(peer.Id), source.Clock, (long)source.Step, context.PayloadBytes, default, null));
     }
 }

@@ -22,10 +22,11 @@ internal sealed class ModelComparison(WorkerContext context, Heartbeats heartbea
     {
         // Divide by the number of peers: a worker meets each one only that often, and other peers mix their models in
         // between.
-        (double own, long round) = (clock.Version.Clock, clock.Round);
+        double own = clock.Version.Clock;
+        long step = clock.Step;
         double apart = Math.Abs(theirs.Clock - own);
         foreach (ulong peer in peers)
-            apart = Math.Max(apart, (round - (context.Peers.Record(peer)?.MetInRound ?? round)) / Math.Max(1.0, context.Peers.Count));
+            apart = Math.Max(apart, (step - (context.Peers.Record(peer)?.MetInStep ?? step)) / Math.Max(1.0, context.Peers.Count));
         return new(theirs.Sender, apart, theirs.Clock / Math.Max(1, own), policies.HasJumped) { PeerHasJumped = theirs.HasJumped };
     }
 }

@@ -36,8 +36,8 @@ internal sealed class ModelTransfer(
         ModelInfo source = model.Info;
         if (model.Body is null)
             return new(model.Failure);
-        if (source.Round > WorkerState.MaxRounds)
-            return Failed(FailureKind.BadState, $"has the invalid step count {source.Round:N0}");
+        if (source.Step > WorkerState.MaxStep)
+            return Failed(FailureKind.BadState, $"has the invalid step count {source.Step:N0}");
         if (!Commit(model, new(ExchangeAction.Adopt), comparison.EvidenceFor(source, source.Sender)).IsApplied)
             return Failed(FailureKind.NothingNewer, "is not newer");
         hashes.Initial = [.. model.Hashes.Select(hash => hash.Initial)];

@@ -34,7 +34,7 @@ internal sealed class PinnedSnapshots(WorkerContext context)
         {
             // Evict stalled downloads and unknown clients first, so that they cannot block peers.
             if (IsFull(peer, snapshot))
-                Release(kept => IsOlder(kept, 2 * context.Options.Timeout) || (IsMember(peer) && !IsMember(kept.Peer)));
+                Release(kept => IsOlder(kept, 2 * context.Options.Timeout) || (IsPeer(peer) && !IsPeer(kept.Peer)));
             if (IsFull(peer, snapshot))
                 return false;
             Release(peer);
@@ -77,7 +77,7 @@ internal sealed class PinnedSnapshots(WorkerContext context)
 
     private bool IsOlder(Kept kept, TimeSpan age) => kept.AskedAt < context.Now - age;
 
-    private bool IsMember(ulong peer) => context.Peers.Find(peer) is not null;
+    private bool IsPeer(ulong peer) => context.Peers.Find(peer) is not null;
 
     private bool IsFull(ulong peer, Snapshot snapshot)
     {

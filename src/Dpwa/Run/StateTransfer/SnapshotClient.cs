@@ -35,7 +35,8 @@ internal sealed class SnapshotClient(ITransport transport, Replica replica)
         if (response.Failure.Exists)
             return new(response.Failure);
 
-        (ICall call, ByteRange range) = (response.Call!, request.RangeIn(replica.Layout)!.Value);
+        ICall call = response.Call!;
+        ByteRange range = request.RangeIn(replica.Layout)!.Value;
         IncomingPayload? body = null;
         Failure failure;
         try

@@ -56,7 +56,8 @@ internal sealed class RunWatch(WorkerContext context, Heartbeats heartbeats, Sta
         {
             // When all workers resume together, the first one is always alone for a moment. That is no reason for a warning.
             context.Log.Visible.NoPeerYet();
-            (_isAlone, _warnsAt) = (true, context.Now + PeerRecord.TimeToStart);
+            _isAlone = true;
+            _warnsAt = context.Now + PeerRecord.TimeToStart;
         }
 
         FoundNobody(saver);
@@ -77,7 +78,8 @@ internal sealed class RunWatch(WorkerContext context, Heartbeats heartbeats, Sta
 
         if (_isAlone && record.HasLivePeer)
         {
-            (_isAlone, _warnsAt) = (false, null);
+            _isAlone = false;
+            _warnsAt = null;
             context.Log.Visible.Sometimes("not alone")?.NoLongerAlone();
         }
 
@@ -91,7 +93,12 @@ internal sealed class RunWatch(WorkerContext context, Heartbeats heartbeats, Sta
     }
 
     /// <summary>Forgets the end of the last run.</summary>
-    public void BeginNextRun() => (EndedBy, _isAlone, _warnsAt) = (null, false, null);
+    public void BeginNextRun()
+    {
+        EndedBy = null;
+        _isAlone = false;
+        _warnsAt = null;
+    }
 
     /// <summary>
     /// Leaves a marker for each worker that is absent at the end. If it returns later, it has no peer to ask, and would finish the plan
@@ -129,6 +136,7 @@ internal sealed class RunWatch(WorkerContext context, Heartbeats heartbeats, Sta
             context.Log.Visible.Sometimes("alone")?.TrainsOnAlone();
         }
 
-        (EndedBy, _isAlone) = (saver, true);
+        EndedBy = saver;
+        _isAlone = true;
     }
 }

@@ -106,8 +106,12 @@ internal sealed class TrainingLoop(WorkerContext context, Heartbeats heartbeats,
     {
         // Per-worker data sets are tracked by rank, so without a rank, samples can only be counted.
         request = request.Data == DataKind.Own && HasNoRank ? request with { Data = DataKind.Counted } : request;
-        (Request, _selector, _position) = (request, new(request, HasNoRank ? -1 : shard.Rank, context.Id), new());
-        (IsComplete, _withoutStep, Metrics) = (false, 0, default);
+        Request = request;
+        _selector = new(request, HasNoRank ? -1 : shard.Rank, context.Id);
+        _position = new();
+        IsComplete = false;
+        _withoutStep = 0;
+        Metrics = default;
         Discard(includingConsumed: true);
         heartbeats.Declare(request.Terms, request.Data == DataKind.Own ? request.SamplesOfAllEpochs : 0);
     }
@@ -206,7 +210,9 @@ internal sealed class TrainingLoop(WorkerContext context, Heartbeats heartbeats,
         StepBeganAt = context.Now;
         _adam.Stepped(Progress, clock.Version.Clock, heartbeats.Trainers);
         _consumed.Clear();
-        (_withoutStep, _tokens, _aheadOf) = (0, 0, null);
+        _withoutStep = 0;
+        _tokens = 0;
+        _aheadOf = null;
     }
 
     /// <summary>Updates the progress from the ledger.</summary>
@@ -240,7 +246,10 @@ internal sealed class TrainingLoop(WorkerContext context, Heartbeats heartbeats,
             LossSum = tally.LossSum,
         };
         if (Math.Abs(tally.LossSteps - _windowStart.LossSteps) >= LossWindow)
-            (_recentLoss, _windowStart) = (Metrics.LossSince(_windowStart), Metrics);
+        {
+            _recentLoss = Metrics.LossSince(_windowStart);
+            _windowStart = Metrics;
+        }
         else if (_windowStart.LossSteps == 0)
             _recentLoss = Metrics.LossSince(default);
     }

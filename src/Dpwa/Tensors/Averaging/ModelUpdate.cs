@@ -54,7 +54,8 @@ internal static class ModelUpdate
             {
                 // One bad batch can make a running variance non-finite. Restore only the statistic, and keep the weights' update.
                 piece.In(newest).CopyTo(x);
-                (isUsable, hasChanged) = (FiniteCopy.Copy(x, to, tensor.Type, nonTemporal), true);
+                isUsable = FiniteCopy.Copy(x, to, tensor.Type, nonTemporal);
+                hasChanged = true;
             }
 
             isFinite &= isUsable;

@@ -71,7 +71,9 @@ internal sealed class StagingQueue(IDeviceQueue device, Action synchronize)
     /// <summary>Queues the next job, if one is ready. Returns false if the device refuses it.</summary>
     public bool TryQueue()
     {
-        (IDeviceJob? job, long ticket, bool isQueued) = (null, ++_ticket, false);
+        IDeviceJob? job = null;
+        long ticket = ++_ticket;
+        bool isQueued = false;
         lock (_lock)
         {
             if (HasSkippedStep = !_ready.TryDequeue(out job))
@@ -138,7 +140,11 @@ internal sealed class StagingQueue(IDeviceQueue device, Action synchronize)
     {
         synchronize();
         lock (_lock)
-            (_isRunning, _deferred) = (false, null);
+        {
+            _isRunning = false;
+            _deferred = null;
+        }
+
         Arrived(long.MaxValue);
     }
 

@@ -35,8 +35,12 @@ internal sealed class WeightSampler
                select piece with { Length = length },
         ];
         int count = _parts.Sum(part => part.Count);
-        (_last, _change, _correction) = (new float[count], new float[count], new float[count]);
-        (_layout, _samples, _stepped) = (layout, new byte[_parts.Sum(Padded)], stepped);
+        _last = new float[count];
+        _change = new float[count];
+        _correction = new float[count];
+        _layout = layout;
+        _samples = new byte[_parts.Sum(Padded)];
+        _stepped = stepped;
     }
 
     /// <summary>The total size of the samples in bytes.</summary>

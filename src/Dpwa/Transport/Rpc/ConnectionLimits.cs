@@ -1,5 +1,3 @@
-using Dpwa.Execution;
-
 namespace Dpwa.Transport.Rpc;
 
 /// <summary>

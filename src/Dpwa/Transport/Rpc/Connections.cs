@@ -101,7 +101,8 @@ internal sealed class Connections(RpcEndpoint endpoint) : IConnectionPool
             }
             catch (TransportException e)
             {
-                (response, peer.IsUnreachable) = (new(null, e.Failure, e.InnerException), true);
+                response = new(null, e.Failure, e.InnerException);
+                peer.IsUnreachable = true;
             }
         }
 
@@ -243,7 +244,11 @@ internal sealed class Connections(RpcEndpoint endpoint) : IConnectionPool
         {
             link.Peer = link.Message.Sender;
             if (link is { Record: not null, IsOutgoing: false, Message.Type: not MessageType.StreamRequest })
-                (_theirs[link.Peer], link.CarriesOwnRequests) = (link, true);
+            {
+                _theirs[link.Peer] = link;
+                link.CarriesOwnRequests = true;
+            }
+
             evicted = _limits.Used(link);
         }
 

@@ -11,7 +11,11 @@ internal readonly ref struct EncodedMessage
     private readonly byte[] _buffer;
     private readonly int _length;
 
-    private EncodedMessage(byte[] buffer, int length) => (_buffer, _length) = (buffer, length);
+    private EncodedMessage(byte[] buffer, int length)
+    {
+        _buffer = buffer;
+        _length = length;
+    }
 
     public ReadOnlySpan<byte> Bytes => _buffer.AsSpan(0, _length);
 

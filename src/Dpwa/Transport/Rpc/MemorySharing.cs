@@ -1,6 +1,5 @@
 using System.Runtime.CompilerServices;
 using Dpwa.Execution;
-using Dpwa.Monitoring;
 using Dpwa.Peers;
 using Dpwa.Transport.Wire;
 
@@ -79,6 +78,7 @@ internal static class MemorySharing
         if (opened is not null && canPeer)
             return;
         opened?.Dispose();
-        (link.Memory, link.WhyNoMemory) = (null, opened is null ? problem : "the peer cannot open this worker's memory");
+        link.Memory = null;
+        link.WhyNoMemory = opened is null ? problem : "the peer cannot open this worker's memory";
     }
 }

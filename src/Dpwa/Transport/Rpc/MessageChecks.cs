@@ -23,7 +23,7 @@ internal static class MessageChecks
         if (from.Identity is { } name && envelope.Sender != NameHash.Of(name))
         {
             from.Post(IdentityFailures.Message(IdentityFault.OtherSender));
-            throw new TransportException(IdentityFailures.Found(from.Remote, IdentityFault.OtherSender, name));
+            throw new TransportException(IdentityFailures.Detected(from.Remote, IdentityFault.OtherSender, name));
         }
 
         if (envelope.ContentLength > Envelope.MaxContent || envelope.StampLength > envelope.ContentLength)

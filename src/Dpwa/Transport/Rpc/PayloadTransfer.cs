@@ -45,7 +45,11 @@ internal sealed class PayloadTransfer : IPayloadTransfer
     {
         if (_stableCopy is not null)
             ArrayPool<byte>.Shared.Return(_stableCopy);
-        (_link, _outgoing, _incoming, _next, _stableCopy) = (null!, null, null, default, null);
+        _link = null!;
+        _outgoing = null;
+        _incoming = null;
+        _next = default;
+        _stableCopy = null;
         Free.Return(this);
     }
 
@@ -98,7 +102,8 @@ internal sealed class PayloadTransfer : IPayloadTransfer
     /// </summary>
     private Failure Read(IPeerMemory memory, IPublishedPayload? outgoing, IPayloadSink? incoming, ulong wanted)
     {
-        (_outgoing, _incoming) = (outgoing, incoming);
+        _outgoing = outgoing;
+        _incoming = incoming;
         WriteUInt64LittleEndian(SentChecksum.Span, outgoing?.Sequence ?? 0);
         WriteUInt64LittleEndian(ReceivedChecksum.Span, wanted);
         if (incoming is null)
@@ -129,7 +134,8 @@ internal sealed class PayloadTransfer : IPayloadTransfer
             while (!send.IsEmpty || !receive.IsEmpty)
             {
                 Moved moved = Count(await _link.Duplex.MoveAsync(send, receive).ConfigureAwait(false));
-                (send, receive) = (send[moved.Sent..], receive[moved.Received..]);
+                send = send[moved.Sent..];
+                receive = receive[moved.Received..];
             }
 
             ulong sent = ReadUInt64LittleEndian(SentChecksum.Span), receipt = ReadUInt64LittleEndian(TheirReceipt.Span);
@@ -160,8 +166,13 @@ internal sealed class PayloadTransfer : IPayloadTransfer
 
     private void Begin(IPayload? outgoing, IPayloadSink? incoming, ByteRange range)
     {
-        (_outgoing, _incoming, _trailerOffset, _hasSentAll) = (outgoing, incoming, 0, outgoing is null);
-        (_range, _sendAt, _receiveAt) = (range, range.Start, range.Start);
+        _outgoing = outgoing;
+        _incoming = incoming;
+        _trailerOffset = 0;
+        _hasSentAll = outgoing is null;
+        _range = range;
+        _sendAt = range.Start;
+        _receiveAt = range.Start;
         _received.Reset();
         _sent.Reset();
         _next = NextToSend();

@@ -48,7 +48,10 @@ internal sealed class PendingEviction(WorkerContext context)
         {
             (int, int) counts = (byStage[(int)link.Duplex.Stage], CountOfSource(link));
             if (counts.CompareTo(most) > 0)
-                (chosen, most) = (link, counts);
+            {
+                chosen = link;
+                most = counts;
+            }
         }
 
         return most.OfSource <= CountOfSource(newest) && IsProtected(chosen) ? newest : chosen;

@@ -29,7 +29,8 @@ internal sealed class Watchdog : IDisposable
     /// <summary>Starts the timeout for the first message.</summary>
     public Watchdog(IDuplex duplex, WorkerContext context, bool isAsking)
     {
-        (_duplex, _context) = (duplex, context);
+        _duplex = duplex;
+        _context = context;
         _timeout = TimeoutOf(isAsking);
         _timer = context.Time.CreateTimer(static self => ((Watchdog)self!).Expire(), this, _timeout, Timeout.InfiniteTimeSpan);
     }
@@ -65,7 +66,11 @@ internal sealed class Watchdog : IDisposable
             if (HasExpired)
                 return;
             TimeSpan left = _deadline - _context.Now;
-            (_timeout, _moved, _isDeadlineNext, _isStopped, _replyDueAt) = (timeout, 0, left < timeout, false, null);
+            _timeout = timeout;
+            _moved = 0;
+            _isDeadlineNext = left < timeout;
+            _isStopped = false;
+            _replyDueAt = null;
             _timer.Change(TimeSpan.FromTicks(Math.Clamp(left.Ticks, 0, timeout.Ticks)), Timeout.InfiniteTimeSpan);
         }
     }

@@ -15,7 +15,7 @@ internal static class IdentityFailures
     /// <summary>
     /// Returns the failure for a fault of the other side. The detail is the name in its certificate, or the end of its validity.
     /// </summary>
-    public static Failure Found(string remote, IdentityFault fault, string detail = "") =>
+    public static Failure Detected(string remote, IdentityFault fault, string detail = "") =>
         Of(
             fault,
             fault switch

@@ -12,7 +12,8 @@ internal sealed class WorkerIdentity
 {
     internal WorkerIdentity(string name, X509Certificate2 certificate, X509Certificate2 authority)
     {
-        (Name, Authority) = (name, authority);
+        Name = name;
+        Authority = authority;
 
         // Windows does not accept a key that exists only in memory.
         X509Certificate2 usable = OperatingSystem.IsWindows()
@@ -29,7 +30,8 @@ internal sealed class WorkerIdentity
     {
         get
         {
-            (DateTime own, DateTime authority) = (Certificates.Until(Certificate.TargetCertificate), Certificates.Until(Authority));
+            DateTime own = Certificates.Until(Certificate.TargetCertificate);
+            DateTime authority = Certificates.Until(Authority);
             return new(own < authority ? own : authority);
         }
     }

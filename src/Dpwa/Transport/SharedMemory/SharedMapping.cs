@@ -1,6 +1,5 @@
 using System.Buffers;
 using System.IO.MemoryMappedFiles;
-using Dpwa.Transport.Rpc;
 using Dpwa.Transport.Wire;
 using Microsoft.Win32.SafeHandles;
 

@@ -15,8 +15,11 @@ internal sealed class SharedPeer : IPeerMemory
     private readonly SharedMapping _mapping;
     private readonly IPayload[] _slots;
 
-    private SharedPeer(SharedMapping mapping) =>
-        (_mapping, _slots) = (mapping, [.. Enumerable.Range(0, ISlotMemory.Count).Select(mapping.Slot)]);
+    private SharedPeer(SharedMapping mapping)
+    {
+        _mapping = mapping;
+        _slots = [.. Enumerable.Range(0, ISlotMemory.Count).Select(mapping.Slot)];
+    }
 
     /// <summary>Opens a peer's memory. Returns null if that is not possible.</summary>
     /// <param name="bytes">The encoded ticket; untrusted.</param>

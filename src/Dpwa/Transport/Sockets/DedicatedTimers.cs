@@ -47,7 +47,8 @@ internal sealed class DedicatedTimers : TimeProvider
             timer.ListNode.List?.Remove(timer.ListNode);
             if (timer.IsDisposed || dueTime == Timeout.InfiniteTimeSpan)
                 return !timer.IsDisposed;
-            (timer.Due, timer.Period) = (Now + dueTime, period);
+            timer.Due = Now + dueTime;
+            timer.Period = period;
             _running.AddLast(timer.ListNode);
             if (timer.Due < _nextLook)
             {
@@ -100,7 +101,12 @@ internal sealed class DedicatedTimers : TimeProvider
     {
         private readonly DedicatedTimers _timers;
 
-        public Entry(DedicatedTimers timers, Action callback) => (_timers, Callback, ListNode) = (timers, callback, new(this));
+        public Entry(DedicatedTimers timers, Action callback)
+        {
+            _timers = timers;
+            Callback = callback;
+            ListNode = new(this);
+        }
 
         public Action Callback { get; }
 

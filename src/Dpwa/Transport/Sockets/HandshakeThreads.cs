@@ -19,7 +19,8 @@ internal sealed class HandshakeThreads
     /// <summary>Releases this thread's slot, if it holds one. Call it before the thread blocks or starts to serve a client.</summary>
     public static void Leave()
     {
-        (HandshakeThreads? threads, s_counting) = (s_counting, null);
+        HandshakeThreads? threads = s_counting;
+        s_counting = null;
         if (threads?.Next() is { } work)
             threads.Run(work);
     }

@@ -40,7 +40,9 @@ internal sealed class NonBlockingSocket : IDisposable
     /// <param name="isAccepted">Whether a client has opened the connection.</param>
     public NonBlockingSocket(Socket socket, bool isAccepted)
     {
-        (_socket, IsPending, Source) = (socket, isAccepted, SourceOf(socket.RemoteEndPoint));
+        _socket = socket;
+        IsPending = isAccepted;
+        Source = SourceOf(socket.RemoteEndPoint);
         _arrival = new InlineSignal(() => IdleSockets.Add(this));
         socket.Blocking = false;
 

@@ -13,7 +13,7 @@ internal sealed class PeerCertificate(string remote, string? expected, TimeProvi
     public string Name { get; private set; } = "";
 
     /// <summary>The fault that was found. Nothing is valid until it has been checked.</summary>
-    public Failure Fault { get; private set; } = IdentityFailures.Found(remote, IdentityFault.NoCertificate);
+    public Failure Fault { get; private set; } = IdentityFailures.Detected(remote, IdentityFault.NoCertificate);
 
     /// <summary>Records the name or the fault. The handshake continues in any case.</summary>
     public bool Check(object sender, X509Certificate? certificate, X509Chain? chain, SslPolicyErrors errors)
@@ -25,13 +25,13 @@ internal sealed class PeerCertificate(string remote, string? expected, TimeProvi
     private Failure FaultOf(X509Certificate2? certificate, X509Chain? chain, SslPolicyErrors errors)
     {
         if (certificate is null || chain is null)
-            return IdentityFailures.Found(remote, IdentityFault.NoCertificate);
+            return IdentityFailures.Detected(remote, IdentityFault.NoCertificate);
         if (errors.HasFlag(SslPolicyErrors.RemoteCertificateChainErrors))
             return ChainFault(chain);
         if (Certificates.NameOf(certificate) is not { Length: > 0 } name)
-            return IdentityFailures.Found(remote, IdentityFault.OtherUse, "its subject is not a single name");
+            return IdentityFailures.Detected(remote, IdentityFault.OtherUse, "its subject is not a single name");
         if (expected is not null && name != expected)
-            return IdentityFailures.Found(remote, IdentityFault.OtherName, name);
+            return IdentityFailures.Detected(remote, IdentityFault.OtherName, name);
         Name = name;
         return default;
     }
@@ -49,17 +49,17 @@ internal sealed class PeerCertificate(string remote, string? expected, TimeProvi
             | X509ChainStatusFlags.InvalidBasicConstraints
             | X509ChainStatusFlags.HasNotSupportedCriticalExtension;
         if ((status & ~(wrongUse | X509ChainStatusFlags.NotTimeValid)) != X509ChainStatusFlags.NoError)
-            return IdentityFailures.Found(remote, IdentityFault.OtherAuthority);
+            return IdentityFailures.Detected(remote, IdentityFault.OtherAuthority);
         if ((status & wrongUse) != X509ChainStatusFlags.NoError)
-            return IdentityFailures.Found(remote, IdentityFault.OtherUse, $"{status}");
+            return IdentityFailures.Detected(remote, IdentityFault.OtherUse, $"{status}");
         DateTime now = time.GetUtcNow().UtcDateTime;
         foreach (X509ChainElement element in chain.ChainElements)
         {
             if (now > Certificates.Until(element.Certificate))
-                return IdentityFailures.Found(remote, IdentityFault.Expired, $"{Certificates.Until(element.Certificate):u}");
+                return IdentityFailures.Detected(remote, IdentityFault.Expired, $"{Certificates.Until(element.Certificate):u}");
         }
 
-        return IdentityFailures.Found(
+        return IdentityFailures.Detected(
             remote, IdentityFault.NotYetValid, $"{chain.ChainElements.Max(e => Certificates.From(e.Certificate)):u}");
     }
 }

@@ -1,6 +1,5 @@
 using System.Net;
 using System.Net.Sockets;
-using Dpwa.Transport.Rpc;
 
 namespace Dpwa.Transport.Sockets;
 
@@ -45,7 +44,8 @@ internal static class SocketConnector
     private static Socket? TryConnect(
         Proxy proxy, WorkerAddress worker, CancellationToken cancellationToken, out (string Text, bool IsDown)? failure)
     {
-        (Socket? socket, failure) = (null, null);
+        Socket? socket = null;
+        failure = null;
         try
         {
             socket = ConnectToAny(proxy.Address, cancellationToken);

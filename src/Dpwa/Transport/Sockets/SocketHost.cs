@@ -49,7 +49,8 @@ internal sealed class SocketHost(DpwaOptions options, WorkerIdentity? identity) 
         using var late = new CancellationTokenSource(options.Timeout, Time);
         using CancellationTokenSource silent = timeout < options.Timeout ? new(timeout, Time) : new();
         using CancellationTokenRegistration giveUp = _closing.Token.Register(late.Cancel), giveUpToo = late.Token.Register(silent.Cancel);
-        (Proxy? proxy, IDuplex? duplex) = (Proxy.For(peer, Environment.GetEnvironmentVariable), null);
+        var proxy = Proxy.For(peer, Environment.GetEnvironmentVariable);
+        IDuplex? duplex = null;
         try
         {
             duplex = Open(SocketConnector.Connect(peer, proxy, silent.Token), $"{peer}");

@@ -1,7 +1,6 @@
 using System.Buffers;
 using System.Runtime.CompilerServices;
 using Dpwa.Execution;
-using Dpwa.Transport.Rpc;
 
 namespace Dpwa.Transport.Sockets;
 

@@ -55,6 +55,6 @@ internal sealed class TcpDuplex(NonBlockingSocket socket, string remote) : IDupl
             return;
         socket.TrySend(IdentityFailures.Message(IdentityFault.Encrypted), out _);
         socket.Linger();
-        throw new TransportException(IdentityFailures.Found(remote, IdentityFault.Encrypted));
+        throw new TransportException(IdentityFailures.Detected(remote, IdentityFault.Encrypted));
     }
 }

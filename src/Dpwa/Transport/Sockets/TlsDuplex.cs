@@ -1,7 +1,6 @@
 using System.Diagnostics.CodeAnalysis;
 using System.Net.Security;
 using System.Runtime.CompilerServices;
-using Dpwa.Tensors;
 using Dpwa.Transport.Rpc;
 using Dpwa.Transport.Security;
 
@@ -29,7 +28,9 @@ internal sealed class TlsDuplex : IDuplex
 
     public TlsDuplex(NonBlockingSocket socket, string remote, WorkerIdentity identity, TimeProvider time)
     {
-        (_socket, Remote, _isAccepting) = (socket, remote, socket.IsPending);
+        _socket = socket;
+        Remote = remote;
+        _isAccepting = socket.IsPending;
         _stream = new SocketStream(socket);
         _tls = new SslStream(_stream);
         _handshake = new TlsHandshake(socket, _stream, _tls, remote, identity, time);
@@ -152,7 +153,10 @@ internal sealed class TlsDuplex : IDuplex
     private bool HasArrived()
     {
         if (!_isReading)
-            (_read, _isReading) = (_tls.ReadAsync(Memory<byte>.Empty), true);
+        {
+            _read = _tls.ReadAsync(Memory<byte>.Empty);
+            _isReading = true;
+        }
         else if (!_read.IsCompleted)
             _stream.Continue();
         return _read.IsCompleted;

@@ -3,7 +3,6 @@ using System.Net.Security;
 using System.Net.Sockets;
 using System.Security.Authentication;
 using System.Security.Cryptography.X509Certificates;
-using Dpwa.Transport.Rpc;
 using Dpwa.Transport.Security;
 
 namespace Dpwa.Transport.Sockets;
@@ -119,7 +118,7 @@ internal sealed class TlsHandshake(
             throw new TransportException(new(FailureKind.Protocol, $"{remote} does not speak the Dpwa protocol"));
         socket.TrySend(IdentityFailures.Message(IdentityFault.NotEncrypted, identity.Name), out _);
         socket.Linger();
-        throw new TransportException(IdentityFailures.Found(remote, IdentityFault.NotEncrypted));
+        throw new TransportException(IdentityFailures.Detected(remote, IdentityFault.NotEncrypted));
     }
 
     private Task AuthenticateAsServerAsync() => tls.AuthenticateAsServerAsync(new SslServerAuthenticationOptions

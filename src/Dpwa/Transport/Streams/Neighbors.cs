@@ -56,7 +56,8 @@ internal sealed class Neighbors(WorkerContext context, Upload upload) : INeighbo
         {
             Neighbor neighbor = Get(peer.Id);
             neighbor.Sender?.Retire();
-            (neighbor.Sender, neighbor.Told) = (new(context, upload, duplex, peer, neighbor.Outbox), null);
+            neighbor.Sender = new(context, upload, duplex, peer, neighbor.Outbox);
+            neighbor.Told = null;
 
             // The receipt of this first frame gives the round-trip time.
             Tell(neighbor, Routes.None);
@@ -93,7 +94,10 @@ internal sealed class Neighbors(WorkerContext context, Upload upload) : INeighbo
             Neighbor neighbor = Get(peer);
             neighbor.Receivers += change;
             if (neighbor.Receivers == (change > 0 ? 1 : 0))
-                (_sources, neighbor.Routes) = (_sources + change, Routes.None);
+            {
+                _sources = _sources + change;
+                neighbor.Routes = Routes.None;
+            }
         }
     }
 

@@ -41,7 +41,8 @@ internal sealed class Outbox
             while (_frames.TryPeek(out Frame oldest) && frame.QueuedAt - oldest.QueuedAt > queueTimeout)
                 Dequeue().Dispose();
             _frames.Enqueue(frame);
-            (_queuedBytes, _queueTimeout) = (_queuedBytes + frame.Length, queueTimeout);
+            _queuedBytes = _queuedBytes + frame.Length;
+            _queueTimeout = queueTimeout;
         }
     }
 

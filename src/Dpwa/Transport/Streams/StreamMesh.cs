@@ -1,7 +1,6 @@
 using Dpwa.Execution;
 using Dpwa.Peers;
 using Dpwa.Transport.Rpc;
-using Dpwa.Transport.Streams;
 using Dpwa.Transport.Wire;
 
 namespace Dpwa.Transport.Streams;
@@ -204,7 +203,8 @@ internal sealed class StreamMesh(RpcEndpoint endpoint, StreamOwner owner) : IStr
         if (kind is not (FrameKind.Broadcast or FrameKind.Forwarded))
             return kind == FrameKind.Direct ? owner.Receive(neighbor.Id, neighbor, content) : kind == FrameKind.KeepAlive;
         var reader = new WireReader(content);
-        (ulong origin, ushort sequence) = (kind == FrameKind.Forwarded ? reader.Fixed<ulong>() : neighbor.Id, reader.Fixed<ushort>());
+        ulong origin = kind == FrameKind.Forwarded ? reader.Fixed<ulong>() : neighbor.Id;
+        ushort sequence = reader.Fixed<ushort>();
         if (reader.HasFailed)
             return false;
         bool isWanted = endpoint.Peers.Record(origin) is not null && _sequences.IsNew(origin, sequence);

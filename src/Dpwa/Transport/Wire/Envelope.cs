@@ -1,6 +1,5 @@
 using System.IO.Hashing;
 using System.Runtime.InteropServices;
-using System.Text;
 using Dpwa.Peers;
 using static System.Buffers.Binary.BinaryPrimitives;
 

@@ -52,7 +52,8 @@ internal readonly record struct Frame(byte[] Buffer, int Length, TimeSpan Queued
     public static bool TryReadHeader(ReadOnlySpan<byte> header, out FrameKind kind, out int length)
     {
         uint prefix = ReadUInt32LittleEndian(header);
-        (kind, length) = ((FrameKind)(prefix % (1 << KindBits)), (int)(prefix >> KindBits));
+        kind = (FrameKind)(prefix % (1 << KindBits));
+        length = (int)(prefix >> KindBits);
         return kind <= FrameKind.Forwarded && length <= MaxContent;
     }
 

@@ -33,7 +33,7 @@ internal sealed class CheckpointTarget : FuzzTarget
         .. Texts("""
             { } [ ] : , " \ \u001b[31m \uD800 \u202E null true 0 -1 1e3 1.5 9223372036854775807 4611686018427387904 18446744073709551616
             "__metadata__" "dtype" "shape" "data_offsets" "F32" "U8" "I64" "BF16" "BOOL" "F8_E4M3" "7" [] [0] [1,1] [32] [0,0]
-            "dpwa.sha256" "dpwa.checkpoint":"1" "dpwa.clock":" "dpwa.round":" "dpwa.weight":" NaN Infinity 1e999 "note":" /**/ é
+            "dpwa.sha256" "dpwa.checkpoint":"1" "dpwa.clock":" "dpwa.step":" "dpwa.weight":" NaN Infinity 1e999 "note":" /**/ é
             "x":{"dtype":"U8","shape":[0],"data_offsets":[0,0]},
             """.Split((char[]?)null, StringSplitOptions.RemoveEmptyEntries)),
         .. Texts("\uFEFF", "   "),
@@ -99,7 +99,7 @@ internal sealed class CheckpointTarget : FuzzTarget
                 "a refusal does not name the file, or says that it may pass");
             ForPeople.Check(e.Message, longest: 4000);
             Require(model.HasContentOf(new ArrayModel(Layout)), "a file was refused and the model changed");
-            Require(worker.Worker.ExportState() is { Clock: 0, Round: 0 }, "a file was refused and the worker changed");
+            Require(worker.Worker.ExportState() is { Clock: 0, Step: 0 }, "a file was refused and the worker changed");
             return false;
         }
 
@@ -107,7 +107,7 @@ internal sealed class CheckpointTarget : FuzzTarget
         using DpwaConnection begun = worker;
         (_worker, _model) = (null, new(Layout));
         WorkerState state = worker.Worker.ExportState();
-        Require(double.IsFinite(state.Clock) && state is { Clock: >= 0, Round: >= 0 }, "a state was loaded that is none");
+        Require(double.IsFinite(state.Clock) && state is { Clock: >= 0, Step: >= 0 }, "a state was loaded that is none");
 
         DpwaCheckpoint.Save(_path, worker, notes);
         var again = new ArrayModel(Layout);

@@ -24,7 +24,7 @@ internal sealed class RunStateTarget : FuzzTarget
 
     public override bool Check(byte[] input)
     {
-        var state = new WorkerState(Clock: 3, Round: 3, Convert.ToBase64String(input));
+        var state = new WorkerState(Clock: 3, Step: 3, Convert.ToBase64String(input));
         if (RunCheckpoint.ProblemOf(state) is { } problem)
         {
             ForPeople.Check(problem);

@@ -1,5 +1,4 @@
 using System.Runtime.InteropServices;
-using Dpwa.Cluster.Rendezvous;
 using Dpwa.Fuzz.Targets.Frames;
 using Dpwa.Peers;
 using Dpwa.Transport.Rpc;

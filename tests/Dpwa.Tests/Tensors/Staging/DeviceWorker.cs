@@ -1,0 +1,107 @@
+using System.Numerics.Tensors;
+using System.Runtime.InteropServices;
+using Dpwa.Tests.Support;
+
+namespace Dpwa.Tests.Tensors.Staging;
+
+/// <summary>A model on a device. Host memory that was not staged is full of NaNs, so any use of it shows.</summary>
+internal class DeviceWorker : IParameterSet
+{
+    private readonly byte[][] _host;
+    private readonly Random _random;
+    private TensorRange[] _loaded = [];
+
+    public DeviceWorker(ParameterLayout layout, int index)
+    {
+        (Layout, Index, _random) = (layout, index, new(index));
+        Device = [.. layout.Tensors.Select(tensor => Normal.Values((int)tensor.Elements, 1))];
+        Learned = [.. Device.Select(tensor => new double[tensor.Length])];
+        _host = [.. layout.Tensors.Select(tensor => new byte[tensor.ByteLength])];
+        foreach (byte[] tensor in _host)
+            tensor.AsSpan().Fill(0xFF);
+    }
+
+    public ParameterLayout Layout { get; }
+
+    public int Index { get; }
+
+    public DpwaConnection Dpwa { get; set; } = null!;
+
+    public RecordingLogs Logs { get; } = new();
+
+    public List<UpdateResult> Results { get; } = [];
+
+    public bool IsTraining { get; set; }
+
+    /// <summary>The amount that each step adds to all values.</summary>
+    public float Drift { get; set; }
+
+    /// <summary>The width of the uniform noise in a step.</summary>
+    public float Noise { get; set; } = 0.002f;
+
+    /// <summary>How many times longer than usual its steps take.</summary>
+    public int Slowdown { get; set; } = 1;
+
+    /// <summary>The float32 tensors.</summary>
+    public float[][] Device { get; }
+
+    /// <summary>The sum of this worker's own steps, without the drift.</summary>
+    public double[][] Learned { get; }
+
+    /// <summary>The bytes that have crossed the bus, in both directions.</summary>
+    public long StagedBytes { get; protected set; }
+
+    public int OptimizerRepairs { get; private set; }
+
+    public WorkerDecisions Decisions => Dpwa.Status.Decisions;
+
+    /// <summary>Adds noise to one of 16 values, and the drift to all.</summary>
+    public virtual void Step()
+    {
+        for (int tensor = 0; tensor < Device.Length; tensor++)
+        {
+            if (Drift != 0)
+                TensorPrimitives.Add(Device[tensor], Drift, Device[tensor]);
+            for (int i = _random.Next(16); i < Device[tensor].Length; i += 16)
+            {
+                float before = Device[tensor][i];
+                Device[tensor][i] += Noise * (_random.NextSingle() - 0.5f);
+                Learned[tensor][i] += Device[tensor][i] - before;
+            }
+        }
+    }
+
+    public Span<byte> Segment(int index) => _host[index];
+
+    public virtual void Synchronize()
+    {
+    }
+
+    public virtual void Load(ReadOnlySpan<TensorRange> ranges)
+    {
+        foreach (TensorRange range in _loaded)
+            OnHost(range).Fill(0xFF);
+        _loaded = [.. ranges];
+        foreach (TensorRange range in ranges)
+        {
+            OnDevice(range).CopyTo(OnHost(range));
+            StagedBytes += range.Length;
+        }
+    }
+
+    public void RepairOptimizer() => OptimizerRepairs++;
+
+    public void Store(ReadOnlySpan<TensorRange> ranges)
+    {
+        foreach (TensorRange range in ranges)
+        {
+            OnHost(range).CopyTo(OnDevice(range));
+            StagedBytes += range.Length;
+        }
+    }
+
+    private Span<byte> OnHost(TensorRange range) => _host[range.Tensor].AsSpan(range.Start, range.Length);
+
+    protected Span<byte> OnDevice(TensorRange range) =>
+         MemoryMarshal.AsBytes(Device[range.Tensor].AsSpan()).Slice(range.Start, range.Length);
+}

@@ -1,8 +1,0 @@
-namespace Dpwa.TorchSharp.Tests.Vision;
-
-/// <summary>
-/// Tests that do not run in parallel, because torch has one random state and one count of tensors for the whole
-/// process.
-/// </summary>
-[CollectionDefinition(nameof(VisionCollection), DisableParallelization = true)]
-public sealed class VisionCollection;

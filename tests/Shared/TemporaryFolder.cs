@@ -1,0 +1,24 @@
+namespace Dpwa.Tests.Shared;
+
+/// <summary>A folder that is deleted after the test.</summary>
+internal sealed class TemporaryFolder : IDisposable
+{
+    public TemporaryFolder() => Location = Directory.CreateTempSubdirectory("dpwa-test-").FullName;
+
+    public string Location { get; }
+
+    public string this[string file] => Path.Combine(Location, file);
+
+    /// <summary>Writes a file that only its owner can read, unless another mode is given. Returns its path.</summary>
+    public string Write(string file, string text, UnixFileMode mode = UnixFileMode.UserRead | UnixFileMode.UserWrite)
+    {
+        File.WriteAllText(this[file], text);
+        if (!OperatingSystem.IsWindows())
+            File.SetUnixFileMode(this[file], mode);
+        return this[file];
+    }
+
+    public void Write(string file, params ReadOnlySpan<byte> content) => File.WriteAllBytes(this[file], content);
+
+    public void Dispose() => Directory.Delete(Location, recursive: true);
+}
