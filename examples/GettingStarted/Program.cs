@@ -1,4 +1,5 @@
 using Dpwa.TorchSharp;
+using TorchSharp;
 using static TorchSharp.torch;
 
 set_num_threads(1);         // a model this small trains faster on one thread

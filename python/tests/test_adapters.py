@@ -196,7 +196,7 @@ class Averaging(unittest.TestCase):
         together(*(lambda w=w, n=n: work(w, n) for w, n in zip(workers, nets)))
         for a, b in zip(nets[0].parameters(), nets[1].parameters()):
             self.assertTrue(torch.equal(a, b))
-        self.assertEqual(20, workers[0].status()["round"])
+        self.assertEqual(20, workers[0].status()["step"])
         for worker in workers:
             worker.close()
 

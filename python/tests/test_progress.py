@@ -51,9 +51,11 @@ class CommonLoop(unittest.TestCase):
         config = cluster(2, DEFAULT)
 
         def train(worker):
+            self.assertFalse(worker.is_ending)
             for _ in worker.steps(10 ** 9):
                 if worker.step().outcome == "averaged" and worker is second:
                     worker.stop("it is good enough")
+            self.assertTrue(worker.is_ending)
             return worker.final_merge()
 
         with numpy_worker("w1", config) as first, numpy_worker("w2", config) as second:

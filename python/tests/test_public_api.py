@@ -18,7 +18,7 @@ MEMBERS = {
     "Training": "begin clock close done epoch every finish is_main is_main_worker is_terminated loss metrics progress rank steps steps_taken "
                 "stop summary tokens worker world_size",
     "loop.Loader": "finish stop training",
-    "Worker": "batches close final_merge progress rank status step steps stop update_send update_wait weights_loaded world_size",
+    "Worker": "batches close final_merge is_ending progress rank status step steps stop update_send update_wait weights_loaded world_size",
     "adapters.pytorch.DpwaPyTorchAdapter": "load_state_dict state_dict",
     "adapters.numpy.DpwaNumpyAdapter": "",
     "UpdateResult": "bytes factor model_was_replaced outcome peer reason",

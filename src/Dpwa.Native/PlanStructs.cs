@@ -60,6 +60,7 @@ internal struct NativePosition(Worker worker)
     public long Tokens = worker.Loop.Metrics.Tokens;
     public long LossSteps = worker.Loop.Metrics.LossSteps;
     public double LossSum = worker.Loop.Metrics.LossSum;
+    public int IsEnding = worker.Parts.Watch.IsEnding ? 1 : 0;
 }
 
 /// <summary><c>struct dpwa_step_state</c></summary>

@@ -235,6 +235,7 @@ typedef struct dpwa_position {
   int64_t tokens;
   int64_t loss_steps; /* the steps that had a finite loss */
   double loss_sum;
+  int32_t is_ending;  /* 1: a worker has stopped the run, or the others have completed it */
 } dpwa_position;
 
 typedef struct dpwa_step_state {

@@ -20,5 +20,10 @@ internal sealed class TemporaryFolder : IDisposable
 
     public void Write(string file, params ReadOnlySpan<byte> content) => File.WriteAllBytes(this[file], content);
 
-    public void Dispose() => Directory.Delete(Location, recursive: true);
+    public void Dispose()
+    {
+        // The code under test may have removed it.
+        if (Directory.Exists(Location))
+            Directory.Delete(Location, recursive: true);
+    }
 }

@@ -4,6 +4,7 @@ from __future__ import annotations
 import contextlib
 import json
 import logging
+import weakref
 from typing import Any
 
 import torch
@@ -17,6 +18,9 @@ from .worker import Worker
 
 # The key in the optimizer's first parameter group. It survives load_state_dict(), even if that runs before dpwa.join().
 KEY = "dpwa"
+
+# The state that an ended Training has left in its optimizer. It is meant for checkpoints, and not for the next Training.
+_left_behind: weakref.WeakKeyDictionary[torch.optim.Optimizer, str] = weakref.WeakKeyDictionary()
 
 
 class Resumption:
@@ -34,9 +38,13 @@ class Resumption:
         self._terms: dict[str, Any] = {}  #: empty until the engine has the plan
         self._last_state: str | None = None  #: the engine's state at the end of this worker's training
         self._has_begun = self._is_finished = False
+        self._first_progress = 0.0
         # torch.distributed.checkpoint loads only the keys that the optimizer already has.
-        optimizer.param_groups[0].setdefault(KEY, "")
-        self._hook = optimizer.register_state_dict_post_hook(lambda _, saved: saved["param_groups"][0].update({KEY: self.state()}))
+        if optimizer.param_groups[0].setdefault(KEY, "") is _left_behind.pop(optimizer, None):
+            optimizer.param_groups[0][KEY] = ""
+        self._hooks = [
+            optimizer.register_state_dict_post_hook(lambda _, saved: saved["param_groups"][0].update({KEY: self.state()})),
+            optimizer.register_load_state_dict_post_hook(lambda _: self._check_load())]
 
     def resume(self, purpose: str, will_train: bool) -> None:
         """Tells the engine the plan, and restores the ledger and the schedules. A retry after an interrupted start does nothing."""
@@ -48,6 +56,7 @@ class Resumption:
         """Replaces the loaded state with that of the running worker."""
         self._optimizer.param_groups[0].pop(KEY, None)
         self._has_begun = True
+        self._first_progress = self._position.progress
 
     def state(self) -> str:
         if not self._has_begun:
@@ -66,9 +75,21 @@ class Resumption:
             self._last_state = self._worker._save_state()
 
     def release(self) -> None:
-        self._hook.remove()
-        if self._optimizer.param_groups[0].get(KEY) == "":
+        """Leaves the last state in the optimizer, so that a checkpoint after ``finish()`` resumes the run too."""
+        for hook in self._hooks:
+            hook.remove()
+        if self._last_state:
+            self._optimizer.param_groups[0][KEY] = _left_behind[self._optimizer] = self.state()
+        elif self._optimizer.param_groups[0].get(KEY) == "":
             del self._optimizer.param_groups[0][KEY]
+
+    def _check_load(self) -> None:
+        """Refuses a resume that comes too late. Once the run has advanced, a load is a roll-back, which keeps the run's progress."""
+        text = self._optimizer.param_groups[0].pop(KEY, None) if self._has_begun else None
+        saved = json.loads(text) if text and isinstance(text, str) else None
+        if saved and not saved["is_finished"] and saved["progress"] > self._position.progress == self._first_progress:
+            raise RuntimeError("Cannot resume from this checkpoint, because the run has already started. Load it before the first batch, "
+                               "and before you read training.epoch, clock or progress.")
 
     def _choose(self, will_train: bool) -> dict[str, Any]:
         """Returns the state to resume from, which is empty for a new run."""

@@ -189,10 +189,16 @@ class Worker:
         progress = self._position().progress
         return None if progress < 0 else progress
 
+    @property
+    def is_ending(self) -> bool:
+        """``True`` if a worker has stopped the run or the others have completed it. It is reset by :meth:`final_merge`."""
+        return bool(self._position().is_ending)
+
     def stop(self, reason: str | None = None) -> None:
         """Stops the run for all workers, for example for early stopping.
 
-        Loops over :meth:`steps` or :meth:`batches` end within a few steps. Each worker then calls :meth:`final_merge` as usual.
+        Loops over :meth:`steps` or :meth:`batches` end within a few steps. Any other loop should check :attr:`is_ending`.
+        Each worker then calls :meth:`final_merge` as usual.
 
         Args:
             reason: A reason to show in every worker's summary.
@@ -427,7 +433,7 @@ class Worker:
         return read_text(self._engine.dpwa_save, self._number).decode()
 
     def _load_state(self, state: str) -> None:
-        check(self._engine.dpwa_load(self._number, state.encode()))
+        check(self._engine.dpwa_load(self._number, str(state).encode()))
 
     def _call(self, function: Any, *arguments: Any, read: Callable[[], Any] = lambda: None,
               is_quiet: Callable[[], bool] = lambda: False) -> Any:

@@ -20,6 +20,9 @@ internal sealed class JoinedRun : IAsyncDisposable
 {
     private static readonly TimeSpan RememberEvery = TimeSpan.FromSeconds(2);
 
+    /// <summary>The time after which the state is written again. Otherwise, that of a long run would be deleted as unused.</summary>
+    private static readonly TimeSpan RefreshEvery = TimeSpan.FromDays(1);
+
     /// <summary>The time that the other machines need to learn from this one's lobby that the run starts.</summary>
     private static readonly TimeSpan TimeToSpread = TimeSpan.FromSeconds(1);
 
@@ -99,6 +102,9 @@ internal sealed class JoinedRun : IAsyncDisposable
         try
         {
             saved.WriteKey(request.Token.Key);
+
+            // The wait for a rank may be interrupted, and the next launch finds this folder only by its record.
+            saved.Save(same => same);
             int count = request.Names.Count > 0 ? request.Names.Count : request.Local ?? Math.Max(1, saved.Record.Leases.Length);
             joined = new(request, saved, await LocalAddresses.ChooseAsync(request, count, saved.Record.Port), settings, directory);
             if (request.Note is { } note) joined.Notes.Add(note);
@@ -228,7 +234,8 @@ internal sealed class JoinedRun : IAsyncDisposable
         IEnumerable<WorkerAddress?> others = peers.Where(peer => !Names.Contains(peer.Name))
             .Select(peer => HostAndPort.TryParse(peer.Endpoint)?.Of(new(peer.Name, "", 0)));
         string addresses = Encoding.UTF8.GetString(AddressList.Encode(others.OfType<WorkerAddress>()));
-        if (addresses == _saved.Record.Addresses) return;
+        bool isRecent = TimeProvider.System.GetUtcNow().UtcDateTime - Directory.GetLastWriteTimeUtc(_saved.Folder) < RefreshEvery;
+        if (addresses == _saved.Record.Addresses && isRecent) return;
 
         // The run needs neither file at this moment, and the next change tries again.
         BestEffort.Run(() =>

@@ -226,7 +226,7 @@ internal sealed class LiveModel(WorkerContext context, Replica replica, WorkerPo
         Log.Once("not finite")?.ModelNotFinite(
             !isRestored ? "They are not sent to peers until they are finite again"
             : "They were restored to their last finite values. Unless you have passed the optimizer to the adapter, reset it "
-                + "whenever the result of a step says that the model was replaced");
+                + "whenever a step's result has model_was_replaced (in C#: ModelWasReplaced)");
         if (++_lostSteps == ManyLostSteps && isRestored)
             Log.StepsAreLost(ManyLostSteps);
     }

@@ -15,6 +15,7 @@ public sealed class InviteTests : CommandTest
     [InlineData("--invite --workers 2 --local 3", "the whole run has only 2 workers")]
     [InlineData("--invite --workers 2 --address 0.0.0.0", "--address must be a reachable host")]
     [InlineData("--invite --workers 2 --join", "run 'dpwa token' there")]
+    [InlineData("--invite --workers 2 --local 2 --port 65535", "The port is too high")]
     [InlineData("--port 23700", "--port requires --invite or --join")]
     [InlineData("--join", "DPWA_TOKEN")]
     [InlineData("--join --no-pin dpwa1-secret", "The token must come directly after --join.")]

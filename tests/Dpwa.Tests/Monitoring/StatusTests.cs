@@ -167,8 +167,8 @@ public class StatusTests
     public void A_status_with_an_impossible_number_is_rejected()
     {
         string[] members = """
-            "clock":1e999 "clock":-1e999 "loss":1e999 "bytesSent":-1 "blockedSeconds":1e999 "blockedSeconds":-1 "round":-1
-            "round":9007199254740993 "samples":-1 "elements":-1 "snapshotBytes":-1 "publishedRound":-1 "outcomes":[1,-1] "sketch":[1e99]
+            "clock":1e999 "clock":-1e999 "loss":1e999 "bytesSent":-1 "blockedSeconds":1e999 "blockedSeconds":-1 "step":-1
+            "step":9007199254740993 "samples":-1 "elements":-1 "snapshotBytes":-1 "publishedStep":-1 "outcomes":[1,-1] "sketch":[1e99]
             "peers":[{"score":1e999}] "peers":[{"throughput":1e999}] "peers":[{"bytesReceived":-1}] "peers":[{"bytesSent":9007199254740993}]
             "peers":[{"bytesSent":9007199254740992},{"bytesSent":9007199254740992}] "peers":[{"failuresInARow":-1}]
             "exchanges":[{"bytes":-1}] "exchanges":[{"factor":1e999}] "exchanges":[{"waited":1e999}]
@@ -193,7 +193,7 @@ public class StatusTests
     public void Unknown_fields_in_a_newer_versions_status_are_ignored()
     {
         WorkerStatus status = Read(Named + """
-            "round":7,"mood":{"good":true},"peers":[{"name":"w2","state":"Dreaming","lastFailure":"Bored","tail":[1]}],
+            "step":7,"mood":{"good":true},"peers":[{"name":"w2","state":"Dreaming","lastFailure":"Bored","tail":[1]}],
             "exchanges":[{"number":1,"outcome":"Dreamt"}]
             """)!;
         Assert.Equal((7L, PeerState.Available, FailureKind.Protocol), (status.Step, status.Peers[0].State, status.Peers[0].LastFailure));

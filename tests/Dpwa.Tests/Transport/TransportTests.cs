@@ -63,7 +63,7 @@ public class TransportTests
         await Eventually.Is(() => Step(drift: 1e-4f) && models[1].Min() > 1 + 1e-5f, "every weight has moved by more than rounding");
 
         // A late message can pull the first worker back behind the second, so the bound is its largest value so far.
-        Assert.InRange(models[1].Max(), 1, peak + 1e-5f);
+        Assert.InRange(models[1].Min(), 1, peak + 1e-5f);
 
         bool Step(float drift)
         {

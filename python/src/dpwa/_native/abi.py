@@ -108,7 +108,7 @@ class Plan(Structure):
 class Position(Structure):
     _fields_ = [("rank", c_int32), ("world_size", c_int32), ("clock", c_double), ("progress", c_double), ("steps", c_int64),
                 ("step", c_double), ("epoch", c_double), ("samples", c_int64), ("tokens", c_int64), ("loss_steps", c_int64),
-                ("loss_sum", c_double)]
+                ("loss_sum", c_double), ("is_ending", c_int32)]
 
 
 class StepState(Structure):

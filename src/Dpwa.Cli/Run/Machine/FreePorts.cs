@@ -27,7 +27,7 @@ internal static class FreePorts
 
     /// <summary>Returns true if <paramref name="count"/> ports from <paramref name="first"/> on are free; otherwise, false.</summary>
     public static bool AreFree(IPAddress address, int first, int count) =>
-        Enumerable.Range(first, count).All(port => IsFree(address, port));
+        Enumerable.Range(first, count).All(port => port <= IPEndPoint.MaxPort && IsFree(address, port));
 
     private static bool IsFree(IPAddress address, int port)
     {

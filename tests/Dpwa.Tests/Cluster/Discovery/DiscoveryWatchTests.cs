@@ -15,10 +15,7 @@ public sealed class DiscoveryWatchTests : IDisposable
     private readonly ConcurrentQueue<string> _warnings = [];
     private readonly FakeTimeProvider _time = new();
 
-    public void Dispose()
-    {
-        _directory.Dispose();
-    }
+    public void Dispose() => _directory.Dispose();
 
     [Fact]
     public async Task A_worker_learns_which_others_join_leave_or_move()

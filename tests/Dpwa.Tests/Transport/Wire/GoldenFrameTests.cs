@@ -1,8 +1,8 @@
-using System.Runtime.CompilerServices;
 using System.Text.RegularExpressions;
 using Dpwa.Cluster.Membership;
 using Dpwa.Cluster.Rendezvous;
 using Dpwa.Fuzz.Targets.Frames;
+using Dpwa.Tests.Shared;
 using Dpwa.Tests.Support;
 using Dpwa.Transport.Rpc;
 using Dpwa.Transport.Wire;
@@ -101,8 +101,7 @@ public class GoldenFrameTests
         return File.ReadAllBytes(file);
     }
 
-    private static string FileOf(string name, [CallerFilePath] string here = "") =>
-        Path.GetFullPath(Path.Combine(Path.GetDirectoryName(here)!, "..", "..", "vectors", name + ".bin"));
+    private static string FileOf(string name) => Path.Combine(Repository.Root, "tests", "vectors", name + ".bin");
 
     private sealed class Stamper(WireMessage sender) : IEndpointOwner
     {
