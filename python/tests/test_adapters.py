@@ -1082,7 +1082,7 @@ class Messages(unittest.TestCase):
 
     def test_decisions_are_shown_by_default_and_are_ordinary_records_if_logging_is_configured(self):
         records = self.printed("logging.basicConfig(level='INFO', format='%(levelname)s:%(name)s:%(event_name)s %(message)s')")
-        decision = re.search("INFO:dpwa:TookOver (.*w1.*)", records)[1]
+        decision = re.search("INFO:dpwa:ModelCopied (.*w1.*)", records)[1]
         self.assertRegex(records, "INFO:dpwa:Listening .*127.0.0.1")
         printed = self.printed("")
         self.assertIn(decision, printed)

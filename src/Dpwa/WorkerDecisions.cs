@@ -1,5 +1,3 @@
-using System.Text.Json.Serialization;
-
 namespace Dpwa;
 
 /// <summary>The current state of a worker's automatic decisions. <see cref="PolicyOptions"/> enables or disables them.</summary>
@@ -12,12 +10,10 @@ internal sealed record WorkerDecisions
     public IReadOnlyList<string> RejectedPeers { get; init; } = [];
 
     /// <summary>The peer from which this worker last copied the model (state transfer), or null if it never has.</summary>
-    [JsonPropertyName("tookOverFrom")] // The JSON names are part of the wire format.
     public string? StateTransferSource { get; init; }
 
     /// <summary>This worker's step count after that state transfer.</summary>
-    [JsonPropertyName("tookOverAtRound")]
-    public long StateTransferRound { get; init; }
+    public long StateTransferStep { get; init; }
 
     /// <summary>The clock of the model that the state transfer replaced.</summary>
     public double DiscardedSteps { get; init; }

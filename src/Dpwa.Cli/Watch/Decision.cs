@@ -76,7 +76,7 @@ internal sealed record Decision(DecisionKind Kind, string? Peer = null)
         {
             yield return new(DecisionKind.StateTransfer, source)
             {
-                Step = made.StateTransferRound,
+                Step = made.StateTransferStep,
                 DiscardedSteps = (long)made.DiscardedSteps,
             };
         }

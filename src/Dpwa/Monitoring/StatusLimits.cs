@@ -17,7 +17,7 @@ internal static class StatusLimits
         && s.DuplicateNames.Count <= WorkerStatus.MaxPeers
         && s.Decisions.RejectedPeers.Count <= WorkerStatus.MaxPeers
         && AreFinite(s.Decisions.DiscardedSteps, s.Decisions.StepsPerVisit, s.Decisions.SendRate, s.Decisions.MissedShare)
-        && IsCount(s.Decisions.StateTransferRound)
+        && IsCount(s.Decisions.StateTransferStep)
         && s.Exchanges.Count <= StepHistory.Kept
         && s.Sketch.Count <= ParameterSketch.Length
         && s.Outcomes.Count <= MaxOutcomes

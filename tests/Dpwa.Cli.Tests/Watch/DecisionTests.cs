@@ -16,7 +16,7 @@ public sealed class DecisionTests : IDisposable
     public async Task A_healthy_cluster_shows_nothing_even_if_a_worker_has_copied_a_model_at_the_start()
     {
         Decide(new() { Method = "ad-psgd" }, 0);
-        Decide(new() { StateTransferSource = "w1", StateTransferRound = 30, DiscardedSteps = 2 }, 1);
+        Decide(new() { StateTransferSource = "w1", StateTransferStep = 30, DiscardedSteps = 2 }, 1);
         Assert.Empty(await ShownAsync());
         await ExpectAsync();
     }
@@ -26,7 +26,7 @@ public sealed class DecisionTests : IDisposable
     {
         var nonIid = new WorkerDecisions { IsNonIid = true };
         Decide(nonIid with { RejectedPeers = ["w3"], WaitsForExchanges = true }, 0, 1);
-        Decide(nonIid with { StateTransferSource = "w1", StateTransferRound = 1200, DiscardedSteps = 85.4 }, 2);
+        Decide(nonIid with { StateTransferSource = "w1", StateTransferStep = 1200, DiscardedSteps = 85.4 }, 2);
         Decide(nonIid with { IsIsolated = true }, 3);
         Assert.Equal(
             [
@@ -102,10 +102,10 @@ public sealed class DecisionTests : IDisposable
         await ExpectAsync();
         _cluster.Time.Advance(TimeSpan.FromMinutes(1));
         _cluster.Workers[1].Status = FakeWorker.Fresh("w2", _cluster.Time, incarnation: 2);
-        Decide(new() { StateTransferSource = "w1", StateTransferRound = 600 }, 1);
+        Decide(new() { StateTransferSource = "w1", StateTransferStep = 600 }, 1);
         await ExpectAsync((Started, "w2 restarted.* 100"), (ClusterEventKind.Decision, "^w2 .*w1 .*600[^0-9]*$"));
         await ExpectAsync();
-        Decide(new() { StateTransferSource = "w3", StateTransferRound = 700, DiscardedSteps = 690 }, 1);
+        Decide(new() { StateTransferSource = "w3", StateTransferStep = 700, DiscardedSteps = 690 }, 1);
         await ExpectAsync((DecisionWarning, "^w2 .*w3 .*700.* 690"));
     }
 

@@ -39,7 +39,7 @@ internal sealed class DecisionLog(WorkerContext context, Func<long> currentStep,
             {
                 RejectedPeers = [.. rejected.Order(StringComparer.Ordinal)],
                 StateTransferSource = _transfer.Peer,
-                StateTransferRound = _transfer.Step,
+                StateTransferStep = _transfer.Step,
                 DiscardedSteps = _transfer.Steps,
                 IsNonIid = state.IsNonIid,
                 WaitsForExchanges = state.Waits,
