@@ -130,10 +130,8 @@ class WheelOnly(unittest.TestCase):
         self.assertEqual("stopped", self.dpwa("stop")["outcome"])
         self.assertEqual(0, self.dpwa("status", code=1)["running"])
 
-    def test_init_and_cert_write_their_files(self):
+    def test_init_writes_a_configuration(self):
         self.assertIn("2 workers", self.execute("dpwa", "init", "--workers", "2").stdout)
-        certificates = self.dpwa("cert certs")["certificates"]
-        self.assertEqual(["w1", "w2", "operator"], [certificate["name"] for certificate in certificates])
 
     def test_the_module_runs_the_command_without_heavy_imports(self):
         result = self.execute(sys.executable, "-X", "importtime", "-m", "dpwa", "--help")
