@@ -48,7 +48,7 @@ public sealed class HostNameTests : IDisposable
 
         // w1 waits in 'dpwa run', and w2 in the worker.
         await Task.WhenAll(
-            one.Error.FirstAsync(line => line.Contains("Cannot resolve the hosts trainer1, trainer2.")),
+            one.Error.FirstAsync(line => line.Contains("Cannot resolve the hosts trainer1 and trainer2.")),
             two.Output.FirstAsync(line => line.Contains("cannot resolve the host 'trainer2'")));
         File.AppendAllText(hosts1, $"127.0.1.1 trainer1\n{Machines.AddressOf("w2")} trainer2\n");
         File.AppendAllText(hosts2, $"127.0.1.1 trainer2\n{Machines.AddressOf("w1")} trainer1\n");
