@@ -85,16 +85,14 @@ class Resumption:
 
     def _check_load(self) -> None:
         """Refuses a resume that comes too late. Once the run has advanced, a load is a roll-back, which keeps the run's progress."""
-        text = self._optimizer.param_groups[0].pop(KEY, None) if self._has_begun else None
-        saved = json.loads(text) if text and isinstance(text, str) else None
+        saved = _parse(self._optimizer.param_groups[0].pop(KEY, None)) if self._has_begun else None
         if saved and not saved["is_finished"] and saved["progress"] > self._position.progress == self._first_progress:
             raise RuntimeError("Cannot resume from this checkpoint, because the run has already started. Load it before the first batch, "
                                "and before you read training.epoch, clock or progress.")
 
     def _choose(self, will_train: bool) -> dict[str, Any]:
         """Returns the state to resume from, which is empty for a new run."""
-        text = self.state()
-        saved = json.loads(text) if text and isinstance(text, str) else None
+        saved = _parse(self.state())
         restored = [one.scheduler.last_epoch for one in self._schedules.all if one.is_restored]
         if saved is None:
             steps = max([_steps_of(self._optimizer), *restored])
@@ -141,6 +139,10 @@ class Resumption:
         if feed.whole is not None:
             position.loop_epoch = saved.get("epochs") or steps_done * (feed.epochs or 0) // position.steps
         self._terms = terms
+
+
+def _parse(entry: object) -> dict[str, Any] | None:
+    return json.loads(entry) if entry and isinstance(entry, str) else None
 
 
 def _steps_of(optimizer: torch.optim.Optimizer) -> int:

@@ -16,7 +16,7 @@ internal sealed class VirtualWorker
         Model = model;
         Worker.Bind(model, memory: null);
         Steps = new(Worker);
-        Wait = (holds, limit) => waiter.WaitAsync(holds, limit);
+        Wait = waiter.WaitAsync;
         host.Accept = endpoint.Connections.AcceptedAsync;
         Worker.Begin();
     }

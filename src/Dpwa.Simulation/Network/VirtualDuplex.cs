@@ -127,9 +127,9 @@ internal sealed class VirtualDuplex : IDuplex, IValueTaskSource<Moved>
         if (received > 0)
         {
             _bytes.AsSpan(_head, received).CopyTo(receive.Span);
-            _head = _head + received;
-            _ready = _ready - received;
-            _filled = _filled - received;
+            _head += received;
+            _ready -= received;
+            _filled -= received;
             if (_filled == 0)
                 Return();
 
@@ -161,8 +161,8 @@ internal sealed class VirtualDuplex : IDuplex, IValueTaskSource<Moved>
             _bytes[_head + _filled + (int)(_fault.DamagedAt - _total)] ^= 0x10;
         _isForgotten |= Cluster.Now - _incoming.LastSent > _fault.ForgottenAfter;
         int delivered = _isForgotten ? 0 : (int)Math.Clamp(_fault.SilentFrom - _total, 0, count);
-        _filled = _filled + count;
-        _total = _total + count;
+        _filled += count;
+        _total += count;
         for (int packet = Cluster.Network.MaxPacket; delivered > 0; delivered -= packet)
             Arrive(Math.Min(delivered, packet));
         if (_total == _fault.CutAt)

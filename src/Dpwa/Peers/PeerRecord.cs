@@ -129,8 +129,8 @@ internal sealed class PeerRecord(ulong id)
     {
         lock (_lock)
         {
-            _exchanges = _exchanges + 1;
-            _bytesReceived = _bytesReceived + bytes;
+            _exchanges++;
+            _bytesReceived += bytes;
             _estimate.Moved(bytes, time);
         }
     }

@@ -109,9 +109,9 @@ internal sealed class SparseCodec
         public void Write(ulong value, int count)
         {
             _bits = _bits | value << _count;
-            _count = _count + count;
+            _count += count;
             WriteUInt64LittleEndian(_bytes[_full..], _bits);
-            _full = _full + _count / 8;
+            _full += _count / 8;
             _bits = _bits >> (_count & ~7);
             _count = _count & 7;
         }

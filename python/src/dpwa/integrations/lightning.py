@@ -155,7 +155,7 @@ class DpwaStrategy:
         done = trainer.global_step if is_by_steps else max(min(1, trainer.global_step), trainer.current_epoch * steps_per_epoch)
         ema = _averages_of(trainer) if self._options["ema"] is None else self._options["ema"]
         options = {**self._options, "ema": ema}
-        if options["scale_lr"] is None:  # a stream that is only left alone still gets the factor
+        if options["scale_lr"] is None:  # scale the rate unless divide_data=False, even if the stream is not sharded
             options["scale_lr"] = self._divide_data is not False
         options["include_frozen"] |= "BaseFinetuning" in _callbacks_of(trainer)  # it will unfreeze layers
         training = self.training = Training(self.lightning_module, self.optimizers, self._steps, _feed=feed,

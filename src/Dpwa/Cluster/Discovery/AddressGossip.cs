@@ -144,7 +144,7 @@ internal sealed class AddressGossip(WorkerContext context, ITransport transport)
     {
         lock (_lock)
         {
-            _seedsStarting = _seedsStarting - 1;
+            _seedsStarting--;
             _lastFailure = !failure.Exists ? _lastFailure : failure;
         }
     }

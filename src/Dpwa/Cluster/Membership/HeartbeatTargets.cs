@@ -59,7 +59,7 @@ internal sealed class HeartbeatTargets(RpcEndpoint endpoint, Action<Link> opened
                 pause = Math.Clamp(2 * pause, 1, endpoint.HasFinished ? MaxPauseAtEnd : MaxPause);
                 _retries[id] = (tick + pause, pause);
                 needsAny = false;
-                left = left - 1;
+                left--;
                 endpoint.RunInBackground(() => OpenAsync(peer));
             }
         }

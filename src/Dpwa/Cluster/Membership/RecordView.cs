@@ -41,8 +41,8 @@ internal sealed record RecordView(WorkerEntry Self, WorkerEntry[] Live, WorkerEn
                 {
                     if (peer.IsHeardOf)
                     {
-                        ranks = ranks + peer.Ranks;
-                        workers = workers + 1;
+                        ranks += peer.Ranks;
+                        workers++;
                     }
                 }
             }

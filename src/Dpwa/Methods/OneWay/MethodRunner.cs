@@ -410,8 +410,8 @@ internal sealed class MethodRunner
             return;
         }
 
-        _cycle.Residual = _cycle.Residual + squared;
-        _cycle.Size = _cycle.Size + TensorPrimitives.SumOfSquares(_block.Anchor);
+        _cycle.Residual += squared;
+        _cycle.Size += TensorPrimitives.SumOfSquares(_block.Anchor);
         if (Workers == 1 || _block.Tensor.Role == TensorRole.MovingAverage)
         {
             elements.CopyTo(_block.Elements);

@@ -70,7 +70,7 @@ internal sealed class PendingChanges(int blocks, long maxBytes)
     {
         Remove(block);
         _changes[block] = ResetMark;
-        _resets = _resets + 1;
+        _resets++;
     }
 
     /// <summary>Removes the changes or the mark of a block.</summary>
@@ -83,7 +83,7 @@ internal sealed class PendingChanges(int blocks, long maxBytes)
             _spare.Push(change);
         }
 
-        _resets = _resets - (Resets(block) ? 1 : 0);
+        _resets -= Resets(block) ? 1 : 0;
         _changes[block] = null;
     }
 

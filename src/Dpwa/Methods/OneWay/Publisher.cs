@@ -149,7 +149,7 @@ internal sealed class Publisher(MethodParts parts)
             Neighbors?.Broadcast(packet.Bytes);
         else
             Neighbors?.Send(packet.Peer, packet.Bytes);
-        _last.Bytes = _last.Bytes + packet.Length;
+        _last.Bytes += packet.Length;
         packet.Length = 0;
     }
 

@@ -57,8 +57,8 @@ internal sealed class VisitSchedule(Piece[] blocks, int interval, int first)
         for (; count < blocks.Length && values < limit && tryClaim?.Invoke(_next) != false; _next = (_next + 1) % blocks.Length)
         {
             ref readonly Piece block = ref blocks[_next];
-            count = count + 1;
-            values = values + block.Count;
+            count++;
+            values += block.Count;
             published += block.Tensor.Role == TensorRole.MovingAverage ? 0 : block.Count;
         }
 

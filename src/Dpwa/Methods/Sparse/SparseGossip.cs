@@ -117,7 +117,7 @@ internal sealed class SparseGossip : OneWayMethod
         float largest = 0;
         foreach (int index in indices)
         {
-            sum = sum + Math.Abs(residual[index]);
+            sum += Math.Abs(residual[index]);
             largest = Math.Max(largest, Math.Abs(weights[index]));
         }
 

@@ -94,8 +94,8 @@ internal static class Summaries
         for (int rank = 0; rank < ledger.Plan.WorldSize; rank++)
         {
             long size = Array.Find(known, entry => entry.Rank == rank)?.OwnSamples ?? usual;
-            planned = planned + size;
-            read = read + (long)Math.Round(size * ((double)ledger.Cursors[rank] / TrainingPlan.WholeShare));
+            planned += size;
+            read += (long)Math.Round(size * ((double)ledger.Cursors[rank] / TrainingPlan.WholeShare));
         }
 
         return (planned, read);

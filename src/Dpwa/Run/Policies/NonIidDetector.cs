@@ -148,14 +148,14 @@ internal sealed class NonIidDetector(bool isOn)
             if (count < MinCount)
                 continue;
             ReadOnlySpan<float> c = _meanCorrection.AsSpan(SamplesOf(group)), s = _meanSteps.AsSpan(SamplesOf(group));
-            cc = cc + TensorPrimitives.Dot(c, c);
-            cs = cs + TensorPrimitives.Dot(c, s);
-            ss = ss + TensorPrimitives.Dot(s, s);
+            cc += TensorPrimitives.Dot(c, c);
+            cs += TensorPrimitives.Dot(c, s);
+            ss += TensorPrimitives.Dot(s, s);
 
             // Hysteresis: the remedies reduce the bias, which must not switch them off again.
             double factor = _isBiased ? 0.5 : Math.Max(1, Chance / (Chance + count) / Threshold);
-            corrections = corrections + factor * squaredCorrection;
-            steps = steps + factor * squaredSteps;
+            corrections += factor * squaredCorrection;
+            steps += factor * squaredSteps;
         }
 
         // A much faster worker drags the model towards its own data and cannot distinguish that from speed, so it trusts a

@@ -242,7 +242,7 @@ internal sealed class OutlierFilter
     {
         _rejections.Remove(peer);
         _asOutlier = 0;
-        _sinceMeasured = _sinceMeasured + 1;
+        _sinceMeasured++;
         Remember(squared);
     }
 

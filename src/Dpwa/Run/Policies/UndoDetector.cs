@@ -30,7 +30,7 @@ internal sealed class UndoDetector
         double surviving = TensorPrimitives.SumOfSquares(step) + 2 * TensorPrimitives.Dot(step, correction) + corrected;
         if (_steps < FirstSteps)
         {
-            _steps = _steps + 1;
+            _steps++;
             _firstSteps = Math.Max(_firstSteps, surviving);
         }
         else if (corrected > MinGrowth * _firstSteps && !IsUndone)

@@ -96,7 +96,7 @@ internal sealed class SampleSelector(PlanRequest request, int rank, ulong id)
             batch.Claims.Add(new(lane, start, end));
             ledger.Cursors[lane] = end;
             _reading = (lane, end);
-            count = count - (int)(end - start);
+            count -= (int)(end - start);
             if (end - start == inEpoch)
                 break;
         }

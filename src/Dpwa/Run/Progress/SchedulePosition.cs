@@ -54,8 +54,8 @@ internal sealed class SchedulePosition
         (double Gain, int Steps) largest = default;
         foreach ((double Gain, int Steps) known in _history)
         {
-            gains = gains + known.Gain;
-            steps = steps + known.Steps;
+            gains += known.Gain;
+            steps += known.Steps;
             largest = known.Gain > largest.Gain ? known : largest;
         }
 

@@ -123,7 +123,7 @@ internal sealed class ReplicaClock(ulong incarnation, int counter)
         lock (_lock)
         {
             _version = _version with { Clock = _version.Clock + 1 };
-            _step = _step + 1;
+            _step++;
         }
     }
 

@@ -95,7 +95,7 @@ internal sealed class Neighbors(WorkerContext context, Upload upload) : INeighbo
             neighbor.Receivers += change;
             if (neighbor.Receivers == (change > 0 ? 1 : 0))
             {
-                _sources = _sources + change;
+                _sources += change;
                 neighbor.Routes = Routes.None;
             }
         }

@@ -41,7 +41,7 @@ internal sealed class Outbox
             while (_frames.TryPeek(out Frame oldest) && frame.QueuedAt - oldest.QueuedAt > queueTimeout)
                 Dequeue().Dispose();
             _frames.Enqueue(frame);
-            _queuedBytes = _queuedBytes + frame.Length;
+            _queuedBytes += frame.Length;
             _queueTimeout = queueTimeout;
         }
     }
