@@ -15,7 +15,10 @@ public class ConservationTests
     public async Task Averaging_conserves_the_sum_of_updates(int workers, TransportChoice transport)
     {
         const int length = 100_001, exchanges = 40;
-        DpwaOptions options = Mesh.Options with { Transport = transport, Bootstrap = BootstrapSource.None };
+
+        // A rejection is one-sided by design, and these models look like outliers whenever a peer's value is close to zero.
+        var policies = new PolicyOptions { OutlierFilter = false };
+        DpwaOptions options = Mesh.Options with { Transport = transport, Bootstrap = BootstrapSource.None, Policies = policies };
         float[][] models = [.. Enumerable.Range(0, workers).Select(_ => new float[length])];
         await using var mesh = Mesh.Published(workers, i => models[i], options);
 
@@ -36,7 +39,7 @@ public class ConservationTests
             double sum = 0;
             while (node.Peers.Sum(peer => peer.Exchanges) < exchanges)
             {
-                // The end of the step races with the exchange. The next step does not, so that a starved thread causes no outlier.
+                // The end of the step races with the exchange. The next step does not, so that the trainers cannot starve it.
                 node.UpdateSend(models[worker], 1);
                 float what = random.Next(4, 9) / 8f * (sum > 0 ? -1 : 1);
                 sum += what;
