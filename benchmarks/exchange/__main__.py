@@ -33,8 +33,9 @@ TRANSPORTS = {
 }
 # The values that Program.cs prints in each mode.
 FIGURES = {"exchange": ["exchange, ms"], "step": ["UpdateSend + UpdateWait, ms", "CPU time per step, ms", "received per step, kB"]}
-# With a single core, the runtime would optimize code only after several seconds.
-ENVIRONMENT = {**os.environ, "EXCHANGE_KEY": secrets.token_hex(32), "DOTNET_TC_CallCountingDelayMs": "0", "LC_ALL": "C"}
+# On a single core, tiered compilation takes up to 15 s to reach the steady state. These settings optimize all code at its first call.
+ENVIRONMENT = {**os.environ, "EXCHANGE_KEY": secrets.token_hex(32), "LC_ALL": "C",
+               "DOTNET_TieredCompilation": "0", "DOTNET_ReadyToRun": "0"}
 
 
 def build(tree):
