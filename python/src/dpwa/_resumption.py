@@ -95,12 +95,10 @@ class Resumption:
         saved = _parse(self.state())
         restored = [one.scheduler.last_epoch for one in self._schedules.all if one.is_restored]
         if saved is None:
-            steps = max([_steps_of(self._optimizer), *restored])
-            if steps and not self._steps_done:
-                LOGGER.warning("The optimizer or its scheduler has already taken %d steps, but no Dpwa state was loaded, so the run "
+            if (any(restored) or _has_stepped(self._optimizer)) and not self._steps_done:
+                LOGGER.warning("The optimizer or its scheduler has already taken steps, but no Dpwa state was loaded, so the run "
                                "starts at step 0. To resume from a checkpoint that was written without Dpwa, pass steps_done= to "
-                               "dpwa.join() or dpwa.Training(). With torch.distributed.checkpoint, load the checkpoint after "
-                               "that call.", steps)
+                               "dpwa.join() or dpwa.Training(). With torch.distributed.checkpoint, load the checkpoint after that call.")
             return {}
         if saved["is_finished"] and not (self._steps_done or not will_train or restored):
             tell(logging.INFO, "The optimizer state comes from a finished run, so this worker starts a new run.")
@@ -145,6 +143,7 @@ def _parse(entry: object) -> dict[str, Any] | None:
     return json.loads(entry) if entry and isinstance(entry, str) else None
 
 
-def _steps_of(optimizer: torch.optim.Optimizer) -> int:
+def _has_stepped(optimizer: torch.optim.Optimizer) -> bool:
+    """SGD counts no steps, but creates its momentum in the first one."""
     state: Any = next(iter(optimizer.state.values()), {})
-    return int(state.get("step", 0)) if isinstance(state, dict) else 0
+    return isinstance(state, dict) and (int(state.get("step", 0)) > 0 or state.get("momentum_buffer") is not None)
