@@ -14,7 +14,7 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
 {
     private readonly WorkerContext _context = worker.Endpoint;
     private readonly Heartbeats _heartbeats = worker.Heartbeats;
-    private double _beganAt;
+    private double _clockAtFinish;
     private TimeSpan _endedAt;
 
     /// <summary>The background work of the merge, until the training thread has taken its result; otherwise, null.</summary>
@@ -50,7 +50,7 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
 
     /// <summary>
     /// Replaces the model with the final one of the run. Returns null after <paramref name="limit"/>, and the next call continues. From
-    /// then until its next step, this worker neither starts nor accepts exchanges.
+    /// the end of the merge until its next step, this worker neither starts nor accepts exchanges.
     /// </summary>
     public async ValueTask<MergeResult?> MergeAsync(EndRequest request, WaitUntil wait, TimeSpan limit)
     {
@@ -67,7 +67,7 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
 
             _context.HasFinished = true;
             _final = null;
-            _beganAt = worker.Clock.Version.Clock;
+            _clockAtFinish = worker.Clock.Version.Clock;
             worker.Loop.StepBeganAt = null;
 
             // The caller is about to save the model, so log instead of throwing.
@@ -135,7 +135,7 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
         bool IsFree() => _saving is null || model.End is not { IsNeeded: true } || StopSignal.IsRequested;
     }
 
-    /// <summary>Starts a new run if the worker trains again after a final merge. Does nothing otherwise.</summary>
+    /// <summary>If the worker trains again after a final merge, starts a new run, or rejoins the one that it left.</summary>
     public void ResetAfterMerge()
     {
         if (!_context.HasFinished)
@@ -237,7 +237,7 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
     private RunSummary Summarize(RecordView record, string? endedBy) =>
         Summaries.Of(record, _context.Peers.Names, _final?.Ledger ?? worker.Clock.LiveLedger(new()), _final, endedBy, _heartbeats.Age) with
         {
-            MergeTime = _context.Now - model.End?.MergeBegan ?? TimeSpan.Zero,
+            MergeTime = _endedAt - model.End?.MergeBegan ?? TimeSpan.Zero,
             Loss = worker.Loop.RecentLoss,
             IsOnlyInSaver = model.End is { IsForAll: false },
         };
@@ -321,7 +321,7 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
     {
         const double minSteps = 50, minShare = 0.1;
         double clock = worker.Clock.Version.Clock;
-        if (worker.Loop.Request is null && _beganAt >= minSteps && clock - _beganAt > Math.Max(minSteps, minShare * clock))
-            _context.Log.Visible.Once("ended apart")?.EndedApart(_beganAt, clock);
+        if (worker.Loop.Request is null && _clockAtFinish >= minSteps && clock - _clockAtFinish > Math.Max(minSteps, minShare * clock))
+            _context.Log.Visible.Once("ended apart")?.EndedApart(_clockAtFinish, clock);
     }
 }

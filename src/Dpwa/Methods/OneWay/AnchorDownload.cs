@@ -35,6 +35,16 @@ internal sealed class AnchorDownload(MethodParts parts, MethodRunner runner, boo
 
     public bool IsActive => _current is not null;
 
+    /// <summary>Whether there is neither an anchor nor a download. The lock hides the moment in which one gives way to the other.</summary>
+    public bool IsAnchorMissing
+    {
+        get
+        {
+            lock (_lock)
+                return _current is null && !runner.HasAnchor;
+        }
+    }
+
     /// <summary>Whether the training has ended, so that no download may begin. Set it before <see cref="Cancel"/>.</summary>
     public bool HasTrainingEnded { get; set; }
 

@@ -18,7 +18,7 @@ internal sealed class OneWayHost : IMethod
     private const double MaxMissedShare = 0.5;
 
     /// <summary>The squared ratio to the step before beyond which loaded weights are not the same as before.</summary>
-    private const double LoadedStep = 5 * 5;
+    private const double LoadThreshold = 5 * 5;
 
     /// <summary>The steps after which the workers have published as many values as the model has, so that anchors agree again.</summary>
     private const int StepsToMix = 50;
@@ -28,7 +28,7 @@ internal sealed class OneWayHost : IMethod
     private readonly MethodParts _parts;
     private readonly bool _requiresCommonModel, _sharesAnchor;
     private readonly MethodRunner _runner;
-    private readonly HostStaging _host;
+    private readonly HostStaging _hostStaging;
     private readonly AnchorDownload _download;
     private StagingQueue? _device;
 
@@ -59,7 +59,7 @@ internal sealed class OneWayHost : IMethod
         _requiresCommonModel = method.RequiresCommonModel;
         _runner = new(parts, method);
         _sharesAnchor = sharesAnchor;
-        _host = new(parts, _runner);
+        _hostStaging = new(parts, _runner);
         _download = new(parts, _runner, _sharesAnchor);
     }
 
@@ -74,7 +74,7 @@ internal sealed class OneWayHost : IMethod
     /// <summary>Returns true if there is a stream to a peer; otherwise, false.</summary>
     public bool IsConnected(ulong peer) => _streams?.Neighbors.SendsTo(peer) is true;
 
-    /// <summary>Takes over the model's device, and opens the streams of this run. Further calls do nothing.</summary>
+    /// <summary>Takes over the model's device, and opens the streams of this run. Does nothing while they are open.</summary>
     public void Open()
     {
         if (_device is null && (_device = _parts.Live.Queue) is not null)
@@ -95,7 +95,7 @@ internal sealed class OneWayHost : IMethod
         Open();
         _download.HasTrainingEnded = false;
         _runner.Residual = null;
-        if (!_download.IsActive && !_runner.HasAnchor)
+        if (_download.IsAnchorMissing)
             TryCreateAnchor();
         _isLocal = !_parts.Steps.Begin();
         if (!_isLocal)
@@ -125,7 +125,7 @@ internal sealed class OneWayHost : IMethod
     {
         _parts.Live.AwaitDevice();
         TakeReplacement();
-        _host.Update();
+        _hostStaging.Update();
     }
 
     public void WeightsLoaded() => _mayBeLoaded = true;
@@ -137,7 +137,7 @@ internal sealed class OneWayHost : IMethod
 
         // A change since the last step is a constraint or a mask, which the peers' updates would violate.
         _parts.Live.AwaitDevice();
-        bool isConstrained = _device is not { HasSkippedStep: true } && _host.Sample() > 0;
+        bool isConstrained = _device is not { HasSkippedStep: true } && _hostStaging.Sample() > 0;
         if (!TryOverwriteAnchorWithWeights(isConstrained))
             return LastModel.NotFinite;
 
@@ -188,14 +188,7 @@ internal sealed class OneWayHost : IMethod
         if (!_runner.HasAnchor)
             return false;
         TakeReplacement();
-        bool isIncomplete = MissedShare > MaxMissedShare;
-        _parts.Clock.JoinLedgers(isIncomplete);
-        if (_isInStep)
-            _parts.Clock.DiscountOwnStep(_runner.Workers);
-        _privateSteps = Math.Clamp(_privateSteps + (_runner.Workers == 1 ? 1 : -1), 0, StepsToMix);
-        _recency += (_parts.Clock.Info.Work - _recency) / Staleness.FewSteps;
-        if (isIncomplete)
-            _parts.Context.Log.Visible.Once("missed messages")?.MissesMessages();
+        CountStep();
         if (_device is { IsRunning: true } && !_runner.HasResets && !_runner.HasFoundNotFinite && _device.TryQueue())
         {
             _parts.Live.Stepped();
@@ -204,7 +197,7 @@ internal sealed class OneWayHost : IMethod
 
         _parts.Live.AwaitDevice();
         _device?.Flush();
-        _host.Step();
+        _hostStaging.Step();
         if (_runner.HasFoundNotFinite)
             return Recover();
 
@@ -215,6 +208,19 @@ internal sealed class OneWayHost : IMethod
         return false;
     }
 
+    /// <summary>Updates the ledger, and the measures of how much of this model the peers have.</summary>
+    private void CountStep()
+    {
+        bool isIncomplete = MissedShare > MaxMissedShare;
+        _parts.Clock.JoinLedgers(isIncomplete);
+        if (_isInStep)
+            _parts.Clock.DiscountOwnStep(_runner.Workers);
+        _privateSteps = Math.Clamp(_privateSteps + (_runner.Workers == 1 ? 1 : -1), 0, StepsToMix);
+        _recency += (_parts.Clock.Info.Work - _recency) / Staleness.FewSteps;
+        if (isIncomplete)
+            _parts.Context.Log.Visible.Once("missed messages")?.MissesMessages();
+    }
+
     /// <summary>Restores a model that is not finite from the anchor. Returns false if that is turned off.</summary>
     private bool Recover()
     {
@@ -222,7 +228,7 @@ internal sealed class OneWayHost : IMethod
         if (recovers)
         {
             _runner.ResetAll();
-            _host.Update();
+            _hostStaging.Update();
         }
 
         _runner.HasFoundNotFinite = false;
@@ -237,7 +243,7 @@ internal sealed class OneWayHost : IMethod
         if (anchor is null)
             return false;
         _runner.Begin(anchor);
-        _host.Update();
+        _hostStaging.Update();
         return true;
     }
 
@@ -252,10 +258,10 @@ internal sealed class OneWayHost : IMethod
         if (_runner.HasAnchor && !_download.TakeReplaced())
         {
             // Weights that are not finite cannot be an anchor, so they are restored from the old one.
-            double step = _host.Sample();
-            double distance = _host.Measure();
+            double step = _hostStaging.Sample();
+            double distance = _hostStaging.Measure();
             _runner.HasFoundNotFinite |= !double.IsFinite(distance);
-            if (!double.IsFinite(distance) || (step <= LoadedStep * usual && IsSmall(distance)))
+            if (!double.IsFinite(distance) || (step <= LoadThreshold * usual && IsSmall(distance)))
                 return;
         }
 
@@ -293,7 +299,8 @@ internal sealed class OneWayHost : IMethod
     }
 
     /// <summary>
-    /// Sets the anchor to the last live model, and keeps their difference as the residual. Returns false if the model is not finite.
+    /// Sets the anchor to the last live model, and keeps their difference as the residual. Returns false if the model is not finite
+    /// and cannot be restored.
     /// </summary>
     private bool TryOverwriteAnchorWithWeights(bool isConstrained)
     {
@@ -310,7 +317,7 @@ internal sealed class OneWayHost : IMethod
             Recency = (long)_recency,
             UsualRate = _streams?.Neighbors.UsualRate() ?? 0,
         };
-        _host.Finish(takesChanges: !isConstrained);
+        _hostStaging.Finish(takesChanges: !isConstrained);
         return !_runner.HasFoundNotFinite || _parts.Live.Recovers;
     }
 

@@ -38,11 +38,16 @@ internal sealed record OwnModel(Ledger Ledger, Seal[] Earlier, IReadOnlyCollecti
 /// from            to          when                                                   published by
 /// Training        Finished    the last step is done                                  RunEnd
 /// Finished        Ready       no peer trains any more (Gather)                       RunEnd
+/// Ready           Finished    a peer trains again (Gather)                           RunEnd
 /// Ready           Collecting  all are ready, and this worker is elected (Gather)     RunEnd
 /// Collecting      Ready       its own model is stale or an outlier                   MergeCollector
 /// any             Fetching    it downloads the weights of a greater seal (Next)      SealTransfer
+/// Fetching        Ready       the download has failed                                SealTransfer
 /// any             Sealed      it has made a seal, or has accepted a greater one      SealTransfer
 /// Sealed          Agreed      all have the seal, and the saver is known (Spread)     RunEnd
+/// Agreed          Sealed      a new saver has not taken up its role yet (Spread)     RunEnd
+/// with a seal     Collecting  it must save, but lacks the weights (Spread)           RunEnd
+/// without a seal  Returned    a peer has already saved the model (Next)              RunEnd
 /// Sealed, Agreed  Returned    all have agreed, or this worker saves early (Spread)   RunEnd
 /// Returned        Agreed      its program waits in a save, ready to stand in         Saving, which then returns to Returned
 /// any             Left        it ends without a seal, or shuts down                  MergeCoordinator, Heartbeats
@@ -105,8 +110,8 @@ internal static class EndRules
         && !record.Live.Any(peer => peer.Stage is RunStage.Collecting or RunStage.Fetching);
 
     /// <summary>
-    /// Elects the collector: the lowest rank that has not declined. If the mean needs all workers, only those that reach the most peers
-    /// stand, so that workers behind NAT are included.
+    /// Elects the collector: the lowest rank with the fewest abstentions. If the mean needs all workers, only those that reach the most
+    /// peers stand, so that workers behind NAT are included.
     /// </summary>
     public static WorkerEntry CollectorIn(RecordView record) => record.Live.Where(peer => peer.Stage == RunStage.Ready).Append(record.Self)
         .OrderBy(peer => (-peer.Reach, peer.Abstentions, peer.Rank)).ThenBy(peer => peer.Name, StringComparer.Ordinal).First();
@@ -148,9 +153,9 @@ internal static class EndRules
             return RunStage.Finished;
 
         // A peer that downloads from a dead saver is about to be ready again.
-        bool areAllReady = record.Self.Stage == RunStage.Ready
+        bool mayElect = record.Self.Stage == RunStage.Ready
             && (skipsStragglers || !(record.AnyIs(RunStage.Finished) || record.AnyIs(RunStage.Fetching)));
-        bool collects = areAllReady && !isUnderWay && record.CutOff is [] && CollectorIn(record) == record.Self;
+        bool collects = mayElect && !isUnderWay && record.CutOff is [] && CollectorIn(record) == record.Self;
         return collects ? RunStage.Collecting : RunStage.Ready;
     }
 

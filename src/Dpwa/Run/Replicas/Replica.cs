@@ -23,10 +23,10 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     private volatile ReplicaState _state;
     private ulong _lastSequence;
 
-    /// <summary>The snapshot that the live model was last synced with; null if the next sync publishes or replaces the model.</summary>
+    /// <summary>The snapshot that the live model was last synced with; only the states Tracking and Replaced have one.</summary>
     private volatile Snapshot? _synced;
 
-    /// <summary>The sequence number of the last snapshot that replaced the model, in a state transfer or a load.</summary>
+    /// <summary>An exchange that was planned for a snapshot before this sequence number is superseded.</summary>
     private ulong _replacedAt;
 
     /// <summary>Whether the program has reported a load since the last sync, which then checks if the weights have changed.</summary>
@@ -123,6 +123,7 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     /// <summary>
     /// Applies the updates from exchanges to the live model, <c>x ← x + (newest − synced)</c>, and publishes the result with a loss. If
     /// readers hold every snapshot, a later call publishes it. A model that is not finite is restored, unless that is turned off.
+    /// A first or loaded model is published as it is. After a state transfer or a merge, the live model is overwritten instead.
     /// </summary>
     public SyncResult Sync(IParameterSet model, double loss)
     {

@@ -9,8 +9,8 @@ namespace Dpwa.Run.Replicas;
 /// </summary>
 /// <remarks>
 /// The <see cref="Ledger"/> is the measure of progress: the steps of all workers, the share of the plan and the position of the schedule
-/// are all computed from it. Two counters remain beside it. <see cref="Step"/> counts this worker's own steps, whatever happens to its
-/// model. <see cref="ModelVersion.Clock"/> is the original library's clock, which is averaged like the weights.
+/// are all computed from it. Two counters remain beside it. <see cref="Step"/> counts this worker's own steps, from a peer's count after
+/// a late join. <see cref="ModelVersion.Clock"/> is the original library's clock, which is averaged like the weights.
 /// </remarks>
 /// <param name="incarnation">The worker's incarnation.</param>
 /// <param name="counter">The index of its step counter in a ledger.</param>
@@ -182,13 +182,13 @@ internal sealed class ReplicaClock(ulong incarnation, int counter)
             _live.Join(shared);
     }
 
-    /// <summary>Records that the progress of an earlier live model has been published. This modifies <paramref name="live"/>.</summary>
-    public void MergeIntoShared(Ledger live)
+    /// <summary>Adds the work of a ledger to that of the shared state. This modifies <paramref name="ledger"/>.</summary>
+    public void MergeIntoShared(Ledger ledger)
     {
         lock (_lock)
         {
-            live.Join(_shared);
-            _shared.CopyFrom(live);
+            ledger.Join(_shared);
+            _shared.CopyFrom(ledger);
         }
     }
 
@@ -197,14 +197,14 @@ internal sealed class ReplicaClock(ulong incarnation, int counter)
     /// <param name="own">The version that was sent to the peer.</param>
     /// <param name="theirs">The description of the peer's model.</param>
     /// <param name="ledger">The ledger of the peer's model.</param>
-    /// <param name="keepsSteps">true if the clock must not fall, because only the initial weights are replaced.</param>
-    public void Apply(in ExchangePlan plan, in ModelVersion own, in ModelInfo theirs, Ledger ledger, bool keepsSteps = false)
+    /// <param name="keepsClock">true if the clock must not fall, because only the initial weights are replaced.</param>
+    public void Apply(in ExchangePlan plan, in ModelVersion own, in ModelInfo theirs, Ledger ledger, bool keepsClock = false)
     {
         lock (_lock)
         {
             double clock = _version.Clock;
-            Move(_shared, plan, own, theirs, ledger);
-            if (keepsSteps)
+            ApplyTo(_shared, plan, own, theirs, ledger);
+            if (keepsClock)
                 _version = _version with { Clock = Math.Max(_version.Clock, clock) };
         }
     }
@@ -215,8 +215,8 @@ internal sealed class ReplicaClock(ulong incarnation, int counter)
         lock (_lock)
         {
             if (plan.Action == ExchangeAction.Mix)
-                _version = _version with { Lineage = Joined(Math.Max(_version.Lineage, theirs.Version.Lineage), theirs.Incarnation) };
-            Move(_live, plan, _version, theirs, ledger);
+                _version = _version with { Lineage = LineageAfter(Math.Max(_version.Lineage, theirs.Version.Lineage), theirs.Incarnation) };
+            ApplyTo(_live, plan, _version, theirs, ledger);
         }
     }
 
@@ -233,7 +233,7 @@ internal sealed class ReplicaClock(ulong incarnation, int counter)
             _version = _version with
             {
                 Clock = Math.Max(_version.Clock + gained / workers, theirs.Clock),
-                Lineage = Joined(Math.Max(_version.Lineage, theirs.Version.Lineage), theirs.Incarnation),
+                Lineage = LineageAfter(Math.Max(_version.Lineage, theirs.Version.Lineage), theirs.Incarnation),
                 Loads = theirs.Version.IsLoadedAfter(_version) ? theirs.Version.Loads : _version.Loads,
             };
         }
@@ -262,7 +262,7 @@ internal sealed class ReplicaClock(ulong incarnation, int counter)
     public void JoinLineage(ushort lineage, ulong peerIncarnation)
     {
         lock (_lock)
-            _version = _version with { Lineage = Joined(lineage, peerIncarnation) };
+            _version = _version with { Lineage = LineageAfter(lineage, peerIncarnation) };
     }
 
     /// <summary>Continues with the step of the peer whose model was copied before the first step.</summary>
@@ -276,7 +276,7 @@ internal sealed class ReplicaClock(ulong incarnation, int counter)
             target.Join(source);
     }
 
-    private void Move(Ledger target, in ExchangePlan plan, ModelVersion own, in ModelInfo theirs, Ledger ledger)
+    private void ApplyTo(Ledger target, in ExchangePlan plan, ModelVersion own, in ModelInfo theirs, Ledger ledger)
     {
         ModelVersion now = _version;
         ModelVersion peer = theirs.Version;
@@ -285,13 +285,13 @@ internal sealed class ReplicaClock(ulong incarnation, int counter)
 
         _version = plan.Action switch
         {
-            _ when isReplaced => peer with { Lineage = Joined(peer.Lineage, theirs.Incarnation) },
-            ExchangeAction.KeepOwn => now with { Lineage = Joined(own.Lineage, theirs.Incarnation) },
+            _ when isReplaced => peer with { Lineage = LineageAfter(peer.Lineage, theirs.Incarnation) },
+            ExchangeAction.KeepOwn => now with { Lineage = LineageAfter(own.Lineage, theirs.Incarnation) },
             ExchangeAction.Average => now with
             {
                 // Other exchanges may have lowered the clock since this one began.
                 Clock = Math.Clamp(now.Clock + a * (peer.Clock - own.Clock), 0, double.MaxValue),
-                Lineage = Joined(Math.Max(own.Lineage, peer.Lineage), theirs.Incarnation),
+                Lineage = LineageAfter(Math.Max(own.Lineage, peer.Lineage), theirs.Incarnation),
                 Loads = peer.IsLoadedAfter(now) ? peer.Loads : now.Loads,
             },
             ExchangeAction.Mix => now with { Clock = a * peer.Clock + (1 - a) * now.Clock },
@@ -310,6 +310,6 @@ internal sealed class ReplicaClock(ulong incarnation, int counter)
     }
 
     /// <summary>Returns the lineage after an exchange. If there is none yet, both sides derive the same new one.</summary>
-    private ushort Joined(ushort lineage, ulong peerIncarnation) =>
+    private ushort LineageAfter(ushort lineage, ulong peerIncarnation) =>
         lineage == 0 ? (ushort)(((incarnation + peerIncarnation) * 0x9E3779B97F4A7C15 >> 48) | 1) : lineage;
 }
