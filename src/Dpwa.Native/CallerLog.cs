@@ -1,10 +1,11 @@
 using System.Collections.Concurrent;
+using Dpwa.Monitoring;
 using Microsoft.Extensions.Logging;
 
 namespace Dpwa.Native;
 
 /// <summary>Buffers log messages until the C caller fetches them.</summary>
-internal sealed class CallerLog : ILoggerFactory, ILogger
+internal sealed class CallerLog : SingleLogger
 {
     private const int MaxMessages = 1000;
 
@@ -17,16 +18,9 @@ internal sealed class CallerLog : ILoggerFactory, ILogger
     /// <summary>Returns the next message in the format of <c>dpwa_log</c>, or null.</summary>
     public string? Next() => _messages.TryDequeue(out string? message) ? message : null;
 
-    public ILogger CreateLogger(string categoryName) => this;
+    public override bool IsEnabled(LogLevel logLevel) => logLevel >= LogLevel.Information;
 
-    public void AddProvider(ILoggerProvider provider) => throw new NotSupportedException();
-
-    public bool IsEnabled(LogLevel logLevel) => logLevel >= LogLevel.Information;
-
-    public IDisposable? BeginScope<TState>(TState state)
-        where TState : notnull => null;
-
-    public void Log<TState>(
+    public override void Log<TState>(
         LogLevel logLevel, EventId eventId, TState state, Exception? exception, Func<TState, Exception?, string> formatter)
     {
         // Python's log levels are ten times those of .NET.
@@ -34,9 +28,5 @@ internal sealed class CallerLog : ILoggerFactory, ILogger
         _messages.Enqueue($"{(int)logLevel * 10} {eventId.Id} {eventId.Name} {text}");
         while (_messages.Count > MaxMessages)
             _messages.TryDequeue(out _);
-    }
-
-    public void Dispose()
-    {
     }
 }

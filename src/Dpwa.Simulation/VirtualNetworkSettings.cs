@@ -28,13 +28,13 @@ public sealed record VirtualNetworkSettings
     public double MessageLoss { get; init; }
 
     /// <summary>
-    /// The probability, from 0 to 1, that a pair of workers cannot reach each other during a <see cref="FailureInterval"/>. New
+    /// The probability, from 0 to 1, that a pair of workers cannot reach each other during the time of a step. New
     /// connections between them are refused, and open ones break at the next message. The default is 0.
     /// </summary>
     public double FailureRate { get; init; }
 
     /// <summary>The time for which the same pairs fail; see <see cref="FailureRate"/>. The default is 1 s.</summary>
-    public TimeSpan FailureInterval { get; init; } = TimeSpan.FromSeconds(1);
+    internal TimeSpan FailureInterval { get; init; } = TimeSpan.FromSeconds(1);
 
     /// <summary>Periods in which some workers are cut off from the others. The default is none.</summary>
     public IReadOnlyList<NetworkPartition> Partitions { get; init; } = [];

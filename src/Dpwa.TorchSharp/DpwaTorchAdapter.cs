@@ -1,5 +1,5 @@
+using Dpwa.Configuration;
 using Dpwa.Monitoring;
-using Dpwa.Tensors.Selection;
 using Dpwa.TorchSharp.Binding;
 using TorchSharp.Modules;
 using static TorchSharp.torch;
@@ -294,6 +294,6 @@ public sealed class DpwaTorchAdapter : IDisposable
     private void WarnOfFrozen(IReadOnlyList<string> changed)
     {
         if (changed.Count > 0)
-            Connection.Worker.Log.FrozenParametersChange(NameFilter.List(changed, most: 5));
+            Connection.Worker.Log.FrozenParametersChange(Words.List(changed, most: 5));
     }
 }

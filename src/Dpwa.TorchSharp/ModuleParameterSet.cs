@@ -1,3 +1,4 @@
+using Dpwa.Configuration;
 using Dpwa.Monitoring;
 using Dpwa.Tensors.Selection;
 using Dpwa.TorchSharp.Binding;
@@ -196,7 +197,7 @@ public sealed class ModuleParameterSet : IParameterSet, IDisposable
         Log.WarnOf(_selection);
         string[] unknown = [.. _optimizers.Where(optimizer => !optimizer.IsStandard).Select(optimizer => optimizer.Name).Distinct()];
         if (unknown.Length > 0)
-            Log.UnknownOptimizer(NameFilter.List(unknown));
+            Log.UnknownOptimizer(Words.List(unknown));
     }
 
     private void WarnOfOptimizer()
@@ -211,7 +212,7 @@ public sealed class ModuleParameterSet : IParameterSet, IDisposable
         ];
         _hasWarnedOfOptimizer = stale.Length > 0;
         if (_hasWarnedOfOptimizer)
-            Log.OptimizerIsStale(NameFilter.List(stale, most: 5));
+            Log.OptimizerIsStale(Words.List(stale, most: 5));
     }
 
     /// <summary>Binds the tensors that the module holds now, and reports those that cannot be averaged.</summary>
@@ -263,6 +264,6 @@ public sealed class ModuleParameterSet : IParameterSet, IDisposable
     {
         string[] news = [.. tensors.Where(_reported.Add)];
         if (news.Length > 0)
-            warn(Log, NameFilter.List(news, most: 5));
+            warn(Log, Words.List(news, most: 5));
     }
 }

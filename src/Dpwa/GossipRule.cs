@@ -60,7 +60,7 @@ public sealed class PeerChoice
 
     /// <summary>
     /// The names of all workers, including this one. The order is that of <see cref="DpwaOptions.Workers"/>, which is the
-    /// same on every worker. With discovery by folder, DNS or command, it is the order in which this worker discovered
+    /// same on every worker. With discovery by folder or DNS, it is the order in which this worker discovered
     /// them.
     /// </summary>
     public IReadOnlyList<string> Workers => _peers.Names;

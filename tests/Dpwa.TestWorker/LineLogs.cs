@@ -7,7 +7,7 @@ namespace Dpwa.TestWorker;
 /// Prints each log message of the library as a line between those of the steps, so that one stream has everything in
 /// order.
 /// </summary>
-internal sealed class LineLogs : ILoggerFactory, ILogger
+internal sealed class LineLogs : SingleLogger
 {
     /// <summary>Prints a line and flushes the output.</summary>
     public static void Say(string line)
@@ -21,13 +21,8 @@ internal sealed class LineLogs : ILoggerFactory, ILogger
         string.Concat(
             worker.Peers.Where(peer => peer.State == PeerState.BackingOff).Select(peer => $" without {peer.Name} ({peer.LastFailure})"));
 
-    public void Log<TState>(
-        LogLevel logLevel,
-        EventId eventId,
-        TState state,
-        Exception? exception,
-        Func<TState, Exception?, string> formatter
-    )
+    public override void Log<TState>(
+        LogLevel logLevel, EventId eventId, TState state, Exception? exception, Func<TState, Exception?, string> formatter)
     {
         // The mixers start from different values by design.
         if (eventId.Name is nameof(LogMessages.DifferentInitialWeights))
@@ -40,20 +35,5 @@ internal sealed class LineLogs : ILoggerFactory, ILogger
             .Where(value => !value.Any(char.IsWhiteSpace));
         string text = $"{formatter(state, exception)}{(exception is null ? "" : $" {exception.GetType().Name}")}";
         Say($"log {eventId.Name} {string.Join(' ', values)} | {text}");
-    }
-
-    public bool IsEnabled(LogLevel logLevel) => true;
-
-    public IDisposable? BeginScope<TState>(TState state)
-        where TState : notnull => null;
-
-    public ILogger CreateLogger(string categoryName) => this;
-
-    public void AddProvider(ILoggerProvider provider)
-    {
-    }
-
-    public void Dispose()
-    {
     }
 }

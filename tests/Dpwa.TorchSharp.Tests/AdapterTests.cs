@@ -134,7 +134,7 @@ public sealed class AdapterTests : IDisposable
     {
         using var directory = new TemporaryFolder();
         string file = directory["dpwa.yaml"];
-        int port = FreePorts.FindRange(IPAddress.Loopback, 1, new Random());
+        int port = FreePorts.FindRange(IPAddress.Loopback, 1);
         File.WriteAllText(file, $"- nodes:\n  - {{name: w1, host: 127.0.0.1, port: {port}}}\n- interpolation: clock\n");
         Assert.Throws<DpwaConfigurationException>(() => new DpwaTorchAdapter(_mine, name: "nobody", configFile: file));
         using var dpwa = new DpwaTorchAdapter(_mine, name: "w1", configFile: file);

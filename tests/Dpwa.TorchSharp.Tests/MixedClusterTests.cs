@@ -23,7 +23,7 @@ public sealed class MixedClusterTests
         Assert.SkipWhen(script is null, "The Python package is not built: run tests/python.sh.");
         using var folder = new TemporaryFolder();
         string config = folder["dpwa.yaml"];
-        int port = FreePorts.FindRange(IPAddress.Loopback, 2, new Random());
+        int port = FreePorts.FindRange(IPAddress.Loopback, 2);
         await File.WriteAllTextAsync(
             config,
             $"workers:\n  - {{name: net, host: 127.0.0.1, port: {port}}}\n  - {{name: python, host: 127.0.0.1, port: {port + 1}}}\n"

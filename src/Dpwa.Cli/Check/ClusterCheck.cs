@@ -26,7 +26,8 @@ internal enum CheckState
 internal sealed record WorkerReport(
     WorkerAddress Endpoint, CheckState State, IReadOnlyList<IPAddress> Addresses, bool IsLocal, IReadOnlyList<string> Advice)
 {
-    public WorkerGreeting? Greeting { get; init; }
+    /// <summary>The fingerprint of the worker's model, or 0 if it has none yet; null unless the worker is running.</summary>
+    public ulong? Fingerprint { get; init; }
 
     /// <summary>true if something is wrong. A worker that has not been started is not a problem.</summary>
     public bool IsProblem => State is not (CheckState.Running or CheckState.NotRunning or CheckState.NoPort);
@@ -62,7 +63,7 @@ internal sealed class ClusterCheck(
                 new WorkerReport(seen.Endpoint, CheckState.Running, [], IsLocal: false,
                     [$"This worker is reachable only through {peer}. It is probably behind NAT."])
                 {
-                    Greeting = new(status.Name, status.Clock, (ulong)status.Step, status.Fingerprint),
+                    Fingerprint = status.Fingerprint,
                 },
             { State: WatchState.Left } => new(seen.Endpoint, CheckState.NotRunning, [], IsLocal: false, []),
             { State: not WatchState.Running, Endpoint.HasAddress: false } =>
@@ -113,7 +114,7 @@ internal sealed class ClusterCheck(
             _ => CheckState.Unreachable,
         };
         string?[] texts = [found.Failure is { } failure ? $"{failure.Text.TrimEnd('.')}." : null, Advice(worker, found)];
-        return new(worker, state, addresses, isLocal, [.. texts.OfType<string>()]) { Greeting = found.Greeting };
+        return new(worker, state, addresses, isLocal, [.. texts.OfType<string>()]) { Fingerprint = found.Fingerprint };
     }
 
     // A worker may not listen on all addresses of its host, which may even include another machine's. Use the best
@@ -182,8 +183,8 @@ internal sealed class ClusterCheck(
         WorkerReport[][] models =
         [
             .. from report in reports
-               where report.Greeting is { Fingerprint: not 0 }
-               group report by report.Greeting!.Value.Fingerprint into model
+               where report.Fingerprint > 0
+               group report by report.Fingerprint!.Value into model
                orderby model.Count() descending
                select model.ToArray(),
         ];
@@ -226,13 +227,13 @@ internal enum ProbeOutcome
     Unreachable,
 }
 
-/// <param name="Greeting">The worker's answer; null unless it is running.</param>
+/// <param name="Fingerprint">The fingerprint of the worker's model, or 0; null unless it is running.</param>
 /// <param name="Failure">The failure; null if there was none or the outcome is sufficient.</param>
-internal sealed record ProbeResult(ProbeOutcome Outcome, WorkerGreeting? Greeting = null, Failure? Failure = null);
+internal sealed record ProbeResult(ProbeOutcome Outcome, ulong? Fingerprint = null, Failure? Failure = null);
 
 /// <summary>Tests addresses with the workers' own protocol, so the answer tells which worker it is.</summary>
 /// <param name="timeout">The time that a worker has to answer, including the connection.</param>
-internal sealed class WorkerProbe(Operator me, DpwaOptions options, TimeSpan timeout)
+internal sealed class WorkerProbe(Operator me, TimeSpan timeout)
 {
     /// <summary>Tests whether a worker answers at an address. Network failures are returned, not thrown.</summary>
     public async Task<ProbeResult> ProbeAsync(WorkerAddress worker, IPEndPoint endpoint, CancellationToken ct)
@@ -242,7 +243,7 @@ internal sealed class WorkerProbe(Operator me, DpwaOptions options, TimeSpan tim
         try
         {
             WorkerAddress there = worker with { Host = endpoint.Address.ToString(), Port = endpoint.Port };
-            using WorkerQuery query = me.Query(there, options);
+            using WorkerQuery query = me.Query(there);
             return new(ProbeOutcome.Running, await query.GreetAsync(either.Token).WaitAsync(ct));
         }
         catch (TransportException e)

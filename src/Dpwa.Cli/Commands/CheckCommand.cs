@@ -6,7 +6,6 @@ using Dpwa.Cli.Output;
 using Dpwa.Cli.Run;
 using Dpwa.Cli.Run.Machine;
 using Dpwa.Cli.Watch;
-using Dpwa.Hosting;
 using Dpwa.Transport.Security;
 using Spectre.Console;
 using static Dpwa.Cli.CommonOptions;
@@ -56,7 +55,7 @@ internal sealed class CheckCommand : DpwaCommand
 
         var me = Operator.Of(options, timeout);
         var check = new ClusterCheck(
-            new SystemHostLookup(timeout), new WorkerProbe(me, options, timeout).ProbeAsync, new(me.Host, options));
+            new SystemHostLookup(timeout), new WorkerProbe(me, timeout).ProbeAsync, new(me.Host, options));
         if (options.Discovery?.Gossip is not null)
         {
             // Get the status first, because a worker that answers through a peer is as good as one that can be reached.
@@ -67,12 +66,9 @@ internal sealed class CheckCommand : DpwaCommand
 
         // Get the status only of the workers that answer the probe, because the others would cause more timeouts.
         IReadOnlyList<WorkerReport> reports = await check.RunAsync(options.Workers, ct);
-        WorkerAddress[] there = [.. reports.Where(report => report.Greeting is not null).Select(report => report.Endpoint)];
+        WorkerAddress[] there = [.. reports.Where(report => report.Fingerprint is not null).Select(report => report.Endpoint)];
         if (there.Length == 0) return (reports, null);
-        using var watch = new ClusterWatch(there, worker => me.Query(worker, options), timeout, TimeProvider.System)
-        {
-            WithSketches = false,
-        };
+        using ClusterWatch watch = me.Watch(there);
         ClusterView view = await watch.AskAsync(ct);
         var asked = view.Workers.ToDictionary(worker => worker.Endpoint.Name, StringComparer.Ordinal);
         return (reports, view with
@@ -106,7 +102,7 @@ internal sealed class CheckCommand : DpwaCommand
         ["host"] = report.Endpoint.Host,
         ["port"] = report.Endpoint.Port,
         ["state"] = Json.Word(report.State),
-        ["model"] = report.Greeting is { } greeting ? Model(greeting) : null,
+        ["model"] = Model(report),
         ["isLocal"] = report.IsLocal,
         ["addresses"] = Json.Array(report.Addresses.Select(address => address.ToString())),
         ["advice"] = Json.Array(report.Advice),
@@ -154,7 +150,7 @@ internal sealed class CheckCommand : DpwaCommand
                 new Text(string.Join(", ", report.Addresses)),
                 new Text(report.Addresses.Count == 0 ? "" : report.IsLocal ? "local" : "remote"),
                 new Markup(Describe(report.State)),
-                new Text(report.Greeting is { } greeting ? Model(greeting) ?? "none yet" : ""));
+                new Text(report.Fingerprint is null ? "" : Model(report) ?? "none yet"));
         }
 
         console.Write(table);
@@ -178,8 +174,8 @@ internal sealed class CheckCommand : DpwaCommand
     }
 
     // Workers can average only if these are equal. A worker may not know its model before its first step.
-    private static string? Model(WorkerGreeting greeting) =>
-        greeting.Fingerprint == 0 ? null : greeting.Fingerprint.ToString("x16", CultureInfo.InvariantCulture);
+    private static string? Model(WorkerReport report) =>
+        report.Fingerprint == 0 ? null : report.Fingerprint?.ToString("x16", CultureInfo.InvariantCulture);
 
     private static string Describe(CheckState state) => state switch
     {

@@ -5,6 +5,7 @@ using System.Runtime.CompilerServices;
 using System.Security.Cryptography;
 using System.Text.Json.Nodes;
 using System.Threading.Channels;
+using Dpwa.Cli.Output;
 
 namespace Dpwa.Cli.Dashboard;
 
@@ -24,7 +25,7 @@ internal sealed class LiveFeed
     public void Publish(JsonObject update)
     {
         string number = (++_number).ToString(CultureInfo.InvariantCulture);
-        var item = new SseItem<string>(update.ToJsonString(PageFiles.Json)) { EventId = number };
+        var item = new SseItem<string>(update.ToJsonString(JsonTypes.Default.Options)) { EventId = number };
         Volatile.Write(ref _last, [item]);
         foreach (Channel<SseItem<string>> page in _pages.Keys) page.Writer.TryWrite(item);
     }

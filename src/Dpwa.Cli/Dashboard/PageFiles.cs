@@ -1,6 +1,4 @@
 using System.Security.Cryptography;
-using System.Text.Json;
-using Dpwa.Cli.Output;
 
 namespace Dpwa.Cli.Dashboard;
 
@@ -14,9 +12,6 @@ internal static class PageFiles
         .Where(name => name.StartsWith(Prefix, StringComparison.Ordinal))
         .Select(Read)
         .ToDictionary(file => file.Path, StringComparer.Ordinal);
-
-    /// <summary>The JSON options for the page. They allow an infinity, which a sum may be.</summary>
-    public static JsonSerializerOptions Json => JsonTypes.Default.Options;
 
     private static PageFile Read(string name)
     {

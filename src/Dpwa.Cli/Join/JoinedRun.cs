@@ -148,7 +148,7 @@ internal sealed class JoinedRun : IAsyncDisposable
     public async Task WatchAsync(CancellationToken ct)
     {
         DpwaOptions options = Options;
-        using WorkerQuery query = Operator.Of(options, options.Timeout).Query(RunningCluster.FromHere(_local.Of(Names[0], 0)), options);
+        using WorkerQuery query = Operator.Of(options, options.Timeout).Query(RunningCluster.FromHere(_local.Of(Names[0], 0)));
         while (!ct.IsCancellationRequested)
         {
             await Task.Delay(RememberEvery, ct).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);

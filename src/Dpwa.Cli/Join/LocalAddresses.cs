@@ -57,7 +57,7 @@ internal sealed record LocalAddresses(WorkerAddress First, IReadOnlyList<WorkerA
             throw new LaunchException($"The port is too high: {count} workers need {count} consecutive ports. Choose a lower port.");
         if (port > 0 && FreePorts.AreFree(IPAddress.Any, port, count)) return port;
         return chosen is null
-            ? FreePorts.FindRange(IPAddress.Any, count, new Random())
+            ? FreePorts.FindRange(IPAddress.Any, count)
             : throw new LaunchException($"Cannot listen on port {port}{(count > 1 ? $" or one of the next {count - 1}" : "")}: it is in "
                 + "use or not permitted. Stop the program that uses it, or choose another port with --port.");
     }

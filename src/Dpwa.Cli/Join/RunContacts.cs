@@ -36,7 +36,7 @@ internal sealed class RunContacts(DpwaOptions options, IReadOnlyList<WorkerAddre
     }
 
     /// <summary>Returns a query that keeps its connection.</summary>
-    public WorkerQuery Open(WorkerAddress address) => _me.Query(address, options);
+    public WorkerQuery Open(WorkerAddress address) => _me.Query(address);
 
     /// <summary>Sends a request to several addresses at once, and returns their replies in the same order.</summary>
     public Task<RankReply[]> AskAsync(IEnumerable<WorkerAddress> addresses, RankRequest request) =>

@@ -112,7 +112,7 @@ internal sealed record RunPlan(string Config, IReadOnlyList<WorkerSpec> Workers,
         DpwaOptions options = request.Overrides.ApplyTo(launched.Options);
         // A worker that trains alone listens on any port, but 'dpwa status' has to know it.
         if (options is { Discovery: null, Workers: [{ Port: 0 } only] })
-            options = options with { Workers = [only with { Port = FreePorts.FindRange(IPAddress.Loopback, 1, new Random()) }] };
+            options = options with { Workers = [only with { Port = FreePorts.FindRange(IPAddress.Loopback, 1) }] };
         options.Validate();
         string config = directory.WriteConfig(options);
         directory.UseConfig(config);
@@ -179,7 +179,7 @@ internal sealed record RunPlan(string Config, IReadOnlyList<WorkerSpec> Workers,
 
         DpwaOptions settings = config is null ? new() : ConfigurationReader.Load(config, workers: [], prefersFile: true);
         if (settings is not { Workers.Count: 0, Discovery: null }) return config!;
-        int first = FreePorts.FindRange(IPAddress.Loopback, count, new Random());
+        int first = FreePorts.FindRange(IPAddress.Loopback, count);
         IEnumerable<WorkerAddress> workers = Enumerable.Range(0, count)
             .Select(rank => new WorkerAddress(WorkerNames.NameOf(rank), "127.0.0.1", first + rank));
         string source = config is null ? "the default settings" : $"the settings in {config}";

@@ -33,10 +33,10 @@ internal sealed class ClusterWatch : IDisposable
     public static ClusterWatch Open(DpwaOptions options, TimeSpan timeout, bool withSketches = true)
     {
         var me = Operator.Of(options, timeout);
-        return new(WorkerNames.AllWorkers(options), worker => me.Query(worker, options), timeout, TimeProvider.System)
+        return new(WorkerNames.AllWorkers(options), worker => me.Query(worker), timeout, TimeProvider.System)
         {
             WithSketches = withSketches,
-            QueryThrough = options.Discovery?.Gossip is null ? null : (peer, subject) => me.Query(peer, options, subject),
+            QueryThrough = options.Discovery?.Gossip is null ? null : me.Query,
         };
     }
 

@@ -15,7 +15,7 @@ internal enum DecisionKind
     MissedMessages,
 }
 
-/// <summary>A decision that a worker has made by itself. All commands and the dashboard use these words for it.</summary>
+/// <summary>A decision that a worker has made by itself.</summary>
 /// <param name="Peer">The peer whose model is rejected or was copied; null for the other kinds.</param>
 internal sealed record Decision(DecisionKind Kind, string? Peer = null)
 {

@@ -98,24 +98,14 @@ internal sealed class CurveRecorder
     }
 
     /// <summary>Passes on the first warning of each kind, with the method and the virtual time. All workers would repeat it.</summary>
-    private sealed class FirstWarnings(ILogger logger, string method, Func<TimeSpan> time) : ILoggerFactory, ILogger
+    private sealed class FirstWarnings(ILogger logger, string method, Func<TimeSpan> time) : SingleLogger
     {
         private readonly HashSet<int> _seen = [];
 
-        public ILogger CreateLogger(string categoryName) => this;
+        public override bool IsEnabled(LogLevel logLevel) => logLevel >= LogLevel.Warning;
 
-        public void AddProvider(ILoggerProvider provider) => throw new NotSupportedException();
-
-        public void Dispose()
-        {
-        }
-
-        public bool IsEnabled(LogLevel logLevel) => logLevel >= LogLevel.Warning;
-
-        public IDisposable? BeginScope<TState>(TState state)
-            where TState : notnull => null;
-
-        public void Log<TState>(LogLevel level, EventId id, TState state, Exception? error, Func<TState, Exception?, string> formatter)
+        public override void Log<TState>(
+            LogLevel level, EventId id, TState state, Exception? error, Func<TState, Exception?, string> formatter)
         {
             if (!IsEnabled(level) || IsAboutAnOutage(state) || !_seen.Add(id.Id))
                 return;

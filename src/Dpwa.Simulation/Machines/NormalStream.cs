@@ -1,3 +1,5 @@
+using Dpwa.Tensors;
+
 namespace Dpwa.Simulation.Machines;
 
 /// <summary>
@@ -30,17 +32,10 @@ internal struct NormalStream(long seed, params ReadOnlySpan<long> uses)
     public static ulong Key(long seed, params ReadOnlySpan<long> uses)
     {
         const ulong golden = 0x9E3779B97F4A7C15;
-        ulong key = Mix((ulong)seed + golden);
+        ulong key = SplitMix64.Mix((ulong)seed + golden);
         foreach (long use in uses)
-            key = Mix((key ^ (ulong)use) + golden);
+            key = SplitMix64.Mix((key ^ (ulong)use) + golden);
         return key;
-    }
-
-    private static ulong Mix(ulong value)
-    {
-        value = (value ^ (value >> 30)) * 0xBF58476D1CE4E5B9;
-        value = (value ^ (value >> 27)) * 0x94D049BB133111EB;
-        return value ^ (value >> 31);
     }
 
     private static double ToUniform(ulong bits) => ((bits >> 12) + 0.5) / (1UL << 52);

@@ -1,6 +1,7 @@
 using System.Buffers;
 using Dpwa.Cluster.Rendezvous;
 using Dpwa.Hosting;
+using Dpwa.Monitoring;
 using Dpwa.Peers;
 using Dpwa.Simulation.Network;
 using Dpwa.Storage;
@@ -214,24 +215,14 @@ internal sealed class VirtualCluster
         unchecked((int)((((ulong)(uint)_seed << 32) + (ulong)index * 0x9E3779B9 + incarnation * 0x85EBCA6B) * 0x9E3779B97F4A7C15 >> 32));
 
     /// <summary>Ends the simulation with an internal error, which a real worker would only log.</summary>
-    private sealed class StrictLogger(ILogger logger, EventQueue events) : ILogger, ILoggerFactory
+    private sealed class StrictLogger(ILogger logger, EventQueue events) : SingleLogger
     {
         public static StrictLogger Of(DpwaOptions options, EventQueue events) => new(options.LoggerFactory.CreateLogger("Dpwa"), events);
 
-        public ILogger CreateLogger(string categoryName) => this;
+        public override bool IsEnabled(LogLevel logLevel) => logLevel == LogLevel.Error || logger.IsEnabled(logLevel);
 
-        public void AddProvider(ILoggerProvider provider) => throw new NotSupportedException();
-
-        public void Dispose()
-        {
-        }
-
-        public bool IsEnabled(LogLevel logLevel) => logLevel == LogLevel.Error || logger.IsEnabled(logLevel);
-
-        public IDisposable? BeginScope<TState>(TState state)
-            where TState : notnull => null;
-
-        public void Log<TState>(LogLevel level, EventId id, TState state, Exception? error, Func<TState, Exception?, string> formatter)
+        public override void Log<TState>(
+            LogLevel level, EventId id, TState state, Exception? error, Func<TState, Exception?, string> formatter)
         {
             if (error is not null)
                 events.Fail(error);

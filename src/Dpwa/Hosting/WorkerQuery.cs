@@ -21,9 +21,6 @@ internal interface IWorkerQuery : IDisposable
     Task<WorkerStatus> AskAsync(bool withSketch, CancellationToken ct = default);
 }
 
-/// <summary>The answer of a worker to a greeting. The fingerprint is that of its model, or 0.</summary>
-internal readonly record struct WorkerGreeting(string Name, double Clock, ulong Step, ulong Fingerprint);
-
 /// <summary>
 /// A client that queries a worker on behalf of a tool, such as <c>dpwa status</c>. It keeps one connection, and reconnects
 /// after a failure or cancellation.
@@ -71,16 +68,16 @@ internal sealed class WorkerQuery : IWorkerQuery
         return status;
     }
 
-    /// <summary>Asks the worker for its name and state.</summary>
+    /// <summary>Checks that the right worker answers, and returns the fingerprint of its model, or 0 if it has none yet.</summary>
     /// <exception cref="TransportException">No worker answers, or a different one does; the failure has the
     /// details.</exception>
-    public async Task<WorkerGreeting> GreetAsync(CancellationToken ct = default)
+    public async Task<ulong> GreetAsync(CancellationToken ct = default)
     {
         (ulong sender, Greeting greeting, RunStamp stamp) = await AskAsync(
             Greeting.Request, static (link, _) => (link.Message.Sender, Greeting.Read(link), RunStamp.Of(link)), maxBody: 0, ct)
             .ConfigureAwait(false);
         return sender == _worker.Id
-            ? new(greeting.Name, greeting.Clock, stamp.Step, stamp.Fingerprint)
+            ? stamp.Fingerprint
             : throw new TransportException(new(FailureKind.WrongWorker,
                 $"a different worker is listening at the address of {_address}: {greeting.Name}"));
     }

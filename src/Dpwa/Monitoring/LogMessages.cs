@@ -289,7 +289,7 @@ internal static partial class LogMessages
         LogLevel.Warning,
         "This worker finished at step {Step:0} and waited while slower workers continued to step {End:0}. This wastes time, and "
             + "with non-IID data the model loses accuracy on this worker's data. To make all workers finish together, iterate over "
-            + "Steps() or Batches() (in Python: steps(), batches() or dpwa.join()).")]
+            + "Batches() (in Python: steps(), batches() or dpwa.join()).")]
     public static partial void EndedApart(this ILogger logger, double step, double end);
 
     [LoggerMessage(

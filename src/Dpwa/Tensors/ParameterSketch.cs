@@ -69,11 +69,6 @@ internal static class ParameterSketch
     }
 
     /// <summary>Returns 64 signs: the SplitMix64 hash of their position.</summary>
-    private static ulong Signs(ulong block, int word)
-    {
-        ulong z = unchecked(Seed + (block * (Length / 64) + (ulong)word + 1) * 0x9E3779B97F4A7C15);
-        z = unchecked((z ^ (z >> 30)) * 0xBF58476D1CE4E5B9);
-        z = unchecked((z ^ (z >> 27)) * 0x94D049BB133111EB);
-        return z ^ (z >> 31);
-    }
+    private static ulong Signs(ulong block, int word) =>
+        SplitMix64.Mix(unchecked(Seed + (block * (Length / 64) + (ulong)word + 1) * 0x9E3779B97F4A7C15));
 }

@@ -29,7 +29,7 @@ public sealed class CheckTests : CommandTest
         byte[] http = "HTTP/1.1 400 Bad Request\r\n"u8.ToArray().Concat(new byte[200]).ToArray();
         await using FixedResponseServer web = new(http), half = new(http[..20]), closes = new([]);
         await using FixedResponseServer newer = new(Answer(clock: 1, version: 200)), broken = new(Answer(clock: double.NaN, version: null));
-        int free = FreePorts.FindRange(IPAddress.Loopback, 2, new Random());
+        int free = FreePorts.FindRange(IPAddress.Loopback, 2);
         (string Name, string Address, string State, string Advice)[] workers =
         [
             // It listens at one of the addresses of this name.

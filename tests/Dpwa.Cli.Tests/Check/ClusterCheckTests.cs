@@ -3,7 +3,6 @@ using System.Net.Sockets;
 using Dpwa.Cli.Check;
 using Dpwa.Cli.Run.Machine;
 using Dpwa.Cli.Tests.Support;
-using Dpwa.Hosting;
 using Dpwa.Transport.Sockets;
 using Microsoft.Extensions.Time.Testing;
 
@@ -96,7 +95,7 @@ public sealed class ClusterCheckTests
 
         Task<ProbeResult> Probe(WorkerAddress worker, IPEndPoint at, CancellationToken ct) => Task.FromResult(new ProbeResult(
             found,
-            models.Length == 0 ? null : new WorkerGreeting(worker.Name, Clock: 1, Step: 1, (ulong)(models[worker.Name[0] - 'a'] - '0'))));
+            models.Length == 0 ? null : (ulong)(models[worker.Name[0] - 'a'] - '0')));
     }
 
     private sealed class Hosts : IHostLookup

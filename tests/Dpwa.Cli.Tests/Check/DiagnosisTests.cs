@@ -2,7 +2,6 @@ using Dpwa.Cli.Check;
 using Dpwa.Cli.Tests.Docs;
 using Dpwa.Cli.Tests.Watch;
 using Dpwa.Cli.Watch;
-using Dpwa.Hosting;
 using Dpwa.Tests.Shared;
 using Microsoft.Extensions.Time.Testing;
 
@@ -22,7 +21,7 @@ public sealed class DiagnosisTests
         foreach (string name in Names)
         {
             var worker = new WorkerAddress(name, $"host-{name}", 45_000);
-            _reports[name] = new(worker, CheckState.Running, [], IsLocal: false, []) { Greeting = new WorkerGreeting(name, 1, 1, 7) };
+            _reports[name] = new(worker, CheckState.Running, [], IsLocal: false, []) { Fingerprint = 7 };
             _workers[name] = new(worker, WatchState.Running, Time.GetUtcNow())
             {
                 Status = FakeWorker.Fresh(name, Time) with { SnapshotBytes = 10_000_000 },
@@ -138,7 +137,7 @@ public sealed class DiagnosisTests
     public void A_worker_that_others_reach_is_not_blamed_if_this_machine_does_not(object state, bool isLocal, bool isFound)
     {
         _workers["w3"] = new(_workers["w3"].Endpoint, WatchState.NotAnswering, Time.GetUtcNow());
-        _reports["w3"] = _reports["w3"] with { State = (CheckState)state, IsLocal = isLocal, Greeting = null };
+        _reports["w3"] = _reports["w3"] with { State = (CheckState)state, IsLocal = isLocal, Fingerprint = null };
         foreach ((string? name, double ago) in ((string, double)[])[("w1", 12), ("w2", 0.5), ("w4", 61)])
         {
             ExchangeRecord[] news = [Exchange("w3", UpdateOutcome.TimedOut), Exchange("w3", ago: ago), Exchange("w1")];
@@ -167,7 +166,7 @@ public sealed class DiagnosisTests
             TimeProvider = time,
         };
         foreach (string name in (string[])["w1", "w2", "w3"])
-            _reports[name] = _reports[name] with { IsLocal = true, Greeting = name == "w3" ? _reports[name].Greeting : null };
+            _reports[name] = _reports[name] with { IsLocal = true, Fingerprint = name == "w3" ? _reports[name].Fingerprint : null };
 
         Assert.Equal(["w2", "w3"], Diagnosis.Examine(options, [.. _reports.Values], null).Select(finding => finding.Worker));
         time.Advance(TimeSpan.FromDays(355));

@@ -12,7 +12,7 @@ public sealed class InitTests : CommandTest
     public async Task Init_writes_a_valid_file_and_overwrites_only_with_force()
     {
         Folder.Write("dpwa.yaml", "mine");
-        int port = FreePorts.FindRange(IPAddress.Loopback, 3, new Random());
+        int port = FreePorts.FindRange(IPAddress.Loopback, 3);
 
         Command refused = await DpwaAsync("init");
         Assert.Equal((2, "mine"), (refused.ExitCode, File.ReadAllText(Folder["dpwa.yaml"])));
@@ -28,7 +28,7 @@ public sealed class InitTests : CommandTest
     [Fact(Timeout = TestLimits.Milliseconds)]
     public async Task The_upload_limit_can_be_uncommented_and_check_shows_it()
     {
-        await DpwaAsync("init", "--workers", "2", "--port", $"{FreePorts.FindRange(IPAddress.Loopback, 2, new Random())}");
+        await DpwaAsync("init", "--workers", "2", "--port", $"{FreePorts.FindRange(IPAddress.Loopback, 2)}");
         Folder.Write("dpwa.yaml", File.ReadAllText(Folder["dpwa.yaml"]).Replace("# max_upload", "max_upload"));
 
         Assert.Contains("2 workers, method auto, upload limited to 100 Mbit/s per worker.", (await DpwaAsync("check")).OutputText);

@@ -30,7 +30,7 @@ internal static class DigitsRun
     public static async Task<JsonElement[]> RunAsync(
         string folder, string setting, int pause, int steps = 600, Action<DpwaProcess>? check = null)
     {
-        int port = FreePorts.FindRange(IPAddress.Loopback, Workers, new Random());
+        int port = FreePorts.FindRange(IPAddress.Loopback, Workers);
         string workers = string.Concat(
             Enumerable.Range(0, Workers).Select(i => $"  - {{name: w{i + 1}, host: 127.0.0.1, port: {port + i}}}\n"));
         File.WriteAllText(

@@ -71,7 +71,7 @@ public sealed class StopSignalTests : CommandTest
             Assert.SkipWhen(trial.ExitCode != 0, "This system does not let tests make process namespaces; root may.");
         }
 
-        int port = FreePorts.FindRange(IPAddress.Loopback, 1, new Random());
+        int port = FreePorts.FindRange(IPAddress.Loopback, 1);
         string config = Folder.Write("dpwa.yaml", $"workers: [{{name: w1, host: 127.0.0.1, port: {port}}}]");
         return DpwaProcess.StartCommand(
             Folder.Location,

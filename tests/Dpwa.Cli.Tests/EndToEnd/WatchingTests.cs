@@ -67,7 +67,7 @@ public sealed class WatchingTests : CommandTest
     public async Task A_run_that_changes_to_sparse_gossip_shows_its_method_and_its_traffic()
     {
         TestLimits.NeedsLinux();
-        await DpwaAsync("init", "--workers", "2", "--port", $"{FreePorts.FindRange(IPAddress.Loopback, 2, new Random())}");
+        await DpwaAsync("init", "--workers", "2", "--port", $"{FreePorts.FindRange(IPAddress.Loopback, 2)}");
 
         // At this rate, sending the model takes 0.25 s.
         File.AppendAllText(Folder["dpwa.yaml"], "max_upload: 0.3\ntransport: tcp\ntimeout_ms: 60000\n");

@@ -8,7 +8,7 @@ namespace Dpwa.Cli.Tests.Join;
 /// <summary>Tests tokens, relays, <c>dpwa run --invite</c> and <c>--join</c> on one machine. tests/Long has the tests on several.</summary>
 public sealed class InviteTests : CommandTest
 {
-    private readonly int _port = FreePorts.FindRange(IPAddress.Any, 1, new Random());
+    private readonly int _port = FreePorts.FindRange(IPAddress.Any, 1);
 
     [Theory]
     [InlineData("--invite", "--invite requires --workers")]
@@ -50,6 +50,21 @@ public sealed class InviteTests : CommandTest
 
         Assert.Equal(2, run.ExitCode);
         Assert.Contains($"Check that its firewall allows port {_port}.", run.ErrorText);
+        Assert.Empty(Directory.GetFiles(Folder.Location, "key", SearchOption.AllDirectories));
+    }
+
+    [Fact(Timeout = TestLimits.Milliseconds)]
+    public async Task A_join_that_was_killed_while_it_waited_leaves_no_second_key()
+    {
+        string token = NewToken();
+        await using DpwaProcess killed = Start("machine", "--join", token);
+        await killed.Output.FirstAsync(line => line.Contains("Check that 'dpwa relay' or a worker runs there"));
+        await killed.SignalAsync("KILL");
+        await killed.ExitCodeAsync();
+        Assert.Single(Directory.GetFiles(Folder.Location, "key", SearchOption.AllDirectories));
+
+        await RunAsync("machine", "--join", token, "--wait", "0");
+
         Assert.Empty(Directory.GetFiles(Folder.Location, "key", SearchOption.AllDirectories));
     }
 

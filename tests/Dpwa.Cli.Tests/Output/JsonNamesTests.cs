@@ -16,7 +16,7 @@ public sealed class JsonNamesTests : CommandTest
     {
         // w3 has another model, so an exchange with it fails and is reported. w4 exists only in the file, so check has
         // a finding about it.
-        int port = FreePorts.FindRange(IPAddress.Loopback, 4, new Random());
+        int port = FreePorts.FindRange(IPAddress.Loopback, 4);
         var options = new DpwaOptions
         {
             Workers = [.. Enumerable.Range(0, 3).Select(i => new WorkerAddress($"w{i + 1}", "127.0.0.1", port + i))],

@@ -101,7 +101,7 @@ public sealed partial class OutputTests : CommandTest
     private DpwaProcess StartShell(string script) => DpwaProcess.StartCommand(Folder.Location, [], "sh", "-c", script);
 
     private async Task InitAsync() =>
-        await DpwaAsync("init", "--workers", "2", "--port", $"{FreePorts.FindRange(IPAddress.Loopback, 2, new Random())}");
+        await DpwaAsync("init", "--workers", "2", "--port", $"{FreePorts.FindRange(IPAddress.Loopback, 2)}");
 
     [GeneratedRegex(@"\e\[[?\d;]*[a-zA-Z]")]
     private static partial Regex Codes();

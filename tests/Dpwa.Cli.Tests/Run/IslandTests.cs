@@ -54,7 +54,7 @@ public sealed class IslandTests : CommandTest
     [Fact(Timeout = TestLimits.Milliseconds)]
     public async Task The_printed_join_command_has_the_number_of_GPUs()
     {
-        int port = FreePorts.FindRange(IPAddress.Loopback, 1, new Random());
+        int port = FreePorts.FindRange(IPAddress.Loopback, 1);
         string options = $"--invite --workers 2 --wait 0 --address 127.0.0.1:{port} --gpus-per-worker 2";
 
         Command run = await RunAsync(Visible("a,b,c"), options, SayGpus);

@@ -93,7 +93,7 @@ public sealed class RunTests : CommandTest
     public async Task The_workers_of_this_machine_are_started_or_those_that_are_named()
     {
         TestLimits.NeedsLinux();
-        int port = FreePorts.FindRange(IPAddress.Loopback, 2, new Random());
+        int port = FreePorts.FindRange(IPAddress.Loopback, 2);
         Folder.Write("dpwa.yaml", $"""
             workers:
               - {"{"}name: far, host: 192.0.2.1, port: 24000{"}"}
@@ -124,7 +124,7 @@ public sealed class RunTests : CommandTest
         TestLimits.NeedsLinux();
         using var listener = new TcpListener(IPAddress.Loopback, 0);
         listener.Start();
-        int free = FreePorts.FindRange(IPAddress.Loopback, 1, new Random());
+        int free = FreePorts.FindRange(IPAddress.Loopback, 1);
         int taken = ((IPEndPoint)listener.LocalEndpoint).Port;
         Folder.Write("dpwa.yaml", config.Replace("FREE", $"{free}").Replace("TAKEN", $"{taken}"));
         Directory.CreateDirectory(Folder["certs"]);
@@ -216,7 +216,7 @@ public sealed class RunTests : CommandTest
 
     private string WriteConfig(int workers)
     {
-        int port = FreePorts.FindRange(IPAddress.Loopback, workers, new Random());
+        int port = FreePorts.FindRange(IPAddress.Loopback, workers);
         return Folder.Write("dpwa.yaml", InitCommand.Render(workers, "127.0.0.1", port));
     }
 }

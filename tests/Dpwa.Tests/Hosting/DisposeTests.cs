@@ -16,7 +16,7 @@ public class DisposeTests
     public async Task The_port_is_free_at_once_even_after_connections_on_it()
     {
         // The port is outside the dynamic range, so no outgoing connection can take it between two lives.
-        var self = new WorkerAddress("w1", "127.0.0.1", FreePorts.FindRange(IPAddress.Loopback, 1, new Random()));
+        var self = new WorkerAddress("w1", "127.0.0.1", FreePorts.FindRange(IPAddress.Loopback, 1));
         for (int life = 0; life < 3; life++)
         {
             var worker = new DpwaConnection("w1", Mesh.Options with { Workers = [self] });

@@ -107,7 +107,7 @@ public class StatusTests
     [Fact]
     public async Task A_restarted_worker_is_queried_on_a_new_connection_and_counts_from_1()
     {
-        var worker = new WorkerAddress("w1", "127.0.0.1", FreePorts.FindRange(IPAddress.Loopback, 1, new Random()));
+        var worker = new WorkerAddress("w1", "127.0.0.1", FreePorts.FindRange(IPAddress.Loopback, 1));
         var options = new DpwaOptions { Workers = [worker], TimeProvider = new NoTimeoutTimeProvider() };
         var first = new DpwaConnection("w1", options);
         using WorkerQuery query = Query(first);

@@ -1,9 +1,10 @@
+using Dpwa.Monitoring;
 using Microsoft.Extensions.Logging;
 
 namespace Dpwa.Tests.Support;
 
 /// <summary>Records every log entry.</summary>
-internal sealed class RecordingLogs : ILoggerFactory, ILogger
+internal sealed class RecordingLogs : SingleLogger
 {
     private readonly Lock _gate = new();
     private readonly List<LogEntry> _lines = [];
@@ -38,7 +39,7 @@ internal sealed class RecordingLogs : ILoggerFactory, ILogger
         return done.Task.WaitAsync(TestContext.Current.CancellationToken);
     }
 
-    public void Log<TState>(
+    public override void Log<TState>(
         LogLevel logLevel, EventId eventId, TState state, Exception? exception, Func<TState, Exception?, string> formatter)
     {
         ArgumentNullException.ThrowIfNull(formatter);
@@ -48,21 +49,6 @@ internal sealed class RecordingLogs : ILoggerFactory, ILogger
             _lines.Add(new(eventId.Name!, logLevel, values, $"{formatter(state, exception)}{exception}"));
             Tell();
         }
-    }
-
-    public bool IsEnabled(LogLevel logLevel) => true;
-
-    public IDisposable? BeginScope<TState>(TState state)
-        where TState : notnull => null;
-
-    public ILogger CreateLogger(string categoryName) => this;
-
-    public void AddProvider(ILoggerProvider provider)
-    {
-    }
-
-    public void Dispose()
-    {
     }
 
     private void Tell()

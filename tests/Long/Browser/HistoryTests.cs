@@ -1,8 +1,9 @@
 using System.Net;
 using System.Text.Json;
 using Dpwa.Cli.Dashboard;
+using Dpwa.Cli.Output;
 using Dpwa.Cli.Watch;
-using Dpwa.Monitoring.Tests;
+using Dpwa.Monitoring.Tests.Support;
 using Dpwa.Tests.Shared;
 using Microsoft.Data.Sqlite;
 using Microsoft.Playwright;
@@ -166,7 +167,8 @@ public sealed class HistoryTests(Chromium chromium) : IClassFixture<Chromium>
         [
             .. Enumerable
                 .Range(0, 1600)
-                .Select(s => JsonSerializer.Serialize(recorder.Add(Views.At(s, Views.Running("w1"), Views.Running("w2"))), PageFiles.Json)),
+                .Select(s => recorder.Add(Views.At(s, Views.Running("w1"), Views.Running("w2"))))
+                .Select(update => JsonSerializer.Serialize(update, JsonTypes.Default.Options)),
         ];
         IPage page = await chromium.OpenAsync("about:blank", []);
         // The test itself sends the events to the page.

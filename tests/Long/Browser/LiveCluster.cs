@@ -22,7 +22,7 @@ internal sealed class LiveCluster : IAsyncDisposable
 
     private LiveCluster(int workers)
     {
-        int port = FreePorts.FindRange(IPAddress.Loopback, workers, new Random());
+        int port = FreePorts.FindRange(IPAddress.Loopback, workers);
         File.WriteAllLines(
             Config,
             [

@@ -29,7 +29,7 @@ public sealed class LostLogsTests : CommandTest
         string data = logs.Contains("no home") ? Folder.Write("file", "") : Folder["data"];
         Dictionary<string, string> home = new() { ["XDG_DATA_HOME"] = data };
         if (logs is "never writable") Folder.Write("dpwa-logs", "");
-        string[] invite = invites ? ["--invite", "--port", $"{FreePorts.FindRange(System.Net.IPAddress.Any, 1, new Random())}"] : [];
+        string[] invite = invites ? ["--invite", "--port", $"{FreePorts.FindRange(System.Net.IPAddress.Any, 1)}"] : [];
         await using var run = DpwaProcess.StartCommand(Folder.Location, home, [
             "dotnet", DpwaProcess.PathOf("Dpwa.Cli.dll"), "run", "--workers", "1", "--restart", "on-failure", .. invite,
             "--", "sh", "-c", Script]);

@@ -39,7 +39,7 @@ internal sealed class Cluster : IAsyncDisposable
         string[]? arguments = null)
     {
         (_machines, _arguments) = (machines, arguments ?? []);
-        _port = FreePorts.FindRange(IPAddress.Loopback, nodes, new Random());
+        _port = FreePorts.FindRange(IPAddress.Loopback, nodes);
         Names = [.. Enumerable.Range(1, nodes).Select(n => $"w{n}")];
         foreach (string name in Names) _said[name] = new();
         IEnumerable<string> lines = Names.Select(name =>

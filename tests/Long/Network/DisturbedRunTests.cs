@@ -94,7 +94,7 @@ public sealed class DisturbedRunTests(ITestOutputHelper output)
         public Processes(int seed)
         {
             _seed = seed;
-            int port = FreePorts.FindRange(IPAddress.Loopback, 3, new Random());
+            int port = FreePorts.FindRange(IPAddress.Loopback, 3);
             IEnumerable<string> nodes = Enumerable.Range(0, 3).Select(i => $"  - {{name: w{i + 1}, host: 127.0.0.1, port: {port + i}}}");
             _folder.Write("dpwa.yaml", $"nodes:\n{string.Join('\n', nodes)}\n");
         }

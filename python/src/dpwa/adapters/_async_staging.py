@@ -3,7 +3,7 @@
 A read is gathered on the training stream, so that it sees the model between two steps, and is then copied to the host
 on a side stream. A correction is copied to the device on another side stream, and is then applied on the training stream.
 It is either added to whole ranges, or updates single elements.
-The engine decides which ranges go into which buffer; see ``dpwa_set_staging`` in dpwa.h.
+The engine decides which ranges go into which buffer; see ``dpwa_staging`` in dpwa.h.
 """
 from __future__ import annotations
 

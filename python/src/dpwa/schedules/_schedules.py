@@ -59,8 +59,8 @@ class Schedules:
         steps, per_epoch = self._position.known_steps or 0, feed.steps_per_epoch
         length = RunLength(steps, feed.epochs or (steps / per_epoch if per_epoch else 0), stretch, feed.accumulation)
         if interval == "epoch" and not length.epochs and not feed.is_common_stream:
-            raise TypeError("A scheduler that is stepped once per epoch needs a loader, so that Dpwa knows the run's epochs. Pass a "
-                            "loader, or a function of the progress in place of the scheduler.")
+            raise TypeError("A scheduler that is stepped once per epoch needs a loader, so that Dpwa knows the run's epochs. Use "
+                            "dpwa.join(), or pass a function of the progress in place of the scheduler.")
 
         self.may_be_local = False
         if hasattr(scheduler, "step"):

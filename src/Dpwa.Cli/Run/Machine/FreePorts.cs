@@ -14,8 +14,9 @@ internal static class FreePorts
     /// Returns the first of <paramref name="count"/> consecutive ports that are free on <paramref name="address"/>.
     /// </summary>
     /// <exception cref="IOException">There are not enough free ports.</exception>
-    public static int FindRange(IPAddress address, int count, Random random)
+    public static int FindRange(IPAddress address, int count)
     {
+        var random = new Random();
         for (int attempt = 0; attempt < 100 && count <= End - First; attempt++)
         {
             int start = random.Next(First, End - count + 1);

@@ -1,6 +1,7 @@
 using System.IO.Hashing;
 using System.Numerics;
 using System.Runtime.InteropServices;
+using Dpwa.Tensors;
 
 namespace Dpwa.Run.Progress;
 
@@ -43,19 +44,11 @@ internal readonly struct Permutation
     public static long IndexAt(long position, long samples, long seed) =>
         new Permutation(samples, seed, position / samples)[position % samples];
 
-    /// <summary>The finalizer of SplitMix64.</summary>
-    private static ulong Mix(ulong x)
-    {
-        x = (x ^ (x >> 30)) * 0xBF58476D1CE4E5B9;
-        x = (x ^ (x >> 27)) * 0x94D049BB133111EB;
-        return x ^ (x >> 31);
-    }
-
     private ulong Encrypt(ulong value)
     {
         ulong mask = (1UL << _halfBits) - 1, left = value >> _halfBits, right = value & mask;
         for (ulong round = 0; round < Rounds; round++)
-            (left, right) = (right, left ^ (Mix(_key + ((round << 32) | right) * 0x9E3779B97F4A7C15) & mask));
+            (left, right) = (right, left ^ (SplitMix64.Mix(_key + ((round << 32) | right) * 0x9E3779B97F4A7C15) & mask));
         return (left << _halfBits) | right;
     }
 }

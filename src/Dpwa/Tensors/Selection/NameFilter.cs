@@ -11,8 +11,6 @@ namespace Dpwa.Tensors.Selection;
 /// <param name="exclude">The tensors to leave out, even if they are included.</param>
 internal sealed class NameFilter(IReadOnlyList<string> include, IReadOnlyList<string> exclude)
 {
-    private const int NamesListed = 40;
-
     public bool Accepts(string name) =>
         (include.Count == 0 || include.Any(p => Matches(p, name))) && !exclude.Any(p => Matches(p, name));
 
@@ -37,7 +35,8 @@ internal sealed class NameFilter(IReadOnlyList<string> include, IReadOnlyList<st
         Check("Include", include, names);
         Check("Exclude", exclude, [.. names, .. ownBuffers, .. frozen]);
         if (errors.Count == 0 && !names.Any(Accepts))
-            errors.Add(new(null, 0, 0, $"The include and exclude patterns leave no tensor to exchange. The model has: {List(names)}."));
+            errors.Add(new(null, 0, 0,
+                $"The include and exclude patterns leave no tensor to exchange. The model has: {Words.List(names)}."));
         if (errors.Count != 0)
             throw new DpwaConfigurationException(errors);
 
@@ -48,14 +47,11 @@ internal sealed class NameFilter(IReadOnlyList<string> include, IReadOnlyList<st
                 string problem = ownBuffers.FirstOrDefault(n => Matches(pattern, n)) is { } buffer
                     ? $"matches only buffers that are not averaged, such as '{buffer}'. A buffer is averaged only if it has a "
                         + "floating-point type, and the pattern does not end with '*'"
-                    : $"matches no tensor of the model. It has: {List(names)}";
+                    : $"matches no tensor of the model. It has: {Words.List(names)}";
                 errors.Add(new(null, 0, 0, $"{side} '{pattern}' {problem}."));
             }
         }
     }
-
-    /// <summary>Joins the names with commas, truncated after <paramref name="most"/> names.</summary>
-    public static string List(IReadOnlyCollection<string> names, int most = NamesListed) => Words.List(names, most);
 
     private static bool Matches(string pattern, string name) => FileSystemName.MatchesSimpleExpression(pattern, name, ignoreCase: false);
 }

@@ -1,3 +1,4 @@
+using Dpwa.Configuration;
 using Dpwa.Monitoring;
 using Microsoft.Extensions.Logging;
 
@@ -10,8 +11,8 @@ internal static class SelectionWarnings
     public static void WarnOf(this ILogger log, TensorSelection selection)
     {
         if (selection.OwnBuffers.Count > 0)
-            log.OwnBuffers(NameFilter.List(selection.OwnBuffers, most: 5), selection.OwnBuffers[0]);
+            log.OwnBuffers(Words.List(selection.OwnBuffers, most: 5), selection.OwnBuffers[0]);
         if (selection.TrainedAsCopies.Count > 0)
-            log.OptimizerTrainsCopies(NameFilter.List(selection.TrainedAsCopies, most: 5));
+            log.OptimizerTrainsCopies(Words.List(selection.TrainedAsCopies, most: 5));
     }
 }

@@ -28,9 +28,9 @@ public class LateJoinTests
 
         BootstrapResult result = Join(cluster, 2);
 
-        int donor = result.Peer == "w0" ? 0 : 1;
-        AssertHas(cluster, 2, donor);
-        Snapshot published = cluster[donor].Worker.Model!.Parts.Replica.Newest!;
+        int source = result.Peer == "w0" ? 0 : 1;
+        AssertHas(cluster, 2, source);
+        Snapshot published = cluster[source].Worker.Model!.Parts.Replica.Newest!;
         Assert.Equal((published.Version.Clock, 4, published.Length), (result.Clock, result.Step, result.Bytes));
         Assert.Equal((result.Clock, result.Step), (cluster[2].Worker.Clock.Version.Clock, cluster[2].Worker.Clock.Step));
         AssertNothingIsHeld(cluster);
@@ -236,7 +236,7 @@ public class LateJoinTests
         };
 
         Assert.True(Join(cluster, 1).HasModel);
-        AssertHas(cluster, 1, donor: 0);
+        AssertHas(cluster, 1, source: 0);
     }
 
     /// <summary>Correct workers never publish such a model, but a hostile one might, so the joiner checks.</summary>
@@ -270,7 +270,7 @@ public class LateJoinTests
     }
 
     [Theory]
-    [InlineData("the donor is removed")]
+    [InlineData("the source is removed")]
     [InlineData("the joiner shuts down")]
     public void Removing_the_source_or_closing_aborts_a_state_transfer(string what)
     {
@@ -279,7 +279,7 @@ public class LateJoinTests
         cluster.Faults = _ => Slow;
         cluster.After(TimeSpan.FromMilliseconds(15), () =>
         {
-            if (what == "the donor is removed")
+            if (what == "the source is removed")
                 cluster[1].Worker.Endpoint.RemovePeer("w0");
             else
                 cluster[1].Worker.Close();
@@ -329,9 +329,9 @@ public class LateJoinTests
         return result.Value;
     }
 
-    private static void AssertHas(VirtualCluster cluster, int worker, int donor) => Assert.All(
+    private static void AssertHas(VirtualCluster cluster, int worker, int source) => Assert.All(
         cluster.Model(worker).Layout.Pieces,
-        piece => Assert.True(piece.In(cluster.Model(worker)).SequenceEqual(piece.In(cluster[donor].Worker.Model!.Parts.Replica.Newest!))));
+        piece => Assert.True(piece.In(cluster.Model(worker)).SequenceEqual(piece.In(cluster[source].Worker.Model!.Parts.Replica.Newest!))));
 
     private static void AssertNothingIsHeld(VirtualCluster cluster) =>
         Assert.False(cluster[0].Worker.Model!.Parts.Replica.Newest!.IsLeased);

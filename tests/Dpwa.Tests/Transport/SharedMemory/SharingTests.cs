@@ -63,7 +63,7 @@ public class SharingTests
     public async Task A_peer_that_is_killed_holds_nobody_up_and_leaves_no_memory_behind()
     {
         using var folder = new TemporaryFolder();
-        int port = FreePorts.FindRange(IPAddress.Loopback, 2, new Random());
+        int port = FreePorts.FindRange(IPAddress.Loopback, 2);
         WorkerAddress[] workers = [new("w1", "127.0.0.1", port), new("w2", "127.0.0.1", port + 1)];
         string config = folder.Write(
             "dpwa.yaml",
@@ -120,7 +120,7 @@ public class SharingTests
 
         public Two(params TransportChoice[] choices)
         {
-            int port = FreePorts.FindRange(IPAddress.Loopback, 2, new Random());
+            int port = FreePorts.FindRange(IPAddress.Loopback, 2);
             WorkerAddress[] nodes = [new("w1", "127.0.0.1", port), new("w2", "127.0.0.1", port + 1)];
             DpwaOptions options = Options with { Workers = nodes };
             _workers = [.. nodes.Select((node, i) => new DpwaConnection(node.Name, options with { Transport = choices[i] }))];

@@ -33,7 +33,7 @@ public class ListenerTests
     public void A_port_is_free_as_soon_as_its_worker_no_longer_listens()
     {
         // Not port 0: the system could give such a port to a connection of another test meanwhile.
-        var worker = new WorkerAddress("w1", "127.0.0.1", FreePorts.FindRange(IPAddress.Loopback, 1, new Random()));
+        var worker = new WorkerAddress("w1", "127.0.0.1", FreePorts.FindRange(IPAddress.Loopback, 1));
         for (int i = 0; i < 20; i++)
             SocketListener.Listen(worker, socket => socket.Dispose()).Dispose();
     }

@@ -2,9 +2,11 @@ using System.Collections.Concurrent;
 using System.Diagnostics.Metrics;
 using System.Text.RegularExpressions;
 using Dpwa.Cli.Dashboard;
+using Dpwa.Monitoring.Tests.Dashboard;
+using Dpwa.Monitoring.Tests.Support;
 using Dpwa.Tests.Shared;
 
-namespace Dpwa.Monitoring.Tests;
+namespace Dpwa.Monitoring.Tests.Monitoring;
 
 /// <summary>Compares the instruments of the meter <c>Dpwa</c> with the table in docs/monitoring.md.</summary>
 public sealed partial class InstrumentTests

@@ -3,8 +3,9 @@ using System.Net;
 using System.Text;
 using Dpwa.Cli.Run.Machine;
 using Dpwa.Monitoring.Tests.Docs;
+using Dpwa.Monitoring.Tests.Support;
 
-namespace Dpwa.Monitoring.Tests;
+namespace Dpwa.Monitoring.Tests.Monitoring;
 
 /// <summary>
 /// Runs the code of docs/monitoring.md, which uses OpenTelemetry's own exporter, against a collector in this test.
@@ -52,7 +53,7 @@ public sealed class OtlpTests : IDisposable
 
         public Collector()
         {
-            Address = $"http://127.0.0.1:{FreePorts.FindRange(IPAddress.Loopback, 1, new Random())}/";
+            Address = $"http://127.0.0.1:{FreePorts.FindRange(IPAddress.Loopback, 1)}/";
             _listener.Prefixes.Add(Address);
             _listener.Start();
             _taking = TakeAsync();

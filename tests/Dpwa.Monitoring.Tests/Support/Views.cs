@@ -1,6 +1,6 @@
 using Dpwa.Cli.Watch;
 
-namespace Dpwa.Monitoring.Tests;
+namespace Dpwa.Monitoring.Tests.Support;
 
 /// <summary>Creates views of a cluster, as if its workers had been queried.</summary>
 internal static class Views

@@ -1,11 +1,13 @@
 using System.Text.Json;
 using Dpwa.Cli;
 using Dpwa.Cli.Dashboard;
+using Dpwa.Cli.Output;
 using Dpwa.Cli.Watch;
+using Dpwa.Monitoring.Tests.Support;
 using Dpwa.Tests.Shared;
 using Microsoft.Data.Sqlite;
 
-namespace Dpwa.Monitoring.Tests;
+namespace Dpwa.Monitoring.Tests.Dashboard;
 
 /// <summary>Tests what the dashboard's page is told about a run, and what is stored of it.</summary>
 public sealed class RunTests : IDisposable
@@ -212,7 +214,7 @@ public sealed class RunTests : IDisposable
 
     /// <summary>Returns the update as the page gets it.</summary>
     private JsonElement Add(double seconds, params WorkerView[] workers) =>
-        JsonSerializer.SerializeToElement(_recorder.Add(Views.At(seconds, workers)), PageFiles.Json);
+        JsonSerializer.SerializeToElement(_recorder.Add(Views.At(seconds, workers)), JsonTypes.Default.Options);
 
     private static string States(JsonElement update) =>
         string.Join(' ', update.GetProperty("workers").EnumerateArray().Select(worker => worker.GetProperty("state").GetString()));

@@ -1,7 +1,7 @@
 using System.Net;
 using Dpwa.Tests.Shared;
 
-namespace Dpwa.Monitoring.Tests;
+namespace Dpwa.Monitoring.Tests.Support;
 
 /// <summary>Workers that know each other over TCP, on free ports, and have all published.</summary>
 internal sealed class Workers : IAsyncDisposable

@@ -6,9 +6,10 @@ using System.Threading.Channels;
 using Dpwa.Cli;
 using Dpwa.Cli.Dashboard;
 using Dpwa.Cli.Watch;
+using Dpwa.Monitoring.Tests.Support;
 using Dpwa.Tests.Shared;
 
-namespace Dpwa.Monitoring.Tests;
+namespace Dpwa.Monitoring.Tests.Dashboard;
 
 public sealed class ServerTests : IDisposable
 {

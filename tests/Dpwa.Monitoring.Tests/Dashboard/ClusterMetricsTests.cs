@@ -4,9 +4,10 @@ using System.Text.Json;
 using System.Text.RegularExpressions;
 using Dpwa.Cli.Dashboard;
 using Dpwa.Cli.Watch;
+using Dpwa.Monitoring.Tests.Support;
 using Dpwa.Tests.Shared;
 
-namespace Dpwa.Monitoring.Tests;
+namespace Dpwa.Monitoring.Tests.Dashboard;
 
 /// <summary>Tests the metrics that Prometheus gets for a cluster, and the Grafana dashboard that shows them.</summary>
 public sealed partial class ClusterMetricsTests

@@ -1,6 +1,7 @@
 using Dpwa.Cli.Watch;
+using Dpwa.Monitoring.Tests.Support;
 
-namespace Dpwa.Monitoring.Tests;
+namespace Dpwa.Monitoring.Tests.Watch;
 
 /// <summary>Tests the progress and the time left, as the tools show them.</summary>
 public sealed class ProgressTests

@@ -4,9 +4,10 @@ using System.Text.Json;
 using Dpwa.Cli.Dashboard;
 using Dpwa.Cli.Run.Machine;
 using Dpwa.Cli.Watch;
+using Dpwa.Monitoring.Tests.Support;
 using Dpwa.Tests.Shared;
 
-namespace Dpwa.Monitoring.Tests;
+namespace Dpwa.Monitoring.Tests.Dashboard;
 
 /// <summary>
 /// A real Prometheus scrapes the metrics of live workers. tests/prometheus.sh installs Debian's package and runs these
@@ -87,7 +88,7 @@ public sealed class PrometheusTests
 
         public Server(string program, TemporaryFolder folder, int target)
         {
-            Port = FreePorts.FindRange(IPAddress.Loopback, 1, new Random());
+            Port = FreePorts.FindRange(IPAddress.Loopback, 1);
             string config = folder["prometheus.yml"];
             File.WriteAllText(config, $$"""
                 global: { scrape_interval: 1s }
