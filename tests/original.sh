@@ -18,7 +18,8 @@ python=/usr/bin/python3
 
 # Extract only the example, so that it cannot import the original library.
 git -C "$original" archive HEAD examples/pytorch-cifar | tar x -C "$work"
-"$python" -m pip install --quiet --target "$work/site" "${DPWA_WHEEL:-./python}"
+builder=$(bash tests/python-environment.sh)
+"$builder" -m pip install --quiet --no-build-isolation --no-index --no-compile --target "$work/site" "${DPWA_WHEEL:-./python}"
 cd "$work/examples/pytorch-cifar"
 cp main.py original.py
 sed -i 's/loss\.data\[0\]/loss.item()/; s/, volatile=True//' main.py
