@@ -95,10 +95,14 @@ class Resumption:
         saved = _parse(self.state())
         restored = [one.scheduler.last_epoch for one in self._schedules.all if one.is_restored]
         if saved is None:
-            if (any(restored) or _has_stepped(self._optimizer)) and not self._steps_done:
-                LOGGER.warning("The optimizer or its scheduler has already taken steps, but no Dpwa state was loaded, so the run "
+            state = _first_state(self._optimizer)
+            steps = max([int(state.get("step", 0)), *restored])
+            # SGD counts no steps, but creates its momentum in the first one.
+            if (steps or state.get("momentum_buffer") is not None) and not self._steps_done:
+                LOGGER.warning("The optimizer or its scheduler has already taken %s steps, but no Dpwa state was loaded, so the run "
                                "starts at step 0. To resume from a checkpoint that was written without Dpwa, pass steps_done= to "
-                               "dpwa.join() or dpwa.Training(). With torch.distributed.checkpoint, load the checkpoint after that call.")
+                               "dpwa.join() or dpwa.Training(). With torch.distributed.checkpoint, load the checkpoint after that call.",
+                               steps or "some")
             return {}
         if saved["is_finished"] and not (self._steps_done or not will_train or restored):
             tell(logging.INFO, "The optimizer state comes from a finished run, so this worker starts a new run.")
@@ -143,7 +147,6 @@ def _parse(entry: object) -> dict[str, Any] | None:
     return json.loads(entry) if entry and isinstance(entry, str) else None
 
 
-def _has_stepped(optimizer: torch.optim.Optimizer) -> bool:
-    """SGD counts no steps, but creates its momentum in the first one."""
+def _first_state(optimizer: torch.optim.Optimizer) -> dict[str, Any]:
     state: Any = next(iter(optimizer.state.values()), {})
-    return isinstance(state, dict) and (int(state.get("step", 0)) > 0 or state.get("momentum_buffer") is not None)
+    return state if isinstance(state, dict) else {}
