@@ -94,7 +94,7 @@ public sealed class ModuleParameterSet : IParameterSet, IDisposable
     internal Staging Staging { get; }
 
     /// <summary>Writes warnings. The default is the standard error stream.</summary>
-    internal ILogger Log { get; set; } = StandardError.Log;
+    internal ILogger Log { get; set; } = StandardError.Instance;
 
     private IEnumerable<Parameter> Trained => _optimizers.SelectMany(optimizer => optimizer.Parameters);
 

@@ -29,6 +29,8 @@ internal sealed record WorkerReport(
     /// <summary>The fingerprint of the worker's model, or 0 if it has none yet; null unless the worker is running.</summary>
     public ulong? Fingerprint { get; init; }
 
+    public bool HasAnswered => Fingerprint is not null;
+
     /// <summary>true if something is wrong. A worker that has not been started is not a problem.</summary>
     public bool IsProblem => State is not (CheckState.Running or CheckState.NotRunning or CheckState.NoPort);
 }
@@ -232,13 +234,12 @@ internal enum ProbeOutcome
 internal sealed record ProbeResult(ProbeOutcome Outcome, ulong? Fingerprint = null, Failure? Failure = null);
 
 /// <summary>Tests addresses with the workers' own protocol, so the answer tells which worker it is.</summary>
-/// <param name="timeout">The time that a worker has to answer, including the connection.</param>
-internal sealed class WorkerProbe(Operator me, TimeSpan timeout)
+internal sealed class WorkerProbe(Operator me)
 {
     /// <summary>Tests whether a worker answers at an address. Network failures are returned, not thrown.</summary>
     public async Task<ProbeResult> ProbeAsync(WorkerAddress worker, IPEndPoint endpoint, CancellationToken ct)
     {
-        using var late = new CancellationTokenSource(timeout);
+        using var late = new CancellationTokenSource(me.Options.Timeout);
         using var either = CancellationTokenSource.CreateLinkedTokenSource(late.Token, ct);
         try
         {

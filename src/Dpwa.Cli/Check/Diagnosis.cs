@@ -41,7 +41,7 @@ internal static class Diagnosis
         {
             IReadOnlyList<WorkerLink> links = Links.Of(view);
             IEnumerable<Finding?> seen = reports.Zip(
-                view.Workers, (report, worker) => report.Fingerprint is null ? OnlyHere(report, view) : NoStatus(worker));
+                view.Workers, (report, worker) => report.HasAnswered ? NoStatus(worker) : OnlyHere(report, view));
             found.AddRange(seen.OfType<Finding>());
             found.AddRange([.. DuplicateNames(view), .. Versions(view)]);
 
@@ -84,7 +84,7 @@ internal static class Diagnosis
         catch (DpwaConfigurationException e)
         {
             // A running worker has already read its key, and needs the file only after a restart.
-            bool isRunning = report.Fingerprint is not null;
+            bool isRunning = report.HasAnswered;
             string consequence = isRunning ? "will fail to authenticate after a restart" : "cannot authenticate";
             return e.Errors.Select(error => new Finding(name, FindingKind.Identity, !isRunning, $"This worker {consequence}: {error}."));
         }

@@ -54,21 +54,20 @@ internal sealed class CheckCommand : DpwaCommand
         }
 
         var me = Operator.Of(options, timeout);
-        var check = new ClusterCheck(
-            new SystemHostLookup(timeout), new WorkerProbe(me, timeout).ProbeAsync, new(me.Host, options));
+        var check = new ClusterCheck(new SystemHostLookup(timeout), new WorkerProbe(me).ProbeAsync, new(me.Host, options));
         if (options.Discovery?.Gossip is not null)
         {
             // Get the status first, because a worker that answers through a peer is as good as one that can be reached.
-            using var gossip = ClusterWatch.Open(options, timeout, withSketches: false);
+            using ClusterWatch gossip = me.Watch(withSketches: false);
             ClusterView all = await gossip.AskAsync(ct);
             return (await check.RunAsync(all, ct), all.Running.Any() ? all : null);
         }
 
         // Get the status only of the workers that answer the probe, because the others would cause more timeouts.
         IReadOnlyList<WorkerReport> reports = await check.RunAsync(options.Workers, ct);
-        WorkerAddress[] there = [.. reports.Where(report => report.Fingerprint is not null).Select(report => report.Endpoint)];
+        WorkerAddress[] there = [.. reports.Where(report => report.HasAnswered).Select(report => report.Endpoint)];
         if (there.Length == 0) return (reports, null);
-        using ClusterWatch watch = me.Watch(there);
+        using ClusterWatch watch = me.Watch(there, withSketches: false);
         ClusterView view = await watch.AskAsync(ct);
         var asked = view.Workers.ToDictionary(worker => worker.Endpoint.Name, StringComparer.Ordinal);
         return (reports, view with
@@ -150,7 +149,7 @@ internal sealed class CheckCommand : DpwaCommand
                 new Text(string.Join(", ", report.Addresses)),
                 new Text(report.Addresses.Count == 0 ? "" : report.IsLocal ? "local" : "remote"),
                 new Markup(Describe(report.State)),
-                new Text(report.Fingerprint is null ? "" : Model(report) ?? "none yet"));
+                new Text(report.HasAnswered ? Model(report) ?? "none yet" : ""));
         }
 
         console.Write(table);

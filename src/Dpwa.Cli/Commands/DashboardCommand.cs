@@ -51,7 +51,7 @@ internal sealed class DashboardCommand : DpwaCommand
         var interval = TimeSpan.FromSeconds(arguments.GetValue(_interval));
         // With this timeout, a worker that stops answering is noticed within two updates.
         var timeout = TimeSpan.FromSeconds(Math.Clamp(interval.TotalSeconds, 0.5, 2));
-        using var watch = ClusterWatch.Open(options, timeout);
+        using ClusterWatch watch = Operator.Of(options, timeout).Watch();
         using var quit = new Quit(readsKeys: false, ct);
         var settings = new DashboardOptions
         {

@@ -30,7 +30,7 @@ internal sealed class StatusCommand : DpwaCommand
     {
         string path = arguments.GetRequiredValue(_path);
         DpwaOptions options = await RunningCluster.LoadAsync(path, ct);
-        using var watch = ClusterWatch.Open(options, TimeSpan.FromSeconds(arguments.GetValue(_timeout)));
+        using ClusterWatch watch = Operator.Of(options, TimeSpan.FromSeconds(arguments.GetValue(_timeout))).Watch();
         ClusterView view = await watch.AskAsync(ct);
         if (arguments.GetValue(_json)) Json.Print(ViewJson.Of(view, path));
         else Print(view, IsStarting(view, path));

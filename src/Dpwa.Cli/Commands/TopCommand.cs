@@ -40,7 +40,7 @@ internal sealed class TopCommand : DpwaCommand
         double interval = arguments.GetValue(_interval);
         var timeout = TimeSpan.FromSeconds(arguments.GetValue(_timeout) ?? Math.Clamp(interval, 0.5, 2));
         if (!isTerminal) ReportClosedPipes();
-        using var watch = ClusterWatch.Open(options, timeout);
+        using ClusterWatch watch = Operator.Of(options, timeout).Watch();
         using var quit = new Quit(readsKeys: isTerminal && !Console.IsInputRedirected, ct);
         using TopScreen? screen = isTerminal ? new TopScreen(path) : null;
         try

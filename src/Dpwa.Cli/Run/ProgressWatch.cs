@@ -18,7 +18,7 @@ internal static class ProgressWatch
         {
             DpwaOptions options = await RunningCluster.LoadAsync(plan.Config, ct, mayBeEmpty: true);
             WorkerAddress[] own = [.. options.Workers.Where(worker => plan.Workers.Any(started => started.Name == worker.Name))];
-            using ClusterWatch watch = Operator.Of(options, Interval).Watch(own);
+            using ClusterWatch watch = Operator.Of(options, Interval).Watch(own, withSketches: false);
             Queue<(long At, long Samples)> counts = [];
             await foreach (ClusterView view in watch.WatchAsync(Interval, ct))
                 report(new(view.Progress is { } now ? now with { SamplesPerSecond = Rate(counts, now.Samples) } : null));

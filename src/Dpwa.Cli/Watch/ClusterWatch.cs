@@ -1,5 +1,4 @@
 using System.Runtime.CompilerServices;
-using Dpwa.Configuration;
 using Dpwa.Hosting;
 
 namespace Dpwa.Cli.Watch;
@@ -27,18 +26,6 @@ internal sealed class ClusterWatch : IDisposable
 
     /// <summary>Returns a query that lets one worker fetch the status of another; null if the workers do not do that.</summary>
     public Func<WorkerAddress, WorkerAddress, IWorkerQuery>? QueryThrough { get; init; }
-
-    /// <summary>Creates a watch for all workers of a configuration.</summary>
-    /// <exception cref="DpwaConfigurationException">A certificate or key is missing or invalid.</exception>
-    public static ClusterWatch Open(DpwaOptions options, TimeSpan timeout, bool withSketches = true)
-    {
-        var me = Operator.Of(options, timeout);
-        return new(WorkerNames.AllWorkers(options), worker => me.Query(worker), timeout, TimeProvider.System)
-        {
-            WithSketches = withSketches,
-            QueryThrough = options.Discovery?.Gossip is null ? null : me.Query,
-        };
-    }
 
     /// <summary>Queries all workers once, and returns when each has answered or timed out.</summary>
     public async Task<ClusterView> AskAsync(CancellationToken ct = default)

@@ -1,3 +1,4 @@
+using Dpwa.Configuration;
 using Dpwa.Hosting;
 using Dpwa.Transport.Rpc;
 using Dpwa.Transport.Security;
@@ -26,7 +27,13 @@ internal sealed record Operator(IHost Host, string Name, DpwaOptions Options)
     public WorkerQuery Query(WorkerAddress worker, WorkerAddress? subject = null) =>
         new(Host, Name, worker, Options) { Subject = subject?.Name };
 
-    /// <summary>Creates a watch that asks some workers for their status, without the sketches of their models.</summary>
-    public ClusterWatch Watch(WorkerAddress[] workers) =>
-        new(workers, worker => Query(worker), Options.Timeout, TimeProvider.System) { WithSketches = false };
+    /// <summary>Creates a watch that asks workers for their status.</summary>
+    /// <param name="workers">The workers to ask directly; null for all, including those that only their peers can reach.</param>
+    /// <param name="withSketches">See <see cref="ClusterWatch.WithSketches"/>.</param>
+    public ClusterWatch Watch(WorkerAddress[]? workers = null, bool withSketches = true) =>
+        new(workers ?? WorkerNames.AllWorkers(Options), worker => Query(worker), Options.Timeout, TimeProvider.System)
+        {
+            WithSketches = withSketches,
+            QueryThrough = workers is null && Options.Discovery?.Gossip is not null ? Query : null,
+        };
 }
