@@ -3,9 +3,11 @@ using Dpwa.Cluster.Membership;
 using Dpwa.Hosting;
 using Dpwa.Methods.AdPsgd;
 using Dpwa.Methods.Auto;
+using Dpwa.Methods.OneWay;
 using Dpwa.Methods.Pull;
 using Dpwa.Run.Policies;
 using Dpwa.Run.Replicas;
+using Dpwa.Transport;
 using Dpwa.Transport.Rpc;
 
 namespace Dpwa.Tests.Support;
@@ -66,6 +68,10 @@ internal static class Inside
         }
     }
 
+    /// <summary>Returns true if a peer has not yet confirmed all messages of a one-way method; otherwise, false.</summary>
+    public static bool IsSending(DpwaConnection connection) =>
+        StreamsOf((OneWayHost)PartsOf(connection).Model!.Method)!.Neighbors.IsSending(queuedAt: TimeSpan.FromDays(1));
+
     /// <summary>Returns true if a trainer is inside of a call; otherwise, false.</summary>
     public static bool IsInUse(DpwaConnection connection) => Volatile.Read(ref InUseOf(GuardOf(connection.Worker))) != 0;
 
@@ -92,6 +98,9 @@ internal static class Inside
 
     [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "_leases")]
     private static extern ref int LeasesOf(Snapshot snapshot);
+
+    [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "_streams")]
+    private static extern ref IStreams? StreamsOf(OneWayHost host);
 
     // The parameter of the constructor.
     [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "<store>P")]

@@ -67,6 +67,9 @@ public class TransportTests
 
         bool Step(float drift)
         {
+            // Steps that outrun the receipts make the queues drop messages, and GoSGD loses its push-sum weight with them.
+            if (mesh.Workers.Any(Inside.IsSending))
+                return false;
             peak = Math.Max(peak, models[0].Max() + drift);
             foreach (ref float value in models[0].AsSpan())
                 value += drift;
