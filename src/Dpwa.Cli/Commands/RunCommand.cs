@@ -5,6 +5,7 @@ using Dpwa.Cli.Run.Machine;
 using Dpwa.Cli.Run.Workers;
 using Dpwa.Cluster.Launchers;
 using Dpwa.Cluster.Rendezvous;
+using Dpwa.Hosting;
 using static Dpwa.Cli.CommonOptions;
 
 namespace Dpwa.Cli.Commands;
@@ -52,6 +53,7 @@ internal sealed class RunCommand : DpwaCommand
         "--grace", "SECONDS",
         "Time that workers get to shut down before they are killed. [default: 120, or 600 under a scheduler]").AtLeast(0).AtMostADay();
     private readonly Option<bool> _noPin = Flag("--no-pin", "Do not pin each worker to its own CPUs.");
+    private readonly Option<bool> _noStagger = Flag("--no-stagger", "Do not let the first worker prepare the data before the others.");
     private readonly Option<bool> _json = JsonOption("Print one JSON object per line.");
 
     public RunCommand(IReadOnlyList<string> all)
@@ -70,7 +72,7 @@ internal sealed class RunCommand : DpwaCommand
         _command.Validators.Add(RequireDashes);
         Add(_command);
         AddOptions([_config, _workers, _names, _gpus, _method, _maxUpload, .. _joining.All]);
-        AddOptions([_detach, _background, _logs, _restart, _grace, _noPin, _json]);
+        AddOptions([_detach, _background, _logs, _restart, _grace, _noPin, _noStagger, _json]);
         Validators.Add(result =>
         {
             if (_joining.Problem(result) is { } problem) result.AddError(problem);
@@ -108,6 +110,10 @@ internal sealed class RunCommand : DpwaCommand
         using var claims = new WorkerClaims(plan);
         using var group = new WorkerGroup(plan.Workers, what => show(what))
         {
+            First = directory.JoinedConfig is null && request.Launched is not { LocalRank: > 0 } ? plan.Workers[0].Name : null,
+            StartsRun = plan.Workers[0].Rank == 0 && !TrainingSeries.IsRestarted
+                && !(joined?.HadStarted ?? await ProgressWatch.HasStartedAsync(plan, ct)),
+            Staggers = !arguments.GetValue(_noStagger) && Environment.GetEnvironmentVariable("DPWA_STAGGER") is not "0",
             OnEnd = claims.Release,
             RestartDelay = arguments.GetValue(_restart) == OnFailure ? FirstDelay : null,
             Grace = grace,

@@ -62,6 +62,9 @@ internal sealed class JoinedRun : IAsyncDisposable
     /// <summary>The number of times that earlier launches have started this machine's workers in this run.</summary>
     public int EarlierStarts { get; }
 
+    /// <inheritdoc cref="RankSearch.HadStarted"/>
+    public bool HadStarted { get; private set; }
+
     public IReadOnlyList<string> Names => [.. _saved.Record.Leases.Select(lease => lease.Name)];
 
     /// <summary>Messages for the user about what was decided.</summary>
@@ -220,6 +223,7 @@ internal sealed class JoinedRun : IAsyncDisposable
             int? wanted = _request.Names.Count > 0 ? WorkerNames.IndexOf(_request.Names[i], _request.Token.Workers) : null;
             IEnumerable<RankLease> fitting = wanted is null ? earlier.Skip(i) : earlier.Where(lease => lease.Rank == wanted);
             _keeper.Add(await search.AcquireAsync(fitting.Cast<RankLease?>().FirstOrDefault(), wanted));
+            if (i == 0) HadStarted = search.HadStarted;
         }
 
         _goesAlone = search.GoesAlone;

@@ -34,6 +34,9 @@ internal sealed class RankSearch(RunContacts contacts, TimeSpan? wait, Action<st
     /// <summary>Whether the machine starts without having reached the run, because its user does not want to wait at all.</summary>
     public bool GoesAlone { get; private set; }
 
+    /// <summary>Whether another machine had started its workers when this one asked for a rank.</summary>
+    public bool HadStarted { get; private set; }
+
     private bool IsOver => Stopwatch.GetElapsedTime(_start) >= _limit;
 
     /// <summary>Returns the lease of one rank.</summary>
@@ -67,6 +70,7 @@ internal sealed class RankSearch(RunContacts contacts, TimeSpan? wait, Action<st
     private async Task<WorkerAddress[]> ReachAsync(bool mayGoAlone)
     {
         RankReply[] replies = await contacts.ProbeAsync(contacts.All);
+        HadStarted |= replies.Any(reply => reply.Answer is { HasStarted: true });
         WorkerAddress[] reached =
             [.. replies.Where(reply => reply.Answer is not null).OrderBy(reply => !reply.Answer!.HasStarted).Select(reply => reply.From)];
 
@@ -86,6 +90,7 @@ internal sealed class RankSearch(RunContacts contacts, TimeSpan? wait, Action<st
         RankAnswer? answer;
         while ((answer = (await contacts.AskAsync([address], request))[0].Answer) is { Verdict: RankVerdict.NotYet })
             await Task.Delay(Pause);
+        HadStarted |= answer is { HasStarted: true };
         if (answer is { Verdict: RankVerdict.Granted }) return new(answer.Rank, answer.Lease);
         if (answer is not { Verdict: RankVerdict.Taken }) return null;
         string full = wanted is { } rank ? $"{WorkerNames.NameOf(rank)} is still running" : $"all {answer.Held.Length} ranks are in use";

@@ -3,7 +3,7 @@ using Dpwa.Cli.Watch;
 
 namespace Dpwa.Cli.Run;
 
-/// <summary>Asks the workers of this machine for the progress of the run, which each of them knows for all.</summary>
+/// <summary>Asks workers for the progress of the run, which each of them knows for all.</summary>
 internal static class ProgressWatch
 {
     /// <summary>The number of answers over which the throughput is measured.</summary>
@@ -16,9 +16,7 @@ internal static class ProgressWatch
     {
         try
         {
-            DpwaOptions options = await RunningCluster.LoadAsync(plan.Config, ct, mayBeEmpty: true);
-            WorkerAddress[] own = [.. options.Workers.Where(worker => plan.Workers.Any(started => started.Name == worker.Name))];
-            using ClusterWatch watch = Operator.Of(options, Interval).Watch(own, withSketches: false);
+            using ClusterWatch watch = await WatchAsync(plan, isOwn: true, ct);
             Queue<(long At, long Samples)> counts = [];
             await foreach (ClusterView view in watch.WatchAsync(Interval, ct))
                 report(new(view.Progress is { } now ? now with { SamplesPerSecond = Rate(counts, now.Samples) } : null));
@@ -27,6 +25,27 @@ internal static class ProgressWatch
         {
             // The run has ended, or this process has no certificate with which to ask.
         }
+    }
+
+    /// <summary>Returns true if a worker of another launcher answers, so that this launch only adds or replaces workers.</summary>
+    public static async Task<bool> HasStartedAsync(RunPlan plan, CancellationToken ct)
+    {
+        try
+        {
+            using ClusterWatch watch = await WatchAsync(plan, isOwn: false, ct);
+            return (await watch.AskAsync(ct)).Running.Any();
+        }
+        catch (Exception e) when (e is DpwaException or LaunchException)
+        {
+            return false;
+        }
+    }
+
+    private static async Task<ClusterWatch> WatchAsync(RunPlan plan, bool isOwn, CancellationToken ct)
+    {
+        DpwaOptions options = await RunningCluster.LoadAsync(plan.Config, ct, mayBeEmpty: true);
+        WorkerAddress[] asked = [.. options.Workers.Where(worker => plan.Workers.Any(own => own.Name == worker.Name) == isOwn)];
+        return Operator.Of(options, isOwn ? Interval : options.Timeout).Watch(asked, withSketches: false);
     }
 
     /// <summary>Adds a count to the earlier ones, and returns the samples per second since the oldest; null if there is none.</summary>

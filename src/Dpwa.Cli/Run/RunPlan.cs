@@ -159,7 +159,7 @@ internal sealed record RunPlan(string Config, IReadOnlyList<WorkerSpec> Workers,
         const string threadsVariable = "OMP_NUM_THREADS";
         if (threads is not null && Environment.GetEnvironmentVariable(threadsVariable) is null)
             environment[threadsVariable] = $"{Math.Max(1, threads.Value / request.Ranks)}";
-        return new(name, [request.Command[0], .. request.Command.Skip(1).Select(Fill)], environment) { HasPeers = worldSize > 1 };
+        return new(name, [request.Command[0], .. request.Command.Skip(1).Select(Fill)], environment) { Rank = rank, HasPeers = worldSize > 1 };
 
         string Fill(string argument) => argument
             .Replace("{name}", name, StringComparison.Ordinal)

@@ -53,8 +53,11 @@ internal sealed class TrainingSeries(bool isRestarted = false, Func<DpwaOptions,
     /// <summary>For each worker that has trained, how its next run starts.</summary>
     private readonly ConcurrentDictionary<(string Cluster, string Worker), WorkerStart> _next = new();
 
+    /// <summary>Whether a launcher or a scheduler has restarted this process.</summary>
+    public static bool IsRestarted => RestartCounts.Any(name => Environment.GetEnvironmentVariable(name) is not (null or "" or "0"));
+
     public static TrainingSeries OfThisProcess { get; } = new(
-        RestartCounts.Any(name => Environment.GetEnvironmentVariable(name) is not (null or "" or "0")),
+        IsRestarted,
         options => StateStore.OfRun(StateStore.Hash($"{options.Cluster}\n{WorkingDirectory.OrEmpty}")))
     {
         RescueFolder = ".",

@@ -68,6 +68,7 @@ internal sealed class WorkerParts
         Heartbeats.StartIfSmall();
         _seeds?.Start();
         Start.Launcher?.Mark(Endpoint.Name, WorkerMark.Joined);
+        Start.Launcher?.Unmark(Endpoint.Name, WorkerMark.Preparing);
     }
 
     /// <summary>Sets the live model, once, and the memory for its snapshots if other processes should read them.</summary>

@@ -5,6 +5,9 @@ namespace Dpwa.Hosting;
 /// <summary>An event that a worker reports to its launcher.</summary>
 internal enum WorkerMark
 {
+    /// <summary>The machine's other workers wait for this one. The launcher sets it, until the worker joins or exits.</summary>
+    Preparing,
+
     /// <summary>The program has created a worker.</summary>
     Joined,
 
@@ -35,6 +38,10 @@ internal static class WorkerReports
 
     /// <summary>Sets a mark of a worker, if the folder can be written.</summary>
     public static void Mark(this StateStore reports, string worker, WorkerMark mark) => reports.TryWrite(NameOf(worker, mark), "");
+
+    public static void Unmark(this StateStore reports, string worker, WorkerMark mark) => reports.Delete(NameOf(worker, mark));
+
+    public static string PathOf(this StateStore reports, string worker, WorkerMark mark) => reports.PathOf(NameOf(worker, mark));
 
     public static bool HasMark(this StateStore reports, string worker, WorkerMark mark) => reports.Has(NameOf(worker, mark));
 

@@ -83,6 +83,7 @@ public sealed class InviteTests : CommandTest
         Dictionary<string, string> variables = new(Home("third")) { ["DPWA_TOKEN"] = token };
         Command byVariable = await Command.RunAsync(Folder.Location, variables, "run", "--logs", "third", "--join", "--", "env");
         Assert.Contains("DPWA_NAME=w3", byVariable.OutputText);
+        Assert.Contains("DPWA_STARTS_RUN=0", byVariable.OutputText);
         Assert.DoesNotContain(token, byVariable.OutputText);
         Assert.Contains("w2 is still running", (await RunAsync("fourth", "--join", token, "--names", "w2", "--wait", "0")).ErrorText);
         Assert.Contains("This machine rejoins as w3 (1 of 3 workers).", (await RunAsync("third", "--join", token)).OutputText);
@@ -168,21 +169,21 @@ public sealed class InviteTests : CommandTest
     [Fact(Timeout = TestLimits.Milliseconds)]
     public async Task Only_the_same_command_rejoins_an_unfinished_training()
     {
-        const string script = "echo count $DPWA_RESTART_COUNT; test -e succeed";
+        const string script = "echo count $DPWA_RESTART_COUNT $DPWA_STARTS_RUN; test -e succeed";
         (string token, string output) = await InviteAsync(script);
-        Assert.Contains("| count 0", output);
+        Assert.Contains("| count 0 1", output);
         foreach (int count in (int[])[1, 2])
         {
             (string same, output) = await InviteAsync(script);
             Assert.Equal(token, same);
             Assert.Contains("Rejoining the unfinished run", output);
-            Assert.Contains($"| count {count}", output);
+            Assert.Contains($"| count {count} 0", output);
         }
 
         (string other, output) = await InviteAsync($"{script} # another");
         Assert.NotEqual(token, other);
         Assert.Contains("Starting a new run with a new token, because the previous one used a different command", output);
-        Assert.Contains("| count 0", output);
+        Assert.Contains("| count 0 1", output);
 
         Folder.Write("succeed", "");
         Assert.Equal(token, (await InviteAsync(script)).Token);

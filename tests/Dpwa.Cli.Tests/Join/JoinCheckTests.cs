@@ -1,3 +1,5 @@
+using System.Net;
+using Dpwa.Cli.Run.Machine;
 using Dpwa.Cli.Run.Workers;
 using Dpwa.Cli.Tests.Support;
 
@@ -36,23 +38,29 @@ public sealed class JoinCheckTests : CommandTest
     }
 
     [Fact(Timeout = TestLimits.Milliseconds)]
-    public async Task The_missing_join_warning_appears_while_the_program_runs()
+    public async Task Only_the_first_start_of_the_first_worker_starts_the_run()
     {
-        Assert.SkipWhen(OperatingSystem.IsWindows(), "The worker is a command of Unix.");
-        var warned = new TaskCompletionSource();
-        WorkerSpec worker = new("w1", [Dpwa.Cli.Run.RunPlan.FindProgram("sleep"), "600"], []) { HasPeers = true };
-        using var group = new WorkerGroup([worker], what => _ = what is Notice { Name: "notJoined" } && warned.TrySetResult())
-        {
-            Reports = new(Folder["files"]),
-            TimeToJoin = TimeSpan.Zero,
-        };
+        TestLimits.NeedsLinux();
+        const string script = "echo $DPWA_STARTS_RUN$DPWA_FIRST_ON_MACHINE; test $DPWA_RESTART_COUNT = 1";
 
-        Task running = group.RunAsync();
-        await warned.Task;
+        await RunAsync("--workers", "2", "--restart", "on-failure", "--", "sh", "-c", script);
 
-        Assert.False(running.IsCompleted);
-        group.Kill();
-        await running;
+        Assert.Equal(["11", "01"], File.ReadAllLines(Folder["dpwa-logs/w1.log"]));
+        Assert.Equal(["00", "00"], File.ReadAllLines(Folder["dpwa-logs/w2.log"]));
+    }
+
+    [Fact(Timeout = TestLimits.Milliseconds)]
+    public async Task A_replacement_for_rank_0_does_not_start_the_run()
+    {
+        TestLimits.NeedsLinux();
+        await DpwaAsync("init", "--workers", "2", "--port", $"{FreePorts.FindRange(IPAddress.Loopback, 2)}");
+        await using DpwaProcess other =
+            StartDpwa("run", "--names", "w2", "--logs", "other", "--", "dotnet", DpwaProcess.Worker, "member", "end");
+        await other.Output.FirstAsync(line => line.Contains("has share"));
+
+        await RunAsync("--names", "w1", "--", "sh", "-c", "echo $DPWA_STARTS_RUN$DPWA_FIRST_ON_MACHINE");
+
+        Assert.Equal(["01"], File.ReadAllLines(Folder["dpwa-logs/w1.log"]));
     }
 
     private Task<Command> RunAsync(params string[] arguments) => Command.RunAsync(Folder.Location, Checked, ["run", .. arguments]);

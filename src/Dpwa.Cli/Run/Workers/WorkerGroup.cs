@@ -58,9 +58,17 @@ internal sealed class WorkerGroup : IDisposable
     /// <summary>The folder in which the workers report; null if they print their summaries themselves, and are not checked.</summary>
     public StateStore? Reports { get; init; }
 
-    /// <summary>The time after which a worker that has not joined causes a warning; null if workers need not join.</summary>
-    public TimeSpan? TimeToJoin { get; init; } =
-        Environment.GetEnvironmentVariable(RequireJoinVariable) is "0" ? null : TimeSpan.FromSeconds(30);
+    /// <summary>Whether a worker fails if its program exits without having joined.</summary>
+    public bool RequiresJoin { get; } = Environment.GetEnvironmentVariable(RequireJoinVariable) is not "0";
+
+    /// <summary>The name of the machine's first worker; null if that belongs to another launcher.</summary>
+    public string? First { get; init; }
+
+    /// <summary>Whether the first worker starts a new run, instead of joining one that may already have checkpoints.</summary>
+    public bool StartsRun { get; init; }
+
+    /// <summary>Whether unchanged Python programs wait until the first worker has joined or ended.</summary>
+    public bool Staggers { get; init; }
 
     /// <summary>The folder with the <see cref="PythonHooks"/>; null if they are off.</summary>
     public string? Hooks { get; private set; }
@@ -114,6 +122,7 @@ internal sealed class WorkerGroup : IDisposable
 
         Guard = Guard.Start(Grace);
         Hooks = Reports is null ? null : PythonHooks.TryWrite(Reports);
+        if (Staggers && First is not null) Reports?.Mark(First, WorkerMark.Preparing);
         WorkerResult[] results = await Task.WhenAll(_workers.Select(worker => worker.RunAsync()));
 
         // A daemon or a build server has left the session of its worker, but still has the variable of this run.

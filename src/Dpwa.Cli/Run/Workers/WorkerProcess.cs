@@ -15,6 +15,8 @@ namespace Dpwa.Cli.Run.Workers;
 internal sealed record WorkerSpec(
     string Name, IReadOnlyList<string> Command, Dictionary<string, string?> Environment, CpuSet? Cpus = null, string? LogFile = null)
 {
+    public int Rank { get; init; }
+
     /// <summary>Whether the run has other workers, so that a program that trains without joining it would be a mistake.</summary>
     public bool HasPeers { get; init; }
 }
@@ -69,7 +71,7 @@ internal sealed class WorkerProcess
         }
     }
 
-    private bool HasYetToJoin => _spec.HasPeers && _group is { TimeToJoin: not null, Reports: not null } && !Has(WorkerMark.Joined);
+    private bool HasYetToJoin => _spec.HasPeers && _group is { RequiresJoin: true, Reports: not null } && !Has(WorkerMark.Joined);
 
     /// <summary>Runs until the worker has ended and will not be restarted.</summary>
     public async Task<WorkerResult> RunAsync()
@@ -79,6 +81,7 @@ internal sealed class WorkerProcess
         {
             long started = Stopwatch.GetTimestamp();
             (WorkerOutcome outcome, int exitCode) = await RunOnceAsync(restarts);
+            _group.Reports?.Unmark(Name, WorkerMark.Preparing);
             if (Stopwatch.GetElapsedTime(started) >= Recovered) inRow = 0;
             if (outcome is WorkerOutcome.Failed && !Has(WorkerMark.CutOff) && await WaitForRestartAsync(inRow, restarts + 1)) continue;
             _group.OnEnd(Name);
@@ -126,9 +129,7 @@ internal sealed class WorkerProcess
         using var reading = new CancellationTokenSource();
         _group.Raise(new WorkerStarted(Name, process.Id, _spec.Cpus, restarts));
         var output = Task.WhenAll(ReadAsync(process.StandardOutput, isError: false), ReadAsync(process.StandardError, isError: true));
-        TimeSpan never = Timeout.InfiniteTimeSpan;
-        using (_group.Time.CreateTimer(_ => WarnUnlessJoined(), state: null, _group.TimeToJoin ?? never, never))
-            await process.WaitForExitAsync(CancellationToken.None);
+        await process.WaitForExitAsync(CancellationToken.None);
 
         int left = await tree.IsGoneWithinAsync(Settle, _group.Killing) ? 0 : tree.CountAlive();
         if (left == 0) await FinishReadingAsync();
@@ -170,6 +171,11 @@ internal sealed class WorkerProcess
         start.Environment[LaunchRecord.Variable] = _group.Record;
         start.Environment[WorkerReports.Variable] = _group.Reports?.Folder;
         start.Environment[WorkerReports.StartVariable] = $"{DateTimeOffset.UtcNow.ToUnixTimeMilliseconds()}";
+        bool isFirst = Name == _group.First && !Has(WorkerMark.Joined);
+        start.Environment["DPWA_FIRST_ON_MACHINE"] = isFirst ? "1" : "0";
+        start.Environment["DPWA_STARTS_RUN"] = isFirst && _group.StartsRun && restartCount == 0 ? "1" : "0";
+        start.Environment["DPWA_HOLD"] =
+            isFirst || _group.First is null ? null : _group.Reports?.PathOf(_group.First, WorkerMark.Preparing);
         if (_spec.HasPeers && _group.Hooks is { } hooks) PythonHooks.AddTo(start.Environment, hooks);
         foreach (string variable in UnbufferedVariables) start.Environment.TryAdd(variable, "1");
         string stopEvent = $"dpwa-{Guid.NewGuid():N}";
@@ -215,13 +221,6 @@ internal sealed class WorkerProcess
     }
 
     private bool Has(WorkerMark mark) => _group.Reports?.HasMark(Name, mark) ?? false;
-
-    private void WarnUnlessJoined()
-    {
-        if (!HasYetToJoin) return;
-        _group.Raise(Notice.Warning("notJoined", $"{Name} has not joined the run after {_group.TimeToJoin?.TotalSeconds:0} s. That is "
-            + "normal while it loads. If it already trains, it trains alone: stop it, and add dpwa.join() to its loop."));
-    }
 
     private void Take(IReadOnlyList<string> lines, bool isError)
     {

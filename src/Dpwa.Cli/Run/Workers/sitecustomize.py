@@ -6,6 +6,7 @@ import importlib.util
 import os
 import random
 import sys
+import time
 
 FRAMEWORKS = ("transformers", "lightning", "pytorch_lightning")
 LAUNCHERS = ("accelerate", "accelerate.commands.launch", "conda")
@@ -63,10 +64,20 @@ class SeedingFinder:
         return spec
 
 
+def wait_for_first_worker(name):
+    """Holds an unchanged program at its first import of a framework, for as long as the launcher's file exists."""
+    hold = os.environ.get("DPWA_HOLD", "")
+    if name in (*FRAMEWORKS, "accelerate") and "dpwa" not in sys.modules and os.path.exists(hold):
+        print("dpwa: Waiting until this machine's first worker has prepared its data. To skip that, pass --no-stagger.", file=sys.stderr)
+        while os.path.exists(hold):
+            time.sleep(0.1)
+
+
 class Finder:
     is_missing = False
 
     def find_spec(self, name, path=None, target=None):
+        wait_for_first_worker(name)
         if name.partition(".")[0] not in FRAMEWORKS or self.is_missing:
             return None
         try:
