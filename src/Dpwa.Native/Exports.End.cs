@@ -45,6 +45,25 @@ internal static unsafe partial class Exports
     [UnmanagedCallersOnly(EntryPoint = "dpwa_take_final_model")]
     public static Status TakeFinalModel(long worker) => OnModel(worker, static own => own.Worker.TryTakeFinalModel(MaxWait));
 
+    [UnmanagedCallersOnly(EntryPoint = "dpwa_stand_by")]
+    public static Status StandBy(long merge, int* exitCode) => Poll(() =>
+    {
+        int? code = MergeOf(merge).StandBy(MaxWait);
+        At(exitCode) = code ?? 0;
+        return code is not null;
+    });
+
+    [UnmanagedCallersOnly(EntryPoint = "dpwa_release_standbys")]
+    public static Status ReleaseStandbys(long worker, int trainsAgain) =>
+        Call(() => NativeWorker.Of(worker).Worker.Steps.Merge.ReleaseStandbys(trainsAgain != 0));
+
+    [UnmanagedCallersOnly(EntryPoint = "dpwa_keep_final_model")]
+    public static Status KeepFinalModel(long worker) => OnModel(worker, static own =>
+    {
+        own.Worker.Steps.Merge.KeepFinalModel();
+        return true;
+    });
+
     [UnmanagedCallersOnly(EntryPoint = "dpwa_linger")]
     public static Status Linger(long worker) => Poll(() => NativeWorker.Of(worker).Worker.TryLinger(MaxWait));
 

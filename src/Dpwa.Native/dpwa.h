@@ -449,6 +449,18 @@ int32_t dpwa_await_saver(int64_t merge, int32_t *is_due);
  * the one that has failed, and writes it to the tensors, unless you have changed them since dpwa_final_merge. */
 int32_t dpwa_take_final_model(int64_t worker);
 
+/* Lets only the saver run the rest of the program. Call it in every worker, directly after dpwa_final_merge. The others
+ * wait as long as the saver lives. *exit_code is -1 in the saver, in a worker that replaces it, and in those that follow it
+ * into another run: call dpwa_take_final_model, and go on. Otherwise, close the worker and exit with that code. */
+int32_t dpwa_stand_by(int64_t merge, int32_t *exit_code);
+
+/* Tells the workers that stand by that the saver's program has ended (0) or begins another run (1). A saver that closes
+ * without this call counts as lost. It does nothing in other workers. */
+int32_t dpwa_release_standbys(int64_t worker, int32_t trains_again);
+
+/* Writes the saver's tensors to a rescue file, which dpwa_confirm_save deletes. It does nothing in other workers. */
+int32_t dpwa_keep_final_model(int64_t worker);
+
 /* Waits while peers still need this worker for the final model. dpwa_close does that without a limit, unless you have
  * called this function since the merge. */
 int32_t dpwa_linger(int64_t worker);

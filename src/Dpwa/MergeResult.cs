@@ -1,4 +1,5 @@
 using Dpwa.Run.Ending;
+using Dpwa.Storage;
 
 namespace Dpwa;
 
@@ -33,7 +34,9 @@ public sealed class MergeResult(int merged, IReadOnlyList<string> missing)
     /// <summary>The summary of the run. It includes the worker that saves the model and the path, once they are known.</summary>
     public RunSummary Summary
     {
-        get => Saving?.Saver is var (worker, path) ? _summary with { SavedBy = worker, SavedTo = path } : _summary;
+        get => Saving?.Saver is var (worker, path)
+            ? _summary with { SavedBy = worker, SavedTo = path, RescueFile = Saves ? RescueFile : null }
+            : _summary;
         internal set => _summary = value;
     }
 
@@ -42,6 +45,12 @@ public sealed class MergeResult(int merged, IReadOnlyList<string> missing)
 
     /// <summary>This worker's part in the saving; null if the run has ended without it.</summary>
     internal Saving? Saving { get; init; }
+
+    /// <summary>The file in which this worker keeps the final model until a save is confirmed, or null.</summary>
+    internal string? RescueFile { get; set; }
+
+    /// <summary>Without a final model: 0 if this worker has chosen to leave or has come too late, and 1 if it has failed.</summary>
+    internal int ExitCode { get; init; }
 
     /// <summary>Gives this worker the final model before it saves in place of another.</summary>
     internal Action? TakeFinalModel { get; set; }
@@ -81,6 +90,16 @@ public sealed class MergeResult(int merged, IReadOnlyList<string> missing)
             saving.Fail();
             throw;
         }
+    }
+
+    /// <inheritdoc cref="Saving.StandBy"/>
+    internal int? StandBy(TimeSpan limit) => Saving is null ? ExitCode : Saving.StandBy(limit);
+
+    internal void DeleteRescueFile()
+    {
+        if (RescueFile is not null)
+            BestEffort.Delete(RescueFile);
+        RescueFile = null;
     }
 
     /// <summary>Returns a description of the result.</summary>

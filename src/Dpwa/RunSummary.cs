@@ -173,6 +173,9 @@ public sealed record RunSummary
     /// <summary>Whether the plan counts steps instead of samples.</summary>
     internal bool CountsSteps { get; init; }
 
+    /// <summary>In the saver, its <see cref="MergeResult.RescueFile"/>.</summary>
+    internal string? RescueFile { get; init; }
+
     /// <summary>The outcome in one sentence.</summary>
     internal string Headline => Outcome switch
     {

@@ -224,13 +224,16 @@ class Merge:
     def await_turn(self, path: str) -> bool:
         """Begins a save. Returns ``True`` if this worker must write it, and ``False`` once another worker has."""
         check(engine.load().dpwa_begin_save(self.number, os.fsencode(path)))
-        is_due = ctypes.c_int32()
-        return check(repeat(engine.load().dpwa_await_saver, self.number, is_due), lambda: bool(is_due.value))
+        return bool(self._wait(engine.load().dpwa_await_saver))
+
+    def stand_by(self) -> int:
+        """Waits while another worker runs the rest of the script. Returns the exit code, or -1 if this one must go on."""
+        return self._wait(engine.load().dpwa_stand_by)
 
     def take_final_model(self) -> None:
         """Computes the final model if this worker has kept its own weights. In an island, that needs all ranks."""
         if not self.read()["has_final_model"] and self._worker._ranks == 1:
-            self._worker._take_final_model()
+            self._worker._after_merge("take_final_model")
 
     def temporary_for(self, path: str) -> str:
         return self._path(engine.load().dpwa_temporary_path, os.fsencode(path))
@@ -243,6 +246,10 @@ class Merge:
     def fail(self) -> None:
         """Tells the peers that the next worker must take over."""
         engine.load().dpwa_fail_save(self.number)
+
+    def _wait(self, function: Any) -> int:
+        answer = ctypes.c_int32()
+        return check(repeat(function, self.number, answer), lambda: answer.value)
 
     def _path(self, function: Any, *arguments: Any) -> str:
         return os.fsdecode(read_text(function, self.number, *arguments))

@@ -140,6 +140,7 @@ class Training:
         self.tokens = 0
         self._stage = Stage.CREATED
         self._result: MergeResult | None = None
+        self._on_next: Any = None  #: set by _standby, and called when the script creates another Training
         self._is_main = self._is_first = self.rank == 0
         self._island, self._seed, self._process = current_island(), torch.initial_seed(), os.getpid()
         self._feed = feed = _feed or Feed()  # dpwa.join and the integrations pass the link to their loader
@@ -149,6 +150,8 @@ class Training:
 
         # When a notebook cell is run again, the previous Training still holds the port and the hooks.
         for key, earlier in list(_open.items()):
+            if earlier._on_next:
+                earlier._on_next()
             if earlier._result or key == (name, config_file):
                 earlier.close()
         self._schedules = Schedules(optimizers, feed, self._position, self.world_size)
@@ -325,7 +328,9 @@ class Training:
         if self._stage in (Stage.TRAINING, Stage.MERGING):
             self._leave("left")
         self._release()
-        self.worker.close()
+        # Workers that stand by must learn how the script goes on. The next worker or the exit then closes this one.
+        if not self._on_next:
+            self.worker.close()
 
     # The rest of the class is the life of a run, in order.
 
@@ -400,15 +405,15 @@ class Training:
         if self.world_size > 1 and (state := self._schedules.changed_state()):
             self.worker._notify("publish_schedules", state.encode())
 
-    def _merge(self) -> MergeResult:
-        """Performs the final merge, once. The last step of the run calls it."""
+    def _merge(self, leaving: bool = False) -> MergeResult:
+        """Performs the final merge, once. The last step of the run calls it. A ``leaving`` worker lets the others train on."""
         if self._stage is Stage.CREATED:
             self._begin(will_train=False)
         if self._result:
             return self._result
         if self._stage is Stage.TRAINING:
             self._stage = Stage.MERGING
-        result = self.worker.final_merge(wait=None if self._position.has_plan else ENDLESS_WAIT)
+        result = self.worker.final_merge(wait=None if self._position.has_plan else ENDLESS_WAIT, leaving=leaving)
         if self._result:
             return self._result  # a signal handler has finished the training meanwhile
         self._result, self._stage = result, Stage.MERGED

@@ -349,8 +349,9 @@ class Worker:
             raise
         raise_if_failed(*results[0])
 
-    def _take_final_model(self) -> None:
-        self._call(self._engine.dpwa_take_final_model)
+    def _after_merge(self, function: str) -> None:
+        """Calls ``dpwa_<function>`` of dpwa.h, which uses the model after the final merge."""
+        self._call(getattr(self._engine, f"dpwa_{function}"))
 
     def _update_wait(self, loss: float) -> UpdateResult:
         return self._call(self._engine.dpwa_update_wait, loss, self._result, read=self._read_result)

@@ -2,9 +2,10 @@ using Dpwa.Cluster.Membership;
 using Dpwa.Execution;
 using Dpwa.Methods;
 using Dpwa.Monitoring;
+using Dpwa.Run.Checkpoints;
 using Dpwa.Run.Ending;
+using Dpwa.Run.Replicas;
 using Dpwa.Run.Training;
-using Dpwa.Storage;
 using Dpwa.Tensors;
 
 namespace Dpwa.Hosting;
@@ -25,6 +26,9 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
 
     private Saving? _saving;
     private MergeResult? _result;
+
+    /// <summary>Passes the current summary of the last merge to the launcher.</summary>
+    private Action? _report;
 
     /// <summary>The file with the final model that this worker keeps until the main worker has saved it, or null.</summary>
     private volatile string? _rescueFile;
@@ -89,21 +93,21 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
     }
 
     /// <summary>
-    /// Computes the final model in a worker that has kept its own weights and now saves in place of another. Returns false after
+    /// Gets the final model for a worker that has kept its own weights, and now replaces or follows the saver. Returns false after
     /// <paramref name="limit"/>, and the next call continues. Weights that the program has changed since the merge are left as they are.
     /// </summary>
     public bool TryTakeFinalModel(TimeSpan limit)
     {
-        if (_result is not { HasFinalModel: false, Saves: true } result || model.End is not { } end)
+        if (_result is not { HasFinalModel: false, Saving: { Saves: true } or { GoesOn: true } } result || model.End is not { } end)
             return true;
-        if (_merge is null)
+        if (_merge is null && !result.Saving.HasStandbys)
         {
             if (!IsModelUnchanged())
                 return true;
             _context.Log.Visible.CollectsAgain();
-            _merge = RunInBackground(end.CollectAgainAsync);
         }
 
+        _merge ??= RunInBackground(end.ObtainModelAsync);
         if (!Block(() => !IsActive || _context.IsClosing, limit))
             return false;
         if (IsActive)
@@ -114,6 +118,25 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
         result.HasFinalModel = end.Seals.HoldsModel;
         result.Summary = Summarize(_heartbeats.ViewWithCounts(), endedBy: null);
         return true;
+    }
+
+    /// <summary>Writes the saver's live weights to the rescue file, unless its program has already saved them.</summary>
+    public void KeepFinalModel()
+    {
+        if (_saving is { Saves: true, IsSettled: false })
+            Keep(LiveTensor.Staged(model.Parts.Live.Parameters));
+    }
+
+    /// <inheritdoc cref="Saving.Release"/>
+    public void ReleaseStandbys(bool trainsAgain)
+    {
+        if (_saving is not { Saves: true })
+            return;
+
+        // A program that has failed in its last evaluation has not come to KeepFinalModel.
+        if (_rescueFile is null && !_saving.IsSettled)
+            KeepSharedState();
+        _saving.Release(trainsAgain);
     }
 
     /// <summary>Waits while peers still need this worker for the final model. Returns false if <paramref name="limit"/> expires.</summary>
@@ -132,7 +155,7 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
 
         return true;
 
-        bool IsFree() => _saving is null || model.End is not { IsNeeded: true } || StopSignal.IsRequested;
+        bool IsFree() => _saving is null || !(model.End!.IsNeeded || _saving.IsNeeded) || StopSignal.IsRequested;
     }
 
     /// <summary>If the worker trains again after a final merge, starts a new run, or rejoins the one that it left.</summary>
@@ -144,6 +167,7 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
         model.Parts.LastSaver = OtherSaver;
         model.Parts.Hashes.Initial = [];
         _result = null;
+        _report = null;
         _marked = null;
         _rescueFile = null;
         _heartbeats.AwaitSilent(false);
@@ -178,8 +202,22 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
             : _context.Options.FinalModel == FinalModelScope.All;
         request = request with { IsNonIid = isNonIid, WantsModel = wantsModel, Step = model.Parts.Policies.StepTime };
         RunEnd end = model.End = model.NewEnd(worker.Watch, request);
-        end.StoodIn += () => _rescueFile = new RescueCheckpoint(worker, live).TrySaveFinal(model.Parts.Replica);
+        end.StoodIn += KeepSharedState;
         return RunInBackground(end.RunAsync);
+    }
+
+    private void KeepSharedState()
+    {
+        using Snapshot? final = model.Parts.Replica.LeaseNewest();
+        if (final is not null)
+            Keep(LiveTensor.Of(final));
+    }
+
+    private void Keep(IEnumerable<LiveTensor> tensors)
+    {
+        _rescueFile = new RescueCheckpoint(worker, model.Parts.Live.Parameters).TrySaveFinal(tensors) ?? _rescueFile;
+        _result?.RescueFile = _rescueFile;
+        _report?.Invoke();
     }
 
     /// <summary>A flat vector is out of reach between calls, and a program may have converted or freed its tensors.</summary>
@@ -218,17 +256,23 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
         RunSummary summary = Summarize(record, endedBy);
         string[] missing = [.. summary.Workers.Where(share => share.IsMissing).Select(share => share.Name)];
         if (_final is null)
-            return Reported(new(0, [.. missing.Except([_context.Name])]) { Summary = summary, HasFinalModel = false });
+        {
+            return Reported(new(0, [.. missing.Except([_context.Name])])
+            {
+                Summary = summary,
+                HasFinalModel = false,
+                ExitCode = endsRun && endedBy is null ? 1 : 0,
+            });
+        }
 
         _saving = NewSaving(record);
-        if (_rescueFile is { } rescue)
-            _saving.Confirmed += () => BestEffort.Delete(rescue);
         _marked = summary.Outcome is not RunOutcome.Incomplete || summary.HasLostOwnData ? [] : null;
         MarkEnded(except: record.Live);
         WarnIfEndedApart();
         return Reported(_result = new(summary.Workers.Count(share => !share.IsMissing && share.Name != _context.Name), missing)
         {
             Summary = summary,
+            RescueFile = _rescueFile,
             Saving = _saving,
             HasFinalModel = model.End!.Seals.HoldsModel,
         });
@@ -300,8 +344,8 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
         bool isWhole = summary.Outcome is RunOutcome.Completed or RunOutcome.Finished && missed is [];
         uint run = _heartbeats.Id.Value;
         bool isPassedOn = worker.Start.Launcher?.TryWriteSummary(run, _context.Name, summary) is true;
-        if (isPassedOn && result.Saving is { } saving)
-            saving.Confirmed += () => worker.Start.Launcher!.TryWriteSummary(run, _context.Name, result.Summary);
+        _report = () => worker.Start.Launcher?.TryWriteSummary(run, _context.Name, result.Summary);
+        result.Saving?.Confirmed += result.DeleteRescueFile + _report;
         string text = (result.Saves && !isPassedOn) || _final is null ? summary.ToString() : Briefly(summary, missed);
         if (!isWhole)
             _context.Log.Visible.RunEndedShort(text);

@@ -34,22 +34,21 @@ internal sealed class RescueCheckpoint(WorkerParts worker, IParameterSet model)
             + $"the relay or the worker that connected them does not respond. {TrySave()} {remedy}");
     }
 
-    /// <summary>Saves the final model while the main worker downloads it. Returns the path, or null if nothing was written.</summary>
-    public string? TrySaveFinal(Replica replica)
+    /// <summary>Saves the final model until the program has. Returns the path, or null if nothing was written.</summary>
+    public string? TrySaveFinal(IEnumerable<LiveTensor> tensors)
     {
-        using Snapshot? final = replica.LeaseNewest();
-        if (final is null || File is null)
+        if (File is null)
             return null;
         try
         {
             string path = Path.GetFullPath(Path.ChangeExtension(File, ".final.safetensors"));
-            CheckpointFile.Write(path, LiveTensor.Of(final), [], null);
+            CheckpointFile.Write(path, tensors, []);
             worker.Endpoint.Log.Visible.KeepsRescueFile(path);
             return path;
         }
         catch (DpwaCheckpointException e)
         {
-            worker.Endpoint.Log.Visible.KeepsRescueFile($"memory only ({e.Message})");
+            worker.Endpoint.Log.Visible.NoRescueFile(e.Message);
             return null;
         }
     }
@@ -82,8 +81,7 @@ internal sealed class RescueCheckpoint(WorkerParts worker, IParameterSet model)
             return "Its model was not saved.";
         try
         {
-            model.Load();
-            CheckpointFile.Write(path, LiveTensor.Of(model), WorkerMetadata.Of(RunCheckpoint.Export(worker.Clock, worker.Heartbeats)));
+            CheckpointFile.Write(path, LiveTensor.Staged(model), WorkerMetadata.Of(RunCheckpoint.Export(worker.Clock, worker.Heartbeats)));
             return $"Its model is saved in {Path.GetFullPath(path)}.";
         }
         catch (DpwaCheckpointException e)

@@ -49,9 +49,7 @@ internal static class WorkerReports
     public static bool TryWriteSummary(this StateStore reports, uint run, string worker, RunSummary summary)
     {
         bool hasModel = summary.Outcome is not (RunOutcome.Left or RunOutcome.AlreadyEnded);
-        string text = !hasModel ? $"{summary}".Replace("This worker", worker, StringComparison.Ordinal)
-            : summary.SavedTo is null ? $"{summary with { SavedBy = null }}\n  No worker has reported a path of the final model."
-            : $"{summary}";
+        string text = $"{summary}".Replace("This worker", worker, StringComparison.Ordinal);
 
         // The saver's times end with the final model, whereas the others may have waited for their copies.
         int priority = !hasModel ? 0 : (summary.SavedTo is null ? 1 : 3) + (summary.SavedBy == worker ? 1 : 0);

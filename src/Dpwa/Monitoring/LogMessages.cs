@@ -475,11 +475,17 @@ internal static partial class LogMessages
             + "weights outside a step.")]
     public static partial void MergeNeedsWeights(this ILogger logger, string workers);
 
-    [LoggerMessage(
-        163,
-        LogLevel.Information,
-        "This worker has computed the final model in place of the main process. Until that has saved it, a copy is kept in {Path}")]
+    [LoggerMessage(163, LogLevel.Information, "This worker keeps a copy of the final model in {Path}")]
     public static partial void KeepsRescueFile(this ILogger logger, string path);
+
+    [LoggerMessage(180, LogLevel.Warning, "This worker keeps no copy of the final model. {Why}")]
+    public static partial void NoRescueFile(this ILogger logger, string why);
+
+    [LoggerMessage(181, LogLevel.Information, "{Saver} runs the rest of the program. This worker stands by in case it is lost.")]
+    public static partial void StandsBy(this ILogger logger, string saver);
+
+    [LoggerMessage(182, LogLevel.Warning, "{Saver} has saved the final model, but was lost or preempted before its program ended.")]
+    public static partial void SaverLostAfterSave(this ILogger logger, string saver);
 
     [LoggerMessage(
         164,

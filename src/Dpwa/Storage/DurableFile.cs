@@ -57,8 +57,22 @@ internal sealed partial class DurableFile : IDisposable
         _file.Dispose();
         File.Move(_temporary, _path, overwrite: true);
         IsInPlace = true;
-        if (flush && !OperatingSystem.IsWindows())
-            FlushFolder();
+
+        // Some network file systems do not support fsync for folders, and persist renames themselves.
+        const int invalid = 22;
+        if (flush && Flush(_folder) is not (0 or invalid) and var error)
+            throw new IOException($"the folder cannot be flushed to the disk: {Marshal.GetPInvokeErrorMessage(error)}");
+    }
+
+    /// <summary>Flushes a file or folder to the disk, except on Windows. Returns the error number, or 0.</summary>
+    public static int Flush(string path)
+    {
+        if (OperatingSystem.IsWindows())
+            return 0;
+
+        // .NET cannot open folders.
+        using var file = new SafeFileHandle(Open(path, 0), ownsHandle: true);
+        return file.IsInvalid || FSync(file) != 0 ? Marshal.GetLastPInvokeError() : 0;
     }
 
     /// <summary>Without a <see cref="Commit"/>, deletes the new file.</summary>
@@ -121,20 +135,6 @@ internal sealed partial class DurableFile : IDisposable
             {
                 // The file is locked, gone or belongs to another user. It does no harm.
             }
-        }
-    }
-
-    private void FlushFolder()
-    {
-        // .NET cannot open folders.
-        using var folder = new SafeFileHandle(Open(_folder, 0), ownsHandle: true);
-        if (folder.IsInvalid || FSync(folder) != 0)
-        {
-            // Some network file systems do not support fsync for folders, and persist renames themselves.
-            const int invalid = 22;
-            int error = Marshal.GetLastPInvokeError();
-            if (error != invalid)
-                throw new IOException($"the folder cannot be flushed to the disk: {Marshal.GetPInvokeErrorMessage(error)}");
         }
     }
 

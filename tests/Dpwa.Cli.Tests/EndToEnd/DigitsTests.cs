@@ -15,7 +15,7 @@ public sealed class DigitsTests : CommandTest
 
         JsonElement[] results = await DigitsRun.RunAsync(Folder.Location, setting: "", pause: 0, steps: 100, run =>
         {
-            Assert.Matches(@"\nThe run [^\n]*\n(  [^\n]*\n)*  No worker has reported a path of the final model\.\s*$", run.OutputText);
+            Assert.Matches(@"\nThe run [^\n]*\n(  [^\n]*\n)*  w\d on \S+ has passed the final model to its program\.\s*$", run.OutputText);
             Assert.DoesNotContain("B  included", run.ErrorText);
         });
 

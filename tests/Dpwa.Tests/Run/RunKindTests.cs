@@ -158,7 +158,7 @@ public sealed class RunKindTests : IDisposable
               Training loss: 1 in the last steps
               Time: 3.0 s, of which the final merge took 0.0 s
               Throughput: 2.0 × the useful samples per second of the fastest worker, start and end included
-              w1 saves the final model.
+              w1 has passed the final model to its program.
             """.ReplaceLineEndings("\n"),
             Assert.Single(training[0].Logs.Warnings).AssertIs(nameof(LogMessages.RunEndedShort))["Summary"]);
     }

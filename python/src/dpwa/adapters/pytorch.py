@@ -159,13 +159,13 @@ class DpwaPyTorchAdapter(Worker):
         self._warn_of_frozen(self._frozen.step())
         return step
 
-    def _take_final_model(self) -> None:
+    def _after_merge(self, function: str) -> None:
         # The adapter has let go of the tensors, and the script may have converted or removed them since.
         tensors = self._tensors()
         if all(n in tensors and (tensors[n].shape, tensors[n].dtype) == form for n, form in self._forms.items()):
             self._exchanged, self._seen = {n: tensors[n].detach() for n in self._names}, []
             self._search()
-            super()._take_final_model()
+            super()._after_merge(function)
 
     def _unaveraged(self) -> dict[str, torch.Tensor]:
         """Returns the frozen parameters and the floating-point buffers that are not averaged, unless a pattern has left them out."""

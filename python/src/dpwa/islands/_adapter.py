@@ -94,8 +94,8 @@ class IslandWorker(Worker):
     def _step(self, loss: Any, consumed: int, counted: int, tokens: int) -> StepState:
         return self._exchange("take a step", lambda: Worker._step(self, loss, consumed, counted, tokens))
 
-    def _take_final_model(self) -> None:
-        self._exchange("compute the final model", lambda: Worker._take_final_model(self))
+    def _after_merge(self, function: str) -> None:
+        self._exchange("use the final model", lambda: Worker._after_merge(self, function))
 
     def _exchange(self, purpose: str, call: Callable[[], T]) -> T:
         """Runs a call that may transfer the model. It also broadcasts the worker's state, so any rank can write a checkpoint alone."""
@@ -160,10 +160,10 @@ class IslandAdapter(DpwaPyTorchAdapter, IslandWorker):
             self._compare_replicas()
         return super()._step(loss, consumed, counted, tokens)
 
-    def _take_final_model(self) -> None:
+    def _after_merge(self, function: str) -> None:
         with torch.inference_mode(False):
             self._reshard()
-            super()._take_final_model()
+            super()._after_merge(function)
 
     def _report_load(self) -> None:
         # A hook may run in only one rank, and in the middle of a forward pass, so the next step tells the engine.

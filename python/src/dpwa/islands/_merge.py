@@ -22,7 +22,11 @@ class CollectiveMerge(Merge):
 
     def take_final_model(self) -> None:
         if not self.read()["has_final_model"]:
-            self._worker._take_final_model()
+            self._worker._after_merge("take_final_model")
+            self._lead("read the result", Merge.read)
+
+    def stand_by(self) -> int:
+        return self._lead("stand by", Merge.stand_by)
 
     def temporary_for(self, path: str) -> str:
         return self._lead("choose a temporary path", Merge.temporary_for, path)

@@ -58,6 +58,13 @@ internal sealed record LiveTensor(StoredTensor Stored, Action<CopyElements> Save
     /// <summary>Returns the tensors of a parameter set, after its <see cref="IParameterSet.Load"/>.</summary>
     public static IEnumerable<LiveTensor> Of(IParameterSet parameters) => Of(parameters.Layout, (i, copy) => copy(parameters.Segment(i)));
 
+    /// <summary>Returns the tensors of a parameter set for saving. Only one at a time is copied from its device.</summary>
+    public static IEnumerable<LiveTensor> Staged(IParameterSet model) => Of(model.Layout, (i, copy) =>
+    {
+        model.Load([model.Layout.AllTensors[i]]);
+        copy(model.Segment(i));
+    });
+
     /// <summary>Returns the tensors of a snapshot.</summary>
     public static IEnumerable<LiveTensor> Of(ParameterBuffer snapshot) => Of(snapshot.Layout, (i, copy) =>
     {

@@ -35,16 +35,17 @@ internal sealed class ResultFile(string worker, uint run, Seal seal, Action paus
         ? Path.Combine(Whole(path), $".saving-{seal.Nonce:x8}-{worker}")
         : Sibling(path, $".{Path.GetFileNameWithoutExtension(Whole(path))}.{seal.Nonce:x8}-{worker}");
 
-    /// <summary>Moves a model to a path, or beside it if that may hold a better one. Returns where it is.</summary>
+    /// <summary>Moves a model to a path, or beside a model there that may be better. Returns where it is.</summary>
     /// <param name="path">The file or folder of the final model.</param>
     /// <param name="written">The file or folder to move there under the lock.</param>
     public string Claim(string path, string written)
     {
+        Flush(written);
         using FileStream? note = TryLock(path);
         Seal? theirs = note is null ? null : ReadSeal(note);
-        bool isKept = theirs is null ? HasMetNobody && HasContent(path) : theirs > seal;
+        bool isKept = theirs is null ? HasMetNobody && ReplacesModel(written, path) : theirs > seal;
         string chosen = !isKept ? path
-            : Directory.Exists(path) ? $"{Whole(path)}.{worker}"
+            : Directory.Exists(path) ? Path.Combine(path, $"model.{worker}")
             : Sibling(path, $"{Path.GetFileNameWithoutExtension(path)}.{worker}");
         Move(written, chosen);
         if (note is not null && !isKept)
@@ -61,10 +62,28 @@ internal sealed class ResultFile(string worker, uint run, Seal seal, Action paus
 
     private static string Whole(string path) => Path.TrimEndingDirectorySeparator(Path.GetFullPath(path));
 
-    private static string Sibling(string path, string stem) =>
-        Path.Combine(Path.GetDirectoryName(Whole(path)) ?? "", stem + Path.GetExtension(Whole(path)));
+    private static string FolderOf(string path) => Path.GetDirectoryName(Whole(path)) ?? "";
 
-    private static bool HasContent(string path) => File.Exists(path) || (Directory.Exists(path) && Directory.EnumerateFiles(path).Any());
+    private static string Sibling(string path, string stem) => Path.Combine(FolderOf(path), stem + Path.GetExtension(Whole(path)));
+
+    /// <summary>
+    /// Returns true if a move would overwrite weights. Those have any name, so the model cards, configurations and tokenizers that
+    /// programs write early are listed instead.
+    /// </summary>
+    private static bool ReplacesModel(string from, string to) => File.Exists(to) || EntriesOf(from).Any(entry =>
+        Path.GetExtension(entry) is not (".md" or ".txt" or ".json" or ".yaml" or ".jinja" or ".model" or ".py")
+        && Path.GetFileName(entry) is not "training_args.bin" and var name && ReplacesModel(entry, Path.Combine(to, name)));
+
+    private static string[] EntriesOf(string path) => Directory.Exists(path) ? Directory.GetFileSystemEntries(path) : [];
+
+    /// <summary>Flushes a file or a whole folder. Mounted buckets may not support that, so only lost data are an error.</summary>
+    private static void Flush(string path)
+    {
+        const int ioError = 5, diskFull = 28;
+        Array.ForEach(EntriesOf(path), Flush);
+        if (DurableFile.Flush(path) is ioError or diskFull)
+            throw new IOException($"Cannot write {path}: the disk is full or has failed.");
+    }
 
     /// <summary>Moves a file or folder. An existing folder keeps its other entries, such as checkpoints.</summary>
     private static void Move(string from, string to)
@@ -79,16 +98,18 @@ internal sealed class ResultFile(string worker, uint run, Seal seal, Action paus
         }
         else
         {
-            foreach (string entry in Directory.GetFileSystemEntries(from))
+            foreach (string entry in EntriesOf(from))
                 Move(entry, Path.Combine(to, Path.GetFileName(entry)));
             Directory.Delete(from);
         }
+
+        _ = DurableFile.Flush(FolderOf(to));
     }
 
     /// <summary>Returns the hidden file, locked; null if there is none or it cannot be used, which must not prevent the saving.</summary>
     private FileStream? TryLock(string path)
     {
-        string folder = Path.GetDirectoryName(Whole(path)) ?? "", file = Path.Combine(folder, $".{Path.GetFileName(Whole(path))}.dpwa");
+        string folder = FolderOf(path), file = Path.Combine(folder, $".{Path.GetFileName(Whole(path))}.dpwa");
         for (int attempt = 0; attempt < MaxLockAttempts && (MayHaveRival() || File.Exists(file)); attempt++)
         {
             try

@@ -49,6 +49,9 @@ internal sealed class RunEnd(
     /// <summary>The steps, beyond a timeout, for which the main worker waits for the residuals of peers that have not finished.</summary>
     private const int StragglerSteps = 4;
 
+    /// <summary>The heartbeats of a peer that may be on their way, and so say nothing about the present.</summary>
+    private const int BeatsInFlight = 2;
+
     /// <summary>The time for which the saver lets a dense mean spread before it saves, in case a peer has a better one.</summary>
     private static readonly TimeSpan TimeToAgree = TimeSpan.FromSeconds(1);
 
@@ -129,10 +132,19 @@ internal sealed class RunEnd(
         }
     }
 
-    /// <summary>Computes the final model again, in a worker that has returned without it and must now save.</summary>
-    public async Task<SealedModel?> CollectAgainAsync()
+    /// <summary>Downloads the final model to a worker that has returned without it. If it is lost, a saver computes it again.</summary>
+    public async Task<SealedModel?> ObtainModelAsync()
     {
-        await TakeAsync(new(RunStage.Collecting, Saves: true)).ConfigureAwait(false);
+        Seal seal = heartbeats.View.Self.Seal;
+        while (!seals.HoldsModel && !context.IsClosing && !seals.Declined.Contains(seal)
+            && heartbeats.View.Live.Any(peer => peer.HoldsModel))
+        {
+            if (!await seals.TryFetchAsync(seal, wantsModel: true).ConfigureAwait(false))
+                await context.PauseAsync(heartbeats.Interval).ConfigureAwait(false);
+        }
+
+        if (heartbeats.View.Self is { Saves: true, HoldsModel: false })
+            await TakeAsync(new(RunStage.Collecting, Saves: true)).ConfigureAwait(false);
         heartbeats.Publish(self => self with { Stage = RunStage.Returned });
         return seals.Accepted;
     }
@@ -144,14 +156,18 @@ internal sealed class RunEnd(
     {
         TimeSpan began = context.Now, deadline = Deadline + (request.Wait is null ? default : began - _began);
         TimeSpan expectedUntil = began + (FailureDetector.Dead + 1) * heartbeats.Interval;
+        WorkerEntry[] known = heartbeats.View.Live;
         while (!context.IsClosing && !GivesUp(began))
         {
             WorkerEntry[] trainers = [.. EndRules.Awaited(heartbeats.View)];
             if (trainers.Length > 0 && context.Now >= deadline)
             {
-                if (request.IsLeaving && seals.Accepted is null && trainers.Any(trainer => trainer.Heartbeat > 0))
+                // Only a newer entry shows that a peer trains on. If all leave while their heartbeats are held up, one must stay.
+                WorkerEntry[] heard = Array.FindAll(trainers, trainer => trainer.Heartbeat > 0);
+                if (!request.IsLeaving || seals.Accepted is not null || heard is [])
+                    heartbeats.Publish(self => self with { HasStoppedWaiting = true });
+                else if (heard.Any(peer => !known.Any(old => old.Id == peer.Id && peer.Heartbeat <= old.Heartbeat + BeatsInFlight)))
                     return;
-                heartbeats.Publish(self => self with { HasStoppedWaiting = true });
             }
 
             EndStep step = EndRules.Next(heartbeats.View, DescribeOwnModel(), MaySkipStragglers(trainers), MaySaveEarly());

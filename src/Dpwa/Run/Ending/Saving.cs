@@ -11,7 +11,7 @@ namespace Dpwa.Run.Ending;
 /// </summary>
 /// <remarks>
 /// Workers recognize a save by its file name and by how often they have used that name, because their folders may differ and a program
-/// may do some saves on one worker only.
+/// may do some saves on one worker only. In a program that believes that it runs alone, the others <see cref="StandBy"/> instead.
 /// </remarks>
 /// <param name="context">This worker.</param>
 /// <param name="heartbeats">The record.</param>
@@ -19,6 +19,12 @@ namespace Dpwa.Run.Ending;
 /// <param name="block">Blocks the caller until a condition holds. Returns false if it does not within a limit.</param>
 internal sealed class Saving(WorkerContext context, Heartbeats heartbeats, ResultFile file, Func<Func<bool>, TimeSpan, bool> block)
 {
+    /// <summary>The result of <see cref="StandBy"/> in a worker that returns to its program.</summary>
+    public const int Returns = -1;
+
+    /// <summary>The reserved keys of saves by which the saver tells that its program has ended, or begins another run.</summary>
+    private const uint Ended = uint.MaxValue, TrainsAgain = Ended - 1;
+
     /// <summary>How long a worker waits for the saver, whose program may evaluate or upload the model before it saves.</summary>
     private static readonly TimeSpan MaxWait = TimeSpan.FromMinutes(10);
 
@@ -40,18 +46,28 @@ internal sealed class Saving(WorkerContext context, Heartbeats heartbeats, Resul
     public bool Saves => Record.Self.Saves;
 
     /// <summary>Whether this worker must write the current save.</summary>
-    public bool IsDue => Saves && !IsConfirmed(Record);
+    public bool IsDue => Saves && !Has(_save);
+
+    /// <summary>Whether only the saver runs the rest of the program.</summary>
+    public bool HasStandbys { get; private set; }
+
+    /// <summary>Whether the saver has confirmed a save, or has released the others.</summary>
+    public bool IsSettled => Saved is not null;
+
+    /// <summary>Whether the saver begins another run, so that all workers need its weights.</summary>
+    public bool GoesOn => Has(TrainsAgain);
+
+    /// <summary>Whether released peers still lack the weights or the news. This worker may be their only route.</summary>
+    public bool IsNeeded => GoesOn
+        ? Record.Self.HoldsModel && Record.Live.Any(peer => peer.Seal.Exists && !peer.HoldsModel)
+        : Saves && Has(Ended) && Record.AnyIs(RunStage.Agreed);
 
     /// <summary>The worker that has saved and the path, or else the worker that is to save.</summary>
-    public (string Worker, string? Path) Saver
-    {
-        get
-        {
-            RecordView record = Record;
-            SavedResult? saved = _own ?? (record.Saved?.Seal >= record.Self.Seal ? record.Saved : null);
-            return saved is null ? (SaverElection.SaverIn(record).Name, null) : (saved.Worker, saved.Path.Length == 0 ? null : saved.Path);
-        }
-    }
+    public (string Worker, string? Path) Saver => (_own ?? Saved) is { } saved
+        ? (saved.Worker, saved.Path.Length == 0 ? null : saved.Path)
+        : (SaverElection.SaverIn(Record).Name, null);
+
+    private SavedResult? Saved => Record is var record && record.Saved?.Seal >= record.Self.Seal ? record.Saved : null;
 
     private bool IsOver => _isOver || context.IsClosing;
 
@@ -80,7 +96,7 @@ internal sealed class Saving(WorkerContext context, Heartbeats heartbeats, Resul
     /// </summary>
     public bool TryAwaitTurn(TimeSpan limit)
     {
-        if (IsOver || Saves)
+        if (IsOver || Saves || HasStandbys)
             return true;
         while (!IsDecided())
         {
@@ -95,9 +111,40 @@ internal sealed class Saving(WorkerContext context, Heartbeats heartbeats, Resul
         }
 
         if (!IsOver)
-            EndWait();
+            EndWait(Has(_save));
         return true;
     }
+
+    /// <summary>
+    /// Waits as long as the saver runs the rest of the program. Returns <see cref="Returns"/> if this worker is the saver, replaces it,
+    /// or follows it into another run; null if <paramref name="limit"/> expires; otherwise, the exit code of this process.
+    /// </summary>
+    public int? StandBy(TimeSpan limit)
+    {
+        if (!HasStandbys)
+            Begin("");
+        HasStandbys = true;
+        if (Saves)
+            return Returns;
+
+        _save = Ended;
+        heartbeats.AwaitSilent(true);
+        heartbeats.Publish(self => self with { Stage = RunStage.Agreed });
+        context.Log.Visible.Once("stands by")?.StandsBy(Saver.Worker);
+        if (!block(() => GoesOn || IsDecided(), limit))
+            return null;
+        EndWait(IsSettled);
+        if (Saves || GoesOn)
+            return Returns;
+        if (Has(Ended))
+            return 0;
+        context.Log.Visible.SaverLostAfterSave(Saver.Worker);
+        return 1;
+    }
+
+    /// <summary>Ends the wait of the workers that stand by. A saver that shuts down without this call counts as lost.</summary>
+    public void Release(bool trainsAgain) =>
+        heartbeats.Publish(new SavedResult(Record.Self.Seal, context.Name, "", [trainsAgain ? TrainsAgain : Ended]));
 
     /// <inheritdoc cref="ResultFile.TemporaryFor"/>
     public string TemporaryFor(string path) => file.TemporaryFor(path);
@@ -125,9 +172,10 @@ internal sealed class Saving(WorkerContext context, Heartbeats heartbeats, Resul
     }
 
     /// <summary>Lets the next worker step in, because this one has failed to write.</summary>
+    /// <remarks>A worker that stands by would repeat the whole rest of the program, so an error there is final.</remarks>
     public void Fail()
     {
-        if (!_isOver)
+        if (!_isOver && !HasStandbys)
             heartbeats.Publish(self => self with { Stage = RunStage.Returned, Saves = false });
     }
 
@@ -139,14 +187,12 @@ internal sealed class Saving(WorkerContext context, Heartbeats heartbeats, Resul
         file.Close();
     }
 
-    private bool IsConfirmed(RecordView record) =>
-        record.Saved is { } saved && saved.Seal >= record.Self.Seal && saved.Saves.Contains(_save);
+    private bool Has(uint save) => Saved?.Saves.Contains(save) is true;
 
     private bool IsDecided()
     {
         RecordView record = Record;
-        return IsOver || IsConfirmed(record)
-            || (SaverIn(record) == record.Self && (record.Live.Length == 0 || context.Now >= _stepsInAt));
+        return IsOver || Has(_save) || (SaverIn(record) == record.Self && (record.Live.Length == 0 || context.Now >= _stepsInAt));
     }
 
     private WorkerEntry SaverIn(RecordView record) =>
@@ -155,15 +201,14 @@ internal sealed class Saving(WorkerContext context, Heartbeats heartbeats, Resul
     /// <summary>Ends the wait for a saver. One that has stepped in meanwhile, or is still collecting, gets another.</summary>
     private void GiveUpOnSaver()
     {
-        if (SaverIn(heartbeats.View) is { Stage: not RunStage.Collecting } saver && saver.Name == _wait.Saver && _late.Add(_wait.Saver))
+        if (SaverIn(heartbeats.View) is { Stage: not (RunStage.Collecting or RunStage.Fetching) } saver
+            && saver.Name == _wait.Saver && _late.Add(_wait.Saver))
             context.Log.Visible.SaverIsLate(_wait.Saver, MaxWait.TotalMinutes);
         _wait = (SaverIn(heartbeats.View).Name, context.Now + MaxWait);
     }
 
-    private void EndWait()
+    private void EndWait(bool isConfirmed)
     {
-        RecordView record = heartbeats.View;
-        bool isConfirmed = IsConfirmed(record);
         heartbeats.Publish(self => self with { Stage = RunStage.Returned, Saves = !isConfirmed });
         if (isConfirmed)
             Confirmed?.Invoke();

@@ -87,6 +87,7 @@ internal sealed class SealTransfer(
     /// <param name="isHeld">Whether it is the shared state.</param>
     public void Accept(SealedModel model, bool isHeld)
     {
+        _attempts = default;
         _held = new(model, isHeld ? replica.Newest?.Sequence ?? 0 : 0);
         heartbeats.Publish(self =>
             self with { Stage = RunStage.Sealed, Seal = model.Seal, HoldsModel = isHeld, Saves = self.Saves && self.Seal == model.Seal });

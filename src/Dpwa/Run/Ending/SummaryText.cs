@@ -39,8 +39,15 @@ internal static class SummaryText
 
         if (run.IsOnlyInSaver && joined.Length > 1)
             yield return "Only the saver has the final model. The others keep nearly equal weights, unless you set 'final_model: all'.";
-        if (run.SavedBy is not null)
-            yield return run.SavedBy + (run.SavedTo is null ? " saves the final model." : $" has saved the final model to {run.SavedTo}");
+
+        // Most programs save with their framework's functions, of which Dpwa learns nothing.
+        string host = Array.Find(joined, worker => worker.Name == run.SavedBy)?.Host is [_, ..] name ? $" on {name}" : "";
+        if (run.SavedTo is not null)
+            yield return $"{run.SavedBy} has saved the final model to {run.SavedTo}";
+        else if (run.SavedBy is not null)
+            yield return $"{run.SavedBy}{host} has passed the final model to its program.";
+        if (run.RescueFile is not null)
+            yield return $"If that has saved it, you can delete the copy in {run.RescueFile}";
         if (run.SilenceWarning is { } warning)
             yield return warning;
     }

@@ -179,6 +179,28 @@ public sealed class SavingTests : IDisposable
         Assert.Equal([output], Directory.GetFileSystemEntries(_folder.Location));
     }
 
+    [Theory]
+    [InlineData("README.md", "")]
+    [InlineData("tokenizer.json", "")]
+    [InlineData("training_args.bin", "")]
+    [InlineData("events.out", "")]
+    [InlineData("model.safetensors", "model.w1")]
+    public void Only_weights_are_in_the_way_of_an_isolated_worker_and_its_own_stay_in_the_folder(string existing, string subfolder)
+    {
+        using var training = new Scenario(2);
+        training.StartLoop(training[0], dpwa => dpwa.Steps(20));
+        training.RunLoops();
+        string output = Directory.CreateDirectory(_folder["out"]).FullName;
+        File.WriteAllText(Path.Combine(output, existing), "earlier");
+
+        string saved = training[0].Merged!.Save(output, path => Array.ForEach(
+            ["README.md", "tokenizer.json", "training_args.bin", "model.safetensors"],
+            name => Weights(Path.Combine(Directory.CreateDirectory(path).FullName, name))))!;
+
+        Assert.Equal(Path.Combine(output, subfolder), saved);
+        Assert.Equal("weights", File.ReadAllText(Path.Combine(saved, "model.safetensors")));
+    }
+
     private static void Weights(string path) => File.WriteAllText(path, "weights");
 
     private static void Unexpected(string path) => Assert.Fail($"A second worker has written {path}.");

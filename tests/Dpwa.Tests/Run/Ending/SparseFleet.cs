@@ -1,5 +1,6 @@
 using System.Numerics.Tensors;
 using System.Runtime.InteropServices;
+using Dpwa.Simulation;
 using Dpwa.Simulation.Machines;
 using Dpwa.Tests.Simulation;
 using Dpwa.Tests.Support;
@@ -28,11 +29,13 @@ internal sealed class SparseFleet : IDisposable
         var timeout = TimeSpan.FromSeconds(workers <= 4 ? 2.5 : workers * 65536 / Rate);
         _options = new DpwaOptions { Method = "sparse", FinalModel = scope, Timeout = timeout, Bootstrap = BootstrapSource.First }
             .Workers(workers);
-        Cluster = new(_options, seed: 1, new() { BytesPerSecond = Rate });
+        Cluster = new(_options, seed: 1, new() { BytesPerSecond = Rate, Partitions = Partitions });
         Workers = [.. Enumerable.Range(0, workers).Select(rank => new Worker(this, rank))];
     }
 
     public VirtualCluster Cluster { get; }
+
+    public List<NetworkPartition> Partitions { get; } = [];
 
     public Worker[] Workers { get; }
 
@@ -107,10 +110,10 @@ internal sealed class SparseFleet : IDisposable
                 await TrainAsync(1);
         }
 
-        public async Task MergeAsync()
+        public async Task MergeAsync(bool isLeaving = false)
         {
             TimeSpan began = fleet.Cluster.Now;
-            await UntilAsync(() => (Result = Dpwa.Worker.Merge(timeout: null, TimeSpan.Zero)!) is not null);
+            await UntilAsync(() => (Result = Dpwa.Worker.Merge(timeout: null, TimeSpan.Zero, isLeaving)!) is not null);
             MergeTime = (fleet.Cluster.Now - began) / Transfer;
         }
 

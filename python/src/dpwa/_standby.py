@@ -1,0 +1,85 @@
+"""Lets only the saver run the rest of a script that believes that it runs alone. The engine's ``Saving`` has the rules."""
+from __future__ import annotations
+
+import contextlib
+import multiprocessing
+import os
+import signal
+import sys
+import weakref
+from typing import Any
+
+from ._native.engine import LOGGER
+from ._native.signals import TerminationWatch
+from ._process import machine
+from .training import Training
+from .worker import _close_at_exit_of_child
+
+
+def stand_by(training: Training) -> None:
+    """Returns in the saver, in a worker that replaces it, and in all workers if it trains again. Otherwise, it ends the process.
+
+    Call it in all ranks, directly after the final merge. Further calls do nothing.
+    """
+    if training._on_next:
+        return
+    merge, worker, turn = training._merge()._collective, training.worker, machine._lock("follow", os.getcwd())
+    with contextlib.ExitStack() as handlers:
+        # The script's own handlers might save this worker's weights. Only the main thread can replace them.
+        for number in () if training.is_main_worker else (signal.SIGINT, signal.SIGTERM):
+            with contextlib.suppress(ValueError):
+                handlers.callback(signal.signal, number, signal.signal(number, signal.SIG_DFL) or signal.SIG_DFL)
+        try:
+            code = 128 + signal.SIGTERM if training.is_terminated and not training.is_main_worker else merge.stand_by()
+            if code >= 0:
+                _exit(training, code)
+            merge.take_final_model()
+            if not training.is_main_worker:
+                if not merge.read()["has_final_model"]:
+                    raise RuntimeError("it has not received the final model")
+                # The followers repeat the script's plain writes, so those of one machine take turns.
+                training._island.lead("follow the saver", lambda: bool(turn.acquire()))
+        except Exception as error:
+            LOGGER.error("This worker cannot run the rest of the program: %s", error)
+            _exit(training, 1)
+
+    def on_next() -> None:
+        if at_exit.detach():
+            turn.release()
+            worker._notify("release_standbys", True)
+
+    # Finalizers run in reverse order, so the worker is still open. This one also keeps the training alive.
+    at_exit = weakref.finalize(worker, _on_exit, training)
+    _close_at_exit_of_child(at_exit)
+    training._on_next = on_next
+    _watch(worker)
+
+
+def keep_final_model(training: Training) -> None:
+    """Writes the saver's weights to a rescue file. Call it in all ranks, after the framework has restored its signal handlers."""
+    _watch(training.worker)
+    training.worker._after_merge("keep_final_model")
+    training.worker._free()
+
+
+def _watch(worker: Any) -> None:
+    if not worker._termination.has_come:
+        worker._termination = TerminationWatch()
+
+
+def _on_exit(training: Any) -> None:
+    """A preempted saver releases nobody, so that the next worker takes over."""
+    if training._process == os.getpid() and not training.worker._termination.has_come:
+        training.worker._notify("release_standbys", False)
+
+
+def _exit(training: Training, code: int) -> None:
+    """Exits without the script's ``finally`` blocks and exit handlers, which might save this worker's weights."""
+    try:
+        training.close()
+        sys.stdout.flush()
+        sys.stderr.flush()
+        for child in multiprocessing.active_children():
+            child.terminate()
+    finally:
+        os._exit(code)
