@@ -54,11 +54,12 @@ class InFolder(unittest.TestCase):
         config.write_text(cluster(workers, f"method: {self.method}\npolicies: {{outlier_filter: false}}\n{settings}"))
         return config
 
-    def team(self, workers, is_ddp=False, settings=""):
-        """Returns workers of Dpwa, or the ranks of a job of torchrun."""
+    def team(self, workers, is_oracle=False, settings="", world_size=None):
+        """Returns some or all workers of a run of Dpwa. An oracle is one plain process, or the ranks of a job of torchrun."""
         ddp = dict(WORLD_SIZE=workers, LOCAL_WORLD_SIZE=workers, MASTER_ADDR="127.0.0.1", MASTER_PORT=free_ports(1)[0],
                    GLOO_SOCKET_IFNAME="lo", TORCHELASTIC_RUN_ID="test")
-        return Team(self, self.folder, ddp if is_ddp else self.configure(workers, settings), workers)
+        config = (ddp if workers > 1 else {}) if is_oracle else self.configure(world_size or workers, settings)
+        return Team(self, self.folder, config, workers)
 
     def samples(self, rank="*"):
         """Returns how often the programs have trained on each sample."""
@@ -158,20 +159,20 @@ class Me:
     rank: int
     barrier: object
     event: object
-    is_ddp: bool = False
+    is_oracle: bool = False
 
 
 def _work(pipe, rank, folder, config, barrier, event, function, arguments):
     os.chdir(folder)
-    is_ddp = isinstance(config, dict)
-    variables = dict(config, RANK=rank, LOCAL_RANK=rank) if is_ddp else dict(DPWA_NAME=f"w{rank + 1}", DPWA_CONFIG=config)
+    is_oracle = isinstance(config, dict)
+    variables = config and dict(config, RANK=rank, LOCAL_RANK=rank) if is_oracle else dict(DPWA_NAME=f"w{rank + 1}", DPWA_CONFIG=config)
     os.environ.update({name: str(value) for name, value in variables.items()})
     torch.set_num_threads(1)
     with open(f"output{rank}", "w") as output:
         for stream in (sys.stdout, sys.stderr):
             os.dup2(output.fileno(), stream.fileno())
     try:
-        result = function(Me(rank, barrier, event, is_ddp), *arguments)
+        result = function(Me(rank, barrier, event, is_oracle), *arguments)
         devices.assert_no_races()
         pipe.send((result, None))
     except Exception:

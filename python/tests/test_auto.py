@@ -26,14 +26,14 @@ class Unchanged(InFolder):
                               cwd=self.folder, env={**os.environ, "XDG_DATA_HOME": str(self.folder / "data"), **variables}, text=True,
                               stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=TIMEOUT)
 
-    def assert_one_training(self, run, final):
+    def assert_one_training(self, run, final, returning=1):
         self.assertEqual(0, run.returncode, run.stdout)
         self.assertEqual(1, (self.folder / "dpwa-logs/w2.log").read_text().count(ANNOUNCEMENT))
         read = collections.Counter(int(word) for file in self.folder.glob("samples-*") for word in file.read_text().split())
         self.assertEqual([], [number for number in range(unchanged.SAMPLES) if read[number] < unchanged.EPOCHS])
         self.assertLess(read.total(), 1.5 * unchanged.EPOCHS * unchanged.SAMPLES)
         results = [json.loads(file.read_text()) for file in self.folder.glob("result-*")]
-        self.assertEqual([weights_in(self.folder / final)] * 2, [result["weights"] for result in results])
+        self.assertEqual([weights_in(self.folder / final)] * returning, [result["weights"] for result in results])
         self.assertLess(max(result["rate"] for result in results), 0.05)
         return results
 
@@ -41,12 +41,19 @@ class Unchanged(InFolder):
     def test_a_subclass_of_the_trainer_joins_with_options_from_the_environment(self):
         run = self.launch(unchanged.__file__, "trainer", DPWA_EXCLUDE="local")
 
-        first, second = self.assert_one_training(run, "out/model.safetensors")
-        self.assertNotEqual(first["local"], second["local"])
+        saver, = self.assert_one_training(run, "out/model.safetensors")
+        self.assertEqual(1, saver["local"])
+        self.assertEqual(["first-w1", "prepared-w1"], sorted(file.name for name in ("first", "prepared") for file in self.folder.glob(f"{name}-*")))
+
+    @needs("accelerate")
+    def test_a_program_that_steps_without_joining_is_told_its_lines_before_the_first_step(self):
+        run = self.launch("-c", "import accelerate, torch; torch.optim.SGD([torch.zeros(1)], 1).step(); print('stepped'.upper())")
+        self.assertEqual((1, True), (run.returncode, "loader = dpwa.join(" in run.stdout), run.stdout)
+        self.assertNotRegex(run.stdout, "STEPPED|Traceback")
 
     @needs("transformers", "accelerate")
     def test_a_program_that_also_calls_dpwa_joins_once(self):
-        self.assert_one_training(self.launch(unchanged.__file__, "trainer", "--explicit"), "out/model.safetensors")
+        self.assert_one_training(self.launch(unchanged.__file__, "trainer", "--explicit"), "out/model.safetensors", returning=2)
 
     @needs("pytorch_lightning")
     def test_a_lightning_script_for_ddp_on_two_nodes_joins(self):
@@ -59,7 +66,8 @@ class Unchanged(InFolder):
     def test_the_hooks_preserve_sitecustomize_import_lazily_and_can_be_disabled(self):
         (self.folder / "own/transformers").mkdir(parents=True)
         (self.folder / "own/sitecustomize.py").write_text("MARK = 'own'")
-        (self.folder / "own/transformers/training_args.py").write_text("class TrainingArguments:\n    def __post_init__(self): pass")
+        (self.folder / "own/transformers/training_args.py").write_text("class TrainingArguments:\n    def __post_init__(self): pass\n"
+                                                                       "    should_save = main_process_first = process_index = local_process_index = 0")
         program = ("import sys, sitecustomize; early = 'dpwa' in sys.modules; from transformers.training_args import TrainingArguments; "
                    "print(sitecustomize.MARK, early, hasattr(TrainingArguments.__post_init__, '__wrapped__'))")
         (self.folder / "own/transformers/__init__.py").touch()
@@ -129,7 +137,7 @@ class Versions(InFolder):
         from dpwa.integrations.transformers import OVERRIDDEN, _Worker
 
         overridden = {name for name, value in vars(_Worker).items() if callable(value) and hasattr(Trainer, name)}
-        self.assertLessEqual(overridden - {"get_total_train_batch_size"}, set(OVERRIDDEN))
+        self.assertLessEqual({name for name in overridden if name.startswith("_")}, set(OVERRIDDEN))
 
 
 def without_method(me, name):
@@ -150,7 +158,7 @@ class Fabric(InFolder):
     def test_fabric_shards_the_loader_and_only_the_main_process_saves_and_prints(self):
         (first, weights), (second, same) = self.team(2).run(with_fabric, None, None)
 
-        self.assertEqual([(0, 2, True), (1, 2, False)], [first, second])
+        self.assertEqual([(0, 1, True), (0, 1, False)], [first, second])
         self.assert_read()
         self.assertEqual(weights, same)
         self.assertEqual(["before-0", "final-0"], sorted(path.stem for path in self.folder.glob("*.ckpt")))

@@ -1,5 +1,6 @@
-"""DDP is the oracle: each program runs under DDP and under Dpwa, and must read, schedule, call back, log and write the same.
+"""One process is the oracle: each program runs alone and under Dpwa, and must read, schedule, call back, log, write and predict the same.
 
+With ``ddp_ranks``, the oracle is DDP.
 The programs count their samples themselves, and the summary is held against that count.
 """
 import functools
@@ -17,8 +18,9 @@ from torch.utils.data import DataLoader, DistributedSampler, IterableDataset
 
 import dpwa
 
-SAMPLES, EPOCHS, BATCH, WORKERS, LOG_EVERY = 640, 3, 8, 2, 20
-PER_EPOCH = SAMPLES // BATCH // WORKERS
+# The steps of one process. Those of DDP are divided by its ranks.
+SAMPLES, EPOCHS, BATCH, WORKERS, LOG_EVERY = 640, 3, 8, 2, 40
+PER_EPOCH = SAMPLES // BATCH
 STEPS = EPOCHS * PER_EPOCH
 
 # A step must take longer than an exchange usually does, or the run would be over before the workers have heard of each other.
@@ -26,26 +28,36 @@ USUAL = Settings(seconds_per_batch=0.005)
 
 
 class OracleCases:
-    def test_indexed_data_match_the_oracle(self):
-        self.compare(is_streamed=False)
+    def test_indexed_data_match_one_process(self):
+        self.compare(self.run_with_slow_rank_0, self.run_with_2_of_8, self.run_with_restart)
 
-    def test_streamed_data_match_the_oracle(self):
-        self.compare(is_streamed=True)
+    def test_streamed_data_match_one_process(self):
+        self.compare(self.run_with_slow_rank_0, self.run_with_2_of_8, self.run_with_restart, is_streamed=True)
 
-    def compare(self, is_streamed):
-        program = functools.partial(globals()[f"with_{self.framework}"], is_streamed=is_streamed)
-        self.team(WORKERS, is_ddp=True).run(program, Settings(), Settings())
-        ddp = Observed(self)
-        self.assertEqual((dict.fromkeys(range(SAMPLES), EPOCHS), STEPS // LOG_EVERY), (ddp.samples, len(ddp.events(0, "log"))))
+    def test_with_ddp_ranks_the_steps_match_ddp(self):
+        self.compare(self.run_with_2_of_8, ranks=2)
 
-        for situation, settings in {"a slow rank 0": (replace(USUAL, follows=3), USUAL), "a fast rank 0": (USUAL, replace(USUAL, follows=3)),
-                                    "a restart": None}.items():
-            with self.subTest(situation):
-                summaries = self.team(WORKERS).run(program, *settings) if settings else self.run_with_restart(program)
-                ours = Observed(self)
-                self.assert_same_samples(ddp, ours, summaries, has_restart=not settings)
-                self.assert_same_schedule(ddp, ours)
-                self.assert_same_events(ddp, ours, has_restart=not settings)
+    def compare(self, *situations, is_streamed=False, ranks=1):
+        program = functools.partial(globals()[f"with_{self.framework}"], is_streamed=is_streamed, ranks=ranks)
+        self.team(ranks, is_oracle=True).run(program, *[Settings()] * ranks)
+        oracle, self.ranks = Observed(self, ranks), ranks
+        self.assertEqual((dict.fromkeys(range(SAMPLES), EPOCHS), STEPS // LOG_EVERY), (oracle.samples, len(oracle.events(0, "log"))))
+
+        for run in situations:
+            with self.subTest(run.__name__):
+                summaries, has_restart = run(program), run == self.run_with_restart
+                ours = Observed(self, ranks)
+                self.assert_same_samples(oracle, ours, summaries, has_restart)
+                self.assert_same_schedule(oracle, ours)
+                self.assert_same_events(oracle, ours, has_restart)
+                if ranks == 1:
+                    self.assert_same_predictions(oracle, ours)
+
+    def run_with_slow_rank_0(self, program):
+        return self.team(WORKERS).run(program, replace(USUAL, follows=3), USUAL)
+
+    def run_with_2_of_8(self, program):
+        return self.team(WORKERS, world_size=8).run(program, USUAL, replace(USUAL, follows=3))
 
     def run_with_restart(self, program):
         """w2 is killed in the first epoch, and is back in the second."""
@@ -58,26 +70,32 @@ class OracleCases:
         team.start(1, program, USUAL)
         return team.result(0), team.result(1)
 
-    def assert_same_samples(self, ddp, ours, summaries, has_restart):
-        self.assertEqual({}, ddp.samples - ours.samples)
+    def assert_same_samples(self, oracle, ours, summaries, has_restart):
+        self.assertEqual({}, oracle.samples - ours.samples)
         for summary in summaries:
-            self.assertEqual(("completed", ddp.samples.total(), 0), (summary.outcome, summary.samples_read, summary.samples_unread))
+            self.assertEqual(("completed", oracle.samples.total(), 0), (summary.outcome, summary.samples_read, summary.samples_unread))
             # A killed worker has not reported its last batches.
             unreported = ours.samples.total() - summary.samples_read - summary.samples_read_twice
             self.assertIn(unreported, range(20 * BATCH * has_restart + 1))
 
-    def assert_same_schedule(self, ddp, ours):
-        expected = {position: rate for position, rate, _ in ddp.events(0, "step")}
+    def assert_same_schedule(self, oracle, ours):
+        expected = {position: rate for position, rate, _ in oracle.events(0, "step")}
         for position, rate, _ in ours.events(0, "step") + ours.events(1, "step"):
-            self.assertAlmostEqual(expected.get(position, 0), rate, delta=1.01 * RATE / STEPS, msg=f"at {position}")
+            self.assertAlmostEqual(expected.get(position, 0), rate, delta=1.01 * RATE * self.ranks / STEPS, msg=f"at {position}")
 
-    def assert_same_events(self, ddp, ours, has_restart):
-        epochs = ddp.events(0, "epoch")
+    def assert_same_events(self, oracle, ours, has_restart):
+        epochs = oracle.events(0, "epoch")
         self.assert_fired(epochs, ours.events(0, "epoch"), ours.longest_step(0))
         self.assert_fired(epochs[has_restart:], ours.events(1, "epoch"), ours.longest_step(1))
-        self.assert_fired(ddp.events(0, "log"), ours.events(0, "log"), ours.longest_step(0))
+        self.assert_fired(oracle.events(0, "log"), ours.events(0, "log"), ours.longest_step(0))
         self.assertEqual([], ours.events(1, "log"))
-        self.assert_fired(ddp.files, ours.files, ours.longest_step(0))
+        self.assert_fired(oracle.files, ours.files, ours.longest_step(0))
+
+    def assert_same_predictions(self, oracle, ours):
+        """There is one for each sample, in order. Their values differ a little, because the workers average their steps."""
+        (expected,), (predicted,) = oracle.events(0, "predictions"), ours.events(0, "predictions")
+        self.assertEqual([SAMPLES, SAMPLES], [len(expected), len(predicted)])
+        self.assertGreater(torch.corrcoef(torch.tensor([expected, predicted]))[0, 1], 0.9)
 
     def assert_fired(self, expected, seen, longest_step):
         """A worker fires once for the multiples that the run passes in one of its steps, which are several only on a stalling machine."""
@@ -89,11 +107,13 @@ class OracleCases:
 class Observed:
     """The samples, events and files that the programs have left in the folder, which is emptied for the next run."""
 
-    def __init__(self, test):
+    def __init__(self, test, ranks):
+        self._ranks = ranks
         folder, out = test.folder, test.folder / "out"
         self.samples = test.samples()
-        self.files = sorted((path.name for path in out.iterdir()), key=lambda name: (len(name), name))
-        self._events = [list(map(json.loads, (folder / f"events{rank}").read_text().splitlines())) for rank in range(WORKERS)]
+        # If workers are absent at the end, a hidden file keeps them from overwriting the final model later.
+        self.files = sorted((path.name for path in out.iterdir() if path.suffix != ".dpwa"), key=lambda name: (len(name), name))
+        self._events = [list(map(json.loads, file.read_text().splitlines())) for file in sorted(folder.glob("events*"))]
         shutil.rmtree(out)
         for file in *folder.glob("samples*"), *folder.glob("events*"):
             file.unlink()
@@ -102,8 +122,8 @@ class Observed:
         return [value for one, value in self._events[rank] if one == kind]
 
     def longest_step(self, rank):
-        """Returns the most global steps that the run has taken during one step of a worker."""
-        clocks = [clock for _, _, clock in self.events(rank, "step")]
+        """Returns the most steps of all workers that the run has taken during one step of a worker."""
+        clocks = [clock * self._ranks for _, _, clock in self.events(rank, "step")]
         return max(after - before for before, after in itertools.pairwise([*clocks, STEPS]))
 
 
@@ -115,6 +135,15 @@ def note(me, kind, value):
 def note_step(me, optimizer, step, epoch=None):
     """Notes the rate of the next step, and its position in the unit of the schedule."""
     note(me, "step", [int(step + 1e-6) if epoch is None else int(epoch), optimizer.param_groups[0]["lr"], float(step)])
+
+
+def option(ranks):
+    return {"ddp_ranks": ranks} if ranks > 1 else {}
+
+
+class Predictor(Net):
+    def forward(self, number):
+        return super().forward(number) if self.training else self.layer((number[:, None] * torch.arange(1.0, 5)).sin())[:, 0]
 
 
 class Stream(IterableDataset):
@@ -133,34 +162,36 @@ def shards_of(rank, world_size):
     return datasets.distributed.split_dataset_by_node(stream, rank, world_size)
 
 
-def with_trainer(me, settings, is_streamed):
+def with_trainer(me, settings, is_streamed, ranks):
     from transformers import Trainer, TrainerCallback, TrainingArguments
 
     from dpwa.transformers import prepare_trainer
 
     class Watch(TrainerCallback):
         def on_step_begin(self, args, state, control, optimizer, **_):
-            note_step(me, optimizer, state.global_step if me.is_ddp else trainer.dpwa.clock)
+            note_step(me, optimizer, state.global_step if me.is_oracle else trainer.dpwa.clock)
 
         def on_epoch_end(self, args, state, control, **_):
-            note(me, "epoch", round(state.global_step / PER_EPOCH))
+            note(me, "epoch", round(state.global_step * ranks / PER_EPOCH))
 
         def on_log(self, args, state, control, logs, **_):
             if state.is_world_process_zero and "loss" in logs:
                 note(me, "log", int(state.global_step))
 
-    if not me.is_ddp:
+    if not me.is_oracle:
         dpwa.init()
     args = TrainingArguments("out", use_cpu=True, disable_tqdm=True, optim="sgd", learning_rate=RATE, per_device_train_batch_size=BATCH,
-                             num_train_epochs=EPOCHS, max_steps=STEPS if is_streamed else -1, logging_steps=LOG_EVERY, save_steps=2 * LOG_EVERY)
-    trainer = Trainer(Net(me, settings), args, train_dataset=data_of(is_streamed), callbacks=[Watch()])
-    trainer = trainer if me.is_ddp else prepare_trainer(trainer)
+                             num_train_epochs=EPOCHS, max_steps=STEPS if is_streamed else -1, logging_steps=LOG_EVERY // ranks,
+                             save_steps=2 * LOG_EVERY // ranks)
+    trainer = Trainer(Predictor(me, settings), args, train_dataset=data_of(is_streamed), callbacks=[Watch()])
+    trainer = trainer if me.is_oracle else prepare_trainer(trainer, **option(ranks))
     trainer.train()
     trainer.save_model()
-    return None if me.is_ddp else trainer.dpwa.summary
+    note(me, "predictions", trainer.predict(data_of(False)).predictions.tolist())
+    return None if me.is_oracle else trainer.dpwa.summary
 
 
-def with_lightning(me, settings, is_streamed):
+def with_lightning(me, settings, is_streamed, ranks):
     import lightning as L
     from lightning.pytorch.callbacks import ModelCheckpoint
     from lightning.pytorch.loggers.logger import DummyLogger
@@ -176,17 +207,20 @@ def with_lightning(me, settings, is_streamed):
     class Module(L.LightningModule):
         def __init__(self):
             super().__init__()
-            self.net = Net(me, settings)
+            self.net = Predictor(me, settings)
 
         def train_dataloader(self):
             data = shards_of(trainer.global_rank, trainer.world_size) if is_streamed else data_of(is_streamed)
             return DataLoader(data, BATCH, shuffle=not is_streamed)
 
         def training_step(self, batch):
-            step = self.global_step if me.is_ddp else trainer.strategy.training.clock
+            step = self.global_step if me.is_oracle else trainer.strategy.training.clock
             note_step(me, trainer.optimizers[0], step, self.current_epoch if is_streamed else None)
             self.log("loss", loss := self.net(**batch)["loss"])
             return loss
+
+        def predict_step(self, batch):
+            return self.net(**batch)
 
         def on_train_epoch_end(self):
             note(me, "epoch", int(self.current_epoch))
@@ -196,41 +230,48 @@ def with_lightning(me, settings, is_streamed):
             scheduler = StepLR(optimizer, 1, 0.5) if is_streamed else LinearLR(optimizer, 1, 0, trainer.estimated_stepping_batches)
             return {"optimizer": optimizer, "lr_scheduler": {"scheduler": scheduler, "interval": "epoch" if is_streamed else "step"}}
 
-    ranks = dict(strategy="ddp", devices=WORKERS) if me.is_ddp else dict(strategy=DpwaStrategy())
-    trainer = L.Trainer(accelerator="cpu", max_epochs=EPOCHS, logger=Logger(), log_every_n_steps=LOG_EVERY, enable_progress_bar=False,
-                        enable_model_summary=False, callbacks=ModelCheckpoint("out", "{epoch}", save_top_k=-1), **ranks)
-    trainer.fit(Module())
+    world = dict(devices=ranks) if me.is_oracle else dict(strategy=DpwaStrategy(**option(ranks)))
+    trainer = L.Trainer(accelerator="cpu", max_epochs=EPOCHS, logger=Logger(), log_every_n_steps=LOG_EVERY // ranks, enable_progress_bar=False,
+                        enable_model_summary=False, callbacks=ModelCheckpoint("out", "{epoch}", save_top_k=-1), **world)
+    trainer.fit(module := Module())
     trainer.save_checkpoint("out/final")
-    return None if me.is_ddp else trainer.strategy.training.summary
+    note(me, "predictions", torch.cat(trainer.predict(module, DataLoader(data_of(False), 64))).tolist())
+    return None if me.is_oracle else trainer.strategy.training.summary
 
 
-def with_accelerate(me, settings, is_streamed):
+def with_accelerate(me, settings, is_streamed, ranks):
     from accelerate import Accelerator
 
-    if not me.is_ddp:
+    if not me.is_oracle:
         dpwa.init()
-    accelerator, net = Accelerator(cpu=True), Net(me, settings)
+    accelerator, net = Accelerator(cpu=True), Predictor(me, settings)
     optimizer = torch.optim.SGD(net.parameters(), RATE)
     loader = DataLoader(data_of(is_streamed), BATCH, not is_streamed)
-    net, optimizer, loader, scheduler = accelerator.prepare(net, optimizer, loader, LinearLR(optimizer, 1, 0, STEPS * accelerator.num_processes))
-    return train(me, net, optimizer, loader, scheduler, interval=None)
+    net, optimizer, loader, scheduler = accelerator.prepare(net, optimizer, loader, LinearLR(optimizer, 1, 0, STEPS))
+    summary = train(me, net, optimizer, loader, scheduler, None, ranks)
+    batches = accelerator.prepare(DataLoader(data_of(False), 64))
+    note(me, "predictions", torch.cat([accelerator.gather_for_metrics(net.eval()(**batch).detach()) for batch in batches]).tolist())
+    return summary
 
 
-def with_loop(me, settings, is_streamed):
-    torch.distributed.init_process_group("gloo") if me.is_ddp else dpwa.init()
-    net = Net(me, settings)
-    optimizer, data = torch.optim.SGD(net.parameters(), RATE), shards_of(me.rank, WORKERS) if is_streamed else data_of(False)
-    sampler = DistributedSampler(data) if me.is_ddp and not is_streamed else None
+def with_loop(me, settings, is_streamed, ranks):
+    if is_ddp := me.is_oracle and ranks > 1:
+        torch.distributed.init_process_group("gloo")
+    net = Predictor(me, settings)
+    optimizer, data = torch.optim.SGD(net.parameters(), RATE), shards_of(me.rank, 1 if me.is_oracle else WORKERS) if is_streamed else data_of(False)
+    sampler = DistributedSampler(data) if is_ddp else None
     loader = DataLoader(data, BATCH, not (is_streamed or sampler), sampler)
     scheduler = StepLR(optimizer, 1, 0.5) if is_streamed else LinearLR(optimizer, 1, 0, EPOCHS * len(loader))
-    net = torch.nn.parallel.DistributedDataParallel(net) if me.is_ddp else net
-    return train(me, net, optimizer, loader, scheduler, "epoch" if is_streamed else None)
+    net = torch.nn.parallel.DistributedDataParallel(net) if is_ddp else net
+    summary = train(me, net, optimizer, loader, scheduler, "epoch" if is_streamed else None, ranks)
+    note(me, "predictions", net.eval()(torch.arange(SAMPLES)).tolist())
+    return summary
 
 
-def train(me, net, optimizer, loader, scheduler, interval):
-    training, steps = None, 0
-    if not me.is_ddp:
-        loader = dpwa.join(net, optimizer, loader, EPOCHS, scheduler=scheduler, scheduler_interval=interval)
+def train(me, net, optimizer, loader, scheduler, interval, ranks):
+    training, steps, every = None, 0, LOG_EVERY // ranks
+    if not me.is_oracle:
+        loader = dpwa.join(net, optimizer, loader, EPOCHS, scheduler=scheduler, scheduler_interval=interval, ddp_ranks=ranks)
         training = loader.training
     os.makedirs("out", exist_ok=True)
     for epoch in range(training.epoch if training else 0, EPOCHS):
@@ -243,7 +284,7 @@ def train(me, net, optimizer, loader, scheduler, interval):
             steps += 1
             if not interval:
                 scheduler.step()
-            due = training.every(LOG_EVERY) if training else steps % LOG_EVERY == 0 and steps
+            due = training.every(every) if training else steps % every == 0 and steps
             if due and (training.is_main if training else me.rank == 0):
                 note(me, "log", due)
         if interval:

@@ -1,4 +1,4 @@
-"""A script sees the run, not its worker, and the summary claims only what it has checked. test_oracle.py compares the usual cases with DDP."""
+"""A script sees the run, not its worker, and the summary claims only what it has checked. test_oracle.py compares the usual cases."""
 import contextlib
 import itertools
 import logging
@@ -14,7 +14,7 @@ from teams import RATE, TIMEOUT, InFolder, Net, Settings, needs
 from test_adapters import Warnings, cluster
 from test_scripts import NUMBERS, begin, heard, module_of, step, train_until_both_have_warned, trainer_of
 from torch import nn
-from torch.utils.data import DataLoader, Dataset, DistributedSampler, IterableDataset, RandomSampler
+from torch.utils.data import DataLoader, Dataset, IterableDataset, RandomSampler
 
 import dpwa
 
@@ -202,18 +202,25 @@ class Counts(unittest.TestCase):
         self.assertEqual([0, 0, 1, 9, 10, 10, 11, 30, 37, 40], counts)
         self.assertEqual([10, 30, 40], [count for count in counts[1:] if count % 10 == 0])
         self.assertEqual({int}, set(map(type, pickle.loads(pickle.dumps(counts)))))
+        self.assertTrue(all(0 <= count % n < n for count in counts for n in (1, 2, 10)))
+        self.assertEqual(([30], 8), ([count for count in counts if count == 25], sum(count != 25 for count in counts[1:])))
+
+    def test_short_periods_alternate_within_the_training_step_although_the_count_moves_by_two(self):
+        from dpwa.integrations.counters import in_step, moved
+
+        self.assertEqual([1, 0, 1, 0], [in_step(moved(2 * own - 2, 2 * own), own) % 2 for own in range(1, 5)])
 
 
 @needs("transformers", "accelerate", "lightning")
 class Frameworks(InFolder):
-    def test_the_trainer_shows_the_world_size_the_epochs_the_loss_and_the_tokens_of_the_run(self):
+    def test_the_trainer_shows_one_process_and_the_epochs_the_loss_and_the_tokens_of_the_run(self):
         (world, lines, logs, total), (other, *_) = self.team(2).run(log_with_trainer, Settings(follows=3), Settings(seconds_per_batch=0.005))
 
-        self.assertEqual([(0, 2), (1, 2)], [world, other])
-        self.assertLessEqual({"Num Epochs = 2", "Total optimization steps = 120"}, lines)
+        self.assertEqual([(0, 1), (0, 1)], [world, other])
+        self.assertLessEqual({"Num Epochs = 2", "Total optimization steps = 240"}, lines)
         # The loss of a worker is its rank, and rank 1 takes most of the steps.
         own = [len((self.folder / f"samples{rank}").read_text().splitlines()) for rank in range(2)]
-        self.assertEqual((120, 8 * sum(own)), (logs[-1]["step"], logs[-1]["num_input_tokens_seen"]))
+        self.assertEqual((240, 8 * sum(own)), (logs[-1]["step"], logs[-1]["num_input_tokens_seen"]))
         self.assertAlmostEqual(own[1] / sum(own), total, delta=0.05)
 
     def test_a_late_worker_of_lightning_starts_at_the_runs_epoch_with_the_layers_that_are_unfrozen_by_then(self):
@@ -230,10 +237,6 @@ class Frameworks(InFolder):
         # A worker that starts late would copy its peer's rate together with the model.
         for steps, rate in self.team(2, settings="bootstrap: none\n").run(fit_and_set_rate, None, None):
             self.assertAlmostEqual(RATE * 0.99 ** steps, rate)
-
-    @needs("datasets")
-    def test_lightning_validates_on_all_data_although_the_script_shards_them(self):
-        self.assertEqual([[959 / 2] * 2] * 2, self.team(2).run(validate_on_shards, None, None))
 
     def test_rank_0_goes_first_although_it_arrives_last(self):
         self.assertEqual([True, True], self.team(2).run(prepare_data, None, None))
@@ -282,16 +285,6 @@ def fit_and_set_rate(me, _):
     type(module).training_step, type(module).configure_optimizers = training_step, lambda self: torch.optim.AdamW(self.parameters(), RATE)
     trainer.fit(module, DataLoader(NUMBERS, 8))
     return module.net.batches, trainer.optimizers[0].param_groups[0]["lr"]
-
-
-def validate_on_shards(me, _):
-    import datasets.distributed
-
-    stream = datasets.distributed.split_dataset_by_node(datasets.Dataset.from_list(NUMBERS).to_iterable_dataset(4), me.rank, 2)
-    module, trainer = module_of(me, enable_checkpointing=False)
-    type(module).validation_step = lambda self, batch: self.log("mean", batch["number"].float().mean(), sync_dist=True)
-    loaders = DataLoader(stream, 8), DataLoader(NUMBERS, 8, sampler=DistributedSampler(NUMBERS, 2, me.rank, False))
-    return [trainer.validate(module, loader, verbose=False)[0]["mean"] for loader in loaders]
 
 
 def prepare_data(me, _):

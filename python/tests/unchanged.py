@@ -13,7 +13,7 @@ SAMPLES, EPOCHS, RATE, NAME = 480, 2, 0.01, os.environ.get("DPWA_NAME")
 class Net(torch.nn.Module):
     def __init__(self):
         super().__init__()
-        self.layer, self.local = torch.nn.Linear(4, 1), torch.nn.Parameter(torch.zeros(1))
+        self.layer, self.local = torch.nn.Linear(4, 1), torch.nn.Parameter(torch.tensor([float(NAME[1])]))
 
     def forward(self, number, labels=None):
         with open(f"samples-{NAME}", "a") as file:
@@ -26,7 +26,11 @@ class Net(torch.nn.Module):
 
 
 def with_trainer(net, data):
+    from accelerate import PartialState
     from transformers import Trainer, TrainingArguments
+
+    if PartialState(cpu=True).is_main_process:
+        open(f"first-{NAME}", "w").close()
 
     class OwnTrainer(Trainer):
         def __init__(self, *arguments, **options):
@@ -36,12 +40,18 @@ def with_trainer(net, data):
         def train(self, **options):
             return super().train(**options)
 
-    args = TrainingArguments("out", use_cpu=True, disable_tqdm=True, learning_rate=RATE, num_train_epochs=EPOCHS, report_to="none")
+    args = TrainingArguments("out", use_cpu=True, disable_tqdm=True, learning_rate=RATE, report_to="none", ddp_backend="gloo",
+                             max_steps=EPOCHS * SAMPLES // 8 // int(os.environ.get("WORLD_SIZE", 1)))
+    with args.main_process_first():
+        if args.local_process_index == 0:
+            open(f"prepared-{NAME}", "w").close()
     trainer = OwnTrainer(net, args, train_dataset=data)
     if "--explicit" in sys.argv:
         from dpwa.transformers import prepare_trainer
         prepare_trainer(trainer)
     trainer.train()
+    if args.world_size > 1:
+        torch.distributed.barrier()
     trainer.save_model()
     return trainer.optimizer
 
@@ -67,6 +77,7 @@ def with_lightning(net, data):
     trainer = pl.Trainer(strategy="ddp", accelerator="cpu", devices=4, num_nodes=2, max_epochs=EPOCHS, logger=False,
                          enable_checkpointing=False, enable_progress_bar=False, enable_model_summary=False)
     trainer.fit(Module(), DataLoader(data, 8))
+    torch.distributed.barrier()
     trainer.save_checkpoint("out/final.ckpt")
     return trainer.optimizers[0]
 

@@ -15,6 +15,7 @@ internal struct NativePlan
     public long Samples;
     public double Length;
     public double StepsDone;
+    public double WorkersPerStep;
     public long Seed;
 
     /// <exception cref="ArgumentException">A member is invalid.</exception>
@@ -28,6 +29,7 @@ internal struct NativePlan
             Shards = Shards,
             Prefetch = Prefetch,
             StepsDone = StepsDone,
+            WorkersPerStep = WorkersPerStep is > 0 and <= int.MaxValue ? WorkersPerStep : null,
         };
     }
 
@@ -70,7 +72,6 @@ internal struct NativeStep
     public int Counted;
     public int Continues;
     public int IsMain;
-    public int IsFirst;
     public int HasMessages;
     public int HasSchedules;
     public double Loss;
@@ -83,7 +84,6 @@ internal struct NativeStep
     {
         Continues = continues ? 1 : 0;
         IsMain = worker.Parts.Heartbeats.View.IsMain ? 1 : 0;
-        IsFirst = worker.Parts.Heartbeats.View.IsFirstTrainer ? 1 : 0;
         HasSchedules = worker.Schedules.HasCopy ? 1 : 0;
         RelativeSize = worker.Parts.Heartbeats.View.RelativeSize;
         AdamFactor = worker.Loop.AdamFactor;

@@ -19,7 +19,7 @@
 extern "C" {
 #endif
 
-#define DPWA_ABI 14
+#define DPWA_ABI 15
 
 enum dpwa_status {
   DPWA_OK = 0,
@@ -218,6 +218,7 @@ typedef struct dpwa_plan {
   int64_t samples;   /* the size of this worker's dataset, up to 2^52; may be 0 with DPWA_COUNTED and DPWA_STREAM */
   double length;     /* the number of steps or epochs; may be fractional */
   double steps_done; /* the steps per worker in a checkpoint that has no state from dpwa_save; usually 0 */
+  double workers_per_step; /* the steps of any workers that count as one in length and steps_done; 0 for the world size */
   int64_t seed;      /* the seed for shuffling; all workers use the first worker's seed */
 } dpwa_plan;
 
@@ -243,7 +244,6 @@ typedef struct dpwa_step_state {
   int32_t counted;      /* set by you: with a counted plan, the samples of the step; the library resets it to 0 */
   int32_t continues;    /* 0 once the run is complete or has been stopped */
   int32_t is_main;      /* 1: this is the lowest rank whose steps advance, so it should write checkpoints */
-  int32_t is_first;     /* 1: this is the lowest rank that is training, even if it has stalled, so it should log */
   int32_t has_messages; /* 1: call dpwa_log */
   int32_t has_schedules; /* 1: call dpwa_take_schedules */
   double loss;          /* set by you */
@@ -392,6 +392,13 @@ int32_t dpwa_publish_schedules(int64_t worker, const char *state);
 
 /* Returns, once, the state of the peer whose model this worker has copied; otherwise, NULL. */
 int32_t dpwa_take_schedules(int64_t worker, const char **state);
+
+/* Gossips what the next main worker must know about the checkpoints, as at most 4096 ASCII characters. progress is the position
+ * of the last checkpoint, from 0 to 1. All workers keep the text with the greatest progress, and of those the latest. */
+int32_t dpwa_publish_writer(int64_t worker, double progress, const char *text);
+
+/* Returns that text, or NULL if no worker has published one in this run. */
+int32_t dpwa_read_writer(int64_t worker, const char **text);
 
 /* Returns the progress of the run, as of the last call to dpwa_next_batch, dpwa_step or dpwa_final_merge. */
 int32_t dpwa_progress(int64_t worker, dpwa_position *position);

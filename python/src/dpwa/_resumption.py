@@ -119,10 +119,11 @@ class Resumption:
 
         if saved.get("data") and plan and saved["data"] != plan.data:
             # A single worker's checkpoint has only a sample count, so the new plan starts at the same fraction.
-            steps_done = saved["progress"] * (position.steps if is_same_length else saved["steps"] / self._world_size)
+            divisor = 1 if feed.workers_per_step else self._world_size
+            steps_done = saved["progress"] * (position.steps if is_same_length else saved["steps"] / divisor)
         elif saved:
             self._worker._load_state(saved["worker"])
-            if saved["world_size"] != self._world_size and feed.epochs is None and plan:
+            if saved["world_size"] != self._world_size and feed.epochs is None and plan and not feed.workers_per_step:
                 LOGGER.warning("The checkpoint was saved with a world size of %d, and the run keeps its total number of samples. With "
                                "a world size of %d, each worker therefore takes %.2g times as many of the remaining steps.",
                                saved["world_size"], self._world_size, saved["world_size"] / self._world_size)

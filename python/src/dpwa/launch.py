@@ -6,8 +6,8 @@ import sys
 
 from ._native import engine
 from ._patches import patch_frameworks
-from ._process import machine, notebook
-from ._process.identity import WorkerInfo, choose_island, has_process_group, is_island, rank_in_island, worker_info
+from ._process import notebook
+from ._process.identity import WorkerInfo, begin_preparation, choose_island, has_process_group, is_island, worker_info
 
 MPIRUN = ("OMPI_COMM_WORLD_SIZE", "PMI_SIZE", "MV2_COMM_WORLD_SIZE")
 
@@ -79,8 +79,8 @@ def init(token: str | None = None, *, invite: int | None = None, address: str | 
             _choose_gpu(found.local_rank)
         engine.hide(LAUNCHER)
     if found.world_size > 1:
-        patch_frameworks(found)
-        machine.begin_preparation(found.rank if not rank_in_island() else -1)
+        patch_frameworks()
+        begin_preparation()
         if torch.initial_seed() >= LARGEST_CHOSEN_SEED:
             torch.manual_seed(0)
     return found

@@ -45,7 +45,7 @@ def join(model: torch.nn.Module | Sequence[torch.nn.Module], optimizer: Any, loa
             sizes can differ. Default: ``True``, unless the sampler already shards the data, as a ``DistributedSampler``
             does.
         seed: The seed for shuffling the data. All workers use the first worker's seed.
-        **options: The keyword arguments of :class:`dpwa.Training`: ``scheduler``, ``scheduler_interval``, ``steps_done``,
+        **options: The keyword arguments of :class:`dpwa.Training`: ``scheduler``, ``scheduler_interval``, ``steps_done``, ``ddp_ranks``,
             ``scale_lr``, ``ema``, ``include``, ``exclude``, ``include_frozen``, ``method``, ``name`` and ``config_file``.
 
     Returns:
@@ -69,7 +69,8 @@ def join(model: torch.nn.Module | Sequence[torch.nn.Module], optimizer: Any, loa
     launch.require_no_group_of_workers()
     common_seed.end()
     whole = loader._feed.whole if isinstance(loader, Loader) else loader
-    divided = divide(whole, identity.worker_info(options.get("name"), options.get("config_file")), divide_data=divide_data, seed=seed)
+    info = identity.worker_info(options.get("name"), options.get("config_file"))
+    divided = divide(whole, info, divide_data=divide_data, seed=seed, ddp_ranks=options.get("ddp_ranks"))
     per_epoch = steps_per_epoch(divided, accumulation)
     feed = Feed(divided, epochs=epochs, accumulation=accumulation, is_own=divide_data is False,
                 steps_after_pass=hasattr(whole, "base_dataloader"), steps_per_epoch=per_epoch, whole=whole)

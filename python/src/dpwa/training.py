@@ -23,7 +23,7 @@ from ._process.randomness import seed_all
 from ._resumption import Resumption
 from ._steps import Steps
 from .adapters.pytorch import DpwaPyTorchAdapter
-from .data import Feed
+from .data import Feed, workers_per_step
 from .islands._adapter import IslandAdapter
 from .islands._group import current_island
 from .metrics import Metrics
@@ -84,6 +84,9 @@ class Training:
             takes a metric or an epoch needs none.
         steps_done: The number of steps per worker already taken, if you resume from a checkpoint that was written
             without Dpwa.
+        ddp_ranks: The number of DDP ranks for which the script's step counts were written. That many steps of any workers count
+            as one in ``steps``, ``steps_done``, :attr:`clock`, :meth:`every` and the length of the loader. Pass 1 for the counts
+            of a single process. Default: the number of ranks in the run.
         scale_lr: Whether to multiply the learning rate of Adam and AdamW by up to √N for N live workers, which
             compensates for not averaging the gradients. The factor rises from 1 to √N between 10% and 30% of the run,
             and is at most √8. Schedulers and logs still see your original value. Default: ``True``, unless you pass
@@ -125,8 +128,8 @@ class Training:
     """
 
     def __init__(self, model: torch.nn.Module | Sequence[torch.nn.Module], optimizer: Any, steps: float, *, scheduler: Any = None,
-                 scheduler_interval: Any = None, steps_done: int = 0, scale_lr: bool | None = None, ema: Any = None,
-                 name: str | None = None, config_file: str | os.PathLike[str] | None = None, _feed: Feed | None = None,
+                 scheduler_interval: Any = None, steps_done: int = 0, ddp_ranks: int | None = None, scale_lr: bool | None = None,
+                 ema: Any = None, name: str | None = None, config_file: str | os.PathLike[str] | None = None, _feed: Feed | None = None,
                  **options: Any) -> None:
         launch.require_no_group_of_workers()
         common_seed.end()
@@ -135,15 +138,16 @@ class Training:
         if not hasattr(optimizers[-1], "register_state_dict_post_hook"):
             raise RuntimeError("dpwa.Training and dpwa.join require PyTorch 2.1 or later. With an older version, use "
                                "DpwaPyTorchAdapter.")
-        self.rank, self.world_size, _ = identity.worker_info(name, config_file)
+        self.rank, self.world_size, _ = info = identity.worker_info(name, config_file)
         self.loss: Any = None
         self.tokens = 0
         self._stage = Stage.CREATED
         self._result: MergeResult | None = None
         self._on_next: Any = None  #: set by _standby, and called when the script creates another Training
-        self._is_main = self._is_first = self.rank == 0
+        self._is_main = identity.starts_run(info)
         self._island, self._seed, self._process = current_island(), torch.initial_seed(), os.getpid()
         self._feed = feed = _feed or Feed()  # dpwa.join and the integrations pass the link to their loader
+        feed.workers_per_step = 0 if ddp_ranks is None else workers_per_step(ddp_ranks)
         self._has_loader = _feed is not None
         self._position = Position(feed, steps)
         self.steps: int = self._position.steps
@@ -395,7 +399,7 @@ class Training:
         """Lets the engine end a step and start the next, and moves all parts to the new position of the run."""
         self._publish_schedules()
         step = self.worker._step(loss, consumed, counted, tokens)
-        self._is_main, self._is_first = bool(step.is_main), bool(step.is_first)
+        self._is_main = bool(step.is_main)
         self._rates.scale(step.adam_factor, step.relative_size)
         self._position.move_to_step(step)
         self._schedules.move(ends_step=self._stage is Stage.TRAINING)

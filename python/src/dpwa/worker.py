@@ -390,6 +390,9 @@ class Worker:
     def _take_schedules(self) -> str:
         return read_text(self._engine.dpwa_take_schedules, self._number).decode()
 
+    def _read_writer(self) -> bytes:
+        return read_text(self._engine.dpwa_read_writer, self._number)
+
     def _accepts(self, name: str) -> bool:
         """Whether the include and exclude patterns accept the name of a tensor."""
         is_accepted = ctypes.c_int32()

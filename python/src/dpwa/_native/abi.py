@@ -4,7 +4,7 @@ from typing import Any
 
 Callback = CFUNCTYPE(None, c_void_p)
 
-ABI = 14
+ABI = 15
 BUFFERS = 4
 OK = 0
 PENDING = 1
@@ -102,7 +102,7 @@ class Result(Structure):
 
 class Plan(Structure):
     _fields_ = [("data", c_int32), ("unit", c_int32), ("shards", c_int32), ("batch", c_int32), ("prefetch", c_int32), ("samples", c_int64),
-                ("length", c_double), ("steps_done", c_double), ("seed", c_int64)]
+                ("length", c_double), ("steps_done", c_double), ("workers_per_step", c_double), ("seed", c_int64)]
 
 
 class Position(Structure):
@@ -112,9 +112,9 @@ class Position(Structure):
 
 
 class StepState(Structure):
-    _fields_ = [("consumed", c_int32), ("counted", c_int32), ("continues", c_int32), ("is_main", c_int32), ("is_first", c_int32),
-                ("has_messages", c_int32), ("has_schedules", c_int32), ("loss", c_double), ("tokens", c_int64), ("relative_size", c_double),
-                ("adam_factor", c_double), ("position", Position)]
+    _fields_ = [("consumed", c_int32), ("counted", c_int32), ("continues", c_int32), ("is_main", c_int32), ("has_messages", c_int32),
+                ("has_schedules", c_int32), ("loss", c_double), ("tokens", c_int64), ("relative_size", c_double), ("adam_factor", c_double),
+                ("position", Position)]
 
 
 class Batch(Structure):
@@ -164,6 +164,8 @@ FUNCTIONS: Any = {
     "dpwa_schedule_pace": (c_int32, [c_int32, c_double, c_double, c_double, c_double, c_int32, POINTER(c_int32), POINTER(c_double)]),
     "dpwa_publish_schedules": (c_int32, [c_int64, c_char_p]),
     "dpwa_take_schedules": (c_int32, [c_int64, POINTER(c_char_p)]),
+    "dpwa_publish_writer": (c_int32, [c_int64, c_double, c_char_p]),
+    "dpwa_read_writer": (c_int32, [c_int64, POINTER(c_char_p)]),
     "dpwa_progress": (c_int32, [c_int64, POINTER(Position)]),
     "dpwa_draw": (c_int32, [c_int64, POINTER(c_int64), c_int32, POINTER(Batch)]),
     "dpwa_shard_ended": (c_int32, [c_int64, c_int64]),

@@ -1,22 +1,18 @@
-"""Makes frameworks show the run's main process, rank and world size, if the run has several workers.
+"""Makes the frameworks' flags for the main process true in one worker. Their ranks and world sizes stay those of one process or island.
 
 Each framework has one module, which lists and verifies the members that it replaces. The modules in ``integrations`` change how a
 trainer trains; these change only what a script sees.
 """
 import sys
 
-from .._process.identity import WorkerInfo
-from . import accelerate, fabric, training_arguments
+from . import accelerate, lightning, training_arguments
 
-PATCHES = {"accelerate": accelerate.patch, "transformers.training_args": training_arguments.patch,
-           "lightning.fabric.fabric": fabric.patch, "lightning_fabric.fabric": fabric.patch}
-
-_patched: set[str] = set()
+_pending = {"accelerate": accelerate.patch, "transformers.training_args": training_arguments.patch,
+            "lightning.fabric.fabric": lightning.patch, "lightning_fabric.fabric": lightning.patch,
+            "lightning.pytorch.trainer.trainer": lightning.patch_trainer, "pytorch_lightning.trainer.trainer": lightning.patch_trainer}
 
 
-def patch_frameworks(info: WorkerInfo) -> None:
-    """Patches the frameworks that have been imported so far."""
-    for module, patch in PATCHES.items():
-        if module in sys.modules and module not in _patched:
-            _patched.add(module)
-            patch(sys.modules[module], info)
+def patch_frameworks(*modules: str) -> None:
+    """Patches each module once. Default: all that have been imported so far."""
+    for name in _pending.keys() & (modules or sys.modules.keys()):
+        _pending.pop(name)(sys.modules[name])

@@ -1,14 +1,21 @@
-"""Makes ``TrainingArguments`` save in the run's main process. Its rank and world size come from accelerate."""
+"""Makes ``TrainingArguments`` save in the run's main process, and keeps them from creating a process group."""
 from typing import Any
 
 from .._process import identity
-from . import versions
+from . import ranks, versions
+from .members import wrap
 
-PATCHED = ("should_save", "main_process_first")
 
-
-def patch(module: Any, _: identity.WorkerInfo) -> None:
+def patch(module: Any) -> None:
     arguments = module.TrainingArguments
-    versions.require("transformers", arguments, PATCHED)
+    versions.require("transformers", arguments, ["should_save", "main_process_first"])
     arguments.should_save = property(lambda _: identity.is_main_process())
-    arguments.main_process_first = lambda *_, **__: identity.main_process_first()
+    arguments.main_process_first = ranks.main_process_first
+    ranks.patch(arguments, "process_index", "local_process_index")
+    wrap(arguments, "__post_init__", _initialize)
+
+
+def _initialize(initialize: Any, arguments: Any) -> None:
+    if not identity.is_island():
+        arguments.ddp_backend = None
+    initialize(arguments)

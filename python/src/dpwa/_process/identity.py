@@ -66,16 +66,30 @@ def worker_info(name: str | None = None, config_file: str | os.PathLike[str] | N
 def is_main_process() -> bool:
     """Returns ``True`` in the one process that should write checkpoints, save the model and upload it.
 
-    Use it where a DDP script tests ``rank == 0``. The main process is rank 0 until training starts. After that, the
-    result is :attr:`dpwa.Training.is_main`, so the next rank takes over if rank 0 fails or hangs. In an island, only the
-    island's rank 0 can be the main process.
+    Use it where a DDP script tests ``rank == 0``. Until training starts, it is the worker that starts the run: rank 0,
+    unless that replaces a lost one. After that, the result is :attr:`dpwa.Training.is_main`, so the next rank takes
+    over if rank 0 fails or hangs. In an island, only the island's rank 0 can be the main process.
     """
     return _training.is_main if _training else is_main_worker() and rank_in_island() == 0
 
 
-def is_main_worker() -> bool:
+def is_main_worker(info: WorkerInfo | None = None) -> bool:
     """Like :func:`is_main_process`, but returns ``True`` in every rank of the main process's island."""
-    return _training.is_main_worker if _training else worker_info().rank == 0
+    return _training.is_main_worker if _training else starts_run(info or worker_info())
+
+
+def starts_run(info: WorkerInfo) -> bool:
+    return info.world_size == 1 or bool(int(os.environ.get("DPWA_STARTS_RUN", info.rank == 0)))
+
+
+def is_first_on_machine() -> bool:
+    return bool(int(os.environ.get("DPWA_FIRST_ON_MACHINE") or worker_info().local_rank == 0))
+
+
+def is_local_main_process() -> bool:
+    """Returns ``True`` in the process that prepares this machine's files, and during a training in the main process."""
+    is_training = _training is not None and _training._result is None
+    return is_main_process() or (not is_training and is_first_on_machine() and rank_in_island() == 0)
 
 
 def is_island() -> bool:
@@ -101,12 +115,17 @@ def has_process_group() -> bool:
     return distributed is not None and distributed.is_available() and distributed.is_initialized()
 
 
+def begin_preparation() -> None:
+    if _training is None and (info := worker_info()).world_size > 1:
+        machine.begin_preparation(is_first=bool(int(os.environ.get("DPWA_FIRST_ON_MACHINE", info.rank == 0))) and rank_in_island() == 0)
+
+
 @contextlib.contextmanager
 def main_process_first() -> Iterator[None]:
-    """A context manager that lets rank 0 run a block first, and then the other workers on its machine, one at a time.
+    """A context manager that lets a machine's first worker run a block, and then its other workers, one at a time.
 
-    Use it to download or preprocess a dataset: the first worker fills the cache, and the others then read from it. On a
-    machine without rank 0, or if that has failed, the first worker is whichever arrives first. The workers must have the
+    Use it to download or preprocess a dataset: the first worker fills the cache, and the others then read from it. If
+    that worker has failed, whichever arrives first takes its place. The workers must have the
     same user and working directory.
 
     Example::

@@ -16,7 +16,7 @@ from typing import Any, Callable
 _prepared: list[Any] = []
 _calls = _blocks = 0
 
-# How long after its own start a worker expects rank 0 to appear on this machine, in seconds.
+# How long after its own start a worker expects the first one to appear on this machine, in seconds.
 TIME_TO_START = 10
 
 # The time until which this worker expects it, or None if this worker does not prepare.
@@ -25,12 +25,12 @@ _is_first = _has_begun = False
 _folder = ""  #: the working directory at the start
 
 
-def begin_preparation(rank: int) -> None:
-    """Starts the part of a script before the training, in which rank 0 goes first. It holds a lock to show that it is there."""
+def begin_preparation(is_first: bool) -> None:
+    """Starts the part of a script before the training, in which one worker goes first. It holds a lock to show that it is there."""
     global _expects_until, _is_first, _has_begun, _folder
     if _has_begun:
         return
-    _expects_until, _is_first, _has_begun, _folder = time.monotonic() + TIME_TO_START, rank == 0, True, os.getcwd()
+    _expects_until, _is_first, _has_begun, _folder = time.monotonic() + TIME_TO_START, is_first, True, os.getcwd()
     if _is_first:
         _try_hold(_mark("preparing"))
 
@@ -44,7 +44,7 @@ def end_preparation() -> None:
 
 @contextlib.contextmanager
 def after_first() -> Iterator[None]:
-    """Runs a block after rank 0 has run its own, unless that worker is on another machine, has died or already trains."""
+    """Runs a block after the first worker has run its own, unless that worker is on another machine, has died or already trains."""
     global _blocks, _expects_until
     _blocks += 1
     done, expects_until = _mark("done", _blocks), _expects_until

@@ -46,6 +46,7 @@ class Feed:
                  is_read_fully: bool = True, steps_after_pass: bool = True, steps_per_epoch: int | None = None, whole: Any = None) -> None:
         self.whole, self.is_own = whole, is_own
         self.loader, self.epochs, self.accumulation, self.steps_per_epoch = loader, epochs, accumulation, steps_per_epoch
+        self.workers_per_step = 0.0  #: the steps of any workers that count as one global step, or 0 for the world size
         self.draws = False  #: whether the engine chooses the samples
         self.has_consumed = False  #: whether a batch has been consumed since the last step
         self.has_begun_pass = False
@@ -101,16 +102,17 @@ class Feed:
         return not self._is_dispatched or self._island.rank == 0
 
     def create_plan(self, steps: int | None, world_size: int, saved_data: int | None, is_resumed: bool) -> Plan:
-        """Returns the plan for ``steps`` steps per worker. ``saved_data`` is the ``dpwa_data`` value in the checkpoint."""
+        """Returns the plan for ``steps`` global steps. ``saved_data`` is the ``dpwa_data`` value in the checkpoint."""
         share, epochs, inner = self._share, self.epochs, innermost(self.loader)
         # A single worker uses its loader unchanged, unless it needs the ledger to resume or to find the end of an epoch.
         needs_ledger = saved_data == DIVIDED or (self._stream is not None and (is_resumed or steps is None))
-        is_common = world_size > 1 or self._island.size > 1 or needs_ledger
+        is_common = world_size > 1 or self._island.size > 1 or self.workers_per_step > 1 or needs_ledger
         self.draws = share is not None and (world_size > 1 and epochs is not None if self._has_own_data else is_common)
         size = share.samples_per_batch if share else 1 if inner is None else _batch_size(inner) * self._island.size
         data = OWN_DATA if self._has_own_data and epochs is not None else COUNTED if not self.draws else STREAM if self._stream else DIVIDED
         unit, length = (STEPS, steps or 0) if epochs is None else (EPOCHS, epochs)
         plan = create_plan(data, unit, length, 0, size * self.accumulation)
+        plan.workers_per_step = self.workers_per_step
         if self.draws and share:
             plan.samples, plan.seed, plan.shards = share.order.samples, share.seed, self._stream.shards if self._stream else 0
             plan.prefetch = math.ceil(inner.num_workers * (inner.prefetch_factor or 0) / self.accumulation)

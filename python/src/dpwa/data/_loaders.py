@@ -1,7 +1,6 @@
 """Creates the copy of a loader that yields a worker's share."""
 from __future__ import annotations
 
-import contextlib
 import math
 from collections.abc import Iterator
 from typing import Any
@@ -28,7 +27,7 @@ UNGROUPED = {"SequentialSampler", "RandomSampler", "SubsetRandomSampler", "Weigh
 ADVICE = "Use a plain DataLoader, or shard the data yourself with the rank and world size from dpwa.init(), and pass divide_data=False."
 
 
-def divide(loader: Any, info: WorkerInfo, *, divide_data: bool | None = None, seed: int = 0) -> Any:
+def divide(loader: Any, info: WorkerInfo, *, divide_data: bool | None = None, seed: int = 0, ddp_ranks: int | None = None) -> Any:
     """Returns a shallow copy of a loader that yields this worker's share of the data. The original is not modified.
 
     Args:
@@ -36,6 +35,7 @@ def divide(loader: Any, info: WorkerInfo, *, divide_data: bool | None = None, se
         info: The rank and world size of this worker.
         divide_data: Whether to shard the data; see :func:`dpwa.join`.
         seed: The seed for shuffling.
+        ddp_ranks: The copy has the length that it would have under DDP with this many ranks. Default: all ranks of the run.
 
     Raises:
         TypeError: If the loader must be sharded but is not a ``DataLoader`` or has already started to iterate, or if
@@ -61,29 +61,19 @@ def divide(loader: Any, info: WorkerInfo, *, divide_data: bool | None = None, se
         share = _share_of_stream(inner, info, island, divide_data, seed, dispatched)
     else:
         share = _share_of_sampler(inner, info, island, divide_data, seed)
+    if share and ddp_ranks is not None and not share.is_own:
+        share.parts = workers_per_step(ddp_ranks)
     vars(inner)["_dpwa_share"] = share
-    if info.world_size > 1 or island.size > 1:
+    if info.world_size > 1 or island.size > 1 or (share and share.parts > 1):
         install(copy)
     return copy
 
 
-def unsharded(loader: Any, world_size: int) -> Any:
-    """Returns a loader over all evaluation data in place of one that shards them among the workers, whose metrics nothing would combine."""
-    if _problem_of(loader):
-        return loader
-    copy = _copied(loader)
-    inner = innermost(copy)
-    key = _sampler_name(inner)
-    if world_size not in sizes_of(inner.dataset) | sizes_of(getattr(inner, key)):
-        return loader
-    if getattr(inner.dataset, "_distributed", None):
-        vars(inner)["dataset"] = replace(inner.dataset, _distributed=None)
-    with contextlib.suppress(TypeError):
-        vars(inner)[key] = undivided(getattr(inner, key), world_size)
-    if sizes_of(inner.dataset) | sizes_of(getattr(inner, key)):
-        LOGGER.warning("The evaluation data are sharded by rank, but Dpwa does not combine the metrics of different workers, so they "
-                       "cover only this worker's shard. Give every worker all evaluation data.")
-    return copy
+def workers_per_step(ddp_ranks: int) -> float:
+    """Returns the number of this worker's steps that train on as many batches as one step of DDP."""
+    if not isinstance(ddp_ranks, int) or ddp_ranks < 1:
+        raise ValueError(f"ddp_ranks must be a positive integer, but is {ddp_ranks!r}.")
+    return ddp_ranks / current_island().size
 
 
 def install(loader: Any) -> None:

@@ -3,13 +3,14 @@ from __future__ import annotations
 
 import itertools
 import math
+import random
 from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any, Protocol
 
 from .._process.identity import WorkerInfo
 from ..worker import Drawn
-from ._orders import Order
+from ._orders import ComputedOrder, Order
 from ._reader import EndOfShard
 from ._streams import StreamOrder
 
@@ -41,14 +42,15 @@ class Batching:
 
 
 class Share:
-    """A worker's share of a sampler or a stream, with the length that a DistributedSampler would give it.
+    """A worker's share of a sampler or a stream, with the length that a DistributedSampler over ``parts`` workers would give it.
 
     In a training pass, the engine chooses the positions of each batch, and this class looks them up in the order. Any
-    other pass yields a fixed shard. Standard samplers and streams are sharded by sample, so workers can use different
+    other pass begins with a fixed shard. Standard samplers and streams are sharded by sample, so workers can use different
     batch sizes. With any other sampler, batches stay intact, repeats of a batch stay together, and each batch counts as
     one sample. Unknown attributes are those of the original sampler, ``whole``.
 
     Attributes:
+        parts: The number of batches of any workers that count as one in the length.
         epoch: The epoch of the next fixed shard.
         next_pass: The source of the next pass, if that is a training pass.
     """
@@ -57,7 +59,8 @@ class Share:
         self.whole, self.order, self.batching, self.seed, self.is_own = whole, order, batching, seed, is_own
         self.epoch = 0
         self.next_pass: Draws | None = None
-        self._rank, self._parts = info.rank, 1 if is_own else info.world_size
+        self._rank, self._shards = (0, 1) if is_own else (info.rank, info.world_size)
+        self.parts: float = self._shards
 
     def __getattr__(self, name: str) -> Any:
         if name == "whole":  # while it is unpickled
@@ -74,9 +77,9 @@ class Share:
 
     @property
     def draws_per_epoch(self) -> int | None:
-        """The number of batches that each worker draws in an epoch if all are equally fast, or ``None`` if it is unknown."""
+        """The number of batches in an epoch, divided by :attr:`parts`, or ``None`` if it is unknown."""
         batches = (math.floor if self.batching.drop_last else math.ceil)(self.order.samples / (self.batching.size or 1))
-        return math.ceil(batches / self._parts / self.batching.ranks) if self.order.samples else None
+        return math.ceil(batches / round(self.parts * self.batching.ranks, 6)) if self.order.samples else None
 
     def __bool__(self) -> bool:
         return True
@@ -93,6 +96,11 @@ class Share:
             for part in range(ranks) if rank is None else [rank]:
                 yield from itertools.repeat(entries[part] if self.batching.size is None else entries[part::ranks], self.order.repeats)
 
+    def limit(self, batches: float) -> None:
+        """Shortens each epoch to its first batches, if the order can be computed."""
+        if isinstance(self.order, ComputedOrder) and batches < len(self):
+            self.order.samples = round(batches * self.parts * self.samples_per_batch)
+
     def _drawn(self, draws: Draws) -> Iterator[list[Any]]:
         while drawn := draws.draw(self.samples_per_batch):
             if not isinstance(self.order, StreamOrder):
@@ -108,9 +116,12 @@ class Share:
             yield from self._fixed()
 
     def _fixed(self) -> Iterator[list[Any]]:
-        self.epoch += 1
-        passes = (self.order.one_pass(self.seed, self.epoch - 1) for _ in (itertools.count() if self.order.samples else [0]))
-        own = itertools.islice(itertools.chain.from_iterable(passes), self._rank % self._parts, None, self._parts)
+        """Yields this worker's shard. If the length covers more, the others follow in an order that differs between the workers."""
+        epoch, self.epoch = self.epoch, self.epoch + 1
+        others = [shard for shard in range(self._shards) if shard != self._rank]
+        random.Random(epoch * self._shards + self._rank).shuffle(others)
+        shards = [self._rank, *others][:None if self.order.samples else math.ceil(self._shards / self.parts)]
+        own = (entry for shard in shards for entry in itertools.islice(self.order.one_pass(self.seed, epoch), shard, None, self._shards))
         while entries := list(itertools.islice(own, self.samples_per_batch)):
             yield self._padded(entries)
 

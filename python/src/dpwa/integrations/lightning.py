@@ -1,6 +1,7 @@
 """A strategy that turns a PyTorch Lightning ``Trainer`` into a worker."""
 from __future__ import annotations
 
+import contextlib
 import functools
 import importlib
 import importlib.util
@@ -12,18 +13,21 @@ from typing import Any, Callable
 
 import torch
 from torch.optim.swa_utils import AveragedModel
-from torch.utils.data import DistributedSampler, IterableDataset, RandomSampler, SequentialSampler
+from torch.utils.data import RandomSampler, SequentialSampler
 
-from .. import launch
-from .._patches import versions
+from .. import _standby, launch
+from .._native.engine import LOGGER
+from .._patches import patch_frameworks, ranks, versions
+from .._patches.members import wrapped
 from .._process import identity
-from ..data import Feed, divide, length_of, share_of, unsharded
+from ..data import Feed, divide, length_of, share_of
 from ..methods import OneWayMethod
 from ..schedules._follow import Pace
 from ..training import Training
 from .counters import make_plain
 from .lightning_loops import USED, RunLoops
 from .lightning_ranks import AllRanks, OneProcess
+from .lightning_writer import LightningWriter
 
 # Callbacks that would make each worker train something different, with advice for the error message.
 REFUSED = {
@@ -32,14 +36,18 @@ REFUSED = {
     "StochasticWeightAveraging": "Use the WeightAveraging callback instead; Dpwa merges its average across workers.",
 }
 
-_used_package: str | None = None
+FIXED_SHARDS = ("With manual optimization, a changing accumulation or reloaded loaders, each worker counts its own steps on a fixed shard, "
+                "as with DDP. The shard of an absent worker is not read.")
+
+#: ``lightning.pytorch`` or ``pytorch_lightning``, if the caller knows the class of the Trainer
+used_package: str | None = None
 
 
 class DpwaStrategy:
     """A Lightning strategy that turns a ``Trainer`` into a worker. Use it in place of ``strategy="ddp"``.
 
-    Each worker uses one device, unless it is an island. The Trainer's limits mean the same as with DDP: each epoch is
-    sharded among the workers, and ``max_steps`` is the average number of steps per worker. The Trainer's step, its epoch and the
+    Each worker uses one device, unless it is an island. The Trainer's limits mean the same as in one process: each epoch is
+    sharded among the workers, and ``max_steps`` counts the steps of all workers together. The Trainer's step, its epoch and the
     logged loss are those of the whole run. One worker logs and writes checkpoints.
     After ``fit()``, all workers have the merged model, which is also saved as the last checkpoint.
 
@@ -52,8 +60,8 @@ class DpwaStrategy:
         strategy (Strategy | None): A ``DDPStrategy`` or a ``ModelParallelStrategy`` to use between the Trainer's
             processes, which makes them an island. Default: ``DDPStrategy()`` if the processes already form an island
             (see :func:`dpwa.init`), and otherwise none.
-        divide_data: Whether to shard the data among the workers. Default: as with DDP, the data are sharded unless the
-            dataset is an ``IterableDataset`` or the Trainer has ``use_distributed_sampler=False``.
+        ddp_ranks: The number of DDP ranks for which ``max_steps``, the schedules and the intervals were written. Default: 1, or
+            the size of the island.
 
     Attributes:
         training (Training | None): The underlying training, or ``None`` before ``fit()`` has started.
@@ -71,16 +79,15 @@ class DpwaStrategy:
     """
 
     # Provided by the base classes, which are chosen at run time.
-    _set_ranks: Callable[..., None]
-    _prepare_data: Callable[..., None]
     global_rank: int
+    world_size: int
     lightning_module: Any
     optimizers: list[torch.optim.Optimizer]
     lr_scheduler_configs: list[Any]
 
-    def __init__(self, strategy: Any = None, *, divide_data: bool | None = None, seed: int = 0, scale_lr: bool | None = None,
-                 ema: Any = None, include: Iterable[str] = (), exclude: Iterable[str] = (), include_frozen: bool = False,
-                 method: str | OneWayMethod | None = None, name: str | None = None,
+    def __init__(self, strategy: Any = None, *, ddp_ranks: int | None = None, divide_data: bool | None = None, seed: int = 0,
+                 scale_lr: bool | None = None, ema: Any = None, include: Iterable[str] = (), exclude: Iterable[str] = (),
+                 include_frozen: bool = False, method: str | OneWayMethod | None = None, name: str | None = None,
                  config_file: str | os.PathLike[str] | None = None) -> None:
         base = _base_for(strategy)
         launch.require_no_group_of_workers()
@@ -92,13 +99,13 @@ class DpwaStrategy:
         self._info, self._divide_data, self._seed = identity.worker_info(name, config_file), divide_data, seed
         self._options: dict[str, Any] = dict(scale_lr=scale_lr, ema=ema, include=include, exclude=exclude,
                                              include_frozen=include_frozen, method=method, name=name, config_file=config_file)
-        self._rank_zero_only = importlib.import_module(f"{_package()}.utilities").rank_zero_only
-        self._set_ranks()
-        self._launcher = _Launcher(self._info.world_size, self._prepare_data)
+        self._ddp_ranks, self._launcher = ddp_ranks, _Launcher(self)
+        patch_frameworks()
         self._loops: Any = None
+        self._stands_by = False  #: whether the program is unchanged, so that only the saver runs its rest
         self._state: str | None = None
         self._steps, self._limits = math.inf, (-1, -1)
-        self._is_batch_new = self._is_own = self._has_ended = self._is_in_step = False
+        self._is_batch_new = self._has_ended = self._has_saved = self._is_leaving = False
         self._epochs_before = self._steps_before = 0  #: completed by earlier calls to fit()
 
     def __repr__(self) -> str:
@@ -107,24 +114,16 @@ class DpwaStrategy:
     @property
     def is_global_zero(self) -> bool:
         """Whether this process writes checkpoints; see :attr:`dpwa.Training.is_main`."""
-        return self._info.rank == self.global_rank == 0 if self.training is None else self.training.is_main
+        return identity.is_main_worker(self._info) and self.global_rank == 0
 
     def process_dataloader(self, dataloader: Any) -> Any:
         trainer = self.lightning_module.trainer
         if not trainer.training:
-            is_whole = trainer.predicting or isinstance(self, AllRanks) or self._info.world_size == 1
-            return dataloader if is_whole else unsharded(dataloader, self._info.world_size)
-        is_stream = isinstance(getattr(dataloader, "dataset", dataloader), IterableDataset) or not hasattr(dataloader, "dataset")
-        is_left_alone = is_stream or not trainer._accelerator_connector.use_distributed_sampler
-        if getattr(getattr(dataloader, "dataset", None), "_distributed", None):
-            is_left_alone = False  # Dpwa undoes split_dataset_by_node, so that fast workers can take over
-        if isinstance(self, AllRanks) and (is_stream or isinstance(getattr(dataloader, "sampler", None), DistributedSampler)):
-            is_left_alone = False  # the Trainer reports the island's rank, so the script has not sharded among workers
-        divide_data = False if self._divide_data is None and is_left_alone else self._divide_data
-        is_in_order = type(getattr(dataloader, "sampler", None)) is SequentialSampler
-        if is_in_order and not is_left_alone and divide_data is not False and self._info.world_size > 1:
+            return dataloader
+        is_for_ddp = (identity.has_process_group() or (self._ddp_ranks or 1) > 1) and trainer._accelerator_connector.use_distributed_sampler
+        if is_for_ddp and type(getattr(dataloader, "sampler", None)) is SequentialSampler:
             dataloader = _shuffled(dataloader)
-        loader, self._is_own = divide(dataloader, self._info, divide_data=divide_data, seed=self._seed), divide_data is False
+        loader = divide(dataloader, self._info, divide_data=self._divide_data, seed=self._seed, ddp_ranks=self._ranks_per_step(trainer))
         if (share := share_of(loader)) is not None:
             share.epoch = trainer.current_epoch
         return loader
@@ -141,6 +140,11 @@ class DpwaStrategy:
         elif last.done:
             self._epochs_before, self._steps_before = trainer.current_epoch, trainer.global_step
         self._base.setup(trainer)
+        if not self._is_regular(trainer) and self._info.world_size > 1 and self._ddp_ranks != self._info.world_size * self.world_size:
+            if trainer.max_steps > 0:
+                raise RuntimeError(f"{FIXED_SHARDS} Use max_epochs, or divide max_steps by the number of workers and set DPWA_DDP_RANKS "
+                                   "(ddp_ranks) to that number.")
+            LOGGER.warning(FIXED_SHARDS)
         self._steps, self._limits = self._common_steps(trainer), (trainer.max_epochs or -1, trainer.max_steps)
         if math.isfinite(self._steps) and (trainer.ckpt_path or last):
             # A checkpoint of fewer workers may have a step beyond the Trainer's limits. They are restored with the run's step.
@@ -154,9 +158,7 @@ class DpwaStrategy:
         is_by_steps = feed.epochs is None or feed.steps_per_epoch is None
         done = trainer.global_step if is_by_steps else max(min(1, trainer.global_step), trainer.current_epoch * steps_per_epoch)
         ema = _averages_of(trainer) if self._options["ema"] is None else self._options["ema"]
-        options = {**self._options, "ema": ema}
-        if options["scale_lr"] is None:  # scale the rate unless divide_data=False, even if the stream is not sharded
-            options["scale_lr"] = self._divide_data is not False
+        options = {**self._options, "ema": ema, "ddp_ranks": self._ranks_per_step(trainer)}
         options["include_frozen"] |= "BaseFinetuning" in _callbacks_of(trainer)  # it will unfreeze layers
         training = self.training = Training(self.lightning_module, self.optimizers, self._steps, _feed=feed,
                                             steps_done=done if trainer.ckpt_path else 0, **options)
@@ -166,14 +168,18 @@ class DpwaStrategy:
         for config in self.lr_scheduler_configs if training._position.has_plan else []:
             if config.interval == "step" or has_epochs:
                 training._schedules.add(config.scheduler, pace=Pace(config.interval == "epoch", 1 / config.frequency))
+        has_loggers = identity.is_main_worker(self._info)
         training.begin()
+        self._writer = LightningWriter(trainer, training, has_loggers)
+        if self._writer.check(training.clock):
+            self._writer.publish()  # the folders of the logs
         is_shown = training._position.has_plan and (self._info.world_size > 1 or feed.draws)
         self._loops = RunLoops(trainer, training, feed.loader, (self._steps_before, self._epochs_before), is_shown)
         trainer.fit_loop.max_epochs, trainer.fit_loop.epoch_loop.max_steps = self._limits
         self._follow_training()
 
     def on_train_batch_start(self, batch: Any, *_: Any, **__: Any) -> None:
-        self._is_batch_new = True
+        self._is_batch_new, self._has_saved = True, False
         self.training._steps.end_iteration()
         self._follow_training()
         self.training._comparison.batches.observe(batch)
@@ -183,11 +189,7 @@ class DpwaStrategy:
         if self._is_batch_new:
             self._is_batch_new = False
             self.training._feed.consume()
-        self._is_in_step = True
-        try:
-            output = self._base.training_step(*args, **kwargs)
-        finally:
-            self._is_in_step = False
+        output = self._loops.train(self._base.training_step, *args, **kwargs)
         loss = output.get("loss") if isinstance(output, dict) else output
         self.training.loss = loss.detach() if isinstance(loss, torch.Tensor) and loss.numel() == 1 else None
         if self.training.loss is not None:
@@ -201,17 +203,8 @@ class DpwaStrategy:
         return output
 
     def on_train_end(self) -> None:
-        # A worker that has only reached its own limits waits for the others.
-        trainer = self.lightning_module.trainer
-        self._loops.remove()
-        was_saver = self.training.done and self.training.is_main_worker
-        if trainer.should_stop:
-            self.training.stop("its Trainer stopped early")
-        result = self.training._merge()
-        save = functools.partial(_save_last, trainer, was_saver)
-        has_checkpoints = self._info.world_size > 1 and trainer.checkpoint_callbacks
-        if has_checkpoints and result._save_in_place("the last checkpoint", save, all_ranks=True) is None:
-            _adopt_checkpoints(trainer, result.summary.saved_to)
+        if self._stands_by:
+            _standby.keep_final_model(self.training)
         self._has_ended = True
 
     def save_checkpoint(self, checkpoint: dict[str, Any], filepath: Any, storage_options: Any = None) -> None:
@@ -224,8 +217,11 @@ class DpwaStrategy:
             for state in filter(None, checkpoint.get("optimizer_states", [])[-1:]):
                 state["param_groups"][0]["dpwa"] = self.training._resumption.state()
             self.training._merge().save(filepath, functools.partial(self._write_fully, write), all_ranks=True)
-        elif self.training.is_main_worker if self.training else self._info.rank == 0:
+        elif identity.is_main_worker(self._info):
             write(filepath)
+            if self._loops:
+                self._writer.publish(str(filepath))
+        self._has_saved = True
 
     def on_exception(self, exception: BaseException) -> None:
         if self.training and not self._has_ended:
@@ -241,6 +237,30 @@ class DpwaStrategy:
         self._loops = None
         self._base.teardown()
 
+    def _call_hooks(self, call: Callable[..., Any], trainer: Any, name: str, *args: Any, **kwargs: Any) -> Any:
+        """Calls a hook of the callbacks or of the module. Those that may write a checkpoint first check the role."""
+        if not (self._loops and name.startswith("on_")):
+            return call(trainer, name, *args, **kwargs)
+        if name == "on_train_end":
+            self._end_run(trainer)
+        elif name in ("on_train_batch_end", "on_validation_end", "on_train_epoch_end"):
+            self._writer.check(self._loops.step)
+        with ranks.guard(self.training.is_main_worker):
+            output = call(trainer, name, *args, **kwargs)
+        if name == "on_train_batch_end":
+            self._is_leaving = trainer.should_stop and self._has_saved
+        return output
+
+    def _end_run(self, trainer: Any) -> None:
+        """A worker that has only reached its own limits waits for the others."""
+        self._loops.remove()
+        self._writer.end(self._writer.save_last, trainer.should_stop, self._is_leaving, self._stands_by)
+        self._writer.has_best()
+        self._loops = None
+
+    def _ranks_per_step(self, trainer: Any) -> int | None:
+        return (self.world_size if self._ddp_ranks is None else self._ddp_ranks) if self._is_regular(trainer) else None
+
     def _write_fully(self, write: Callable[[str], None], path: str) -> None:
         """Also waits for an ``AsyncCheckpointIO``, because only a write that has returned counts as saved."""
         write(path)
@@ -250,10 +270,13 @@ class DpwaStrategy:
     def _create_feed(self, trainer: Any, steps_per_epoch: Any) -> Feed:
         """The engine chooses the samples of a single loader that is read in full. Otherwise, each worker reads a fixed share."""
         loader, epochs = _only_loader(trainer), self._limits[0] - self._epochs_before
+        if (share := share_of(loader)) and self._info.world_size > 1:
+            share.limit(trainer.num_training_batches)
         is_read_fully = loader is not None and trainer.num_training_batches == (length_of(loader) or math.inf)
         is_in_epochs = epochs * steps_per_epoch == self._steps < math.inf or self._reads_epochs_of_stream(trainer)
-        return Feed(loader, epochs=epochs if is_in_epochs else None, accumulation=trainer.accumulate_grad_batches, is_own=self._is_own,
-                    is_read_fully=is_read_fully, steps_per_epoch=steps_per_epoch if math.isfinite(steps_per_epoch) else None)
+        return Feed(loader, epochs=epochs if is_in_epochs else None, accumulation=trainer.accumulate_grad_batches,
+                    is_own=self._divide_data is False, is_read_fully=is_read_fully,
+                    steps_per_epoch=steps_per_epoch if math.isfinite(steps_per_epoch) else None)
 
     def _reads_epochs_of_stream(self, trainer: Any) -> bool:
         """Returns whether the run's only limit is a number of passes over a common stream that has no length."""
@@ -266,9 +289,8 @@ class DpwaStrategy:
 
     def _follow_training(self) -> None:
         training = self.training
-        if self._info.world_size > 1:
-            # If rank 0 is gone, the next rank continues its logs.
-            self._set_ranks(is_first=training.is_main_worker if training.done else training._is_first)
+        if training.done and self._stands_by:
+            _standby.stand_by(training)
         if training.done and training.summary.outcome != "completed":
             # The Trainer then validates the merged model and saves its last checkpoint. A complete run ends at its limits.
             trainer = self.lightning_module.trainer
@@ -276,7 +298,7 @@ class DpwaStrategy:
             trainer.check_val_every_n_epoch = trainer.check_val_every_n_epoch and 1
 
     def _common_steps(self, trainer: Any) -> float:
-        """Returns the steps of each worker on average. If that is unknown, each worker trains until it reaches the Trainer's limits."""
+        """Returns the global steps of the run. If they are unknown, each worker trains until it reaches the Trainer's limits."""
         if not self._is_regular(trainer) or not 0 < trainer.estimated_stepping_batches < math.inf:
             return math.inf
         epochs = trainer.max_epochs - self._epochs_before if (trainer.max_epochs or -1) > 0 else math.inf
@@ -289,41 +311,36 @@ class _Launcher:
 
     is_interactive_compatible = True
 
-    def __init__(self, world_size: int, prepare_data: Callable[..., None]) -> None:
-        self._world_size, self._prepare_data = world_size, prepare_data
+    def __init__(self, strategy: Any) -> None:
+        self._strategy = strategy
         self.inner: Any = None  #: the launcher that starts the other ranks of an island
 
     def launch(self, function: Callable[..., Any], *args: Any, trainer: Any, **kwargs: Any) -> Any:
         versions.require(_package().partition(".")[0], trainer, USED)
-        loop, data = trainer.fit_loop, trainer._data_connector
-        if self._world_size > 1:
-            for name in REFUSED.keys() & _callbacks_of(trainer):
-                raise RuntimeError(f"{name} is not supported with several workers, because it would run separately in each of them. "
-                                   f"{REFUSED[name]}")
-            data.prepare_data = functools.partial(self._prepare_data, data.prepare_data)
+        strategy, loop, call = self._strategy, trainer.fit_loop, sys.modules[f"{_package()}.trainer.call"]
         limits = loop.max_epochs, loop.min_epochs, loop.epoch_loop.max_steps, loop.epoch_loop.min_steps
-        validation = trainer.check_val_every_n_epoch
-        try:
-            return self.inner.launch(function, *args, trainer=trainer, **kwargs) if self.inner else function(*args, **kwargs)
-        finally:
-            vars(data).pop("prepare_data", None)
-            loop.max_epochs, loop.min_epochs, loop.epoch_loop.max_steps, loop.epoch_loop.min_steps = limits
-            trainer.check_val_every_n_epoch = validation
+        with contextlib.ExitStack() as patches:
+            if strategy._info.world_size > 1:
+                for name in REFUSED.keys() & _callbacks_of(trainer):
+                    raise RuntimeError(f"{name} is not supported with several workers, because it would run separately in each of them. "
+                                       f"{REFUSED[name]}")
+                patches.enter_context(wrapped(trainer._data_connector, "prepare_data", strategy._prepare_data))
+            for name in "_call_callback_hooks", "_call_lightning_module_hook":
+                patches.enter_context(wrapped(call, name, strategy._call_hooks))
+            patches.callback(setattr, trainer, "check_val_every_n_epoch", trainer.check_val_every_n_epoch)
+            try:
+                return self.inner.launch(function, *args, trainer=trainer, **kwargs) if self.inner else function(*args, **kwargs)
+            finally:
+                loop.max_epochs, loop.min_epochs, loop.epoch_loop.max_steps, loop.epoch_loop.min_steps = limits
 
     def kill(self, signum: Any) -> None:
         if self.inner:
             self.inner.kill(signum)
 
 
-def use_package(name: str) -> None:
-    """Chooses between ``lightning.pytorch`` and ``pytorch_lightning``, for a caller that knows the class of the Trainer."""
-    global _used_package
-    _used_package = name
-
-
 def _package() -> str:
     is_older = "lightning" not in sys.modules and ("pytorch_lightning" in sys.modules or not importlib.util.find_spec("lightning"))
-    return _used_package or ("pytorch_lightning" if is_older else "lightning.pytorch")
+    return used_package or ("pytorch_lightning" if is_older else "lightning.pytorch")
 
 
 def _base_for(strategy: Any) -> Any:
@@ -340,8 +357,8 @@ def _base_for(strategy: Any) -> Any:
 
 
 @functools.cache
-def _derived(kind: type, ranks: type, base: type) -> type:
-    return kind if issubclass(kind, ranks) else type(base)(kind.__name__, (kind, ranks, base), {"__module__": kind.__module__})
+def _derived(kind: type, mixin: type, base: type) -> type:
+    return kind if issubclass(kind, mixin) else type(base)(kind.__name__, (kind, mixin, base), {"__module__": kind.__module__})
 
 
 def _callbacks_of(trainer: Any) -> set[str]:
@@ -370,28 +387,3 @@ def _only_loader(trainer: Any) -> Any:
     """Returns the Trainer's loader, or ``None`` if it combines several."""
     loader, *others = trainer.fit_loop._combined_loader.flattened
     return None if others else loader
-
-
-def _save_last(trainer: Any, was_saver: bool) -> str | None:
-    """Saves the merged model as the latest checkpoint of each ``ModelCheckpoint``. Returns the newest file, for its callback state."""
-    paths = []
-    for callback in trainer.checkpoint_callbacks:
-        if not hasattr(callback, "_save_last_checkpoint"):
-            continue
-        if not was_saver or callback._last_global_step_saved != trainer.global_step:
-            candidates = callback._monitor_candidates(trainer)
-            if callback.monitor is None:
-                callback._save_topk_checkpoint(trainer, candidates)
-            callback._save_last_checkpoint(trainer, candidates)
-        paths += [callback.last_model_path, callback.best_model_path]
-    return max(filter(os.path.exists, paths), key=os.path.getmtime, default=None)
-
-
-def _adopt_checkpoints(trainer: Any, path: str | None) -> None:
-    """Points ``ckpt_path="best"`` at the files of the worker that saved, because this worker has not written any."""
-    if path and os.path.isdir(path):
-        path = os.path.join(path, "meta.pt")  # of a sharded checkpoint
-    states = torch.load(path, "meta", weights_only=False).get("callbacks", {}) if path and os.path.isfile(path) else {}
-    for callback in trainer.checkpoint_callbacks:
-        state = states.get(callback.state_key, {})
-        callback.best_model_path, callback.last_model_path = state.get("best_model_path", ""), state.get("last_model_path", "")

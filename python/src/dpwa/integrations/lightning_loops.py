@@ -8,9 +8,10 @@ from typing import Any, Callable
 
 import torch
 
+from .._patches.members import replaced
 from ..data import share_of
 from ..training import Training
-from .counters import Count, moved
+from .counters import Count, in_step, moved
 
 PATCHED = ("on_run_start", "advance", "_should_check_val_fx")
 
@@ -36,9 +37,10 @@ class RunLoops:
         self._loop, self._per_epoch = trainer.fit_loop.epoch_loop, training._feed.steps_per_epoch
         self._has_epochs = is_shown and (self._per_epoch is not None or (training._feed.is_common_stream and training._feed.draws))
         resumed = min(trainer.global_step - self._steps_before, int(training._resumption.clock + 1e-6))
-        self._step = self._step_before = self._epoch_start = max(int(training.clock + 1e-6), resumed)
+        self._step = self._epoch_start = max(int(training.clock + 1e-6), resumed)
         self._epoch = self._run_epoch()
         self._is_validation_due = False
+        self._index, self._own_batches = -1, 0
         self._losses: set[str] = set()  #: the names under which the module logs the loss that it returns
         self._logged = self._epoch_began = training.metrics
         for name in PATCHED:
@@ -48,6 +50,10 @@ class RunLoops:
             connector.log_metrics = functools.partial(self._log_metrics, connector.log_metrics)
             self._begin()
 
+    @property
+    def step(self) -> float:
+        return self._step if self._is_shown else self._training.clock
+
     def remove(self) -> None:
         for name in PATCHED:
             vars(self._loop).pop(name, None)
@@ -55,6 +61,16 @@ class RunLoops:
         if self._is_shown:
             self._set_step(int(self._trainer.global_step))
             self._set_epoch(int(self._trainer.current_epoch))
+
+    def train(self, training_step: Callable[..., Any], batch: Any, *index: int) -> Any:
+        """Runs the module's step, in which ``batch_idx`` and ``global_step`` skip the numbers that other workers have trained on."""
+        if not self._is_shown:
+            return training_step(batch, *index)
+        counts = [Count(one, self._index if self._index < one else one - 1, self._own_batches) for one in index]
+        self._index, self._own_batches = self._loop.batch_idx, self._own_batches + 1
+        total = self._loop.automatic_optimization.optim_progress.optimizer.step.total
+        with replaced(total, "completed", in_step(total.completed, self._training.steps_taken)):
+            return training_step(batch, *counts)
 
     def trained(self, loss: torch.Tensor) -> None:
         """Finds the metrics that are the loss, in the first steps only, because that waits for the device."""
@@ -67,7 +83,7 @@ class RunLoops:
         """Moves the counters after an optimizer step. Lightning then adds 1 to its step counts."""
         if not self._is_shown:
             return
-        trainer, training, self._step_before = self._trainer, self._training, int(self._step)
+        trainer, training = self._trainer, self._training
         validated = self._batches()
         self._step = moved(self._step, training.clock, () if training.done else self._stops())
         self._set_step(self._step + self._steps_before - 1)

@@ -3,12 +3,15 @@ from __future__ import annotations
 
 import itertools
 import json
+import os
 import re
-from collections.abc import Iterable
+import shutil
 from pathlib import Path
-from typing import Any
+from typing import Any, Callable
 
 from .._native.engine import LOGGER
+from .._patches.members import replaced
+from .writer import Writer
 
 # The Trainer writes this file last.
 STATE = "trainer_state.json"
@@ -27,21 +30,6 @@ def list_checkpoints(folder: str | Path) -> list[Path]:
 
 def step_of(checkpoint: Path) -> int:
     return int(checkpoint.name.partition("-")[2])
-
-
-class EarlierRun:
-    """The checkpoints that were in the directory before this run. A checkpoint that is overwritten no longer counts."""
-
-    def __init__(self, checkpoints: Iterable[Path] = ()) -> None:
-        self._stamps = {path: _stamp(path) for path in checkpoints}
-
-    @property
-    def checkpoints(self) -> list[Path]:
-        return [path for path, stamp in self._stamps.items() if stamp and _stamp(path) == stamp]
-
-    def joined_at(self, step: float) -> None:
-        """Excludes checkpoints up to ``step``, which the other workers of this run wrote before this worker joined."""
-        self._stamps = {path: stamp for path, stamp in self._stamps.items() if step_of(path) > step + 1}
 
 
 def read_state(checkpoint: Path) -> dict[str, Any] | None:
@@ -72,37 +60,65 @@ def choose_checkpoint(wanted: Any, output_dir: str) -> str | None:
     return None
 
 
-def best_so_far(output_dir: str, unrelated: list[Path]) -> dict[str, Any]:
-    """Returns the Trainer state fields that identify the best checkpoint, as recorded in this run's latest checkpoint."""
-    states = map(read_state, reversed(_of_this_run(output_dir, unrelated)))
-    last: dict[str, Any] = next(filter(None, states), {})
-    return {name: last.get(name) for name in BEST}
+class TrainerWriter(Writer):
+    """The number of the last checkpoint, the best one, and the log up to there."""
 
+    def __init__(self, trainer: Any) -> None:
+        self._trainer, self._folder = trainer, Path(trainer.args.output_dir)
+        self._number, self._found = int(trainer.state.global_step), list_checkpoints(self._folder)
+        super().__init__(trainer.dpwa)
 
-def next_step(output_dir: str, unrelated: list[Path], clock: int) -> int:
-    """Returns the number of the next checkpoint. After resuming with more workers, the global step is below the existing numbers."""
-    return max([clock, *(step_of(path) + 1 for path in _of_this_run(output_dir, unrelated) if (path / STATE).exists())])
+    def claim(self) -> bool:
+        """Checks the role, and keeps the step from falling below the last checkpoint's, as it does in a worker with larger batches."""
+        state = self._trainer.state
+        if not self.check(self._trainer.callback_handler.step):
+            return False
+        step = int(state.global_step)
+        if step < self._number or step == self._number == state.best_global_step:
+            state.global_step = self._number + 1
+        return True
 
+    def write(self, save: Callable[[], None]) -> None:
+        """Writes a checkpoint. It deletes old ones only if it still has the role then, because another may have become the best."""
+        trainer, lead = self._trainer, self._training._island.lead
+        lead("write a checkpoint", self._move_earlier_run)
+        self._number = int(trainer.state.global_step)
+        self.publish()
+        with replaced(trainer.args, "save_total_limit", None):
+            save()
+        self.publish(os.path.join(trainer.args.output_dir, f"checkpoint-{self._number}"))
+        if self.check(trainer.callback_handler.step) and (trainer.args.save_total_limit or 0) > 0:
+            lead("delete old checkpoints", self._rotate)
 
-def move_aside(checkpoints: list[Path]) -> None:
-    """Keeps the checkpoints of an earlier run from being overwritten, deleted for ``save_total_limit``, or resumed by mistake."""
-    if not checkpoints:
-        return
-    # The Trainer does not upload names that begin with an underscore.
-    folder = next(path for number in itertools.count(1) if not (path := checkpoints[0].with_name(f"_earlier-run-{number}")).exists())
-    folder.mkdir()
-    for path in checkpoints:
-        path.rename(folder / path.name)
-    LOGGER.warning("The output directory contains checkpoints from a previous run (latest: %s). This run is not resuming from them, "
-                   "so they have been moved to %s to avoid overwriting them.", checkpoints[-1], folder)
+    def _rotate(self) -> None:
+        """Keeps the newest and the best, like the Trainer, but by their numbers instead of their times."""
+        best = Path(self._trainer.state.best_model_checkpoint or "").name
+        complete = [path for path in list_checkpoints(self._folder) if (path / STATE).exists()]
+        older = [path for path in complete if path.name != best and step_of(path) < self._number]
+        for path in older[:max(0, len(complete) - self._trainer.args.save_total_limit)]:
+            shutil.rmtree(path, ignore_errors=True)
 
+    def _move_earlier_run(self) -> None:
+        """Keeps the checkpoints of an earlier run from being overwritten, deleted for ``save_total_limit``, or resumed by mistake."""
+        earlier, self._found = [path for path in self._found if step_of(path) > self._number and path.exists()], []
+        if not earlier:
+            return
+        # The Trainer does not upload names that begin with an underscore.
+        folder = next(path for number in itertools.count(1) if not (path := self._folder / f"_earlier-run-{number}").exists())
+        folder.mkdir()
+        for path in earlier:
+            path.rename(folder / path.name)
+        LOGGER.warning("The output directory contains checkpoints from a previous run (latest: %s). This run is not resuming from them, "
+                       "so they have been moved to %s to avoid overwriting them.", earlier[-1], folder)
 
-def _of_this_run(output_dir: str, unrelated: list[Path]) -> list[Path]:
-    return [path for path in list_checkpoints(output_dir) if path.resolve() not in unrelated]
+    def _get_state(self) -> Any:
+        return [self._number, {name: getattr(self._trainer.state, name) for name in BEST}]
 
+    def _set_state(self, state: Any) -> None:
+        own, (self._number, best) = self._trainer.state, state
+        vars(own).update(best)
+        if last := read_state(self._folder / f"checkpoint-{self._number}"):
+            own.log_history = last["log_history"] + [entry for entry in own.log_history if entry["step"] > self._number]
 
-def _stamp(path: Path) -> int | None:
-    try:
-        return path.stat().st_mtime_ns
-    except OSError:
-        return None
+    def _best_paths(self) -> list[str]:
+        return [self._trainer.state.best_model_checkpoint]

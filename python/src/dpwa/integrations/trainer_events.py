@@ -1,16 +1,18 @@
 """Gives a Trainer's callbacks and logs the steps, epochs and totals of the run."""
 from __future__ import annotations
 
-import copy
 from typing import Any
 
-from transformers.trainer_callback import CallbackHandler
+from transformers.trainer_callback import CallbackHandler, TrainerCallback
 
+from .._patches import ranks
+from .._patches.members import replaced
+from .._process import identity
 from ..data import Feed, length_of
-from ..metrics import Metrics
 from ..schedules._follow import Pace
 from ..training import Training
 from .counters import moved
+from .trainer_checkpoints import TrainerWriter
 
 
 class Passes(int):
@@ -27,23 +29,37 @@ class RunEvents(CallbackHandler):
 
     trainer: Any
 
+    def call_event(self, event: str, args: Any, state: Any, control: Any, **options: Any) -> Any:
+        is_main = identity.is_main_worker(self.trainer._info)
+        state.is_world_process_zero = state.is_local_process_zero = self.trainer.is_world_process_zero()
+        if event in ("on_log", "on_save") and self.trainer._stands_by and not is_main:
+            return control  # a program that runs alone has no reason to guard what it writes there
+        if event == "on_train_begin":
+            self._has_loggers = is_main
+        elif is_main and self.trainer.dpwa and not self._has_loggers:
+            self._start_loggers(args, state, control)
+        with ranks.guard(is_main):
+            return super().call_event(event, args, state, control, **options)
+
     def on_train_begin(self, args: Any, state: Any, control: Any, **options: Any) -> Any:
         state.num_train_epochs = self.trainer._passes.epochs or int(self.trainer._passes)
         control = super().on_train_begin(args, state, control, **options)
         training = self._training = self.trainer.dpwa = self._create_training(args, state)
         training._schedules.add(self.trainer.lr_scheduler, pace=Pace(False, 1))
         training.begin()
-        self.trainer._earlier.joined_at(training.clock)
+        self.trainer._writer = TrainerWriter(self.trainer)
+        if training.done:
+            self.trainer._stand_by()
         if training._feed.draws:
             args.ignore_data_skip = True  # the engine knows which samples remain
 
         # A checkpoint that was written without Dpwa has tokens that the run's totals lack.
         self._tokens_before = max(0, state.num_input_tokens_seen - training.metrics.tokens)
-        self._step = min(max(int(training.clock + 1e-6), min(state.global_step, int(training._resumption.clock + 1e-6))), training.steps)
+        self.step = min(max(int(training.clock + 1e-6), min(state.global_step, int(training._resumption.clock + 1e-6))), training.steps)
         self._logged, self._flos = training.metrics, self.trainer.current_flos
         self._is_in_epoch = self._is_epoch_over = False
         self._show(state)
-        self.trainer._globalstep_last_logged, self.trainer._initial_num_input_tokens_seen = self._step, state.num_input_tokens_seen
+        self.trainer._globalstep_last_logged, self.trainer._initial_num_input_tokens_seen = self.step, state.num_input_tokens_seen
         return control
 
     def on_epoch_begin(self, args: Any, state: Any, control: Any, **options: Any) -> Any:
@@ -60,13 +76,17 @@ class RunEvents(CallbackHandler):
         return super().on_pre_optimizer_step(args, state, control, **options)
 
     def on_step_end(self, args: Any, state: Any, control: Any, **options: Any) -> Any:
-        training, before, epoch = self._training, self._step, int(self._epoch)
-        self._step = moved(before, training.clock, () if training.done else self._stops(args, state))
+        training, before, epoch = self._training, self.step, int(self._epoch)
+        self.step = moved(before, training.clock, () if training.done else self._stops(args, state))
         self._show(state)
-        self.trainer.current_flos = self._flos + (self.trainer.current_flos - self._flos) * int(self._step - before) * training.world_size
+        steps = int(self.step - before) * training._feed.workers_per_step
+        self.trainer.current_flos = self._flos + (self.trainer.current_flos - self._flos) * steps
         if training.done:
-            state.max_steps = int(self._step)  # makes the Trainer stop, and evaluate and save the merged model
+            self.trainer._stand_by()
+            state.max_steps = int(self.step)  # makes the Trainer stop, and evaluate and save the merged model
+        self.trainer._writer.check(self.step)
         control = super().on_step_end(args, state, control, **options)
+        self.trainer._is_leaving = control.should_training_stop and control.should_save
         self._is_epoch_over = int(self._epoch) > epoch
         control.should_epoch_stop |= self._is_epoch_over
         return control
@@ -79,14 +99,6 @@ class RunEvents(CallbackHandler):
         self._is_in_epoch = self._is_epoch_over = False
         self.trainer._is_after_epoch = True
         return super().on_epoch_end(args, state, control, **options)
-
-    def on_log(self, args: Any, state: Any, control: Any, logs: Any, **options: Any) -> Any:
-        control = super().on_log(args, state, control, logs, **options)
-        # If rank 0 is gone, the next rank continues its curve. Other loggers cannot start in the middle of a run.
-        if self._is_standing_in(state):
-            for callback in (one for one in self.callbacks if type(one).__name__ == "TensorBoardCallback"):
-                callback.on_log(args, _as_rank_zero(state), control, logs=logs)
-        return control
 
     def take_loss(self) -> float:
         """Returns the mean loss of all workers since the last call, or NaN."""
@@ -103,12 +115,12 @@ class RunEvents(CallbackHandler):
         return Training(trainer.model, trainer.optimizer, state.max_steps, _feed=feed, steps_done=done, **trainer._options)
 
     def _show(self, state: Any) -> None:
-        metrics: Metrics = self._training.metrics
+        metrics = self._training.metrics
         per_epoch = self._training._feed.steps_per_epoch
-        self._epoch = self._step / per_epoch if per_epoch else metrics.epoch + 1e-9
-        state.global_step, state.num_input_tokens_seen = self._step, self._tokens_before + metrics.tokens
+        self._epoch = self.step / per_epoch if per_epoch else metrics.epoch + 1e-9
+        state.global_step, state.num_input_tokens_seen = self.step, self._tokens_before + metrics.tokens
         # Until the length of a stream is known, the Trainer shows the fraction of its steps as the epoch.
-        state.epoch = self._epoch if per_epoch else metrics.epoch or self._step / self._training.steps
+        state.epoch = self._epoch if per_epoch else metrics.epoch or self.step / self._training.steps
 
     def _stops(self, args: Any, state: Any) -> list[float | None]:
         intervals = zip((args.save_strategy, args.eval_strategy, args.logging_strategy),
@@ -116,14 +128,10 @@ class RunEvents(CallbackHandler):
         saves, evaluates, logs = (steps if strategy == "steps" else None for strategy, steps in intervals)
         return [saves, evaluates, self._training._feed.steps_per_epoch, logs]
 
-    def _is_standing_in(self, state: Any) -> bool:
-        training = self.trainer.dpwa
-        if training is None or state.is_world_process_zero or self.trainer._island.rank > 0:
-            return False
-        return training.is_main if training.done else training._is_first
-
-
-def _as_rank_zero(state: Any) -> Any:
-    state = copy.copy(state)
-    state.is_world_process_zero, state.global_step = True, int(state.global_step)
-    return state
+    def _start_loggers(self, *arguments: Any) -> None:
+        """Begins the training again for the callbacks that log, which have opened nothing while another worker was the main one."""
+        loggers = [one for one in self.callbacks if type(one).on_log is not TrainerCallback.on_log]
+        for logger in (one for one in loggers if hasattr(one, "_initialized")):
+            logger._initialized = False
+        with replaced(self, "callbacks", loggers):
+            self.call_event("on_train_begin", *arguments)

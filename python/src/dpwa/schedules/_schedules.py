@@ -52,9 +52,8 @@ class Schedules:
         feed, stretch = self._feed, self._stretch()
         if type(scheduler).__name__ == "AcceleratedScheduler":
             if scheduler.step_with_optimizer:
-                # Under DDP, it steps the scheduler once for each process.
-                workers = stretch if feed.epochs else self._world_size
-                interval, stretch = interval or "step", workers * (1 if scheduler.split_batches else current_island().size)
+                # It steps the scheduler once for each process that Accelerate shows.
+                interval, stretch = interval or "step", stretch * (1 if scheduler.split_batches else current_island().size)
             scheduler = scheduler.scheduler
         steps, per_epoch = self._position.known_steps or 0, feed.steps_per_epoch
         length = RunLength(steps, feed.epochs or (steps / per_epoch if per_epoch else 0), stretch, feed.accumulation)
@@ -153,7 +152,7 @@ class Schedules:
         if not self._has_loop_epochs:
             return 1
         if not feed.steps_per_epoch:
-            return self._world_size
+            return feed.workers_per_step or self._world_size
         return (steps_per_epoch(feed.whole, feed.accumulation) or feed.steps_per_epoch) / feed.steps_per_epoch
 
     def _groups(self) -> list[dict[str, Any]]:

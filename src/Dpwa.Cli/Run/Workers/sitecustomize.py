@@ -8,11 +8,24 @@ import random
 import sys
 import time
 
-FRAMEWORKS = ("transformers", "lightning", "pytorch_lightning")
+FRAMEWORKS = ("transformers", "lightning", "pytorch_lightning", "accelerate")
+TRAINERS = ("transformers.trainer", "lightning.pytorch.trainer.trainer", "pytorch_lightning.trainer.trainer")
+PATCHED = (*TRAINERS, "accelerate", "transformers.training_args", "lightning.fabric.fabric", "lightning_fabric.fabric")
+ADAPTERS = ("dpwa.adapters.pytorch", "dpwa.adapters.numpy")
 LAUNCHERS = ("accelerate", "accelerate.commands.launch", "conda")
 
 # PyTorch's CPU generator ignores the high bits. This seed equals the 0 of dpwa.init(), but shows that the program has not chosen it.
 TORCH_SEED = 2 ** 32
+
+NOT_JOINED = """\
+dpwa: This program takes optimizer steps without having joined the run, so each worker trains a model of its own.
+Only the Trainers of Hugging Face and Lightning join by themselves. Add these lines to a loop of your own, or one of Accelerate or Fabric:
+
+    import dpwa
+    loader = dpwa.join(model, optimizer, loader, epochs=EPOCHS, scheduler=scheduler, ddp_ranks=1)  # before the loop
+    loader.finish()                                                                                # after it
+
+If these steps only prepare the training, set DPWA_REQUIRE_JOIN=0."""
 
 
 def seed(module):
@@ -39,56 +52,59 @@ def seed(module):
     module.seed = seed_by_program
 
 
-class SeedingFinder:
-    def __init__(self):
-        self.awaited = {"numpy.random", "torch"}
+def patch(module):
+    if importlib.util.find_spec("dpwa"):
+        importlib.import_module("dpwa.integrations.auto").patch(module)
+    elif module.__name__ in TRAINERS:
+        print("dpwa: The package dpwa is not installed for %s, so this program cannot join the run." % sys.executable, file=sys.stderr)
 
-    def find_spec(self, name, path=None, target=None):
-        if name not in self.awaited:
-            return None
-        self.awaited.remove(name)
-        try:
-            spec = importlib.util.find_spec(name) if name not in sys.modules else None
-        finally:
-            self.awaited.add(name)
-        if spec is None or spec.loader is None:
-            return None
-        execute = spec.loader.exec_module
 
-        def execute_and_seed(module):
-            execute(module)
-            if module.__name__ == name:  # the modules of an archive share their loader
-                seed(module)
+def watch_steps(module):
+    """Reports the first optimizer step of a program that has no worker. It ends one that has not even imported the means to join."""
+    def report(*_):
+        if os.environ.get("DPWA_REQUIRE_JOIN") != "0":
+            os.environ["DPWA_REQUIRE_JOIN"] = "0"
+            if not (sys.modules.keys() & TRAINERS or hasattr(sys.modules["__main__"], "dpwa")):
+                sys.exit(NOT_JOINED)
+            print(NOT_JOINED, file=sys.stderr)
 
-        spec.loader.exec_module = execute_and_seed
-        return spec
+    if hasattr(module, "register_optimizer_step_pre_hook") and not sys.modules.keys() & ADAPTERS:
+        hook = module.register_optimizer_step_pre_hook(report)
+        AFTER_IMPORT.update(dict.fromkeys(ADAPTERS, lambda _: hook.remove()))
 
 
 def wait_for_first_worker(name):
     """Holds an unchanged program at its first import of a framework, for as long as the launcher's file exists."""
     hold = os.environ.get("DPWA_HOLD", "")
-    if name in (*FRAMEWORKS, "accelerate") and "dpwa" not in sys.modules and os.path.exists(hold):
+    if name in FRAMEWORKS and "dpwa" not in sys.modules and os.path.exists(hold):
         print("dpwa: Waiting until this machine's first worker has prepared its data. To skip that, pass --no-stagger.", file=sys.stderr)
         while os.path.exists(hold):
             time.sleep(0.1)
 
 
 class Finder:
-    is_missing = False
+    """Calls the functions of ``AFTER_IMPORT``."""
 
     def find_spec(self, name, path=None, target=None):
         wait_for_first_worker(name)
-        if name.partition(".")[0] not in FRAMEWORKS or self.is_missing:
+        action = name not in sys.modules and AFTER_IMPORT.pop(name, None)
+        if not action:
             return None
         try:
-            import dpwa.integrations.auto as auto
-        except ModuleNotFoundError as error:
-            if not error.name.startswith("dpwa"):
-                raise
-            self.is_missing = True
-            print("dpwa: The package dpwa is not installed for %s, so this program cannot join the run." % sys.executable, file=sys.stderr)
+            spec = importlib.util.find_spec(name)
+        finally:
+            AFTER_IMPORT[name] = action
+        if spec is None or spec.loader is None:
             return None
-        return auto.find_spec(name, path)
+        execute = spec.loader.exec_module
+
+        def execute_and_act(module):
+            execute(module)
+            if module.__name__ == name:  # the modules of an archive share their loader
+                action(module)
+
+        spec.loader.exec_module = execute_and_act
+        return spec
 
 
 def import_hidden_module():
@@ -105,6 +121,8 @@ def import_hidden_module():
         sys.modules.setdefault(__name__, own)
 
 
+AFTER_IMPORT = {"numpy.random": seed, "torch": seed, "torch.optim.optimizer": watch_steps, **dict.fromkeys(PATCHED, patch)}
+
 seed(random)
-sys.meta_path[:0] = [Finder(), SeedingFinder()]
+sys.meta_path.insert(0, Finder())
 import_hidden_module()

@@ -249,6 +249,8 @@ internal sealed class Heartbeats
 
     public void Publish(SavedResult saved) => Update(record => record.Merge(saved));
 
+    public void Publish(WriterState state) => Update(record => record.Merge(state with { Revision = record.Writer?.Revision + 1 ?? 0 }));
+
     /// <summary>Leaves the run permanently, and returns the encoded record for the goodbye message.</summary>
     public byte[] Close()
     {

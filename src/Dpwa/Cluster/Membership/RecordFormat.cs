@@ -12,6 +12,8 @@ internal sealed record RecordMessage(IReadOnlyList<(WorkerEntry Entry, int Silen
 {
     /// <summary>The time since the first worker of the run was started.</summary>
     public TimeSpan Age { get; init; }
+
+    public WriterState? Writer { get; init; }
 }
 
 /// <summary>Encodes and decodes a <see cref="RecordMessage"/>.</summary>
@@ -29,12 +31,12 @@ internal static class RecordFormat
     /// <summary>The maximum length of a host name, in ASCII characters.</summary>
     public const int MaxHost = 32;
 
-    /// <summary>The maximum sizes of an entry with the longest name, and of the stop and the saved result together.</summary>
-    private const int MaxEntryBytes = 402 + MaxHost + SealBytes, MaxEndBytes = 2560;
+    /// <summary>The maximum sizes of an entry with the longest name, and of all that follows the entries.</summary>
+    private const int MaxEntryBytes = 402 + MaxHost + SealBytes, MaxEndBytes = 2600 + WriterState.MaxLength;
     private const long MaxCount = 1L << 53, MaxMilliseconds = 1L << 40;
     private const int StoppedWaitingBit = 1, SavesBit = 2, HasRanksBit = 4, StalledBit = 8, HasHashesBit = 16, HoldsModelBit = 32;
     private const int HasDetailsBit = 64, Stages = (int)RunStage.Left + 1;
-    private const int HasStopBit = 1, HasSavedBit = 2;
+    private const int HasStopBit = 1, HasSavedBit = 2, HasWriterBit = 4;
 
     /// <summary>A full record with the longest names has no room for the details, which no worker needs to end its run.</summary>
     public static byte[] Encode(RecordMessage record) =>
@@ -52,7 +54,9 @@ internal static class RecordFormat
         }
 
         Write(ref writer, record.Age);
-        writer.Number((record.Stop is null ? 0 : HasStopBit) | (record.Saved is null ? 0 : HasSavedBit));
+        WriterState? state = hasDetails ? record.Writer : null;
+        writer.Number(
+            (record.Stop is null ? 0 : HasStopBit) | (record.Saved is null ? 0 : HasSavedBit) | (state is null ? 0 : HasWriterBit));
         if (record.Stop is { } stop)
         {
             writer.Text(stop.Worker);
@@ -69,6 +73,13 @@ internal static class RecordFormat
                 writer.Fixed(save);
         }
 
+        if (state is not null)
+        {
+            writer.Fixed(state.Progress);
+            writer.Number(Math.Min(state.Revision, MaxCount));
+            writer.Text(state.Text);
+        }
+
         byte[] encoded = bytes[..writer.Length];
         ArrayPool<byte>.Shared.Return(bytes);
         return encoded;
@@ -82,10 +93,11 @@ internal static class RecordFormat
         for (int i = 0; i < entries.Length; i++)
             entries[i] = (ReadEntry(ref reader), (int)reader.Number(FailureDetector.Dead + (int)FailureCause.Lost));
         TimeSpan age = ReadTime(ref reader);
-        long bits = reader.Number(HasStopBit | HasSavedBit);
+        long bits = reader.Number(HasStopBit | HasSavedBit | HasWriterBit);
         StopRequest? stop = (bits & HasStopBit) == 0 ? null : new(ReadName(ref reader), reader.Text());
         SavedResult? saved = (bits & HasSavedBit) == 0 ? null : ReadSaved(ref reader);
-        return reader.IsComplete ? new(entries, stop, saved) { Age = age } : null;
+        WriterState? state = (bits & HasWriterBit) == 0 ? null : new(reader.Fixed<double>(), reader.Number(MaxCount), reader.RawText());
+        return reader.IsComplete && state is not { IsValid: false } ? new(entries, stop, saved) { Age = age, Writer = state } : null;
     }
 
     public static void Write(ref WireWriter writer, in Seal seal)

@@ -19,6 +19,8 @@ internal sealed record RecordView(WorkerEntry Self, WorkerEntry[] Live, WorkerEn
     /// <summary>The peers that count as dead only because they have stayed silent.</summary>
     public WorkerEntry[] Lost { get; init; } = [];
 
+    public WriterState? Writer { get; init; }
+
     /// <summary>The entries of all workers.</summary>
     public IEnumerable<WorkerEntry> All => Live.Concat(Gone).Prepend(Self);
 

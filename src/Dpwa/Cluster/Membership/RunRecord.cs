@@ -52,6 +52,8 @@ internal sealed class RunRecord(WorkerEntry self, Func<long>? bytesSent = null, 
 
     public SavedResult? Saved { get; private set; }
 
+    public WriterState? Writer { get; private set; }
+
     /// <summary>
     /// Assumes that a peer is alive for one failure timeout, so that this worker does not end the run before hearing from
     /// it.
@@ -177,7 +179,7 @@ internal sealed class RunRecord(WorkerEntry self, Func<long>? bytesSent = null, 
     /// </summary>
     public bool Merge(RecordMessage theirs)
     {
-        bool isUrgent = Merge(theirs.Stop) | Merge(theirs.Saved);
+        bool isUrgent = Merge(theirs.Stop) | Merge(theirs.Saved) | Merge(theirs.Writer);
         foreach ((WorkerEntry entry, int silence) in theirs.Entries)
             isUrgent |= entry.Id == _self.Id ? ContinueAfter(entry) : Merge(entry, silence);
         Trim();
@@ -200,9 +202,20 @@ internal sealed class RunRecord(WorkerEntry self, Func<long>? bytesSent = null, 
         return !ReferenceEquals(Saved, before);
     }
 
+    /// <summary>Merges the main worker's state. Returns true if the record changed.</summary>
+    public bool Merge(WriterState? state)
+    {
+        bool wins = state?.Supersedes(Writer) is true;
+        Writer = wins ? state : Writer;
+        return wins;
+    }
+
     /// <summary>Returns the record for a heartbeat. It includes the dead, whose counts the summary needs.</summary>
     public RecordMessage ToMessage() => new(
-        [(Self, 0), .. _peers.Values.Where(peer => peer.Heartbeat > 0).Select(peer => (peer, SilenceToTell(peer.Id)))], Stop, Saved);
+        [(Self, 0), .. _peers.Values.Where(peer => peer.Heartbeat > 0).Select(peer => (peer, SilenceToTell(peer.Id)))], Stop, Saved)
+    {
+        Writer = Writer,
+    };
 
     /// <param name="awaitsSilent">true to count silent peers as live, as the end of a run does.</param>
     public RecordView ToView(bool awaitsSilent = false)
@@ -212,6 +225,7 @@ internal sealed class RunRecord(WorkerEntry self, Func<long>? bytesSent = null, 
         {
             Silent = Array.FindAll(awaitsSilent ? live : gone, IsSilent),
             CutOff = CutOff(),
+            Writer = Writer,
             Lost = Array.FindAll(gone, peer => peer.Stage != RunStage.Left && _detector.CauseOf(peer.Id) == FailureCause.Lost),
         };
 

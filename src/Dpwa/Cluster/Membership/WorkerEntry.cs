@@ -158,6 +158,21 @@ internal sealed record WorkerEntry(string Name, int Rank)
 /// <param name="Reason">The reason that its program has given.</param>
 internal sealed record StopRequest(string Worker, string Reason);
 
+/// <summary>What the main worker hands over with its role, such as the best checkpoint. Only the adapter reads the text.</summary>
+/// <param name="Progress">The position of the run at the last checkpoint, from 0 to 1.</param>
+/// <param name="Revision">The number of states before this one.</param>
+/// <param name="Text">At most <see cref="MaxLength"/> ASCII characters.</param>
+internal sealed record WriterState(double Progress, long Revision, string Text)
+{
+    public const int MaxLength = 4096;
+
+    public bool IsValid => Progress is >= 0 and <= 1 && Text.Length <= MaxLength && Text.All(char.IsAscii);
+
+    /// <summary>The newer checkpoint wins, so a worker that has lost the role during a slow write changes nothing.</summary>
+    public bool Supersedes(WriterState? other) =>
+        other is null || (Progress, Revision, string.CompareOrdinal(Text, other.Text)).CompareTo((other.Progress, other.Revision, 0)) > 0;
+}
+
 /// <summary>The confirmed saves of a final model.</summary>
 /// <param name="Seal">The model.</param>
 /// <param name="Worker">The worker that has saved it to <paramref name="Path"/>.</param>

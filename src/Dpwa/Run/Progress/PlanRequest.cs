@@ -44,7 +44,10 @@ internal sealed record PlanRequest(DataKind Data, LengthUnit Unit, double Length
     /// <summary>The number of steps for which batches are drawn ahead, as by a loader that prefetches.</summary>
     public int Prefetch { get; init; }
 
-    /// <summary>The steps per worker in a checkpoint that has no ledger.</summary>
+    /// <summary>The steps of any workers that count as one step of the program; null for the world size of the plan.</summary>
+    public double? WorkersPerStep { get; init; }
+
+    /// <summary>The program's steps in a checkpoint that has no ledger.</summary>
     public double StepsDone { get; init; }
 
     /// <summary>The number of shards into which a stream can be split without reading it.</summary>
@@ -71,7 +74,8 @@ internal sealed record PlanRequest(DataKind Data, LengthUnit Unit, double Length
         long chunk = Math.Min(TrainingPlan.MaxChunk / Batch, Math.Max(MinChunkSteps, Math.Max(exchangeEvery, 4L * Prefetch))) * Batch;
         TrainingPlan plan = isExtended ? old : new(Terms, 0, Math.Min(worldSize, TrainingPlan.MaxWorldSize), Batch, chunk, Seed);
         double steps = old.Exists ? 0 : Math.Floor(Math.Max(StepsDone, clock));
-        double done = !old.Exists ? steps * plan.WorldSize * Batch : isExtended ? DoneWithSameData(ledger) : DoneWithOtherData(ledger);
+        double stepsOfAll = Math.Max(Math.Floor(StepsDone) * (WorkersPerStep ?? plan.WorldSize), Math.Floor(clock) * plan.WorldSize);
+        double done = !old.Exists ? stepsOfAll * Batch : isExtended ? DoneWithSameData(ledger) : DoneWithOtherData(ledger);
 
         // Work without a ledger has read the beginning of the whole stream, which is no beginning of its shards.
         bool canShard = Data == DataKind.Stream && done == 0 && worldSize > 1 && worldSize <= Math.Min(Shards, TrainingPlan.MaxShards);
@@ -116,9 +120,9 @@ internal sealed record PlanRequest(DataKind Data, LengthUnit Unit, double Length
     private long TotalOf(in TrainingPlan plan) => (long)Math.Min(TrainingPlan.MaxSamples, (Data, Unit) switch
     {
         (DataKind.Own, _) => plan.WorldSize * TrainingPlan.WholeShare,
-        (_, LengthUnit.Steps) => Math.Ceiling(Length) * plan.WorldSize * plan.Batch,
+        (_, LengthUnit.Steps) => Math.Ceiling(Math.Ceiling(Length) * (WorkersPerStep ?? plan.WorldSize)) * plan.Batch,
         (DataKind.Stream, _) when Samples == 0 && Length > 0 => TrainingPlan.MaxSamples,
         (DataKind.Divided or DataKind.Stream, _) => SamplesOfAllEpochs,
-        _ => (double)SamplesOfAllEpochs * plan.WorldSize,
+        _ => SamplesOfAllEpochs * (WorkersPerStep ?? plan.WorldSize),
     });
 }

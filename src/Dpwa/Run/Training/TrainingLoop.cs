@@ -84,18 +84,20 @@ internal sealed class TrainingLoop(WorkerContext context, Heartbeats heartbeats,
     public TrainingPlan Plan => _ledger.Plan;
 
     /// <summary>
-    /// The number of steps per worker at the creator's batch size. With per-worker data sets, the number of this worker's
+    /// The number of global steps at the creator's batch size. With per-worker data sets, the number of this worker's
     /// steps. It is 0 for epochs of a stream that has no declared length.
     /// </summary>
     public long PlannedSteps => !Plan.Exists || HasNoLength ? 0 : (long)Math.Ceiling(Request!.Data == DataKind.Own
         ? (double)Request.SamplesOfAllEpochs / Request.Batch
-        : (double)Plan.Total / Plan.WorldSize / Plan.Batch);
+        : (double)Plan.Total / WorkersPerStep / Plan.Batch);
 
     /// <summary>Whether the model contains all samples that can still be read, as of the last step.</summary>
     public bool IsComplete { get; private set; }
 
     /// <summary>Whether this worker has peers but no rank, because it was discovered at run time without one.</summary>
     private bool HasNoRank => shard.WorldSize <= 1 && !IsAlone;
+
+    private double WorkersPerStep => Request!.WorkersPerStep ?? Plan.WorldSize;
 
     private bool HasNoLength => Request is { Data: DataKind.Stream, Unit: LengthUnit.Epochs, Samples: 0 };
 
@@ -138,7 +140,7 @@ internal sealed class TrainingLoop(WorkerContext context, Heartbeats heartbeats,
         [
             (Math.Round(PlannedEpochs, 2), PlannedEpochs == 1 ? "epoch" : "epochs"),
             (Samples is null || HasNoLength ? 0 : isOwn ? Request.SamplesOfAllEpochs : Plan.Total, "samples"),
-            (PlannedSteps * (isOwn ? 1 : Plan.WorldSize), isOwn ? "steps on this worker's own data" : "steps of all workers together"),
+            (PlannedSteps * (isOwn ? 1 : WorkersPerStep), isOwn ? "steps on this worker's own data" : "steps of all workers together"),
         ];
         return string.Join(", ", lengths.Where(one => one.Count > 0).Select(one => Invariant($"{one.Count:#,0.##} {one.Unit}")));
     }
@@ -235,7 +237,7 @@ internal sealed class TrainingLoop(WorkerContext context, Heartbeats heartbeats,
     private void UpdateMetrics()
     {
         Tally tally = _ledger.Tally;
-        double step = HasNoLength ? (double)_ledger.Samples / Plan.WorldSize / Plan.Batch : _position.Value * PlannedSteps;
+        double step = HasNoLength ? (double)_ledger.Samples / WorkersPerStep / Plan.Batch : _position.Value * PlannedSteps;
         Metrics = new()
         {
             Step = Math.Max(Metrics.Step, step),

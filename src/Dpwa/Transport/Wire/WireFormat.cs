@@ -91,7 +91,10 @@ internal ref struct WireReader(ReadOnlySpan<byte> source)
         where T : unmanaged => Take(sizeof(T)) is { IsEmpty: false } bytes ? MemoryMarshal.Read<T>(bytes) : default;
 
     /// <summary>Reads a string, and makes it printable.</summary>
-    public string Text() => UntrustedText.Printable(Encoding.UTF8.GetString(Take((int)Number(_left.Length))));
+    public string Text() => UntrustedText.Printable(RawText());
+
+    /// <summary>Reads a string that is not meant to be printed.</summary>
+    public string RawText() => Encoding.UTF8.GetString(Take((int)Number(_left.Length)));
 
     /// <summary>Fails unless a condition holds, and returns the condition.</summary>
     public bool Require(bool holds)
