@@ -1,4 +1,5 @@
 """Only the saver runs the rest of an unchanged script. StandbyTests.cs tests the rules, and this module the processes."""
+import logging
 import signal
 import sys
 from pathlib import Path
@@ -6,7 +7,7 @@ from pathlib import Path
 import islands
 import torch
 import torch.distributed as dist
-from teams import needs
+from teams import TIMEOUT, needs
 from test_end import fit, new_net, weights_of
 from test_islands import IslandCase, needs_fsdp2
 
@@ -36,6 +37,28 @@ def end_with(me, fate):
     if fate == "is preempted":
         signal.raise_signal(signal.SIGTERM)
     return training.is_main, training.finish().has_final_model
+
+
+def terminate_standby(me, _):
+    def on_message(record):
+        if getattr(record, "event_name", "") == "StandsBy":
+            signal.raise_signal(signal.SIGTERM)
+
+    logging.basicConfig(level=logging.INFO, force=True)
+    logging.getLogger("dpwa").addFilter(on_message)
+    end_with(me, "ends")
+
+
+def leave(me, _):
+    net = new_net()
+    optimizer = torch.optim.SGD(net.parameters(), 0.01)
+    training = dpwa.Training(net, optimizer, 100)
+    for _ in range(5):
+        optimizer.step()
+        me.barrier.wait(TIMEOUT)
+    training._merge(leaving=True)
+    stand_by(training)
+    return training.summary.outcome
 
 
 def train_twice(me, _):
@@ -90,6 +113,18 @@ class Standby(IslandCase):
 
         self.assertEqual([None, (True, True), None], team.run(end_with, "is preempted", "ends", "ends"))
         self.assert_ended(team, [0, 0, 0], returned=[0, 1])
+
+    def test_sigterm_ends_a_worker_that_stands_by_without_the_scripts_handler(self):
+        team = self.team(2)
+        team.run(terminate_standby, 0, 0)
+
+        self.assert_ended(team, [0, -signal.SIGTERM], returned=[0])
+
+    def test_one_worker_goes_on_if_all_leave(self):
+        team = self.team(2)
+
+        self.assertCountEqual(["incomplete", None], team.run(leave, 0, 0))
+        self.assert_ended(team, [0, 0], returned=[])
 
     def test_all_workers_follow_into_a_second_training_with_the_savers_weights(self):
         self.assertEqual(["returned", None, None], self.team(3).run(train_twice, 0, 0, 0))
