@@ -204,6 +204,8 @@ class DpwaStrategy:
 
     def on_train_end(self) -> None:
         if self._stands_by:
+            # Lightning would restore the script's SIGTERM handler after our last hook, so that a preemption would go unnoticed.
+            self.lightning_module.trainer._signal_connector.teardown()
             _standby.keep_final_model(self.training)
         self._has_ended = True
 
