@@ -53,6 +53,13 @@ class Imports(unittest.TestCase):
         graphlib.TopologicalSorter(parts).prepare()
 
 
+class Callers(unittest.TestCase):
+    def test_no_module_inspects_the_stack(self):
+        """An answer that depends on who asks is wrong for the next caller."""
+        pattern = re.compile(r"\b(_getframe|currentframe|f_back|getouterframes|inspect\.stack|(extract|format|walk)_stack)\b")
+        self.assertEqual([], [name for name, path in MODULES.items() if pattern.search(path.read_text(encoding="utf-8"))])
+
+
 class Declarations(unittest.TestCase):
     def test_the_module_is_generated_from_the_current_header(self):
         generator = runpy.run_path(str(PROJECT / "generate_abi.py"))

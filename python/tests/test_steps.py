@@ -134,6 +134,26 @@ class Hooks(unittest.TestCase):
         packages = {call.args[1]["__name__"].partition(".")[0] for call in compile_frame.call_args_list}
         self.assertEqual((3, {"torch"}), (training.steps_taken, packages))
 
+    def test_a_subclass_takes_one_step_at_a_time_also_after_an_exception(self):
+        class Subclass(torch.optim.SGD):
+            def step(self, closure=None):
+                super().step(closure)
+
+        net = nn.Linear(1, 1)
+        _, optimizer = (kind(net.parameters(), 0.1) for kind in (torch.optim.SGD, Subclass))  # an instance gives its class the hooks
+        with dpwa.Training(net, optimizer, 100, name="w1", config_file=cluster(1, DEFAULT)) as training:
+            torch.optim.lr_scheduler.StepLR(optimizer, 1)  # wraps step() too
+            self.assertRaises(ZeroDivisionError, optimizer.step, lambda: 1 / 0)
+            optimizer.step()
+            optimizer.step()
+        self.assertEqual(2, training.steps_taken)
+
+    def test_the_first_step_of_a_warm_up_counts_although_its_rate_is_zero(self):
+        training, optimizer = self.begin()
+        optimizer.param_groups[0]["lr"] = 0
+        optimizer.step(closure=None)
+        self.assertEqual(1, training.steps_taken)
+
     def test_a_step_that_is_captured_in_a_cuda_graph_is_rejected(self):
         _, optimizer = self.begin()
         is_capturing = mock.patch.multiple(torch.cuda, is_initialized=lambda: True, is_current_stream_capturing=lambda: True)

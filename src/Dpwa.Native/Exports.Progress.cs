@@ -79,6 +79,9 @@ internal static unsafe partial class Exports
         loop.Discard(includingConsumed != 0);
     });
 
+    [UnmanagedCallersOnly(EntryPoint = "dpwa_skip")]
+    public static Status Skip(long worker, int samples, int isHeld) => OnLoop(worker, loop => loop.Skip(samples, isHeld != 0));
+
     [UnmanagedCallersOnly(EntryPoint = "dpwa_describe_data")]
     public static Status DescribeData(long worker, NativeHashes* hashes) => Call(() =>
     {

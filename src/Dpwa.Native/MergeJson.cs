@@ -20,6 +20,7 @@ internal static class MergeJson
         ["outcome"] = NameOf(summary.Outcome),
         ["stopped_by"] = summary.StoppedBy,
         ["stop_reason"] = summary.StopReason,
+        ["unit"] = summary.Unit,
         ["planned_samples"] = summary.PlannedSamples,
         ["samples_read"] = summary.SamplesRead,
         ["samples_unread"] = summary.SamplesUnread,

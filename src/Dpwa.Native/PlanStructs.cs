@@ -13,6 +13,7 @@ internal struct NativePlan
     public int Batch;
     public int Prefetch;
     public long Samples;
+    public long BatchedItems;
     public double Length;
     public double StepsDone;
     public double WorkersPerStep;
@@ -25,6 +26,7 @@ internal struct NativePlan
             throw new ArgumentException(problem);
         return new((DataKind)Data, (LengthUnit)Unit, Length, Samples, Batch)
         {
+            BatchedItems = BatchedItems,
             Seed = Seed,
             Shards = Shards,
             Prefetch = Prefetch,

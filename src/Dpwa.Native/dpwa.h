@@ -216,6 +216,7 @@ typedef struct dpwa_plan {
   int32_t batch;     /* the samples in one step of this worker, including gradient accumulation */
   int32_t prefetch;  /* the number of steps for which you draw batches in advance */
   int64_t samples;   /* the size of this worker's dataset, up to 2^52; may be 0 with DPWA_COUNTED and DPWA_STREAM */
+  int64_t batched_items; /* usually 0. If batch and samples count whole batches: the size of the dataset, or -1 if it has none. */
   double length;     /* the number of steps or epochs; may be fractional */
   double steps_done; /* the steps per worker in a checkpoint that has no state from dpwa_save; usually 0 */
   double workers_per_step; /* the steps of any workers that count as one in length and steps_done; 0 for the world size */
@@ -262,7 +263,8 @@ typedef struct dpwa_batch {
   int32_t fresh;         /* set by the library: the number of leading positions that the model has not trained on */
   int32_t shard;         /* set by the library: the positions count through the passes over this part of the stream, ... */
   int32_t shards;        /* ... which you split into this many parts */
-  int64_t shard_length;  /* set by the library: the items in one such pass; -1 until a worker has reached its end */
+  int64_t shard_length;  /* set by the library: the items in one such pass; -1 until a worker has reached its end.
+                            With DPWA_DIVIDED, the length of an epoch on which the workers have agreed. */
   int64_t first_unread;  /* set by the library: later batches rarely have earlier positions, so a reader can forget those */
 } dpwa_batch;
 
@@ -419,6 +421,10 @@ int32_t dpwa_shuffle(int64_t samples, int64_t seed, int64_t *positions, int32_t 
  * their samples are drawn again. With including_consumed, it also discards those of the current step, for example after a
  * pass that only evaluated the model. */
 int32_t dpwa_discard(int64_t worker, int32_t consumed, int32_t including_consumed);
+
+/* Records that the current step does not train on some of its consumed samples, so that they count as unread. A negative
+ * number takes that back, in the step that trains on them after all. With is_held, a complete run continues until then. */
+int32_t dpwa_skip(int64_t worker, int32_t samples, int32_t is_held);
 
 /* Chooses the batch for the next step, and writes its shuffled indices, which are the same as in .NET. There must be room
  * for the plan's batch. A plan without samples gets the single index 0. Sets *count to the number of indices, which is 0

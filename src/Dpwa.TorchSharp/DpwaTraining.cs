@@ -1,5 +1,6 @@
 using Dpwa.Cluster.Membership;
 using Dpwa.Run.Progress;
+using Dpwa.Run.Training;
 using Dpwa.TorchSharp.Binding;
 using Dpwa.TorchSharp.Loading;
 using TorchSharp;
@@ -130,6 +131,8 @@ public abstract class DpwaTraining : IDisposable
 
     private protected DpwaConnection Connection => Adapter.Connection;
 
+    private TrainingLoop Loop => Connection.Worker.Loop;
+
     private int LastEpoch => _request.Unit == LengthUnit.Epochs ? (int)_request.Length - 1 : int.MaxValue;
 
     private int EpochOfRun => Math.Min((int)(_metrics.Epoch + 1e-9), IsDone ? int.MaxValue : LastEpoch);
@@ -154,6 +157,17 @@ public abstract class DpwaTraining : IDisposable
         return new(net, optimizer, LoaderSource.Of(loader), epochs, steps, options ?? new());
     }
 
+    /// <summary>Joins the run that the launcher describes, to train on ready-made batches, which are not shuffled or disposed.</summary>
+    /// <param name="batches">The batches of an epoch, the same on every worker. In a loop, no other follows the last one.</param>
+    /// <inheritdoc cref="Join{TSample, TBatch}" path="/*[not(self::summary or @name='loader')]"/>
+    public static DpwaTraining<TBatch> Join<TBatch>(
+        nn.Module net, OptimizerHelper optimizer, IReadOnlyList<TBatch> batches, int? epochs = null, long? steps = null,
+        DpwaTrainingOptions? options = null)
+    {
+        ArgumentNullException.ThrowIfNull(batches);
+        return new(net, optimizer, new ListSource<TBatch>(batches), epochs, steps, options ?? new());
+    }
+
     /// <summary>Joins the run that the launcher describes, to train on a stream. Each batch is a list of its items.</summary>
     /// <remarks>
     /// Each enumeration of the stream is an epoch, and must yield the same items on every worker. With at least as many shards as
@@ -162,7 +176,7 @@ public abstract class DpwaTraining : IDisposable
     /// </remarks>
     /// <param name="shards">The parts of the stream, such as files, in the same order on every worker. There may be just one.</param>
     /// <param name="batchSize">This worker's batch size.</param>
-    /// <inheritdoc cref="Join" path="/*[not(self::summary or @name='loader')]"/>
+    /// <inheritdoc cref="Join{TSample, TBatch}" path="/*[not(self::summary or @name='loader')]"/>
     public static DpwaTraining<IReadOnlyList<TItem>> JoinStream<TItem>(
         nn.Module net, OptimizerHelper optimizer, IReadOnlyList<IEnumerable<TItem>> shards, int batchSize, int? epochs = null,
         long? steps = null, DpwaTrainingOptions? options = null)
@@ -208,7 +222,11 @@ public abstract class DpwaTraining : IDisposable
         CheckBatches();
         BeginStep();
         _optimizer.Step(Connection.AdamFactor);
-        Connection.Worker.Loop.AddTokens(tokens);
+        Loop.AddTokens(tokens);
+
+        // A step without a new batch trains on those that the loop has read ahead, which have counted as skipped.
+        if (_batches == 0 || _batches > _accumulation)
+            Loop.Skip((_batches - _accumulation) * (_request.Batch / _accumulation));
         UpdateResult result = Adapter.UpdateWait(_loss = loss);
         _isInStep = false;
         _batches = 0;
@@ -246,23 +264,39 @@ public abstract class DpwaTraining : IDisposable
         GC.SuppressFinalize(this);
     }
 
-    /// <summary>Yields once for each batch of an epoch, before it is drawn.</summary>
-    private protected IEnumerable<int> Iterations()
+    /// <summary>Yields once for each batch of an epoch, before it is drawn: true if it is the one that has been held back.</summary>
+    private protected IEnumerable<bool> Iterations()
     {
         // The batches of an earlier loop that took no step were only looked at.
-        Started().Connection.Worker.Loop.Discard(includingConsumed: true);
+        Started().Loop.Discard(includingConsumed: true);
         int epoch = _epoch;
         long before = StepsTaken;
         _batches = 0;
         try
         {
-            while (!IsDone && (StepsTaken == before || EpochOfRun <= epoch))
+            while (!IsDone && !Loop.IsComplete && (StepsTaken == before || EpochOfRun <= epoch))
             {
                 if (++_batches > MaxMissedSteps * _accumulation)
                     throw NoSteps();
                 BeginStep();
-                yield return _batches;
+                yield return false;
             }
+
+            // Each held batch fills a whole step, so that the pass ends with one.
+            while (!IsDone && Loop.Held > 0)
+            {
+                Loop.Skip(-1, isHeld: true);
+                BeginStep();
+                for (int part = 0; part < _accumulation; part++)
+                {
+                    _batches++;
+                    yield return true;
+                }
+            }
+
+            // The program may have skipped the held batch, whose step would have ended the run.
+            if (Loop.IsComplete)
+                Finish();
         }
         finally
         {
@@ -319,7 +353,7 @@ public abstract class DpwaTraining : IDisposable
     {
         bool continues = Connection.Worker.Continues(Timeout.InfiniteTimeSpan)!.Value;
         RunMetrics now = Connection.Metrics;
-        long steps = Connection.Worker.Loop.PlannedSteps;
+        long steps = Loop.PlannedSteps;
         _metrics = steps > 0 ? now with { Step = Math.Min(now.Step, steps - 1) } : now;
         _isMain = Connection.IsMain;
         if (!continues)
@@ -372,5 +406,6 @@ public sealed class DpwaTraining<TBatch> : DpwaTraining
     /// An epoch ends when the workers together have read the data, so a fast worker gets more batches than a slow one. After the final
     /// merge, there are no batches.
     /// </remarks>
-    public IEnumerable<TBatch> Loader => Iterations().SelectMany(_ => ((IBatchSource<TBatch>)Data).Next(Connection));
+    public IEnumerable<TBatch> Loader =>
+        Iterations().SelectMany(isHeld => isHeld ? [((ListSource<TBatch>)Data).Last] : ((IBatchSource<TBatch>)Data).Next(Connection));
 }

@@ -2,7 +2,7 @@ using static TorchSharp.torch;
 
 namespace Dpwa.TorchSharp;
 
-/// <summary>The optional settings of <see cref="DpwaTraining.Join"/>.</summary>
+/// <summary>The optional settings of a <see cref="DpwaTraining"/>.</summary>
 public sealed class DpwaTrainingOptions
 {
     /// <summary>

@@ -5,7 +5,7 @@ namespace Dpwa;
 /// <summary>Specifies how a run ended, from the point of view of one worker.</summary>
 public enum RunOutcome
 {
-    /// <summary>The final model was trained on all planned samples or steps.</summary>
+    /// <summary>The final model was trained on all planned samples or steps, except those that the program has skipped.</summary>
     Completed,
 
     /// <summary>
@@ -170,8 +170,11 @@ public sealed record RunSummary
     /// </summary>
     public string? SavedTo { get; init; }
 
-    /// <summary>Whether the plan counts steps instead of samples.</summary>
-    internal bool CountsSteps { get; init; }
+    /// <summary>
+    /// The unit of all sample counts: "samples"; "batches" if a sampler or the program forms the batches, so that Dpwa does not know their
+    /// sizes; or "steps" if it sees no data.
+    /// </summary>
+    public string Unit { get; init; } = "samples";
 
     /// <summary>In the saver, its <see cref="MergeResult.RescueFile"/>.</summary>
     internal string? RescueFile { get; init; }
@@ -179,7 +182,7 @@ public sealed record RunSummary
     /// <summary>The outcome in one sentence.</summary>
     internal string Headline => Outcome switch
     {
-        RunOutcome.Completed => "The run is complete.",
+        RunOutcome.Completed => $"The run is complete{(SamplesRead < PlannedSamples ? ", but some batches reached no step" : "")}.",
         RunOutcome.Finished => "The run has ended.",
         RunOutcome.Stopped => $"{StoppedBy} stopped the run{AtProgress}: {StopReason!.TrimEnd('.')}.",
         RunOutcome.Incomplete => $"The run ended{AtProgress}, because {WhyIncomplete}.",

@@ -30,6 +30,7 @@ class Position:
         #: with dpwa.join, the position in the run at which the loop's current epoch has begun; a break makes it fractional
         self.loop_epoch = 0.0
         self.is_in_loop = False  #: whether a loop over that loader is running
+        self.is_complete = False  #: whether the plan has no samples left
         self._feed = feed
 
     @property
@@ -52,12 +53,14 @@ class Position:
     def move_to_step(self, step: abi.StepState) -> None:
         # The engine counts steps at the first worker's batch size. This worker's may differ, so convert via the progress.
         now = step.position
+        self.is_complete = now.progress >= 1
         clock = now.clock if not self.has_plan else now.progress * self.steps if self.known_steps else now.step
         clock = round(clock) if abs(clock - round(clock)) < TOLERANCE else clock
         self._move(min(clock, self.steps - 1) if step.continues else clock, now)
 
     def move_to_end(self, summary: RunSummary, totals: abi.Position) -> None:
         share = summary.samples_read / summary.planned_samples if summary.planned_samples else 0
+        share = 1 if summary.outcome == "completed" else share  # skipped batches are done, although they are not read
         self._move(max(self.clock, self.steps * share if self.known_steps else totals.step), totals)
 
     def _move(self, clock: float, totals: abi.Position) -> None:

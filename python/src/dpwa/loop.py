@@ -190,11 +190,16 @@ class Loader:
                 if stepped_at or not self._is_usual_start(count):
                     self._check_batches(count - stepped_at)
                 stepped_at = count
-            if training.done or (training.steps_taken > steps and self._has_reached(end)):
+            if training.done or self._position.is_complete or (training.steps_taken > steps and self._has_reached(end)):
                 break
             has_no_steps = training.steps_taken == steps and count >= accumulation
             if has_no_steps and (count >= per_epoch or (self._feed.steps_per_epoch is None and self._feed.has_run_out())):
                 return False
+        while self._feed.held and not training.done:
+            yield from self._feed.release()
+            training._steps.end_iteration()
+        if self._position.is_complete:
+            training._merge()  # the script may have skipped the held batch, whose step would have ended the run
         return True
 
     def _is_usual_start(self, batches: int) -> bool:
@@ -206,7 +211,7 @@ class Loader:
         return batches <= max(self._lookahead, accumulation) + accumulation
 
     def _check_batches(self, batches: int) -> None:
-        """Reports steps that use too many batches. Skipped batches are not reissued, because a script might skip one forever."""
+        """Reports steps that use too many batches."""
         self._excess = [*self._excess[1 - STEADY_STEPS:], batches] if batches > self._feed.accumulation else []
         if self._excess == [batches] * STEADY_STEPS and self._feed.epochs is not None:
             raise ValueError(f"Each optimizer step uses {batches} batches, but accumulation is {self._feed.accumulation}, so epochs and "
@@ -216,7 +221,7 @@ class Loader:
         self._has_warned = True
         LOGGER.warning("This worker fetched %d batches for one optimizer step, but `accumulation=%d`. If you use gradient "
                        "accumulation, pass the number of batches per step as `accumulation=`. If your loop or a GradScaler skipped a "
-                       "step, the skipped batches count towards the epoch and are not retried. Do not skip batches after a "
+                       "step, the skipped batches count as unread. Do not skip batches after a "
                        "resume: the loader already continues where the checkpoint ended. Do not compute a position from "
                        "len(loader): a fast worker gets more batches than that.",
                        batches, self._feed.accumulation)
@@ -265,7 +270,11 @@ class Loader:
                 self._feed.forget()
             self._batches = self._passes()
         self._reader, batch = reader, next(self._batches)
-        self._feed.consume()
+        # Scripts rely on no batch following the short one at the end of an epoch, but a worker can draw that at any point of its pass.
+        while self._feed.consume() and self._feed.epochs and self.training.world_size > 1:
+            self._feed.skip(is_held=True)
+            self._feed.held.append(batch)
+            batch = next(self._batches)
         self.training._comparison.batches.observe(batch)
         return batch
 

@@ -15,7 +15,7 @@ class Metrics(NamedTuple):
         step: The global step, which counts as DDP does: one for a step of every worker.
         epoch: The number of epochs that the workers have completed together, or 0 while the length of an epoch is not
             known.
-        samples: The number of samples that the workers have trained on.
+        samples: The number of samples that the workers have trained on, or of batches; see :attr:`dpwa.RunSummary.unit`.
         tokens: The number of tokens that the workers have reported in :attr:`dpwa.Training.tokens`.
         loss_steps: The number of steps, of all workers, that reported a finite :attr:`dpwa.Training.loss`.
         loss_sum: The sum of the losses of these steps.

@@ -47,10 +47,9 @@ class WorkerShare:
 class RunSummary:
     """The outcome and statistics of a run. ``print(summary)`` shows a readable report.
 
-    Sample counts are totals over all epochs. If Dpwa does not know the batch size, as with :meth:`dpwa.Worker.steps`,
-    each step counts as one sample. The ``outcome`` is one of:
+    Sample counts are totals over all epochs. The ``outcome`` is one of:
 
-    - ``"completed"``: The model has trained on all planned samples.
+    - ``"completed"``: The model has trained on all planned samples, except those that the script has skipped.
     - ``"finished"``: The run had no planned length, and its workers have finished.
     - ``"stopped"``: A worker stopped the run for all workers.
     - ``"incomplete"``: All remaining workers finished early, or a worker with its own dataset failed.
@@ -61,6 +60,8 @@ class RunSummary:
         outcome: How the run ended; see above.
         stopped_by: The name of the worker that stopped the run, if any.
         stop_reason: The reason that this worker gave, if any.
+        unit: The unit of all sample counts: ``"samples"``; ``"batches"`` with a custom sampler or ready-made batches, whose
+            sizes Dpwa does not know; or ``"steps"`` if it sees no data.
         planned_samples: The number of samples that the run was planned to train on.
         samples_read: The number of planned samples that the final model has trained on.
         samples_unread: The number of planned samples that it has not trained on, or ``None`` if Dpwa could not check which
@@ -84,6 +85,7 @@ class RunSummary:
     outcome: str
     stopped_by: str | None
     stop_reason: str | None
+    unit: str
     planned_samples: int
     samples_read: int
     samples_unread: int | None

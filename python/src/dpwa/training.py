@@ -28,7 +28,7 @@ from .islands._adapter import IslandAdapter
 from .islands._group import current_island
 from .metrics import Metrics
 from .result import MergeResult, RunSummary
-from .schedules._factor import StepRates, outermost
+from .schedules._factor import StepRates
 from .schedules._schedules import Schedules
 
 # The seconds for which an unlimited run waits in the final merge.
@@ -170,11 +170,8 @@ class Training:
         self._resumption = Resumption(self.worker, optimizers[-1], feed, self._position, self._schedules, self.world_size, steps_done)
         self._comparison = Comparison(self.worker, feed, self._models if self.world_size > 1 else [])
         self._steps = Steps(optimizers, feed, self._end_step)
-
-        # The order matters: the rates are changed last before a step, and restored first after it.
-        self._hooks = [one.register_step_pre_hook(outermost(self._before_step)) for one in optimizers]
-        self._rates = StepRates(optimizers, is_scaled=self.world_size > 1 and (not feed.is_own if scale_lr is None else scale_lr))
-        self._hooks += [one.register_step_post_hook(outermost(self._after_step)) for one in optimizers]
+        is_scaled = self.world_size > 1 and (not feed.is_own if scale_lr is None else scale_lr)
+        self._rates = StepRates(optimizers, is_scaled, self._before_step, self._after_step)
         _open[name, config_file] = self
 
     def __enter__(self) -> Training:
@@ -368,7 +365,7 @@ class Training:
         if not step.continues:
             self._merge()
 
-    def _before_step(self, optimizer: torch.optim.Optimizer, *_: Any) -> None:
+    def _before_step(self, optimizer: torch.optim.Optimizer) -> None:
         if torch.cuda.is_initialized() and torch.cuda.is_current_stream_capturing():
             raise RuntimeError("optimizer.step() is being captured in a CUDA graph, but replaying the graph would bypass Dpwa. Capture "
                                "only the forward and backward passes, and call optimizer.step() after each replay.")
@@ -378,7 +375,7 @@ class Training:
             if optimizer is self._optimizers[-1]:
                 self._schedules.warn_if_local()
 
-    def _after_step(self, optimizer: torch.optim.Optimizer, *_: Any) -> None:
+    def _after_step(self, optimizer: torch.optim.Optimizer) -> None:
         if self._stage is Stage.TRAINING:
             self._steps.stepped(optimizer)
         elif optimizer is self._optimizers[-1] and self._rates.frozen_steps == USUAL_LATE_STEPS:
@@ -447,8 +444,6 @@ class Training:
             return
         self._stage = Stage.RELEASED
         self._rates.remove()
-        for hook in self._hooks:
-            hook.remove()
         self._schedules.release()
         self._resumption.release()
         self._comparison.end()

@@ -69,7 +69,7 @@ class Drawn(NamedTuple):
     fresh: int  #: the number of leading positions that the model has not trained on
     shard: int  #: the part of a stream that the positions are in
     shards: int
-    shard_length: int  #: -1 until a worker has reached its end
+    shard_length: int  #: -1 until a worker has reached its end; for divided data, the run's length of an epoch; otherwise, 0
     first_unread: int  #: the first position that the model lacks
 
 

@@ -1,9 +1,6 @@
 using System.Reflection;
-using Dpwa.Cluster.Membership;
-using Dpwa.Run.Progress;
 using TorchSharp.Modules;
 using TorchSharp.Utils;
-using static TorchSharp.torch;
 
 namespace Dpwa.TorchSharp.Loading;
 
@@ -30,44 +27,18 @@ internal static class LoaderSource
 /// <summary>Loads the samples that the engine draws from an indexed data set.</summary>
 /// <param name="loader">The program's loader.</param>
 /// <param name="samples">The number of leading samples of the data set that its sampler draws from.</param>
-internal sealed class LoaderSource<TSample, TBatch>(DataLoader<TSample, TBatch> loader, long samples) : IBatchSource<TBatch>
+internal sealed class LoaderSource<TSample, TBatch>(DataLoader<TSample, TBatch> loader, long samples)
+    : IndexedSource(samples, loader.batch_size, loader.sampler is FisherYatesShuffler), IBatchSource<TBatch>
 {
-    private readonly bool _shuffles = loader.sampler is FisherYatesShuffler;
-    private bool _isDivided;
-
-    public PlanRequest RequestFor(int? epochs, long? steps, DpwaTrainingOptions options)
-    {
-        _isDivided = options.DivideData;
-        return PlanRequest.Of(
-            _isDivided ? DataKind.Divided : DataKind.Own, samples, loader.batch_size * options.Accumulation, epochs, steps, options.Seed);
-    }
-
-    public void Describe(DpwaConnection connection)
-    {
-        if (!_isDivided || connection.WorldSize == 1)
-            return;
-        StableHash content = SampleHashes.OfTwoReads(() => Enumerable.Range(0, IBatchSource.Probed).Select(Read), mustVary: false);
-        connection.Worker.DescribeData(own => own with { Order = _shuffles ? 1u : 2u, Content = content });
-    }
-
     public IEnumerable<TBatch> Next(DpwaConnection connection)
     {
-        long[] indices = EpochOrder.IndicesOf<long>(connection.Worker.Loop.Draw(loader.batch_size), samples, _shuffles);
-        connection.Worker.Loop.Consume();
+        long[] indices = Draw(connection.Worker.Loop);
 
         // Only a worker without peers gets a short batch, at the end of an epoch. Dropping it would leave its samples unread.
         IEnumerable<long> filling = Enumerable.Range(0, loader.drop_last ? loader.batch_size - indices.Length : 0)
-            .Select(position => Permutation.IndexAt(position, samples, seed: indices[0]));
+            .Select(position => Shuffled(position, seed: indices[0]));
         return LoaderSource.Load(loader, [.. indices, .. filling]);
     }
 
-    public void Dispose()
-    {
-    }
-
-    private Dictionary<string, uint> Read(int position)
-    {
-        using IDisposable scope = NewDisposeScope();
-        return SampleHashes.FieldsOf(loader.dataset.GetTensor(Permutation.IndexAt(position, samples, seed: 0)));
-    }
+    protected override object? ItemAt(long index) => loader.dataset.GetTensor(index);
 }

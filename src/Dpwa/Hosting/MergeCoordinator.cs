@@ -283,6 +283,7 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
         {
             MergeTime = _endedAt - model.End?.MergeBegan ?? TimeSpan.Zero,
             Loss = worker.Loop.RecentLoss,
+            Unit = worker.Loop.Unit,
             IsOnlyInSaver = model.End is { IsForAll: false },
         };
 

@@ -14,7 +14,7 @@ internal readonly record struct WireMessage
     /// <summary>The size of an acceptance whose ledger is empty. A snapshot's is one byte less.</summary>
     public const int ModelSize = Envelope.Size + StampSize + 1 + InfoSize + 2 + Envelope.ChecksumSize;
 
-    public const int StampSize = 41, InfoSize = 60;
+    public const int StampSize = 49, InfoSize = 60;
 
     // The envelope.
     public MessageType Type { get; init; }

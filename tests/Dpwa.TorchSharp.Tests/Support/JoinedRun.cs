@@ -12,6 +12,9 @@ internal sealed class Observations
 {
     public List<long> Samples { get; } = [];
 
+    /// <summary>The sizes of the batches in each loop over a worker's loader.</summary>
+    public List<List<int>> Passes { get; } = [];
+
     /// <summary>The epoch and the learning rate of each step.</summary>
     public List<(int Epoch, double Progress, double Rate)> Steps { get; } = [];
 
@@ -55,6 +58,9 @@ internal sealed class JoinedRun(int workers) : IDisposable
 
     /// <summary>Returns the sample that a rank has at an index.</summary>
     public Func<int, long, long> SampleAt { get; init; } = static (_, index) => index;
+
+    /// <summary>Returns true for a batch on which the workers take no step.</summary>
+    public Predicate<IReadOnlyList<long>> Skips { get; init; } = static _ => false;
 
     /// <summary>Trains without Dpwa. Its logs are numbered as those of the workers would be under DistributedDataParallel.</summary>
     public Observations Alone()
@@ -125,6 +131,13 @@ internal sealed class JoinedRun(int workers) : IDisposable
             return (indexed, indexed.Loader, net, optimizer);
         }
 
+        if (Data == "batches")
+        {
+            List<long[]> batches = [.. Stream(rank, 0, Samples).Chunk(Batch + 1)];
+            DpwaTraining<long[]> listed = Own(DpwaTraining.Join(net, optimizer, batches, Epochs, options: options));
+            return (listed, listed.Loader, net, optimizer);
+        }
+
         IEnumerable<long>[] shards = Data == "shards"
             ? [Stream(rank, 0, 700), Stream(rank, 700, 800), Stream(rank, 800, Samples)]
             : [Stream(rank, 0, Samples)];
@@ -158,8 +171,11 @@ internal sealed class JoinedRun(int workers) : IDisposable
         RunMetrics logged = training.Metrics;
         foreach (int epoch in training.Epochs)
         {
-            foreach (IReadOnlyList<long> batch in loader)
+            List<int> sizes = [];
+            Seen.Passes.Add(sizes);
+            foreach (IReadOnlyList<long> batch in loader.Where(batch => !Skips(batch)))
             {
+                sizes.Add(batch.Count);
                 await Cluster.Events.Until(Cluster.Now + slowdown * StepTime);
                 if (Cluster.Now > until)
                 {

@@ -102,7 +102,8 @@ class Result(Structure):
 
 class Plan(Structure):
     _fields_ = [("data", c_int32), ("unit", c_int32), ("shards", c_int32), ("batch", c_int32), ("prefetch", c_int32), ("samples", c_int64),
-                ("length", c_double), ("steps_done", c_double), ("workers_per_step", c_double), ("seed", c_int64)]
+                ("batched_items", c_int64), ("length", c_double), ("steps_done", c_double), ("workers_per_step", c_double),
+                ("seed", c_int64)]
 
 
 class Position(Structure):
@@ -171,6 +172,7 @@ FUNCTIONS: Any = {
     "dpwa_shard_ended": (c_int32, [c_int64, c_int64]),
     "dpwa_shuffle": (c_int32, [c_int64, c_int64, POINTER(c_int64), c_int32]),
     "dpwa_discard": (c_int32, [c_int64, c_int32, c_int32]),
+    "dpwa_skip": (c_int32, [c_int64, c_int32, c_int32]),
     "dpwa_next_batch": (c_int32, [c_int64, POINTER(c_int64), POINTER(c_int32)]),
     "dpwa_stop": (c_int32, [c_int64, c_char_p]),
     "dpwa_final_merge": (c_int32, [c_int64, c_double, c_int32, POINTER(c_int64)]),

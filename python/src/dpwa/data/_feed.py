@@ -1,6 +1,7 @@
 """Connects the batches of a loader to the plan of the run."""
 from __future__ import annotations
 
+import collections
 import contextlib
 import itertools
 import math
@@ -17,7 +18,7 @@ from .._process.randomness import Generators
 from ..islands._group import current_island
 from ..worker import Drawn, Worker
 from ._hashes import StableHash, fields_of, stable_hash
-from ._loaders import divide, innermost, install, processes_of, share_of
+from ._loaders import divide, innermost, install, length_of, processes_of, share_of
 from ._orders import INSPECTED, ComputedOrder
 from ._streams import PROBED, StreamOrder
 
@@ -50,13 +51,16 @@ class Feed:
         self.draws = False  #: whether the engine chooses the samples
         self.has_consumed = False  #: whether a batch has been consumed since the last step
         self.has_begun_pass = False
+        self.usable: float = accumulation  #: the most batches that a step trains on; any further ones count as skipped
+        self.held: list[Any] = []  #: the batches that wait for the end of the script's pass
+        self._are_last: collections.deque[bool] = collections.deque()  #: for each prefetched batch, whether it must end a pass
         self._share = share_of(loader) if is_read_fully else None
         self._stream = order if isinstance(order := self._share and self._share.order, StreamOrder) else None
         self._has_own_data = is_own or (self._share is not None and self._share.is_own)
         self._steps_after_pass, self._island = steps_after_pass, current_island()
         self._worker: Worker | None = None
         self._plan = create_plan(COUNTED, STEPS, 0, 0, 0)
-        self._consumed = self._batches = 0
+        self._consumed = self._batches = self._in_step = 0
         self._has_drawn = self._is_exhausted = False
 
     @property
@@ -67,30 +71,45 @@ class Feed:
     def begin_pass(self) -> None:
         """Starts a pass over the loader. Samples that an earlier pass prefetched but did not consume are drawn again."""
         self.has_begun_pass, self._batches = True, 0
+        self._are_last.clear()
         if self.draws and self._worker and self._share:
             self._worker._notify("discard", self._take_consumed(), False)
             self._share.next_pass = self
 
-    def consume(self) -> None:
-        """Records that the current step trains on the next batch of the pass.
+    def consume(self) -> bool:
+        """Records that the current step trains on the next batch of the pass. Returns whether it is the last of an epoch, and may be short.
 
         Raises:
             TypeError: If the loader has produced the batch without Dpwa's sampler.
         """
         if not (self.draws and self._share):
-            return
+            return False
         if not self._has_drawn and self._reads:
             raise TypeError(f"The batches of this {type(self.loader).__name__} do not come from Dpwa's sampler, so every worker would "
                             "train on the whole dataset. Use a loader that reads its batch_sampler anew in each iteration, or shard the "
                             "data yourself and pass divide_data=False.")
         self.has_consumed, self._batches = True, self._batches + 1
         self._consumed += self._batches % self._share.order.repeats == 0
+        self._in_step += 1
+        return bool(self._are_last) and self._are_last.popleft()
+
+    def skip(self, batches: int = 1, is_held: bool = False) -> None:
+        """Records that the current step does not train on some consumed batches. A negative number takes that back."""
+        self._in_step -= batches
+        if self.draws and self._worker and self._share:
+            self._worker._notify("skip", int(batches / self._share.order.repeats) * self._share.samples_per_batch, is_held)
+
+    def release(self) -> list[Any]:
+        """Returns a held batch often enough to fill a step, so that the pass ends with one."""
+        self.skip(-1, is_held=True)
+        self.has_consumed = True
+        return [self.held.pop()] * self.accumulation
 
     def forget(self) -> None:
         """Records that the model did not train on the batches since the last step. Call :meth:`begin_pass` next."""
         if self._worker:
             self._worker._notify("discard", self._take_consumed(), True)
-        self.has_consumed = False
+        self.has_consumed, self._in_step, self.held = False, 0, []
 
     @property
     def _is_dispatched(self) -> bool:
@@ -108,11 +127,13 @@ class Feed:
         needs_ledger = saved_data == DIVIDED or (self._stream is not None and (is_resumed or steps is None))
         is_common = world_size > 1 or self._island.size > 1 or self.workers_per_step > 1 or needs_ledger
         self.draws = share is not None and (world_size > 1 and epochs is not None if self._has_own_data else is_common)
-        size = share.samples_per_batch if share else 1 if inner is None else _batch_size(inner) * self._island.size
+        size = share.samples_per_batch if share else 1 if inner is None else (_batch_size(inner) or 1) * self._island.size
         data = OWN_DATA if self._has_own_data and epochs is not None else COUNTED if not self.draws else STREAM if self._stream else DIVIDED
         unit, length = (STEPS, steps or 0) if epochs is None else (EPOCHS, epochs)
         plan = create_plan(data, unit, length, 0, size * self.accumulation)
         plan.workers_per_step = self.workers_per_step
+        if not (share.batching.size if share else _batch_size(inner)):
+            plan.batched_items = (share and length_of(inner.dataset)) or -1
         if self.draws and share:
             plan.samples, plan.seed, plan.shards = share.order.samples, share.seed, self._stream.shards if self._stream else 0
             plan.prefetch = math.ceil(inner.num_workers * (inner.prefetch_factor or 0) / self.accumulation)
@@ -170,7 +191,11 @@ class Feed:
 
     def end_step(self) -> tuple[int, int]:
         """Returns the number of drawn batches in this step, and the number of samples that the script chose itself."""
-        self.has_consumed = False
+        if not self.has_consumed:
+            self.skip(-self.accumulation)  # it trains on batches that the script has read ahead, which have counted as skipped
+        elif self._in_step > self.usable:
+            self.skip(int(self._in_step - self.usable))
+        self.has_consumed, self._in_step = False, 0
         return self._take_consumed(), 0 if self.draws else self._plan.batch
 
     def end(self) -> None:
@@ -198,7 +223,15 @@ class Feed:
             return None
         drawn = Worker._draw(self._worker, count) if self._is_dispatched else self._worker._draw(count)
         self._has_drawn, self._is_exhausted = True, not drawn.fresh
+        self._are_last.append(self._ends_epoch(drawn))
         return drawn
+
+    def _ends_epoch(self, drawn: Drawn) -> bool:
+        """Returns whether a draw has the last of the batches that the script has formed, unless every draw has it."""
+        assert self._share
+        length = drawn.shard_length or self._plan.samples
+        has_last = self._plan.batched_items != 0 and not self._stream and self._share.order.repeats == 1 and length > len(drawn.positions)
+        return has_last and any(position % length == length - 1 for position in drawn.positions)
 
     def redraws(self, shard_length: int | None) -> bool:
         own = -1 if shard_length is None else shard_length
@@ -210,4 +243,4 @@ class Feed:
 
 def _batch_size(loader: Any) -> int:
     size = getattr(loader, "batch_size", None)
-    return size if isinstance(size, int) and size > 0 else 1
+    return size if isinstance(size, int) and size > 0 else 0

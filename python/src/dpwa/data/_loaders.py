@@ -1,6 +1,7 @@
 """Creates the copy of a loader that yields a worker's share."""
 from __future__ import annotations
 
+import logging
 import math
 from collections.abc import Iterator
 from typing import Any
@@ -8,7 +9,7 @@ from typing import Any
 import torch
 from torch.utils.data import BatchSampler, DataLoader, IterableDataset, _DatasetKind
 
-from .._native.engine import LOGGER
+from .._native.engine import LOGGER, tell
 from .._process.identity import WorkerInfo
 from ..islands._group import Island, current_island
 from ._orders import ComputedOrder, Order, SamplerOrder
@@ -23,6 +24,9 @@ INNER = ("base_dataloader", "_dataloader", "loader")
 # GRPO.
 UNGROUPED = {"SequentialSampler", "RandomSampler", "SubsetRandomSampler", "WeightedRandomSampler", "DistributedSampler",
              "SeedableRandomSampler", "LengthGroupedSampler"}
+
+# A batch is chosen when it is prefetched, so a deep queue fills with batches that a faster peer trains on meanwhile.
+MAX_PREFETCHED = 8
 
 ADVICE = "Use a plain DataLoader, or shard the data yourself with the rank and world size from dpwa.init(), and pass divide_data=False."
 
@@ -61,6 +65,8 @@ def divide(loader: Any, info: WorkerInfo, *, divide_data: bool | None = None, se
         share = _share_of_stream(inner, info, island, divide_data, seed, dispatched)
     else:
         share = _share_of_sampler(inner, info, island, divide_data, seed)
+        if share and not share.is_own and info.world_size > 1:
+            _limit_prefetching(inner)
     if share and ddp_ranks is not None and not share.is_own:
         share.parts = workers_per_step(ddp_ranks)
     vars(inner)["_dpwa_share"] = share
@@ -115,6 +121,13 @@ def processes_of(loader: DataLoader) -> dict[str, Any] | None:
     """Returns the arguments with which another loader gets the same worker processes, or ``None`` if it has none."""
     names = "num_workers", "worker_init_fn", "multiprocessing_context", "timeout"
     return {name: getattr(loader, name) for name in names} if loader.num_workers else None
+
+
+def _limit_prefetching(loader: DataLoader) -> None:
+    """Shortens the queue, but not below PyTorch's default, which keeps every loader process busy."""
+    if loader.num_workers and (loader.prefetch_factor or 0) > (limit := max(2, MAX_PREFETCHED // loader.num_workers)):
+        tell(logging.INFO, "Lowering prefetch_factor to %d, so that the workers do not prefetch the same batches.", limit)
+        loader.prefetch_factor = limit
 
 
 def _sampler_name(loader: DataLoader) -> str:

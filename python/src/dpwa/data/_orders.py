@@ -100,7 +100,7 @@ class SamplerOrder(Order):
     def __init__(self, whole: Any, entries: Any, own_rank: int | None) -> None:
         self._whole, self._entries, self._own_rank = whole, entries, own_rank
         self._own_seed = next((one.initial_seed() for one in generators_of(whole)), None)
-        self._reader: tuple[tuple[int, int], Reader] | None = None
+        self._reader: tuple[tuple[int, ...], Reader] | None = None
         if entries is whole:
             runs = [len(list(run)) for _, run in itertools.groupby(map(_plain, itertools.islice(self.one_pass(0, 0), INSPECTED)))]
             self.repeats = math.gcd(len(entries), *runs[:-1]) if len(runs) > 1 else 1
@@ -110,11 +110,12 @@ class SamplerOrder(Order):
         return {**vars(self), "_reader": None}
 
     def look_up(self, drawn: Drawn) -> list[Any]:
-        key = drawn.seed, drawn.first_batch
+        length = drawn.shard_length or self.samples  # another worker may have estimated it
+        key = drawn.seed, drawn.first_batch, length
         if self._reader is None or self._reader[0] != key:
             self._reader = key, Reader(_Passes(functools.partial(self._sized_pass, *key)))
         fresh, repeated = drawn.positions[:drawn.fresh], drawn.positions[drawn.fresh:]
-        read = functools.partial(self._reader[1].read, length=self.samples)
+        read = functools.partial(self._reader[1].read, length=length)
         return read(fresh, drawn.first_unread) + read(repeated, min(repeated, default=0))
 
     def one_pass(self, seed: int, epoch: int, batch: int = 0) -> Iterator[Any]:
@@ -124,15 +125,15 @@ class SamplerOrder(Order):
         entries = read_with(Generators(seed + epoch, generators_of(self._whole)), self._entries, epoch, self._whole, settings)
         return itertools.islice(entries, 0, len(self._entries), self.repeats)
 
-    def _sized_pass(self, seed: int, batch: int, epoch: int) -> Iterator[Any]:
-        """Yields exactly the declared number of entries. A sampler that packs samples may yield a few less."""
+    def _sized_pass(self, seed: int, batch: int, length: int, epoch: int) -> Iterator[Any]:
+        """Yields exactly ``length`` entries. A sampler that packs samples may yield a few less."""
         first: list[Any] = []
         count = 0
-        for count, entry in enumerate(self.one_pass(seed, epoch, batch), 1):  # noqa: B007
+        for count, entry in enumerate(itertools.islice(self.one_pass(seed, epoch, batch), length), 1):  # noqa: B007
             if len(first) < INSPECTED:
                 first.append(entry)
             yield entry
-        yield from itertools.islice(itertools.cycle(first), self.samples - count)
+        yield from itertools.islice(itertools.cycle(first), length - count)
 
 
 class _Passes:

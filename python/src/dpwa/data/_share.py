@@ -46,8 +46,8 @@ class Share:
 
     In a training pass, the engine chooses the positions of each batch, and this class looks them up in the order. Any
     other pass begins with a fixed shard. Standard samplers and streams are sharded by sample, so workers can use different
-    batch sizes. With any other sampler, batches stay intact, repeats of a batch stay together, and each batch counts as
-    one sample. Unknown attributes are those of the original sampler, ``whole``.
+    batch sizes. With any other sampler, batches stay intact, repeats of a batch stay together, and the plan counts
+    batches. Unknown attributes are those of the original sampler, ``whole``.
 
     Attributes:
         parts: The number of batches of any workers that count as one in the length.

@@ -186,10 +186,13 @@ class DpwaStrategy:
 
     def training_step(self, *args: Any, **kwargs: Any) -> Any:
         # An optimizer such as LBFGS runs this several times for one batch.
-        if self._is_batch_new:
-            self._is_batch_new = False
-            self.training._feed.consume()
+        feed, module, is_new, self._is_batch_new = self.training._feed, self.lightning_module, self._is_batch_new, False
+        if is_new:
+            feed.consume()
+            feed.usable = module.trainer.accumulate_grad_batches if module.automatic_optimization else math.inf
         output = self._loops.train(self._base.training_step, *args, **kwargs)
+        if is_new and output is None and module.automatic_optimization:
+            feed.skip()
         loss = output.get("loss") if isinstance(output, dict) else output
         self.training.loss = loss.detach() if isinstance(loss, torch.Tensor) and loss.numel() == 1 else None
         if self.training.loss is not None:

@@ -3,7 +3,6 @@ from __future__ import annotations
 
 import functools
 import math
-import sys
 from collections.abc import Sequence
 from typing import Any, Callable
 
@@ -11,10 +10,7 @@ import torch
 
 from .._native.engine import LOGGER
 from .._native.library import STATISTICS
-
-# In this function, torch.distributed.checkpoint calls step() with lr=0 to create the optimizer state. That call is not
-# a training step.
-CREATES_STATE = "_init_optim_state"
+from ._hooks import StepHooks
 
 
 class StepRates:
@@ -28,19 +24,20 @@ class StepRates:
 
     Args:
         is_scaled: ``False`` to leave the learning rate unchanged.
+        before: Is called with the optimizer before each step, while it still has the user's learning rates.
+        after: Is called after each step, when it has them again.
     """
 
-    def __init__(self, optimizers: Sequence[torch.optim.Optimizer], is_scaled: bool) -> None:
+    def __init__(self, optimizers: Sequence[torch.optim.Optimizer], is_scaled: bool, before: Callable[[Any], None] = lambda _: None,
+                 after: Callable[[Any], None] = lambda _: None) -> None:
         self.is_frozen = False
         self.frozen_steps = 0  #: steps that the last optimizer has taken since the model was frozen
-        self._last = optimizers[-1]
+        self._last, self._before, self._after = optimizers[-1], before, after
         self._is_scaled, self._has_told_size = is_scaled, False
         self._adam_factor = self._size = 1.0
         self._changed: list[tuple[dict[str, Any], str, Any]] = []
         self._statistics: list[tuple[torch.Tensor, torch.Tensor]] = []
-        self._hooks = [hook for one in optimizers
-                       for hook in (one.register_step_pre_hook(outermost(self._change)),
-                                    one.register_step_post_hook(outermost(self._stepped)))]
+        self._hooks = [StepHooks(one, self._change, self._stepped) for one in optimizers]
         if is_scaled and any(map(_is_adam, optimizers)):
             # Logged as a warning because many scripts hide lower levels.
             LOGGER.warning("Dpwa multiplies Adam's learning rate by up to sqrt(N) for N live workers. Pass scale_lr=False to disable this, "
@@ -74,6 +71,7 @@ class StepRates:
             hook.remove()
 
     def _change(self, optimizer: torch.optim.Optimizer, arguments: tuple[Any, ...], options: dict[str, Any]) -> Any:
+        self._before(optimizer)
         self._apply(optimizer)
         closure = options.get("closure") or next(iter(arguments[1:]), None)
         if not self._changed or not callable(closure):
@@ -113,33 +111,17 @@ class StepRates:
         self._changed.append((group, key, group[key]))
         group[key] = group[key] * factor
 
-    def _stepped(self, optimizer: torch.optim.Optimizer, *_: Any) -> None:
+    def _stepped(self, optimizer: torch.optim.Optimizer) -> None:
         self._restore()
         self.frozen_steps += self.is_frozen and optimizer is self._last
         for buffer, values in self._statistics:
             buffer.data.copy_(values)
+        self._after(optimizer)
 
     def _restore(self) -> None:
         while self._changed:
             group, key, value = self._changed.pop()
             group[key] = value
-
-
-def outermost(hook: Callable[..., Any]) -> Callable[..., Any]:
-    """Returns a step hook that runs once for each step. PyTorch runs hooks again when a subclass calls ``super().step()``."""
-    @torch.compiler.disable  # torch.compile(optimizer.step) would trace into Dpwa, and compile it again for each step
-    def call(optimizer: torch.optim.Optimizer, *arguments: Any) -> Any:
-        wrapper = sys._getframe(1)
-        while wrapper.f_back and wrapper.f_locals.get("self") is not optimizer:
-            wrapper = wrapper.f_back
-        outer = wrapper.f_back
-        while outer and not (outer.f_code is wrapper.f_code and outer.f_locals.get("self") is optimizer):
-            if outer.f_code.co_name == CREATES_STATE:
-                return None
-            outer = outer.f_back
-        return hook(optimizer, *arguments) if outer is None else None
-
-    return call
 
 
 def _is_bitsandbytes_adam(optimizer: torch.optim.Optimizer) -> bool:

@@ -34,19 +34,39 @@ internal enum LengthUnit : byte
 /// <param name="Unit">The unit of <paramref name="Length"/>.</param>
 /// <param name="Samples">The size of divided data, or the size that a stream declares; otherwise, 0.</param>
 /// <param name="Length">The number of epochs, or of steps per worker.</param>
+/// <param name="BatchedItems">
+/// With divided data, the size of the data set if <paramref name="Samples"/> counts whole batches, or -1 if it has none; otherwise, 0.
+/// </param>
 [StructLayout(LayoutKind.Sequential, Pack = 1)]
-internal readonly record struct RunTerms(DataKind Data, LengthUnit Unit, long Samples, double Length)
+internal readonly record struct RunTerms(DataKind Data, LengthUnit Unit, long Samples, double Length, long BatchedItems = 0)
 {
+    /// <summary>The fraction by which two estimates of one length can differ.</summary>
+    private const double Tolerance = 0.05;
+
     /// <summary>Returns true if both workers have a plan, and their terms differ; otherwise, false.</summary>
-    public bool ConflictWith(in RunTerms other) => Data != DataKind.None && other.Data != DataKind.None && this != other;
+    public bool ConflictWith(in RunTerms other) => Data != DataKind.None && other.Data != DataKind.None && !Match(other);
+
+    /// <summary>Returns true if the terms are equal except for estimates; otherwise, false.</summary>
+    public bool Match(in RunTerms other) =>
+        HaveDataOf(other) && Unit == other.Unit && (Length == other.Length || (Unit == LengthUnit.Steps && IsNear(Length, other.Length)));
+
+    public bool HaveDataOf(in RunTerms other) =>
+        Data == other.Data && BatchedItems == other.BatchedItems && (Samples == other.Samples || IsNear(Samples, other.Samples));
 
     /// <summary>
     /// Describes the first setting in which a peer differs, as the rest of a sentence that starts with the peer's name.
     /// </summary>
     public string DifferenceOf(in RunTerms peer) =>
         Data != peer.Data ? $"{peer.DataInWords}, but this worker {DataInWords}"
-        : Samples != peer.Samples ? Invariant($"has a dataset of {peer.Samples:N0} samples, but this worker has {Samples:N0}")
+        : !HaveDataOf(peer) ? $"has a dataset of {peer.SizeInWords}, but this worker has {SizeInWords}"
         : $"trains for {peer.LengthInWords}, but this worker trains for {LengthInWords}";
+
+    /// <summary>A sampler that packs shuffled samples can only estimate its batches, and programs derive their steps from that.</summary>
+    private bool IsEstimate => BatchedItems > 0 && BatchedItems != Samples;
+
+    private string SizeInWords =>
+        (IsEstimate ? Invariant($"{BatchedItems:N0} samples in ") : "")
+        + Invariant($"{Samples:N0} {(BatchedItems == 0 ? "samples" : "batches")}");
 
     private string LengthInWords =>
         Invariant($"{Length:#,0.###} {(Unit == LengthUnit.Epochs ? "epoch" : "step")}{(Length == 1 ? "" : "s")}");
@@ -58,6 +78,8 @@ internal readonly record struct RunTerms(DataKind Data, LengthUnit Unit, long Sa
         DataKind.Own => "trains on its own dataset",
         _ => "selects its own samples",
     };
+
+    private bool IsNear(double one, double other) => IsEstimate && Math.Abs(one - other) <= Math.Ceiling(Tolerance * Math.Min(one, other));
 
     private static string Invariant(FormattableString text) => text.ToString(CultureInfo.InvariantCulture);
 }

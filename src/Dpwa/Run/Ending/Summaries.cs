@@ -19,6 +19,7 @@ internal static class Summaries
     {
         (long planned, long read) =
             ledger.Plan.Terms.Data == DataKind.Own ? OwnSamples(record, ledger) : (PlannedIn(ledger), ledger.Samples);
+        read = Math.Max(0, read - ledger.Tally.Skipped);
         WorkerShare[] workers = [.. Shares(record, names, final, duration)];
         return new()
         {
@@ -37,7 +38,6 @@ internal static class Summaries
             Duration = duration,
             RelativeThroughput = RelativeThroughput(record, read, duration),
             SavedBy = endedBy,
-            CountsSteps = ledger.Plan is { Terms.Data: DataKind.Counted, Batch: 1 },
             HasLostFinalModel = record.Saved is { Seal.EndsRun: true } || record.Gone.Any(peer => peer.Seal.EndsRun),
             HasLostOwnData = ledger.Plan.Terms.Data == DataKind.Own && workers.Any(worker => worker.IsMissing),
         };

@@ -15,10 +15,10 @@ internal static class SummaryText
         if (run.Outcome is RunOutcome.Left or RunOutcome.AlreadyEnded)
             yield break;
 
-        bool hasPlan = run.PlannedSamples + run.SamplesRead > 0, hasSamples = hasPlan && !run.CountsSteps;
-        string unit = hasSamples ? "samples" : "steps";
+        bool hasPlan = run.PlannedSamples + run.SamplesRead > 0;
+        string unit = hasPlan ? run.Unit : "steps";
         WorkerShare[] joined = [.. run.Workers.Where(worker => worker.Contribution != Contribution.Absent)];
-        foreach (string row in Table(joined, hasSamples))
+        foreach (string row in Table(joined, unit))
             yield return row;
         if (joined.Length > MaxRows)
             yield return Invariant($"and {joined.Length - MaxRows:N0} more workers");
@@ -61,14 +61,15 @@ internal static class SummaryText
         string done = planned == 0 ? Invariant($"{read:N0}") : Invariant($"{read:N0} of {planned:N0}");
         string twice = knowsRepeats ? Invariant($", {run.SamplesReadTwice:N0} read twice") : "";
         string why = run.WhyCoverageIsUnknown ?? "the end of the stream was not reached";
-        return run.CountsSteps ? Invariant($"Steps: {done} taken, {planned - read:N0} missing, {run.SamplesReadTwice:N0} extra")
-            : run.SamplesUnread is { } unread ? Invariant($"Samples: {done} read, {unread:N0} unread{twice}")
-            : $"Samples: {done} counted; coverage is unknown, because {why}";
+        return run.Unit == "steps" ? Invariant($"Steps: {done} taken, {planned - read:N0} missing, {run.SamplesReadTwice:N0} extra")
+            : run.SamplesUnread is { } unread ? Invariant($"{Heading(run.Unit)}: {done} read, {unread:N0} unread{twice}")
+            : $"{Heading(run.Unit)}: {done} counted; coverage is unknown, because {why}";
     }
 
     /// <summary>If there are many workers, those that are missing in the result are listed first. Empty columns are left out.</summary>
-    private static IEnumerable<string> Table(WorkerShare[] workers, bool hasSamples)
+    private static IEnumerable<string> Table(WorkerShare[] workers, string unit)
     {
+        bool hasSamples = unit != "steps";
         WorkerShare[] listed = [.. workers.OrderBy(worker => workers.Length > MaxRows && !worker.IsMissing).Take(MaxRows)];
         double all = Math.Max(1, workers.Sum(worker => hasSamples ? worker.Samples : worker.Steps));
         string[][] columns =
@@ -77,7 +78,7 @@ internal static class SummaryText
             Column("Host", worker => worker.Host, isText: true),
             Column("Ranks", worker => workers.Any(one => one.Ranks > 1) ? $"{worker.Ranks}" : ""),
             Column("Steps", worker => Invariant($"{worker.Steps:N0}")),
-            Column("Samples", worker => hasSamples ? Invariant($"{worker.Samples:N0}") : ""),
+            Column(Heading(unit), worker => hasSamples ? Invariant($"{worker.Samples:N0}") : ""),
             Column("Share", worker => Invariant($"{100 * (hasSamples ? worker.Samples : worker.Steps) / all:0} %")),
             Column("Idle", worker => Time(worker.IdleTime)),
             Column("Sent", worker => Size(worker.BytesSent)),
@@ -94,6 +95,8 @@ internal static class SummaryText
             return isEmpty ? [] : [.. cells.Select(cell => isText ? cell.PadRight(width) : cell.PadLeft(width))];
         }
     }
+
+    private static string Heading(string unit) => unit == "batches" ? "Batches" : "Samples";
 
     private static string Size(long bytes) => bytes < 1e9 ? Invariant($"{bytes / 1e6:0.0} MB") : Invariant($"{bytes / 1e9:N1} GB");
 

@@ -141,7 +141,7 @@ internal sealed class Ledger
                 _cursors[lane] = Math.Max(_cursors[lane], other._cursors[lane]);
             Stream?.Join(other.Stream!.Lengths);
         }
-        else if (!Plan.Exists || (Plan.Terms == other.Plan.Terms && other.Precedence.CompareTo(Precedence) > 0))
+        else if (!Plan.Exists || (Plan.Terms.Match(other.Plan.Terms) && other.Precedence.CompareTo(Precedence) > 0))
         {
             TakePlanOf(other);
         }
@@ -160,8 +160,8 @@ internal sealed class Ledger
     /// The order of competing plans: a full ledger wins, then one with clearly more samples, then the lower creator rank.
     /// The rest breaks ties.
     /// </summary>
-    private (bool, long, int, long, int, int, long, bool) Precedence =>
-        (IsFull, Lead, -Creator, Plan.Seed, Plan.WorldSize, Plan.Batch, Plan.Chunk, Plan.IsSharded);
+    private (bool, long, int, long, int, int, long, bool, long, double) Precedence =>
+        (IsFull, Lead, -Creator, Plan.Seed, Plan.WorldSize, Plan.Batch, Plan.Chunk, Plan.IsSharded, Plan.Terms.Samples, Plan.Terms.Length);
 
     private long Lead => Plan.Terms.Data == DataKind.Own ? (long)(100 * Coverage) : Samples / ClearLead / Plan.WorldSize / Plan.Batch;
 

@@ -7,7 +7,7 @@ namespace Dpwa.Run.Progress;
 internal static class LedgerFormat
 {
     public static int MaxBytes(Ledger ledger) =>
-        128 + 5 * Ledger.Counters + 32 * ledger.Tallies.Length + 8 * (ledger.Cursors.Length + ledger.Plan.Shards);
+        128 + 5 * Ledger.Counters + 40 * ledger.Tallies.Length + 8 * (ledger.Cursors.Length + ledger.Plan.Shards);
 
     public static void Write(ref WireWriter writer, Ledger ledger)
     {
@@ -68,7 +68,7 @@ internal static class LedgerFormat
 
     private static void Write(ref WireWriter writer, in Tally tally)
     {
-        foreach (long count in (ReadOnlySpan<long>)[tally.Samples, tally.Tokens, tally.LossSteps])
+        foreach (long count in (ReadOnlySpan<long>)[tally.Samples, tally.Skipped, tally.Tokens, tally.LossSteps])
             writer.Number(Math.Min(count, Tally.MaxCount));
         if (tally.LossSteps > 0)
             writer.Fixed(tally.LossSum);
@@ -77,9 +77,10 @@ internal static class LedgerFormat
     private static Tally ReadTally(ref WireReader reader)
     {
         long samples = reader.Number(Tally.MaxCount);
+        long skipped = reader.Number(Tally.MaxCount);
         long tokens = reader.Number(Tally.MaxCount);
         long steps = reader.Number(Tally.MaxCount);
         double sum = steps > 0 ? reader.Fixed<double>() : 0;
-        return reader.Require(Math.Abs(sum) <= Tally.MaxLoss * Tally.MaxCount) ? new(samples, tokens, steps, sum) : default;
+        return reader.Require(Math.Abs(sum) <= Tally.MaxLoss * Tally.MaxCount) ? new(samples, tokens, steps, sum, skipped) : default;
     }
 }

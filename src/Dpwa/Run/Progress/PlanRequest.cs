@@ -53,7 +53,13 @@ internal sealed record PlanRequest(DataKind Data, LengthUnit Unit, double Length
     /// <summary>The number of shards into which a stream can be split without reading it.</summary>
     public int Shards { get; init; }
 
-    public RunTerms Terms => new(Data, Unit, Data is DataKind.Divided or DataKind.Stream ? Samples : 0, Length);
+    /// <summary>
+    /// 0 if the counts are samples. Otherwise, they are whole batches, and this is the size of the data set, or -1 if it is not known.
+    /// </summary>
+    public long BatchedItems { get; init; }
+
+    public RunTerms Terms =>
+        new(Data, Unit, Data is DataKind.Divided or DataKind.Stream ? Samples : 0, Length, Data == DataKind.Divided ? BatchedItems : 0);
 
     /// <summary>The number of samples in all epochs of the data set.</summary>
     public long SamplesOfAllEpochs => (long)Math.Min(
@@ -70,7 +76,7 @@ internal sealed record PlanRequest(DataKind Data, LengthUnit Unit, double Length
     public void CreatePlan(Ledger ledger, int rank, int worldSize, int exchangeEvery, double clock)
     {
         TrainingPlan old = ledger.Plan;
-        bool isExtended = old.Terms.Data == Data && old.Terms.Samples == Terms.Samples;
+        bool isExtended = old.Terms.HaveDataOf(Terms);
         long chunk = Math.Min(TrainingPlan.MaxChunk / Batch, Math.Max(MinChunkSteps, Math.Max(exchangeEvery, 4L * Prefetch))) * Batch;
         TrainingPlan plan = isExtended ? old : new(Terms, 0, Math.Min(worldSize, TrainingPlan.MaxWorldSize), Batch, chunk, Seed);
         double steps = old.Exists ? 0 : Math.Floor(Math.Max(StepsDone, clock));
@@ -79,10 +85,15 @@ internal sealed record PlanRequest(DataKind Data, LengthUnit Unit, double Length
 
         // Work without a ledger has read the beginning of the whole stream, which is no beginning of its shards.
         bool canShard = Data == DataKind.Stream && done == 0 && worldSize > 1 && worldSize <= Math.Min(Shards, TrainingPlan.MaxShards);
-        plan = plan with { Terms = Terms, Total = TotalOf(plan), IsSharded = isExtended ? old.IsSharded : canShard };
+
+        // The positions that have been read keep their meaning only with the first estimate of an epoch's length.
+        PlanRequest agreed = Data == DataKind.Divided ? this with { Samples = plan.Terms.Samples } : this;
+        plan = plan with { Terms = agreed.Terms, Total = agreed.TotalOf(plan), IsSharded = isExtended ? old.IsSharded : canShard };
 
         long[] before = ledger.Cursors.ToArray(), lengths = isExtended ? ledger.Stream?.Lengths.ToArray() ?? [] : [];
         ledger.Begin(plan, rank);
+        foreach (ref Tally tally in done == 0 ? ledger.Tallies : [])
+            tally = tally with { Skipped = 0 };
         if (lengths.Length > 0)
         {
             before.CopyTo(ledger.Cursors);

@@ -16,8 +16,8 @@ internal sealed record DrawnBatch(TrainingPlan Plan, List<SampleRange> Samples, 
     /// <summary>The shard of a stream that the positions refer to.</summary>
     public int Shard { get; init; }
 
-    /// <summary>The number of samples in a pass over that shard, or <see cref="StreamLengths.Unknown"/>.</summary>
-    public long ShardLength { get; init; }
+    /// <summary>The number of samples in a pass over that shard or the divided data, or <see cref="StreamLengths.Unknown"/>.</summary>
+    public long ShardLength { get; init; } = Plan.Terms.Samples;
 
     /// <summary>The first position in the shard that a later batch can have, unless work is lost or samples are repeated.</summary>
     public long FirstUnread { get; init; }
@@ -89,8 +89,8 @@ internal sealed class SampleSelector(PlanRequest request, int rank, ulong id)
         TrainingPlan plan = ledger.Plan;
         while (count > 0 && !ledger.IsFull && NextLane(ledger, batch.Shard, isAlone) is var lane and >= 0)
         {
-            long start = ledger.Cursors[lane], first = plan.PositionOf(lane, start);
-            long inEpoch = isAlone && request.Data == DataKind.Divided ? request.Samples - first % request.Samples : long.MaxValue;
+            long start = ledger.Cursors[lane], first = plan.PositionOf(lane, start), epoch = plan.Terms.Samples;
+            long inEpoch = isAlone && request.Data == DataKind.Divided ? epoch - first % epoch : long.MaxValue;
             long end = Math.Min(start + Math.Min(count, inEpoch), Math.Min((start / plan.Chunk + 1) * plan.Chunk, ledger.LengthOf(lane)));
             batch.Samples.Add(new(first, (int)(end - start)));
             batch.Claims.Add(new(lane, start, end));

@@ -5,7 +5,8 @@ namespace Dpwa.Run.Progress;
 /// <param name="Tokens">The tokens that the program has counted in them.</param>
 /// <param name="LossSteps">The number of steps that had a finite loss.</param>
 /// <param name="LossSum">The sum of these losses.</param>
-internal readonly record struct Tally(long Samples, long Tokens, long LossSteps, double LossSum)
+/// <param name="Skipped">The samples that the cursors have passed although no step has trained on them.</param>
+internal readonly record struct Tally(long Samples, long Tokens, long LossSteps, double LossSum, long Skipped = 0)
 {
     /// <summary>The limit of the counts, below which the sum over all workers is exact in a double.</summary>
     public const long MaxCount = 1L << 48;
@@ -14,7 +15,8 @@ internal readonly record struct Tally(long Samples, long Tokens, long LossSteps,
     public const double MaxLoss = 1e12;
 
     public static Tally operator +(in Tally one, in Tally other) => new(
-        one.Samples + other.Samples, one.Tokens + other.Tokens, one.LossSteps + other.LossSteps, one.LossSum + other.LossSum);
+        one.Samples + other.Samples, one.Tokens + other.Tokens, one.LossSteps + other.LossSteps, one.LossSum + other.LossSum,
+        Math.Max(0, one.Skipped + other.Skipped));
 
     /// <summary>Returns the tally of one step.</summary>
     public static Tally Of(long samples, long tokens, double loss) =>

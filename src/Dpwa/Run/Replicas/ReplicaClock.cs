@@ -107,12 +107,12 @@ internal sealed class ReplicaClock(ulong incarnation, int counter)
         }
     }
 
-    /// <summary>Creates a plan from a request, unless the live model already has one with the same terms.</summary>
-    public void EnsurePlan(PlanRequest request, int rank, int worldSize, int exchangeEvery)
+    /// <summary>Creates a plan from a request, unless the live model already has one with matching terms, and keeps its length.</summary>
+    public void EnsurePlan(PlanRequest request, int rank, int worldSize, int exchangeEvery, bool keepsLength)
     {
         lock (_lock)
         {
-            if (_live.Plan.Terms != request.Terms)
+            if (!keepsLength || !_live.Plan.Terms.Match(request.Terms))
                 request.CreatePlan(_live, rank, worldSize, exchangeEvery, _version.Clock);
         }
     }

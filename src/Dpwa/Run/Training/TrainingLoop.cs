@@ -22,6 +22,9 @@ internal sealed class TrainingLoop(WorkerContext context, Heartbeats heartbeats,
     /// <summary>The progress stays below this value while the length of a stream is not known.</summary>
     private const double MinProgress = 1e-6;
 
+    /// <summary>Before its first step, a loop that reads ahead takes the batches of up to this many steps.</summary>
+    private const long MaxLookahead = 8;
+
     private readonly List<DrawnBatch> _drawn = [];
     private readonly List<DrawnBatch> _consumed = [];
     private readonly Ledger _ledger = new();
@@ -39,6 +42,9 @@ internal sealed class TrainingLoop(WorkerContext context, Heartbeats heartbeats,
     private double? _ownGain;
     private int _withoutStep;
     private long _tokens;
+
+    /// <summary>The samples that the program has skipped in the current step, and in its earlier ones.</summary>
+    private long _skipping, _skipped;
     private RunMetrics _windowStart;
 
     /// <summary>The last values for the status, which other threads read.</summary>
@@ -63,8 +69,15 @@ internal sealed class TrainingLoop(WorkerContext context, Heartbeats heartbeats,
     /// <summary>The mean loss of the last steps of all workers; null if it is not known.</summary>
     public double? RecentLoss => double.IsFinite(_recentLoss) ? _recentLoss : null;
 
-    /// <summary>The samples that all workers have trained on; null if the plan counts only steps.</summary>
-    public long? Samples => Request is null or { Data: DataKind.Counted, Batch: 1 } ? null : _samples;
+    /// <summary>The samples that all workers have trained on; null if the plan counts only steps or batches.</summary>
+    public long? Samples => Request is not null && Unit == "samples" ? _samples : null;
+
+    /// <inheritdoc cref="RunSummary.Unit"/>
+    public string Unit =>
+        Request is { Data: DataKind.Counted, Batch: 1 } ? "steps" : Request is { BatchedItems: not 0 } ? "batches" : "samples";
+
+    /// <summary>The samples that the loader holds back for the end of its pass. The loop continues until it has released them.</summary>
+    public int Held { get; private set; }
 
     /// <summary>The samples of a plan that this process has trained on.</summary>
     public long OwnSamples { get; private set; }
@@ -112,10 +125,15 @@ internal sealed class TrainingLoop(WorkerContext context, Heartbeats heartbeats,
         _selector = new(request, HasNoRank ? -1 : shard.Rank, context.Id);
         _position = new();
         IsComplete = false;
-        _withoutStep = 0;
+        _skipped = _withoutStep = 0;
         Metrics = default;
         Discard(includingConsumed: true);
         heartbeats.Declare(request.Terms, request.Data == DataKind.Own ? request.SamplesOfAllEpochs : 0);
+
+        // A peer's estimate of the steps is as good as this worker's, but a checkpoint's must not hide that the user has added a few.
+        RunTerms saved = clock.LiveLedger(new()).Plan.Terms;
+        if (saved.Match(request.Terms) && saved.Length != request.Length)
+            ReadLedger(keepsLength: false);
     }
 
     /// <summary>Returns true if the loop takes another step: samples are left, and the run has not ended.</summary>
@@ -124,7 +142,7 @@ internal sealed class TrainingLoop(WorkerContext context, Heartbeats heartbeats,
     {
         watch.Check();
         Refresh();
-        if (IsComplete || watch.IsEnding)
+        if ((IsComplete && Held == 0) || watch.IsEnding)
             return false;
         return ++_withoutStep < MaxWithoutStep ? true : throw new InvalidOperationException(
             $"The loop has yielded {MaxWithoutStep:N0} batches without a step, so it would never end. Call UpdateSend and UpdateWait (in "
@@ -139,7 +157,7 @@ internal sealed class TrainingLoop(WorkerContext context, Heartbeats heartbeats,
         (double Count, string Unit)[] lengths =
         [
             (Math.Round(PlannedEpochs, 2), PlannedEpochs == 1 ? "epoch" : "epochs"),
-            (Samples is null || HasNoLength ? 0 : isOwn ? Request.SamplesOfAllEpochs : Plan.Total, "samples"),
+            (Unit == "steps" || HasNoLength ? 0 : isOwn ? Request.SamplesOfAllEpochs : Plan.Total, Unit),
             (PlannedSteps * (isOwn ? 1 : WorkersPerStep), isOwn ? "steps on this worker's own data" : "steps of all workers together"),
         ];
         return string.Join(", ", lengths.Where(one => one.Count > 0).Select(one => Invariant($"{one.Count:#,0.##} {one.Unit}")));
@@ -192,28 +210,52 @@ internal sealed class TrainingLoop(WorkerContext context, Heartbeats heartbeats,
         _drawn.RemoveAt(0);
     }
 
+    /// <summary>
+    /// Records that the current step does not train on some consumed samples. They are not drawn again, because a program may skip a bad
+    /// batch forever, but they do not count as read.
+    /// </summary>
+    /// <param name="samples">Their number. It is negative if the step trains on samples that were skipped earlier.</param>
+    /// <param name="isHeld">true if the loader holds them back or releases them; see <see cref="Held"/>.</param>
+    public void Skip(int samples, bool isHeld = false)
+    {
+        _skipping += samples;
+        Held += isHeld ? samples : 0;
+    }
+
     /// <summary>Forgets the batches that no step will train on, so that their samples are drawn again.</summary>
     /// <param name="includingConsumed">true to forget those of the current step too, as after a pass that only evaluates.</param>
     public void Discard(bool includingConsumed)
     {
         _drawn.Clear();
         _aheadOf = null;
-        if (includingConsumed)
-            _consumed.Clear();
+        if (!includingConsumed)
+            return;
+        _consumed.Clear();
+        _skipping = Held = 0;
     }
 
     /// <summary>Enters a step into the ledger, before the model is shared.</summary>
     public void Trained(double loss)
     {
-        long samples = _consumed.Count == 0 ? 0 : _consumed.Sum(batch => batch.Count);
+        long consumed = _consumed.Count == 0 ? 0 : _consumed.Sum(batch => batch.Count);
+        long skipped = Math.Clamp(_skipping, -_skipped, consumed), samples = consumed - skipped;
+
+        // A program that resumes often passes over as many batches as it had trained on. These are fresh, so they get a second chance.
+        if (OwnSamples == 0 && skipped > MaxLookahead * Request?.Batch && _ledger.Samples > 0)
+        {
+            _consumed.Clear();
+            skipped = 0;
+        }
+
         OwnSamples += samples;
-        _ownGain = clock.RecordBatches(_consumed, Tally.Of(samples, _tokens, loss));
+        _skipped += skipped;
+        _ownGain = clock.RecordBatches(_consumed, Tally.Of(samples, _tokens, loss) with { Skipped = skipped });
         heartbeats.CountStep(samples, context.Now - StepBeganAt ?? default);
         StepBeganAt = context.Now;
         _adam.Stepped(Progress, clock.Version.Clock, heartbeats.Trainers);
         _consumed.Clear();
         _withoutStep = 0;
-        _tokens = 0;
+        _tokens = _skipping = 0;
         _aheadOf = null;
     }
 
@@ -257,9 +299,10 @@ internal sealed class TrainingLoop(WorkerContext context, Heartbeats heartbeats,
     }
 
     /// <summary>Reads the live ledger. A model from a checkpoint or a peer may first need a plan with this program's terms.</summary>
-    private void ReadLedger()
+    private void ReadLedger(bool keepsLength = true)
     {
-        clock.EnsurePlan(Request!, shard.Rank, HasNoRank ? context.Peers.WorkerCount : shard.WorldSize, context.Options.ExchangeEvery);
+        int worldSize = HasNoRank ? context.Peers.WorkerCount : shard.WorldSize;
+        clock.EnsurePlan(Request!, shard.Rank, worldSize, context.Options.ExchangeEvery, keepsLength);
         clock.LiveLedger(_ledger);
     }
 

@@ -150,8 +150,8 @@ internal static class GoldenFrames
     /// <summary>Encodes the ledger of <see cref="LedgerOf"/> with a plan by hand, for the steps of w1 and w2.</summary>
     private static byte[] LedgerBytes(byte first, byte second)
     {
-        byte[] plan = [2, 1, 1, .. Bytes(50_000L), .. Bytes(2.0), 0xA0, 0x8D, 0x06, 50, 0x90, 0x03, .. Bytes(7L), 0, 0];
-        byte[] tallies = [.. Varint(50 * first), 0x80, 0x32, first, .. Bytes(2.25), 0, 0, 0];
+        byte[] plan = [2, 1, 1, .. Bytes(50_000L), .. Bytes(2.0), .. Bytes(0L), 0xA0, 0x8D, 0x06, 50, 0x90, 0x03, .. Bytes(7L), 0, 0];
+        byte[] tallies = [.. Varint(50 * first), 0, 0x80, 0x32, first, .. Bytes(2.25), 0, 0, 0, 0];
         return [2, first, second, .. plan, .. Varint(50 * first), .. Varint(50 * second), .. new byte[30], .. tallies];
 
         static byte[] Varint(int value) => value < 0x80 ? [(byte)value] : [(byte)(value | 0x80), (byte)(value >> 7)];

@@ -1,0 +1,49 @@
+using Dpwa.Cluster.Membership;
+using Dpwa.Run.Progress;
+using Dpwa.Run.Training;
+using static TorchSharp.torch;
+
+namespace Dpwa.TorchSharp.Loading;
+
+/// <summary>Data whose items can be read in any order.</summary>
+internal abstract class IndexedSource(long count, int batchSize, bool shuffles) : IBatchSource
+{
+    private bool _isDivided;
+
+    public virtual PlanRequest RequestFor(int? epochs, long? steps, DpwaTrainingOptions options)
+    {
+        _isDivided = options.DivideData;
+        return PlanRequest.Of(
+            _isDivided ? DataKind.Divided : DataKind.Own, count, batchSize * options.Accumulation, epochs, steps, options.Seed);
+    }
+
+    public void Describe(DpwaConnection connection)
+    {
+        if (!_isDivided || connection.WorldSize == 1)
+            return;
+        StableHash content = SampleHashes.OfTwoReads(() => Enumerable.Range(0, IBatchSource.Probed).Select(Read), mustVary: false);
+        connection.Worker.DescribeData(own => own with { Order = shuffles ? 1u : 2u, Content = content });
+    }
+
+    public void Dispose()
+    {
+    }
+
+    /// <summary>Returns the indices of a batch for the current step.</summary>
+    protected long[] Draw(TrainingLoop loop)
+    {
+        long[] indices = EpochOrder.IndicesOf<long>(loop.Draw(batchSize), count, shuffles);
+        loop.Consume();
+        return indices;
+    }
+
+    protected long Shuffled(int position, long seed) => Permutation.IndexAt(position, count, seed);
+
+    protected abstract object? ItemAt(long index);
+
+    private Dictionary<string, uint> Read(int position)
+    {
+        using IDisposable scope = NewDisposeScope();
+        return SampleHashes.FieldsOf(ItemAt(Shuffled(position, seed: 0)));
+    }
+}

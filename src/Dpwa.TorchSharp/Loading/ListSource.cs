@@ -1,0 +1,26 @@
+using Dpwa.Run.Progress;
+using Dpwa.Run.Training;
+
+namespace Dpwa.TorchSharp.Loading;
+
+/// <summary>Yields the ready-made batches that the engine draws from a list.</summary>
+internal sealed class ListSource<TBatch>(IReadOnlyList<TBatch> batches)
+    : IndexedSource(batches.Count, 1, shuffles: false), IBatchSource<TBatch>
+{
+    public TBatch Last => batches[^1];
+
+    public override PlanRequest RequestFor(int? epochs, long? steps, DpwaTrainingOptions options) =>
+        base.RequestFor(epochs, steps, options) with { BatchedItems = batches.Count };
+
+    public IEnumerable<TBatch> Next(DpwaConnection connection)
+    {
+        // The last batch may be short, and programs rely on no other following it, so it waits for the end of the worker's pass.
+        TrainingLoop loop = connection.Worker.Loop;
+        long index;
+        while ((index = Draw(loop)[0]) == batches.Count - 1 && index > 0 && connection.WorldSize > 1)
+            loop.Skip(1, isHeld: true);
+        return [batches[(int)index]];
+    }
+
+    protected override object? ItemAt(long index) => batches[(int)index];
+}
