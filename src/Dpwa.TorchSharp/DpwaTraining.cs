@@ -63,9 +63,10 @@ public abstract class DpwaTraining : IDisposable
     {
         ArgumentNullException.ThrowIfNull(optimizer);
         ArgumentOutOfRangeException.ThrowIfLessThan(options.Accumulation, 1);
+        ArgumentOutOfRangeException.ThrowIfLessThan(options.DdpRanks ?? 1, 1);
         Data = data;
         _accumulation = options.Accumulation;
-        _request = data.RequestFor(epochs, steps, options);
+        _request = data.RequestFor(epochs, steps, options) with { WorkersPerStep = options.DdpRanks };
         Adapter = new(net, [optimizer], options.Tensors, options.Connect ?? (parameters => Launch(parameters, options)));
         _optimizer = new(optimizer, isScaled: options.ScaleLearningRate ?? options.DivideData);
         _rates = new(optimizer, options.Scheduler, Connection);
@@ -319,7 +320,7 @@ public abstract class DpwaTraining : IDisposable
     private RunLength RunLengthOf(PlanRequest request)
     {
         bool isCommon = request.Data is DataKind.Divided or DataKind.Stream;
-        int parts = isCommon ? WorldSize : 1;
+        double parts = isCommon ? request.WorkersPerStep ?? WorldSize : 1;
         double perEpoch = (double)request.Samples / request.Batch / parts;
         return request.Unit == LengthUnit.Epochs
             ? new(Math.Ceiling(request.Length * perEpoch), request.Length, parts, _accumulation)

@@ -21,6 +21,12 @@ public sealed class DpwaTrainingOptions
     public int Accumulation { get; init; } = 1;
 
     /// <summary>
+    /// The number of DDP ranks for which the program's step counts were written: that many steps of any workers count as one. With 1, the
+    /// steps are those of a single process. The default, null, is the world size.
+    /// </summary>
+    public int? DdpRanks { get; init; }
+
+    /// <summary>
     /// true (the default) to shard the data among the workers; false if each worker has its own data set. The sizes can then differ.
     /// </summary>
     public bool DivideData { get; init; } = true;

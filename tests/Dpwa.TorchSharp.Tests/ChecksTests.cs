@@ -183,6 +183,16 @@ public sealed class ChecksTests
         Assert.Equal(1e-3, optimizer.ParamGroups.First().LearningRate);
     }
 
+    [Fact]
+    public void With_one_DDP_rank_the_steps_are_those_of_a_single_process()
+    {
+        using var run = new JoinedRun(2) { DdpRanks = 1 };
+
+        Train(run);
+
+        Assert.Equal(run.Alone().Steps.Count, run.Seen.Logs[^1].Step);
+    }
+
     private static void Train(JoinedRun run)
     {
         run.Start(0);

@@ -53,6 +53,8 @@ internal sealed class JoinedRun(int workers) : IDisposable
 
     public SchedulerInterval? Interval { get; init; } = SchedulerInterval.Epoch;
 
+    public int? DdpRanks { get; init; }
+
     /// <summary>Changes the model of a rank before it joins.</summary>
     public Action<int, nn.Module> Prepare { get; init; } = static (_, _) => { };
 
@@ -123,6 +125,7 @@ internal sealed class JoinedRun(int workers) : IDisposable
             Scheduler = scheduler,
             SchedulerInterval = Interval,
             Accumulation = accumulation,
+            DdpRanks = DdpRanks,
             Connect = set => Cluster.Connect(rank, set, _options with { LoggerFactory = Logs, Bootstrap = BootstrapSource.First }),
         };
         if (Data == "indexed")
