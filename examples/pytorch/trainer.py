@@ -17,7 +17,7 @@ samples = [{"input_ids": row, "labels": row} for row in rows]
 train, test = [sample for i, sample in enumerate(samples) if i % 20], samples[::20]
 
 model = LlamaForCausalLM(LlamaConfig(vocab_size=256, hidden_size=64, intermediate_size=128, num_hidden_layers=2, num_attention_heads=2))
-args = TrainingArguments("out", max_steps=400, learning_rate=1e-3, logging_steps=100, dataloader_pin_memory=False)
+args = TrainingArguments("out", max_steps=800, learning_rate=1e-3, logging_steps=200, dataloader_pin_memory=False)
 trainer = Trainer(model, args, train_dataset=train, eval_dataset=test)
 trainer.train()
 trainer.save_model()

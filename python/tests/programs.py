@@ -38,7 +38,7 @@ def with_trainer():
     args = TrainingArguments(
         "out", use_cpu=True, num_train_epochs=options.epochs, max_steps=options.steps or -1, learning_rate=options.rate, bf16=options.bf16,
         per_device_train_batch_size=options.batch, gradient_accumulation_steps=options.accumulation, save_steps=options.save_every,
-        seed=options.seed, disable_tqdm=True, ddp_backend="gloo" if options.ddp else None, **best, **logs)
+        warmup_steps=options.warmup, seed=options.seed, disable_tqdm=True, ddp_backend="gloo" if options.ddp else None, **best, **logs)
     # No improvement is large enough for this threshold.
     callbacks = [EarlyStoppingCallback(2, early_stopping_threshold=100)] if options.stop_early and ME == WORKERS - 1 else []
     trainer = Trainer(model, args, train_dataset=train, eval_dataset=test, callbacks=callbacks)
@@ -237,7 +237,7 @@ if __name__ == "__main__":
     parser.add_argument("framework", choices=["trainer", "lightning", "accelerate", "loop"])
     parser.add_argument("--text", default=Path(__file__).resolve().parents[2] / "docs" / "protocol.md")
     for name, default in {"samples": 480, "epochs": 1, "steps": 0, "batch": 4, "accumulation": 1, "rate": 1e-3, "save-every": 500,
-                          "loader-workers": 0, "pause": 0.0, "slowdown": 1.0, "seed": 0, "in-step": 0}.items():
+                          "loader-workers": 0, "pause": 0.0, "slowdown": 1.0, "seed": 0, "in-step": 0, "warmup": 0}.items():
         parser.add_argument(f"--{name}", type=type(default), default=default)
     for name in ("ddp", "bf16", "lora", "best", "stop-early", "stream", "tensorboard"):
         parser.add_argument(f"--{name}", action="store_true")
