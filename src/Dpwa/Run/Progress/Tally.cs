@@ -23,5 +23,6 @@ internal readonly record struct Tally(long Samples, long Tokens, long LossSteps,
         double.IsFinite(loss) ? new(samples, tokens, 1, Math.Clamp(loss, -MaxLoss, MaxLoss)) : new(samples, tokens, 0, 0);
 
     /// <summary>Returns true if this tally of a worker includes more of its steps than another; otherwise, false.</summary>
-    public bool IsLaterThan(in Tally other) => Samples + Tokens + LossSteps > other.Samples + other.Tokens + other.LossSteps;
+    public bool IsLaterThan(in Tally other) =>
+        (Samples + Tokens + LossSteps, Skipped).CompareTo((other.Samples + other.Tokens + other.LossSteps, other.Skipped)) > 0;
 }
