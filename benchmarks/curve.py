@@ -24,7 +24,7 @@ def train(*arguments):
     """Returns the events of the training loss."""
     command = [sys.executable, "-m", "torch.distributed.run", "--standalone", "--nproc_per_node", 2, PROGRAMS, "trainer", "--tensorboard",
                "--text", options.text.resolve(), "--batch", BATCH, "--samples", 2 * STEPS * BATCH, "--seed", 1, "--bf16",
-               "--pause", 0.15, "--slowdown", 0.2, *arguments]
+               "--pause", 0.15, "--slowdown", 0.2, "--dpwa", '{"ddp_ranks": 2}', *arguments]
     with tempfile.TemporaryDirectory() as folder:
         run = subprocess.run(list(map(str, command)), cwd=folder, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
         if run.returncode != 0:

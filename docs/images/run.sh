@@ -13,7 +13,7 @@ trap finish EXIT
 
 # The example, with a pause that stands for the machine of each worker.
 mkdir -p "$work/examples/pytorch"
-pause='import time; model.register_forward_hook(lambda *_: time.sleep((0.01, 0.05, 0.2)[dpwa.worker_info().rank]))'
+pause='import dpwa, time; model.register_forward_hook(lambda *_: time.sleep((0.01, 0.05, 0.2)[dpwa.worker_info().rank]))'
 sed "s/^trainer.train()/$pause\n&/" examples/pytorch/trainer.py > "$work/examples/pytorch/trainer.py"
 dpwa init --workers 3 --config "$work/dpwa.yaml" > /dev/null
 

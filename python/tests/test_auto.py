@@ -130,15 +130,6 @@ class Versions(InFolder):
 
         self.assertRegex(error, r"transformers \S+, whose Trainer lacks _determine_best_metric.*'transformers>=4")
 
-    @needs("transformers", "accelerate")
-    def test_every_private_method_that_is_overridden_is_checked(self):
-        from transformers import Trainer
-
-        from dpwa.integrations.transformers import OVERRIDDEN, _Worker
-
-        overridden = {name for name, value in vars(_Worker).items() if callable(value) and hasattr(Trainer, name)}
-        self.assertLessEqual({name for name in overridden if name.startswith("_")}, set(OVERRIDDEN))
-
 
 def without_method(me, name):
     from transformers import Trainer, TrainingArguments

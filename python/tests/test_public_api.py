@@ -40,9 +40,9 @@ MEMBERS = {
 PARAMETERS = {
     "init": "token invite address wait island",
     "join": "model optimizer loader epochs steps accumulation divide_data seed options",
-    "Training": "model optimizer steps scheduler scheduler_interval steps_done scale_lr ema name config_file options",
-    "transformers.prepare_trainer": "trainer divide_data scale_lr ema include exclude include_frozen method name config_file",
-    "lightning.DpwaStrategy": "strategy divide_data seed scale_lr ema include exclude include_frozen method name config_file",
+    "Training": "model optimizer steps scheduler scheduler_interval steps_done ddp_ranks scale_lr ema name config_file options",
+    "transformers.prepare_trainer": "trainer options",
+    "lightning.DpwaStrategy": "strategy seed options",
     "adapters.pytorch.DpwaPyTorchAdapter": "net name config_file include exclude include_frozen same_start ema optimizer method",
     "adapters.numpy.DpwaNumpyAdapter": "arrays name config_file method",
     "worker_info": "name config_file",

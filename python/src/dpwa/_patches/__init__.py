@@ -1,6 +1,6 @@
 """Makes the frameworks' flags for the main process true in one worker. Their ranks and world sizes stay those of one process or island.
 
-Each framework has one module, which lists and verifies the members that it replaces. The modules in ``integrations`` change how a
+Each framework has one module, which replaces only public members. The modules in ``integrations`` change how a
 trainer trains; these change only what a script sees.
 """
 import sys

@@ -6,10 +6,8 @@ import sys
 from typing import Any, Callable
 
 from .._process import identity
-from . import ranks, versions
+from . import ranks
 from .members import replaced
-
-PATCHED = ("is_main_process", "is_local_main_process", "main_process_first", "local_main_process_first", "on_main_process")
 
 # These functions broadcast from the main process, so every island needs its own. The modules import them by name.
 COLLECTIVES = ("load_fsdp_model", "fsdp2_load_full_state_dict")
@@ -18,7 +16,6 @@ IMPORTERS = ("accelerate.utils.fsdp_utils", "accelerate.utils", "accelerate.acce
 
 def patch(accelerate: Any) -> None:
     state = accelerate.PartialState
-    versions.require("accelerate", state, PATCHED)
     of_island = state.is_main_process
     state.is_main_process = property(lambda _: identity.is_main_process())
     state.is_local_main_process = property(lambda _: identity.is_local_main_process())

@@ -5,7 +5,7 @@ import os
 from typing import Any
 
 from .._process import identity
-from . import ranks, versions
+from . import ranks
 from .members import wrap
 
 
@@ -13,8 +13,7 @@ def patch(module: Any) -> None:
     from lightning_utilities.core.rank_zero import rank_zero_only
 
     fabric = module.Fabric
-    versions.require(module.__name__.partition(".")[0], fabric, ["is_global_zero", "print", "rank_zero_first", "save"])
-    rank_zero_only.rank = ranks.Rank(identity.is_main_process)
+    rank_zero_only.rank = ranks.Rank(identity.is_main_process)  # type: ignore[attr-defined]
     fabric.is_global_zero = property(lambda _: identity.is_main_process())
     fabric.print = lambda _, *values, **options: print(*values, **options) if identity.is_main_process() else None
     fabric.rank_zero_first = ranks.main_process_first

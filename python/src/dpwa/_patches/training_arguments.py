@@ -2,13 +2,12 @@
 from typing import Any
 
 from .._process import identity
-from . import ranks, versions
+from . import ranks
 from .members import wrap
 
 
 def patch(module: Any) -> None:
     arguments = module.TrainingArguments
-    versions.require("transformers", arguments, ["should_save", "main_process_first"])
     arguments.should_save = property(lambda _: identity.is_main_process())
     arguments.main_process_first = ranks.main_process_first
     ranks.patch(arguments, "process_index", "local_process_index")

@@ -68,6 +68,10 @@ class Feed:
         """Whether the workers divide a stream, so that the run has epochs even if the loader has no length."""
         return self._stream is not None
 
+    @property
+    def has_epochs(self) -> bool:
+        return self.steps_per_epoch is not None or (self.is_common_stream and self.draws)
+
     def begin_pass(self) -> None:
         """Starts a pass over the loader. Samples that an earlier pass prefetched but did not consume are drawn again."""
         self.has_begun_pass, self._batches = True, 0

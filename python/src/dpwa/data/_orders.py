@@ -34,6 +34,7 @@ class Order:
     """
 
     samples, repeats = 0, 1
+    shuffles: bool
 
     def look_up(self, drawn: Drawn) -> list[Any]:
         """Returns the entries at the positions of a batch."""
@@ -58,7 +59,7 @@ class ComputedOrder(Order):
     """
 
     def __init__(self, size: int, samples: int, shuffles: bool, replacement: bool, seed_offset: int) -> None:
-        self.samples, self._size, self._shuffles, self._replacement, self._seed_offset = samples, size, shuffles, replacement, seed_offset
+        self.samples, self._size, self.shuffles, self._replacement, self._seed_offset = samples, size, shuffles, replacement, seed_offset
 
     @staticmethod
     def of(sampler: Any, seed_offset: int) -> ComputedOrder | None:
@@ -78,7 +79,7 @@ class ComputedOrder(Order):
             yield from self._indices(positions[start:start + INSPECTED], seed)
 
     def _indices(self, positions: Iterable[int], seed: int) -> list[int]:
-        if not self._shuffles:
+        if not self.shuffles:
             return [position % self.samples for position in positions]
         if self._replacement:
             return [index % self._size for index in _shuffled(list(positions), LARGEST, seed + self._seed_offset)]

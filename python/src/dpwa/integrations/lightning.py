@@ -6,28 +6,25 @@ import functools
 import importlib
 import importlib.util
 import math
-import os
 import sys
-from collections.abc import Iterable
 from typing import Any, Callable
 
 import torch
 from torch.optim.swa_utils import AveragedModel
-from torch.utils.data import RandomSampler, SequentialSampler
+from torch.utils.data import SequentialSampler
 
-from .. import _standby, launch
+from .. import launch
 from .._native.engine import LOGGER
-from .._patches import patch_frameworks, ranks, versions
+from .._patches import ranks, versions
 from .._patches.members import wrapped
 from .._process import identity
-from ..data import Feed, divide, length_of, share_of
-from ..methods import OneWayMethod
+from ..data import length_of, share_of
 from ..schedules._follow import Pace
-from ..training import Training
 from .counters import make_plain
 from .lightning_loops import USED, RunLoops
 from .lightning_ranks import AllRanks, OneProcess
 from .lightning_writer import LightningWriter
+from .session import Session
 
 # Callbacks that would make each worker train something different, with advice for the error message.
 REFUSED = {
@@ -54,14 +51,12 @@ class DpwaStrategy:
     The object is a ``SingleDeviceStrategy`` from ``lightning``, or from ``pytorch_lightning`` if your script has
     imported only that package. In an island, it has the class and the settings of ``strategy``.
 
-    See :func:`dpwa.join` for the other keyword arguments.
-
     Args:
         strategy (Strategy | None): A ``DDPStrategy`` or a ``ModelParallelStrategy`` to use between the Trainer's
             processes, which makes them an island. Default: ``DDPStrategy()`` if the processes already form an island
             (see :func:`dpwa.init`), and otherwise none.
-        ddp_ranks: The number of DDP ranks for which ``max_steps``, the schedules and the intervals were written. Default: 1, or
-            the size of the island.
+        seed: The seed for shuffling the data.
+        **options: The same as for :func:`~dpwa.transformers.prepare_trainer`.
 
     Attributes:
         training (Training | None): The underlying training, or ``None`` before ``fit()`` has started.
@@ -85,27 +80,19 @@ class DpwaStrategy:
     optimizers: list[torch.optim.Optimizer]
     lr_scheduler_configs: list[Any]
 
-    def __init__(self, strategy: Any = None, *, ddp_ranks: int | None = None, divide_data: bool | None = None, seed: int = 0,
-                 scale_lr: bool | None = None, ema: Any = None, include: Iterable[str] = (), exclude: Iterable[str] = (),
-                 include_frozen: bool = False, method: str | OneWayMethod | None = None, name: str | None = None,
-                 config_file: str | os.PathLike[str] | None = None) -> None:
+    def __init__(self, strategy: Any = None, *, seed: int = 0, **options: Any) -> None:
         base = _base_for(strategy)
-        launch.require_no_group_of_workers()
+        self._session = Session(**options)
         kinds: tuple[type, ...] = type(self), AllRanks if identity.is_island() else OneProcess, type(base)
         self.__class__ = _derived(*kinds)
         vars(self).update(vars(base))
         self.training: Any = None
         self._base: Any = super()
-        self._info, self._divide_data, self._seed = identity.worker_info(name, config_file), divide_data, seed
-        self._options: dict[str, Any] = dict(scale_lr=scale_lr, ema=ema, include=include, exclude=exclude,
-                                             include_frozen=include_frozen, method=method, name=name, config_file=config_file)
-        self._ddp_ranks, self._launcher = ddp_ranks, _Launcher(self)
-        patch_frameworks()
+        self._seed, self._launcher = seed, _Launcher(self)
         self._loops: Any = None
-        self._stands_by = False  #: whether the program is unchanged, so that only the saver runs its rest
         self._state: str | None = None
         self._steps, self._limits = math.inf, (-1, -1)
-        self._is_batch_new = self._has_ended = self._has_saved = self._is_leaving = False
+        self._is_batch_new = self._has_ended = self._has_saved = False
         self._epochs_before = self._steps_before = 0  #: completed by earlier calls to fit()
 
     def __repr__(self) -> str:
@@ -114,18 +101,18 @@ class DpwaStrategy:
     @property
     def is_global_zero(self) -> bool:
         """Whether this process writes checkpoints; see :attr:`dpwa.Training.is_main`."""
-        return identity.is_main_worker(self._info) and self.global_rank == 0
+        return self._session.is_main and self.global_rank == 0
 
     def process_dataloader(self, dataloader: Any) -> Any:
         trainer = self.lightning_module.trainer
         if not trainer.training:
             return dataloader
-        is_for_ddp = (identity.has_process_group() or (self._ddp_ranks or 1) > 1) and trainer._accelerator_connector.use_distributed_sampler
-        if is_for_ddp and type(getattr(dataloader, "sampler", None)) is SequentialSampler:
-            dataloader = _shuffled(dataloader)
-        loader = divide(dataloader, self._info, divide_data=self._divide_data, seed=self._seed, ddp_ranks=self._ranks_per_step(trainer))
-        if (share := share_of(loader)) is not None:
+        is_for_ddp = identity.has_process_group() and trainer._accelerator_connector.use_distributed_sampler
+        loader = self._session.divide(dataloader, self._seed)
+        if share := share_of(loader):
             share.epoch = trainer.current_epoch
+            if is_for_ddp and type(getattr(dataloader, "sampler", None)) is SequentialSampler:
+                share.order.shuffles = True  # under DDP, Lightning shuffles even without shuffle=True, and scripts rely on that
         return loader
 
     def setup(self, trainer: Any) -> None:
@@ -139,42 +126,39 @@ class DpwaStrategy:
             self._epochs_before = self._steps_before = 0
         elif last.done:
             self._epochs_before, self._steps_before = trainer.current_epoch, trainer.global_step
-        self._base.setup(trainer)
-        if not self._is_regular(trainer) and self._info.world_size > 1 and self._ddp_ranks != self._info.world_size * self.world_size:
+        session, all_ranks = self._session, self._session.info.world_size * self.world_size
+        if not self._is_regular(trainer) and session.has_peers and session.ddp_ranks != all_ranks:
             if trainer.max_steps > 0:
                 raise RuntimeError(f"{FIXED_SHARDS} Use max_epochs, or divide max_steps by the number of workers and set DPWA_DDP_RANKS "
                                    "(ddp_ranks) to that number.")
             LOGGER.warning(FIXED_SHARDS)
+            session.ddp_ranks = all_ranks
+        self._base.setup(trainer)
         self._steps, self._limits = self._common_steps(trainer), (trainer.max_epochs or -1, trainer.max_steps)
         if math.isfinite(self._steps) and (trainer.ckpt_path or last):
             # A checkpoint of fewer workers may have a step beyond the Trainer's limits. They are restored with the run's step.
             trainer.fit_loop.max_epochs = trainer.fit_loop.epoch_loop.max_steps = -1 if self._steps > 0 else 0
 
     def on_train_start(self) -> None:
-        trainer = self.lightning_module.trainer
-        steps_per_epoch = _steps_per_epoch(trainer)
-        feed = self._create_feed(trainer, steps_per_epoch)
+        trainer, session = self.lightning_module.trainer, self._session
+        feed = self._describe_feed(trainer)
         # A checkpoint written without Dpwa may have had another world size, and so another number of steps per epoch.
-        is_by_steps = feed.epochs is None or feed.steps_per_epoch is None
-        done = trainer.global_step if is_by_steps else max(min(1, trainer.global_step), trainer.current_epoch * steps_per_epoch)
-        ema = _averages_of(trainer) if self._options["ema"] is None else self._options["ema"]
-        options = {**self._options, "ema": ema, "ddp_ranks": self._ranks_per_step(trainer)}
-        options["include_frozen"] |= "BaseFinetuning" in _callbacks_of(trainer)  # it will unfreeze layers
-        training = self.training = Training(self.lightning_module, self.optimizers, self._steps, _feed=feed,
-                                            steps_done=done if trainer.ckpt_path else 0, **options)
+        per_epoch = feed["epochs"] and feed["steps_per_epoch"]
+        done = max(min(1, trainer.global_step), trainer.current_epoch * per_epoch) if per_epoch else trainer.global_step
+        training = self.training = session.create_training(
+            self.lightning_module, self.optimizers, self._steps, feed=feed, steps_done=done if trainer.ckpt_path else 0,
+            ema=_averages_of(trainer), include_frozen="BaseFinetuning" in _callbacks_of(trainer))  # that callback will unfreeze layers
         if self._state:
             self.optimizers[-1].param_groups[0]["dpwa"] = self._state
-        has_epochs = feed.steps_per_epoch is not None or (feed.is_common_stream and self._info.world_size > 1)
+        has_epochs = feed["steps_per_epoch"] or (training._feed.is_common_stream and session.has_peers)
         for config in self.lr_scheduler_configs if training._position.has_plan else []:
             if config.interval == "step" or has_epochs:
                 training._schedules.add(config.scheduler, pace=Pace(config.interval == "epoch", 1 / config.frequency))
-        has_loggers = identity.is_main_worker(self._info)
-        training.begin()
-        self._writer = LightningWriter(trainer, training, has_loggers)
-        if self._writer.check(training.clock):
+        self._writer = LightningWriter(trainer, session)
+        session.begin(trainer.global_step - self._steps_before)
+        if self._writer.check():
             self._writer.publish()  # the folders of the logs
-        is_shown = training._position.has_plan and (self._info.world_size > 1 or feed.draws)
-        self._loops = RunLoops(trainer, training, feed.loader, (self._steps_before, self._epochs_before), is_shown)
+        self._loops = RunLoops(trainer, session, self._steps_before, self._epochs_before)
         trainer.fit_loop.max_epochs, trainer.fit_loop.epoch_loop.max_steps = self._limits
         self._follow_training()
 
@@ -184,19 +168,15 @@ class DpwaStrategy:
         self._follow_training()
         self.training._comparison.batches.observe(batch)
 
-    def training_step(self, *args: Any, **kwargs: Any) -> Any:
+    def training_step(self, *args: Any) -> Any:
         # An optimizer such as LBFGS runs this several times for one batch.
         feed, module, is_new, self._is_batch_new = self.training._feed, self.lightning_module, self._is_batch_new, False
         if is_new:
             feed.consume()
             feed.usable = module.trainer.accumulate_grad_batches if module.automatic_optimization else math.inf
-        output = self._loops.train(self._base.training_step, *args, **kwargs)
+        output = self._loops.train(self._base.training_step, *args)
         if is_new and output is None and module.automatic_optimization:
             feed.skip()
-        loss = output.get("loss") if isinstance(output, dict) else output
-        self.training.loss = loss.detach() if isinstance(loss, torch.Tensor) and loss.numel() == 1 else None
-        if self.training.loss is not None:
-            self._loops.trained(self.training.loss)
         return output
 
     def optimizer_step(self, *args: Any, **kwargs: Any) -> Any:
@@ -206,10 +186,9 @@ class DpwaStrategy:
         return output
 
     def on_train_end(self) -> None:
-        if self._stands_by:
-            # Lightning would restore the script's SIGTERM handler after our last hook, so that a preemption would go unnoticed.
-            self.lightning_module.trainer._signal_connector.teardown()
-            _standby.keep_final_model(self.training)
+        # Lightning would restore the script's SIGTERM handler after our last hook, so that a preemption would go unnoticed.
+        self.lightning_module.trainer._signal_connector.teardown()
+        self._session.finish()
         self._has_ended = True
 
     def save_checkpoint(self, checkpoint: dict[str, Any], filepath: Any, storage_options: Any = None) -> None:
@@ -218,11 +197,8 @@ class DpwaStrategy:
         if self.training and isinstance(self, AllRanks) and "optimizer_states" in checkpoint:
             checkpoint["dpwa"] = self.training._resumption.state()  # the loader of a sharded optimizer drops keys that it does not know
         if self._has_ended:
-            # The optimizer's hook has been removed by now.
-            for state in filter(None, checkpoint.get("optimizer_states", [])[-1:]):
-                state["param_groups"][0]["dpwa"] = self.training._resumption.state()
             self.training._merge().save(filepath, functools.partial(self._write_fully, write), all_ranks=True)
-        elif identity.is_main_worker(self._info):
+        elif self._session.is_main:
             write(filepath)
             if self._loops:
                 self._writer.publish(str(filepath))
@@ -234,12 +210,9 @@ class DpwaStrategy:
         self._base.on_exception(exception)
 
     def teardown(self) -> None:
-        # A worker that is done stays until it has saved the model.
         if self._loops:
             self._loops.remove()
-        if self.training:
-            (self.training.finish if self.training.done else self.training.close)()
-        self._loops = None
+            self._loops = None
         self._base.teardown()
 
     def _call_hooks(self, call: Callable[..., Any], trainer: Any, name: str, *args: Any, **kwargs: Any) -> Any:
@@ -247,24 +220,17 @@ class DpwaStrategy:
         if not (self._loops and name.startswith("on_")):
             return call(trainer, name, *args, **kwargs)
         if name == "on_train_end":
-            self._end_run(trainer)
+            self._loops.remove()
+            self._session.end(self._writer.save_last, trainer.should_stop)  # one that has only reached its own limits waits for the others
+            self._writer.has_best()
+            self._loops = None
         elif name in ("on_train_batch_end", "on_validation_end", "on_train_epoch_end"):
-            self._writer.check(self._loops.step)
+            self._writer.check()
         with ranks.guard(self.training.is_main_worker):
             output = call(trainer, name, *args, **kwargs)
         if name == "on_train_batch_end":
-            self._is_leaving = trainer.should_stop and self._has_saved
+            self._session.is_leaving = trainer.should_stop and self._has_saved
         return output
-
-    def _end_run(self, trainer: Any) -> None:
-        """A worker that has only reached its own limits waits for the others."""
-        self._loops.remove()
-        self._writer.end(self._writer.save_last, trainer.should_stop, self._is_leaving, self._stands_by)
-        self._writer.has_best()
-        self._loops = None
-
-    def _ranks_per_step(self, trainer: Any) -> int | None:
-        return (self.world_size if self._ddp_ranks is None else self._ddp_ranks) if self._is_regular(trainer) else None
 
     def _write_fully(self, write: Callable[[str], None], path: str) -> None:
         """Also waits for an ``AsyncCheckpointIO``, because only a write that has returned counts as saved."""
@@ -272,31 +238,25 @@ class DpwaStrategy:
         if "Async" in type(self._base.checkpoint_io).__name__:
             self._base.checkpoint_io.teardown()
 
-    def _create_feed(self, trainer: Any, steps_per_epoch: Any) -> Feed:
+    def _describe_feed(self, trainer: Any) -> dict[str, Any]:
         """The engine chooses the samples of a single loader that is read in full. Otherwise, each worker reads a fixed share."""
-        loader, epochs = _only_loader(trainer), self._limits[0] - self._epochs_before
-        if (share := share_of(loader)) and self._info.world_size > 1:
-            share.limit(trainer.num_training_batches)
-        is_read_fully = loader is not None and trainer.num_training_batches == (length_of(loader) or math.inf)
-        is_in_epochs = epochs * steps_per_epoch == self._steps < math.inf or self._reads_epochs_of_stream(trainer)
-        return Feed(loader, epochs=epochs if is_in_epochs else None, accumulation=trainer.accumulate_grad_batches,
-                    is_own=self._divide_data is False, is_read_fully=is_read_fully,
-                    steps_per_epoch=steps_per_epoch if math.isfinite(steps_per_epoch) else None)
-
-    def _reads_epochs_of_stream(self, trainer: Any) -> bool:
-        """Returns whether the run's only limit is a number of passes over a common stream that has no length."""
-        is_common = self._info.world_size > 1 and share_of(_only_loader(trainer)) is not None and self._is_regular(trainer)
-        return is_common and trainer.num_training_batches == self._steps == math.inf and self._limits[0] > self._epochs_before
+        loader, *others = trainer.fit_loop._combined_loader.flattened
+        batches, per_epoch, epochs = trainer.num_training_batches, _steps_per_epoch(trainer), self._limits[0] - self._epochs_before
+        if share := not others and self._session.has_peers and share_of(loader):
+            share.limit(batches)
+        # If a stream has no length, only the engine can find the ends of its epochs.
+        is_in_epochs = epochs * per_epoch == self._steps and (batches < math.inf or (share and self._is_regular(trainer)))
+        return dict(loader=None if others else loader, epochs=epochs if is_in_epochs else None,
+                    accumulation=trainer.accumulate_grad_batches, is_read_fully=batches == (length_of(loader) or math.inf),
+                    steps_per_epoch=per_epoch if batches < math.inf else None)
 
     def _is_regular(self, trainer: Any) -> bool:
         has_fixed_steps = self.lightning_module.automatic_optimization and "GradientAccumulationScheduler" not in _callbacks_of(trainer)
         return has_fixed_steps and not trainer.reload_dataloaders_every_n_epochs
 
     def _follow_training(self) -> None:
-        training = self.training
-        if training.done and self._stands_by:
-            _standby.stand_by(training)
-        if training.done and training.summary.outcome != "completed":
+        self._session.stand_by()
+        if self.training.done and self.training.summary.outcome != "completed":
             # The Trainer then validates the merged model and saves its last checkpoint. A complete run ends at its limits.
             trainer = self.lightning_module.trainer
             trainer.should_stop, trainer.fit_loop.min_epochs, trainer.fit_loop.epoch_loop.min_steps = True, 0, None
@@ -325,7 +285,7 @@ class _Launcher:
         strategy, loop, call = self._strategy, trainer.fit_loop, sys.modules[f"{_package()}.trainer.call"]
         limits = loop.max_epochs, loop.min_epochs, loop.epoch_loop.max_steps, loop.epoch_loop.min_steps
         with contextlib.ExitStack() as patches:
-            if strategy._info.world_size > 1:
+            if strategy._session.has_peers:
                 for name in REFUSED.keys() & _callbacks_of(trainer):
                     raise RuntimeError(f"{name} is not supported with several workers, because it would run separately in each of them. "
                                        f"{REFUSED[name]}")
@@ -379,16 +339,3 @@ def _averages_of(trainer: Any) -> list[AveragedModel]:
 def _steps_per_epoch(trainer: Any) -> Any:
     batches = trainer.num_training_batches
     return math.ceil(batches / trainer.accumulate_grad_batches) if math.isfinite(batches) else math.inf
-
-
-def _shuffled(loader: Any) -> Any:
-    """Under DDP, Lightning shuffles the training data even without ``shuffle=True``, and scripts rely on that."""
-    data = importlib.import_module(f"{_package()}.utilities.data")
-    versions.require(_package().partition(".")[0], data, ["_update_dataloader"])
-    return data._update_dataloader(loader, RandomSampler(loader.dataset))
-
-
-def _only_loader(trainer: Any) -> Any:
-    """Returns the Trainer's loader, or ``None`` if it combines several."""
-    loader, *others = trainer.fit_loop._combined_loader.flattened
-    return None if others else loader

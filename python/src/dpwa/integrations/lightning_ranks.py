@@ -8,6 +8,7 @@ import torch
 from lightning_utilities.core.rank_zero import rank_zero_only
 
 from .._patches.members import replaced
+from .._patches.ranks import Rank
 from .._process import identity, machine
 
 
@@ -43,8 +44,8 @@ class AllRanks:
 
     def set_world_ranks(self) -> None:
         base: Any = super()
-        with replaced(rank_zero_only, "rank", 0):  # restores the rank that follows the main process
-            base.set_world_ranks()
+        base.set_world_ranks()
+        rank_zero_only.rank = Rank(identity.is_main_process)  # type: ignore[attr-defined]
 
     def setup(self, trainer: Any) -> None:
         base: Any = super()

@@ -10,7 +10,6 @@ from typing import Any
 import torch
 
 from .._patches.members import replaced
-from ..training import Training
 from .writer import Writer
 
 PATHS = ("dirpath", "best_model_path", "last_model_path")
@@ -20,21 +19,18 @@ MAX_BEST = 16
 
 
 class LightningWriter(Writer):
-    """The paths and scores of each ``ModelCheckpoint``, and the version of each logger.
+    """The paths and scores of each ``ModelCheckpoint``, and the version of each logger."""
 
-    Args:
-        has_loggers: Whether this worker was the main one when the loggers started.
-    """
-
-    def __init__(self, trainer: Any, training: Training, has_loggers: bool) -> None:
-        self._trainer, self._has_loggers = trainer, has_loggers
+    def __init__(self, trainer: Any, session: Any) -> None:
+        """Call it before the run begins, while the main process is still the one that has started the loggers."""
+        self._has_loggers = session.is_main
         self._callbacks = [one for one in trainer.checkpoint_callbacks if hasattr(one, "best_k_models")]
-        super().__init__(training)
+        super().__init__(trainer, session)
 
     def save_last(self) -> str | None:
         """Saves the merged model as the latest checkpoint of each ``ModelCheckpoint``, and returns the last file."""
         trainer = self._trainer
-        for callback in self._callbacks if self._training.world_size > 1 and self.check(self._training.clock) else ():
+        for callback in self._callbacks if self.check() else ():
             if callback._last_global_step_saved != trainer.global_step or trainer.should_stop:
                 candidates = callback._monitor_candidates(trainer)
                 if callback.monitor is None:
@@ -42,15 +38,17 @@ class LightningWriter(Writer):
                 callback._save_last_checkpoint(trainer, candidates)
         return self._last_file
 
-    def _get_state(self) -> Any:
+    @property
+    def state(self) -> Any:
         callbacks = [[{name: str(getattr(one, name)) for name in PATHS},
                       sorted(one.best_k_models.items(), key=lambda item: item[1], reverse=one.mode == "max")[:MAX_BEST]]
                      for one in self._callbacks]
         return [callbacks, [vars(one).get("_version") for one in self._trainer.loggers]]
 
-    def _set_state(self, state: Any) -> None:
+    @state.setter
+    def state(self, state: Any) -> None:
         for callback, (paths, best) in zip(self._callbacks, state[0]):
-            scores = [torch.tensor(float(score)) for _, score in best] or [None]
+            scores: Any = [torch.tensor(float(score)) for _, score in best] or [None]
             vars(callback).update(paths, best_k_models=dict(zip(dict(best), scores)), best_model_score=scores[0], _last_global_step_saved=0)
             if best:
                 callback.kth_best_model_path, callback.kth_value = best[-1][0], scores[-1]
@@ -70,7 +68,7 @@ class LightningWriter(Writer):
             bar.on_train_start(trainer, trainer.lightning_module)
             bar.on_train_epoch_start(trainer, trainer.lightning_module)
 
-    def _best_paths(self) -> list[str]:
+    def best_paths(self) -> list[str]:
         return [one.best_model_path for one in self._callbacks]
 
 

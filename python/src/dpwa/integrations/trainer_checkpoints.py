@@ -6,6 +6,7 @@ import json
 import os
 import re
 import shutil
+import sys
 from pathlib import Path
 from typing import Any, Callable
 
@@ -64,14 +65,14 @@ class TrainerWriter(Writer):
     """The number of the last checkpoint, the best one, and the log up to there."""
 
     def __init__(self, trainer: Any) -> None:
-        self._trainer, self._folder = trainer, Path(trainer.args.output_dir)
+        self._folder = Path(trainer.args.output_dir)
         self._number, self._found = int(trainer.state.global_step), list_checkpoints(self._folder)
-        super().__init__(trainer.dpwa)
+        super().__init__(trainer, trainer._session)
 
     def claim(self) -> bool:
         """Checks the role, and keeps the step from falling below the last checkpoint's, as it does in a worker with larger batches."""
         state = self._trainer.state
-        if not self.check(self._trainer.callback_handler.step):
+        if not self.check():
             return False
         step = int(state.global_step)
         if step < self._number or step == self._number == state.best_global_step:
@@ -80,15 +81,26 @@ class TrainerWriter(Writer):
 
     def write(self, save: Callable[[], None]) -> None:
         """Writes a checkpoint. It deletes old ones only if it still has the role then, because another may have become the best."""
-        trainer, lead = self._trainer, self._training._island.lead
-        lead("write a checkpoint", self._move_earlier_run)
+        trainer = self._trainer
+        self._lead("write a checkpoint", self._move_earlier_run)
         self._number = int(trainer.state.global_step)
         self.publish()
         with replaced(trainer.args, "save_total_limit", None):
             save()
         self.publish(os.path.join(trainer.args.output_dir, f"checkpoint-{self._number}"))
-        if self.check(trainer.callback_handler.step) and (trainer.args.save_total_limit or 0) > 0:
-            lead("delete old checkpoints", self._rotate)
+        if self.check() and (trainer.args.save_total_limit or 0) > 0:
+            self._lead("delete old checkpoints", self._rotate)
+
+    def end(self) -> None:
+        """Makes the final model the last checkpoint, and keeps the Trainer from loading a wrong best one."""
+        trainer, session = self._trainer, self._session
+        session.end(lambda: trainer.args.save_strategy in ("steps", "epoch") and trainer._save_checkpoint(trainer.model, None))
+        if not self.has_best():
+            trainer.state.best_model_checkpoint = None
+            if session.is_main:
+                self.publish()
+            elif session.stands_by and trainer.args.load_best_model_at_end:
+                sys.exit("Without that checkpoint, this worker cannot follow the others into the next training.")
 
     def _rotate(self) -> None:
         """Keeps the newest and the best, like the Trainer, but by their numbers instead of their times."""
@@ -111,14 +123,16 @@ class TrainerWriter(Writer):
         LOGGER.warning("The output directory contains checkpoints from a previous run (latest: %s). This run is not resuming from them, "
                        "so they have been moved to %s to avoid overwriting them.", earlier[-1], folder)
 
-    def _get_state(self) -> Any:
+    @property
+    def state(self) -> Any:
         return [self._number, {name: getattr(self._trainer.state, name) for name in BEST}]
 
-    def _set_state(self, state: Any) -> None:
+    @state.setter
+    def state(self, state: Any) -> None:
         own, (self._number, best) = self._trainer.state, state
         vars(own).update(best)
         if last := read_state(self._folder / f"checkpoint-{self._number}"):
             own.log_history = last["log_history"] + [entry for entry in own.log_history if entry["step"] > self._number]
 
-    def _best_paths(self) -> list[str]:
+    def best_paths(self) -> list[str]:
         return [self._trainer.state.best_model_checkpoint]

@@ -7,11 +7,8 @@ from transformers.trainer_callback import CallbackHandler, TrainerCallback
 
 from .._patches import ranks
 from .._patches.members import replaced
-from .._process import identity
-from ..data import Feed, length_of
+from ..data import length_of
 from ..schedules._follow import Pace
-from ..training import Training
-from .counters import moved
 from .trainer_checkpoints import TrainerWriter
 
 
@@ -30,9 +27,10 @@ class RunEvents(CallbackHandler):
     trainer: Any
 
     def call_event(self, event: str, args: Any, state: Any, control: Any, **options: Any) -> Any:
-        is_main = identity.is_main_worker(self.trainer._info)
+        session = self.trainer._session
+        is_main = session.is_main
         state.is_world_process_zero = state.is_local_process_zero = self.trainer.is_world_process_zero()
-        if event in ("on_log", "on_save") and self.trainer._stands_by and not is_main:
+        if event in ("on_log", "on_save") and session.stands_by and not is_main:
             return control  # a program that runs alone has no reason to guard what it writes there
         if event == "on_train_begin":
             self._has_loggers = is_main
@@ -42,24 +40,21 @@ class RunEvents(CallbackHandler):
             return super().call_event(event, args, state, control, **options)
 
     def on_train_begin(self, args: Any, state: Any, control: Any, **options: Any) -> Any:
-        state.num_train_epochs = self.trainer._passes.epochs or int(self.trainer._passes)
+        trainer = self.trainer
+        state.num_train_epochs = trainer._passes.epochs or int(trainer._passes)
         control = super().on_train_begin(args, state, control, **options)
-        training = self._training = self.trainer.dpwa = self._create_training(args, state)
-        training._schedules.add(self.trainer.lr_scheduler, pace=Pace(False, 1))
-        training.begin()
-        self.trainer._writer = TrainerWriter(self.trainer)
-        if training.done:
-            self.trainer._stand_by()
-        if training._feed.draws:
-            args.ignore_data_skip = True  # the engine knows which samples remain
+        training = self._training = trainer.dpwa = self._create_training(args, state)
+        training._schedules.add(trainer.lr_scheduler, pace=Pace(False, 1))
+        trainer._writer = TrainerWriter(trainer)
+        trainer._session.begin(state.global_step)
+        args.ignore_data_skip |= training._feed.draws  # the engine knows which samples remain
 
         # A checkpoint that was written without Dpwa has tokens that the run's totals lack.
         self._tokens_before = max(0, state.num_input_tokens_seen - training.metrics.tokens)
-        self.step = min(max(int(training.clock + 1e-6), min(state.global_step, int(training._resumption.clock + 1e-6))), training.steps)
-        self._logged, self._flos = training.metrics, self.trainer.current_flos
+        self._logged = training.metrics
         self._is_in_epoch = self._is_epoch_over = False
         self._show(state)
-        self.trainer._globalstep_last_logged, self.trainer._initial_num_input_tokens_seen = self.step, state.num_input_tokens_seen
+        trainer._globalstep_last_logged, trainer._initial_num_input_tokens_seen = state.global_step, state.num_input_tokens_seen
         return control
 
     def on_epoch_begin(self, args: Any, state: Any, control: Any, **options: Any) -> Any:
@@ -76,25 +71,22 @@ class RunEvents(CallbackHandler):
         return super().on_pre_optimizer_step(args, state, control, **options)
 
     def on_step_end(self, args: Any, state: Any, control: Any, **options: Any) -> Any:
-        training, before, epoch = self._training, self.step, int(self._epoch)
-        self.step = moved(before, training.clock, () if training.done else self._stops(args, state))
+        trainer, session = self.trainer, self.trainer._session
+        before, epoch = session.step, int(self._epoch)
+        session.stepped(self._stops(args, state))
         self._show(state)
-        steps = int(self.step - before) * training._feed.workers_per_step
-        self.trainer.current_flos = self._flos + (self.trainer.current_flos - self._flos) * steps
-        if training.done:
-            self.trainer._stand_by()
-            state.max_steps = int(self.step)  # makes the Trainer stop, and evaluate and save the merged model
-        self.trainer._writer.check(self.step)
+        trainer.current_flos += (trainer.current_flos - self._flos) * ((session.step - before) * self._training._feed.workers_per_step - 1)
+        if self._training.done:
+            state.max_steps = int(session.step)  # makes the Trainer stop, and evaluate and save the merged model
+        trainer._writer.check()
         control = super().on_step_end(args, state, control, **options)
-        self.trainer._is_leaving = control.should_training_stop and control.should_save
+        session.is_leaving = control.should_training_stop and control.should_save
         self._is_epoch_over = int(self._epoch) > epoch
         control.should_epoch_stop |= self._is_epoch_over
         return control
 
     def on_epoch_end(self, args: Any, state: Any, control: Any, **options: Any) -> Any:
-        feed = self._training._feed
-        has_epochs = feed.steps_per_epoch is not None or (feed.is_common_stream and feed.draws)
-        if has_epochs and not self._is_epoch_over and not control.should_training_stop:
+        if self._training._feed.has_epochs and not self._is_epoch_over and not control.should_training_stop:
             return control
         self._is_in_epoch = self._is_epoch_over = False
         self.trainer._is_after_epoch = True
@@ -105,22 +97,20 @@ class RunEvents(CallbackHandler):
         earlier, self._logged = self._logged, self._training.metrics
         return self._logged.loss_since(earlier)
 
-    def _create_training(self, args: Any, state: Any) -> Training:
+    def _create_training(self, args: Any, state: Any) -> Any:
         trainer = self.trainer
-        steps_per_epoch = trainer._steps_per_epoch if length_of(trainer._loader) else None
-        feed = Feed(trainer._loader, epochs=None if args.max_steps > 0 else args.num_train_epochs, steps_per_epoch=steps_per_epoch,
-                    accumulation=args.gradient_accumulation_steps, is_own=trainer._divide_data is False)
+        feed = dict(loader=trainer._loader, epochs=None if args.max_steps > 0 else args.num_train_epochs,
+                    steps_per_epoch=length_of(trainer._loader) and trainer._steps_per_epoch, accumulation=args.gradient_accumulation_steps)
         # A checkpoint written without Dpwa may have had another world size, and so another number of steps per epoch.
-        done = state.global_step if feed.epochs is None else round((state.epoch or 0) * trainer._steps_per_epoch)
-        return Training(trainer.model, trainer.optimizer, state.max_steps, _feed=feed, steps_done=done, **trainer._options)
+        done = state.global_step if args.max_steps > 0 else round((state.epoch or 0) * trainer._steps_per_epoch)
+        return trainer._session.create_training(trainer.model, trainer.optimizer, state.max_steps, feed=feed, steps_done=done)
 
     def _show(self, state: Any) -> None:
-        metrics = self._training.metrics
-        per_epoch = self._training._feed.steps_per_epoch
-        self._epoch = self.step / per_epoch if per_epoch else metrics.epoch + 1e-9
-        state.global_step, state.num_input_tokens_seen = self.step, self._tokens_before + metrics.tokens
+        step, metrics, per_epoch = self.trainer._session.step, self._training.metrics, self._training._feed.steps_per_epoch
+        self._epoch = step / per_epoch if per_epoch else metrics.epoch + 1e-9
+        state.global_step, state.num_input_tokens_seen = step, self._tokens_before + metrics.tokens
         # Until the length of a stream is known, the Trainer shows the fraction of its steps as the epoch.
-        state.epoch = self._epoch if per_epoch else metrics.epoch or self.step / self._training.steps
+        state.epoch = self._epoch if per_epoch else metrics.epoch or step / self._training.steps
 
     def _stops(self, args: Any, state: Any) -> list[float | None]:
         intervals = zip((args.save_strategy, args.eval_strategy, args.logging_strategy),

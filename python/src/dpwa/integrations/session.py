@@ -1,0 +1,66 @@
+"""What the integrations of the Trainer and of Lightning have in common."""
+from __future__ import annotations
+
+from typing import Any, Callable
+
+from .. import _standby, launch
+from .._process import identity
+from ..data import Feed, divide
+from ..islands._group import current_island
+from ..training import Training
+from .counters import moved
+
+
+class Session:
+    """The options of a framework's trainer, its current training, and the global step that it shows."""
+
+    training: Any = None
+    stands_by = False  #: whether the program is unchanged, so that only the saver runs its rest
+    #: whether a callback has saved and stopped. It then expects a resume, as after a preemption notice, so the others train on.
+    is_leaving = False
+
+    def __init__(self, ddp_ranks: int | None = None, divide_data: bool | None = None, **options: Any) -> None:
+        launch.require_no_group_of_workers()
+        self.ddp_ranks, self._divide_data, self._options = ddp_ranks, divide_data, options
+        self.info = identity.worker_info(options.get("name"), options.get("config_file"))
+        self.has_peers = self.info.world_size > 1
+
+    @property
+    def is_main(self) -> bool:
+        return identity.is_main_worker(self.info)
+
+    def divide(self, loader: Any, seed: int) -> Any:
+        self.ddp_ranks = current_island().size if self.ddp_ranks is None else self.ddp_ranks
+        return divide(loader, self.info, divide_data=self._divide_data, seed=seed, ddp_ranks=self.ddp_ranks)
+
+    def create_training(self, *arguments: Any, feed: dict[str, Any], **defaults: Any) -> Any:
+        self.training = Training(*arguments, _feed=Feed(**feed, is_own=self._divide_data is False), ddp_ranks=self.ddp_ranks,
+                                 **defaults | self._options)
+        return self.training
+
+    def begin(self, resumed_step: int) -> None:
+        """Joins the run. The step of a checkpoint may be a little ahead of its ledger."""
+        self.step = int(max(self.training.clock, min(resumed_step, self.training._resumption.clock)) + 1e-6)
+        self.stand_by()
+
+    def stepped(self, intervals: list[Any]) -> None:
+        self.step = moved(self.step, self.training.clock, () if self.training.done else intervals)
+        self.stand_by()
+
+    def stand_by(self) -> None:
+        if self.stands_by and self.training.done:
+            _standby.stand_by(self.training)
+
+    def end(self, save: Callable[[], Any], is_stopped: bool = True) -> None:
+        """Ends the run if a callback has stopped the trainer, and lets the saver write the last checkpoint."""
+        if is_stopped and not self.is_leaving:
+            self.training.stop("its Trainer stopped early")
+        result = self.training._merge(self.is_leaving)
+        self.stand_by()
+        if self.has_peers:
+            save() if self.stands_by else result._save_in_place("the last checkpoint", save, all_ranks=True)
+
+    def finish(self) -> None:
+        self.training.finish()
+        if self.stands_by:
+            _standby.keep_final_model(self.training)
