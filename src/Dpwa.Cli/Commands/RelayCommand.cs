@@ -44,7 +44,7 @@ internal sealed class RelayCommand : DpwaCommand
         using var quit = new Quit(readsKeys: false, ct);
         await using var host = new SocketHost(options, ClusterKey.Parse(path: null, token.Key).Mint(token.Cluster, Relay.Name));
         var relay = new Relay(options, host);
-        RememberCompletion(relay.Admission, token.Cluster);
+        RememberEnd(relay.Admission, token.Cluster);
         try
         {
             host.Listen(new(Relay.Name, OwnAddress.AllAddresses, port), relay.Endpoint.Connections.AcceptedAsync);
@@ -62,21 +62,22 @@ internal sealed class RelayCommand : DpwaCommand
     }
 
     /// <summary>
-    /// Keeps the only state that a restart would lose: that the run is complete, so that a late machine does not train it again.
+    /// Keeps the only state that a restart would lose: that the run has ended, so that a late machine does not train it again.
     /// </summary>
-    private static void RememberCompletion(Admission admission, string cluster)
+    private static void RememberEnd(Admission admission, string cluster)
     {
-        const string entry = "completed";
+        const string entry = "ended";
         if (StateStore.OfRun(cluster) is not { } store) return;
-        admission.CompletedBy = int.TryParse(store.Read(entry), out int rank) ? rank : null;
-        admission.Completed += rank => BestEffort.Run(() => store.Write(entry, $"{rank}"));
+        if (store.Read(entry)?.Split(' ') is [var how, var by] && Enum.TryParse(how, out RankAction end) && int.TryParse(by, out int rank))
+            admission.End = new(end, rank);
+        admission.Ended += report => BestEffort.Run(() => store.Write(entry, $"{report.Action} {report.Rank}"));
     }
 
     /// <summary>Prints each change until the user stops the relay. A console that blocks does not hold up the traffic.</summary>
     private static async Task ReportAsync(Relay relay, int workers, CancellationToken ct)
     {
         HashSet<string> connected = [];
-        for (bool wasComplete = false; !ct.IsCancellationRequested; await Pause())
+        for (bool hasEnded = false; !ct.IsCancellationRequested; await Pause())
         {
             string[] now = relay.Switchboard.Connected;
             string traffic = $"{Numbers.Bytes(relay.Switchboard.BytesForwarded)} forwarded";
@@ -84,8 +85,10 @@ internal sealed class RelayCommand : DpwaCommand
                 Say($"{name} disconnected ({connected.Count} of {workers} workers, {traffic}).");
             foreach (string name in now.Where(connected.Add))
                 Say($"{name} connected ({connected.Count} of {workers} workers, {traffic}).");
-            if (!wasComplete && (wasComplete = relay.Admission.CompletedBy is not null))
-                Say("The run is complete. Machines that join from now on exit without training.");
+            if (hasEnded || relay.Admission.End is not { } end) continue;
+            hasEnded = true;
+            string outcome = end.Action == RankAction.Stop ? "was stopped" : "is complete";
+            Say($"The run {outcome}. Machines that join from now on exit without training.");
         }
 
         async Task Pause() => await Task.Delay(Interval, ct).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);

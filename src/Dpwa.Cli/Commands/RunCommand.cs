@@ -142,15 +142,15 @@ internal sealed class RunCommand : DpwaCommand
         if (joined is not null && results.All(result => result.IsSuccess))
         {
             joined.Finish();
-            if (results.Any(result => result.HasCompletedRun))
-                await joined.CompleteAsync(text => show(Notice.Waiting(text)), group.Stopping);
+            if (results.Max(result => result.RunEnd) is { } end)
+                await joined.ReportEndAsync(end, text => show(Notice.Waiting(text)), group.Stopping);
         }
 
         // A run that was stopped has not done its work: a shell loop must end, and Kubernetes must replace the pod.
         return results.All(result => result.IsSuccess) ? ExitCode.Ok : signals.ExitCode ?? ExitCode.Failed;
     }
 
-    /// <summary>Returns null if the run is complete, so that there is nothing to do.</summary>
+    /// <summary>Returns null if the run has ended, so that there is nothing to do.</summary>
     private static async Task<JoinedRun?> JoinAsync(
         JoinRequest joining, RunRequest request, RunDirectory directory, Action<LaunchEvent> show)
     {
@@ -161,7 +161,7 @@ internal sealed class RunCommand : DpwaCommand
         {
             return await JoinedRun.EnterAsync(joining, request, directory, text => show(Notice.Waiting(text)));
         }
-        catch (RunCompletedException e)
+        catch (RunEndedException e)
         {
             show(Notice.Waiting(e.Message));
             return null;

@@ -94,7 +94,7 @@ internal sealed class JoinedRun : IAsyncDisposable
     /// <param name="directory">The log directory of the run.</param>
     /// <param name="say">Receives the messages for the user while this machine waits.</param>
     /// <exception cref="LaunchException">This machine cannot take part.</exception>
-    /// <exception cref="RunCompletedException">The run is complete.</exception>
+    /// <exception cref="RunEndedException">The run has ended.</exception>
     /// <exception cref="DpwaConfigurationException">The user's configuration is invalid.</exception>
     public static async Task<JoinedRun> EnterAsync(JoinRequest request, RunRequest run, RunDirectory directory, Action<string> say)
     {
@@ -179,8 +179,8 @@ internal sealed class JoinedRun : IAsyncDisposable
     /// <summary>Stores that this machine's workers have succeeded, so that it does not train again by mistake.</summary>
     public void Finish() => BestEffort.Run(() => _saved.Save(saved => saved with { IsFinished = true }));
 
-    /// <inheritdoc cref="LeaseKeeper.CompleteAsync"/>
-    public Task CompleteAsync(Action<string> say, CancellationToken ct) => _keeper.CompleteAsync(say, ct);
+    /// <inheritdoc cref="LeaseKeeper.ReportEndAsync"/>
+    public Task ReportEndAsync(RankAction end, Action<string> say, CancellationToken ct) => _keeper.ReportEndAsync(end, say, ct);
 
     public async ValueTask DisposeAsync()
     {
@@ -196,7 +196,7 @@ internal sealed class JoinedRun : IAsyncDisposable
         RankReply[] replies = await _contacts.ProbeAsync(_contacts.Seeds);
         if (replies.All(reply => reply.Answer is null))
         {
-            throw new LaunchException("The run of this token has already completed: this machine's workers have finished, and "
+            throw new LaunchException("The run of this token has already ended: this machine's workers have finished, and "
                 + $"{_request.Token.Addresses[0]} no longer responds. To train again, create a new token.");
         }
 

@@ -50,19 +50,20 @@ internal sealed class LeaseKeeper : IDisposable
         foreach (RankReply reply in await _contacts.AskAsync(_contacts.All, new(_action, lease.Rank, lease.Lease))) Note(reply, lease);
     }
 
-    /// <summary>Tells the relays that the run is complete, so that machines that start later do not train it again.</summary>
+    /// <summary>Tells the relays that the run has ended, so that machines that start later do not train it again.</summary>
+    /// <param name="end">Whether it is complete or was stopped.</param>
     /// <param name="say">Receives the messages for the user.</param>
     /// <param name="ct">Ends the attempts.</param>
-    public async Task CompleteAsync(Action<string> say, CancellationToken ct)
+    public async Task ReportEndAsync(RankAction end, Action<string> say, CancellationToken ct)
     {
         long start = Stopwatch.GetTimestamp();
         for (bool isFirst = true; !_relays.IsEmpty && !ct.IsCancellationRequested; isFirst = false)
         {
-            RankReply[] replies = await _contacts.AskAsync(_relays.Keys, new(RankAction.Complete, _leases[0].Rank));
+            RankReply[] replies = await _contacts.AskAsync(_relays.Keys, new(end, _leases[0].Rank));
             if (replies.Any(reply => reply.Answer is not null) || Stopwatch.GetElapsedTime(start) > TimeToReport) return;
             if (isFirst)
             {
-                say($"Trying for up to {TimeToReport.TotalSeconds:0} s to tell the relay that the run is complete. Until it knows, a new "
+                say($"Trying for up to {TimeToReport.TotalSeconds:0} s to tell the relay that the run has ended. Until it knows, a new "
                     + "machine would train the run again.");
             }
 

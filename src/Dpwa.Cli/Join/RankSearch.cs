@@ -12,8 +12,10 @@ internal readonly record struct RankLease(int Rank, ulong Lease)
 }
 
 /// <summary>The exception that ends a launch without an error, because the work that it asks for is done.</summary>
-internal sealed class RunCompletedException(WorkerAddress from)
-    : Exception($"The run of this token is already complete, as {from} reports. To train again, create a new token.");
+internal sealed class RunEndedException(RankReply reply) : Exception(reply.Answer!.Verdict == RankVerdict.Completed
+    ? $"The run of this token is already complete, as {reply.From} reports. To train again, create a new token."
+    : $"The run of this token was stopped before it was complete, as {reply.From} reports. If that was not early stopping, continue it: "
+        + "create a new token, and let the program resume from its last checkpoint.");
 
 /// <summary>Finds ranks for a machine. It keeps trying while the run cannot be reached or is full: machines start in any order.</summary>
 /// <param name="contacts">The addresses to ask.</param>
@@ -43,7 +45,7 @@ internal sealed class RankSearch(RunContacts contacts, TimeSpan? wait, Action<st
     /// <param name="earlier">The lease from before a restart, which is kept unless another machine has taken its rank.</param>
     /// <param name="wanted">The only rank that the user accepts; null for any.</param>
     /// <exception cref="LaunchException">The run cannot be reached, belongs to another token, or has no free rank.</exception>
-    /// <exception cref="RunCompletedException">The run is complete.</exception>
+    /// <exception cref="RunEndedException">The run has ended.</exception>
     public async Task<RankLease> AcquireAsync(RankLease? earlier, int? wanted)
     {
         // The lease must outrank its saved self, because a copy of this machine's disk may be using that.

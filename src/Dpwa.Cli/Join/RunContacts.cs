@@ -47,12 +47,12 @@ internal sealed class RunContacts(DpwaOptions options, IReadOnlyList<WorkerAddre
         }));
 
     /// <summary>Finds out which addresses answer.</summary>
-    /// <exception cref="RunCompletedException">One of them reports that the run is complete.</exception>
+    /// <exception cref="RunEndedException">One of them reports that the run has ended.</exception>
     public async Task<RankReply[]> ProbeAsync(IEnumerable<WorkerAddress> addresses)
     {
         RankReply[] replies = await AskAsync(addresses, new(RankAction.Probe));
-        return replies.FirstOrDefault(reply => reply.Answer?.Verdict == RankVerdict.Completed) is { } completed
-            ? throw new RunCompletedException(completed.From)
+        return replies.FirstOrDefault(reply => reply.Answer?.Verdict >= RankVerdict.Completed) is { } ended
+            ? throw new RunEndedException(ended)
             : replies;
     }
 

@@ -159,7 +159,8 @@ internal sealed record RunPlan(string Config, IReadOnlyList<WorkerSpec> Workers,
         const string threadsVariable = "OMP_NUM_THREADS";
         if (threads is not null && Environment.GetEnvironmentVariable(threadsVariable) is null)
             environment[threadsVariable] = $"{Math.Max(1, threads.Value / request.Ranks)}";
-        return new(name, [request.Command[0], .. request.Command.Skip(1).Select(Fill)], environment) { Rank = rank, HasPeers = worldSize > 1 };
+        string[] command = [request.Command[0], .. request.Command.Skip(1).Select(Fill)];
+        return new(name, command, environment) { Rank = rank, HasPeers = worldSize > 1 };
 
         string Fill(string argument) => argument
             .Replace("{name}", name, StringComparison.Ordinal)

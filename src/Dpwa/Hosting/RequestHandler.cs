@@ -4,6 +4,7 @@ using Dpwa.Cluster.Rendezvous;
 using Dpwa.Peers;
 using Dpwa.Run.Replicas;
 using Dpwa.Run.StateTransfer;
+using Dpwa.Run.Training;
 using Dpwa.Transport;
 using Dpwa.Transport.Rpc;
 using Dpwa.Transport.Wire;
@@ -11,8 +12,8 @@ using Dpwa.Transport.Wire;
 namespace Dpwa.Hosting;
 
 /// <summary>Passes the messages of peers and tools to the parts of a worker. It never waits for training, nor training for it.</summary>
-internal sealed class RequestHandler(RpcEndpoint endpoint, Heartbeats heartbeats, ReplicaClock clock, AddressGossip? addresses)
-    : IEndpointOwner
+internal sealed class RequestHandler(
+    RpcEndpoint endpoint, Heartbeats heartbeats, ReplicaClock clock, AddressGossip? addresses, RejectionWatch rejections) : IEndpointOwner
 {
     private static readonly ulong Operator = NameHash.Of(WorkerAddress.Operator);
 
@@ -34,7 +35,14 @@ internal sealed class RequestHandler(RpcEndpoint endpoint, Heartbeats heartbeats
     public void WriteStamp(ref WireWriter writer) => (heartbeats.Stamp with { Step = (ulong)clock.Step }).Write(ref writer);
 
     /// <inheritdoc/>
-    public void Heard(Link link) => link.Record?.Reached(RunStamp.Of(link).Step, endpoint.Now);
+    public void Heard(Link link)
+    {
+        if (link.Record is not { } peer)
+            return;
+        var stamp = RunStamp.Of(link);
+        peer.Reached(stamp.Step, endpoint.Now);
+        rejections.Heard(peer, stamp);
+    }
 
     /// <inheritdoc/>
     public Failure? ExplainRefusal(Link link) => link.Message.Envelope.Reason == RefusalReason.OtherMethod && _model is { } model

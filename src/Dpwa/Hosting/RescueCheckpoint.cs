@@ -26,7 +26,7 @@ internal sealed class RescueCheckpoint(WorkerParts worker, IParameterSet model)
     /// <summary>Saves the model and its ledger, and returns the error for the program.</summary>
     public DpwaCutOffException Save(string[] peers)
     {
-        worker.Start.Launcher?.Mark(worker.Endpoint.Name, WorkerMark.CutOff);
+        worker.Start.Launcher?.Mark(worker.Endpoint.Name, WorkerMark.CannotJoin);
         string remedy = _options.HasToken
             ? "Bring that machine back, and run the same command again. To finish with this worker's model alone, add --wait 0."
             : "Restore the connection, and resume from that file. To let cut-off workers finish alone, set 'outage_timeout_ms: 0'.";

@@ -12,7 +12,7 @@ internal sealed record WorkerStart
     public DataShard Shard { get; init; }
 
     /// <inheritdoc cref="RunId.Number"/>
-    public byte RunNumber { get; init; }
+    public byte RunNumber { get; init; } = 1;
 
     /// <summary>Whether a launcher has restarted the process, or the process has left a run without a final merge.</summary>
     public bool IsReturning { get; init; }
@@ -66,7 +66,7 @@ internal sealed class TrainingSeries(bool isRestarted = false, Func<DpwaOptions,
     /// <inheritdoc cref="WorkerStart.RescueFolder"/>
     public string? RescueFolder { get; init; }
 
-    /// <summary>Returns how a new connection begins. The first one of a process joins a run with any number.</summary>
+    /// <summary>Returns how a new connection begins.</summary>
     public WorkerStart Next(DpwaOptions options, WorkerAddress self, DataShard shard)
     {
         // A token belongs to one run, so a machine that arrives at its very end does not begin another one.

@@ -134,6 +134,7 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
         TryLinger(Timeout.InfiniteTimeSpan);
         Runtime.Steps?.Merge.ResetAfterMerge();
         Loop.Begin(request);
+        Parts.Rejections.Begin();
     }
 
     /// <summary>Copies the model of a peer that is already training; see <see cref="DpwaConnection.Bootstrap(TimeSpan?)"/>.</summary>
@@ -174,6 +175,7 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
     {
         if (!TryJoin(limit))
             return null;
+        ThrowIfRejected();
         Parts.Watch.Begin();
         return Loop.Continues();
     }
@@ -192,6 +194,7 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
     {
         using CallGuard.Scope call = _guard.Enter();
         TryLinger(Timeout.InfiniteTimeSpan);
+        ThrowIfRejected();
         _waitingSince = null;
         Reporter.Sent();
         Steps.UpdateSend(loss);
@@ -286,6 +289,16 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
 
         // A worker that finishes early must not end a planned run, so it waits as long as its peers train.
         return Loop.Request is null ? deadline : null;
+    }
+
+    private void ThrowIfRejected()
+    {
+        if (Parts.Rejections.Take() is not var (peer, reason))
+            return;
+        Parts.Start.Launcher?.Mark(_self.Name, WorkerMark.CannotJoin);
+        Task<Failure> details = Parts.RunForTrainer(() => Parts.Model!.Parts.Contacts.ExplainAsync(peer, reason).AsTask(), reason);
+        reason = ResultOf(_block(() => details.IsCompleted, Options.Timeout)) ? details.Result : reason;
+        throw new DpwaConfigurationException([new(null, 0, 0, $"This worker cannot join the run: {reason.Sentence}.")]);
     }
 
     private bool TryJoin(TimeSpan limit) => !NeedsModel || Join(timeout: null, limit, isOptional: true) is not null;

@@ -26,13 +26,17 @@ internal sealed class WorkerParts
         Waiter = waiter;
         int counter = (int)((start.Shard.WorldSize > 1 ? (ulong)start.Shard.Rank : endpoint.Id) % Ledger.Counters);
         Clock = new(endpoint.Incarnation, counter);
-        Heartbeats = new(endpoint, start.Shard.Rank, start.RunNumber, start.IsReturning, start.Host);
+        Heartbeats = new(endpoint, start.Shard.Rank, start.RunNumber, start.IsReturning, start.Host)
+        {
+            IsStarting = peer => start.Launcher?.HasMark(peer, WorkerMark.Preparing) is true,
+        };
         Heartbeats.Backdate(start.Uptime);
         Addresses = endpoint.Options.Discovery?.Gossip is null ? null : new(endpoint, transport: endpoint);
         Watch = new(endpoint, Heartbeats, start.Store);
+        Rejections = new(endpoint, Heartbeats);
         Loop = new(endpoint, Heartbeats, Clock, Watch, start.Shard);
         endpoint.Dialer.Relays = _seeds = endpoint.Options.HasToken ? new Seeds(endpoint, Addresses!, Heartbeats) : null;
-        endpoint.Owner = _handler = new(endpoint, Heartbeats, Clock, Addresses);
+        endpoint.Owner = _handler = new(endpoint, Heartbeats, Clock, Addresses, Rejections);
     }
 
     public RpcEndpoint Endpoint { get; }
@@ -50,6 +54,8 @@ internal sealed class WorkerParts
     public AddressGossip? Addresses { get; }
 
     public RunWatch Watch { get; }
+
+    public RejectionWatch Rejections { get; }
 
     public TrainingLoop Loop { get; }
 

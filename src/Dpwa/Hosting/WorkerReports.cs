@@ -5,7 +5,7 @@ namespace Dpwa.Hosting;
 /// <summary>An event that a worker reports to its launcher.</summary>
 internal enum WorkerMark
 {
-    /// <summary>The machine's other workers wait for this one. The launcher sets it, until the worker joins or exits.</summary>
+    /// <summary>The worker has neither joined nor exited yet. The launcher sets it if the start is staggered.</summary>
     Preparing,
 
     /// <summary>The program has created a worker.</summary>
@@ -14,8 +14,11 @@ internal enum WorkerMark
     /// <summary>The worker has the final model of a run to which training on would add nothing.</summary>
     Completed,
 
-    /// <summary>The worker has lost the route to its peers, so a restart would make it finish alone.</summary>
-    CutOff,
+    /// <summary>The worker has the final model of a run that was stopped before its plan was complete.</summary>
+    Stopped,
+
+    /// <summary>The run has rejected the worker, or the worker has lost its route. A restart would make it finish alone.</summary>
+    CannotJoin,
 }
 
 /// <summary>
@@ -53,8 +56,12 @@ internal static class WorkerReports
 
         // The saver's times end with the final model, whereas the others may have waited for their copies.
         int priority = !hasModel ? 0 : (summary.SavedTo is null ? 1 : 3) + (summary.SavedBy == worker ? 1 : 0);
+
+        // Only a program's last run tells whether more machines are needed.
+        reports.Unmark(worker, WorkerMark.Stopped);
+        reports.Unmark(worker, WorkerMark.Completed);
         if (hasModel && (summary.Outcome is not RunOutcome.Incomplete || summary.HasLostOwnData))
-            reports.Mark(worker, WorkerMark.Completed);
+            reports.Mark(worker, summary.Outcome is RunOutcome.Stopped ? WorkerMark.Stopped : WorkerMark.Completed);
         return reports.Child(Summaries).TryWrite($"{run:x8}.{priority}.{StateStore.Hash(worker)}", text);
     }
 

@@ -190,7 +190,7 @@ public sealed class InviteTests : CommandTest
         (string next, output) = await InviteAsync(script);
         Assert.DoesNotContain(next, (string[])[token, other]);
         Assert.Contains("because the previous one has completed", output);
-        Assert.Contains("has already completed", (await RunAsync("first", "--join", token)).ErrorText);
+        Assert.Contains("has already ended", (await RunAsync("first", "--join", token)).ErrorText);
     }
 
     [Fact(Timeout = TestLimits.Milliseconds)]
@@ -208,7 +208,7 @@ public sealed class InviteTests : CommandTest
         Command again = await RunAsync("second", "--join", token, "--wait", "0");
 
         Assert.Equal(2, again.ExitCode);
-        Assert.Contains("The run of this token has already completed", again.ErrorText);
+        Assert.Contains("The run of this token has already ended", again.ErrorText);
         Assert.False(File.Exists(Folder["started"]));
         Assert.Empty(Directory.GetFiles(Folder["second-data"], "key", SearchOption.AllDirectories));
     }

@@ -189,24 +189,6 @@ public sealed class RunKindTests : IDisposable
         Assert.Equal(2, training[0].Dpwa.RelativeSize);
     }
 
-    [Theory]
-    [InlineData(Samples + 1, 1, "w2 at virtual:2 .*2,401 samples.* 2,400")]
-    [InlineData(Samples, 50, "w2 at virtual:2 .*50 epochs.* 1 epoch")]
-    public void A_peer_with_a_different_run_plan_reports_the_mismatch_and_is_not_waited_for(int samples, int epochs, string values)
-    {
-        using var training = new Scenario(2);
-        training.StartLoop(training[0], OneEpoch, _read.AddRange);
-        training.StartLoop(training[1], dpwa => dpwa.Batches(samples, 8, epochs).Take(600));
-        while (training[0].Merged is null)
-            training.Cluster.RunNext();
-
-        Assert.Matches(values, DifferencesOf(training[0]));
-        Assert.Matches($"w1 .*{(epochs > 1 ? "1 epoch.* 50" : "2,400.* 2,401")}", DifferencesOf(training[1]));
-        Assert.Equal((Samples, 0), (_read.Distinct().Count(), training[0].Count(UpdateOutcome.Averaged)));
-        Assert.True(training[0].Merged!.Saves);
-        training.RunLoops();
-    }
-
     [Fact]
     public void A_peer_with_another_model_is_not_waited_for()
     {

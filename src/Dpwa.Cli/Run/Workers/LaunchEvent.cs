@@ -1,6 +1,7 @@
 using Dpwa.Cli.Join;
 using Dpwa.Cli.Run.Machine;
 using Dpwa.Cli.Watch;
+using Dpwa.Cluster.Rendezvous;
 using Microsoft.Extensions.Logging;
 
 namespace Dpwa.Cli.Run.Workers;
@@ -68,6 +69,6 @@ internal sealed record WorkerResult(string Name, WorkerOutcome Outcome, int Exit
 {
     public bool IsSuccess => Outcome is WorkerOutcome.Succeeded;
 
-    /// <summary>Whether the worker has had the final model of a run that needs no more training.</summary>
-    public bool HasCompletedRun { get; init; }
+    /// <summary>The report for the relays if the worker's last run needs no more training; otherwise, null.</summary>
+    public RankAction? RunEnd { get; init; }
 }

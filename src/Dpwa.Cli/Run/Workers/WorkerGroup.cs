@@ -122,7 +122,7 @@ internal sealed class WorkerGroup : IDisposable
 
         Guard = Guard.Start(Grace);
         Hooks = Reports is null ? null : PythonHooks.TryWrite(Reports);
-        if (Staggers && First is not null) Reports?.Mark(First, WorkerMark.Preparing);
+        if (Staggers && First is not null) Array.ForEach(_workers, worker => Reports?.Mark(worker.Name, WorkerMark.Preparing));
         WorkerResult[] results = await Task.WhenAll(_workers.Select(worker => worker.RunAsync()));
 
         // A daemon or a build server has left the session of its worker, but still has the variable of this run.

@@ -4,6 +4,7 @@ using System.Text;
 using Dpwa.Cli.Output;
 using Dpwa.Cli.Run.Machine;
 using Dpwa.Cli.Run.Processes;
+using Dpwa.Cluster.Rendezvous;
 using Dpwa.Hosting;
 
 namespace Dpwa.Cli.Run.Workers;
@@ -83,12 +84,12 @@ internal sealed class WorkerProcess
             (WorkerOutcome outcome, int exitCode) = await RunOnceAsync(restarts);
             _group.Reports?.Unmark(Name, WorkerMark.Preparing);
             if (Stopwatch.GetElapsedTime(started) >= Recovered) inRow = 0;
-            if (outcome is WorkerOutcome.Failed && !Has(WorkerMark.CutOff) && await WaitForRestartAsync(inRow, restarts + 1)) continue;
+            if (outcome is WorkerOutcome.Failed && !Has(WorkerMark.CannotJoin) && await WaitForRestartAsync(inRow, restarts + 1)) continue;
             _group.OnEnd(Name);
             await CloseLogAsync();
             return new(Name, outcome, exitCode, restarts, Stopwatch.GetElapsedTime(began), _spec.LogFile)
             {
-                HasCompletedRun = Has(WorkerMark.Completed),
+                RunEnd = Has(WorkerMark.Stopped) ? RankAction.Stop : Has(WorkerMark.Completed) ? RankAction.Complete : null,
             };
         }
     }

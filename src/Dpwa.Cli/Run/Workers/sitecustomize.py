@@ -22,9 +22,11 @@ dpwa: This program takes optimizer steps without having joined the run, so each 
 Only the Trainers of Hugging Face and Lightning join by themselves. Add these lines to a loop of your own, or one of Accelerate or Fabric:
 
     import dpwa
+    dpwa.init()                                                                                    # before you create the model
     loader = dpwa.join(model, optimizer, loader, epochs=EPOCHS, scheduler=scheduler, ddp_ranks=1)  # before the loop
     loader.finish()                                                                                # after it
 
+Without a DataLoader, use dpwa.Training. If the loop counts its steps, see docs/frameworks.md#accelerate for the whole diff.
 If these steps only prepare the training, set DPWA_REQUIRE_JOIN=0."""
 
 

@@ -57,7 +57,7 @@ internal sealed class Heartbeats
 
     /// <param name="endpoint">This worker.</param>
     /// <param name="rank">Its rank.</param>
-    /// <param name="number">The number of the run in this process; 0 for the first.</param>
+    /// <param name="number">The number of the run in this process, from 1.</param>
     /// <param name="isReturning">true if the worker has been restarted.</param>
     /// <param name="host">The name of its machine.</param>
     public Heartbeats(RpcEndpoint endpoint, int rank, byte number, bool isReturning, string host)
@@ -123,6 +123,9 @@ internal sealed class Heartbeats
 
     /// <summary>The fingerprint of the model's layout; 0 until that is known.</summary>
     public ulong Fingerprint { get; set; }
+
+    /// <summary>Returns true if this machine's launcher has started a worker that has neither joined nor exited yet.</summary>
+    public Func<string, bool> IsStarting { get; init; } = static _ => false;
 
     /// <summary>The stamp of this worker's messages, without its step.</summary>
     public RunStamp Stamp
@@ -261,7 +264,7 @@ internal sealed class Heartbeats
         }
     }
 
-    /// <summary>Leaves a run that has ended, and begins the next one of this process. The terms stay until others are declared.</summary>
+    /// <summary>Leaves a run that has ended, and begins the next one of this process.</summary>
     public void BeginNextRun()
     {
         byte[] last;
@@ -272,6 +275,7 @@ internal sealed class Heartbeats
             last = _endpoint.Encode(new RawMessage(MessageType.HeartbeatReply, Leave()), to: 0);
             _previousRun = (_id, last);
             _id = NewId(_id.NextNumber);
+            _terms = default;
             _record = NewRecord();
             _view = null;
             _bytesPerSecond = 0;
@@ -305,7 +309,7 @@ internal sealed class Heartbeats
 
             // Wait for a peer that is still in the previous trial of a sweep. Otherwise, it would never catch up with this
             // worker.
-            if (theirs.Run.Number != 0 && theirs.Run.NextNumber == _id.Number && message.Type != MessageType.Goodbye)
+            if (theirs.Run.Value != 0 && theirs.Run.NextNumber == _id.Number && message.Type != MessageType.Goodbye)
                 _record.MarkComing(message.Sender);
             if (refusal is RefusalReason.OtherModel or RefusalReason.OtherTerms)
             {
@@ -406,6 +410,7 @@ internal sealed class Heartbeats
     private int Beat(bool isTick)
     {
         Link[] links = _targets.Open();
+        WorkerEntry[] starting = StartingPeers();
         byte[] message;
         byte[]? ownChange;
         int entries;
@@ -419,6 +424,7 @@ internal sealed class Heartbeats
                 _record.Tick();
             _hasUrgentChange |= _record.Self.IsStalled != wasStalled;
             ExpectNewPeers();
+            Array.ForEach(starting, peer => _record.MarkComing(peer.Id));
             foreach (Link link in links.Where(link => link.IsTransferring))
                 _record.HeardDirectly(link.Peer, link.Record?.Incarnation ?? 0);
             _record.Judge(EvidenceOf, IsUnanswered());
@@ -447,6 +453,11 @@ internal sealed class Heartbeats
         Changed?.Invoke();
         return isUrgent ? entries : 0;
     }
+
+    /// <summary>The end of a run waits for these peers. They would otherwise repeat a short training, or miss the next one.</summary>
+    private WorkerEntry[] StartingPeers() => View is { Self.Stage: RunStage.Finished } record
+        ? [.. record.All.Where(peer => peer.Heartbeat == 0 && IsStarting(peer.Name))]
+        : [];
 
     /// <summary>Returns true if the record has changes that are now due for all connections.</summary>
     private bool TakeUrgentChange(RecordMessage record, int links)
@@ -533,7 +544,7 @@ internal sealed class Heartbeats
     }
 
     private RefusalReason? ConflictWith(in RunStamp theirs) =>
-        Fingerprint != 0 && theirs.Fingerprint != 0 && Fingerprint != theirs.Fingerprint ? RefusalReason.OtherModel
+        Stamp.HasOtherModelThan(theirs) ? RefusalReason.OtherModel
         : _terms.ConflictWith(theirs.Terms) ? RefusalReason.OtherTerms
         : null;
 

@@ -29,18 +29,24 @@ internal enum RunStanding : byte
 /// it.
 /// </summary>
 /// <param name="Value">A random number, on which the workers agree when they meet; 0 for a tool.</param>
-/// <param name="Number">
-/// The position among the runs of one process, such as the folds of a cross-validation, from 1; 0 if a new process has met no peer.
-/// </param>
+/// <param name="Number">The position among the runs of one process, such as the folds of a cross-validation, from 1.</param>
 /// <param name="Standing">The precedence of the ID.</param>
 [StructLayout(LayoutKind.Sequential, Pack = 1)]
 internal readonly record struct RunId(uint Value, byte Number, RunStanding Standing)
 {
     /// <summary>The number of the next run in the same process.</summary>
-    public byte NextNumber => (byte)(Math.Max(1, (int)Number) % byte.MaxValue + 1);
+    public byte NextNumber => (byte)(Number % byte.MaxValue + 1);
 
     /// <summary>Returns true if the two workers are in different runs of their programs; otherwise, false.</summary>
-    public bool HasOtherNumberThan(in RunId peer) => Number != 0 && peer.Number != 0 && Number != peer.Number;
+    public bool HasOtherNumberThan(in RunId peer) =>
+        peer.Value != 0 && Number != peer.Number && !Resumes(peer) && !peer.Resumes(this);
+
+    /// <summary>Returns true if the peer is in a later run of its program; otherwise, false.</summary>
+    public bool Precedes(in RunId peer) => (sbyte)(peer.Number - Number) > 0;
+
+    /// <summary>Returns true if the two workers have resumed different runs; otherwise, false.</summary>
+    public bool HasOtherCheckpointThan(in RunId peer) =>
+        Standing == RunStanding.Restored && peer.Standing == RunStanding.Restored && Value != peer.Value;
 
     /// <summary>Returns this worker's ID after it has met a peer; null if the two belong to different runs.</summary>
     /// <param name="peer">The peer's ID.</param>
@@ -52,12 +58,15 @@ internal readonly record struct RunId(uint Value, byte Number, RunStanding Stand
 
         // A fresh start never joins a run that has ended, and checkpoints of two experiments are never averaged.
         (RunStanding weaker, RunStanding firmer) = Standing < peer.Standing ? (Standing, peer.Standing) : (peer.Standing, Standing);
-        bool areFixed = firmer == RunStanding.Sealed ? weaker != RunStanding.Returning && !isKnown : weaker == RunStanding.Restored;
-        if (HasOtherNumberThan(peer) || (areFixed && Value != peer.Value))
+        bool hasEnded = firmer == RunStanding.Sealed && weaker != RunStanding.Returning && !isKnown && Value != peer.Value;
+        if (hasEnded || HasOtherNumberThan(peer) || HasOtherCheckpointThan(peer))
             return null;
 
         uint value = (Standing, peer.Value).CompareTo((peer.Standing, Value)) >= 0 ? Value : peer.Value;
         RunStanding standing = Standing == RunStanding.Sealed || firmer == RunStanding.Restored ? firmer : RunStanding.Shared;
-        return new(value, Math.Max((byte)1, Math.Max(Number, peer.Number)), standing);
+        return new(value, Math.Max(Number, peer.Number), standing);
     }
+
+    /// <summary>A new process may skip the runs that are finished, but only a checkpoint proves which one it has reached.</summary>
+    private bool Resumes(in RunId peer) => Number == 1 && Standing == RunStanding.Restored && Value == peer.Value;
 }

@@ -28,12 +28,15 @@ internal readonly record struct RunStamp(RunId Run, RunTerms Terms, ulong Finger
         writer.Fixed(Step);
     }
 
+    /// <summary>Returns true if both layouts are known, and differ; otherwise, false.</summary>
+    public bool HasOtherModelThan(in RunStamp theirs) => Fingerprint != 0 && theirs.Fingerprint != 0 && Fingerprint != theirs.Fingerprint;
+
     /// <summary>Explains why a peer is not in this worker's run. Between the runs of a sweep, that is normal for a while.</summary>
     public Failure Explain(in RunStamp theirs, string peer)
     {
         if (Run.HasOtherNumberThan(theirs.Run))
         {
-            return (sbyte)(theirs.Run.Number - Run.Number) > 0
+            return Run.Precedes(theirs.Run)
                 ? new(FailureKind.Leaving, $"{peer} has finished this run and is training the next model in its program")
                 : new(FailureKind.NotReady, $"{peer} is still training an earlier model in its program");
         }

@@ -22,24 +22,24 @@ internal sealed class Admission(WorkerContext context, bool isNew = false)
     /// <summary>Returns the names of the workers that are known to run, whoever has admitted them.</summary>
     public Func<IEnumerable<string>> Running { get; set; } = static () => [];
 
-    /// <summary>The rank that has reported the run as complete; null until then.</summary>
-    public int? CompletedBy
+    /// <inheritdoc cref="RankLeases.End"/>
+    public RankRequest? End
     {
         get
         {
             lock (_lock)
-                return _leases.CompletedBy;
+                return _leases.End;
         }
 
         set
         {
             lock (_lock)
-                _leases.CompletedBy = value;
+                _leases.End = value;
         }
     }
 
-    /// <summary>Occurs on any thread before a machine's report that the run is complete is answered.</summary>
-    public event Action<int>? Completed;
+    /// <summary>Occurs on any thread before a machine's report that the run has ended is answered.</summary>
+    public event Action<RankRequest>? Ended;
 
     public ValueTask AnswerAsync(ICall call)
     {
@@ -47,15 +47,15 @@ internal sealed class Admission(WorkerContext context, bool isNew = false)
             return call.RefuseAsync(RefusalReason.Unsupported);
         HashSet<int?> running = [.. Running().Select(name => WorkerNames.IndexOf(name, context.Peers.WorkerCount))];
         RankAnswer answer;
-        bool wasComplete;
+        bool hadEnded;
         lock (_lock)
         {
-            wasComplete = _leases.CompletedBy is not null;
+            hadEnded = _leases.End is not null;
             answer = _leases.Answer(request, context.Now, context.Time.GetUtcNow(), rank => running.Contains(rank));
         }
 
-        if (request.Action == RankAction.Complete && !wasComplete)
-            Completed?.Invoke(request.Rank!.Value);
+        if (request.Action >= RankAction.Complete && !hadEnded)
+            Ended?.Invoke(request);
         answer = answer with { HasStarted = answer.HasStarted || running.Count > 0, IsGathering = IsGathering };
         return call.AnswerAsync(answer);
     }

@@ -25,8 +25,8 @@ internal sealed class RankLeases(int workers, TimeSpan lifetime, bool isNew)
     /// <summary>Whether a machine has started its workers.</summary>
     public bool HasStarted { get; private set; }
 
-    /// <summary>The rank that has reported the run as complete; null until then.</summary>
-    public int? CompletedBy { get; set; }
+    /// <summary>The first report that the run has ended; null until then.</summary>
+    public RankRequest? End { get; set; }
 
     /// <summary>Decides a request.</summary>
     /// <param name="request">The request.</param>
@@ -39,9 +39,11 @@ internal sealed class RankLeases(int workers, TimeSpan lifetime, bool isNew)
         _reachableSince = now - _askedAt < lifetime ? _reachableSince : now;
         _askedAt = now;
         HasStarted |= request.Action == RankAction.Run;
-        CompletedBy ??= request.Action == RankAction.Complete ? request.Rank : null;
-        RankAnswer answer = CompletedBy is not null ? new(RankVerdict.Completed) : request.Action switch
+        End ??= request.Action >= RankAction.Complete ? request : null;
+        RankAnswer answer = (End ?? request).Action switch
         {
+            RankAction.Complete => new(RankVerdict.Completed),
+            RankAction.Stop => new(RankVerdict.Stopped),
             RankAction.Probe => new(RankVerdict.NotYet),
             RankAction.Acquire => Acquire(request, now, date, isRunning),
             _ => Renew(request.Rank!.Value, request.Lease, now),

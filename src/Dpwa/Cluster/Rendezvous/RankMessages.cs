@@ -21,6 +21,9 @@ internal enum RankAction : byte
 
     /// <summary>Reports that the machine's workers have ended with the final model.</summary>
     Complete,
+
+    /// <summary>Reports the same for a run that was stopped before its plan was complete.</summary>
+    Stop,
 }
 
 /// <summary>The answer to a <see cref="RankRequest"/>. The values are part of the protocol.</summary>
@@ -36,6 +39,9 @@ internal enum RankVerdict : byte
 
     /// <summary>The run is complete.</summary>
     Completed,
+
+    /// <summary>The run was stopped before it was complete.</summary>
+    Stopped,
 }
 
 /// <summary>A request for the lease of a rank.</summary>
@@ -50,7 +56,7 @@ internal readonly record struct RankRequest(RankAction Action, int? Rank = null,
     public static RankRequest? TryRead(ICall call, int workers)
     {
         WireReader fields = call.Message.Fields;
-        var action = (RankAction)fields.Number((long)RankAction.Complete);
+        var action = (RankAction)fields.Number((long)RankAction.Stop);
         int rank = (int)fields.Number(workers) - 1;
         var request = new RankRequest(action, rank < 0 ? null : rank, fields.Fixed<ulong>());
         return fields.IsComplete && (rank >= 0 || action <= RankAction.Acquire) ? request : null;
@@ -87,7 +93,7 @@ internal sealed record RankAnswer(RankVerdict Verdict, int Rank = 0, ulong Lease
     /// <summary>Reads untrusted fields. Returns null if they are invalid.</summary>
     public static RankAnswer? TryRead(WireReader reader)
     {
-        var verdict = (RankVerdict)reader.Number((long)RankVerdict.Completed);
+        var verdict = (RankVerdict)reader.Number((long)RankVerdict.Stopped);
         var answer = new RankAnswer(verdict, (int)reader.Number(WorkerNames.MaxWorkers - 1), reader.Fixed<ulong>())
         {
             HasStarted = reader.Flag(),

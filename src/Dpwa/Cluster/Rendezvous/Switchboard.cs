@@ -122,7 +122,7 @@ internal sealed class Switchboard(RpcEndpoint endpoint, Admission admission)
             line.Request = line.Request == request ? null : line.Request;
         }
 
-        ulong completedBy = admission.CompletedBy is { } rank ? NameHash.Of(WorkerNames.NameOf(rank)) : 0;
+        ulong completedBy = admission.End?.Rank is { } rank ? NameHash.Of(WorkerNames.NameOf(rank)) : 0;
         request.Link.Answer(new Calls(calls, completedBy));
         request.End();
     }

@@ -172,7 +172,7 @@ public sealed class OutageTests : IDisposable
     {
         (Relay relay, _) = StartWithRelays();
         RunToEnd();
-        relay.Admission.CompletedBy = 0;
+        relay.Admission.End = new(RankAction.Complete, Rank: 0);
         _workers.ForEach(worker => _cluster.Kill(worker.Rank));
 
         Worker late = Start(1, WithRelays(1));

@@ -91,6 +91,16 @@ public class RankLeasesTests
     }
 
     [Fact]
+    public void A_stopped_run_is_not_called_complete()
+    {
+        int rank = Acquire().Rank;
+        Ask(new(RankAction.Stop, rank));
+        Ask(new(RankAction.Complete, rank));
+
+        Assert.Equal(RankVerdict.Stopped, Acquire().Verdict);
+    }
+
+    [Fact]
     public void A_response_round_trips_and_a_truncated_one_is_rejected()
     {
         var answer = new RankAnswer(RankVerdict.Taken, 9, 77) { HasStarted = true, Held = [.. "10010010011".Select(bit => bit == '1')] };

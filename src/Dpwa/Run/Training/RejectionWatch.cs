@@ -1,0 +1,73 @@
+using Dpwa.Cluster.Membership;
+using Dpwa.Execution;
+using Dpwa.Peers;
+
+namespace Dpwa.Run.Training;
+
+/// <summary>
+/// Decides which of two workers that refuse each other must give up. Otherwise, both would train and save a model of their own. The
+/// senior worker defines the run, and only one that has just begun gives up, so a misconfigured newcomer never ends a long training.
+/// </summary>
+internal sealed class RejectionWatch(WorkerContext context, Heartbeats heartbeats)
+{
+    /// <summary>Of workers that start within this time, the first name is senior. That also covers the skew of their clocks.</summary>
+    private static readonly TimeSpan SameStart = TimeSpan.FromSeconds(10);
+
+    private long _beganAt = long.MaxValue;
+
+    /// <summary>The last refusal since the last step. A peer that has exited meanwhile sends no more.</summary>
+    private Refusal? _last;
+
+    /// <summary>Starts the time in which this worker can be rejected.</summary>
+    public void Begin() => Volatile.Write(ref _beganAt, context.Now.Ticks);
+
+    /// <summary>Notes the stamp of a peer's message. Any thread can call it.</summary>
+    public void Heard(PeerRecord peer, in RunStamp theirs)
+    {
+        if (context.Now.Ticks - Volatile.Read(ref _beganAt) < PeerRecord.TimeToStart.Ticks && Judge(peer, theirs).Exists)
+            Volatile.Write(ref _last, new(peer, theirs));
+    }
+
+    /// <summary>Returns the peer that rejects this worker, and why; null if none does. Call it between steps.</summary>
+    /// <remarks>It judges again, because this worker may have loaded a checkpoint or declared its plan since the message.</remarks>
+    public (PeerRecord Peer, Failure Reason)? Take() =>
+        Interlocked.Exchange(ref _last, null) is var (peer, theirs) && Judge(peer, theirs) is { Exists: true } why ? (peer, why) : null;
+
+    private Failure Judge(PeerRecord peer, in RunStamp theirs)
+    {
+        RunStamp own = heartbeats.Stamp;
+        if (own.Run.HasOtherNumberThan(theirs.Run))
+            return IsTooLate(own.Run, peer, theirs.Run) ? TooLate(own.Run, peer, theirs.Run) : default;
+
+        // Without a plan, a failed exchange is only a result of the step. A run that has ended may be an earlier experiment.
+        if (own.Terms.Data == DataKind.None || theirs.Run.Standing == RunStanding.Sealed)
+            return default;
+        bool isOtherModel = own.HasOtherModelThan(theirs);
+        if (!(isOtherModel || own.Terms.ConflictWith(theirs.Terms) || own.Run.HasOtherCheckpointThan(theirs.Run))
+            || !IsSenior(context.NameOf(peer.Id), peer.Incarnation)
+            || heartbeats.View.Live.Any(other => other.Heartbeat > 0 && other.Id != peer.Id && IsSenior(other.Name, other.Incarnation)))
+            return default;
+        return isOtherModel
+            ? new(FailureKind.OtherModel, $"{context.Describe(peer.Id)} runs another model")
+            : own.Explain(theirs, context.Describe(peer.Id));
+    }
+
+    /// <summary>A peer that was in this run has only finished it first, and a fresh start ignores a program that has ended.</summary>
+    private bool IsTooLate(RunId own, PeerRecord peer, RunId theirs) =>
+        own.Precedes(theirs) && own.Standing != RunStanding.Sealed
+        && (own.Standing, theirs.Standing) != (RunStanding.Drawn, RunStanding.Sealed)
+        && !heartbeats.View.All.Any(entry => entry.Id == peer.Id && entry.Heartbeat > 0);
+
+    private Failure TooLate(RunId own, PeerRecord peer, RunId theirs) => new(
+        FailureKind.OtherRun,
+        $"{context.Describe(peer.Id)} is in training {theirs.Number} of its program, but this process has only reached training "
+        + $"{own.Number}, so it lacks the results in between. To join, skip the finished trainings and resume the present one from its "
+        + "checkpoint. To avoid this, run each training as a command of its own");
+
+    private bool IsSenior(string name, ulong incarnation) =>
+        (long)(context.Incarnation - incarnation) is var earlier && Math.Abs(earlier) > SameStart.Ticks
+            ? earlier > 0
+            : string.CompareOrdinal(name, context.Name) < 0;
+
+    private sealed record Refusal(PeerRecord Peer, RunStamp Stamp);
+}
