@@ -9,6 +9,7 @@
 - { name: Coming from DDP, href: coming-from-ddp.md }
 - { name: Your own PyTorch loop, href: python.md }
 - { name: "Trainer, Lightning and Accelerate", href: frameworks.md }
+- { name: Programs that we have run, href: programs.md }
 - { name: TorchSharp, href: torchsharp.md }
 - { name: Checkpoints, href: checkpoints.md }
 - { name: GPUs, href: gpus.md }

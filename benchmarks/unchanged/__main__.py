@@ -3,7 +3,7 @@
     python benchmarks/unchanged --text FILE --run-clm transformers/examples/pytorch/language-modeling/run_clm.py
 
 Each trains a tiny Llama for one epoch, with AdamW, a cosine schedule and bfloat16. It needs dpwa, trl, lightning and evaluate.
-It exits with 1 unless, under Dpwa, all samples are read, the learning rate has decayed, and the saved model is that of both workers.
+It exits with 1 unless, under Dpwa, all samples are read, the learning rate has decayed, and the saved model is the saver's.
 """
 import argparse
 import json
@@ -19,7 +19,7 @@ from transformers import AutoModelForCausalLM, LlamaConfig, LlamaForCausalLM, Pr
 
 SAMPLES, LENGTH, BATCH, RATE, HERE = 3200, 32, 8, 0.003, Path(__file__).resolve().parent
 LAUNCHERS = {"DDP": [sys.executable, "-m", "torch.distributed.run", "--standalone", "--nproc-per-node", "2", "--no-python"],
-             "Dpwa": [sys.executable, "-m", "dpwa", "run", "--workers", "2", "--"]}
+             "Dpwa": [sys.executable, "-m", "dpwa", "run", "--workers", "2", "--no-stagger", "--"]}
 
 parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
 parser.add_argument("--text", type=Path, required=True, help="an ASCII text to train on, such as Tiny Shakespeare")
@@ -61,7 +61,7 @@ def run(name, launcher, command, validation):
     place = folder / f"{name} {launcher}".replace(" ", "_")
     place.mkdir()
     variables = {"PYTHONPATH": os.pathsep.join([str(HERE), os.environ.get("PYTHONPATH", "")]), "HF_HOME": str(folder / "cache"),
-                 "HF_HUB_OFFLINE": "1", "OMP_NUM_THREADS": "1", "XDG_DATA_HOME": str(folder / "state")}
+                 "HF_HUB_OFFLINE": "1", "OMP_NUM_THREADS": "1", "XDG_DATA_HOME": str(folder / "state"), "DPWA_DDP_RANKS": "2"}
     if launcher == "DDP" and command[0] == "trl":  # that command is a launcher itself, so torchrun gets the script that it starts
         command = [sys.executable, "-m", "trl.scripts.sft", *command[2:]]
     with open(place / "output", "w") as output:
@@ -72,7 +72,7 @@ def run(name, launcher, command, validation):
     workers = [json.loads((place / f"observed-{rank}.json").read_text()) for rank in (0, 1)]
     read, rates = [number for worker in workers for number in worker["samples"]], [worker["rates"] for worker in workers]
     saved = AutoModelForCausalLM.from_pretrained(place / "out")
-    is_saved = all(torch.equal(saved.get_input_embeddings().weight, torch.tensor(worker["embeddings"])) for worker in workers)
+    is_saved = torch.equal(saved.get_input_embeddings().weight, torch.load(place / "embeddings-0.pt"))
     peak, last = max(map(max, rates)) / RATE, max(one[-1] for one in rates) / RATE
     with torch.no_grad():
         loss = saved(validation, labels=validation).loss
@@ -83,7 +83,7 @@ def run(name, launcher, command, validation):
 
 held_out = create_model_and_data()
 print(f"The logs are in {folder}. Learning rates are those of the schedule, as a multiple of its peak.\n")
-print("| Program | Launcher | Steps | Unread | Read twice | Peak rate | Last rate | Saved model is both workers' | Loss |")
+print("| Program | Launcher | Steps | Unread | Read twice | Peak rate | Last rate | Saved model is rank 0's | Loss |")
 print("|---|---|--:|--:|--:|--:|--:|---|--:|")
 results = [run(name, launcher, command, held_out) for name, command in programs() if options.only in name for launcher in LAUNCHERS]
 sys.exit(not all(results))

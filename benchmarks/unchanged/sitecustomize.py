@@ -1,6 +1,7 @@
 """Observes a training program from outside, and slows down its rank 0. Python imports this module before the program.
 
-For each process that trains, it writes the numbers of its samples, its learning rates and its last input embeddings to a file.
+For each process that trains, it writes the numbers of its samples, its learning rates and its last input embeddings to files.
+A worker that does not save runs no exit handlers, so it leaves no embeddings.
 """
 import atexit
 import json
@@ -25,14 +26,15 @@ def note_samples(module, inputs):
 def note_rate(optimizer, *_):
     if type(optimizer) is torch.optim.AdamW:  # and not a framework's wrapper
         rates.append(optimizer.param_groups[0]["lr"])
+        with open(f"observed-{RANK}.json", "w") as file:
+            json.dump({"samples": samples, "rates": rates}, file)
         time.sleep(PAUSE)
 
 
 @atexit.register
 def write():
     if samples:
-        with open(f"observed-{RANK}.json", "w") as file:
-            json.dump({"samples": samples, "rates": rates, "embeddings": embeddings[0].tolist()}, file)
+        torch.save(embeddings[0], f"embeddings-{RANK}.pt")
 
 
 torch.nn.modules.module.register_module_forward_pre_hook(note_samples)

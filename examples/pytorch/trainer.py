@@ -2,8 +2,8 @@
 
     dpwa run --workers 2 -- python trainer.py
 
-Expected: a test loss of about 2.0, the same in both workers, and the merged model in the folder out.
-A single worker (python trainer.py) sees half as much text in its 400 steps, and reaches about 2.2.
+Expected: a test loss of about 2.0, and the merged model in the folder out. The workers share the 800 steps that
+python trainer.py takes alone.
 """
 from pydoc_data.topics import topics
 

@@ -45,6 +45,22 @@ class Unchanged(InFolder):
         self.assertEqual(1, saver["local"])
         self.assertEqual(["first-w1", "prepared-w1"], sorted(file.name for name in ("first", "prepared") for file in self.folder.glob(f"{name}-*")))
 
+    @needs("transformers", "accelerate")
+    def test_a_worker_that_starts_after_a_short_first_stage_follows_into_the_second(self):
+        run = self.launch(unchanged.__file__, "stages", DPWA_STAGGER="1")
+
+        self.assertEqual((0, ["result-w1"]), (run.returncode, [file.name for file in self.folder.glob("result-*")]), run.stdout)
+        self.assertEqual(2, run.stdout.count("The run is complete.\n"), run.stdout)
+        self.assertEqual(set(range(16, unchanged.SAMPLES)), {int(word) for file in self.folder.glob("samples-*") for word in file.read_text().split()})
+
+    @needs("transformers", "accelerate")
+    def test_a_worker_that_the_run_rejects_fails_without_returning_into_its_program(self):
+        run = self.launch(unchanged.__file__, "other_length")
+
+        self.assertEqual((1, ["returned-w1"]), (run.returncode, [file.name for file in self.folder.glob("returned-*")]), run.stdout)
+        self.assertRegex(run.stdout, "w2 .*This worker cannot join the run: w1 .*1 epoch.* 2 epochs")
+        self.assertNotIn("Traceback", run.stdout)
+
     @needs("accelerate")
     def test_a_program_that_steps_without_joining_is_told_its_lines_before_the_first_step(self):
         run = self.launch("-c", "import accelerate, torch; torch.optim.SGD([torch.zeros(1)], 1).step(); print('stepped'.upper())")

@@ -31,8 +31,8 @@ def begin_together(*_, folder=pathlib.Path({folder!r})):
 
 
 class Scripts(InFolder):
-    def run_example(self, name, pattern, model):
-        """Returns the result that both workers print, and checks that they have saved the model."""
+    def run_example(self, name, pattern, model, printing=2):
+        """Returns the result that the workers print, and checks that they have saved the model."""
         (self.folder / name).write_text(BEGIN_TOGETHER.format(folder=str(self.folder)) + (EXAMPLES / name).read_text())
         command = shlex.split(re.search(r"^    (dpwa run .*)", (EXAMPLES / name).read_text(), re.MULTILINE)[1])
         environment = {**os.environ, "PATH": os.pathsep.join([os.path.dirname(sys.executable), os.environ["PATH"]]), "HF_HUB_OFFLINE": "1"}
@@ -41,9 +41,9 @@ class Scripts(InFolder):
 
         self.assertEqual(0, run.returncode, run.stdout)
         self.assertTrue((self.folder / model).exists(), run.stdout)
-        first, second = re.findall(pattern, run.stdout)
-        self.assertEqual(first, second, run.stdout)
-        return first
+        results, self.output = re.findall(pattern, run.stdout), run.stdout
+        self.assertEqual(results[:1] * printing, results, run.stdout)
+        return results[0]
 
     def run_python(self, *arguments):
         run = subprocess.run([sys.executable, *arguments], cwd=self.folder, timeout=TIMEOUT, text=True, stdout=subprocess.PIPE,
@@ -62,8 +62,7 @@ class Scripts(InFolder):
 
     @needs()
     def test_the_diff_for_ddp_users_turns_a_working_script_into_the_plain_loop(self):
-        lines = first_block("coming-from-ddp.md", "diff").splitlines()
-        before, after = ("".join(line[1:] + "\n" for line in lines if not line.startswith(sign)) for sign in "+-")
+        before, after = sides_of_diff("coming-from-ddp.md")
         self.assertEqual(code_of("loop.py"), after)
 
         (self.folder / "train.py").write_text(before)
@@ -87,11 +86,28 @@ class Scripts(InFolder):
 
     @needs("transformers")
     def test_the_trainer_example_runs(self):
-        self.assertLess(float(self.run_example("trainer.py", r"Test loss: ([\d.]+)", "out/model.safetensors")), 2.15)
+        self.assertLess(float(self.run_example("trainer.py", r"Test loss: ([\d.]+)", "out/model.safetensors", printing=1)), 2.15)
 
     @needs("accelerate")
-    def test_training_with_accelerate_works(self):
+    def test_the_diff_for_accelerate_keeps_the_checkpoints_and_resumes_from_those_that_it_wrote(self):
+        before, after = sides_of_diff("frameworks.md")
+        self.assertEqual(code_of("with_accelerate.py"), after)
+        self.assertGreater(float(re.search(ACCURACY, self.run_python("-c", before))[1]), 90)
+        checkpoints = self.folder / "checkpoints"
+        alone = sorted(checkpoints.iterdir())
+        shutil.rmtree(checkpoints)
+
         self.assertGreater(float(self.run_example("with_accelerate.py", ACCURACY, "model.pt")), 90)
+        *_, kept = written = sorted(checkpoints.iterdir())[:-2]
+        self.assertLessEqual({*written}, {*alone})
+        for path in checkpoints.iterdir():
+            if path != kept:
+                shutil.rmtree(path)
+        (self.folder / "model.pt").unlink()
+
+        self.assertGreater(float(self.run_example("with_accelerate.py", ACCURACY, "model.pt")), 90)
+        self.assertEqual((kept, alone[-1]), (min(checkpoints.iterdir()), max(checkpoints.iterdir())))
+        self.assertIn("32,000 of 32,000 read", self.output)
 
     @needs("lightning")
     def test_the_lightning_example_runs(self):
@@ -130,6 +146,11 @@ class Notebook(Kernels):
 
 def first_block(page, language):
     return (REPOSITORY / "docs" / page).read_text("utf-8").split(f"```{language}\n")[1].split("```")[0]
+
+
+def sides_of_diff(page):
+    lines = first_block(page, "diff").splitlines()
+    return ("".join(line[1:] + "\n" for line in lines if not line.startswith(sign)) for sign in "+-")
 
 
 def code_of(example):

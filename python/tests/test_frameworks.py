@@ -80,7 +80,7 @@ class Trainer(FrameworkCases, unittest.TestCase):
     framework, saved, harder = "trainer", "out/*model.safetensors", ["--lora", "--bf16", "--accumulation", 2, "--best"]
 
     def test_one_worker_stops_all_early_and_a_stream_is_sharded(self):
-        reports, _ = self.train(TORCHRUN, "--stream", "--steps", 100_000, "--best", "--stop-early", "--save-every", 10, "--in-step", 30)
+        reports, _ = self.train(TORCHRUN, "--stream", "--steps", 100_000, "--best", "--stop-early", "--save-every", 30, "--in-step", 30)
         first, second = (set(report["rows"][:4 * 20]) for report in reports)
         self.assertFalse(first & second)
         self.assertLess(max(len(report["rates"]) for report in reports), 10_000)

@@ -4,6 +4,7 @@ import signal
 import threading
 import unittest
 from pathlib import Path
+from unittest import mock
 
 import numpy
 import torch
@@ -37,6 +38,10 @@ class Loop(InFolder):
 
     def test_skipped_batches_cause_one_warning_and_evaluations_none(self):
         self.assertEqual([(0, 1)] * 2, self.team(2).run(evaluate_and_skip, None, None))
+
+    def test_a_loop_that_breaks_at_its_own_step_count_is_told_that_its_worker_idles(self):
+        self.assertEqual([True, False], self.team(2).run(count_own_steps, None, None))
+        self.assert_read(epochs=1)
 
     def test_a_distributed_sampler_is_not_sharded_again(self):
         self.assertEqual(["completed"] * 2, self.team(2).run(train_with_sampler, None, None))
@@ -117,12 +122,27 @@ def evaluate_and_skip(me, _):
             for count, batch in zip(range(9), loader):
                 if count % every == 0:
                     step(batch)
-            return sum("count towards the epoch" in line for line in logs.output)
+            return sum("count as unread" in line for line in logs.output)
 
         counts = warnings_after(1), warnings_after(2)
     me.barrier.wait(TIMEOUT)
     loader.stop()
     return counts
+
+
+def count_own_steps(me, _):
+    """The second worker takes only one step before the first has reached its count."""
+    loader, step, _ = joined(me, epochs=1)
+    for count, batch in enumerate(loader, 1):
+        step(batch)
+        if me.rank:
+            me.event.wait(TIMEOUT)
+        elif count == len(loader):
+            break
+    me.event.set()
+    with mock.patch("dpwa.training.LOGGER") as logger:
+        loader.finish()
+    return "own step counter" in str(logger.warning.call_args_list)
 
 
 def train_with_sampler(me, _):

@@ -7,6 +7,7 @@ import socket
 import time
 from pathlib import Path
 
+import torch
 from teams import TIMEOUT, InFolder, Net, Settings, needs
 from test_scripts import NUMBERS, heard, module_of, trainer_of
 from torch.utils.data import DataLoader
@@ -19,10 +20,11 @@ BEST = dict(eval_strategy="steps", eval_steps=20, save_steps=20, logging_steps=2
 @needs("transformers", "accelerate")
 class Trainer(InFolder):
     def test_a_replacement_continues_the_best_checkpoint_the_rotation_and_the_log(self):
-        _, ((best, steps, printed), _) = self.team(2).run(train_in_turn, ".", ".")
+        _, ((best, steps, printed), warnings) = self.team(2).run(train_in_turn, ".", ".")
         self.assertEqual(("out/checkpoint-20", [20, 40, 60, 80, 100, 120]), (best, steps))
         self.assertEqual(["checkpoint-120", "checkpoint-20"], sorted(os.listdir(self.folder / "out")))
         self.assertEqual([60, 80, 100, 120], printed)
+        self.assertIn("also as candidates for the best model", warnings)
 
     def test_a_best_checkpoint_on_another_disk_is_named_with_its_host_and_an_old_one_of_that_name_is_not_loaded(self):
         (self.folder / "b/out/checkpoint-20").mkdir(parents=True)
@@ -39,6 +41,10 @@ class Trainer(InFolder):
     def test_the_writer_warns_if_its_checkpoint_vanishes(self):
         (_, warnings), = self.team(1, world_size=2, settings="timeout_ms: 200\n").run(delete_checkpoints, None)
         self.assertIn("out/checkpoint-10 has vanished", warnings)
+
+    def test_the_rotation_removes_a_checkpoint_that_a_crash_has_left_incomplete(self):
+        self.team(1, world_size=2, settings="timeout_ms: 200\n").run(rotate, None)
+        self.assertEqual(["checkpoint-30"], os.listdir(self.folder / "out"))
 
     def test_in_a_callback_only_the_main_worker_passes_a_test_for_rank_0(self):
         self.assertEqual([(True, "abc", True), (False, "abc", True)], self.team(2).run(compare_rank, None, None))
@@ -118,6 +124,12 @@ def delete_checkpoints(me, _):
     trainer.train()
 
 
+def rotate(me, _):
+    trainer = trainer_of(me, max_steps=30, save_total_limit=1)
+    trainer.add_callback(callback(on_step_end=lambda _, state, __: state.global_step == 15 and os.mkdir("out/checkpoint-15")))
+    trainer.train()
+
+
 def compare_rank(me, _):
     trainer, seen = trainer_of(me, save_strategy="no"), []
     trainer.add_callback(callback(on_step_begin=lambda args, *_: seen.append((args.process_index == 0, "abc"[args.process_index::args.world_size]))))
@@ -153,6 +165,10 @@ class Lightning(InFolder):
         self.team(2, world_size=8).run(fit_limited, None, None)
         self.assertEqual(set(range(320)), set(self.samples()))
 
+    def test_with_manual_optimization_2_of_8_workers_read_all_samples_and_count_the_steps_of_one_process(self):
+        self.assertEqual([(2, 2 * 2 * len(NUMBERS) // 8)] * 2, self.team(2, world_size=8).run(fit_manually, None, None))
+        self.assert_read(len(NUMBERS), epochs=4)  # each of the two optimizers reads each batch
+
 
 def fit_in_turn(me, _):
     from lightning.pytorch.callbacks import LambdaCallback, ModelCheckpoint
@@ -169,6 +185,21 @@ def fit_in_turn(me, _):
     module.net, trainer.loggers = net, [CSVLogger(".")]
     trainer.fit(module, DataLoader(NUMBERS, 8))
     return best.best_model_path, guarded
+
+
+def fit_manually(me, _):
+    def training_step(self, batch):
+        for optimizer in self.optimizers():
+            optimizer.zero_grad()
+            self.manual_backward(self.net(**batch)["loss"])
+            optimizer.step()
+
+    module, trainer = module_of(me, enable_checkpointing=False)
+    module.automatic_optimization, trainer.fit_loop.max_epochs, kind = False, 2, type(module)
+    kind.training_step, kind.on_train_start = training_step, lambda _: me.barrier.wait(TIMEOUT)
+    kind.configure_optimizers = lambda self: [torch.optim.SGD([one], 0.01) for one in self.parameters()]
+    trainer.fit(module, DataLoader(NUMBERS, 8))
+    return trainer.current_epoch, int(trainer.global_step)
 
 
 def fit_limited(me, _):

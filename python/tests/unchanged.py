@@ -56,6 +56,46 @@ def with_trainer(net, data):
     return trainer.optimizer
 
 
+def train_alone(net, data, folder, **options):
+    """Trains without waiting for the other worker, and without notes."""
+    from transformers import Trainer, TrainingArguments
+
+    class Quick(Trainer):
+        def compute_loss(self, model, inputs, **_):
+            return net.layer.weight.square().sum()
+
+    Quick(net, TrainingArguments(folder, use_cpu=True, report_to="none", **options), train_dataset=data).train()
+
+
+def with_stages(net, data):
+    from transformers import Trainer, TrainingArguments
+
+    train_alone(net, data[:16], "first", max_steps=2)
+    trainer = Trainer(net, TrainingArguments("out", use_cpu=True, report_to="none", num_train_epochs=1), train_dataset=data[16:])
+    trainer.train()
+    return trainer.optimizer
+
+
+def with_other_length(net, data):
+    from transformers import Trainer, TrainingArguments
+
+    class Patient(Trainer):
+        def compute_loss(self, model, inputs, **_):
+            open("began", "w").close()
+            while "cannot join" not in open("dpwa-logs/w2.log").read():
+                time.sleep(0.05)
+            return net.layer.weight.square().sum()
+
+    trainer = Patient(net, TrainingArguments("out", use_cpu=True, report_to="none", num_train_epochs=int(NAME[1])), train_dataset=data)
+    while NAME == "w2" and not os.path.exists("began"):
+        time.sleep(0.05)
+    try:
+        trainer.train()
+    finally:
+        open(f"returned-{NAME}", "w").close()
+    return trainer.optimizer
+
+
 def with_lightning(net, data):
     import pytorch_lightning as pl
 

@@ -37,11 +37,12 @@ def stand_by(training: Training) -> None:
             if not training.is_main_worker:
                 if not merge.read()["has_final_model"]:
                     raise RuntimeError("it has not received the final model")
+                LOGGER.warning("This worker now repeats the code between two trainings. If that appends to a file or uploads, guard it "
+                               "with the flag for the main process.")
                 # The followers repeat the script's plain writes, so those of one machine take turns.
                 training._island.lead("follow the saver", lambda: bool(turn.acquire()))
         except Exception as error:
-            LOGGER.error("This worker cannot run the rest of the program: %s", error)
-            _exit(training, 1)
+            fail(training, f"This worker cannot run the rest of the program: {error}")
 
     def on_next() -> None:
         if at_exit.detach():
@@ -60,6 +61,12 @@ def keep_final_model(training: Training) -> None:
     _watch(training.worker)
     training.worker._after_merge("keep_final_model")
     training.worker._free()
+
+
+def fail(training: Training, message: object) -> None:
+    """Ends the process of a worker that has no trained model."""
+    LOGGER.error("%s", message)
+    _exit(training, 1)
 
 
 def _watch(worker: Any) -> None:

@@ -18,6 +18,7 @@ class Steps:
 
     def __init__(self, optimizers: Sequence[torch.optim.Optimizer], feed: Feed, end_step: Callable[[], None]) -> None:
         self.taken = 0
+        self.is_manual = False  #: whether the caller ends each step itself, with end()
         self._optimizers, self._feed, self._end_step = optimizers, feed, end_step
         self._stepped: list[torch.optim.Optimizer] = []  #: the optimizers that have stepped in the current step
         self._before_iteration = self._without_batch = 0
@@ -29,9 +30,11 @@ class Steps:
                                "skip_first_batches(): it already continues where a checkpoint ended.")
 
     def stepped(self, optimizer: torch.optim.Optimizer) -> None:
+        if self.is_manual:
+            return
         self._stepped.append(optimizer)
         if all(one in self._stepped for one in self._optimizers):
-            self._end()
+            self.end()
         elif len(self._stepped) == MANY_OPTIMIZER_STEPS:
             LOGGER.warning("The model has not been averaged for %d optimizer steps, because Dpwa is waiting for one of the other "
                            "optimizers to step. Iterate over Dpwa's loader, or read training.done after each iteration.",
@@ -40,14 +43,14 @@ class Steps:
     def end_iteration(self) -> None:
         """Ends the step even if some optimizers were idle. This is safe between iterations, where no backward pass is pending."""
         if self._stepped and self.taken == self._before_iteration:
-            self._end()
+            self.end()
         self.discard()
 
     def discard(self) -> None:
         """Forgets an incomplete step."""
         self._stepped, self._before_iteration = [], self.taken
 
-    def _end(self) -> None:
+    def end(self) -> None:
         self._stepped = []
         self.taken += 1
         self._without_batch = self._without_batch + 1 if self._feed.draws and not self._feed.has_consumed else 0

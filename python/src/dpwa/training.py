@@ -37,6 +37,9 @@ ENDLESS_WAIT = 10 * 24 * 3600
 # A prefetching loader or an unfinished inner loop can explain up to this many steps after the merge.
 USUAL_LATE_STEPS = 10
 
+# Equally fast workers that count their own steps leave their loops after this fraction of the run.
+NEARLY_DONE = 0.95
+
 # The open trainings of this process, by the name and the configuration of their worker.
 _open: weakref.WeakValueDictionary[tuple[Any, ...], Training] = weakref.WeakValueDictionary()
 
@@ -316,6 +319,11 @@ class Training:
             The result of the final merge, which is the same in further calls. Call its :meth:`~dpwa.MergeResult.save` method
                 to save the model.
         """
+        progress = self._position.progress
+        if self._stage is Stage.TRAINING and self.world_size > 1 and 0 < progress < NEARLY_DONE and not self.is_terminated:
+            LOGGER.warning("This worker has left its loop at %.0f%% of the run, and is idle while the others go on. If the loop has its "
+                           "own step counter, remove its break: a fast worker must take more steps. To stop all workers, call stop().",
+                           100 * progress)
         result = self._merge()
         self._release()
         return result

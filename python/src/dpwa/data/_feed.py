@@ -51,7 +51,6 @@ class Feed:
         self.draws = False  #: whether the engine chooses the samples
         self.has_consumed = False  #: whether a batch has been consumed since the last step
         self.has_begun_pass = False
-        self.usable: float = accumulation  #: the most batches that a step trains on; any further ones count as skipped
         self.held: list[Any] = []  #: the batches that wait for the end of the script's pass
         self._are_last: collections.deque[bool] = collections.deque()  #: for each prefetched batch, whether it must end a pass
         self._share = share_of(loader) if is_read_fully else None
@@ -197,8 +196,8 @@ class Feed:
         """Returns the number of drawn batches in this step, and the number of samples that the script chose itself."""
         if not self.has_consumed:
             self.skip(-self.accumulation)  # it trains on batches that the script has read ahead, which have counted as skipped
-        elif self._in_step > self.usable:
-            self.skip(int(self._in_step - self.usable))
+        elif self._in_step > self.accumulation:
+            self.skip(self._in_step - self.accumulation)
         self.has_consumed, self._in_step = False, 0
         return self._take_consumed(), 0 if self.draws else self._plan.batch
 

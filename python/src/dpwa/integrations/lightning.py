@@ -10,7 +10,6 @@ import sys
 from typing import Any, Callable
 
 import torch
-from torch.optim.swa_utils import AveragedModel
 from torch.utils.data import SequentialSampler
 
 from .. import launch
@@ -21,7 +20,7 @@ from .._process import identity
 from ..data import length_of, share_of
 from ..schedules._follow import Pace
 from .counters import make_plain
-from .lightning_loops import USED, RunLoops
+from .lightning_loops import USED, RunLoops, averages_of
 from .lightning_ranks import AllRanks, OneProcess
 from .lightning_writer import LightningWriter
 from .session import Session
@@ -33,8 +32,8 @@ REFUSED = {
     "StochasticWeightAveraging": "Use the WeightAveraging callback instead; Dpwa merges its average across workers.",
 }
 
-FIXED_SHARDS = ("With manual optimization, a changing accumulation or reloaded loaders, each worker counts its own steps on a fixed shard, "
-                "as with DDP. The shard of an absent worker is not read.")
+FIXED_SHARDS = ("With manually stepped schedulers, a changing accumulation or reloaded loaders, each worker counts its own steps on a "
+                "fixed shard, as with DDP. The shard of an absent worker is not read.")
 
 #: ``lightning.pytorch`` or ``pytorch_lightning``, if the caller knows the class of the Trainer
 used_package: str | None = None
@@ -126,14 +125,7 @@ class DpwaStrategy:
             self._epochs_before = self._steps_before = 0
         elif last.done:
             self._epochs_before, self._steps_before = trainer.current_epoch, trainer.global_step
-        session, all_ranks = self._session, self._session.info.world_size * self.world_size
-        if not self._is_regular(trainer) and session.has_peers and session.ddp_ranks != all_ranks:
-            if trainer.max_steps > 0:
-                raise RuntimeError(f"{FIXED_SHARDS} Use max_epochs, or divide max_steps by the number of workers and set DPWA_DDP_RANKS "
-                                   "(ddp_ranks) to that number.")
-            LOGGER.warning(FIXED_SHARDS)
-            session.ddp_ranks = all_ranks
-        self._base.setup(trainer)
+        self._set_up_shards(trainer)
         self._steps, self._limits = self._common_steps(trainer), (trainer.max_epochs or -1, trainer.max_steps)
         if math.isfinite(self._steps) and (trainer.ckpt_path or last):
             # A checkpoint of fewer workers may have a step beyond the Trainer's limits. They are restored with the run's step.
@@ -147,9 +139,10 @@ class DpwaStrategy:
         done = max(min(1, trainer.global_step), trainer.current_epoch * per_epoch) if per_epoch else trainer.global_step
         training = self.training = session.create_training(
             self.lightning_module, self.optimizers, self._steps, feed=feed, steps_done=done if trainer.ckpt_path else 0,
-            ema=_averages_of(trainer), include_frozen="BaseFinetuning" in _callbacks_of(trainer))  # that callback will unfreeze layers
+            ema=averages_of(trainer), include_frozen="BaseFinetuning" in _callbacks_of(trainer))  # that callback will unfreeze layers
         if self._state:
             self.optimizers[-1].param_groups[0]["dpwa"] = self._state
+        training._steps.is_manual = self._is_regular and not self.lightning_module.automatic_optimization
         has_epochs = feed["steps_per_epoch"] or (training._feed.is_common_stream and session.has_peers)
         for config in self.lr_scheduler_configs if training._position.has_plan else []:
             if config.interval == "step" or has_epochs:
@@ -173,16 +166,18 @@ class DpwaStrategy:
         feed, module, is_new, self._is_batch_new = self.training._feed, self.lightning_module, self._is_batch_new, False
         if is_new:
             feed.consume()
-            feed.usable = module.trainer.accumulate_grad_batches if module.automatic_optimization else math.inf
         output = self._loops.train(self._base.training_step, *args)
         if is_new and output is None and module.automatic_optimization:
             feed.skip()
+        if self.training._steps.is_manual and not self.training.done:
+            self.training._steps.end()  # each batch is a step of the run, however many optimizers it steps
+            self._stepped()
         return output
 
     def optimizer_step(self, *args: Any, **kwargs: Any) -> Any:
         output = self._base.optimizer_step(*args, **kwargs)
-        self._loops.stepped()
-        self._follow_training()
+        if not self.training._steps.is_manual:
+            self._stepped()
         return output
 
     def on_train_end(self) -> None:
@@ -205,8 +200,8 @@ class DpwaStrategy:
         self._has_saved = True
 
     def on_exception(self, exception: BaseException) -> None:
-        if self.training and not self._has_ended:
-            self.training.close()
+        if not self._has_ended:
+            self._session.abort(exception)
         self._base.on_exception(exception)
 
     def teardown(self) -> None:
@@ -232,6 +227,23 @@ class DpwaStrategy:
             self._session.is_leaving = trainer.should_stop and self._has_saved
         return output
 
+    def _set_up_shards(self, trainer: Any) -> None:
+        """Sets up the optimizers. They may ask for the loader's length, but only they show whether the shards must be fixed."""
+        session, is_manual = self._session, not self.lightning_module.automatic_optimization
+        given, all_ranks = session.ddp_ranks, session.info.world_size * self.world_size
+        is_changing = "GradientAccumulationScheduler" in _callbacks_of(trainer) or trainer.reload_dataloaders_every_n_epochs
+        session.ddp_ranks = all_ranks if is_manual or is_changing else given
+        self._base.setup(trainer)
+        has_own_steps = self.lr_scheduler_configs or trainer.max_steps > 0 or trainer.fit_loop._combined_loader
+        self._is_regular = not (is_changing or (is_manual and has_own_steps))
+        if self._is_regular and is_manual:
+            session.ddp_ranks = given
+        elif not self._is_regular and session.has_peers and given != all_ranks:
+            if trainer.max_steps > 0:
+                raise RuntimeError("Dpwa cannot count max_steps with manual optimization, a changing accumulation or reloaded loaders. Use "
+                                   "max_epochs, or divide max_steps by the number of workers and set DPWA_DDP_RANKS to that number.")
+            LOGGER.warning(FIXED_SHARDS)
+
     def _write_fully(self, write: Callable[[str], None], path: str) -> None:
         """Also waits for an ``AsyncCheckpointIO``, because only a write that has returned counts as saved."""
         write(path)
@@ -245,14 +257,14 @@ class DpwaStrategy:
         if share := not others and self._session.has_peers and share_of(loader):
             share.limit(batches)
         # If a stream has no length, only the engine can find the ends of its epochs.
-        is_in_epochs = epochs * per_epoch == self._steps and (batches < math.inf or (share and self._is_regular(trainer)))
+        is_in_epochs = epochs * per_epoch == self._steps and (batches < math.inf or (share and self._is_regular))
         return dict(loader=None if others else loader, epochs=epochs if is_in_epochs else None,
                     accumulation=trainer.accumulate_grad_batches, is_read_fully=batches == (length_of(loader) or math.inf),
                     steps_per_epoch=per_epoch if batches < math.inf else None)
 
-    def _is_regular(self, trainer: Any) -> bool:
-        has_fixed_steps = self.lightning_module.automatic_optimization and "GradientAccumulationScheduler" not in _callbacks_of(trainer)
-        return has_fixed_steps and not trainer.reload_dataloaders_every_n_epochs
+    def _stepped(self) -> None:
+        self._loops.stepped()
+        self._follow_training()
 
     def _follow_training(self) -> None:
         self._session.stand_by()
@@ -264,7 +276,7 @@ class DpwaStrategy:
 
     def _common_steps(self, trainer: Any) -> float:
         """Returns the global steps of the run. If they are unknown, each worker trains until it reaches the Trainer's limits."""
-        if not self._is_regular(trainer) or not 0 < trainer.estimated_stepping_batches < math.inf:
+        if not self._is_regular or not 0 < trainer.estimated_stepping_batches < math.inf:
             return math.inf
         epochs = trainer.max_epochs - self._epochs_before if (trainer.max_epochs or -1) > 0 else math.inf
         steps = trainer.max_steps - self._steps_before if trainer.max_steps > 0 else math.inf
@@ -329,11 +341,6 @@ def _derived(kind: type, mixin: type, base: type) -> type:
 def _callbacks_of(trainer: Any) -> set[str]:
     """Returns the names of the callbacks' classes and of their base classes."""
     return {kind.__name__ for callback in trainer.callbacks for kind in type(callback).__mro__}
-
-
-def _averages_of(trainer: Any) -> list[AveragedModel]:
-    """Returns the moving averages of the Trainer's ``WeightAveraging`` callbacks."""
-    return [one._average_model for one in trainer.callbacks if isinstance(getattr(one, "_average_model", None), AveragedModel)]
 
 
 def _steps_per_epoch(trainer: Any) -> Any:

@@ -7,10 +7,11 @@ import math
 from typing import Any, Callable
 
 import torch
+from torch.optim.swa_utils import AveragedModel
 
 from .._patches.members import replaced, wrapped
 from ..data import share_of
-from .counters import Count, in_step
+from .counters import Count, in_step, moved
 
 # The private members of a Trainer that Dpwa sets, which would otherwise fail in silence.
 USED = ("fit_loop.epoch_loop._batches_that_stepped", "fit_loop.epoch_loop.batch_progress.is_last_batch")
@@ -28,12 +29,15 @@ class RunLoops:
         training = self._training = session.training
         self._trainer, self._session, self._steps_before, self._epochs_before = trainer, session, steps_before, epochs_before
         self._loop, self._per_epoch = trainer.fit_loop.epoch_loop, training._feed.steps_per_epoch
-        self._total = self._loop.automatic_optimization.optim_progress.optimizer.step.total
+        self._is_manual = training._steps.is_manual
+        self._total = (self._loop.manual_optimization.optim_step_progress if self._is_manual
+                       else self._loop.automatic_optimization.optim_progress.optimizer.step).total
         # The counters are left alone if the run has no plan, or only this worker.
         self._is_shown = training._position.has_plan and (session.has_peers or training._feed.draws)
         self._has_epochs = self._is_shown and training._feed.has_epochs
         self._is_validation_due = False
-        self._index, self._own_batches = -1, 0
+        self._index, self._own_batches, self._own_steps = -1, 0, 0
+        self._averaged_at = 0, self._step  #: this worker's step and the run's at the last update of a moving average
         self._losses: set[str] = set()  #: the names under which the module logs the loss that it returns
         self._logged = self._epoch_began = training.metrics
         self._patches = contextlib.ExitStack()
@@ -47,8 +51,10 @@ class RunLoops:
         if self._is_shown:
             counts = [Count(one, min(self._index, one - 1), self._own_batches) for one in index]
             self._index, self._own_batches = self._loop.batch_idx, self._own_batches + 1
-            with replaced(self._total, "completed", in_step(self._total.completed, self._training.steps_taken)):
+            before = in_step(self._total.completed, self._own_steps if self._is_manual else self._training.steps_taken)
+            with replaced(self._total, "completed", before):
                 output = training_step(batch, *counts)
+                self._own_steps += int(self._total.completed) - int(before)
         else:
             output = training_step(batch, *index)
         loss = output.get("loss") if isinstance(output, dict) else output
@@ -76,6 +82,8 @@ class RunLoops:
         patches.enter_context(wrapped(self._loop, "advance", self._advance))
         patches.enter_context(wrapped(self._loop, "_should_check_val_fx", self._should_validate))
         patches.enter_context(wrapped(trainer._logger_connector, "log_metrics", self._log_metrics))
+        for average in averages_of(trainer):
+            patches.enter_context(wrapped(average, "update_parameters", self._update_average))
         patches.callback(lambda: self._set_step(self._step))
         patches.callback(lambda: self._set_epoch(int(trainer.current_epoch)))
         self._set_step(self._step)
@@ -130,6 +138,14 @@ class RunLoops:
             return should_check(fetcher)
         return self._is_validation_due and self._loop._should_check_val_epoch()
 
+    def _update_average(self, update: Callable[[Any], None], model: Any) -> None:
+        """Repeats an update for each step of the run that it stands for. Otherwise, the average would lag more with more workers."""
+        taken, step = self._averaged_at
+        self._averaged_at = self._training.steps_taken, self._step
+        is_per_step = self._training.steps_taken == taken + 1 and not self._training.done  # the merged averages must stay equal
+        for _ in range(max(1, self._step - step) if is_per_step else 1):
+            update(model)
+
     def _log_metrics(self, log: Callable[..., None], metrics: dict[str, Any], *arguments: Any, **options: Any) -> None:
         now, metrics = self._training.metrics, dict(metrics)
         is_step = self._trainer._logger_connector._first_loop_iter is not None
@@ -160,8 +176,12 @@ class RunLoops:
         return epochs * trainer.num_training_batches + steps * accumulation
 
     def _set_step(self, step: int) -> None:
-        step += self._steps_before
-        self._total.ready, self._total.completed, self._loop._batches_that_stepped = int(step), step, step
+        step = self._loop._batches_that_stepped = step + self._steps_before
+        if self._is_manual:
+            # The global step counts the steps of all optimizers, of which the other workers take as many per batch as this one.
+            reached = self._steps_before + self._step * self._own_steps / max(1, self._own_batches)
+            step = moved(self._total.completed, reached) if reached > self._total.completed else self._total.completed
+        self._total.ready, self._total.completed = int(step), step
 
     def _set_epoch(self, epoch: int) -> None:
         progress = self._trainer.fit_loop.epoch_progress
@@ -178,6 +198,11 @@ class RunLoops:
         change = batches - counts.ready
         counts.ready, counts.started = batches, batches
         counts.processed, counts.completed, progress.is_last_batch = counts.processed + change, counts.completed + change, is_last
+
+
+def averages_of(trainer: Any) -> list[AveragedModel]:
+    """Returns the moving averages of the Trainer's ``WeightAveraging`` callbacks."""
+    return [one._average_model for one in trainer.callbacks if isinstance(getattr(one, "_average_model", None), AveragedModel)]
 
 
 def _is_loss(metric: Any, loss: torch.Tensor) -> bool:

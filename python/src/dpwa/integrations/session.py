@@ -4,11 +4,15 @@ from __future__ import annotations
 from typing import Any, Callable
 
 from .. import _standby, launch
+from .._native.engine import ConfigurationError
 from .._process import identity
 from ..data import Feed, divide
 from ..islands._group import current_island
 from ..training import Training
 from .counters import moved
+
+# The keyword arguments of dpwa.join() that the framework does not determine.
+OPTIONS = {"ddp_ranks", "divide_data", "scale_lr", "ema", "include", "exclude", "include_frozen", "method", "name", "config_file"}
 
 
 class Session:
@@ -20,6 +24,8 @@ class Session:
     is_leaving = False
 
     def __init__(self, ddp_ranks: int | None = None, divide_data: bool | None = None, **options: Any) -> None:
+        if unknown := options.keys() - OPTIONS:
+            raise TypeError(f"Unknown argument {unknown.pop()!r}. The options are {', '.join(sorted(OPTIONS))}.")
         launch.require_no_group_of_workers()
         self.ddp_ranks, self._divide_data, self._options = ddp_ranks, divide_data, options
         self.info = identity.worker_info(options.get("name"), options.get("config_file"))
@@ -59,6 +65,13 @@ class Session:
         self.stand_by()
         if self.has_peers:
             save() if self.stands_by else result._save_in_place("the last checkpoint", save, all_ranks=True)
+
+    def abort(self, error: BaseException) -> None:
+        """Leaves the run. A rejected worker has no trained model, so an unchanged program must not handle its error."""
+        if self.training and self.stands_by and isinstance(error, ConfigurationError):
+            _standby.fail(self.training, error)
+        elif self.training:
+            self.training.close()
 
     def finish(self) -> None:
         self.training.finish()

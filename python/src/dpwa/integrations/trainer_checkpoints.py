@@ -105,9 +105,12 @@ class TrainerWriter(Writer):
     def _rotate(self) -> None:
         """Keeps the newest and the best, like the Trainer, but by their numbers instead of their times."""
         best = Path(self._trainer.state.best_model_checkpoint or "").name
-        complete = [path for path in list_checkpoints(self._folder) if (path / STATE).exists()]
+        found = list_checkpoints(self._folder)
+        complete = [path for path in found if (path / STATE).exists()]
         older = [path for path in complete if path.name != best and step_of(path) < self._number]
-        for path in older[:max(0, len(complete) - self._trainer.args.save_total_limit)]:
+        expired = older[:max(0, len(complete) - self._trainer.args.save_total_limit)]
+        # An incomplete one is left from a crash if it is older still. Otherwise, a slow worker may be writing it.
+        for path in expired + [path for path in found if expired and path not in complete and step_of(path) < step_of(expired[-1])]:
             shutil.rmtree(path, ignore_errors=True)
 
     def _move_earlier_run(self) -> None:

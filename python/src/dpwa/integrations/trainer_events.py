@@ -55,6 +55,8 @@ class RunEvents(CallbackHandler):
         self._is_in_epoch = self._is_epoch_over = False
         self._show(state)
         trainer._globalstep_last_logged, trainer._initial_num_input_tokens_seen = state.global_step, state.num_input_tokens_seen
+        if trainer._session.has_peers:
+            trainer._total_loss_scalar = self._logged.loss_sum / max(1, self._logged.loss_steps) * int(state.global_step)
         return control
 
     def on_epoch_begin(self, args: Any, state: Any, control: Any, **options: Any) -> Any:

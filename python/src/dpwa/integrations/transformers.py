@@ -92,9 +92,8 @@ class _Worker(Trainer):
             # A subclass may accept only keywords, or no arguments.
             given = {"resume_from_checkpoint": checkpoint} if checkpoint else {}
             output = super().train(checkpoint, *args, **kwargs) if args else super().train(**given, **kwargs)
-        except BaseException:
-            if self.dpwa:
-                self.dpwa.close()
+        except BaseException as error:
+            self._session.abort(error)
             raise
         if self.dpwa is None:
             raise RuntimeError(f"{type(self).__name__}.train() has a loop of its own, so it has trained without the other workers. Add "

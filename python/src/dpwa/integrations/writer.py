@@ -32,7 +32,7 @@ class Writer:
 
     def check(self) -> bool:
         """Returns whether this worker writes now. It loses the role if another has written this step or a later one meanwhile."""
-        training, had_role = self._training, self._has_role
+        training, had_role, has_watched = self._training, self._has_role, self._progress > 0
         self._progress, self._has_role = min(1, self._session.step / training.steps), training.is_main_worker
         if self._has_role:
             record = self._read()
@@ -40,13 +40,17 @@ class Writer:
                 self._has_role = training._is_main = False
             elif record != self._record or not had_role:
                 self._adopt()
+                if training.rank and not had_role and (has_watched or record is not self._initial):
+                    LOGGER.warning("This worker writes the checkpoints and logs from step %d on. Any that were due since the last main "
+                                   "process stopped are missing, also as candidates for the best model.", self._session.step)
+        elif had_role and self._read() == self._record:
+            self._check_last_file()  # a replacement may have cleaned the folder before it took the role
         return self._has_role
 
     def publish(self, written: str = "") -> None:
         """Tells the other workers the state, and which file has just been written."""
-        if written and self._last_file and not os.path.exists(self._last_file):
-            LOGGER.warning("The checkpoint %s has vanished. If the script cleans its output directory at the start, guard that with the "
-                           "flag for the main process, because every worker has rank 0.", self._last_file)
+        if written:
+            self._check_last_file()
         self._last_file = written if os.path.exists(written) else self._last_file
         self._record = self._lead("publish a checkpoint", lambda: self._send(written))
 
@@ -61,6 +65,11 @@ class Writer:
                            "weights. To use the best ones, copy that checkpoint, or give all machines a shared folder.",
                            path, best[path][0])
         return not absent
+
+    def _check_last_file(self) -> None:
+        if self._last_file and not os.path.exists(self._last_file):
+            LOGGER.warning("The checkpoint %s has vanished. If the script cleans its output directory at the start, guard that with the "
+                           "flag for the main process, because every worker has rank 0.", self._last_file)
 
     def _adopt(self) -> None:
         """Takes the state of the worker that has written last."""
