@@ -28,6 +28,8 @@ internal static class Member
                 LineLogs.Say("knows all");
         }
 
+        if (File.Exists("stops"))
+            worker.Stop("the test has asked for it");
         MergeResult merge = worker.FinalMerge(x, 1, TimeSpan.FromMinutes(1));
         string model = string.Join(' ', x.Select(value => value.ToString(CultureInfo.InvariantCulture)));
         LineLogs.Say($"merged without [{string.Join(' ', merge.Missing)}]: {model}");

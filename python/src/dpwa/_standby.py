@@ -23,7 +23,7 @@ def stand_by(training: Training) -> None:
     """
     if training._on_next:
         return
-    merge, worker, turn = training._merge()._collective, training.worker, machine._lock("follow", os.getcwd())
+    merge, worker = training._merge()._collective, training.worker
     with contextlib.ExitStack() as handlers:
         # The script's own handlers might save this worker's weights. Only the main thread can replace them.
         for number in () if training.is_main_worker else (signal.SIGINT, signal.SIGTERM):
@@ -32,21 +32,16 @@ def stand_by(training: Training) -> None:
         try:
             code = 128 + signal.SIGTERM if training.is_terminated and not training.is_main_worker else merge.stand_by()
             if code >= 0:
-                _exit(training, code)
+                exit_now(training, code)
             merge.take_final_model()
-            if not training.is_main_worker:
-                if not merge.read()["has_final_model"]:
-                    raise RuntimeError("it has not received the final model")
-                LOGGER.warning("This worker now repeats the code between two trainings. If that appends to a file or uploads, guard it "
-                               "with the flag for the main process.")
-                # The followers repeat the script's plain writes, so those of one machine take turns.
-                training._island.lead("follow the saver", lambda: bool(turn.acquire()))
+            if not training.is_main_worker and not merge.read()["has_final_model"]:
+                raise RuntimeError("it has not received the final model")
         except Exception as error:
             fail(training, f"This worker cannot run the rest of the program: {error}")
 
     def on_next() -> None:
         if at_exit.detach():
-            turn.release()
+            machine.followers_turn().release()
             worker._notify("release_standbys", True)
 
     # Finalizers run in reverse order, so the worker is still open. This one also keeps the training alive.
@@ -57,16 +52,20 @@ def stand_by(training: Training) -> None:
 
 
 def keep_final_model(training: Training) -> None:
-    """Writes the saver's weights to a rescue file. Call it in all ranks, after the framework has restored its signal handlers."""
+    """Writes the saver's rescue file, or waits for a follower's turn. Call it in all ranks, once the script has its signal handlers."""
     _watch(training.worker)
     training.worker._after_merge("keep_final_model")
     training.worker._free()
+    if not training.is_main_worker:
+        LOGGER.warning("This worker now repeats the code between two trainings. If that appends to a file or uploads, guard it with the "
+                       "flag for the main process.")
+        training._island.lead("follow the saver", lambda: bool(machine.followers_turn().acquire()))
 
 
 def fail(training: Training, message: object) -> None:
     """Ends the process of a worker that has no trained model."""
     LOGGER.error("%s", message)
-    _exit(training, 1)
+    exit_now(training, 1)
 
 
 def _watch(worker: Any) -> None:
@@ -80,7 +79,7 @@ def _on_exit(training: Any) -> None:
         training.worker._notify("release_standbys", False)
 
 
-def _exit(training: Training, code: int) -> None:
+def exit_now(training: Training, code: int) -> None:
     """Exits without the script's ``finally`` blocks and exit handlers, which might save this worker's weights."""
     try:
         training.close()

@@ -133,8 +133,10 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
         if (_saving is not { Saves: true })
             return;
 
-        // A program that has failed in its last evaluation has not come to KeepFinalModel.
-        if (_rescueFile is null && !_saving.IsSettled)
+        // A sweep must not fill the disk with models. A program that has failed in its last evaluation has not come to KeepFinalModel.
+        if (trainsAgain)
+            (_result!.DeleteRescueFile + _report)();
+        else if (_rescueFile is null && !_saving.IsSettled)
             KeepSharedState();
         _saving.Release(trainsAgain);
     }

@@ -44,6 +44,13 @@ internal static class WorkerReports
 
     public static void Unmark(this StateStore reports, string worker, WorkerMark mark) => reports.Delete(NameOf(worker, mark));
 
+    /// <summary>Forgets how a worker's earlier run has ended. Only a program's last run tells whether work is left.</summary>
+    public static void UnmarkEnd(this StateStore reports, string worker)
+    {
+        reports.Unmark(worker, WorkerMark.Stopped);
+        reports.Unmark(worker, WorkerMark.Completed);
+    }
+
     public static string PathOf(this StateStore reports, string worker, WorkerMark mark) => reports.PathOf(NameOf(worker, mark));
 
     public static bool HasMark(this StateStore reports, string worker, WorkerMark mark) => reports.Has(NameOf(worker, mark));
@@ -56,10 +63,7 @@ internal static class WorkerReports
 
         // The saver's times end with the final model, whereas the others may have waited for their copies.
         int priority = !hasModel ? 0 : (summary.SavedTo is null ? 1 : 3) + (summary.SavedBy == worker ? 1 : 0);
-
-        // Only a program's last run tells whether more machines are needed.
-        reports.Unmark(worker, WorkerMark.Stopped);
-        reports.Unmark(worker, WorkerMark.Completed);
+        reports.UnmarkEnd(worker);
         if (hasModel && (summary.Outcome is not RunOutcome.Incomplete || summary.HasLostOwnData))
             reports.Mark(worker, summary.Outcome is RunOutcome.Stopped ? WorkerMark.Stopped : WorkerMark.Completed);
         return reports.Child(Summaries).TryWrite($"{run:x8}.{priority}.{StateStore.Hash(worker)}", text);

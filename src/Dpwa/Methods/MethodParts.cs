@@ -26,7 +26,7 @@ internal sealed class MethodParts
         Decisions = new(context, () => clock.Step, Policies) { IsRejoining = isRejoining };
         Live = new(context, Replica, Policies, model);
         Steps = new(context, clock, Policies);
-        Contacts = new(context, transport, model.Layout, clock, Results);
+        Contacts = new(context, transport, heartbeats, model.Layout, clock, Results);
         Comparison = new(context, heartbeats, clock, Policies);
         Hashes = new(clock);
         Transfer = new(context, transport, heartbeats, Replica, clock, Comparison, Hashes);

@@ -1,4 +1,5 @@
 using Dpwa.Configuration;
+using Dpwa.Cluster.Membership;
 using Dpwa.Execution;
 using Dpwa.Monitoring;
 using Dpwa.Peers;
@@ -10,7 +11,7 @@ namespace Dpwa.Methods;
 
 /// <summary>Selects peers by the worker's rule, and records and reports how the attempts to reach them end.</summary>
 internal sealed class PeerContacts(
-    WorkerContext context, ITransport transport, ParameterLayout layout, ReplicaClock clock, StepResults results)
+    WorkerContext context, ITransport transport, Heartbeats heartbeats, ParameterLayout layout, ReplicaClock clock, StepResults results)
     : IContactLog
 {
     private const string NoPeers =
@@ -109,7 +110,7 @@ internal sealed class PeerContacts(
     private void LogFailure(PeerRecord peer, in Failure failure)
     {
         string name = context.NameOf(peer.Id);
-        if (peer.MayBeStarting(context.Now, failure))
+        if (peer.MayBeStarting(context.Now, failure) || heartbeats.IsStarting(name))
         {
             context.Log.PeerHasNotStarted(name, failure.Text);
         }

@@ -124,11 +124,25 @@ public sealed class InviteTests : CommandTest
         await relay.SignalAsync("KILL");
 
         Folder.Write("end", "");
-        await only.Output.FirstAsync(line => line.Contains("to tell the relay that the run is complete"));
+        await only.Output.FirstAsync(line => line.Contains("to tell the relay that the run has ended"));
         await using DpwaProcess again = StartOn("relay", "relay", token);
 
         await again.Output.FirstAsync(line => line.Contains("The run is complete"));
         Assert.Equal(0, await only.ExitCodeAsync());
+    }
+
+    [Fact(Timeout = TestLimits.Milliseconds)]
+    public async Task A_later_machine_says_that_the_run_was_stopped_and_how_to_continue()
+    {
+        string token = (await DpwaAsync("token", "--workers", "1", $"127.0.0.1:{_port}")).OutputText;
+        Array.ForEach(["stops", "end"], name => Folder.Write(name, ""));
+        await using DpwaProcess relay = StartOn("relay", "relay", token), only = Start("only", "--join", token);
+        await relay.Output.FirstAsync(line => line.Contains("The run was stopped"));
+
+        Command late = await RunAsync("late", "--join", token);
+
+        Assert.Equal((0, false), (late.ExitCode, File.Exists(Folder["started"])));
+        Assert.Matches("was stopped before it was complete.*new token", late.OutputText);
     }
 
     [Fact(Timeout = TestLimits.Milliseconds)]

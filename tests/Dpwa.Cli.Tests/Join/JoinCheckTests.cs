@@ -63,5 +63,15 @@ public sealed class JoinCheckTests : CommandTest
         Assert.Equal(["01"], File.ReadAllLines(Folder["dpwa-logs/w1.log"]));
     }
 
+    [Fact(Timeout = TestLimits.Milliseconds)]
+    public async Task A_program_that_fails_after_the_end_of_its_run_is_not_restarted()
+    {
+        TestLimits.NeedsLinux();
+        Folder.Write("end", "");
+        string script = $"dotnet {DpwaProcess.Worker} member end; test $DPWA_RESTART_COUNT = 1";
+
+        Assert.Equal(1, (await RunAsync("--workers", "1", "--restart", "on-failure", "--", "sh", "-c", script)).ExitCode);
+    }
+
     private Task<Command> RunAsync(params string[] arguments) => Command.RunAsync(Folder.Location, Checked, ["run", .. arguments]);
 }

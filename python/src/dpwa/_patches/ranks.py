@@ -32,8 +32,7 @@ class _Comparison:
     def __eq__(self, other: object) -> bool:
         return bool(self) == other
 
-    def __ne__(self, other: object) -> bool:
-        return bool(self) != other
+    __ne__ = object.__ne__
 
     def __lt__(self, other: Any) -> bool:
         return bool(self) < other

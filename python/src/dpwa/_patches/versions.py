@@ -14,14 +14,13 @@ def require(package: str, owner: object, members: Iterable[str]) -> None:
 
     Args:
         package: The name of the framework's top-level module.
-        owner: A module, a class or an object of the framework.
+        owner: Its Trainer.
         members: The names of its attributes. A name can have dots.
     """
     missing = [name for name in members if functools.reduce(_member, name.split("."), owner) is _member]
     if missing:
         oldest, limit = SUPPORTED["lightning" if "lightning" in package else package]
-        name = getattr(owner, "__name__", type(owner).__name__)
-        raise RuntimeError(f"Dpwa does not support {package} {getattr(sys.modules[package], '__version__', '')}, whose {name} lacks "
+        raise RuntimeError(f"Dpwa does not support {package} {getattr(sys.modules[package], '__version__', '')}, whose Trainer lacks "
                            f"{', '.join(missing)}. Install a supported version: pip install '{package}>={oldest},<{limit}'. If this one "
                            "is in that range, it is newer than Dpwa: upgrade Dpwa, or use an earlier release.")
 

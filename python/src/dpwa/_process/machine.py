@@ -65,6 +65,11 @@ def turn() -> Any:
     return _lock("turn", os.getcwd())
 
 
+def followers_turn() -> Any:
+    """Returns the lock under which workers repeat the code between two trainings, so that its plain writes do not collide."""
+    return _lock("follow", _folder)
+
+
 def run_once(prepare: Callable[[], object]) -> None:
     """Runs a function in one worker of this machine, while the others wait. If it fails, the next worker runs it."""
     from filelock import Timeout

@@ -20,9 +20,6 @@ from .._process import identity
 # A program that has imported one of these uses Dpwa itself, and is not patched.
 OWN_USE = ("dpwa.transformers", "dpwa.lightning", "dpwa.adapters.pytorch", "dpwa.adapters.numpy")
 
-SWITCHES = {"divide_data": "DPWA_DIVIDE_DATA", "scale_lr": "DPWA_SCALE_LR", "include_frozen": "DPWA_INCLUDE_FROZEN"}
-PATTERNS = {"include": "DPWA_INCLUDE", "exclude": "DPWA_EXCLUDE"}
-
 
 def patch(module: Any) -> None:
     """Patches a module of a framework, directly after its import."""
@@ -38,20 +35,23 @@ def patch(module: Any) -> None:
 
 def options() -> dict[str, Any]:
     """Returns the keyword arguments of the integrations that are set in environment variables."""
-    found: dict[str, Any] = {name: [pattern.strip() for pattern in os.environ[variable].split(",")]
-                             for name, variable in PATTERNS.items() if os.environ.get(variable)}
-    for name, variable in SWITCHES.items():
-        value = os.environ.get(variable, "").lower()
-        if value not in ("", "0", "1", "false", "true"):
-            raise ConfigurationError(f"{variable} must be 0 or 1, but is '{os.environ[variable]}'.")
-        found.update({name: value in ("1", "true")} if value else {})
-    if ranks := os.environ.get("DPWA_DDP_RANKS"):
-        found["ddp_ranks"] = int(ranks) if ranks.isdecimal() else ranks
+    found: dict[str, Any] = {}
+    for name in "include", "exclude", "ddp_ranks", "divide_data", "scale_lr", "include_frozen":
+        if not (value := os.environ.get(variable := f"DPWA_{name.upper()}")):
+            continue
+        if name in ("include", "exclude"):
+            found[name] = [pattern.strip() for pattern in value.split(",")]
+        elif name == "ddp_ranks":
+            found[name] = int(value) if value.isdecimal() else value
+        elif value.lower() in ("0", "1", "false", "true"):
+            found[name] = value.lower() in ("1", "true")
+        else:
+            raise ConfigurationError(f"{variable} must be 0 or 1, but is '{value}'.")
     return found
 
 
 def _create_arguments(initialize: Any, arguments: Any) -> None:
-    if not _uses_dpwa():
+    if not sys.modules.keys() & OWN_USE:
         launch.init()
     initialize(arguments)
 
@@ -99,14 +99,10 @@ def _lightning_arguments(package: str, given: dict[str, Any]) -> dict[str, Any]:
     return {"devices": 1, "strategy": lightning.DpwaStrategy(**options())}
 
 
-def _uses_dpwa() -> bool:
-    return any(name in sys.modules for name in OWN_USE)
-
-
 @functools.cache
 def _applies() -> bool:
     """Decides only once, because the integrations import the same modules."""
-    applies = not _uses_dpwa()
+    applies = not sys.modules.keys() & OWN_USE
     if applies and identity.rank_in_island() == 0:
         tell(logging.INFO, "Dpwa was applied automatically: this Trainer is a worker of the run. To turn that off, set DPWA_AUTO=0.")
     return applies

@@ -187,12 +187,16 @@ class DpwaStrategy:
         self._has_ended = True
 
     def save_checkpoint(self, checkpoint: dict[str, Any], filepath: Any, storage_options: Any = None) -> None:
+        def write(path: Any) -> None:
+            self._base.save_checkpoint(checkpoint, path, storage_options)
+            if self._has_ended and "Async" in type(self._base.checkpoint_io).__name__:
+                self._base.checkpoint_io.teardown()  # only a write that has returned counts as saved
+
         make_plain(checkpoint)
-        write = functools.partial(self._base.save_checkpoint, checkpoint, storage_options=storage_options)
         if self.training and isinstance(self, AllRanks) and "optimizer_states" in checkpoint:
             checkpoint["dpwa"] = self.training._resumption.state()  # the loader of a sharded optimizer drops keys that it does not know
         if self._has_ended:
-            self.training._merge().save(filepath, functools.partial(self._write_fully, write), all_ranks=True)
+            self.training._merge().save(filepath, write, all_ranks=True)
         elif self._session.is_main:
             write(filepath)
             if self._loops:
@@ -234,7 +238,7 @@ class DpwaStrategy:
         is_changing = "GradientAccumulationScheduler" in _callbacks_of(trainer) or trainer.reload_dataloaders_every_n_epochs
         session.ddp_ranks = all_ranks if is_manual or is_changing else given
         self._base.setup(trainer)
-        has_own_steps = self.lr_scheduler_configs or trainer.max_steps > 0 or trainer.fit_loop._combined_loader
+        has_own_steps = self.lr_scheduler_configs or trainer.max_steps > 0 or trainer.fit_loop._combined_loader is not None
         self._is_regular = not (is_changing or (is_manual and has_own_steps))
         if self._is_regular and is_manual:
             session.ddp_ranks = given
@@ -243,12 +247,6 @@ class DpwaStrategy:
                 raise RuntimeError("Dpwa cannot count max_steps with manual optimization, a changing accumulation or reloaded loaders. Use "
                                    "max_epochs, or divide max_steps by the number of workers and set DPWA_DDP_RANKS to that number.")
             LOGGER.warning(FIXED_SHARDS)
-
-    def _write_fully(self, write: Callable[[str], None], path: str) -> None:
-        """Also waits for an ``AsyncCheckpointIO``, because only a write that has returned counts as saved."""
-        write(path)
-        if "Async" in type(self._base.checkpoint_io).__name__:
-            self._base.checkpoint_io.teardown()
 
     def _describe_feed(self, trainer: Any) -> dict[str, Any]:
         """The engine chooses the samples of a single loader that is read in full. Otherwise, each worker reads a fixed share."""
@@ -295,7 +293,6 @@ class _Launcher:
     def launch(self, function: Callable[..., Any], *args: Any, trainer: Any, **kwargs: Any) -> Any:
         versions.require(_package().partition(".")[0], trainer, USED)
         strategy, loop, call = self._strategy, trainer.fit_loop, sys.modules[f"{_package()}.trainer.call"]
-        limits = loop.max_epochs, loop.min_epochs, loop.epoch_loop.max_steps, loop.epoch_loop.min_steps
         with contextlib.ExitStack() as patches:
             if strategy._session.has_peers:
                 for name in REFUSED.keys() & _callbacks_of(trainer):
@@ -304,11 +301,10 @@ class _Launcher:
                 patches.enter_context(wrapped(trainer._data_connector, "prepare_data", strategy._prepare_data))
             for name in "_call_callback_hooks", "_call_lightning_module_hook":
                 patches.enter_context(wrapped(call, name, strategy._call_hooks))
-            patches.callback(setattr, trainer, "check_val_every_n_epoch", trainer.check_val_every_n_epoch)
-            try:
-                return self.inner.launch(function, *args, trainer=trainer, **kwargs) if self.inner else function(*args, **kwargs)
-            finally:
-                loop.max_epochs, loop.min_epochs, loop.epoch_loop.max_steps, loop.epoch_loop.min_steps = limits
+            for owner, name in ((loop, "max_epochs"), (loop, "min_epochs"), (loop.epoch_loop, "max_steps"), (loop.epoch_loop, "min_steps"),
+                                (trainer, "check_val_every_n_epoch")):
+                patches.callback(setattr, owner, name, getattr(owner, name))
+            return self.inner.launch(function, *args, trainer=trainer, **kwargs) if self.inner else function(*args, **kwargs)
 
     def kill(self, signum: Any) -> None:
         if self.inner:

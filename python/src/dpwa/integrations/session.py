@@ -1,6 +1,7 @@
 """What the integrations of the Trainer and of Lightning have in common."""
 from __future__ import annotations
 
+import signal
 from typing import Any, Callable
 
 from .. import _standby, launch
@@ -67,11 +68,14 @@ class Session:
             save() if self.stands_by else result._save_in_place("the last checkpoint", save, all_ranks=True)
 
     def abort(self, error: BaseException) -> None:
-        """Leaves the run. A rejected worker has no trained model, so an unchanged program must not handle its error."""
-        if self.training and self.stands_by and isinstance(error, ConfigurationError):
-            _standby.fail(self.training, error)
-        elif self.training:
-            self.training.close()
+        """Leaves the run. In a rejected or preempted worker, an unchanged program must not handle the error, because it might save."""
+        if not (training := self.training):
+            return
+        if self.stands_by and isinstance(error, ConfigurationError):
+            _standby.fail(training, error)
+        if self.stands_by and training.is_terminated and not training.is_main_worker:
+            _standby.exit_now(training, 128 + signal.SIGTERM)
+        training.close()
 
     def finish(self) -> None:
         self.training.finish()

@@ -6,10 +6,10 @@ import json
 import os
 import re
 import shutil
-import sys
 from pathlib import Path
 from typing import Any, Callable
 
+from .. import _standby
 from .._native.engine import LOGGER
 from .._patches.members import replaced
 from .writer import Writer
@@ -47,9 +47,7 @@ def choose_checkpoint(wanted: Any, output_dir: str) -> str | None:
         return None
     found = list_checkpoints(output_dir if wanted is True else Path(wanted).parent)
     if wanted is not True:
-        if Path(wanted) not in found:
-            return wanted
-        found = found[:found.index(Path(wanted)) + 1]
+        found = found[:found.index(Path(wanted)) + 1] if Path(wanted) in found else []
     for checkpoint in reversed(found):
         if read_state(checkpoint) is not None:
             return str(checkpoint)
@@ -100,7 +98,7 @@ class TrainerWriter(Writer):
             if session.is_main:
                 self.publish()
             elif session.stands_by and trainer.args.load_best_model_at_end:
-                sys.exit("Without that checkpoint, this worker cannot follow the others into the next training.")
+                _standby.fail(self._training, "Without that checkpoint, this worker cannot follow the others into the next training.")
 
     def _rotate(self) -> None:
         """Keeps the newest and the best, like the Trainer, but by their numbers instead of their times."""

@@ -59,7 +59,7 @@ class Writer:
         if not self._has_role:
             self._adopt()
         best = self._record["best"]
-        absent = [path for path, (_, stamp) in best.items() if stamp not in (None, _stamp(path))]
+        absent = self._lead("find the best checkpoints", lambda: [path for path in best if best[path][1] not in (None, _stamp(path))])
         for path in absent:
             LOGGER.warning("The best checkpoint, %s, was written on the host %s, and is not on this disk. This worker keeps the final "
                            "weights. To use the best ones, copy that checkpoint, or give all machines a shared folder.",

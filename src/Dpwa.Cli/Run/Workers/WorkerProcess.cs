@@ -84,13 +84,14 @@ internal sealed class WorkerProcess
             (WorkerOutcome outcome, int exitCode) = await RunOnceAsync(restarts);
             _group.Reports?.Unmark(Name, WorkerMark.Preparing);
             if (Stopwatch.GetElapsedTime(started) >= Recovered) inRow = 0;
-            if (outcome is WorkerOutcome.Failed && !Has(WorkerMark.CannotJoin) && await WaitForRestartAsync(inRow, restarts + 1)) continue;
+
+            // After the end of its run, a restarted worker would train it again, and overwrite the model.
+            RankAction? end = Has(WorkerMark.Stopped) ? RankAction.Stop : Has(WorkerMark.Completed) ? RankAction.Complete : null;
+            bool mayRestart = outcome is WorkerOutcome.Failed && end is null && !Has(WorkerMark.CannotJoin);
+            if (mayRestart && await WaitForRestartAsync(inRow, restarts + 1)) continue;
             _group.OnEnd(Name);
             await CloseLogAsync();
-            return new(Name, outcome, exitCode, restarts, Stopwatch.GetElapsedTime(began), _spec.LogFile)
-            {
-                RunEnd = Has(WorkerMark.Stopped) ? RankAction.Stop : Has(WorkerMark.Completed) ? RankAction.Complete : null,
-            };
+            return new(Name, outcome, exitCode, restarts, Stopwatch.GetElapsedTime(began), _spec.LogFile) { RunEnd = end };
         }
     }
 

@@ -54,7 +54,7 @@ internal sealed class RejectionWatch(WorkerContext context, Heartbeats heartbeat
 
     /// <summary>A peer that was in this run has only finished it first, and a fresh start ignores a program that has ended.</summary>
     private bool IsTooLate(RunId own, PeerRecord peer, RunId theirs) =>
-        own.Precedes(theirs) && own.Standing != RunStanding.Sealed
+        own.Precedes(theirs) && theirs.Number != 1 && own.Standing != RunStanding.Sealed
         && (own.Standing, theirs.Standing) != (RunStanding.Drawn, RunStanding.Sealed)
         && !heartbeats.View.All.Any(entry => entry.Id == peer.Id && entry.Heartbeat > 0);
 

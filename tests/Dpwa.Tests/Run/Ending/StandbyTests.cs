@@ -98,6 +98,18 @@ public sealed class StandbyTests : IDisposable
     }
 
     [Fact]
+    public void The_next_training_deletes_the_rescue_file()
+    {
+        Train();
+        Saver.KeepFinalModel();
+        Assert.Single(Directory.GetFiles(_folder["rescue"]));
+
+        Saver.ReleaseStandbys(trainsAgain: true);
+
+        Assert.Empty(Directory.GetFiles(_folder["rescue"]));
+    }
+
+    [Fact]
     public void A_rescue_file_that_cannot_be_written_is_only_a_warning()
     {
         File.WriteAllText(_folder["rescue"], "not a folder");
