@@ -40,6 +40,9 @@ USUAL_LATE_STEPS = 10
 # Equally fast workers that count their own steps leave their loops after this fraction of the run.
 NEARLY_DONE = 0.95
 
+# In this many last steps of each worker, the role of the main process no longer moves.
+LAST_STEPS = 4
+
 # The open trainings of this process, by the name and the configuration of their worker.
 _open: weakref.WeakValueDictionary[tuple[Any, ...], Training] = weakref.WeakValueDictionary()
 
@@ -404,9 +407,11 @@ class Training:
         """Lets the engine end a step and start the next, and moves all parts to the new position of the run."""
         self._publish_schedules()
         step = self.worker._step(loss, consumed, counted, tokens)
-        self._is_main = bool(step.is_main)
         self._rates.scale(step.adam_factor, step.relative_size)
         self._position.move_to_step(step)
+        # The main process may reach the end a moment earlier. Another one would start its loggers for nothing.
+        steps_left = (self.steps - self._position.clock) * (self._feed.workers_per_step / self.world_size or 1)
+        self._is_main = bool(step.is_main) and (self._is_main or self._stage is Stage.CREATED or steps_left > LAST_STEPS)
         self._schedules.move(ends_step=self._stage is Stage.TRAINING)
         return step
 

@@ -361,7 +361,7 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
 
     private static string Briefly(RunSummary summary, string[] missed) =>
         $"{summary.Headline} {summary.SavedBy} saves the final model"
-        + (missed is [] ? "." : $", which does not include the last steps of {SummaryText.List(missed)}.")
+        + (missed is [] ? "." : $", which lacks some or all steps of {SummaryText.List(missed)}.")
         + (summary.SilenceWarning is null ? "" : $" {summary.SilenceWarning}");
 
     private void WarnIfEndedApart()

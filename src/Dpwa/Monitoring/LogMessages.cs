@@ -320,7 +320,7 @@ internal static partial class LogMessages
             + "average them instead, set 'bootstrap: none'.")]
     public static partial void WeightsWereStale(this ILogger logger, string worker, string peer, double steps);
 
-    [LoggerMessage(132, LogLevel.Warning, "{Difference}. Until then, the two workers train separately and do not wait for each other.")]
+    [LoggerMessage(132, LogLevel.Warning, "{Difference}. The two workers neither average nor wait for each other.")]
     public static partial void PeerIsInOtherRun(this ILogger logger, string difference);
 
     [LoggerMessage(
@@ -475,7 +475,7 @@ internal static partial class LogMessages
             + "weights outside a step.")]
     public static partial void MergeNeedsWeights(this ILogger logger, string workers);
 
-    [LoggerMessage(163, LogLevel.Information, "This worker keeps a copy of the final model in {Path}")]
+    [LoggerMessage(163, LogLevel.Information, "Until its program has saved the final model, this worker keeps a copy in {Path}")]
     public static partial void KeepsRescueFile(this ILogger logger, string path);
 
     [LoggerMessage(180, LogLevel.Warning, "This worker keeps no copy of the final model. {Why}")]

@@ -87,8 +87,8 @@ internal sealed class WorkerProcess
 
             // After the end of its run, a restarted worker would train it again, and overwrite the model.
             RankAction? end = Has(WorkerMark.Stopped) ? RankAction.Stop : Has(WorkerMark.Completed) ? RankAction.Complete : null;
-            bool mayRestart = outcome is WorkerOutcome.Failed && end is null && !Has(WorkerMark.CannotJoin);
-            if (mayRestart && await WaitForRestartAsync(inRow, restarts + 1)) continue;
+            string? obstacle = end is not null ? "its run has ended" : Has(WorkerMark.CannotJoin) ? "it cannot join the run" : null;
+            if (outcome is WorkerOutcome.Failed && await WaitForRestartAsync(inRow, restarts + 1, obstacle)) continue;
             _group.OnEnd(Name);
             await CloseLogAsync();
             return new(Name, outcome, exitCode, restarts, Stopwatch.GetElapsedTime(began), _spec.LogFile) { RunEnd = end };
@@ -206,9 +206,15 @@ internal sealed class WorkerProcess
     }
 
     /// <summary>Returns false if the worker should not be restarted.</summary>
-    private async Task<bool> WaitForRestartAsync(int inRow, int restart)
+    private async Task<bool> WaitForRestartAsync(int inRow, int restart, string? obstacle)
     {
         if (_group.RestartDelay is not { } first || _group.Stopping.IsCancellationRequested) return false;
+        if (obstacle is not null)
+        {
+            _group.Raise(Notice.Warning("notRestarting", $"{Name} will not restart, because {obstacle}."));
+            return false;
+        }
+
         var delay = TimeSpan.FromSeconds(Math.Min(MaxDelay.TotalSeconds, first.TotalSeconds * Math.Pow(2, inRow)));
         _group.Raise(Notice.Warning("restarting", $"{Name} will restart in {Numbers.Duration(delay)} (restart {restart})."));
         await Task.Delay(delay, _group.Stopping).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);

@@ -21,7 +21,8 @@ internal static class RunCheckpoint
         ];
 
         // Save the run ID only if peers share it and the run has not ended. Training on from a final model is a new run.
-        bool continues = id.Standing is RunStanding.Shared or RunStanding.Restored;
+        // A replacement always needs it to join a program's later run.
+        bool continues = id is { Standing: RunStanding.Shared or RunStanding.Restored } or { Standing: RunStanding.Drawn, Number: > 1 };
         byte[] record = RecordFormat.Encode(new(counts, null, null) { Age = heartbeats.AgeAtLastStep });
         byte[] bytes = new byte[8 + LedgerFormat.MaxBytes(ledger)];
         var writer = new WireWriter(bytes);

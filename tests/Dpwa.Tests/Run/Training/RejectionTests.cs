@@ -38,7 +38,7 @@ public sealed class RejectionTests
         RunUntil(training, () => training[0].Step > 0);
         using DpwaConnection other = training.Cluster.Connect(1, new ScenarioWorker(new(2) { Type = ElementType.Float16 }, 1));
 
-        Assert.Matches("another model: .*'w'", ErrorOf(() => OneEpoch(other).First()));
+        Assert.Matches("another model: tensor .*float16.* here", ErrorOf(() => OneEpoch(other).First()));
     }
 
     [Fact]
@@ -98,7 +98,10 @@ public sealed class RejectionTests
     private static void RunUntil(Scenario training, Func<bool> holds)
     {
         while (!holds())
+        {
+            Assert.True(training.Cluster.Now < TimeSpan.FromHours(1));
             training.Cluster.RunNext();
+        }
     }
 
     /// <summary>Returns a run of whose three workers only the first is left.</summary>
@@ -109,6 +112,8 @@ public sealed class RejectionTests
         training.RunLoops();
         training.Cluster.Kill(1);
         training.Cluster.Kill(2);
+        training[0].Dpwa.Dispose();
+        training.Connect(training[0]);
         training.StartLoop(training[0], OneEpoch, _read.AddRange);
         RunUntil(training, () => _read.Count >= 160);
         return training;
