@@ -220,12 +220,13 @@ class Adapter(InFolder):
         self.assertEqual(("completed", 1000, "w1", 1.0), (summary.outcome, summary.samples_read, summary.saved_by, first.progress))
         self.assertIn("1,000 of 1,000 read", str(summary))
 
-    def test_nobody_waits_for_a_worker_with_another_model(self):
-        workers = self.workers(4, 5)
-        _, results = self.run_loops(workers, *(worker.steps(50) for worker in workers))
+    def test_a_worker_with_another_model_fails_and_nobody_waits_for_it(self):
+        first, second = self.workers(4, 5)
+        with self.assertRaisesRegex(dpwa.ConfigurationError, r"w1 .* another model: .*\[5\] here .*\[4\] there"):
+            next(second.steps(50))
+        _, (result,) = self.run_loops([first], first.steps(50))
 
-        self.assertEqual([(0, ["w2"]), (0, ["w1"])], list(results))
-        self.assertEqual(["w1", "w2"], [result.summary.saved_by for result in results])
+        self.assertEqual(((0, ["w2"]), "w1"), (result, result.summary.saved_by))
 
     def test_the_next_worker_saves_if_the_first_fails_to(self):
         workers = self.workers(4, 4)

@@ -136,9 +136,9 @@ class DpwaStrategy:
         feed = self._describe_feed(trainer)
         # A checkpoint written without Dpwa may have had another world size, and so another number of steps per epoch.
         per_epoch = feed["epochs"] and feed["steps_per_epoch"]
-        done, began = trainer.fit_loop.epoch_loop._batches_that_stepped, trainer.current_epoch * (per_epoch or 0)
-        if per_epoch and not began <= done <= began + per_epoch:
-            done = max(min(1, done), began)
+        done = trainer.global_step if self.lightning_module.automatic_optimization else trainer.fit_loop.epoch_loop._batches_that_stepped
+        if per_epoch and not 0 <= done - trainer.current_epoch * per_epoch <= per_epoch:
+            done = max(min(1, done), trainer.current_epoch * per_epoch)
         training = self.training = session.create_training(
             self.lightning_module, self.optimizers, self._steps, feed=feed, steps_done=done if trainer.ckpt_path else 0,
             ema=averages_of(trainer), include_frozen="BaseFinetuning" in _callbacks_of(trainer))  # that callback will unfreeze layers
