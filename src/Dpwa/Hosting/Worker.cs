@@ -3,6 +3,7 @@ using Dpwa.Cluster.Discovery;
 using Dpwa.Cluster.Launchers;
 using Dpwa.Cluster.Membership;
 using Dpwa.Monitoring;
+using Dpwa.Peers;
 using Dpwa.Run.Checkpoints;
 using Dpwa.Run.Ending;
 using Dpwa.Run.Progress;
@@ -293,12 +294,16 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
 
     private void ThrowIfRejected()
     {
-        if (Parts.Rejections.Take() is not var (peer, reason))
-            return;
+        if (Parts.Rejections.Take() is var (peer, reason))
+            throw Rejected(peer, reason);
+    }
+
+    private DpwaConfigurationException Rejected(PeerRecord peer, Failure reason)
+    {
         Parts.Start.Launcher?.Mark(_self.Name, WorkerMark.CannotJoin);
         Task<Failure> details = Parts.RunForTrainer(() => Parts.Model!.Parts.Contacts.ExplainAsync(peer, reason).AsTask(), reason);
         reason = ResultOf(_block(() => details.IsCompleted, Options.Timeout)) ? details.Result : reason;
-        throw new DpwaConfigurationException([new(null, 0, 0, $"This worker cannot join the run: {reason.Sentence}.")]);
+        return new([new(null, 0, 0, $"This worker cannot join the run: {reason.Sentence}.")]);
     }
 
     private bool TryJoin(TimeSpan limit) => !NeedsModel || Join(timeout: null, limit, isOptional: true) is not null;

@@ -80,7 +80,16 @@ internal sealed class SimulatedWorker(SimulatedRun run, int rank, int batch, dou
 
     private async ValueTask RunAsync()
     {
-        await TrainAsync();
+        try
+        {
+            await TrainAsync();
+        }
+        catch (DpwaConfigurationException e) when (e.Message.Contains("has resumed a different run", StringComparison.Ordinal))
+        {
+            // Checkpoints from before all workers have met carry different IDs. Such a worker fails, and the others complete the run.
+            Leave();
+        }
+
         IsTraining = false;
         if (IsRunning && !IsLeaving)
             run.Finished();

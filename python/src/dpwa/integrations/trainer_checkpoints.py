@@ -106,9 +106,10 @@ class TrainerWriter(Writer):
         found = list_checkpoints(self._folder)
         complete = [path for path in found if (path / STATE).exists()]
         older = [path for path in complete if path.name != best and step_of(path) < self._number]
-        expired = older[:max(0, len(complete) - self._trainer.args.save_total_limit)]
-        # An incomplete one is left from a crash if it is older still. Otherwise, a slow worker may be writing it.
-        for path in expired + [path for path in found if expired and path not in complete and step_of(path) < step_of(expired[-1])]:
+        excess = max(0, len(complete) - self._trainer.args.save_total_limit)
+        # An incomplete one is left from a crash if the rotation has passed it. Otherwise, a slow worker may be writing it.
+        passed = max(map(step_of, older[:excess + 1]), default=0)
+        for path in older[:excess] + [path for path in found if path not in complete and step_of(path) < passed]:
             shutil.rmtree(path, ignore_errors=True)
 
     def _move_earlier_run(self) -> None:

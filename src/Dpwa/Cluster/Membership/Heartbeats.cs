@@ -424,7 +424,8 @@ internal sealed class Heartbeats
                 _record.Tick();
             _hasUrgentChange |= _record.Self.IsStalled != wasStalled;
             ExpectNewPeers();
-            Array.ForEach(starting, peer => _record.MarkComing(peer.Id));
+            foreach (WorkerEntry peer in starting)
+                _record.MarkComing(peer.Id);
             foreach (Link link in links.Where(link => link.IsTransferring))
                 _record.HeardDirectly(link.Peer, link.Record?.Incarnation ?? 0);
             _record.Judge(EvidenceOf, IsUnanswered());

@@ -13,12 +13,12 @@ internal sealed class RejectionWatch(WorkerContext context, Heartbeats heartbeat
     /// <summary>Of workers that start within this time, the first name is senior. That also covers the skew of their clocks.</summary>
     private static readonly TimeSpan SameStart = TimeSpan.FromSeconds(10);
 
-    private long _beganAt = long.MaxValue;
+    private long _beganAt;
 
     /// <summary>The last refusal since the last step. A peer that has exited meanwhile sends no more.</summary>
     private Refusal? _last;
 
-    /// <summary>Starts the time in which this worker can be rejected.</summary>
+    /// <summary>Restarts the time in which this worker can be rejected, because it has declared a plan.</summary>
     public void Begin() => Volatile.Write(ref _beganAt, context.Now.Ticks);
 
     /// <summary>Notes the stamp of a peer's message. Any thread can call it.</summary>
@@ -43,14 +43,16 @@ internal sealed class RejectionWatch(WorkerContext context, Heartbeats heartbeat
         if (own.Terms.Data == DataKind.None || theirs.Run.Standing == RunStanding.Sealed)
             return default;
         bool isOtherModel = own.HasOtherModelThan(theirs);
-        if (!(isOtherModel || own.Terms.ConflictWith(theirs.Terms) || own.Run.HasOtherCheckpointThan(theirs.Run))
-            || !IsSenior(context.NameOf(peer.Id), peer.Incarnation)
-            || heartbeats.View.Live.Any(other => other.Heartbeat > 0 && other.Id != peer.Id && IsSenior(other.Name, other.Incarnation)))
+        if (!(isOtherModel || own.Terms.ConflictWith(theirs.Terms) || own.Run.HasOtherCheckpointThan(theirs.Run)) || !DefinesRun(peer))
             return default;
         return isOtherModel
             ? new(FailureKind.OtherModel, $"{context.Describe(peer.Id)} runs another model")
             : own.Explain(theirs, context.Describe(peer.Id));
     }
+
+    /// <summary>Returns true if the peer is senior, and no senior worker accepts this one; otherwise, false.</summary>
+    private bool DefinesRun(PeerRecord peer) => IsSenior(context.NameOf(peer.Id), peer.Incarnation)
+        && !heartbeats.View.Live.Any(other => other.Heartbeat > 0 && other.Id != peer.Id && IsSenior(other.Name, other.Incarnation));
 
     /// <summary>A peer that was in this run has only finished it first, and a fresh start ignores a program that has ended.</summary>
     private bool IsTooLate(RunId own, PeerRecord peer, RunId theirs) =>
