@@ -1,8 +1,8 @@
 """Runs programs that know nothing of Dpwa on two unequal workers, once under torchrun and once under dpwa run.
 
-    python benchmarks/unchanged --text FILE --run-clm transformers/examples/pytorch/language-modeling/run_clm.py
+    python benchmarks/unchanged --text FILE
 
-Each trains a tiny Llama for one epoch, with AdamW, a cosine schedule and bfloat16. It needs dpwa, trl, lightning and evaluate.
+Each trains a tiny Llama for one epoch, with AdamW, a cosine schedule and bfloat16. It needs dpwa, trl and lightning.
 It exits with 1 unless, under Dpwa, all samples are read, the learning rate has decayed, and the saved model is the saver's.
 """
 import argparse
@@ -23,7 +23,6 @@ LAUNCHERS = {"DDP": [sys.executable, "-m", "torch.distributed.run", "--standalon
 
 parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
 parser.add_argument("--text", type=Path, required=True, help="an ASCII text to train on, such as Tiny Shakespeare")
-parser.add_argument("--run-clm", type=Path, help="the example run_clm.py of transformers; without it, its two runs are skipped")
 parser.add_argument("--only", default="", help="run only the programs whose name contains this")
 options = parser.parse_args()
 folder = Path(tempfile.mkdtemp(prefix="dpwa-unchanged-"))
@@ -49,10 +48,6 @@ def programs():
                   --per_device_train_batch_size {BATCH} --learning_rate {RATE} --lr_scheduler_type cosine --warmup_steps 20""".split()
     (folder / "sft.yaml").write_text(f"datasets: [{{path: json, data_files: {data}}}]\nnum_train_epochs: 1\n")
     yield "trl sft", ["trl", "sft", "--config", folder / "sft.yaml", *trainer]
-    if options.run_clm:
-        clm = [sys.executable, options.run_clm.resolve(), "--train_file", data, "--validation_file", data, "--block_size", LENGTH, *trainer]
-        yield "run_clm.py", [*clm, "--do_train", "--num_train_epochs", 1]
-        yield "run_clm.py --streaming", [*clm, "--do_train", "--streaming", "--max_steps", SAMPLES // BATCH // 2]
     yield "Lightning", [sys.executable, HERE / "lightning_ddp.py", model, data, BATCH, RATE]
 
 

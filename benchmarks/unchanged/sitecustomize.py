@@ -9,7 +9,7 @@ import os
 import time
 
 import torch
-from torch.optim.optimizer import register_optimizer_step_pre_hook
+from torch.optim.optimizer import register_optimizer_step_post_hook, register_optimizer_step_pre_hook
 
 RANK = int(os.environ.get("DPWA_RANK", os.environ.get("RANK", 0)))
 PAUSE, VOCABULARY, DIGITS = 0.15 if RANK == 0 else 0.03, 128, 4
@@ -26,9 +26,12 @@ def note_samples(module, inputs):
 def note_rate(optimizer, *_):
     if type(optimizer) is torch.optim.AdamW:  # and not a framework's wrapper
         rates.append(optimizer.param_groups[0]["lr"])
-        with open(f"observed-{RANK}.json", "w") as file:
-            json.dump({"samples": samples, "rates": rates}, file)
         time.sleep(PAUSE)
+
+
+def write_notes(*_):
+    with open(f"observed-{RANK}.json", "w") as file:
+        json.dump({"samples": samples, "rates": rates}, file)
 
 
 @atexit.register
@@ -39,3 +42,4 @@ def write():
 
 torch.nn.modules.module.register_module_forward_pre_hook(note_samples)
 register_optimizer_step_pre_hook(note_rate)
+register_optimizer_step_post_hook(write_notes)
