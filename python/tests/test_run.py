@@ -43,6 +43,9 @@ class Loop(InFolder):
         self.assertEqual([True, False], self.team(2).run(count_own_steps, None, None))
         self.assert_read(epochs=1)
 
+    def test_finishing_an_unlimited_run_causes_no_warning(self):
+        self.assertEqual([False], self.team(1, world_size=2, settings="timeout_ms: 200\n").run(finish_unlimited, None))
+
     def test_a_distributed_sampler_is_not_sharded_again(self):
         self.assertEqual(["completed"] * 2, self.team(2).run(train_with_sampler, None, None))
         self.assert_read()
@@ -143,6 +146,17 @@ def count_own_steps(me, _):
     with mock.patch("dpwa.training.LOGGER") as logger:
         loader.finish()
     return "own step counter" in str(logger.warning.call_args_list)
+
+
+def finish_unlimited(*_):
+    net = torch.nn.Linear(1, 1)
+    optimizer = torch.optim.SGD(net.parameters(), 0.01)
+    training = dpwa.Training(net, optimizer, float("inf"))
+    for _ in range(5):
+        optimizer.step()
+    with mock.patch("dpwa.training.LOGGER") as logger:
+        training.finish()
+    return logger.warning.called
 
 
 def train_with_sampler(me, _):

@@ -322,7 +322,7 @@ class Training:
             The result of the final merge, which is the same in further calls. Call its :meth:`~dpwa.MergeResult.save` method
                 to save the model.
         """
-        progress = self._position.progress
+        progress = self._position.progress if self._position.has_plan else 0
         if self._stage is Stage.TRAINING and self.world_size > 1 and 0 < progress < NEARLY_DONE and not self.is_terminated:
             LOGGER.warning("This worker has left its loop at %.0f%% of the run, and is idle while the others go on. If the loop has its "
                            "own step counter, remove its break: a fast worker must take more steps. To stop all workers, call stop().",
