@@ -33,6 +33,10 @@ class Trainer(InFolder):
         self.assertIsNone(best)
         self.assertIn(f"out/checkpoint-20, was written on the host {socket.gethostname()}", warnings)
 
+    def test_a_replacement_whose_output_folder_has_another_name_says_where_the_earlier_checkpoints_are(self):
+        _, (_, warnings) = self.team(2).run(train_into, "run-0900", "run-0901")
+        self.assertIn("up to step 40 are in a folder named run-0900, but this worker's output_dir is run-0901", warnings)
+
     def test_a_worker_that_returns_from_a_long_evaluation_does_not_write_its_old_weights(self):
         self.team(2, settings="timeout_ms: 1000\n").run(evaluate_slowly, None, None)
         numbers = [int(word) for word in (self.folder / "written").read_text().split()]
@@ -94,6 +98,14 @@ def train_in_turn(me, folder):
     trainer.train()
     history = json.loads(Path("out/checkpoint-120/trainer_state.json").read_text())["log_history"]
     return trainer.state.best_model_checkpoint, [entry["step"] for entry in history if "loss" in entry], sorted(printed["steps"])
+
+
+@heard
+def train_into(me, name):
+    trainer = trainer_of(me, in_turn(me), max_steps=80, save_steps=20)
+    trainer.args.output_dir = name
+    trainer.add_callback(callback(on_step_begin=lambda *_: take_over(me, trainer.dpwa)))
+    trainer.train()
 
 
 def evaluate_slowly(me, _):

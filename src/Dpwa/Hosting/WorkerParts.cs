@@ -75,7 +75,7 @@ internal sealed class WorkerParts
         _seeds?.Start();
         Start.Launcher?.Mark(Endpoint.Name, WorkerMark.Joined);
         Start.Launcher?.Unmark(Endpoint.Name, WorkerMark.Preparing);
-        Start.Launcher?.UnmarkEnd(Endpoint.Name);
+        Start.Launcher?.Unmark(Endpoint.Name, WorkerMark.Ended);
     }
 
     /// <summary>Sets the live model, once, and the memory for its snapshots if other processes should read them.</summary>

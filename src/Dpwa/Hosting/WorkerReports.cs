@@ -11,11 +11,8 @@ internal enum WorkerMark
     /// <summary>The program has created a worker.</summary>
     Joined,
 
-    /// <summary>The worker has the final model of a run to which training on would add nothing.</summary>
-    Completed,
-
-    /// <summary>The worker has the final model of a run that was stopped before its plan was complete.</summary>
-    Stopped,
+    /// <summary>The worker has the final model of its program's latest run, which was stopped or has no work left.</summary>
+    Ended,
 
     /// <summary>The run has rejected the worker, or the worker has lost its route. A restart would make it finish alone.</summary>
     CannotJoin,
@@ -44,12 +41,9 @@ internal static class WorkerReports
 
     public static void Unmark(this StateStore reports, string worker, WorkerMark mark) => reports.Delete(NameOf(worker, mark));
 
-    /// <summary>Forgets how a worker's earlier run has ended. Only a program's last run tells whether work is left.</summary>
-    public static void UnmarkEnd(this StateStore reports, string worker)
-    {
-        reports.Unmark(worker, WorkerMark.Stopped);
-        reports.Unmark(worker, WorkerMark.Completed);
-    }
+    /// <summary>Returns true if the run of a worker with the mark <see cref="WorkerMark.Ended"/> was stopped; otherwise, false.</summary>
+    public static bool WasStopped(this StateStore reports, string worker) =>
+        reports.Read(NameOf(worker, WorkerMark.Ended)) == nameof(RunOutcome.Stopped);
 
     public static string PathOf(this StateStore reports, string worker, WorkerMark mark) => reports.PathOf(NameOf(worker, mark));
 
@@ -63,9 +57,10 @@ internal static class WorkerReports
 
         // The saver's times end with the final model, whereas the others may have waited for their copies.
         int priority = !hasModel ? 0 : (summary.SavedTo is null ? 1 : 3) + (summary.SavedBy == worker ? 1 : 0);
-        reports.UnmarkEnd(worker);
         if (hasModel && (summary.Outcome is not RunOutcome.Incomplete || summary.HasLostOwnData))
-            reports.Mark(worker, summary.Outcome is RunOutcome.Stopped ? WorkerMark.Stopped : WorkerMark.Completed);
+            reports.TryWrite(NameOf(worker, WorkerMark.Ended), $"{summary.Outcome}");
+        else
+            reports.Unmark(worker, WorkerMark.Ended);
         return reports.Child(Summaries).TryWrite($"{run:x8}.{priority}.{StateStore.Hash(worker)}", text);
     }
 

@@ -1,5 +1,5 @@
-using Dpwa.Configuration;
 using Dpwa.Cluster.Membership;
+using Dpwa.Configuration;
 using Dpwa.Execution;
 using Dpwa.Monitoring;
 using Dpwa.Peers;

@@ -32,8 +32,8 @@ REFUSED = {
     "StochasticWeightAveraging": "Use the WeightAveraging callback instead; Dpwa merges its average across workers.",
 }
 
-FIXED_SHARDS = ("With manually stepped schedulers, a changing accumulation or reloaded loaders, each worker counts its own steps on a "
-                "fixed shard, as with DDP. The shard of an absent worker is not read.")
+FIXED_SHARDS = ("With manual optimization that plans its steps, a changing accumulation or reloaded loaders, each worker counts its own "
+                "steps on a fixed shard, as with DDP. The shard of an absent worker is not read.")
 
 #: ``lightning.pytorch`` or ``pytorch_lightning``, if the caller knows the class of the Trainer
 used_package: str | None = None

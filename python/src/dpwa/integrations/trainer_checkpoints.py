@@ -127,11 +127,14 @@ class TrainerWriter(Writer):
 
     @property
     def state(self) -> Any:
-        return [self._number, {name: getattr(self._trainer.state, name) for name in BEST}]
+        return [self._folder.name, self._number, {name: getattr(self._trainer.state, name) for name in BEST}]
 
     @state.setter
     def state(self, state: Any) -> None:
-        own, (self._number, best) = self._trainer.state, state
+        own, (folder, self._number, best) = self._trainer.state, state
+        if folder != self._folder.name and self._has_role:
+            LOGGER.warning("The checkpoints up to step %d are in a folder named %s, but this worker's output_dir is %s. To keep them in "
+                           "one place, give all workers the same name, without the time.", self._number, folder, self._folder)
         vars(own).update(best)
         if last := read_state(self._folder / f"checkpoint-{self._number}"):
             own.log_history = last["log_history"] + [entry for entry in own.log_history if entry["step"] > self._number]

@@ -86,7 +86,7 @@ internal sealed class WorkerProcess
             if (Stopwatch.GetElapsedTime(started) >= Recovered) inRow = 0;
 
             // After the end of its run, a restarted worker would train it again, and overwrite the model.
-            RankAction? end = Has(WorkerMark.Stopped) ? RankAction.Stop : Has(WorkerMark.Completed) ? RankAction.Complete : null;
+            RankAction? end = !Has(WorkerMark.Ended) ? null : _group.Reports!.WasStopped(Name) ? RankAction.Stop : RankAction.Complete;
             string? obstacle = end is not null ? "its run has ended" : Has(WorkerMark.CannotJoin) ? "it cannot join the run" : null;
             if (outcome is WorkerOutcome.Failed && await WaitForRestartAsync(inRow, restarts + 1, obstacle)) continue;
             _group.OnEnd(Name);

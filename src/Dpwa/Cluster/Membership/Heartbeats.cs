@@ -297,7 +297,7 @@ internal sealed class Heartbeats
         lock (_lock)
         {
             RunId? id = _id.Meet(theirs.Run, _record.Knows(message.Sender, message.Incarnation));
-            RefusalReason? refusal = id is null ? RefusalReason.OtherRun : ConflictWith(theirs);
+            RefusalReason? refusal = id is null ? RefusalReason.OtherRun : Stamp.ConflictWith(theirs);
             if (refusal is null)
             {
                 _id = id!.Value;
@@ -543,11 +543,6 @@ internal sealed class Heartbeats
         _alarm.Ring();
         Changed?.Invoke();
     }
-
-    private RefusalReason? ConflictWith(in RunStamp theirs) =>
-        Stamp.HasOtherModelThan(theirs) ? RefusalReason.OtherModel
-        : _terms.ConflictWith(theirs.Terms) ? RefusalReason.OtherTerms
-        : null;
 
     /// <summary>Assumes that newly discovered peers are alive. Otherwise, a short run could end without waiting for them.</summary>
     private void ExpectNewPeers()

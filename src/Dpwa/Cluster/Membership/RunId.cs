@@ -34,15 +34,15 @@ internal enum RunStanding : byte
 [StructLayout(LayoutKind.Sequential, Pack = 1)]
 internal readonly record struct RunId(uint Value, byte Number, RunStanding Standing)
 {
-    /// <summary>The number of the next run in the same process.</summary>
-    public byte NextNumber => (byte)(Number % byte.MaxValue + 1);
+    /// <summary>The number of the next run in the same process. It wraps around to 2, so that 1 always means a new process.</summary>
+    public byte NextNumber => (byte)(Number == byte.MaxValue ? 2 : Number + 1);
 
     /// <summary>Returns true if the two workers are in different runs of their programs; otherwise, false.</summary>
     public bool HasOtherNumberThan(in RunId peer) =>
         peer.Value != 0 && Number != peer.Number && !Resumes(peer) && !peer.Resumes(this);
 
     /// <summary>Returns true if the peer is in a later run of its program; otherwise, false.</summary>
-    public bool Precedes(in RunId peer) => (sbyte)(peer.Number - Number) > 0;
+    public bool Precedes(in RunId peer) => peer.Number != 1 && (Number == 1 || (sbyte)(peer.Number - Number) > 0);
 
     /// <summary>Returns true if the two workers have resumed different runs; otherwise, false.</summary>
     public bool HasOtherCheckpointThan(in RunId peer) =>

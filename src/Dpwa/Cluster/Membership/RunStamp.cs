@@ -28,8 +28,11 @@ internal readonly record struct RunStamp(RunId Run, RunTerms Terms, ulong Finger
         writer.Fixed(Step);
     }
 
-    /// <summary>Returns true if both layouts are known, and differ; otherwise, false.</summary>
-    public bool HasOtherModelThan(in RunStamp theirs) => Fingerprint != 0 && theirs.Fingerprint != 0 && Fingerprint != theirs.Fingerprint;
+    /// <summary>Returns why the two workers can never train together; null if their models and terms match, or are not known yet.</summary>
+    public RefusalReason? ConflictWith(in RunStamp theirs) =>
+        Fingerprint != 0 && theirs.Fingerprint != 0 && Fingerprint != theirs.Fingerprint ? RefusalReason.OtherModel
+        : Terms.ConflictWith(theirs.Terms) ? RefusalReason.OtherTerms
+        : null;
 
     /// <summary>Explains why a peer is not in this worker's run. Between the runs of a sweep, that is normal for a while.</summary>
     public Failure Explain(in RunStamp theirs, string peer)

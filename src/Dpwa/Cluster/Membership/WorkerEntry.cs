@@ -103,7 +103,10 @@ internal sealed record WorkerEntry(string Name, int Rank)
 
     public RunStage Stage { get; init; }
 
-    /// <summary>The number of peers that the worker had met directly when it became <see cref="RunStage.Ready"/>.</summary>
+    /// <summary>
+    /// The number of peers that the worker had met directly when it became <see cref="RunStage.Ready"/>; 0 once it has found no route to
+    /// the final weights.
+    /// </summary>
     public int Reach { get; init; }
 
     /// <summary>The number of times that the worker has declined to collect, because its own model seemed stale or an outlier.</summary>

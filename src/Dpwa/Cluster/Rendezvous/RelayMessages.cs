@@ -35,8 +35,8 @@ internal readonly record struct CallsRequest(TimeSpan Timeout) : IMessage
 
 /// <summary>The response to a <see cref="CallsRequest"/>.</summary>
 /// <param name="Count">The number of new calls.</param>
-/// <param name="CompletedBy">A worker that has completed the run, or 0.</param>
-internal readonly record struct Calls(uint Count, ulong CompletedBy) : IMessage
+/// <param name="EndedBy">A worker that has completed or stopped the run, or 0.</param>
+internal readonly record struct Calls(uint Count, ulong EndedBy) : IMessage
 {
     public MessageType Type => MessageType.Calls;
 
@@ -49,6 +49,6 @@ internal readonly record struct Calls(uint Count, ulong CompletedBy) : IMessage
     public void Write(ref WireWriter writer)
     {
         writer.Number(Count);
-        writer.Fixed(CompletedBy);
+        writer.Fixed(EndedBy);
     }
 }

@@ -115,7 +115,7 @@ internal sealed class Seed(RpcEndpoint endpoint, AddressGossip addresses, Heartb
             Attached();
             (failure, Calls calls) = await client
                 .GetAsync(relay, new CallsRequest(endpoint.Options.Timeout), static (link, _) => Calls.Read(link)).ConfigureAwait(false);
-            EndedBy = endpoint.Peers.Find(calls.CompletedBy)?.Name ?? EndedBy;
+            EndedBy = endpoint.Peers.Find(calls.EndedBy)?.Name ?? EndedBy;
             for (uint call = 0; call < Math.Min(calls.Count, endpoint.Options.MaxConnections); call++)
                 endpoint.Host.Run(AcceptAsync);
             if (!failure.Exists && calls.Count == 0)

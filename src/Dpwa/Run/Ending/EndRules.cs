@@ -40,8 +40,9 @@ internal sealed record OwnModel(Ledger Ledger, Seal[] Earlier, IReadOnlyCollecti
 /// Finished        Ready       no peer trains any more (Gather)                       RunEnd
 /// Ready           Finished    a peer trains again (Gather)                           RunEnd
 /// Ready           Collecting  all are ready, and this worker is elected (Gather)     RunEnd
-/// Collecting      Ready       its own model is stale or an outlier                   MergeCollector
+/// Collecting      Ready       its own model is stale, an outlier, or unconfirmed     MergeCollector
 /// any             Fetching    it downloads the weights of a greater seal (Next)      SealTransfer
+/// Sealed          Fetching    it may be a peer's only route to them (Next)           SealTransfer
 /// Fetching        Ready       the download has failed                                SealTransfer
 /// any             Sealed      it has made a seal, or has accepted a greater one      SealTransfer
 /// Sealed          Agreed      all have the seal, and the saver is known (Spread)     RunEnd
@@ -73,6 +74,8 @@ internal static class EndRules
             .Select(peer => peer.Seal).Where(seal => Accepts(record, own, seal)).DefaultIfEmpty().Max();
         if (best.Exists)
             return new(RunStage.Fetching, best, NeedsModel(record, own, best));
+        if (MustForward(record) && !own.Declined.Contains(record.Self.Seal))
+            return new(RunStage.Fetching, record.Self.Seal, NeedsModel: true);
 
         bool leads = IsFirst(record) && !record.AnyIs(RunStage.Collecting);
         if (record.Self.Seal.Exists)
@@ -141,6 +144,11 @@ internal static class EndRules
         return own.MustBeReplaced || record.Self.HoldsModel || ProgressOf(own.Ledger) < FarBehind * seal.Progress
             || (IsFirst(record) && (isHeld || record.Self.Abstentions > 0));
     }
+
+    /// <summary>Returns true if this worker has kept its own weights, but a peer that needs the final ones reaches no holder.</summary>
+    private static bool MustForward(RecordView record) =>
+        record.Self is { Seal.Exists: true, HoldsModel: false } && record.Live.Any(peer => peer is { Stage: RunStage.Ready, Reach: 0 })
+        && record.Live.Any(peer => peer.HoldsModel && peer.Seal == record.Self.Seal);
 
     /// <summary>
     /// The collector is elected when all are ready, so all elect it from the same entries, unless the main worker wins anyway. A worker

@@ -113,13 +113,20 @@ internal sealed class MergeCollector(
         return verdicts;
     }
 
-    /// <summary>Leaves the collection to the next worker if this one's model is worse than a peer's, or far from most.</summary>
+    /// <summary>
+    /// Leaves the collection to the next worker if this one's model is worse than a peer's or far from most, or if only peers that are out
+    /// of reach could still confirm it.
+    /// </summary>
     private bool Abstains(List<Verdict> verdicts)
     {
-        WorkerEntry self = heartbeats.View.Self;
+        RecordView record = heartbeats.View;
+        WorkerEntry self = record.Self;
         Verdict? better = verdicts.Find(verdict => verdict.IsBetter);
-        bool isOutvoted = verdicts.Count(verdict => verdict.IsOutlier) > 1 + verdicts.Count(verdict => verdict.IsAccepted);
-        if (self.Seal.Exists || self.Abstentions >= (better is not null ? MaxAbstentions : isOutvoted ? 1 : 0))
+        int accepted = verdicts.Count(verdict => verdict.IsAccepted);
+        bool isUnconfirmed = accepted == 0 && verdicts.Count > 0
+            && record.Live.Any(peer => peer.Stage <= RunStage.Ready && verdicts.All(verdict => verdict.Peer.Name != peer.Name));
+        bool isInDoubt = isUnconfirmed || verdicts.Count(verdict => verdict.IsOutlier) > 1 + accepted;
+        if (self.Seal.Exists || self.Abstentions >= (better is not null ? MaxAbstentions : isInDoubt ? 1 : 0))
             return false;
         if (better is not null && self.Abstentions == 0)
             judge.Report(own.Profile!, better);

@@ -110,9 +110,13 @@ internal sealed class SealTransfer(
             _attempts = (wanted, context.Now, 0);
         else if (record.AnyIs(RunStage.Fetching))
             _attempts.Since = context.Now;
-        if (await ChooseHolderAsync(record, wanted, wantsModel).ConfigureAwait(false) is { } holder
-            && await FetchAsync(holder, wantsModel).ConfigureAwait(false))
+        PeerRecord? holder = await ChooseHolderAsync(record, wanted, wantsModel).ConfigureAwait(false);
+        if (holder is not null && await FetchAsync(holder, wantsModel).ConfigureAwait(false))
             return true;
+
+        // Ask the peers that have kept their own weights to become holders too.
+        if (holder is null && wantsModel && heartbeats.View.Live.Any(peer => peer.Seal == wanted && !peer.HoldsModel))
+            heartbeats.Publish(self => self with { Reach = 0 });
 
         // Give up if no peer is downloading either, because then no new source will appear.
         if (_attempts.Failures >= MaxFailures || context.Now > _attempts.Since + context.Deadline)

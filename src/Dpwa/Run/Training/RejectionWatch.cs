@@ -1,6 +1,7 @@
 using Dpwa.Cluster.Membership;
 using Dpwa.Execution;
 using Dpwa.Peers;
+using Dpwa.Transport.Wire;
 
 namespace Dpwa.Run.Training;
 
@@ -42,10 +43,10 @@ internal sealed class RejectionWatch(WorkerContext context, Heartbeats heartbeat
         // Without a plan, a failed exchange is only a result of the step. A run that has ended may be an earlier experiment.
         if (own.Terms.Data == DataKind.None || theirs.Run.Standing == RunStanding.Sealed)
             return default;
-        bool isOtherModel = own.HasOtherModelThan(theirs);
-        if (!(isOtherModel || own.Terms.ConflictWith(theirs.Terms) || own.Run.HasOtherCheckpointThan(theirs.Run)) || !DefinesRun(peer))
+        RefusalReason? conflict = own.ConflictWith(theirs);
+        if ((conflict is null && !own.Run.HasOtherCheckpointThan(theirs.Run)) || !DefinesRun(peer))
             return default;
-        return isOtherModel
+        return conflict == RefusalReason.OtherModel
             ? new(FailureKind.OtherModel, $"{context.Describe(peer.Id)} runs another model")
             : own.Explain(theirs, context.Describe(peer.Id));
     }
@@ -56,7 +57,7 @@ internal sealed class RejectionWatch(WorkerContext context, Heartbeats heartbeat
 
     /// <summary>A peer that was in this run has only finished it first, and a fresh start ignores a program that has ended.</summary>
     private bool IsTooLate(RunId own, PeerRecord peer, RunId theirs) =>
-        own.Precedes(theirs) && theirs.Number != 1 && own.Standing != RunStanding.Sealed
+        own.Precedes(theirs) && own.Standing != RunStanding.Sealed
         && (own.Standing, theirs.Standing) != (RunStanding.Drawn, RunStanding.Sealed)
         && !heartbeats.View.All.Any(entry => entry.Id == peer.Id && entry.Heartbeat > 0);
 

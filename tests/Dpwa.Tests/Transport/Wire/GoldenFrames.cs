@@ -121,7 +121,7 @@ internal static class GoldenFrames
         new("circuit-request", Asking, new CircuitMessage(MessageType.CircuitRequest, Third), Bytes(Third)),
         new("circuit", Answering, new CircuitMessage(MessageType.Circuit, Third), Bytes(Third)),
         new("calls-request", Asking, new CallsRequest(TimeSpan.FromMilliseconds(2500)), [0xC4, 0x13]),
-        new("calls", Answering, new Calls(Count: 2, CompletedBy: 0), [2, .. Bytes(0L)]),
+        new("calls", Answering, new Calls(Count: 2, EndedBy: 0), [2, .. Bytes(0L)]),
         new("greeting-request", Asking with { Receiver = 0, Fingerprint = 0 }, Greeting.Request),
         new("greeting", Answering, new Greeting("w2", Clock: 4), [2, .. "w2"u8, .. Bytes(4.0)]),
         new("schedule-request", Asking, new RawMessage(MessageType.ScheduleRequest)),
