@@ -104,8 +104,8 @@ internal sealed record WorkerEntry(string Name, int Rank)
     public RunStage Stage { get; init; }
 
     /// <summary>
-    /// The number of peers that the worker had met directly when it became <see cref="RunStage.Ready"/>; 0 once it has found no route to
-    /// the final weights.
+    /// The number of peers that the worker had met directly when it became <see cref="RunStage.Ready"/>. It is lowered if a collection
+    /// reaches fewer, and is 0 if the worker has found no route to the final weights.
     /// </summary>
     public int Reach { get; init; }
 

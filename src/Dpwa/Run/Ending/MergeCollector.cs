@@ -130,7 +130,10 @@ internal sealed class MergeCollector(
             return false;
         if (better is not null && self.Abstentions == 0)
             judge.Report(own.Profile!, better);
-        heartbeats.Publish(entry => entry with { Stage = RunStage.Ready, Abstentions = entry.Abstentions + 1 });
+
+        // A worker that reaches more peers is a better judge, even if its own model is stale.
+        int reach = isUnconfirmed ? verdicts.Count : self.Reach;
+        heartbeats.Publish(entry => entry with { Stage = RunStage.Ready, Abstentions = entry.Abstentions + 1, Reach = reach });
         return true;
     }
 

@@ -250,7 +250,7 @@ internal sealed class RunEnd(
     {
         // The reach is fixed when a worker becomes ready, so that all elect the collector from the same numbers.
         RecordView record = heartbeats.View;
-        int reach = NeedsFewPeers ? EndRules.EnoughReach
+        int reach = NeedsFewPeers && record.Self.Abstentions == 0 ? EndRules.EnoughReach
             : record.Self.Stage != RunStage.Finished ? record.Self.Reach
             : step.Stage == RunStage.Ready ? reachability.Count()
             : 0;
