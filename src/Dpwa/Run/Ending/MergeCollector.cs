@@ -123,8 +123,8 @@ internal sealed class MergeCollector(
         WorkerEntry self = record.Self;
         Verdict? better = verdicts.Find(verdict => verdict.IsBetter);
         int accepted = verdicts.Count(verdict => verdict.IsAccepted);
-        bool isUnconfirmed = accepted == 0 && verdicts.Count > 0
-            && record.Live.Any(peer => peer.Stage <= RunStage.Ready && verdicts.All(verdict => verdict.Peer.Name != peer.Name));
+        bool isUnconfirmed = accepted == 0 && verdicts.Count > 0 && record.Live
+            .Any(peer => peer.Stage is RunStage.Finished or RunStage.Ready && verdicts.All(verdict => verdict.Peer.Name != peer.Name));
         bool isInDoubt = isUnconfirmed || verdicts.Count(verdict => verdict.IsOutlier) > 1 + accepted;
         if (self.Seal.Exists || self.Abstentions >= (better is not null ? MaxAbstentions : isInDoubt ? 1 : 0))
             return false;

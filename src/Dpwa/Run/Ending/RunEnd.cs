@@ -136,6 +136,7 @@ internal sealed class RunEnd(
     public async Task<SealedModel?> ObtainModelAsync()
     {
         Seal seal = heartbeats.View.Self.Seal;
+        seals.ForgetFailures(seal);
         while (!seals.HoldsModel && !context.IsClosing && !seals.Declined.Contains(seal)
             && heartbeats.View.Live.Any(peer => peer.HoldsModel))
         {
@@ -250,8 +251,8 @@ internal sealed class RunEnd(
     {
         // The reach is fixed when a worker becomes ready, so that all elect the collector from the same numbers.
         RecordView record = heartbeats.View;
-        int reach = NeedsFewPeers && record.Self.Abstentions == 0 ? EndRules.EnoughReach
-            : record.Self.Stage != RunStage.Finished ? record.Self.Reach
+        int reach = record.Self.Stage > RunStage.Finished || record.Self.Abstentions > 0 ? record.Self.Reach
+            : NeedsFewPeers ? EndRules.EnoughReach
             : step.Stage == RunStage.Ready ? reachability.Count()
             : 0;
         long recency = own.Residual?.Recency ?? 0;

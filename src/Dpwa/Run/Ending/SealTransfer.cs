@@ -93,6 +93,13 @@ internal sealed class SealTransfer(
             self with { Stage = RunStage.Sealed, Seal = model.Seal, HoldsModel = isHeld, Saves = self.Saves && self.Seal == model.Seal });
     }
 
+    /// <summary>Allows new attempts to download a sealed model, because this worker now needs it for itself.</summary>
+    public void ForgetFailures(Seal seal)
+    {
+        _declined.Remove(seal);
+        _attempts = default;
+    }
+
     /// <summary>Answers a peer that asks for the sealed model.</summary>
     public ValueTask AnswerAsync(ICall call)
     {
@@ -116,7 +123,7 @@ internal sealed class SealTransfer(
 
         // Ask the peers that have kept their own weights to become holders too.
         if (holder is null && wantsModel && heartbeats.View.Live.Any(peer => peer.Seal == wanted && !peer.HoldsModel))
-            heartbeats.Publish(self => self with { Reach = 0 });
+            heartbeats.Publish(self => self with { Reach = 0, Stage = self.Seal.Exists ? self.Stage : RunStage.Ready });
 
         // Give up if no peer is downloading either, because then no new source will appear.
         if (_attempts.Failures >= MaxFailures || context.Now > _attempts.Since + context.Deadline)
@@ -138,7 +145,8 @@ internal sealed class SealTransfer(
         lock (_lock)
         {
             (ulong last, TimeSpan at) = _turn;
-            bool isOver = last == 0 || record.IsGone(last) || record.Live.Any(entry => entry.Id == last && entry.Seal == seal)
+            bool isOver = last == 0 || record.IsGone(last)
+                || record.Live.Any(entry => entry.Id == last && entry.Seal == seal && entry.HoldsModel)
                 || (context.Now > at + heartbeats.Interval && !server.Pinned.IsDownloading(last));
             if (!isOver && last != peer && replica.Layout.PayloadLength > SmallModel)
                 return false;

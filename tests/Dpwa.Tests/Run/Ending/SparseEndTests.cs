@@ -172,6 +172,22 @@ public sealed class SparseEndTests : IDisposable
     }
 
     [Fact]
+    public void A_straggler_without_a_route_to_the_saver_gets_the_final_model_through_a_peer()
+    {
+        using var fleet = new SparseFleet(3);
+        fleet.Cluster.IsDropped = (from, to) => from != 1 && to != 1;
+        fleet[2].Scope = FinalModelScope.All;
+        fleet.Run(async worker =>
+        {
+            await (worker.Rank < 2 ? worker.TrainByPlanAsync(60) : worker.TrainAsync(1));
+            await worker.UntilAsync(() => worker.Rank < 2 || worker.Dpwa.Worker.Parts.Heartbeats.View.Live.Any(peer => peer.Seal.Exists));
+            await worker.MergeAsync();
+        });
+
+        Assert.Equal(fleet[0].Weights, fleet[2].Weights);
+    }
+
+    [Fact]
     public void A_main_worker_that_reaches_only_a_stale_peer_does_not_save_its_own_model_alone()
     {
         using SparseFleet fleet = WithStaleWorker(3, reachedByFirst: 3);

@@ -82,7 +82,10 @@ internal sealed class SparseFleet : IDisposable
 
         public RecordingLogs Logs { get; } = new();
 
-        public DpwaConnection Dpwa => _dpwa ??= fleet.Cluster.Connect(rank, this, fleet._options with { LoggerFactory = Logs });
+        public FinalModelScope Scope { get; set; } = fleet._options.FinalModel;
+
+        public DpwaConnection Dpwa =>
+            _dpwa ??= fleet.Cluster.Connect(rank, this, fleet._options with { LoggerFactory = Logs, FinalModel = Scope });
 
         public MergeResult Result { get; private set; } = null!;
 
