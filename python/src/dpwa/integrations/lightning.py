@@ -149,6 +149,8 @@ class DpwaStrategy:
         for config in self.lr_scheduler_configs if training._position.has_plan else []:
             if config.interval == "step" or has_epochs:
                 training._schedules.add(config.scheduler, pace=Pace(config.interval == "epoch", 1 / config.frequency))
+        if training._position.has_plan and session.has_peers and not self.lr_scheduler_configs:
+            training._schedules.watch([self.lightning_module, *trainer.callbacks])
         self._writer = LightningWriter(trainer, session)
         session.begin(trainer.global_step - self._steps_before)
         if self._writer.check():

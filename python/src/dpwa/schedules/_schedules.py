@@ -2,12 +2,14 @@
 from __future__ import annotations
 
 import contextlib
+import copy
 import json
 import math
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import Any, Callable
 
 import torch
+from torch.optim.lr_scheduler import LRScheduler
 
 from .._native.engine import LOGGER
 from .._position import TOLERANCE, Position
@@ -17,6 +19,9 @@ from ._follow import INTERVALS, Pace, RunLength, Schedule
 
 # This many different learning rates in consecutive steps indicate a schedule.
 CHANGING_RATES = 4
+
+# A scheduler that advances equally in this many first steps is stepped in every step.
+WATCHED_STEPS = 3
 
 
 class Schedules:
@@ -33,6 +38,7 @@ class Schedules:
         self._functions: list[Callable[[float], float]] = []
         self._first_rates: list[float] = []
         self._published: Any = None
+        self._watched: list[tuple[Any, Any, list[int]]] = []  #: each scheduler, its first state, and its count after each step
 
     def add_all(self, schedulers: list[Any], intervals: Any) -> None:
         intervals = intervals if isinstance(intervals, (list, tuple)) else [intervals] * len(schedulers)
@@ -76,6 +82,12 @@ class Schedules:
                             "epochs.")
         self._functions.append(scheduler)
 
+    def watch(self, owners: Iterable[Any]) -> None:
+        """Looks for schedulers among the attributes of objects. Those that the script turns out to step in every step are added."""
+        found = {one for owner in owners for one in vars(owner).values() if isinstance(one, LRScheduler) and hasattr(one, "last_epoch")}
+        parts = {part for one in found for part in getattr(one, "_schedulers", ())}
+        self._watched = [(one, copy.deepcopy(one.state_dict()), []) for one in found - parts]
+
     def begin(self) -> None:
         """Enters the run, which may be ahead of the checkpoint."""
         self.epoch = max(self._position.epoch, int(self._position.loop_epoch + TOLERANCE) if self._has_loop_epochs else 0)
@@ -96,6 +108,8 @@ class Schedules:
     def move(self, ends_step: bool) -> None:
         """Moves to the position of the run, because a step has ended or the run has begun or ended."""
         position = self._position
+        if ends_step and self._watched:
+            self._add_watched()
         for schedule in self.all:
             schedule.clock = position.clock
             if schedule.pace and not schedule.pace.is_by_epoch:
@@ -145,6 +159,19 @@ class Schedules:
         rates, groups = state.get("rates", []), [group for group in self._groups() if isinstance(group.get("lr"), (int, float))]
         for group, (_, base), rate in zip(groups, self._rates(), rates * len(groups) if len(rates) == 1 else rates):
             group["lr"] = base * rate
+
+    def _add_watched(self) -> None:
+        for scheduler, state, counts in self._watched:
+            counts.append(scheduler.last_epoch)
+            calls = {later - earlier for earlier, later in zip(counts, counts[1:])}
+            if len(counts) == WATCHED_STEPS and min(calls) == max(calls) > 0:
+                # Start again, because most schedulers multiply the optimizer's rate, which a checkpoint may have decayed already.
+                scheduler.load_state_dict(state)
+                for group, rate in zip(scheduler.optimizer.param_groups, state.get("_last_lr", ())):
+                    group["lr"] = rate
+                self.add(scheduler, pace=Pace(False, calls.pop()))
+                self.all[-1].begin(self._position.clock, self.epoch)
+        self._watched = [one for one in self._watched if len(one[2]) < WATCHED_STEPS]
 
     def _stretch(self) -> float:
         """Returns the steps of a single process for each global step. A script creates its scheduler for the whole dataset."""
