@@ -13,15 +13,21 @@ from test_islands import IslandCase, needs_fsdp2
 
 import dpwa
 from dpwa._process.identity import current_training
-from dpwa._standby import keep_final_model, stand_by
+
+
+def stand_by(training, keeps_model=False):
+    from dpwa import _standby  # it needs a newer PyTorch than the oldest that discovers these tests
+
+    _standby.stand_by(training)
+    if keeps_model:
+        _standby.keep_final_model(training)
 
 
 def train(me, net):
     fit(me, net, 0.01, steps=20)
     training = current_training()
     stand_by(training)
-    stand_by(training)
-    keep_final_model(training)
+    stand_by(training, keeps_model=True)
     return training
 
 
@@ -88,8 +94,7 @@ def take_over_as_island(_):
         optimizer.step()
     if info.rank == 0:
         return training.close()  # without releasing the island, as after a preemption
-    stand_by(training)
-    keep_final_model(training)
+    stand_by(training, keeps_model=True)
     return training.is_main, training.is_main_worker, islands.whole(net.weight).tolist()
 
 
