@@ -109,7 +109,7 @@ internal sealed record WorkerEntry(string Name, int Rank)
     /// </summary>
     public int Reach { get; init; }
 
-    /// <summary>The number of times that the worker has declined to collect, because its own model seemed stale or an outlier.</summary>
+    /// <summary>The number of times that the worker has declined to collect, because its own model was in doubt.</summary>
     public int Abstentions { get; init; }
 
     /// <inheritdoc cref="Residual.Recency"/>

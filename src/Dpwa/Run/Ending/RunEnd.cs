@@ -249,7 +249,7 @@ internal sealed class RunEnd(
 
     private void Enter(EndStep step)
     {
-        // The reach is fixed when a worker becomes ready, so that all elect the collector from the same numbers.
+        // Keep the reach once a worker is ready or has declined, so that all elect the collector from the same numbers.
         RecordView record = heartbeats.View;
         int reach = record.Self.Stage > RunStage.Finished || record.Self.Abstentions > 0 ? record.Self.Reach
             : NeedsFewPeers ? EndRules.EnoughReach

@@ -161,13 +161,23 @@ public sealed class SparseEndTests : IDisposable
         Assert.Equal(_folder["model"], Assert.Single(Directory.GetFiles(_folder.Location)));
     }
 
-    [Fact]
-    public void A_stale_main_worker_without_a_route_to_the_collector_gets_the_result_through_a_peer()
+    /// <summary>Only the last worker has a route to the main worker, and one of these two has missed 200 steps.</summary>
+    [Theory]
+    [InlineData(0, 1)]
+    [InlineData(3, 2)]
+    public void A_main_worker_that_is_stale_or_reaches_only_a_stale_peer_saves_the_mean_of_those_out_of_its_reach(int stale, int merged)
     {
-        using SparseFleet fleet = WithStaleWorker(0, reachedByFirst: 3);
+        using var fleet = new SparseFleet(4);
+        fleet.Cluster.IsDropped = (from, to) => Math.Min(from, to) == 0 && Math.Max(from, to) != 3;
+        fleet.Run(worker => worker.TrainAsync(16));
+        fleet.Cluster.Freeze(stale, frozen: true);
+        fleet.Run(worker => worker.TrainAsync(200), [.. fleet.Workers.Where(worker => worker.Rank != stale)]);
+        fleet.Cluster.Freeze(stale, frozen: false);
+        fleet.Cluster.Run(8 * StepTime);
+
         fleet.Run(worker => worker.MergeAsync());
 
-        Assert.Equal(Contribution.Merged, fleet[0].Result.Summary.Workers[1].Contribution);
+        Assert.Equal(Contribution.Merged, fleet[0].Result.Summary.Workers[merged].Contribution);
         Assert.Equal(fleet[1].Weights, Save(fleet[0]));
     }
 
@@ -185,16 +195,6 @@ public sealed class SparseEndTests : IDisposable
         });
 
         Assert.Equal(fleet[0].Weights, fleet[2].Weights);
-    }
-
-    [Fact]
-    public void A_main_worker_that_reaches_only_a_stale_peer_does_not_save_its_own_model_alone()
-    {
-        using SparseFleet fleet = WithStaleWorker(3, reachedByFirst: 3);
-        fleet.Run(worker => worker.MergeAsync());
-
-        Assert.Equal(Contribution.Merged, fleet[0].Result.Summary.Workers[2].Contribution);
-        Assert.Equal(fleet[1].Weights, Save(fleet[0]));
     }
 
     [Theory]
@@ -236,19 +236,6 @@ public sealed class SparseEndTests : IDisposable
     {
         var fleet = new SparseFleet(workers, scope);
         fleet.Run(worker => worker.TrainAsync(60));
-        return fleet;
-    }
-
-    /// <summary>Returns four workers, of which one has missed 200 steps, and the first has a route to only one peer.</summary>
-    private static SparseFleet WithStaleWorker(int stale, int reachedByFirst)
-    {
-        var fleet = new SparseFleet(4);
-        fleet.Cluster.IsDropped = (from, to) => Math.Min(from, to) == 0 && from + to != reachedByFirst;
-        fleet.Run(worker => worker.TrainAsync(16));
-        fleet.Cluster.Freeze(stale, frozen: true);
-        fleet.Run(worker => worker.TrainAsync(200), [.. fleet.Workers.Where(worker => worker.Rank != stale)]);
-        fleet.Cluster.Freeze(stale, frozen: false);
-        fleet.Cluster.Run(8 * StepTime);
         return fleet;
     }
 
