@@ -1,3 +1,4 @@
+using System.Runtime.InteropServices;
 using BenchmarkDotNet.Attributes;
 using Dpwa.Methods;
 using Dpwa.Methods.OneWay;
@@ -45,7 +46,7 @@ public class SparseBenchmarks
         _worker.UpdateSend(loss: 1);
         _blocks = _model.Layout.Blocks;
         _messages = [.. _blocks.Select(block => MessageFor(block.Count, random))];
-        (_anchor, _changes) = (_model.ToSnapshot(), new(_blocks.Length, long.MaxValue));
+        (_anchor, _changes) = (_model.ToSnapshot(), new(_blocks, LaneMap.For(_method, _blocks.Length)));
         MethodParts parts = _worker.Worker.Parts.Model!.Parts;
         _block = new(_changes, new(isOn: true, _model.Layout.Tensors.Length), new(parts), parts.Context.Peers, random);
         _method.Reset(_blocks.Length);
@@ -63,9 +64,11 @@ public class SparseBenchmarks
         ReadOnlySpan<float> weights = _weights[_visits++ % 2];
         for (int index = 0; index < _blocks.Length; weights = weights[_blocks[index++].Count..])
         {
-            _block.Select(_anchor, index, _blocks[index], source: 0);
-            (_block.Workers, _block.Steps, _block.Budget) = (Workers, Steps, WeightBlock.MaxMessageBytes);
-            _method.Visit(_block, weights[.._block.Length]);
+            _block.Select(_anchor, lastResidual: null, index, source: 0);
+
+            // This worker has no peers, so it publishes in a quarter of the steps what each of four would.
+            (_block.Steps, _block.Budget) = (Steps / Workers, WeightBlock.MaxMessageBytes);
+            _method.Visit(_block, _block.Measure(MemoryMarshal.AsBytes(weights[.._block.Length])));
         }
     }
 
@@ -74,10 +77,10 @@ public class SparseBenchmarks
     {
         for (int index = 0; index < _blocks.Length; index++)
         {
-            _block.Select(_anchor, index, _blocks[index], source: 1);
+            _block.Select(_anchor, lastResidual: null, index, source: 1);
             if (!_method.Receive("w2", _block, _messages[index]))
                 throw new InvalidOperationException("The message is malformed.");
-            _changes[index]!.ApplyTo(_blocks[index].In(_model), _block.Tensor);
+            _changes[index]!.ApplyTo(_blocks[index].In(_model));
             _changes.Remove(index);
         }
     }
@@ -85,6 +88,7 @@ public class SparseBenchmarks
     private static byte[] MessageFor(int length, Random random)
     {
         int[] indices = [.. Enumerable.Range(0, length).Where(index => index == 0 || random.Next(Gap) == 0)];
-        return new SparseCodec().Encode(length, indices, [.. indices.Select(_ => random.Next(-64, 64))], step: 1f / 128).ToArray();
+        int[] levels = [.. indices.Select(_ => random.Next(-64, 64))];
+        return [.. SparseCodec.Encode(length, indices, levels, step: 1f / 128, new byte[SparseCodec.BufferBytes])];
     }
 }

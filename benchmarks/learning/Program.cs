@@ -19,7 +19,7 @@ using static TorchSharp.torch;
 
 string[] names =
 [
-    LinkTable.Name, EndTable.Name, BeforeAfterTable.Name, AdamTable.Name, IslandTable.Name,
+    LinkTable.Name, SizeTable.Name, EndTable.Name, BeforeAfterTable.Name, AdamTable.Name, IslandTable.Name,
     .. Table.All.Select(table => table.Name).Distinct(), PolicyTable.Name,
 ];
 Argument<string[]> chosen = new("tables") { Description = $"The tables: {string.Join(", ", names)}", DefaultValueFactory = _ => names };
@@ -32,7 +32,7 @@ Option<string> directory = new("--directory")
 Option<int> seeds = new("--seeds") { Description = "How often each training runs", DefaultValueFactory = _ => 3 };
 Option<int> parallel = new("--parallel")
 {
-    Description = "How many trainings run at a time, each on one core; not for transformer, before-after, adam and islands",
+    Description = "How many trainings run at a time, each on one core; not for transformer, sizes, before-after, adam and islands",
     DefaultValueFactory = _ => 1,
 };
 Option<string> folder = new("--results")
@@ -54,7 +54,7 @@ Option<int[]> links = new("--links")
 };
 Option<string[]> methods = new("--methods")
 {
-    Description = "Tables transformer and before-after: only these methods",
+    Description = "Tables transformer, sizes and before-after: only these methods",
     DefaultValueFactory = _ => LinkTable.Methods,
     AllowMultipleArgumentsPerToken = true,
 };
@@ -67,7 +67,7 @@ Option<string[]> rows = new("--rows")
 };
 Option<bool> again = new("--again")
 {
-    Description = "Tables transformer, end, before-after, adam and islands: train Dpwa again, and replace its results",
+    Description = "Tables transformer, sizes, end, before-after, adam and islands: train Dpwa again, and replace its results",
 };
 Option<bool> check = new("--check") { Description = "Run a short training, and fail if gossip averaging needs more steps than it should" };
 
@@ -88,6 +88,8 @@ root.SetAction(parsed =>
     };
     if (parsed.GetValue(chosen)!.Contains(LinkTable.Name, StringComparer.Ordinal))
         Console.WriteLine(LinkTable.Run(study, parsed.GetValue(workers)!, parsed.GetValue(links)!, parsed.GetValue(methods)!));
+    if (parsed.GetValue(chosen)!.Contains(SizeTable.Name, StringComparer.Ordinal))
+        Console.WriteLine(SizeTable.Run(study, parsed.GetValue(methods)!));
     if (parsed.GetValue(chosen)!.Contains(EndTable.Name, StringComparer.Ordinal))
         Console.WriteLine(EndTable.Run(study, parsed.GetValue(rows)!));
     if (parsed.GetValue(chosen)!.Contains(BeforeAfterTable.Name, StringComparer.Ordinal))

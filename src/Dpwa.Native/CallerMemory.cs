@@ -13,7 +13,9 @@ internal sealed unsafe class CallerMemory(IReadOnlyList<TensorInfo> tensors) : I
 
     /// <summary>The checked memory of the tensors that the current call may use.</summary>
     private readonly TensorMemory?[] _memory = new TensorMemory?[tensors.Count];
-    private readonly nint[] _buffers = new nint[IDeviceQueue.Buffers];
+    private readonly nint[] _buffers = new nint[IDeviceQueue.MaxBuffers];
+    private volatile int _bufferCount;
+    private int _wantedBuffers = IDeviceQueue.MinBuffers;
     private NativeRange[] _ranges = [];
 
     public ParameterLayout Layout => _segments.Layout;
@@ -22,6 +24,8 @@ internal sealed unsafe class CallerMemory(IReadOnlyList<TensorInfo> tensors) : I
     public NativeStaging* Staging { get; set; }
 
     public bool CanQueue { get; private set; }
+
+    public int Buffers => _bufferCount;
 
     public int BufferBytes { get; private set; }
 
@@ -38,17 +42,16 @@ internal sealed unsafe class CallerMemory(IReadOnlyList<TensorInfo> tensors) : I
 
     public Span<byte> Buffer(int index) => new((byte*)_buffers[index], BufferBytes);
 
+    public void WantBuffers(int count) => _wantedBuffers = Math.Clamp(count, _wantedBuffers, IDeviceQueue.MaxBuffers);
+
     public void Synchronize()
     {
         if (!IsStaged)
             return;
-        Staging->WantsBuffers = Arrived is null ? 0 : 1;
         Ask(StagingRequest.Synchronize, count: 0);
-        CanQueue = Arrived is not null && Staging->BufferBytes > 0 && Staging->Buffers is not null;
-        if (!CanQueue || BufferBytes > 0)
-            return;
-        new ReadOnlySpan<nint>(Staging->Buffers, _buffers.Length).CopyTo(_buffers);
-        BufferBytes = (int)Math.Min(Staging->BufferBytes, int.MaxValue);
+        CanQueue = Arrived is not null && Staging->BufferBytes > 0 && Buffers >= IDeviceQueue.MinBuffers;
+        if (CanQueue && BufferBytes == 0)
+            BufferBytes = (int)Math.Min(Staging->BufferBytes, int.MaxValue);
     }
 
     public bool TryQueue(ReadOnlySpan<DeviceTransfer> transfers, long ticket)
@@ -118,9 +121,13 @@ internal sealed unsafe class CallerMemory(IReadOnlyList<TensorInfo> tensors) : I
             Staging->Ranges = first;
             Staging->RangeCount = count;
             Staging->Request = request;
+            Staging->WantsBuffers = Arrived is null ? 0 : _wantedBuffers;
             Staging->Answer = CallerAnswer.None;
             Staging->Copy(Staging);
         }
+
+        while (Staging->Buffers is not null && Buffers < _buffers.Length && (_buffers[Buffers] = (nint)Staging->Buffers[Buffers]) != 0)
+            _bufferCount++;
 
         if (Staging->Answer == CallerAnswer.Done || (Staging->Answer, request) is (CallerAnswer.Refused, StagingRequest.Queue))
             return Staging->Answer == CallerAnswer.Done;

@@ -19,7 +19,7 @@
 extern "C" {
 #endif
 
-#define DPWA_ABI 15
+#define DPWA_ABI 16
 
 enum dpwa_status {
   DPWA_OK = 0,
@@ -141,7 +141,7 @@ typedef struct dpwa_update {
   float offset;
 } dpwa_update;
 
-#define DPWA_BUFFERS 4
+#define DPWA_BUFFERS 16
 
 /* Consecutive whole elements of a tensor, in row-major order. */
 typedef struct dpwa_range {
@@ -164,7 +164,8 @@ typedef struct dpwa_range {
  * - DPWA_QUEUE (only if there are buffers): queue the actions in order after the step, without waiting, and call
  *   dpwa_arrived from another thread when they complete. All reads use the same buffer. It may also hold the additions,
  *   so copy those to the device before any read reaches the host. Alternatively, answer DPWA_REFUSED and queue nothing.
- *   Stay at most one step ahead of the device: wait for the last ticket before you call the library.
+ *   Stay at most one step ahead of the device: wait for the last ticket before you call the library. If wants_buffers
+ *   has risen, as it does in a worker that is slower than its peers, you may add buffers here.
  * - DPWA_REPAIR: the tensors were restored after a NaN or an infinity. Reset the optimizer if its state is not finite.
  * For tensors in host memory, set their entries once, and answer each request with DPWA_DONE.
  * Inside the callback, dpwa_close and all functions that may use the model fail for this worker, and dpwa_save returns
@@ -176,9 +177,9 @@ typedef struct dpwa_staging {
   int32_t range_count;      /* set by the library */
   int32_t request;          /* set by the library: a dpwa_request */
   int32_t answer;           /* set it to a dpwa_answer in the callback; otherwise, the call fails with DPWA_STATE */
-  int32_t wants_buffers;    /* set by the library: 0 if the configuration rules out asynchronous staging */
+  int32_t wants_buffers;    /* set by the library: how many; at least 4, or 0 if asynchronous staging is ruled out */
   int64_t buffer_bytes;     /* the size of each buffer; 0 for synchronous staging */
-  void **buffers;           /* DPWA_BUFFERS buffers in pinned memory, or NULL */
+  void **buffers;           /* NULL, or DPWA_BUFFERS entries: at least 4 buffers in pinned memory, then NULLs */
   int64_t ticket;           /* set by the library with DPWA_QUEUE */
 } dpwa_staging;
 

@@ -14,6 +14,7 @@ public interface IParameterSet
     /// Returns the memory of a tensor. If the tensor is in host memory, return that memory rather than a copy, so that
     /// averaging updates the model in place.
     /// </summary>
+    /// <remarks>While your thread is in a call of Dpwa, several other threads may call this method at the same time.</remarks>
     /// <param name="index">The index of the tensor in <see cref="Layout"/>.</param>
     /// <returns>Exactly <see cref="TensorInfo.ByteLength"/> bytes: contiguous, row-major and little-endian.</returns>
     Span<byte> Segment(int index);

@@ -8,8 +8,8 @@ namespace Dpwa;
 /// and the final merge. Set <see cref="DpwaOptions.CustomMethod"/> to use your method, in real training or in the simulator.
 /// </para>
 /// <para>
-/// The calls come from several threads, but only one at a time. A message can be lost or late, but arrives at most once and intact. An
-/// exception that a method throws is thrown again by the next <c>UpdateWait</c>.
+/// The calls come from several threads, but only one at a time, unless <see cref="IsThreadSafe"/> allows more. A message can be lost or
+/// late, but arrives at most once and intact. An exception that a method throws is thrown again by the next <c>UpdateWait</c>.
 /// </para>
 /// </remarks>
 public abstract class OneWayMethod
@@ -28,6 +28,12 @@ public abstract class OneWayMethod
     /// weights, copies a peer's anchor instead of receiving its messages. The default is true.
     /// </summary>
     public virtual bool RequiresCommonModel => true;
+
+    /// <summary>
+    /// Whether <see cref="Visit"/> and <see cref="Receive"/> may run for different blocks at the same time, so that a large model can use
+    /// several cores. The calls for one block, and <see cref="Reset"/>, never overlap with each other. The default is false.
+    /// </summary>
+    public virtual bool IsThreadSafe => false;
 
     /// <summary>
     /// Resets the method's own state. It is called before all other calls, and whenever the model has been replaced, such as by a load.

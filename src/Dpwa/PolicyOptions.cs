@@ -44,4 +44,7 @@ public sealed record PolicyOptions
     /// This has not been tested on a real GPU.
     /// </summary>
     public bool AsyncStaging { get; init; } = true;
+
+    /// <summary>Whether sparse gossip visits the blocks of a large model on up to 8 cores (<c>parallel_visits</c>).</summary>
+    public bool ParallelVisits { get; init; } = true;
 }

@@ -1,4 +1,5 @@
 using System.Numerics.Tensors;
+using System.Runtime.InteropServices;
 using Dpwa.Methods.OneWay;
 using Dpwa.Peers;
 using Dpwa.Run.Ending;
@@ -31,10 +32,11 @@ public sealed class WeightBlock
     private readonly ChangeFilter _filter;
     private readonly Publisher _publisher;
     private readonly PeerTable _peers;
-    private readonly float[] _widened = new float[MaxLength];
+    private readonly float[] _widened = new float[MaxLength], _weights = new float[MaxLength], _residual = new float[MaxLength];
     private Snapshot _anchor = null!;
+    private Residual? _lastResidual;
     private Piece _piece;
-    private bool _isWidened;
+    private bool _isWidened, _isMeasured;
 
     internal WeightBlock(PendingChanges changes, ChangeFilter filter, Publisher publisher, PeerTable peers, Random random)
     {
@@ -55,7 +57,7 @@ public sealed class WeightBlock
     public TensorInfo Tensor => _piece.Tensor;
 
     /// <summary>The number of workers that are connected, including this one.</summary>
-    public int Workers { get; internal set; }
+    public int Workers { get; private set; }
 
     /// <summary>The names of all workers of the run in rank order, including this one and those that are not connected.</summary>
     public IReadOnlyList<string> Names => _peers.Names;
@@ -87,14 +89,20 @@ public sealed class WeightBlock
         }
     }
 
+    /// <summary>In a visit, the weights minus the anchor as it was before the visit; otherwise, empty. You may overwrite it.</summary>
+    public Span<float> Residual => _residual.AsSpan(0, _isMeasured ? Length : 0);
+
     /// <summary>The ID of the worker whose change is judged: the sender of the message, or 0 in a visit.</summary>
     internal ulong Source { get; private set; }
 
     /// <summary>How many times larger than usual the change was if <see cref="IsOutlier"/> has rejected one; otherwise, 0.</summary>
     internal double TimesUsual { get; private set; }
 
-    /// <summary>The residual after the last step; null before that, and if the workers share no anchor.</summary>
-    internal Residual? Residual { get; set; }
+    /// <summary>Whether the current call has sent a message.</summary>
+    internal bool HasSent { get; private set; }
+
+    /// <summary>The norms that <see cref="Measure"/> has found.</summary>
+    internal (Norms Residual, Norms Anchor) Norms { get; private set; }
 
     internal Span<byte> Elements => _piece.In(_anchor);
 
@@ -103,13 +111,7 @@ public sealed class WeightBlock
     /// <summary>Reads some values of the anchor, which is faster than <see cref="Anchor"/> for a few.</summary>
     /// <param name="indices">The positions in the block.</param>
     /// <param name="values">Receives one value for each index.</param>
-    public void GetAnchor(ReadOnlySpan<int> indices, Span<float> values)
-    {
-        ReadOnlySpan<byte> elements = Elements;
-        ElementType type = Type;
-        for (int i = 0; i < indices.Length; i++)
-            values[i] = NarrowTypes.Get(elements, type, indices[i]);
-    }
+    public void GetAnchor(ReadOnlySpan<int> indices, Span<float> values) => NarrowTypes.Gather(Elements, Type, indices, values);
 
     /// <summary>Sets some values of the anchor.</summary>
     /// <param name="indices">The positions in the block.</param>
@@ -117,17 +119,10 @@ public sealed class WeightBlock
     /// <exception cref="ArgumentException">A value is not finite.</exception>
     public void SetAnchor(ReadOnlySpan<int> indices, Span<float> values)
     {
-        Span<byte> elements = Elements;
-        ElementType type = Type;
-        float largest = Type.MaxValue();
         ThrowUnlessFinite(values, indices.Length);
         _isWidened = false;
-        Residual?.Clear(Index, indices);
-        for (int i = 0; i < indices.Length; i++)
-        {
-            NarrowTypes.Set(elements, type, indices[i], Math.Clamp(values[i], -largest, largest));
-            values[i] = NarrowTypes.Get(elements, type, indices[i]);
-        }
+        _lastResidual?.Clear(Index, indices);
+        NarrowTypes.Scatter(Elements, Type, indices, values);
     }
 
     /// <summary>Sets all values of the anchor, each to the nearest finite value of the element type.</summary>
@@ -141,12 +136,15 @@ public sealed class WeightBlock
         _isWidened = false;
     }
 
-    /// <summary>Queues <c>x ← x + change</c> for all live weights of the block. A running variance falls by at most half.</summary>
+    /// <summary>Queues <c>x ← x + scale · change</c> for all live weights. A running variance falls by at most half.</summary>
+    /// <param name="change">One value for each weight of the block.</param>
+    /// <param name="scale">The factor, which saves a pass over the block. The default is 1.</param>
     /// <exception cref="ArgumentException">The number of values is not <see cref="Length"/>, or a value is not finite.</exception>
-    public void Add(ReadOnlySpan<float> change)
+    public void Add(ReadOnlySpan<float> change, float scale = 1)
     {
         ThrowUnlessFinite(change, Length);
-        _changes.Add(Index, change);
+        ThrowUnlessFinite([scale], 1);
+        _changes.Add(Index, change, scale);
     }
 
     /// <summary>Queues <c>x[i] ← scale · x[i] + offset</c> for some live weights of the block.</summary>
@@ -189,34 +187,48 @@ public sealed class WeightBlock
     /// <param name="change">The largest absolute difference between a proposed value and the anchor.</param>
     public bool IsOutlier(float change)
     {
-        bool isOutlier = _filter.IsUnusual(Source, _piece.Index, change) && ChangeFilter.IsLarge(change, Anchor);
-        TimesUsual = _filter.Record(Source, _piece.Index, change, isOutlier);
-        return isOutlier;
+        TimesUsual = _filter.Judge(Source, _piece.Index, change, this);
+        return TimesUsual > 0;
     }
 
     /// <summary>Moves to the block of the next call.</summary>
-    internal void Select(Snapshot anchor, int index, in Piece piece, ulong source)
+    /// <remarks>After the last step, a change of the anchor also clears the value in the last residual, if there is one.</remarks>
+    internal void Select(Snapshot anchor, Residual? lastResidual, int index, ulong source)
     {
         _anchor = anchor;
+        _lastResidual = lastResidual;
         Index = index;
-        _piece = piece;
+        _piece = anchor.Layout.Blocks[index];
         Source = source;
-        Length = piece.Count;
-        _isWidened = false;
+        Length = _piece.Count;
+        Workers = _publisher.Workers;
+        _isWidened = _isMeasured = HasSent = false;
         Steps = 0;
         Budget = 0;
         TimesUsual = 0;
+    }
+
+    /// <summary>Computes the <see cref="Residual"/> and the <see cref="Norms"/> for some weights, and returns those as float32.</summary>
+    internal ReadOnlySpan<float> Measure(ReadOnlySpan<byte> weights)
+    {
+        _isMeasured = true;
+        Norms = BlockKernels.Subtract(weights, Elements, Type, _weights, Residual);
+        return Type == ElementType.Float32 ? MemoryMarshal.Cast<byte, float>(weights) : _weights.AsSpan(0, Length);
     }
 
     private static void ThrowUnlessFinite(ReadOnlySpan<float> values, int count)
     {
         if (values.Length != count)
             throw new ArgumentException($"Expected {count} values, but got {values.Length}.", nameof(values));
-        if (count > 0 && !TensorPrimitives.IsFiniteAll(values))
+        if (!TensorPrimitives.IsFiniteAll(values))
             throw new ArgumentException("The values contain a NaN or an infinity.", nameof(values));
     }
 
-    private static ReadOnlySpan<byte> Checked(ReadOnlySpan<byte> message) => message.Length <= MaxMessageBytes
-        ? message
-        : throw new ArgumentException($"The message has {message.Length} bytes, but the limit is {MaxMessageBytes}.", nameof(message));
+    private ReadOnlySpan<byte> Checked(ReadOnlySpan<byte> message)
+    {
+        HasSent = true;
+        return message.Length <= MaxMessageBytes
+            ? message
+            : throw new ArgumentException($"The message has {message.Length} bytes, but the limit is {MaxMessageBytes}.", nameof(message));
+    }
 }

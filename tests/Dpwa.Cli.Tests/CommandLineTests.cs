@@ -29,6 +29,8 @@ public sealed class CommandLineTests : CommandTest
     [InlineData("is not a valid host name", "init", "--host", "x, port: 1 } #")]
     [InlineData("no-such-file.yaml", "status", "--config", "no-such-file.yaml")]
     [InlineData("--timeout must be at least 0.001", "status", "--timeout", "0")]
+    [InlineData("--workers must be at most 64", "token", "--workers", "65", "relay.example.com")]
+    [InlineData("--workers must be at most 64", "run", "--invite", "--workers", "65", "--", "dotnet")]
     [InlineData("--timeout must be at most 86400 seconds", "check", "--timeout", "1e10")]
     [InlineData("--timeout must", "check", "--timeout", "NaN")]
     [InlineData("--interval must", "top", "--interval", "0.01")]

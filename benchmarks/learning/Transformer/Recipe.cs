@@ -13,11 +13,16 @@ internal sealed record Recipe
     /// <summary>The end of a method's name if <see cref="Waits"/> is true.</summary>
     public const string Waiting = " (waiting)";
 
+    public const int UsualWidth = 64;
+
     /// <summary>One of the <see cref="Texts"/>, or the name of a <see cref="Problem"/> for a <see cref="Classifier"/>.</summary>
     public string Text { get; init; } = Texts.Whole;
 
     /// <summary>Whether each worker has only the samples of its own classes.</summary>
     public bool ByLabel { get; init; }
+
+    /// <summary>The embedding size of the transformer.</summary>
+    public int Width { get; init; } = UsualWidth;
 
     public Mishap Mishap { get; init; }
 
@@ -99,7 +104,7 @@ internal sealed record Recipe
     /// <summary>Returns the cells of this recipe in the results.</summary>
     public override string ToString() => string.Create(
         CultureInfo.InvariantCulture,
-        $"{Text}{(ByLabel ? " by label" : "")},{Weights},{Optimizer},"
+        $"{Text}{(ByLabel ? " by label" : "")}{(Width == UsualWidth ? "" : $" at width {Width}")},{Weights},{Optimizer},"
             + $"{(HasConstantRate ? "constant" : "cosine")}{(Mishap == Mishap.None ? "" : $" with {Mishap}")},"
             + $"{Method}{(Waits ? Waiting : "")}{(Islands is null ? "" : $" of {Islands}")},"
             + $"{Workers},{Link},{Slowdown},{Batch},{Steps},{Rate:0.########},{Gain},{Momentum},{Interval},{Seed}");

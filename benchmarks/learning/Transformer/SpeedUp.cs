@@ -1,18 +1,22 @@
 namespace Dpwa.Benchmarks.Learning.Transformer;
 
 /// <summary>The time that one tuned worker needs for a validation loss, divided by the time of a training with its end.</summary>
-internal sealed class SpeedUp(Study study)
+/// <param name="study">The results.</param>
+/// <param name="width">The width of the transformer.</param>
+/// <param name="runs">The lengths of the single worker's runs, each with its own schedule, and its first guess of the rate.</param>
+/// <param name="maxSeeds">The limit of the seeds.</param>
+internal sealed class SpeedUp(
+    Study study, int width = Recipe.UsualWidth, (int Steps, double Rate)[]? runs = null, int maxSeeds = int.MaxValue)
 {
-    /// <summary>The lengths of the single worker's runs, each with its own schedule, and where the search for its rate begins.</summary>
-    private static readonly (int Steps, double Rate)[] Runs =
+    private static readonly (int Steps, double Rate)[] UsualRuns =
         [(100, 0.004), (500, 0.008), (1000, 0.008), (2000, 0.008), (4000, 0.008), (8000, 0.004), (16_000, 0.004)];
 
     /// <summary>The median loss of one worker after each number of steps.</summary>
     public (int Steps, double Loss)[] Alone => field ??=
     [
-        .. from run in Runs
-           let tuned = study.Tuned(new Recipe { Steps = run.Steps, Rate = run.Rate }.Alone, Knob.Rate)
-           let losses = study.Results(tuned).Select(figures => figures.Loss).Order().ToArray()
+        .. from run in runs ?? UsualRuns
+           let tuned = study.Tuned(new Recipe { Width = width, Steps = run.Steps, Rate = run.Rate }.Alone, Knob.Rate)
+           let losses = study.Results(tuned, maxSeeds).Select(figures => figures.Loss).Order().ToArray()
            select (run.Steps, losses[losses.Length / 2]),
     ];
 

@@ -27,7 +27,7 @@ internal sealed class TextLearner : ILearner
         ArgumentOutOfRangeException.ThrowIfNotEqual(batch % _parts, 0, nameof(recipe));
         _training = new(texts.Training(recipe.Text, worker, recipe.Workers), Texts.Context, batch / _parts);
         _validation = new(texts.Validation(recipe.Text), Texts.Context, MaxPart);
-        Net = new(texts.Shape, recipe.Seed);
+        Net = new(texts.ShapeOf(recipe.Width), recipe.Seed);
         if (pretrained is not null)
             Net.load_state_dict(pretrained.state_dict());
         _weights = TrainedWeights.Create(recipe.Weights, Net);

@@ -17,7 +17,7 @@ internal sealed class Texts(string directory)
 
     private readonly Corpus _corpus = Corpus.Load(Path.Combine(directory, "tinyshakespeare", "input.txt"));
 
-    public GptShape Shape => new(_corpus.Tokenizer.Count, Context, Layers: 2, Heads: 4, Embed: 64);
+    public GptShape ShapeOf(int width) => new(_corpus.Tokenizer.Count, Context, Layers: 2, Heads: 4, Embed: width);
 
     public ReadOnlyMemory<long> Training(string text, int worker, int workers) => text switch
     {

@@ -92,7 +92,7 @@ internal sealed class RunCommand : DpwaCommand
             return await BackgroundRun.StartAsync(again);
         }
 
-        JoinRequest? joining = _joining.Request(arguments);
+        JoinRequest? joining = _joining.Request(arguments, arguments.GetValue(_method));
         RunRequest request = Request(arguments, isJoining: joining is not null);
         bool isUnderScheduler = request.Launched is not null || RunDirectory.SchedulerTask(Environment.GetEnvironmentVariable).Length > 0;
         TimeSpan grace = arguments.GetValue(_grace) is { } seconds ? TimeSpan.FromSeconds(seconds)

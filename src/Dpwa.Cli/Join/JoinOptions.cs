@@ -83,7 +83,7 @@ internal sealed class JoinOptions(Option<int?> workers, Option<string[]> names)
     /// <summary>Returns the request; null without --invite and --join.</summary>
     /// <exception cref="LaunchException">The options do not fit each other.</exception>
     /// <exception cref="DpwaConfigurationException">The token is invalid.</exception>
-    public JoinRequest? Request(ParseResult arguments)
+    public JoinRequest? Request(ParseResult arguments, string? method)
     {
         JoinToken? token = arguments.GetResult(_join) is null ? null : TokenArgument.Read(arguments.GetValue(_join), "--join");
 
@@ -96,7 +96,7 @@ internal sealed class JoinOptions(Option<int?> workers, Option<string[]> names)
         {
             // --invite is 'dpwa token' with the address of this machine, followed by --join.
             address = new(address?.Host ?? OwnAddress.Find(), address?.Port ?? arguments.GetValue(_port) ?? HostAndPort.DefaultPort);
-            token = TokenArgument.Create(arguments.GetValue(workers)!.Value, address.Anyone);
+            token = TokenArgument.Create(arguments.GetValue(workers)!.Value, method, address.Anyone);
         }
 
         int count = token.Workers;

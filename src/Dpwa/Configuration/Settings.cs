@@ -73,7 +73,8 @@ internal static class Settings
                 Switch("load_isolation", o => o.LoadIsolation, (o, v) => o with { LoadIsolation = v }),
                 Switch("nan_recovery", o => o.NanRecovery, (o, v) => o with { NanRecovery = v }),
                 Switch("stall_detection", o => o.StallDetection, (o, v) => o with { StallDetection = v }),
-                Switch("async_staging", o => o.AsyncStaging, (o, v) => o with { AsyncStaging = v })),
+                Switch("async_staging", o => o.AsyncStaging, (o, v) => o with { AsyncStaging = v }),
+                Switch("parallel_visits", o => o.ParallelVisits, (o, v) => o with { ParallelVisits = v })),
             new(), o => o.Policies, (o, v) => o with { Policies = v },
             "Turns individual automatic decisions on or off.")
         { Default = "all on", More = "decisions.md" },

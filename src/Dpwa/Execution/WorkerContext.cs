@@ -65,6 +65,9 @@ internal class WorkerContext
     /// <summary>Starts work in the background, and returns at its first wait. An exception of it is logged.</summary>
     public void RunInBackground(Func<Task> work) => Dispatcher.Run((this, work), static state => _ = state.Item1.GuardAsync(state.work));
 
+    /// <summary>Calls an action with each number below a count, on several cores. The simulator returns false instead.</summary>
+    public virtual bool TryRunInParallel(int count, Action<int> action) => false;
+
     /// <summary>Waits for a time.</summary>
     public ValueTask PauseAsync(TimeSpan time) => new Alarm(this).WaitAsync(time);
 

@@ -54,6 +54,10 @@ internal sealed class LiveModel(WorkerContext context, Replica replica, WorkerPo
 
     private ParameterLayout Layout => replica.Layout;
 
+    private IEnumerable<ByteRange> Parts => Enumerable
+        .Sequence(0, Layout.PayloadLength - 1, (long)MaxPartBytes)
+        .Select(start => new ByteRange(start, Math.Min(start + MaxPartBytes, Layout.PayloadLength)));
+
     private WorkerLog Log => context.Log.Visible;
 
     /// <summary>Waits until the device has finished the step and all queued transfers.</summary>
@@ -105,9 +109,8 @@ internal sealed class LiveModel(WorkerContext context, Replica replica, WorkerPo
     {
         StopDevice();
         using Snapshot? merged = replica.State == ReplicaState.Tracking ? null : replica.LeaseNewest();
-        for (long start = 0; merged is not null && start < merged.Length; start += MaxPartBytes)
-            Mix(merged, new(start, Math.Min(start + MaxPartBytes, merged.Length)), factor: 1);
-
+        foreach (ByteRange part in merged is null ? [] : Parts)
+            Mix(merged!, part, factor: 1);
         if (merged is null || !replica.TryEndMerge(merged))
             Sync();
     }
@@ -117,8 +120,12 @@ internal sealed class LiveModel(WorkerContext context, Replica replica, WorkerPo
     {
         StopDevice();
         replica.AwaitAnchor();
-        (bool isPublished, isFinite, _, _) = PublishCopy(Loss);
-        return isPublished ? replica.LeaseNewest() : null;
+        using IncomingPayload? spare = replica.TryRent();
+        isFinite = spare is null || AllPieces(piece => FiniteCopy.Copy(piece.In(model), piece.In(spare), piece.Tensor.Type));
+        if (!Report(new(IsPublished: spare is not null && isFinite, isFinite)).IsPublished)
+            return null;
+        replica.PublishWritten(spare!.Memory, Loss);
+        return replica.LeaseNewest();
     }
 
     /// <inheritdoc cref="Replica.TryPublishConstrained"/>
@@ -137,11 +144,7 @@ internal sealed class LiveModel(WorkerContext context, Replica replica, WorkerPo
         Open(Plan.Begin(Layout.Whole));
         SyncResult result = replica.PublishCopy(model, loss);
         Close();
-        if (!result.IsPublished)
-            DpwaMeter.PublishSkipped(context.Name, result.IsFinite ? "readers" : "not_finite");
-        if (!result.IsFinite)
-            Log.Once("not finite")?.NotPublishedNotFinite();
-        return result;
+        return Report(result);
     }
 
     /// <summary>Averages a range of the model with a peer's. With the factor 1, it is replaced.</summary>
@@ -156,45 +159,27 @@ internal sealed class LiveModel(WorkerContext context, Replica replica, WorkerPo
     }
 
     /// <summary>Returns the hash of each piece.</summary>
-    public ulong[] Hashes()
-    {
-        Plan.Begin(Layout.Whole).Load(model);
-        return [.. Layout.Pieces.Select(piece => PieceHashes.Of(piece.In(model)))];
-    }
+    public ulong[] Hashes() => [.. LoadedPieces().Select(piece => PieceHashes.Of(piece.In(model)))];
 
     /// <summary>Copies the model into the memory that the next download gets, so that it can skip the pieces that are equal.</summary>
     public void PrepareDownload()
     {
         using IncomingPayload? spare = replica.Newest is null ? replica.TryRent() : null;
-        if (spare is null)
-            return;
-        Plan.Begin(Layout.Whole).Load(model);
-        foreach (Piece piece in Layout.Pieces)
-            piece.In(model).CopyTo(piece.In(spare));
+        foreach (Piece piece in spare is null ? [] : LoadedPieces())
+            piece.In(model).CopyTo(piece.In(spare!));
     }
 
     /// <summary>Returns true if the program has left the model as the final merge has returned it; otherwise, false.</summary>
     public bool IsUnchanged()
     {
         using Snapshot? returned = replica.LeaseNewest();
-        bool isEqual = returned is not null;
-        for (long start = 0; isEqual && start < Layout.PayloadLength; start += MaxPartBytes)
-        {
-            var part = new ByteRange(start, Math.Min(start + MaxPartBytes, Layout.PayloadLength));
-            Open(Plan.Begin(part));
-            foreach (Piece piece in Layout.PiecesOf(part))
-                isEqual &= piece.In(model).SequenceEqual(piece.In(returned!));
-            Close();
-        }
-
-        return isEqual;
+        return returned is not null && AllPieces(piece => piece.In(model).SequenceEqual(piece.In(returned)));
     }
 
     /// <summary>Returns the name of the first tensor with a value that is not finite.</summary>
     public string NotFiniteIn()
     {
-        Plan.Begin(Layout.Whole).Load(model);
-        return NameOf(Layout.Pieces.FirstOrDefault(IsNotFinite, Layout.Pieces[^1]).Tensor.Name);
+        return NameOf(LoadedPieces().FirstOrDefault(IsNotFinite, Layout.Pieces[^1]).Tensor.Name);
 
         bool IsNotFinite(Piece piece) => !FiniteCopy.IsFinite(piece.In(model), piece.Tensor.Type);
     }
@@ -202,9 +187,9 @@ internal sealed class LiveModel(WorkerContext context, Replica replica, WorkerPo
     /// <summary>Stages the planned pieces, and hides infinities that never change, such as those of a mask.</summary>
     public void Open(CopyPlan plan)
     {
-        (_infinities is null ? plan.Begin(Layout.Whole) : plan).Load(model);
-        if (_infinities is null && (_infinities = new(model, plan)).Tensor is { } tensor)
+        if (_infinities is null && (_infinities = new(model, LoadedPieces(), plan)).Tensor is { } tensor)
             Log.HasInfinities(NameOf(tensor));
+        plan.Load(model);
         _infinities.Hide(model);
     }
 
@@ -232,4 +217,29 @@ internal sealed class LiveModel(WorkerContext context, Replica replica, WorkerPo
     }
 
     private static string NameOf(string tensor) => tensor.Length > 0 ? tensor : "the parameter vector";
+
+    private SyncResult Report(SyncResult result)
+    {
+        if (!result.IsPublished)
+            DpwaMeter.PublishSkipped(context.Name, result.IsFinite ? "readers" : "not_finite");
+        if (!result.IsFinite)
+            Log.Once("not finite")?.NotPublishedNotFinite();
+        return result;
+    }
+
+    /// <summary>Enumerates the pieces with their infinities. Each is in host memory until the next one.</summary>
+    private IEnumerable<Piece> LoadedPieces() => Parts.SelectMany(part =>
+    {
+        new CopyPlan(Layout).Begin(part).Load(model);
+        return Layout.PiecesOf(part).ToArray();
+    });
+
+    /// <summary>Returns true if a condition holds for all pieces, with their infinities hidden; otherwise, false.</summary>
+    private bool AllPieces(Func<Piece, bool> holds) => Parts.All(part =>
+    {
+        Open(Plan.Begin(part));
+        bool all = Layout.PiecesOf(part).ToArray().All(holds);
+        Close();
+        return all;
+    });
 }

@@ -439,10 +439,10 @@ internal static partial class LogMessages
 
     [LoggerMessage(
         154,
-        LogLevel.Information,
-        "So many updates arrived between two steps that this worker has dropped some of its unpublished progress to save memory. That "
-            + "is harmless after an evaluation. If its steps are always much slower than its peers', give it smaller batches.")]
-    public static partial void UnpublishedProgressDropped(this ILogger logger);
+        LogLevel.Warning,
+        "This worker exchanges each weight only once in {Steps:0} steps instead of {Interval}, because its host cannot keep up with such "
+            + "short steps. That reduces what the workers gain from each other. Accumulate gradients over more batches, or add cores.")]
+    public static partial void VisitsAreRare(this ILogger logger, double steps, int interval);
 
     [LoggerMessage(
         155,

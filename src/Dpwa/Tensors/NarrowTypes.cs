@@ -32,28 +32,45 @@ internal static class NarrowTypes
             Narrow(type, values, elements);
     }
 
-    /// <summary>Returns one element of any type.</summary>
+    /// <summary>Converts an element to float32. A <see cref="ushort"/> stands for a bfloat16.</summary>
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
-    public static float Get(ReadOnlySpan<byte> elements, ElementType type, int index) => type switch
-    {
-        ElementType.Float32 => MemoryMarshal.Cast<byte, float>(elements)[index],
-        ElementType.BFloat16 => BitConverter.Int32BitsToSingle(MemoryMarshal.Cast<byte, ushort>(elements)[index] << 16),
-        ElementType.Float16 => (float)MemoryMarshal.Cast<byte, Half>(elements)[index],
-        _ => (float)MemoryMarshal.Cast<byte, double>(elements)[index],
-    };
+    public static float From<T>(T element)
+        where T : INumberBase<T> =>
+        typeof(T) == typeof(ushort) ? BitConverter.Int32BitsToSingle((ushort)(object)element << 16) : float.CreateTruncating(element);
+
+    /// <summary>The inverse of <see cref="From"/>.</summary>
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
+    public static T To<T>(float value)
+        where T : INumberBase<T> =>
+        typeof(T) == typeof(ushort) ? (T)(object)Rounded(BitConverter.SingleToUInt32Bits(value)) : T.CreateTruncating(value);
+
+    /// <summary>Returns one element of any type.</summary>
+    public static float Get(ReadOnlySpan<byte> elements, ElementType type, int index) =>
+        AsFloats(elements.Slice(index * type.Size(), type.Size()), type, stackalloc float[1])[0];
 
     /// <summary>Sets one element of any type.</summary>
-    [MethodImpl(MethodImplOptions.AggressiveInlining)]
-    public static void Set(Span<byte> elements, ElementType type, int index, float value)
+    public static void Set(Span<byte> elements, ElementType type, int index, float value) =>
+        FromFloats([value], type, elements.Slice(index * type.Size(), type.Size()));
+
+    /// <summary>Reads the elements at some indices.</summary>
+    [SkipLocalsInit]
+    public static void Gather(Span<byte> elements, ElementType type, ReadOnlySpan<int> indices, Span<float> values)
     {
-        if (type == ElementType.Float32)
-            MemoryMarshal.Cast<byte, float>(elements)[index] = value;
-        else if (type == ElementType.BFloat16)
-            MemoryMarshal.Cast<byte, ushort>(elements)[index] = Rounded(BitConverter.SingleToUInt32Bits(value));
-        else if (type == ElementType.Float16)
-            MemoryMarshal.Cast<byte, Half>(elements)[index] = (Half)value;
-        else
-            MemoryMarshal.Cast<byte, double>(elements)[index] = value;
+        Span<byte> packed = stackalloc byte[indices.Length * type.Size()];
+        Move(elements, type, indices, packed, scatters: false);
+        AsFloats(packed, type, values).CopyTo(values);
+    }
+
+    /// <summary>Replaces finite values with the nearest finite ones of a type, and writes them to the elements at some indices.</summary>
+    [SkipLocalsInit]
+    public static void Scatter(Span<byte> elements, ElementType type, ReadOnlySpan<int> indices, Span<float> values)
+    {
+        Span<byte> packed = stackalloc byte[indices.Length * type.Size()];
+        if (!(TensorPrimitives.SumOfMagnitudes<float>(values) < type.MaxValue()))
+            TensorPrimitives.Clamp(values, -type.MaxValue(), type.MaxValue(), values);
+        FromFloats(values, type, packed);
+        AsFloats(packed, type, values).CopyTo(values);
+        Move(elements, type, indices, packed, scatters: true);
     }
 
     public static void Widen(ElementType type, ReadOnlySpan<byte> narrow, Span<float> wide)
@@ -75,16 +92,42 @@ internal static class NarrowTypes
         if (type == ElementType.Float16)
             TensorPrimitives.ConvertToHalf(wide, MemoryMarshal.Cast<byte, Half>(narrow));
         else
-            RoundToBFloat16(MemoryMarshal.Cast<float, uint>(wide), MemoryMarshal.Cast<byte, ushort>(narrow));
+            RoundToBFloat16(wide, MemoryMarshal.Cast<byte, ushort>(narrow));
     }
 
-    private static void RoundToBFloat16(ReadOnlySpan<uint> wide, Span<ushort> narrow)
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
+    public static Vector<ushort> ToBFloat16(Vector<float> low, Vector<float> high) =>
+        Vector.Narrow(Rounded(Vector.AsVectorUInt32(low)), Rounded(Vector.AsVectorUInt32(high)));
+
+    private static void Move(Span<byte> elements, ElementType type, ReadOnlySpan<int> indices, Span<byte> packed, bool scatters)
+    {
+        if (type.Size() == sizeof(ushort))
+            Move<ushort>(elements, indices, packed, scatters);
+        else if (type == ElementType.Float32)
+            Move<float>(elements, indices, packed, scatters);
+        else
+            Move<double>(elements, indices, packed, scatters);
+    }
+
+    /// <summary>The loops are this short so that the processor can have many cache misses under way.</summary>
+    [MethodImpl(MethodImplOptions.AggressiveOptimization)]
+    private static void Move<T>(Span<byte> elements, ReadOnlySpan<int> indices, Span<byte> packed, bool scatters)
+        where T : unmanaged
+    {
+        Span<T> all = MemoryMarshal.Cast<byte, T>(elements), some = MemoryMarshal.Cast<byte, T>(packed)[..indices.Length];
+        for (int i = 0; scatters && i < indices.Length; i++)
+            all[indices[i]] = some[i];
+        for (int i = 0; !scatters && i < indices.Length; i++)
+            some[i] = all[indices[i]];
+    }
+
+    private static void RoundToBFloat16(ReadOnlySpan<float> wide, Span<ushort> narrow)
     {
         int i = 0, half = Vector<uint>.Count;
         for (; i <= wide.Length - 2 * half; i += 2 * half)
-            Vector.Narrow(Rounded(Vector.Create(wide[i..])), Rounded(Vector.Create(wide[(i + half)..]))).CopyTo(narrow[i..]);
+            ToBFloat16(Vector.Create(wide[i..]), Vector.Create(wide[(i + half)..])).CopyTo(narrow[i..]);
         for (; i < wide.Length; i++)
-            narrow[i] = Rounded(wide[i]);
+            narrow[i] = Rounded(BitConverter.SingleToUInt32Bits(wide[i]));
     }
 
     private static ushort Rounded(uint bits) => (ushort)((bits + 0x7FFF + ((bits >> 16) & 1)) >> 16);

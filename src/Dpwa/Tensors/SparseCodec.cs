@@ -1,6 +1,7 @@
 using System.Numerics;
+using System.Numerics.Tensors;
 using System.Runtime.CompilerServices;
-using static System.Buffers.Binary.BinaryPrimitives;
+using System.Runtime.InteropServices;
 
 namespace Dpwa.Tensors;
 
@@ -9,21 +10,18 @@ namespace Dpwa.Tensors;
 /// The bits are, least significant first: the step as a bfloat16 (16), the count minus 1 (12), the Rice parameter of the levels (5), and
 /// for each weight the Rice codes of the gap before its index and of its zigzag-encoded level.
 /// </remarks>
-internal sealed class SparseCodec
+internal static unsafe class SparseCodec
 {
-    private const int StepBits = 16, CountBits = 12, ShiftBits = 5;
+    /// <summary>The memory for any message, with room to access eight bytes from each of its bytes.</summary>
+    public const int BufferBytes = MaxBytes + Padding;
+
+    private const int StepBits = 16, CountBits = 12, ShiftBits = 5, Padding = 2 * sizeof(ulong);
 
     /// <summary>The limit of a zigzag-encoded level. Below it, float32 represents each level exactly.</summary>
     private const int LevelBits = 23;
 
     /// <summary>Rice parameters near the mean bound the size: a weight takes fewer than 48 bits on average.</summary>
     private const int MaxBytes = 8 + 6 * WeightBlock.MaxLength;
-
-    /// <summary>The message, with room to access eight bytes from any of its bytes.</summary>
-    private readonly byte[] _bytes = new byte[MaxBytes + 2 * sizeof(ulong)];
-
-    /// <summary>The step of the last message that was decoded.</summary>
-    public float Step { get; private set; }
 
     /// <summary>Returns a step near the wanted one that a message can hold, and with which no level overflows.</summary>
     /// <param name="wanted">The wanted step.</param>
@@ -35,30 +33,34 @@ internal sealed class SparseCodec
         return BitConverter.UInt32BitsToSingle(BitConverter.SingleToUInt32Bits(step) >> StepBits << StepBits);
     }
 
-    /// <summary>Returns the message, which is valid until the next call.</summary>
+    /// <summary>Returns the message, which is the start of the buffer.</summary>
     /// <param name="length">The length of the block.</param>
     /// <param name="indices">The indices, in ascending order; at least one.</param>
     /// <param name="levels">Their levels.</param>
     /// <param name="step">A result of <see cref="StepFor"/>.</param>
+    /// <param name="buffer">Memory of <see cref="BufferBytes"/>.</param>
     [MethodImpl(MethodImplOptions.AggressiveOptimization)]
-    public ReadOnlySpan<byte> Encode(int length, ReadOnlySpan<int> indices, ReadOnlySpan<int> levels, float step)
+    public static Span<byte> Encode(
+        int length, scoped ReadOnlySpan<int> indices, scoped ReadOnlySpan<int> levels, float step, Span<byte> buffer)
     {
         long sum = 0;
-        foreach (int level in levels[..indices.Length])
+        foreach (int level in levels = levels[..indices.Length])
             sum += Zigzag(level);
-        int gapShift = GapShift(length, indices.Length);
-        int levelShift = BitOperations.Log2((ulong)(sum / indices.Length));
-        var writer = new BitWriter(_bytes);
-        writer.Write(BitConverter.SingleToUInt32Bits(step) >> StepBits, StepBits);
-        writer.Write((uint)indices.Length - 1, CountBits);
-        writer.Write((uint)levelShift, ShiftBits);
-        for (int i = 0, next = 0; i < indices.Length; next = indices[i++] + 1)
+        int gapShift = GapShift(length, indices.Length), levelShift = BitOperations.Log2((ulong)(sum / indices.Length));
+        fixed (byte* start = buffer[..BufferBytes])
         {
-            writer.WriteRice((uint)(indices[i] - next), gapShift);
-            writer.WriteRice(Zigzag(levels[i]), levelShift);
-        }
+            var writer = new BitWriter(start);
+            writer.Write(BitConverter.SingleToUInt32Bits(step) >> StepBits, StepBits);
+            writer.Write((uint)indices.Length - 1, CountBits);
+            writer.Write((uint)levelShift, ShiftBits);
+            for (int i = 0, next = 0; i < indices.Length; next = indices[i++] + 1)
+            {
+                writer.WriteRice((uint)(indices[i] - next), gapShift);
+                writer.WriteRice(Zigzag(levels[i]), levelShift);
+            }
 
-        return _bytes.AsSpan(0, writer.Length);
+            return buffer[..writer.LengthFrom(start)];
+        }
     }
 
     /// <summary>Reads untrusted bytes. Returns the number of weights, or null if the message is malformed.</summary>
@@ -66,54 +68,71 @@ internal sealed class SparseCodec
     /// <param name="length">The length of the block.</param>
     /// <param name="indices">Receives the indices, which are ascending and within the block.</param>
     /// <param name="values">Receives the values, which are finite.</param>
+    /// <param name="step">Receives their step.</param>
+    [SkipLocalsInit]
     [MethodImpl(MethodImplOptions.AggressiveOptimization)]
-    public int? TryDecode(ReadOnlySpan<byte> message, int length, Span<int> indices, Span<float> values)
+    public static int? TryDecode(ReadOnlySpan<byte> message, int length, Span<int> indices, Span<float> values, out float step)
     {
+        step = 0;
         if (message.Length > MaxBytes)
             return null;
-        message.CopyTo(_bytes);
-        _bytes.AsSpan(message.Length, 2 * sizeof(ulong)).Clear();
-        var reader = new BitReader(_bytes, message.Length);
-        float step = Step = BitConverter.UInt32BitsToSingle(reader.Read(StepBits) << StepBits);
+        byte* padded = stackalloc byte[message.Length + Padding];
+        message.CopyTo(new(padded, message.Length));
+        new Span<byte>(padded + message.Length, Padding).Clear();
+        var reader = new BitReader(padded, message.Length);
+        step = BitConverter.UInt32BitsToSingle(reader.Read(StepBits) << StepBits);
         int count = (int)reader.Read(CountBits) + 1;
         int levelShift = (int)reader.Read(ShiftBits);
         if (!(step > 0) || count > length || levelShift > LevelBits)
             return null;
-        for (int i = 0, next = 0, gapShift = GapShift(length, count); i < count; next = indices[i++] + 1)
+        Span<int> levels = MemoryMarshal.Cast<float, int>(values = values[..count]);
+        if (!TryReadAll(reader, length, levelShift, indices[..count], levels))
+            return null;
+        TensorPrimitives.ConvertTruncating<int, float>(levels, values);
+        TensorPrimitives.Multiply(values, step, values);
+        return TensorPrimitives.IsFiniteAll<float>(values) ? count : null;
+    }
+
+    /// <summary>A method of its own, so that its variables fit into the registers.</summary>
+    [MethodImpl(MethodImplOptions.AggressiveOptimization | MethodImplOptions.NoInlining)]
+    private static bool TryReadAll(in BitReader start, int length, int levelShift, Span<int> indices, Span<int> levels)
+    {
+        BitReader reader = start;
+        long index = -1, allLevels = 0;
+        levels = levels[..indices.Length];
+        for (int i = 0, gapShift = GapShift(length, indices.Length); i < indices.Length; i++)
         {
-            long index = next + reader.ReadRice(gapShift);
-            long level = reader.ReadRice(levelShift);
-            indices[i] = (int)index;
-            values[i] = step * (level >> 1 ^ -(level & 1));
-            if (index >= length || level >> LevelBits != 0 || !float.IsFinite(values[i]))
-                return null;
+            reader.ReadPair(gapShift, levelShift, out long gap, out long level);
+            indices[i] = (int)(index += gap + 1);
+            levels[i] = (int)(level >> 1 ^ -(level & 1));
+            allLevels |= level;
         }
 
-        return reader.IsAtEnd ? count : null;
+        return index < length && allLevels >> LevelBits == 0 && reader.IsAtEnd;
     }
 
     private static uint Zigzag(int level) => (uint)(level << 1 ^ level >> 31);
 
     private static int GapShift(int length, int count) => BitOperations.Log2((uint)((length - count) / count));
 
-    private ref struct BitWriter(Span<byte> bytes)
+    private struct BitWriter(byte* next)
     {
-        private readonly Span<byte> _bytes = bytes;
+        private byte* _next = next;
         private ulong _bits;
-        private int _count, _full;
+        private int _count;
 
-        public readonly int Length => _full + (_count > 0 ? 1 : 0);
+        public readonly int LengthFrom(byte* start) => (int)(_next - start) + (_count > 0 ? 1 : 0);
 
         /// <summary>Writes up to 56 bits.</summary>
         [MethodImpl(MethodImplOptions.AggressiveInlining)]
         public void Write(ulong value, int count)
         {
-            _bits = _bits | value << _count;
+            _bits |= value << _count;
             _count += count;
-            WriteUInt64LittleEndian(_bytes[_full..], _bits);
-            _full += _count / 8;
-            _bits = _bits >> (_count & ~7);
-            _count = _count & 7;
+            Unsafe.WriteUnaligned(_next, _bits);
+            _next += _count >> 3;
+            _bits >>= _count & ~7;
+            _count &= 7;
         }
 
         /// <summary>Writes the high part of a value as that many zeros and a one, and then its low bits.</summary>
@@ -128,8 +147,8 @@ internal sealed class SparseCodec
         }
     }
 
-    /// <summary>Reads bits from memory that has zeros after the message.</summary>
-    private ref struct BitReader(ReadOnlySpan<byte> bytes, int length)
+    /// <summary>Reads bits from memory that has zeros after the message. It stops less than 8 bytes into these.</summary>
+    private struct BitReader(byte* bytes, int length)
     {
         /// <summary>The number of bits that <see cref="Peek"/> returns at least.</summary>
         private const int Window = 56;
@@ -137,7 +156,6 @@ internal sealed class SparseCodec
         /// <summary>The result for a code that runs past the end. It is no valid index or level.</summary>
         private const long Invalid = 1L << 40;
 
-        private readonly ReadOnlySpan<byte> _bytes = bytes;
         private readonly int _end = 8 * length;
         private int _position;
 
@@ -152,8 +170,23 @@ internal sealed class SparseCodec
             return value;
         }
 
+        /// <summary>Reads two Rice codes, usually with one access to memory.</summary>
         [MethodImpl(MethodImplOptions.AggressiveInlining)]
-        public long ReadRice(int shift)
+        public void ReadPair(int firstShift, int secondShift, out long first, out long second)
+        {
+            long bits = (long)Peek();
+            int zeros = BitOperations.TrailingZeroCount(bits), used = zeros + firstShift + 1;
+            first = (long)zeros << firstShift | bits >>> (zeros + 1) & ~(-1L << firstShift);
+            zeros = BitOperations.TrailingZeroCount(bits >>>= used);
+            second = (long)zeros << secondShift | bits >>> (zeros + 1) & ~(-1L << secondShift);
+            if ((used += zeros + secondShift + 1) <= Window)
+                _position += used;
+            else
+                (first, second) = (ReadRice(firstShift), ReadRice(secondShift));
+        }
+
+        [MethodImpl(MethodImplOptions.AggressiveInlining)]
+        private long ReadRice(int shift)
         {
             for (int start = _position; _position < _end; _position += Window)
             {
@@ -169,6 +202,6 @@ internal sealed class SparseCodec
         }
 
         [MethodImpl(MethodImplOptions.AggressiveInlining)]
-        private readonly ulong Peek() => ReadUInt64LittleEndian(_bytes[(_position >> 3)..]) >> (_position & 7);
+        private readonly ulong Peek() => Unsafe.ReadUnaligned<ulong>(bytes + (_position >> 3)) >> (_position & 7);
     }
 }

@@ -49,7 +49,7 @@ internal static class OneWayMutants
         ["the final mean ignores the residuals of peers"] = ("sparse", module =>
             Returns(Method(module, typeof(BlockMean), "SumResiduals"), null)),
         ["no change is an outlier"] = ("sparse", module =>
-            Returns(Method(module, typeof(ChangeFilter), nameof(ChangeFilter.IsUnusual)), 0)),
+            Returns(Method(module, typeof(ChangeFilter), "IsUnusual"), 0)),
         ["a rejection never ends"] = ("sparse", module => Returns(Method(module, typeof(ChangeFilter), "IsHuge"), 1)),
         ["a NaN is not repaired"] = ("sparse", module => Returns(Method(module, typeof(OneWayHost), "Recover"), 0)),
         ["the last changes are not merged"] = ("sparse", module =>

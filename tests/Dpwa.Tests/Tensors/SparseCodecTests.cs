@@ -4,7 +4,6 @@ namespace Dpwa.Tests.Tensors;
 
 public class SparseCodecTests
 {
-    private readonly SparseCodec _codec = new();
     private readonly int[] _indices = new int[WeightBlock.MaxLength];
     private readonly float[] _values = new float[WeightBlock.MaxLength];
 
@@ -19,9 +18,9 @@ public class SparseCodecTests
         (int[] indices, int[] levels) = Draw(length, count, largestLevel);
         float step = SparseCodec.StepFor(0.013f, largest: 1);
 
-        byte[] message = [.. _codec.Encode(length, indices, levels, step)];
+        byte[] message = Encode(length, indices, levels, step);
 
-        Assert.Equal(count, _codec.TryDecode(message, length, _indices, _values));
+        Assert.Equal(count, TryDecode(message, length));
         Assert.Equal(indices, _indices[..count]);
         Assert.Equal(levels.Select(level => step * level), _values[..count]);
     }
@@ -30,18 +29,18 @@ public class SparseCodecTests
     public void A_typical_weight_takes_less_than_two_bytes()
     {
         (int[] indices, int[] levels) = Draw(4096, 160, largestLevel: 50);
-        Assert.InRange(_codec.Encode(4096, indices, levels, step: 1).Length, 160, 2 * 160);
+        Assert.InRange(Encode(4096, indices, levels, step: 1).Length, 160, 2 * 160);
     }
 
     [Fact]
     public void A_message_is_rejected_if_it_is_cut_off_is_too_long_or_leaves_its_block()
     {
-        byte[] message = [.. _codec.Encode(4096, [5, 900, 4000], [7, -300, 0], step: 0.5f)];
+        byte[] message = Encode(4096, [5, 900, 4000], [7, -300, 0], step: 0.5f);
 
         Assert.All(Enumerable.Range(0, message.Length), end =>
-            Assert.Null(_codec.TryDecode(message.AsSpan(..end), 4096, _indices, _values)));
-        Assert.Null(_codec.TryDecode([.. message, 0], 4096, _indices, _values));
-        Assert.Null(_codec.TryDecode(message, 4000, _indices, _values));
+            Assert.Null(TryDecode(message.AsSpan(..end), 4096)));
+        Assert.Null(TryDecode([.. message, 0], 4096));
+        Assert.Null(TryDecode(message, 4000));
     }
 
     [Theory]
@@ -51,7 +50,7 @@ public class SparseCodecTests
     [InlineData(0)]
     [InlineData(1e38f)]
     public void A_message_is_rejected_unless_its_step_is_positive_and_its_values_are_finite(float step) =>
-        Assert.Null(_codec.TryDecode([.. _codec.Encode(10, [1], [100], step)], 10, _indices, _values));
+        Assert.Null(TryDecode(Encode(10, [1], [100], step), 10));
 
     [Theory]
     [InlineData(1e-30f, 1e30f)]
@@ -61,11 +60,16 @@ public class SparseCodecTests
     {
         float step = SparseCodec.StepFor(wanted, weight);
 
-        byte[] message = [.. _codec.Encode(1, [0], [(int)MathF.Round(weight / step)], step)];
+        byte[] message = Encode(1, [0], [(int)MathF.Round(weight / step)], step);
 
-        Assert.Equal(1, _codec.TryDecode(message, 1, _indices, _values));
+        Assert.Equal(1, TryDecode(message, 1));
         Assert.Equal(weight, _values[0], step);
     }
+
+    private int? TryDecode(ReadOnlySpan<byte> message, int length) => SparseCodec.TryDecode(message, length, _indices, _values, out _);
+
+    private static byte[] Encode(int length, int[] indices, int[] levels, float step) =>
+        [.. SparseCodec.Encode(length, indices, levels, step, new byte[SparseCodec.BufferBytes])];
 
     private static (int[] Indices, int[] Levels) Draw(int length, int count, int largestLevel)
     {

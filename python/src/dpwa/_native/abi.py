@@ -4,8 +4,8 @@ from typing import Any
 
 Callback = CFUNCTYPE(None, c_void_p)
 
-ABI = 15
-BUFFERS = 4
+ABI = 16
+BUFFERS = 16
 OK = 0
 PENDING = 1
 CONFIGURATION = 2

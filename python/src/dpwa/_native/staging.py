@@ -29,7 +29,7 @@ class Request(NamedTuple):
     kind: int
     ranges: Sequence[Range]
     ticket: int = 0
-    wants_buffers: bool = False
+    wants_buffers: int = 0
 
 
 class StagingCallback(Callback):
@@ -52,5 +52,5 @@ class StagingCallback(Callback):
         width, count = len(Range._fields), request.range_count
         numbers = NUMBERS.from_buffer(request, abi.Staging.ranges.offset)[:width * count] if count else []
         ranges = list(map(Range, *(numbers[field::width] for field in range(width))))
-        is_done = self._copy()(Request(request.request, ranges, request.ticket, bool(request.wants_buffers)))
+        is_done = self._copy()(Request(request.request, ranges, request.ticket, request.wants_buffers))
         request.answer = abi.DONE if is_done else abi.REFUSED

@@ -7,6 +7,7 @@ The engine decides which ranges go into which buffer; see ``dpwa_staging`` in dp
 """
 from __future__ import annotations
 
+import contextlib
 import itertools
 import math
 import queue
@@ -18,7 +19,7 @@ from typing import Any, Callable
 import torch
 import torch.distributed as dist
 
-from .._native.abi import ADD_TO_VARIANCE, BUFFERS, READ, UPDATE
+from .._native.abi import ADD_TO_VARIANCE, READ, UPDATE
 from .._native.engine import LOGGER
 from .._native.staging import Range
 from ._shards import Shard, is_distributed, shard_of
@@ -57,15 +58,20 @@ class AsyncStaging:
         self._last_corrected = (0, 0)
         self._views = _Views(self._is_leader)
 
-    def offer(self, tensors: Sequence[torch.Tensor]) -> tuple[list[int], int]:
+    def offer(self, tensors: Sequence[torch.Tensor], count: int) -> tuple[list[int], int]:
         """Returns the addresses and size of the host buffers; the size is 0 if staging must be synchronous. The device must be idle."""
         self.is_active = False
         self._views.clear()
         if self._device is None and not self._is_closed and tensors and tensors[0].is_cuda:
             if all(_fits(tensor, tensors[0].device, dtype) for tensor, dtype in zip(tensors, self._types)):
-                self._try_to_allocate(tensors)
-        if not self._accepts(dict(enumerate(tensors))):
-            return [], 0
+                self._try_to_allocate(tensors, count)
+        return self.buffers(count) if self._accepts(dict(enumerate(tensors))) else ([], 0)
+
+    def buffers(self, count: int) -> tuple[list[int], int]:
+        """Like ``offer``, after adding host buffers up to a count. If memory is short, some steps are synchronous instead."""
+        with contextlib.suppress(RuntimeError):
+            while 0 < len(self._hosts) < count:
+                self._hosts.append(empty_bytes(len(self._read), "cpu", pin_memory=True))
         return [host.data_ptr() for host in self._hosts], len(self._read)
 
     def end_step(self, loss: Any) -> None:
@@ -120,14 +126,14 @@ class AsyncStaging:
         is_open = self._device is not None and not self._is_closed
         return is_open and all(_fits(tensor, self._device, self._types[index]) for index, tensor in tensors.items())
 
-    def _try_to_allocate(self, tensors: Sequence[torch.Tensor]) -> None:
+    def _try_to_allocate(self, tensors: Sequence[torch.Tensor], count: int) -> None:
         model = sum(tensor.numel() * tensor.element_size() + PADDING for tensor in tensors)
         wanted = min(model, max(USUAL_BYTES - SAMPLE_BYTES, model // LARGE_PARTS)) + SAMPLE_BYTES
         size = min(1 << (wanted - 1).bit_length(), MOST_BYTES)  # PyTorch rounds pinned allocations up to a power of two
         device = tensors[0].device
         try:
             buffers = [empty_bytes(size, device) for _ in range(2)]
-            self._hosts = [empty_bytes(size, "cpu", pin_memory=True) for _ in range(BUFFERS if self._is_leader else 0)]
+            self._hosts = [empty_bytes(size, "cpu", pin_memory=True) for _ in range(count if self._is_leader else 0)]
             self._host_loss = empty_bytes(4, "cpu", pin_memory=True).view(torch.float32)[0].fill_(math.nan)
         except RuntimeError as error:
             if self._is_island:

@@ -216,12 +216,14 @@ class DpwaPyTorchAdapter(Worker):
     def _synchronize(self, request: Request) -> None:
         self._staging.synchronize()
         if request.wants_buffers and self._staging.devices:
-            self._callback.set_buffers(*self._streams.offer(list(self._exchanged.values())))
+            self._callback.set_buffers(*self._streams.offer(list(self._exchanged.values()), request.wants_buffers))
 
     def _queue(self, request: Request) -> bool:
         self._staging.free()
         is_queued = self._streams.queue(self._tensors_of(request.ranges), request.ranges, request.ticket)
-        if not is_queued:
+        if is_queued:
+            self._callback.set_buffers(*self._streams.buffers(request.wants_buffers))
+        else:
             self._search()  # releases our references to the model's old memory
         return is_queued
 

@@ -1,11 +1,10 @@
-using System.Numerics.Tensors;
+using System.Runtime.CompilerServices;
 using System.Runtime.ExceptionServices;
 using Dpwa.Monitoring;
 using Dpwa.Run.Ending;
 using Dpwa.Run.Policies;
 using Dpwa.Run.Replicas;
 using Dpwa.Tensors;
-using Dpwa.Tensors.Averaging;
 using Dpwa.Transport;
 using Dpwa.Transport.Wire;
 
@@ -15,63 +14,67 @@ namespace Dpwa.Methods.OneWay;
 internal delegate bool ChangeSink(int block, BlockChange change);
 
 /// <summary>
-/// Calls a <see cref="OneWayMethod"/>, one call at a time, and owns the state that the method changes: the anchor, the pending changes and
-/// the outgoing messages.
+/// Calls a <see cref="OneWayMethod"/>, and owns the state that the method changes: the anchor, the pending changes and the outgoing
+/// messages.
 /// </summary>
 /// <remarks>
 /// <para>
 /// The anchor is the copy of the model that the method shares. The worker's true weights are the live model with the pending changes
-/// applied. Each operation on a block keeps the two consistent, so the lock is held only for one block or one packet.
+/// applied. Each operation on a block keeps the two consistent, so it locks only the block's lane. Replacing the anchor locks all lanes.
 /// </para>
 /// <para>
-/// A run starts with <see cref="Begin"/> or <see cref="Adopt"/>. Each step calls <see cref="NextRound"/>, <see cref="BeginRound"/>,
+/// A run starts with <see cref="Begin"/> or <see cref="Adopt"/>. Each step calls <see cref="PlanRound"/>, <see cref="BeginRound"/>,
 /// <see cref="Update"/> or <see cref="VisitCopy"/> for its blocks, and <see cref="EndRound"/>. The run ends with <see cref="Finish"/>.
 /// <see cref="Receive"/> runs concurrently with all of these.
 /// </para>
 /// </remarks>
+[SkipLocalsInit]
 internal sealed class MethodRunner
 {
-    /// <summary>The pending changes may take this memory, or half a byte per weight if that is more.</summary>
-    private const long MinPendingBytes = 64 << 20;
-
-    private readonly Lock _lock = new();
     private readonly MethodParts _parts;
     private readonly OneWayMethod _method;
     private readonly PendingChanges _pending;
     private readonly ChangeFilter _filter;
     private readonly Publisher _publisher;
     private readonly VisitSchedule _schedule;
+    private readonly bool _sharesAnchor;
 
-    // The selected block, and its weights and residual as float32. They are valid only under the lock.
-    private readonly WeightBlock _block;
-    private readonly float[] _weights = new float[WeightBlock.MaxLength], _residual = new float[WeightBlock.MaxLength];
+    /// <summary>The squared norms of each block's residual and anchor at its last visit without an outlier.</summary>
+    private readonly (float Residual, float Anchor)[] _squared;
 
-    private Snapshot? _anchor;
+    private volatile Snapshot? _anchor;
+
+    /// <summary>Counts the changes of the anchor's identity, so that the rest of a packet does not reach another model.</summary>
+    private volatile int _generation;
 
     /// <summary>For each block, the bytes that have arrived while the anchor is downloaded.</summary>
     private int[] _arrived = [];
 
-    private double _budgetPerValue;
-    private (int Visits, double Residual, double Size) _cycle;
-    private (string Tensor, double Times)? _discarded;
+    private int _visitsInCycle;
+    private Tuple<string, double>? _discarded;
     private volatile bool _hasWholeAnchor, _hasFoundNotFinite;
     private ExceptionDispatchInfo? _error;
 
-    public MethodRunner(MethodParts parts, OneWayMethod method)
+    public MethodRunner(MethodParts parts, OneWayMethod method, bool sharesAnchor)
     {
         ParameterLayout layout = parts.Replica.Layout;
+        var lanes = LaneMap.For(method, layout.Blocks.Length);
+        var random = new Random(parts.Context.Peers.NextRandom(int.MaxValue));
         _parts = parts;
         _method = method;
+        _sharesAnchor = sharesAnchor;
         Blocks = layout.Blocks;
-        _pending = new(Blocks.Length, MaxPendingBytes);
+        _squared = new (float, float)[Blocks.Length];
+        _pending = new(Blocks, lanes);
         _filter = new(parts.Context.Options.Policies.OutlierFilter, layout.Tensors.Length);
         _publisher = new(parts);
-        var random = new Random(parts.Context.Peers.NextRandom(int.MaxValue));
         _schedule = new(Blocks, Math.Max(1, method.VisitInterval), first: random.Next(Blocks.Length));
-        _block = new(_pending, _filter, _publisher, parts.Context.Peers, random);
+        Lanes = new(parts.Context, lanes, () => new(_pending, _filter, _publisher, parts.Context.Peers, new(random.Next())));
     }
 
     public Piece[] Blocks { get; }
+
+    public Lanes Lanes { get; }
 
     /// <summary>Whether the worker has a whole anchor. It has none before its first step, while it copies one, and after the run.</summary>
     public bool HasAnchor => _hasWholeAnchor;
@@ -79,8 +82,14 @@ internal sealed class MethodRunner
     /// <summary>Whether a visit has found a NaN or an infinity in a parameter since the last <see cref="ResetAll"/>.</summary>
     public bool HasFoundNotFinite { get => _hasFoundNotFinite; set => _hasFoundNotFinite = value; }
 
-    /// <inheritdoc cref="PendingChanges.HasResets"/>
-    public bool HasResets => _pending.HasResets;
+    /// <summary>Whether the peers are expected back soon. Otherwise, the anchor follows the weights while none is connected.</summary>
+    public bool IsInOutage { get; set; }
+
+    /// <inheritdoc cref="PendingChanges.NeedsHost"/>
+    public bool NeedsHost => _pending.NeedsHost;
+
+    /// <inheritdoc cref="PendingChanges.Updates"/>
+    public long Updates => _pending.Updates;
 
     /// <inheritdoc cref="Publisher.Workers"/>
     public int Workers => _publisher.Workers;
@@ -91,10 +100,8 @@ internal sealed class MethodRunner
     /// <inheritdoc cref="Publisher.Rate"/>
     public double SendRate => _publisher.Rate;
 
-    /// <inheritdoc cref="WeightBlock.Residual"/>
-    public Residual? Residual { get => _block.Residual; set => _block.Residual = value; }
-
-    private long MaxPendingBytes => Math.Max(MinPendingBytes, _parts.Replica.Layout.Elements / 2);
+    /// <summary>The residual after the last step; null before that, and if the workers share no anchor.</summary>
+    public Residual? Residual { get; set; }
 
     /// <inheritdoc cref="PendingChanges.Affects"/>
     public bool Affects(int block) => _pending.Affects(block);
@@ -105,153 +112,126 @@ internal sealed class MethodRunner
     /// <summary>Throws the first exception of the method since the last call, if there is one.</summary>
     public void ThrowIfFailed() => Interlocked.Exchange(ref _error, null)?.Throw();
 
-    /// <summary>Raises the limit of the pending changes.</summary>
-    public void AllowPending(long bytes)
-    {
-        lock (_lock)
-            _pending.MaxBytes = MaxPendingBytes + bytes;
-    }
-
     /// <summary>Sets the peers that messages go to.</summary>
-    public void Connect(INeighbors? neighbors)
-    {
-        lock (_lock)
-            _publisher.Neighbors = neighbors;
-    }
+    public void Connect(INeighbors? neighbors) => _publisher.Neighbors = neighbors;
 
     /// <summary>Takes over the lease of an anchor that equals the live model.</summary>
     public void Begin(Snapshot anchor)
     {
-        lock (_lock)
-        {
-            Replace(anchor, isWhole: true);
-            for (int block = 0; block < Blocks.Length; block++)
-                _pending.Remove(block);
-        }
+        using Lanes.Scope all = Lanes.EnterAll();
+        Replace(anchor, isWhole: true);
+        for (int block = 0; block < Blocks.Length; block++)
+            _pending.Remove(block);
     }
 
     /// <summary>Records that a range of a peer's anchor has arrived. Messages change the blocks that are complete from now on.</summary>
     public void Arrived(Snapshot anchor, ByteRange range)
     {
-        lock (_lock)
+        using Lanes.Scope all = Lanes.EnterAll();
+        if (anchor != _anchor)
         {
-            if (anchor != _anchor)
-            {
-                ResetAll();
-                _filter.Reset();
-                Replace(anchor.Lease(), isWhole: false);
-            }
-
-            int first = ~Array.BinarySearch(Blocks, default, Comparer<Piece>.Create((block, _) => block.End > range.Start ? 1 : -1));
-            for (int block = first; block < Blocks.Length && Blocks[block].Offset < range.End; block++)
-                _arrived[block] += Blocks[block].Within(range).Length;
+            ResetAll();
+            _filter.Reset();
+            Replace(anchor.Lease(), isWhole: false);
         }
+
+        int first = ~Array.BinarySearch(Blocks, default, Comparer<Piece>.Create((block, _) => block.End > range.Start ? 1 : -1));
+        for (int block = first; block < Blocks.Length && Blocks[block].Offset < range.End; block++)
+            _arrived[block] += Blocks[block].Within(range).Length;
     }
 
     /// <summary>Records that all of a peer's anchor has arrived, so that the live model is reset to it.</summary>
     public void Adopt()
     {
-        lock (_lock)
-        {
-            _hasWholeAnchor = _anchor is not null;
-            _hasFoundNotFinite = false;
-        }
+        using Lanes.Scope all = Lanes.EnterAll();
+        _hasWholeAnchor = _anchor is not null;
+        _hasFoundNotFinite = false;
     }
 
     /// <summary>Gives up the anchor, and returns its lease; null if there is none.</summary>
     public Snapshot? Release()
     {
-        lock (_lock)
-        {
-            Snapshot? anchor = _anchor;
-            _anchor = null;
-            _hasWholeAnchor = false;
-            return anchor;
-        }
+        using Lanes.Scope all = Lanes.EnterAll();
+        Snapshot? anchor = _anchor;
+        _anchor = null;
+        _hasWholeAnchor = false;
+        _generation++;
+        return anchor;
     }
 
     /// <summary>Marks a block for a reset to the anchor.</summary>
     public void Reset(int block)
     {
-        lock (_lock)
+        using (Lanes.Enter(block))
             _pending.Reset(block);
     }
 
     /// <summary>Marks the whole model for a reset to the anchor.</summary>
     public void ResetAll()
     {
-        lock (_lock)
-        {
-            for (int block = 0; block < Blocks.Length; block++)
-                _pending.Reset(block);
-            _hasFoundNotFinite = false;
-        }
+        using Lanes.Scope all = Lanes.EnterAll();
+        for (int block = 0; block < Blocks.Length; block++)
+            _pending.Reset(block);
+        _hasFoundNotFinite = false;
     }
 
-    /// <inheritdoc cref="VisitSchedule.Next"/>
-    public VisitRound NextRound(TimeSpan time, Func<int, bool>? tryClaim = null)
+    /// <inheritdoc cref="VisitSchedule.Plan"/>
+    public void PlanRound(List<int> round, TimeSpan time, Func<int, bool> tryClaim)
     {
-        lock (_lock)
-            return _hasWholeAnchor ? _schedule.Next(_publisher.HasRoom, time, tryClaim) : default;
+        round.Clear();
+        if (_hasWholeAnchor)
+            _schedule.Plan(round, _publisher.HasRoom, time, tryClaim);
     }
 
-    /// <summary>Divides the budget of the links, up to a number of bytes for each peer, among the blocks of a round.</summary>
-    public void BeginRound(in VisitRound round, double maxBytes = double.PositiveInfinity)
+    /// <summary>Divides the budget of the links among the blocks of a round.</summary>
+    public void BeginRound(List<int> round)
     {
         if (round.Count == 0)
             return;
-        lock (_lock)
-        {
-            _budgetPerValue = Math.Min(_publisher.Budget, maxBytes) / Math.Max(1, round.Values);
-            if (_parts.Policies.HasJumped)
-                _filter.Suspect(source: 0);
-        }
+        _schedule.Begin(round, _publisher.Budget);
+        if (_parts.Policies.HasJumped)
+            _filter.Suspect(source: 0);
     }
 
     /// <summary>Sends the messages of a round, and records its duration.</summary>
-    public void EndRound(in VisitRound round, TimeSpan duration)
+    public void EndRound(List<int> round, TimeSpan duration)
     {
         if (round.Count == 0)
             return;
-        ModelDistance? usual = null;
-        lock (_lock)
-        {
-            _schedule.Measured(round, duration);
-            if (_hasWholeAnchor)
-                _publisher.EndRound();
-            if (_cycle.Visits >= Blocks.Length)
-            {
-                _filter.EndCycle();
-                usual = new(_cycle.Residual, _cycle.Size, _cycle.Size);
-                _cycle = default;
-            }
-        }
+        _schedule.End(round, duration);
+        if (_hasWholeAnchor)
+            SendLedger();
+        if (_schedule.IsBehind && Workers > 1)
+            _parts.Context.Log.Visible.Once("rare visits")?.VisitsAreRare(StepsPerVisit, _method.VisitInterval);
+        if ((_visitsInCycle += round.Count) < Blocks.Length)
+            return;
 
-        if (usual is { Squared: > 0 } distance)
-            _parts.Replica.RecordDistance(distance);
-        if (_pending.HasOverflowed)
-            _parts.Context.Log.Visible.Once("pending changes")?.UnpublishedProgressDropped();
-        ReportDiscarded();
+        _visitsInCycle = 0;
+        _filter.EndCycle();
+        double residual = 0, size = 0;
+        foreach ((float ofResidual, float ofAnchor) in _squared)
+            (residual, size) = (residual + ofResidual, size + ofAnchor);
+        if (residual > 0)
+            _parts.Replica.RecordDistance(residual, size);
     }
 
-    /// <summary>Sends the ledger after the last step.</summary>
+    /// <summary>Sends the messages so far, or only the ledger.</summary>
     public void SendLedger()
     {
-        lock (_lock)
-            _publisher.EndRound();
-        ReportDiscarded();
+        _publisher.EndRound();
+        if (Interlocked.Exchange(ref _discarded, null) is var (tensor, times))
+            _parts.Context.Log.Visible.Sometimes("own updates")?.OwnUpdatesDiscarded(tensor, DecisionLog.Times(times));
     }
 
     /// <summary>Applies the pending changes of a block to the live model, and visits it if that is due.</summary>
     /// <returns>true if the elements have changed; otherwise, false.</returns>
     public bool Update(int block, Span<byte> elements, bool visits)
     {
-        lock (_lock)
+        using (Lanes.Enter(block))
         {
             bool hasChanged = Apply(block, elements);
-            if (!visits)
-                return hasChanged;
-            Visit(block, elements);
+            if (visits)
+                Visit(block, elements);
             return Apply(block, elements) || hasChanged;
         }
     }
@@ -261,24 +241,21 @@ internal sealed class MethodRunner
     /// </summary>
     public void VisitCopy(int block, Span<byte> copy)
     {
-        lock (_lock)
+        using (Lanes.Enter(block))
         {
-            _pending[block]?.ApplyTo(copy, Blocks[block].Tensor);
+            _pending[block]?.ApplyTo(copy);
             Visit(block, copy);
         }
     }
 
-    /// <summary>Hands the pending changes of a block to a device. Returns false if they do not fit, so that they stay pending.</summary>
+    /// <summary>Hands the pending changes of a block to a device, unless they do not fit. Returns false in that case.</summary>
     public bool TryHandOver(int block, ChangeSink sink)
     {
-        lock (_lock)
+        using (Lanes.Enter(block))
         {
-            if (_pending.Coalesced(block) is not { } change)
-                return true;
-            if (!sink(block, change))
-                return false;
-            _pending.Remove(block);
-            return true;
+            if (_pending[block] is { } change && sink(block, change))
+                _pending.Remove(block);
+            return _pending[block] is null;
         }
     }
 
@@ -287,10 +264,10 @@ internal sealed class MethodRunner
     {
         Span<byte> copy = stackalloc byte[elements.Length];
         elements.CopyTo(copy);
-        lock (_lock)
+        using (Lanes.Enter(block))
         {
-            _pending[block]?.ApplyTo(copy, Blocks[block].Tensor);
-            return _hasWholeAnchor && !_pending.Resets(block) ? SelectAndMeasure(block, copy) : 0;
+            _pending[block]?.ApplyTo(copy);
+            return TryMeasure(block, copy, out _)?.Norms.Residual.Squared ?? 0;
         }
     }
 
@@ -298,27 +275,30 @@ internal sealed class MethodRunner
     /// Sets a block of the anchor to the live model after the last step, unless that has diverged, and keeps the difference in the
     /// <see cref="Residual"/>. Later messages change only these two.
     /// </summary>
-    /// <param name="block">The block.</param>
+    /// <param name="index">The block.</param>
     /// <param name="elements">Its elements in the live model.</param>
     /// <param name="takesChanges">false to drop the pending changes.</param>
-    public void Finish(int block, ReadOnlySpan<byte> elements, bool takesChanges)
+    public void Finish(int index, ReadOnlySpan<byte> elements, bool takesChanges)
     {
         Span<byte> copy = stackalloc byte[elements.Length];
         elements.CopyTo(copy);
-        lock (_lock)
+        using (Lanes.Enter(index))
         {
             if (takesChanges)
-                _pending[block]?.ApplyTo(copy, Blocks[block].Tensor);
-            bool isUsable = _hasWholeAnchor && !_pending.Resets(block) && CheckFinite(block, SelectAndMeasure(block, copy));
-            if (isUsable && (Workers == 1 || IsEdited(block) || !JudgeDivergence()))
+                _pending[index]?.ApplyTo(copy);
+            if (TryMeasure(index, copy, out _) is { } block && CheckFinite(block))
             {
                 // All workers make the same edit, so it belongs to the anchor.
-                if (_block.Tensor.Role == TensorRole.Parameter && !IsEdited(block))
-                    Residual?.Set(block, _residual.AsSpan(0, _block.Length));
-                copy.CopyTo(_block.Elements);
+                bool isEdited = _filter.IsEdit(Blocks[index].Index, block);
+                if (block.Workers == 1 || isEdited || !HasDiverged(block))
+                {
+                    if (block.Tensor.Role == TensorRole.Parameter && !isEdited)
+                        Residual?.Set(index, block.Residual);
+                    copy.CopyTo(block.Elements);
+                }
             }
 
-            _pending.Reset(block);
+            _pending.Reset(index);
         }
     }
 
@@ -328,26 +308,30 @@ internal sealed class MethodRunner
     public Reception Receive(ulong origin, WireReader messages)
     {
         string peer = _parts.Context.NameOf(origin);
-        lock (_lock)
+        int generation = _generation;
+        var reception = new Reception(IsApplied: _hasWholeAnchor);
+        bool hasAnswered = false;
+        while (!messages.Rest.IsEmpty)
         {
-            var reception = new Reception(IsApplied: _hasWholeAnchor);
-            int sent = _publisher.Messages;
-            while (_anchor is not null && !messages.Rest.IsEmpty)
+            ReadOnlySpan<byte> message = PacketFormat.ReadMessage(ref messages, Blocks.Length, out int index);
+            using (Lanes.Enter(index))
             {
-                ReadOnlySpan<byte> message = PacketFormat.ReadMessage(ref messages, Blocks.Length, out int block);
-                if (!_hasWholeAnchor && _arrived[block] < Blocks[block].Length)
+                if (_anchor is null || generation != _generation)
+                    return reception with { IsApplied = false };
+                if (!_hasWholeAnchor && _arrived[index] < Blocks[index].Length)
                     continue;
-                Select(block, origin);
-                if (Blocks[block].Tensor.Role == TensorRole.MovingAverage || !TryReceive(peer, message))
+                WeightBlock block = Select(index, origin);
+                if (block.Tensor.Role == TensorRole.MovingAverage || !TryReceive(peer, block, message))
                     reception = reception with { IsApplied = false, IsMalformed = true };
-                else if (_block.TimesUsual > 0)
-                    reception = reception with { IsApplied = false, TimesUsual = Math.Max(reception.TimesUsual, _block.TimesUsual) };
+                else if (block.TimesUsual > 0)
+                    reception = reception with { IsApplied = false, TimesUsual = Math.Max(reception.TimesUsual, block.TimesUsual) };
+                hasAnswered |= block.HasSent;
             }
-
-            if (_publisher.Messages != sent)
-                _publisher.Flush();
-            return reception with { IsSuspect = _filter.IsSuspect(origin) };
         }
+
+        if (hasAnswered)
+            _publisher.Flush();
+        return reception with { IsSuspect = _filter.IsSuspect(origin) };
     }
 
     private void Replace(Snapshot anchor, bool isWhole)
@@ -359,6 +343,7 @@ internal sealed class MethodRunner
         _hasWholeAnchor = isWhole;
         _hasFoundNotFinite = false;
         _arrived = isWhole ? [] : new int[Blocks.Length];
+        _generation++;
     }
 
     private void ResetMethod()
@@ -378,50 +363,47 @@ internal sealed class MethodRunner
         if (!_hasWholeAnchor || !_pending.Affects(block))
             return false;
         if (_pending[block] is { } change)
-            change.ApplyTo(elements, Blocks[block].Tensor);
+            change.ApplyTo(elements);
         else
             Blocks[block].In(_anchor!).CopyTo(elements);
         _pending.Remove(block);
         return true;
     }
 
-    private void Visit(int block, ReadOnlySpan<byte> elements)
+    private void Visit(int index, ReadOnlySpan<byte> elements)
     {
-        int steps = _schedule.Visit(block);
-        _cycle.Visits++;
-        if (!_hasWholeAnchor || _hasFoundNotFinite || _pending.Resets(block))
+        if (_hasFoundNotFinite || TryMeasure(index, elements, out ReadOnlySpan<float> weights) is not { } block || !CheckFinite(block))
             return;
-        double squared = SelectAndMeasure(block, elements);
-        if (!CheckFinite(block, squared))
-            return;
-        _filter.Saw(Math.Abs(TensorPrimitives.MaxMagnitude(_block.Anchor)));
-        if (IsEdited(block))
+        if (_filter.IsEdit(Blocks[index].Index, block))
         {
             // All workers make the same edit, so publishing it would apply it twice.
-            elements.CopyTo(_block.Elements);
+            elements.CopyTo(block.Elements);
             return;
         }
 
-        if (JudgeDivergence())
+        if (HasDiverged(block))
         {
             // Without peers, the worker trains as it would alone, and only its anchor waits.
-            if (Workers > 1)
-                DiscardResidual();
+            if (block.Workers > 1)
+                DiscardResidual(block);
             return;
         }
 
-        _cycle.Residual += squared;
-        _cycle.Size += TensorPrimitives.SumOfSquares(_block.Anchor);
-        if (Workers == 1 || _block.Tensor.Role == TensorRole.MovingAverage)
-        {
-            elements.CopyTo(_block.Elements);
-            return;
-        }
+        bool isPrivate = block.Tensor.Role == TensorRole.MovingAverage;
+        _squared[index] = (block.Norms.Residual.Squared, block.Norms.Anchor.Squared);
+        (block.Steps, block.Budget) = _schedule.ShareOf(index);
+        _schedule.Visited(index, isIdle: isPrivate || (_sharesAnchor && block.Norms.Residual.Largest == 0));
+        if (isPrivate || (block.Workers == 1 && !IsInOutage))
+            elements.CopyTo(block.Elements);
+        else if (block.Workers > 1)
+            TryVisit(block, weights);
+    }
 
-        (_block.Steps, _block.Budget) = (steps, _budgetPerValue * _block.Length);
+    private void TryVisit(WeightBlock block, ReadOnlySpan<float> weights)
+    {
         try
         {
-            _method.Visit(_block, NarrowTypes.AsFloats(elements, _block.Tensor.Type, _weights));
+            _method.Visit(block, weights);
         }
         catch (Exception e)
         {
@@ -429,11 +411,11 @@ internal sealed class MethodRunner
         }
     }
 
-    private bool TryReceive(string peer, ReadOnlySpan<byte> message)
+    private bool TryReceive(string peer, WeightBlock block, ReadOnlySpan<byte> message)
     {
         try
         {
-            return _method.Receive(peer, _block, message);
+            return _method.Receive(peer, block, message);
         }
         catch (Exception e)
         {
@@ -442,65 +424,53 @@ internal sealed class MethodRunner
         }
     }
 
-    private void Select(int block, ulong source)
+    private WeightBlock Select(int index, ulong source)
     {
-        _block.Select(_anchor!, block, Blocks[block], source);
-        _block.Workers = Workers;
+        WeightBlock block = Lanes[index];
+        block.Select(_anchor!, Residual, index, source);
+        return block;
     }
 
-    /// <summary>Selects a block, and computes its residual. Returns the squared norm of that.</summary>
-    private double SelectAndMeasure(int block, ReadOnlySpan<byte> elements)
+    /// <summary>Selects a block, and computes its residual. Returns null if it has no anchor, or is about to be reset to that.</summary>
+    private WeightBlock? TryMeasure(int index, ReadOnlySpan<byte> elements, out ReadOnlySpan<float> weights)
     {
-        Select(block, source: 0);
-        TensorPrimitives.Subtract(NarrowTypes.AsFloats(elements, _block.Tensor.Type, _weights), _block.Anchor, _residual);
-        return TensorPrimitives.SumOfSquares<float>(_residual.AsSpan(0, _block.Length));
+        WeightBlock? block = _hasWholeAnchor && !_pending.Resets(index) ? Select(index, source: 0) : null;
+        weights = block is null ? [] : block.Measure(elements);
+        return block;
     }
 
     /// <summary>
     /// One bad batch can make a running variance non-finite. Then only the statistic is restored, and not the whole model.
     /// </summary>
-    private bool CheckFinite(int block, double squared)
+    private bool CheckFinite(WeightBlock block)
     {
-        if (double.IsFinite(squared))
+        if (float.IsFinite(block.Norms.Residual.Squared))
             return true;
-        if (_block.Tensor.Role == TensorRole.Parameter)
+        if (block.Tensor.Role == TensorRole.Parameter)
             _hasFoundNotFinite = true;
         else
-            _pending.Reset(block);
+            _pending.Reset(block.Index);
         return false;
     }
 
-    private bool IsEdited(int block) => _block.Tensor.Role == TensorRole.Parameter
-        && _filter.IsEdit(Blocks[block].Index, _block.Anchor, _residual.AsSpan(0, _block.Length));
-
-    /// <summary>Judges the residual of the selected block.</summary>
-    private bool JudgeDivergence()
+    /// <summary>Judges a residual. A program may reset its running statistics, so they count only while its parameters diverge.</summary>
+    private bool HasDiverged(WeightBlock block)
     {
-        if (_block.Tensor.Role != TensorRole.Parameter
-            || !_block.IsOutlier(Math.Abs(TensorPrimitives.MaxMagnitude<float>(_residual.AsSpan(0, _block.Length)))))
+        TensorRole role = block.Tensor.Role;
+        bool isJudged = role == TensorRole.Parameter || (role == TensorRole.Statistic && _sharesAnchor && _filter.IsSuspect(source: 0));
+        if (!isJudged || !block.IsOutlier(block.Norms.Residual.Largest))
             return false;
-        _discarded ??= Workers > 1 ? (_block.Tensor.Name, _block.TimesUsual) : null;
+        _discarded ??= block.Workers > 1 ? new(block.Tensor.Name, block.TimesUsual) : null;
         return true;
     }
 
-    private void DiscardResidual()
+    /// <summary>An addition could not lower a running variance by more than half.</summary>
+    private void DiscardResidual(WeightBlock block)
     {
-        Span<float> change = _residual.AsSpan(0, _block.Length);
-        TensorPrimitives.Negate(change, change);
-        _block.Add(change);
-    }
-
-    private void ReportDiscarded()
-    {
-        (string Tensor, double Times)? discarded;
-        lock (_lock)
-        {
-            discarded = _discarded;
-            _discarded = null;
-        }
-
-        if (discarded is var (tensor, times))
-            _parts.Context.Log.Visible.Sometimes("own updates")?.OwnUpdatesDiscarded(tensor, DecisionLog.Times(times));
+        if (block.Tensor.Role == TensorRole.Parameter)
+            block.Add(block.Residual, scale: -1);
+        else
+            _pending.Reset(block.Index);
     }
 }
 

@@ -5,7 +5,6 @@ using Dpwa.Run.Ending;
 using Dpwa.Run.Policies;
 using Dpwa.Run.Progress;
 using Dpwa.Run.Replicas;
-using Dpwa.Tensors.Staging;
 using Dpwa.Transport;
 using Dpwa.Transport.Wire;
 
@@ -23,14 +22,19 @@ internal sealed class OneWayHost : IMethod
     /// <summary>The steps after which the workers have published as many values as the model has, so that anchors agree again.</summary>
     private const int StepsToMix = 50;
 
+    /// <summary>
+    /// The steps without peers for which a shared anchor waits, so that their progress is published afterwards. Then it follows the
+    /// weights, because a late joiner copies it, and a NaN falls back to it.
+    /// </summary>
+    private const int MaxOutageSteps = 200;
+
     private static readonly Pool<Ledger> Ledgers = new(static () => new());
 
     private readonly MethodParts _parts;
     private readonly bool _requiresCommonModel, _sharesAnchor;
     private readonly MethodRunner _runner;
-    private readonly HostStaging _hostStaging;
+    private readonly BlockStaging _staging;
     private readonly AnchorDownload _download;
-    private StagingQueue? _device;
 
     /// <summary>The streams of the current run; null before its first step, and after its end.</summary>
     private volatile IStreams? _streams;
@@ -41,6 +45,9 @@ internal sealed class OneWayHost : IMethod
     /// The recent steps without peers, whose progress is only in this worker's anchor. Each step with peers makes up for one.
     /// </summary>
     private int _privateSteps;
+
+    /// <summary>The steps for which the current outage may still last.</summary>
+    private int _outageSteps;
 
     /// <inheritdoc cref="Residual.Recency"/>
     private double _recency;
@@ -57,9 +64,9 @@ internal sealed class OneWayHost : IMethod
         _parts = parts;
         Name = method.Name;
         _requiresCommonModel = method.RequiresCommonModel;
-        _runner = new(parts, method);
+        _runner = new(parts, method, sharesAnchor);
         _sharesAnchor = sharesAnchor;
-        _hostStaging = new(parts, _runner);
+        _staging = new(parts, _runner);
         _download = new(parts, _runner, _sharesAnchor);
     }
 
@@ -77,12 +84,7 @@ internal sealed class OneWayHost : IMethod
     /// <summary>Takes over the model's device, and opens the streams of this run. Does nothing while they are open.</summary>
     public void Open()
     {
-        if (_device is null && (_device = _parts.Live.Queue) is not null)
-        {
-            var first = new VisitJob(_parts, _device.Device, _runner);
-            _device.Use(first, new VisitJob(_parts, _device.Device, _runner, first));
-        }
-
+        _staging.TakeDevice();
         if (_streams is not null || _parts.Context.IsClosing)
             return;
         IStreams streams = _parts.CreateStreams(new(Name, Receive, Opened: RepeatLastLedger, _parts.Contacts));
@@ -107,7 +109,7 @@ internal sealed class OneWayHost : IMethod
     {
         _runner.ThrowIfFailed();
         bool isRestored = _streams is not null && Share();
-        _parts.Decisions.StagesAsynchronously = _device is { IsRunning: true };
+        _parts.Decisions.StagesAsynchronously = _parts.Live.Queue is { IsRunning: true };
         _parts.Decisions.Stepped();
         bool isAlone = _runner.Workers == 1 && _isInStep && !_isLocal;
         _isInStep = false;
@@ -125,7 +127,7 @@ internal sealed class OneWayHost : IMethod
     {
         _parts.Live.AwaitDevice();
         TakeReplacement();
-        _hostStaging.Update();
+        _staging.Update();
     }
 
     public void WeightsLoaded() => _mayBeLoaded = true;
@@ -137,7 +139,7 @@ internal sealed class OneWayHost : IMethod
 
         // A change since the last step is a constraint or a mask, which the peers' updates would violate.
         _parts.Live.AwaitDevice();
-        bool isConstrained = _device is not { HasSkippedStep: true } && _hostStaging.Sample() > 0;
+        bool isConstrained = _parts.Live.Queue is not { HasSkippedStep: true } && _staging.Sample() > 0;
         if (!TryOverwriteAnchorWithWeights(isConstrained))
             return LastModel.NotFinite;
 
@@ -177,6 +179,7 @@ internal sealed class OneWayHost : IMethod
         Interlocked.Exchange(ref _streams, null)?.Close();
         _download.Cancel();
         _runner.Connect(null);
+        _outageSteps = 0;
     }
 
     public void Dispose() => _runner.Release()?.Dispose();
@@ -189,21 +192,8 @@ internal sealed class OneWayHost : IMethod
             return false;
         TakeReplacement();
         CountStep();
-        if (_device is { IsRunning: true } && !_runner.HasResets && !_runner.HasFoundNotFinite && _device.TryQueue())
-        {
-            _parts.Live.Stepped();
-            return false;
-        }
-
-        _parts.Live.AwaitDevice();
-        _device?.Flush();
-        _hostStaging.Step();
-        if (_runner.HasFoundNotFinite)
+        if (!_staging.Step())
             return Recover();
-
-        // On a device, the changes of a whole round wait for the next job. 16-bit weights make twice their size in float32 changes.
-        if (!_parts.Live.HasInfinities && _device?.TryStart() is true)
-            _runner.AllowPending(2L * _device.Device.BufferBytes);
         _parts.Live.Stepped();
         return false;
     }
@@ -216,6 +206,8 @@ internal sealed class OneWayHost : IMethod
         if (_isInStep)
             _parts.Clock.DiscountOwnStep(_runner.Workers);
         _privateSteps = Math.Clamp(_privateSteps + (_runner.Workers == 1 ? 1 : -1), 0, StepsToMix);
+        _outageSteps = _runner.Workers > 1 && _sharesAnchor ? MaxOutageSteps : Math.Max(0, _outageSteps - 1);
+        _runner.IsInOutage = _outageSteps > 0;
         _recency += (_parts.Clock.Info.Work - _recency) / Staleness.FewSteps;
         if (isIncomplete)
             _parts.Context.Log.Visible.Once("missed messages")?.MissesMessages();
@@ -228,7 +220,7 @@ internal sealed class OneWayHost : IMethod
         if (recovers)
         {
             _runner.ResetAll();
-            _hostStaging.Update();
+            _staging.Update();
         }
 
         _runner.HasFoundNotFinite = false;
@@ -243,7 +235,7 @@ internal sealed class OneWayHost : IMethod
         if (anchor is null)
             return false;
         _runner.Begin(anchor);
-        _hostStaging.Update();
+        _staging.Update();
         return true;
     }
 
@@ -258,8 +250,8 @@ internal sealed class OneWayHost : IMethod
         if (_runner.HasAnchor && !_download.TakeReplaced())
         {
             // Weights that are not finite cannot be an anchor, so they are restored from the old one.
-            double step = _hostStaging.Sample();
-            double distance = _hostStaging.Measure();
+            double step = _staging.Sample();
+            double distance = _staging.Measure();
             _runner.HasFoundNotFinite |= !double.IsFinite(distance);
             if (!double.IsFinite(distance) || (step <= LoadThreshold * usual && IsSmall(distance)))
                 return;
@@ -305,9 +297,9 @@ internal sealed class OneWayHost : IMethod
     private bool TryOverwriteAnchorWithWeights(bool isConstrained)
     {
         if (isConstrained)
-            _device?.Discard(isLost: false);
+            _parts.Live.Queue?.Discard(isLost: false);
         else
-            _device?.Flush();
+            _parts.Live.Queue?.Flush();
         if (_runner.HasFoundNotFinite && _parts.Live.Recovers)
             _runner.ResetAll();
         _parts.Clock.JoinLedgers(MissedShare > MaxMissedShare);
@@ -317,7 +309,7 @@ internal sealed class OneWayHost : IMethod
             Recency = (long)_recency,
             UsualRate = _streams?.Neighbors.UsualRate() ?? 0,
         };
-        _hostStaging.Finish(takesChanges: !isConstrained);
+        _staging.Finish(takesChanges: !isConstrained);
         return !_runner.HasFoundNotFinite || _parts.Live.Recovers;
     }
 

@@ -5,7 +5,7 @@ using Dpwa.Transport.Wire;
 
 namespace Dpwa.Methods.OneWay;
 
-/// <summary>Batches a method's messages into packets, and tells it how many bytes it may send. Its owner serializes the calls.</summary>
+/// <summary>Batches a method's messages into packets, and tells it how many bytes it may send. All lanes share it.</summary>
 internal sealed class Publisher(MethodParts parts)
 {
     /// <summary>The size at which a packet is sent although its step has more messages.</summary>
@@ -14,6 +14,7 @@ internal sealed class Publisher(MethodParts parts)
     /// <summary>A packet should be this many times as large as its frame and status, so that a slow link carries mostly messages.</summary>
     private const int MinOverheads = 8;
 
+    private readonly Lock _lock = new();
     private readonly Ledger _ledger = new();
     private readonly Packet _toAll = new(peer: 0);
     private readonly List<Packet> _toPeers = [];
@@ -25,16 +26,13 @@ internal sealed class Publisher(MethodParts parts)
     private (long Step, long Bytes) _last;
 
     /// <summary>The peers of the current run; null between runs.</summary>
-    public INeighbors? Neighbors { get; set; }
+    public INeighbors? Neighbors { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); }
 
     /// <summary>The number of workers whose messages arrive, plus this one.</summary>
     public int Workers => 1 + (Neighbors?.Sources ?? 0);
 
     /// <summary>The recent bytes per second for each peer.</summary>
     public double Rate { get; private set; }
-
-    /// <summary>The number of messages so far, which wraps around.</summary>
-    public int Messages { get; private set; }
 
     /// <summary>Called with each message, for tests.</summary>
     public Action<ReadOnlySpan<byte>>? Appended { get; set; }
@@ -48,51 +46,63 @@ internal sealed class Publisher(MethodParts parts)
     /// <summary>The time since the last round of visits, without pauses of the training.</summary>
     private TimeSpan Interval => parts.Policies.StepTime * Math.Clamp(parts.Clock.Step - _last.Step, 1, 1000);
 
-    public void ToAll(int block, ReadOnlySpan<byte> message) => Queue(_toAll, block, message);
+    public void ToAll(int block, ReadOnlySpan<byte> message)
+    {
+        lock (_lock)
+            Queue(_toAll, block, message);
+    }
 
     public bool ToOne(int block, ReadOnlySpan<byte> message)
     {
-        if ((_drawn ??= DrawPeer()) == 0)
-            return false;
-        Queue(PacketFor(_drawn.Value), block, message);
-        return true;
+        lock (_lock)
+            return (_drawn ??= DrawPeer()) != 0 && Queue(PacketFor(_drawn.Value), block, message);
     }
 
     public bool To(string peer, int block, ReadOnlySpan<byte> message)
     {
         ulong id = NameHash.Of(peer);
-        if (!IsConnected(id))
-            return false;
-        Queue(PacketFor(id), block, message);
-        return true;
+        lock (_lock)
+            return IsConnected(id) && Queue(PacketFor(id), block, message);
     }
 
     /// <summary>Sends the messages so far.</summary>
     public void Flush()
     {
-        Send(_toAll);
-        foreach (Packet packet in _toPeers)
-            Send(packet);
-        _drawn = null;
+        lock (_lock)
+        {
+            Send(_toAll);
+            foreach (Packet packet in _toPeers)
+                Send(packet);
+            _drawn = null;
+        }
     }
 
     /// <summary>Ends a round of visits. Without a message, it still sends the ledger, which peers need to divide the samples.</summary>
     public void EndRound()
     {
-        if (_toAll.Length == 0 && _drawn is null)
-            Begin(_toAll);
-        Flush();
-        double seconds = Interval.TotalSeconds;
-        Rate = seconds > 0 ? Rate + 0.1 * (_last.Bytes / seconds - Rate) : Rate;
-        _last = (parts.Clock.Step, 0);
+        lock (_lock)
+        {
+            if (_toAll.Length == 0 && _drawn is null)
+                Begin(_toAll);
+            Flush();
+            double seconds = Interval.TotalSeconds;
+            Rate = seconds > 0 ? Rate + 0.1 * (_last.Bytes / seconds - Rate) : Rate;
+            _last = (parts.Clock.Step, 0);
+        }
     }
 
     private bool IsConnected(ulong peer) => Neighbors?.SendsTo(peer) is true;
 
-    private void Queue(Packet packet, int block, ReadOnlySpan<byte> message)
+    /// <summary>Appends a message, and sends the packet if it is full. Returns true.</summary>
+    private bool Queue(Packet packet, int block, ReadOnlySpan<byte> message)
     {
-        if (Append(packet, block, message) >= FullPacket)
+        if (packet.Length == 0)
+            Begin(packet);
+        Appended?.Invoke(message);
+        packet.Length += PacketFormat.WriteMessage(packet.Reserve(PacketFormat.MessageOverhead + message.Length), block, message);
+        if (packet.Length >= FullPacket)
             Send(packet);
+        return true;
     }
 
     /// <summary>Reuses an empty packet, so that a method with one peer at a time needs only one buffer.</summary>
@@ -130,15 +140,6 @@ internal sealed class Publisher(MethodParts parts)
         var writer = new WireWriter(packet.Reserve(PacketFormat.MaxStatusBytes(parts.Clock.SharedLedger(_ledger))));
         PacketFormat.WriteStatus(ref writer, status with { Loss = parts.Live.Loss }, _ledger);
         (packet.Length, _overhead) = (writer.Length, Frame.HeaderSize + writer.Length);
-    }
-
-    private int Append(Packet packet, int block, ReadOnlySpan<byte> message)
-    {
-        if (packet.Length == 0)
-            Begin(packet);
-        Messages++;
-        Appended?.Invoke(message);
-        return packet.Length += PacketFormat.WriteMessage(packet.Reserve(PacketFormat.MessageOverhead + message.Length), block, message);
     }
 
     private void Send(Packet packet)

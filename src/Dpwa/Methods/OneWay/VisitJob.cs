@@ -7,12 +7,12 @@ namespace Dpwa.Methods.OneWay;
 /// <summary>A one-way method's job on a device: it reads the samples, applies changes, reads the samples again, and reads blocks.</summary>
 /// <remarks>
 /// Two jobs take turns. While a block is being read, its changes stay pending, so that the visit knows exactly which changes its copy
-/// lacks. A job has two host buffers. The first carries the additions to the device, and then the reads back. The second has the updates of
-/// single values.
+/// lacks. Each job has every other host buffer. Its first carries the additions to the device, and then the reads back. The others have the
+/// updates of single values. A worker that is slower than its peers gets more updates in each step, and asks the device for more buffers.
 /// </remarks>
 internal sealed class VisitJob : IDeviceJob
 {
-    /// <summary>The share of a step that visits may take on the background thread.</summary>
+    /// <summary>The share of a step that visits may take in the background.</summary>
     private const double MaxShare = 0.5;
 
     private readonly MethodParts _parts;
@@ -20,32 +20,36 @@ internal sealed class VisitJob : IDeviceJob
     private readonly MethodRunner _runner;
     private readonly WeightSampler _samples;
     private readonly Piece[] _blocks;
-    private readonly int _dense, _sparse;
+    private readonly Common _common;
+    private readonly int _dense;
     private readonly DeviceTransfer[] _before, _after;
     private readonly List<DeviceTransfer> _transfers = [], _updates = [];
-    private readonly List<int> _changed = [];
 
-    /// <summary>The blocks that the job reads, with their offsets in the buffer, and for each block whether either job reads it.</summary>
-    private readonly List<(int Block, int Offset)> _reads = [];
-    private readonly bool[] _isRead;
+    /// <summary>The blocks that the job changes, those that it reads, and the offsets of these in the buffer.</summary>
+    private readonly List<int> _changed = [], _round = [], _offsets = [];
 
-    private VisitRound _round;
-    private int _denseBytes, _sparseBytes;
+    private int _denseBytes;
 
-    /// <summary>The block at which this job last ran out of room for changes. It starts there, so that no block starves.</summary>
-    private int _next;
+    /// <summary>The place for the next updates.</summary>
+    private (int Buffer, int Offset) _sparse;
 
-    /// <summary>Creates the first job, or the second one.</summary>
-    public VisitJob(MethodParts parts, IDeviceQueue device, MethodRunner runner, VisitJob? first = null)
+    private VisitJob(MethodParts parts, IDeviceQueue device, MethodRunner runner, Common common, int dense)
     {
         _parts = parts;
         _device = device;
         _runner = runner;
+        _common = common;
+        _dense = dense;
         _samples = parts.Live.Samples;
         _blocks = runner.Blocks;
-        (_dense, _sparse, _isRead) = first is null ? (0, 1, new bool[_blocks.Length]) : (2, 3, first._isRead);
         _before = _samples.Transfers(_dense, offset: 0);
         _after = _samples.Transfers(_dense, _samples.Bytes);
+    }
+
+    public static IDeviceJob[] CreatePair(MethodParts parts, IDeviceQueue device, MethodRunner runner)
+    {
+        var common = new Common(new bool[runner.Blocks.Length]);
+        return [new VisitJob(parts, device, runner, common, dense: 0), new VisitJob(parts, device, runner, common, dense: 1)];
     }
 
     public void Prepare()
@@ -53,24 +57,21 @@ internal sealed class VisitJob : IDeviceJob
         _transfers.Clear();
         _updates.Clear();
         _changed.Clear();
-        _reads.Clear();
+        _offsets.Clear();
         _transfers.AddRange(_before);
         _denseBytes = 0;
-        _sparseBytes = 0;
-        ChangeSink sink = TryAdd;
-        for (int count = 0; count < _blocks.Length; count++, _next = (_next + 1) % _blocks.Length)
-        {
-            if (!_isRead[_next] && _runner.Affects(_next) && !_runner.TryHandOver(_next, sink))
-                break;
-        }
-
+        HandOverChanges();
         _transfers.AddRange(_updates);
         _transfers.AddRange(_after);
         _denseBytes = 2 * _samples.Bytes;
-        _round = _runner.NextRound(MaxShare * _parts.Policies.StepTime, TryRead);
+        _runner.PlanRound(_round, MaxShare * _parts.Policies.StepTime, TryRead);
     }
 
-    public ReadOnlySpan<DeviceTransfer> Begin() => CollectionsMarshal.AsSpan(_transfers);
+    public ReadOnlySpan<DeviceTransfer> Begin()
+    {
+        RequestBuffers();
+        return CollectionsMarshal.AsSpan(_transfers);
+    }
 
     public void Complete()
     {
@@ -78,61 +79,84 @@ internal sealed class VisitJob : IDeviceJob
         if (!double.IsFinite(_samples.Trained(_device.Buffer(_dense))))
             _runner.HasFoundNotFinite = true;
         _samples.Corrected(_device.Buffer(_dense)[_samples.Bytes..]);
-
-        // An equal peer must fit the updates from all others into one buffer per job, and a published value takes at least a byte.
-        _runner.BeginRound(_round, maxBytes: _device.BufferBytes / IndexUpdate.Size / Math.Max(1, _runner.Workers - 1));
-        foreach ((int block, int offset) in _reads)
-        {
-            _runner.VisitCopy(block, Copy(block, offset));
-            _isRead[block] = false;
-        }
-
+        _runner.BeginRound(_round);
+        _runner.Lanes.ForEach(_round, at => _runner.VisitCopy(_round[at], Copy(_round[at], _offsets[at])));
         _runner.EndRound(_round, _parts.Context.Now - began);
+        Drop(isLost: false);
     }
 
     public void Drop(bool isLost)
     {
-        _reads.ForEach(read => _isRead[read.Block] = false);
+        _round.ForEach(block => _common.IsRead[block] = false);
         if (isLost)
             _changed.ForEach(_runner.Reset);
     }
 
     private Span<byte> Copy(int block, int offset) => _device.Buffer(_dense).Slice(offset, _blocks[block].Length);
 
+    /// <summary>Takes all changes that fit. The next job starts with the first block that is left, so that none starves.</summary>
+    private void HandOverChanges()
+    {
+        _sparse = (_dense + 2, 0);
+        ChangeSink sink = TryAdd;
+        int? left = null;
+        for (int count = 0; count < _blocks.Length; count++)
+        {
+            int block = (_common.Next + count) % _blocks.Length;
+            if (!_common.IsRead[block] && _runner.Affects(block) && !_runner.TryHandOver(block, sink))
+                left ??= block;
+        }
+
+        _common.Next = left ?? _common.Next;
+    }
+
+    /// <summary>Asks for the buffers that the updates of a step need. A pause, such as an evaluation, is no reason for more.</summary>
+    private void RequestBuffers()
+    {
+        (long before, TimeSpan since) = _common.Counted;
+        (long updates, TimeSpan now) = _common.Counted = (_runner.Updates, _parts.Context.Now);
+        double share = double.MinNumber(1, _parts.Policies.StepTime / (now - since));
+        _common.BytesPerStep = (_common.BytesPerStep + share * (updates - before) * IndexUpdate.Size) / 2;
+        _device.WantBuffers(2 + 2 * (int)Math.Ceiling(_common.BytesPerStep / _device.BufferBytes));
+    }
+
     /// <summary>Adds the read of a block. Returns false if there is no room for it, or the other job reads it.</summary>
     private bool TryRead(int block)
     {
-        if (_isRead[block] || !HasRoomFor(_blocks[block]))
+        if (_common.IsRead[block] || !HasRoomFor(_blocks[block]))
             return false;
-        _reads.Add((block, Append(TransferAction.Read, _blocks[block], continues: _reads.Count > 0)));
-        return _isRead[block] = true;
+        _offsets.Add(Append(TransferAction.Read, _blocks[block], continues: _offsets.Count > 0));
+        return _common.IsRead[block] = true;
     }
 
     private bool TryAdd(int block, BlockChange change)
     {
         ref readonly Piece piece = ref _blocks[block];
-        int updateBytes = IndexUpdate.Size * change.Updates.Length;
-        if ((!change.Addition.IsEmpty && !HasRoomFor(piece)) || _sparseBytes + updateBytes > _device.BufferBytes)
+        change.Coalesce();
+        int bytes = IndexUpdate.Size * change.Updates.Length;
+        if (bytes > _device.BufferBytes - _sparse.Offset && _sparse.Buffer + 2 < _device.Buffers)
+            _sparse = (_sparse.Buffer + 2, 0);
+        if (change.IsCrowded || bytes > _device.BufferBytes - _sparse.Offset || (!change.Addition.IsEmpty && !HasRoomFor(piece)))
             return false;
         _changed.Add(block);
         if (!change.Addition.IsEmpty)
-        {
-            int offset = Append(piece.Tensor.Addition, piece, continues: true);
-            NarrowTypes.FromFloats(change.Addition, piece.Tensor.Type, Copy(block, offset));
-        }
-
-        if (updateBytes == 0)
-            return true;
-        Span<IndexUpdate> packed = MemoryMarshal.Cast<byte, IndexUpdate>(_device.Buffer(_sparse).Slice(_sparseBytes, updateBytes));
-        int first = piece.Start / piece.Tensor.Type.Size();
-        for (int i = 0; i < packed.Length; i++)
-            packed[i] = change.Updates[i] with { Index = first + change.Updates[i].Index };
-        if (_updates is [.., var last] && last.Range.Tensor == piece.Index)
-            _updates[^1] = last with { Range = last.Range with { Length = last.Range.Length + updateBytes } };
-        else
-            _updates.Add(new(TransferAction.Update, new(piece.Index, 0, updateBytes), _sparse, _sparseBytes));
-        _sparseBytes += updateBytes;
+            change.CopyAdditionTo(Copy(block, Append(piece.Tensor.Addition, piece, continues: true)));
+        if (bytes > 0)
+            AppendUpdates(piece, change.Updates);
         return true;
+    }
+
+    private void AppendUpdates(in Piece piece, ReadOnlySpan<IndexUpdate> updates)
+    {
+        int bytes = IndexUpdate.Size * updates.Length, first = piece.Start / piece.Tensor.Type.Size();
+        Span<IndexUpdate> packed = MemoryMarshal.Cast<byte, IndexUpdate>(_device.Buffer(_sparse.Buffer).Slice(_sparse.Offset, bytes));
+        for (int i = 0; i < packed.Length; i++)
+            packed[i] = updates[i] with { Index = first + updates[i].Index };
+        if (_updates is [.., var last] && last.Range.Tensor == piece.Index && last.Buffer == _sparse.Buffer)
+            _updates[^1] = last with { Range = last.Range with { Length = last.Range.Length + bytes } };
+        else
+            _updates.Add(new(TransferAction.Update, new(piece.Index, 0, bytes), _sparse.Buffer, _sparse.Offset));
+        _sparse.Offset += bytes;
     }
 
     private bool HasRoomFor(in Piece piece) => (long)_denseBytes + sizeof(double) + piece.Length <= _device.BufferBytes;
@@ -152,5 +176,19 @@ internal sealed class VisitJob : IDeviceJob
         }
 
         return (_denseBytes += piece.Length) - piece.Length;
+    }
+
+    /// <summary>What the two jobs share.</summary>
+    /// <param name="IsRead">For each block, whether either job reads it.</param>
+    private sealed record Common(bool[] IsRead)
+    {
+        /// <summary>The first block whose changes the last job has left.</summary>
+        public int Next { get; set; }
+
+        /// <summary>The number of updates up to the last job, and when that was queued.</summary>
+        public (long Updates, TimeSpan At) Counted { get; set; }
+
+        /// <summary>The recent size of the updates in a step.</summary>
+        public double BytesPerStep { get; set; }
     }
 }

@@ -2,85 +2,118 @@ using Dpwa.Tensors;
 
 namespace Dpwa.Methods.OneWay;
 
-/// <summary>The consecutive blocks that are visited together. They may wrap around the end of the model.</summary>
-/// <param name="First">The index of the first block.</param>
-/// <param name="Count">The number of blocks.</param>
-/// <param name="Values">The number of values in those that are no moving averages.</param>
-internal readonly record struct VisitRound(int First, int Count, long Values)
-{
-    public bool Contains(int block, int blocks) => (block - First + blocks) % blocks < Count;
-}
-
-/// <summary>Decides which blocks are due: each one once in the method's interval, unless that takes too much time.</summary>
-/// <param name="blocks">The blocks.</param>
-/// <param name="interval">The number of steps in which each block should be visited.</param>
-/// <param name="first">The block to start with. Workers that start at different blocks rarely publish the same weights.</param>
-internal sealed class VisitSchedule(Piece[] blocks, int interval, int first)
+/// <summary>Decides which blocks are due, and how they share the links. One thread at a time plans and ends the rounds.</summary>
+/// <remarks>
+/// A <i>round</i> is the list of blocks that a step visits. Each block is due once in the method's interval, unless that takes too much
+/// time. A block is <i>idle</i> if its last visit has found nothing to publish, and leaves its budget to the others of its round.
+/// </remarks>
+internal sealed class VisitSchedule
 {
     /// <summary>A round of up to this many values is always allowed. It takes a few milliseconds.</summary>
     private const long MinValues = 1 << 20;
 
-    private readonly long _values = blocks.Sum(block => (long)block.Count);
+    /// <summary>The number of ranges of consecutive blocks. A device copies each range at once.</summary>
+    private const int Ranges = 256;
 
-    /// <summary>The step of each block's last visit.</summary>
-    private readonly int[] _visitedAt = new int[blocks.Length];
+    private const double GoldenRatio = 1.618033988749895;
 
-    private int _next = first, _steps, _creditedSteps;
+    private readonly Piece[] _blocks;
+    private readonly int _interval;
+    private readonly long _values;
+
+    /// <summary>The order of the visits. It scatters the ranges, so that every round has its share of the idle blocks.</summary>
+    private readonly int[] _order;
+
+    private readonly (int Step, bool IsIdle)[] _lastVisits;
+    private int _next, _steps, _creditedSteps;
 
     /// <summary>The number of values that are due. It is negative after a round has ended with a block that was not wholly due.</summary>
     private double _credit;
 
-    private double _secondsPerValue;
+    private double? _secondsPerValue;
+    private (double Idle, double Active) _bytesPerValue;
+
+    /// <param name="blocks">The blocks.</param>
+    /// <param name="interval">The number of steps in which each block should be visited.</param>
+    /// <param name="first">The position to start at. Workers that start at different blocks rarely publish the same weights.</param>
+    public VisitSchedule(Piece[] blocks, int interval, int first)
+    {
+        int range = 1 + blocks.Length / Ranges;
+        _blocks = blocks;
+        _interval = interval;
+        _next = first;
+        _values = blocks.Sum(block => (long)block.Count);
+        _order = [.. Enumerable.Range(0, blocks.Length).OrderBy(block => block / range * GoldenRatio % 1)];
+        _lastVisits = new (int, bool)[blocks.Length];
+    }
 
     /// <summary>The recent number of steps between two visits of a block.</summary>
     public double StepsPerVisit { get; private set; }
 
-    /// <summary>Counts a step that is not local. This is the only call that needs no lock.</summary>
+    /// <summary>Whether the visits are much rarer than even the buffers of a device, a sixteenth of the model, explain.</summary>
+    public bool IsBehind => StepsPerVisit > _interval + 16;
+
+    /// <summary>Counts a step that is not local. Any thread may call it.</summary>
     public void Step() => Interlocked.Increment(ref _steps);
 
-    /// <summary>Returns the blocks that are due.</summary>
+    /// <summary>Replaces a round with the blocks that are due.</summary>
+    /// <param name="round">The round.</param>
     /// <param name="hasRoom">false to wait for more room on the links, unless the whole model is due.</param>
     /// <param name="time">The time that the visits may take.</param>
-    /// <param name="tryClaim">Returns false for a block that cannot be read now, which ends the round; or null.</param>
-    public VisitRound Next(bool hasRoom, TimeSpan time, Func<int, bool>? tryClaim)
+    /// <param name="tryClaim">Returns false for a block that cannot be read now, which ends the round.</param>
+    public void Plan(List<int> round, bool hasRoom, TimeSpan time, Func<int, bool> tryClaim)
     {
         int steps = Volatile.Read(ref _steps);
-        _credit = Math.Min(_values, _credit + (double)(steps - _creditedSteps) * _values / interval);
+        _credit = Math.Min(_values, _credit + (double)(steps - _creditedSteps) * _values / _interval);
         _creditedSteps = steps;
         if (!hasRoom && _credit < _values)
-            return default;
-        double limit = Math.Min(_credit, Math.Max(MinValues, _secondsPerValue > 0 ? time.TotalSeconds / _secondsPerValue : 0));
-        int start = _next;
-        int count = 0;
+            return;
+
+        // In virtual time, visits take none.
+        double affordable = _secondsPerValue == 0 ? _values : time.TotalSeconds / _secondsPerValue ?? 0;
+        double limit = Math.Min(_credit, Math.Max(MinValues, affordable));
         long values = 0;
-        long published = 0;
-        for (; count < blocks.Length && values < limit && tryClaim?.Invoke(_next) != false; _next = (_next + 1) % blocks.Length)
+        for (; round.Count < _order.Length && values < limit && tryClaim(_order[_next]); _next = (_next + 1) % _order.Length)
         {
-            ref readonly Piece block = ref blocks[_next];
-            count++;
-            values += block.Count;
-            published += block.Tensor.Role == TensorRole.MovingAverage ? 0 : block.Count;
+            round.Add(_order[_next]);
+            values += _blocks[_order[_next]].Count;
         }
 
         _credit -= values;
-        return new(start, count, published);
     }
 
-    /// <summary>Records the visit of a block. Returns the number of steps since its last one, at least 1.</summary>
-    public int Visit(int block)
-    {
-        int now = Volatile.Read(ref _steps), steps = Math.Max(1, now - _visitedAt[block]);
-        _visitedAt[block] = now;
-        StepsPerVisit += (steps - StepsPerVisit) * Math.Min(1, 2.0 / blocks.Length);
-        return steps;
-    }
+    /// <summary>Divides the bytes for each peer among the blocks of a round. An idle block that wakes up gets an equal share.</summary>
+    public void Begin(List<int> round, double budget) =>
+        _bytesPerValue = (budget / Math.Max(1, ValuesOf(round, withIdle: true)), budget / Math.Max(1, ValuesOf(round, withIdle: false)));
+
+    /// <summary>Returns the steps since the last visit of a block of the current round, at least 1, and its budget in bytes.</summary>
+    public (int Steps, double Budget) ShareOf(int block) => (
+        Math.Max(1, Volatile.Read(ref _steps) - _lastVisits[block].Step),
+        _blocks[block].Count * (_lastVisits[block].IsIdle ? _bytesPerValue.Idle : _bytesPerValue.Active));
+
+    /// <summary>Records the result of a visit. The lanes of a round may call it at the same time.</summary>
+    public void Visited(int block, bool isIdle) => _lastVisits[block].IsIdle = isIdle;
 
     /// <summary>Records the duration of a round. A slow one counts only a little, because it may be due to a busy machine.</summary>
-    public void Measured(in VisitRound round, TimeSpan duration)
+    public void End(List<int> round, TimeSpan duration)
     {
-        if (round.Values < MinValues / 2)
-            return;
-        double sample = duration.TotalSeconds / round.Values, known = _secondsPerValue;
-        _secondsPerValue = known == 0 ? sample : known + 0.2 * (Math.Min(sample, 2 * known) - known);
+        foreach (int block in round)
+        {
+            StepsPerVisit += (ShareOf(block).Steps - StepsPerVisit) * Math.Min(1, 2.0 / _blocks.Length);
+            _lastVisits[block].Step = Volatile.Read(ref _steps);
+        }
+
+        long values = ValuesOf(round, withIdle: true);
+        double sample = duration.TotalSeconds / values;
+        if (values >= MinValues / 2)
+            _secondsPerValue = _secondsPerValue is > 0 and var known ? known + 0.2 * (Math.Min(sample, 2 * known) - known) : sample;
+    }
+
+    private long ValuesOf(List<int> round, bool withIdle)
+    {
+        long values = 0;
+        foreach (int block in round)
+            values += withIdle || !_lastVisits[block].IsIdle ? _blocks[block].Count : 0;
+        return values;
     }
 }

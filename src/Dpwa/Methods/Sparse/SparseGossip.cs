@@ -1,4 +1,5 @@
 using System.Numerics.Tensors;
+using System.Runtime.CompilerServices;
 using System.Runtime.InteropServices;
 using Dpwa.Tensors;
 
@@ -18,13 +19,14 @@ namespace Dpwa.Methods.Sparse;
 /// </code>
 /// <para>The method combines ideas of SparseLoCo (arXiv 2508.15706) and CocktailSGD (Wang et al., ICML 2023).</para>
 /// </remarks>
+[SkipLocalsInit]
 internal sealed class SparseGossip : OneWayMethod
 {
     /// <summary>The share of the weights that all workers together publish in a step, if the links allow it. More does not help.</summary>
     private const double Rate = 0.02;
 
-    /// <summary>The largest share of a block that a visit publishes.</summary>
-    private const double MaxDensity = 0.25;
+    /// <summary>The largest share of a block that all workers together publish in one visit each, however rare that is.</summary>
+    private const double MaxDensity = 0.4;
 
     /// <summary>The strength of the pull towards the anchor.</summary>
     private const float Pull = 3;
@@ -44,22 +46,17 @@ internal sealed class SparseGossip : OneWayMethod
     /// <summary>Running statistics are few and must be sent whole, so they may take this multiple of their share of the budget.</summary>
     private const int StatisticShares = 16;
 
-    private readonly float[] _residual = new float[WeightBlock.MaxLength], _values = new float[WeightBlock.MaxLength];
-    private readonly int[] _indices = new int[WeightBlock.MaxLength], _levels = new int[WeightBlock.MaxLength];
-    private readonly int[] _all = [.. Enumerable.Range(0, WeightBlock.MaxLength)];
-    private readonly SparseCodec _codec = new();
+    private static readonly int[] All = [.. Enumerable.Range(0, WeightBlock.MaxLength)];
 
-    /// <summary>For each block, the number of values that peers have published since its last visit.</summary>
-    private int[] _heard = [];
-
-    /// <summary>The size of the recent messages, and the number of values in them.</summary>
-    private (double Bytes, double Values) _sent = (2, 1);
+    private State[] _blocks = [];
 
     public override string Name => GossipMethods.Sparse;
 
     public override int VisitInterval => 8;
 
-    public override void Reset(int blocks) => _heard = new int[blocks];
+    public override bool IsThreadSafe => true;
+
+    public override void Reset(int blocks) => _blocks = [.. Enumerable.Repeat(new State { BytesPerValue = 2 }, blocks)];
 
     public override void Visit(WeightBlock block, ReadOnlySpan<float> weights)
     {
@@ -71,81 +68,102 @@ internal sealed class SparseGossip : OneWayMethod
             return;
         }
 
-        Span<float> residual = _residual.AsSpan(0, block.Length);
-        TensorPrimitives.Subtract(weights, block.Anchor, residual);
-        double wanted = block.Length * Math.Min(MaxDensity, block.Steps * Rate / block.Workers);
-        double allowed = Math.Min(wanted, block.Budget * _sent.Values / _sent.Bytes), unit = Math.Clamp(wanted, 1, MinValues);
+        ref State state = ref _blocks[block.Index];
+        double wanted = block.Length * Math.Min(MaxDensity, block.Steps * Rate) / block.Workers;
+        double allowed = Math.Min(wanted, block.Budget / state.BytesPerValue), unit = Math.Clamp(wanted, 1, MinValues);
         double count = (allowed >= unit ? allowed : block.Random.NextDouble() * unit < allowed ? unit : 0) + block.Random.NextDouble();
-        if (TopK.Select(residual, (int)count, _values, _indices) is var chosen and > 0)
-            Publish(block, weights, residual, _indices.AsSpan(0, chosen));
+        Span<int> indices = stackalloc int[WeightBlock.MaxLength];
+        if (TopK.Select(block.Residual, (int)count, ref state.Threshold, indices) is var chosen and > 0)
+            state.BytesPerValue = (float)(Publish(block, weights, indices[..chosen]) + Overhead) / chosen;
 
-        if (_heard[block.Index] == 0)
-            return;
-        TensorPrimitives.Multiply(residual, MathF.Exp(-Pull * _heard[block.Index] / block.Length) - 1, residual);
-        block.Add(residual);
-        _heard[block.Index] = 0;
+        if (state.Heard > 0)
+            block.Add(block.Residual, MathF.Exp(-Pull * state.Heard / block.Length) - 1);
+        state.Heard = 0;
     }
 
     public override bool Receive(string peer, WeightBlock block, ReadOnlySpan<byte> message)
     {
+        Span<int> indices = stackalloc int[WeightBlock.MaxLength];
+        Span<float> values = stackalloc float[WeightBlock.MaxLength];
         if (block.Tensor.Role == TensorRole.Statistic)
-            return ReceiveStatistic(block, message);
-        if (_codec.TryDecode(message, block.Length, _indices, _values) is not { } count)
+            return ReceiveStatistic(block, message, values[..block.Length]);
+        if (SparseCodec.TryDecode(message, block.Length, indices, values, out _) is not { } count)
             return false;
-        ReadOnlySpan<int> indices = _indices.AsSpan(0, count);
-        Span<float> values = _values.AsSpan(0, count), old = _residual.AsSpan(0, count);
+        indices = indices[..count];
+        values = values[..count];
+        Span<float> old = stackalloc float[count];
         block.GetAnchor(indices, old);
-        float change = 0;
-        for (int i = 0; i < count; i++)
-            change = Math.Max(change, Math.Abs(values[i] - old[i]));
-        if (!float.IsFinite(change))
-            return false;
-        if (block.IsOutlier(change))
-            return true;
+        float change = LargestDifference(values, old);
+        if (!float.IsFinite(change) || block.IsOutlier(change))
+            return float.IsFinite(change);
 
         block.SetAnchor(indices, values);
         TensorPrimitives.MultiplyAdd(old, -Retained, values, values);
         block.Update(indices, Retained, values);
-        _heard[block.Index] = Math.Min(_heard[block.Index] + count, 16 * WeightBlock.MaxLength);
+        _blocks[block.Index].Heard = Math.Min(_blocks[block.Index].Heard + count, 16 * WeightBlock.MaxLength);
         return true;
     }
 
-    /// <summary>Publishes the chosen weights as multiples of half their mean residual. The rounding error stays in the residual.</summary>
-    private void Publish(WeightBlock block, ReadOnlySpan<float> weights, Span<float> residual, ReadOnlySpan<int> indices)
+    /// <summary>
+    /// Publishes the chosen weights as multiples of half their mean residual, and returns the size of the message. The rounding error stays
+    /// in the residual.
+    /// </summary>
+    [MethodImpl(MethodImplOptions.AggressiveOptimization)]
+    private static int Publish(WeightBlock block, ReadOnlySpan<float> weights, ReadOnlySpan<int> indices)
     {
+        Span<float> residual = block.Residual, values = stackalloc float[indices.Length];
+        Span<int> levels = stackalloc int[indices.Length];
         float sum = 0;
-        float largest = 0;
-        foreach (int index in indices)
+        for (int i = 0; i < indices.Length; i++)
         {
-            sum += Math.Abs(residual[index]);
-            largest = Math.Max(largest, Math.Abs(weights[index]));
+            sum += Math.Abs(residual[indices[i]]);
+            values[i] = weights[indices[i]];
         }
 
-        float step = SparseCodec.StepFor(sum / indices.Length / 2, largest);
-        Span<float> values = _values.AsSpan(0, indices.Length);
-        for (int i = 0; i < indices.Length; i++)
-            values[i] = step * (_levels[i] = (int)MathF.Round(weights[indices[i]] / step));
+        float step = SparseCodec.StepFor(sum / indices.Length / 2, Math.Abs(TensorPrimitives.MaxMagnitude<float>(values)));
+        TensorPrimitives.Divide(values, step, values);
+        TensorPrimitives.Round<float>(values, values);
+        TensorPrimitives.ConvertToIntegerNative<float, int>(values, levels);
+        TensorPrimitives.Multiply(values, step, values);
         block.SetAnchor(indices, values);
         for (int i = 0; i < indices.Length; i++)
             residual[indices[i]] = weights[indices[i]] - values[i];
 
-        ReadOnlySpan<byte> message = _codec.Encode(block.Length, indices, _levels, step);
+        Span<byte> message = SparseCodec.Encode(block.Length, indices, levels, step, stackalloc byte[SparseCodec.BufferBytes]);
         block.SendToAll(message);
-        _sent = (0.99 * _sent.Bytes + message.Length + Overhead, 0.99 * _sent.Values + indices.Length);
+        return message.Length;
     }
 
     /// <summary>Moves a running statistic towards a peer's by 1 / N. This convex form keeps a variance positive.</summary>
-    private bool ReceiveStatistic(WeightBlock block, ReadOnlySpan<byte> message)
+    private static bool ReceiveStatistic(WeightBlock block, ReadOnlySpan<byte> message, Span<float> offsets)
     {
         ReadOnlySpan<float> theirs = MemoryMarshal.Cast<byte, float>(message);
-        if (message.Length != sizeof(float) * block.Length || !TensorPrimitives.IsFiniteAll(theirs))
-            return false;
+        float change = message.Length == sizeof(float) * block.Length ? LargestDifference(theirs, block.Anchor) : float.NaN;
+        if (!float.IsFinite(change) || block.IsOutlier(change))
+            return float.IsFinite(change);
         float share = 1f / Math.Max(2, block.Workers);
-        Span<float> offsets = _values.AsSpan(0, block.Length), anchor = _residual.AsSpan(0, block.Length);
+        Span<float> anchor = stackalloc float[block.Length];
         TensorPrimitives.Multiply(theirs, share, offsets);
         TensorPrimitives.MultiplyAdd(block.Anchor, 1 - share, offsets, anchor);
         block.SetAnchor(anchor);
-        block.Update(_all.AsSpan(0, block.Length), 1 - share, offsets);
+        block.Update(All.AsSpan(0, block.Length), 1 - share, offsets);
         return true;
+    }
+
+    private static float LargestDifference(ReadOnlySpan<float> x, ReadOnlySpan<float> y)
+    {
+        Span<float> difference = stackalloc float[x.Length];
+        TensorPrimitives.Subtract(x, y, difference);
+        return Math.Abs(TensorPrimitives.MaxMagnitude<float>(difference));
+    }
+
+    /// <summary>What a block remembers.</summary>
+    private struct State
+    {
+        /// <summary>The number of values that peers have published since its last visit.</summary>
+        public int Heard;
+
+        /// <summary>The smallest residual that its last visit has published, and the bytes that each has taken.</summary>
+        public float Threshold, BytesPerValue;
     }
 }

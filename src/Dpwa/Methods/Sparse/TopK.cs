@@ -6,59 +6,94 @@ using System.Runtime.Intrinsics;
 
 namespace Dpwa.Methods.Sparse;
 
-/// <summary>Selects the values with the largest magnitudes. It searches for a threshold, which is much faster than sorting.</summary>
+/// <summary>
+/// Selects the values with the largest magnitudes. One pass collects the candidates above a guessed threshold, and a bisection among these
+/// few finds the true one.
+/// </summary>
 internal static class TopK
 {
     /// <summary>The maximum number of bisections. Values that they cannot tell apart count as equal.</summary>
-    private const int MaxPasses = 24;
+    private const int MaxPasses = 16;
+
+    /// <summary>The share of the last threshold that is tried first. Too many candidates cost less than a second pass.</summary>
+    private const float Margin = 0.9f;
+
+    /// <summary>For each mask of eight bits, the positions of its ones, and then those of its zeros.</summary>
+    private static readonly Vector256<int>[] Positions =
+        [.. Enumerable.Range(0, 256).Select(mask => Vector256.Create<int>([.. Enumerable.Range(0, 8).OrderBy(bit => ~mask >> bit & 1)]))];
 
     /// <summary>Finds up to <paramref name="count"/> values that are not 0. Returns how many it has found.</summary>
     /// <param name="values">The values, which must be finite.</param>
     /// <param name="count">The number of values to select.</param>
-    /// <param name="scratch">Memory for as many values.</param>
-    /// <param name="indices">Receives their indices, in ascending order.</param>
+    /// <param name="threshold">A guess of the smallest selected magnitude, or 0. It receives a guess for the next call.</param>
+    /// <param name="indices">Receives their indices, in ascending order. It needs room for all values.</param>
+    [SkipLocalsInit]
     [MethodImpl(MethodImplOptions.AggressiveOptimization)]
-    public static int Select(ReadOnlySpan<float> values, int count, Span<float> scratch, Span<int> indices)
+    public static int Select(ReadOnlySpan<float> values, int count, ref float threshold, Span<int> indices)
     {
         if (count <= 0)
             return 0;
-        Span<float> sizes = scratch[..values.Length];
-        TensorPrimitives.Abs(values, sizes);
+        float low = threshold > 0 ? Margin * threshold : TensorPrimitives.Norm(values) / MathF.Sqrt(values.Length);
+        int candidates = IndicesAbove(values, low, indices);
+        for (int tries = 0; candidates < count && low > 0; tries++)
+            candidates = IndicesAbove(values, low = tries < 3 ? 0.7f * low : 0, indices);
+        if (candidates <= count)
+        {
+            threshold = low;
+            return candidates;
+        }
 
-        // Fewer than count values exceed high, and at least count exceed low, unless low is 0.
-        float low = 0;
-        float high = TensorPrimitives.Max<float>(sizes);
-        int aboveLow = values.Length;
-        int aboveHigh = 0;
-        for (int pass = 0; pass < MaxPasses && aboveLow - count > count / 16; pass++)
+        Span<float> sizes = stackalloc float[candidates];
+        for (int i = 0; i < sizes.Length; i++)
+            sizes[i] = Math.Abs(values[indices[i]]);
+
+        // Fewer than count values exceed high, and at least count exceed low. Magnitudes have the order of their bits.
+        float high = BitConverter.Int32BitsToSingle(TensorPrimitives.Max<int>(MemoryMarshal.Cast<float, int>(sizes)));
+        for (int pass = 0; pass < MaxPasses && candidates - count > count / 16; pass++)
         {
             float middle = low / 2 + high / 2;
             if (CountAbove(sizes, middle) is var above && above >= count)
-            {
-                low = middle;
-                aboveLow = above;
-            }
+                (low, candidates) = (middle, above);
             else
-            {
                 high = middle;
-                aboveHigh = above;
-            }
         }
 
-        int found = 0;
-        int between = count - aboveHigh;
-        int i = 0;
-        for (var limit = Vector128.Create(low); i < sizes.Length; i += Vector128<float>.Count)
+        // Of the values between low and high, the first few are too many.
+        Span<int> kept = stackalloc int[sizes.Length];
+        int found = 0, excess = candidates - count;
+        foreach (int candidate in kept[..IndicesAbove(sizes, low, kept)])
         {
-            uint candidates = i + Vector128<float>.Count <= sizes.Length
-                ? Vector128.GreaterThan(Vector128.Create<float>(sizes[i..]), limit).ExtractMostSignificantBits()
-                : (1u << (sizes.Length - i)) - 1;
-            for (; candidates != 0; candidates &= candidates - 1)
-            {
-                int index = i + BitOperations.TrailingZeroCount(candidates);
-                if (sizes[index] > high || (sizes[index] > low && between-- > 0))
-                    indices[found++] = index;
-            }
+            int skipped = excess > 0 & sizes[candidate] <= high ? 1 : 0;
+            indices[found] = indices[candidate];
+            found += 1 - skipped;
+            excess -= skipped;
+        }
+
+        threshold = low;
+        return found;
+    }
+
+    /// <summary>Each vector writes eight indices and keeps some, because a branch on the values would often be mispredicted.</summary>
+    [MethodImpl(MethodImplOptions.AggressiveOptimization | MethodImplOptions.NoInlining)]
+    private static int IndicesAbove(ReadOnlySpan<float> values, float threshold, Span<int> indices)
+    {
+        ref int first = ref indices[..values.Length][0];
+        ref Vector256<int> positions = ref Positions[0];
+        var limit = Vector256.Create(threshold);
+        Vector256<int> start = default;
+        int found = 0;
+        foreach (Vector256<float> vector in MemoryMarshal.Cast<float, Vector256<float>>(values))
+        {
+            uint mask = Vector256.GreaterThan(Vector256.Abs(vector), limit).ExtractMostSignificantBits();
+            (start + Unsafe.Add(ref positions, mask)).StoreUnsafe(ref first, (uint)found);
+            found += BitOperations.PopCount(mask);
+            start += Vector256.Create(8);
+        }
+
+        for (int i = start[0]; i < values.Length; i++)
+        {
+            indices[found] = i;
+            found += Math.Abs(values[i]) > threshold ? 1 : 0;
         }
 
         return found;

@@ -20,7 +20,7 @@ internal sealed class BlockCodec(ParameterLayout layout)
     /// <summary>The limit of one encoded block.</summary>
     public const int MaxBlockBytes = WireWriter.MaxNumber + sizeof(double) * WeightBlock.MaxLength;
 
-    private readonly SparseCodec _sparse = new();
+    private readonly byte[] _message = new byte[SparseCodec.BufferBytes];
     private readonly int[] _indices = new int[WeightBlock.MaxLength], _levels = new int[WeightBlock.MaxLength];
     private readonly float[] _values = new float[WeightBlock.MaxLength];
 
@@ -56,8 +56,8 @@ internal sealed class BlockCodec(ParameterLayout layout)
             messages.Add(body.AsMemory(body.Length - reader.Rest.Length - message.Length, message.Length));
             reader.Require(IsDense(block, request.IsResidual)
                 ? message.Length == block.Length && FiniteCopy.IsFinite(message, block.Tensor.Type)
-                : message.IsEmpty
-                    || (block.Tensor.Role == TensorRole.Parameter && _sparse.TryDecode(message, block.Count, _indices, _values) > 0));
+                : message.IsEmpty || (block.Tensor.Role == TensorRole.Parameter
+                    && SparseCodec.TryDecode(message, block.Count, _indices, _values, out _) > 0));
         }
 
         return reader.IsComplete ? messages : null;
@@ -66,11 +66,11 @@ internal sealed class BlockCodec(ParameterLayout layout)
     /// <summary>Adds a valid block of a residual to a sum. Returns its squared norm.</summary>
     public double AddResidual(ReadOnlySpan<byte> message, Span<double> sum)
     {
-        int count = _sparse.TryDecode(message, sum.Length, _indices, _values) ?? 0;
+        int count = SparseCodec.TryDecode(message, sum.Length, _indices, _values, out float step) ?? 0;
         double squared = 0;
         for (int i = 0; i < count; i++)
         {
-            double value = _values[i] < 0 ? _values[i] : (double)_values[i] + _sparse.Step;
+            double value = (double)_values[i] + step * (_values[i] < 0 ? 0 : 1);
             sum[_indices[i]] += value;
             squared += value * value;
         }
@@ -83,24 +83,26 @@ internal sealed class BlockCodec(ParameterLayout layout)
     {
         Span<float> values = _values.AsSpan(0, layout.Blocks[index].Count);
         residual.CopyTo(index, values);
-        float squared = TensorPrimitives.SumOfSquares<float>(values), overlap = 0;
+        float squared = TensorPrimitives.SumOfSquares<float>(values);
         if (!float.IsNormal(squared))
             return [];
 
         // Slightly less than twice, so that equal values, which are exactly half a step, are not rounded to 0.
         float step = 1.999f * MathF.Sqrt(squared / values.Length);
+        Span<float> rounded = stackalloc float[values.Length];
+        TensorPrimitives.Divide(values, step, rounded);
+        TensorPrimitives.Round<float>(rounded, rounded);
         int count = 0;
         for (int i = 0; i < values.Length; i++)
         {
-            int level = (int)MathF.Round(values[i] / step);
+            int level = float.ConvertToIntegerNative<int>(rounded[i]);
             _indices[count] = i;
-            _levels[count] = level > 0 ? level - 1 : level;
-            overlap += level * values[i];
+            _levels[count] = level - (level > 0 ? 1 : 0);
             count += level == 0 ? 0 : 1;
         }
 
         // This step keeps the length of the residual along its own direction. The one above does so only for normally distributed values.
-        step = SparseCodec.StepFor(squared / overlap, largest: 0);
-        return count == 0 ? [] : _sparse.Encode(values.Length, _indices.AsSpan(0, count), _levels, step);
+        step = SparseCodec.StepFor(squared / TensorPrimitives.Dot<float>(rounded, values), largest: 0);
+        return count == 0 ? [] : SparseCodec.Encode(values.Length, _indices.AsSpan(0, count), _levels, step, _message);
     }
 }

@@ -4,11 +4,14 @@ namespace Dpwa.Run.Ending;
 
 /// <summary>
 /// A worker's unpublished progress after its last step: its weights minus its anchor. The weights then take the memory of the anchor, so
-/// this is kept with 8 bits per value, which is far finer than the form that is sent.
+/// this is kept with 4 bits per value, and a step for each small group. That is far finer than the form that is sent.
 /// </summary>
 internal sealed class Residual(ParameterLayout layout)
 {
-    private readonly (float Step, sbyte[]? Levels)[] _blocks = new (float, sbyte[]?)[layout.Blocks.Length];
+    /// <summary>Levels are stored plus <see cref="Zero"/>. A byte has one from each half of the block, which suits vectors.</summary>
+    private const int MaxLevel = 7, Zero = 8, Group = 64;
+
+    private readonly (float[] Steps, byte[] Levels)?[] _blocks = new (float[], byte[])?[layout.Blocks.Length];
 
     /// <summary>
     /// Whether the residual does not tell how the worker differs from its peers: it has trained alone, missed their messages, or loaded
@@ -25,27 +28,51 @@ internal sealed class Residual(ParameterLayout layout)
     /// <summary>Sets the finite values of a block, and overwrites the argument.</summary>
     public void Set(int block, Span<float> values)
     {
-        float step = Math.Abs(TensorPrimitives.MaxMagnitude<float>(values)) / sbyte.MaxValue;
-        if (step == 0)
+        if (!values.ContainsAnyExcept(0))
             return;
-        TensorPrimitives.Divide(values, step, values);
-        TensorPrimitives.Round<float>(values, values);
-        _blocks[block] = (step, new sbyte[values.Length]);
-        TensorPrimitives.ConvertSaturating<float, sbyte>(values, _blocks[block].Levels);
+        float[] steps = new float[(values.Length + Group - 1) / Group];
+        for (int i = 0; i < steps.Length; i++)
+        {
+            Span<float> group = GroupOf(values, i);
+            steps[i] = Math.Max(Math.Abs(TensorPrimitives.MaxMagnitude<float>(group)) / MaxLevel, 1e-36f);
+            TensorPrimitives.Multiply(group, 1 / steps[i], group);
+        }
+
+        byte[] packed = new byte[(values.Length + 1) / 2];
+        Span<int> levels = stackalloc int[2 * packed.Length];
+        TensorPrimitives.Add(values, Zero + 0.5f, values);
+        TensorPrimitives.ConvertToIntegerNative<float, int>(values, levels);
+        TensorPrimitives.MultiplyAdd(levels[packed.Length..], 16, levels[..packed.Length], levels[..packed.Length]);
+        TensorPrimitives.ConvertTruncating<int, byte>(levels[..packed.Length], packed);
+        _blocks[block] = (steps, packed);
     }
 
     /// <summary>Sets values to 0, because a late message has replaced these weights.</summary>
     public void Clear(int block, ReadOnlySpan<int> indices)
     {
+        if (_blocks[block] is not var (_, packed))
+            return;
         foreach (int index in indices)
-            _blocks[block].Levels?[index] = 0;
+        {
+            ref byte both = ref packed[index % packed.Length];
+            both = (byte)(index < packed.Length ? both & 0xF0 | Zero : both & 0xF | Zero << 4);
+        }
     }
 
     /// <summary>Writes the values of a block to a span of its length.</summary>
     public void CopyTo(int block, Span<float> values)
     {
         values.Clear();
-        TensorPrimitives.ConvertTruncating<sbyte, float>(_blocks[block].Levels, values);
-        TensorPrimitives.Multiply(values, _blocks[block].Step, values);
+        if (_blocks[block] is not var (steps, packed))
+            return;
+        Span<byte> levels = stackalloc byte[2 * packed.Length];
+        TensorPrimitives.BitwiseAnd<byte>(packed, 0xF, levels);
+        TensorPrimitives.ShiftRightLogical<byte>(packed, 4, levels[packed.Length..]);
+        TensorPrimitives.ConvertTruncating<byte, float>(levels[..values.Length], values);
+        TensorPrimitives.Subtract(values, Zero, values);
+        for (int i = 0; i < steps.Length; i++)
+            TensorPrimitives.Multiply(GroupOf(values, i), steps[i], GroupOf(values, i));
     }
+
+    private static Span<float> GroupOf(Span<float> values, int i) => values[(i * Group)..Math.Min(values.Length, (i + 1) * Group)];
 }

@@ -161,6 +161,13 @@ internal sealed class OutlierFilter
         return CommitOutcome.Tolerated;
     }
 
+    /// <summary>Records a squared distance and norm as normal, without judging them.</summary>
+    public void Record(double squared, double size)
+    {
+        _normalSize = size;
+        Remember(squared);
+    }
+
     /// <summary>Judges the model of a state transfer. It is expected to be far away, so only its norm is checked.</summary>
     public CommitOutcome JudgeStateTransfer(in ModelDistance distance, in OutlierEvidence evidence) =>
         CanJudge && IsHuge(distance, evidence) ? CommitOutcome.Rejected : CommitOutcome.Applied;

@@ -187,15 +187,25 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
         }
     }
 
-    /// <summary>Publishes the live model as it is: at the start, after a load, as an anchor, and in each step of the pull.</summary>
+    /// <summary>Publishes the live model as it is: at the start, after a load, and in each step of the pull.</summary>
     public SyncResult PublishCopy(IParameterSet model, double loss)
     {
         lock (_writer)
         {
             if (TryWrite() is not { } next)
                 return new(IsPublished: false, IsFinite: true);
-            if (!ModelUpdate.Publish(model, next))
-                return new(IsPublished: false, IsFinite: false);
+            bool isFinite = ModelUpdate.Publish(model, next);
+            if (isFinite)
+                PublishWritten(next, loss);
+            return new(IsPublished: isFinite, isFinite);
+        }
+    }
+
+    /// <summary>Publishes a finite copy of the live model, which the caller has written into rented memory.</summary>
+    public void PublishWritten(Snapshot next, double loss)
+    {
+        lock (_writer)
+        {
             if (_mayBeLoaded)
             {
                 clock.Load();
@@ -205,9 +215,7 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
 
             clock.CopyLiveToShared();
             Publish(next, loss);
-
             Enter(next.IsAnchor ? ReplicaState.Anchored : ReplicaState.Tracking);
-            return new(IsPublished: true, IsFinite: true);
         }
     }
 
@@ -239,10 +247,10 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     /// <summary>
     /// Records the usual distance between the workers' models where no swap measures it, for the checks of the final merge.
     /// </summary>
-    public void RecordDistance(in ModelDistance distance)
+    public void RecordDistance(double squared, double size)
     {
         lock (_writer)
-            policies.Outliers.Judge(distance, new(Peer: 0));
+            policies.Outliers.Record(squared, size);
     }
 
     /// <inheritdoc cref="OutlierFilter.IsSmallChange"/>

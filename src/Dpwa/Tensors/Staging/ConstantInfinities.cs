@@ -9,9 +9,9 @@ internal sealed class ConstantInfinities
     private readonly List<(Piece Piece, int Index, float Value)> _values = [];
 
     /// <summary>Finds the values in a model before its first step, and makes a plan read them always.</summary>
-    public ConstantInfinities(IParameterSet model, CopyPlan plan)
+    public ConstantInfinities(IParameterSet model, IEnumerable<Piece> loaded, CopyPlan plan)
     {
-        foreach (Piece piece in model.Layout.Pieces.Where(piece => !FiniteCopy.IsFinite(piece.In(model), piece.Tensor.Type)))
+        foreach (Piece piece in loaded.Where(piece => !FiniteCopy.IsFinite(piece.In(model), piece.Tensor.Type)))
         {
             plan.AlwaysRead(piece);
             for (int i = 0; i < piece.Count; i++)

@@ -7,13 +7,16 @@ namespace Dpwa.Tensors.Staging;
 /// </summary>
 internal interface IDeviceQueue
 {
-    /// <summary>The number of host buffers.</summary>
-    const int Buffers = 4;
+    /// <summary>The number of host buffers at the start, and its limit, at which they hold about as much as a large model.</summary>
+    const int MinBuffers = 4, MaxBuffers = 16;
+
+    /// <summary>The number of host buffers, which never falls. Any thread may read it.</summary>
+    int Buffers { get; }
 
     /// <summary>Whether the current model can be staged in this way, as of the last <see cref="IParameterSet.Synchronize"/>.</summary>
     bool CanQueue { get; }
 
-    /// <summary>The size of each buffer. Once the device has been able to queue, the buffers never change.</summary>
+    /// <summary>The size of each buffer. Once the device has been able to queue, it never changes.</summary>
     int BufferBytes { get; }
 
     /// <summary>
@@ -23,6 +26,9 @@ internal interface IDeviceQueue
 
     /// <summary>Returns a host buffer. Any thread may call it.</summary>
     Span<byte> Buffer(int index);
+
+    /// <summary>Asks for at least a number of buffers, from the next <see cref="TryQueue"/> on.</summary>
+    void WantBuffers(int count);
 
     /// <summary>Queues transfers in their order. Returns false, and queues none, if that is not possible for the current model.</summary>
     /// <param name="transfers">The changes from one buffer are adjacent. All reads have one buffer, and reach it after them.</param>

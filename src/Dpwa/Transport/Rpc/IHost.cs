@@ -11,6 +11,9 @@ internal interface IHost
     /// <summary>Starts work: on a thread of its own, or in the simulator at once, until it waits.</summary>
     void Run(Func<ValueTask> work);
 
+    /// <summary>Runs computations on several cores, and waits for them. The simulator returns false instead.</summary>
+    bool TryRunInParallel(int count, Action<int> action) => false;
+
     /// <summary>Connects to a peer.</summary>
     /// <exception cref="TransportException">The peer cannot be reached.</exception>
     ValueTask<IDuplex> ConnectAsync(WorkerAddress peer);

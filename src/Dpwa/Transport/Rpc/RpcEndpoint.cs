@@ -47,6 +47,8 @@ internal sealed class RpcEndpoint : WorkerContext, ITransport
 
     public IConnectionPool Pool => Connections;
 
+    public override bool TryRunInParallel(int count, Action<int> action) => Host.TryRunInParallel(count, action);
+
     public bool IsConnected(ulong peer) => Connections.IsConnected(peer);
 
     public ValueTask<ResponseLease> AskAsync<T>(PeerRecord peer, T request)

@@ -17,6 +17,10 @@ internal static class DedicatedThreads
     /// <summary>The newest one is reused first, so that the threads of a burst can end.</summary>
     private static readonly List<Runner> Idle = [];
 
+    /// <summary>Runs a parallel loop on these threads. More than 8 would only wait for memory, and take cores from other workers.</summary>
+    public static ParallelOptions Cores { get; } =
+        new() { TaskScheduler = new Scheduler(), MaxDegreeOfParallelism = Math.Min(Environment.ProcessorCount, 8) };
+
     /// <summary>Starts work at once. An exception would be a bug, and ends the process.</summary>
     public static void Start(Action work)
     {
@@ -64,6 +68,15 @@ internal static class DedicatedThreads
             Idle.RemoveAt(Idle.Count - 1);
             return newest;
         }
+    }
+
+    private sealed class Scheduler : TaskScheduler
+    {
+        protected override void QueueTask(Task task) => Start(() => TryExecuteTask(task));
+
+        protected override bool TryExecuteTaskInline(Task task, bool taskWasPreviouslyQueued) => TryExecuteTask(task);
+
+        protected override IEnumerable<Task> GetScheduledTasks() => [];
     }
 
     private sealed class Runner(Action first)

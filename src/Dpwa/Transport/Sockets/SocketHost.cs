@@ -29,6 +29,8 @@ internal sealed class SocketHost(DpwaOptions options, WorkerIdentity? identity) 
 
     public void Run(Func<ValueTask> work) => DedicatedThreads.Start(() => Begin(work));
 
+    public bool TryRunInParallel(int count, Action<int> action) => Parallel.For(0, count, DedicatedThreads.Cores, action).IsCompleted;
+
     public IReadOnlyList<EndPoint> Listen(WorkerAddress self, Func<IDuplex, ValueTask> accepted)
     {
         var listener = SocketListener.Listen(self, client =>

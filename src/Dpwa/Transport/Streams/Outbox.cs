@@ -33,11 +33,12 @@ internal sealed class Outbox
             return _rate.BytesPerSecond(now);
     }
 
-    /// <summary>Queues a frame, and drops those that have waited for longer than <paramref name="queueTimeout"/>.</summary>
+    /// <summary>Queues a frame, and drops those that have waited for longer than a timeout and two round trips.</summary>
     public void Add(Frame frame, TimeSpan queueTimeout)
     {
         lock (_lock)
         {
+            queueTimeout += TimeSpan.FromSeconds(2 * _rate.RoundTrip);
             while (_frames.TryPeek(out Frame oldest) && frame.QueuedAt - oldest.QueuedAt > queueTimeout)
                 Dequeue().Dispose();
             _frames.Enqueue(frame);

@@ -1,7 +1,13 @@
 namespace Dpwa.Transport.Streams;
 
 /// <summary>Measures how fast one peer receives, and decides how many bytes the next packet for it may have.</summary>
-/// <remarks>One batch of frames is in flight at a time. Its <see cref="Outbox"/> serializes the calls.</remarks>
+/// <remarks>
+/// <para>One batch of frames is in flight at a time. Its <see cref="Outbox"/> serializes the calls.</para>
+/// <para>
+/// A batch is <i>late</i> if it takes longer than the backlog to aim for, and the next ones are then smaller. On a slower link, they are
+/// soon in time again. If they stay late, the round trip has grown, as behind a download, so the shortest one expires.
+/// </para>
+/// </remarks>
 internal sealed class SendingRate
 {
     /// <summary>The backlog to aim for, in round trips. Each batch leaves the link idle for one.</summary>
@@ -13,12 +19,24 @@ internal sealed class SendingRate
     /// <summary>The weight of earlier batches in the estimate of the rate.</summary>
     private const double Decay = 0.8;
 
+    /// <summary>The lateness at which the round trip expires. A batch adds its relative delay, up to 1, or takes its lead off.</summary>
+    private const int MaxLateness = 8;
+
+    /// <summary>The share of a longer round trip that a batch of another duration keeps. Our own queue may have caused it.</summary>
+    private const double RoundTripDecay = 0.97;
+
     private (long Bytes, TimeSpan Began) _batch;
     private (double Bytes, double Seconds) _delivered;
-    private TimeSpan _roundTrip = TimeSpan.MaxValue;
+    private double _shortest = double.MaxValue, _interval, _lateness;
+
+    /// <summary>The seconds of the recent round trips.</summary>
+    public double RoundTrip { get; private set; }
 
     /// <summary>Whether a batch waits for its receipt.</summary>
     public bool IsBusy => _batch.Bytes > 0;
+
+    /// <summary>The seconds of backlog to aim for.</summary>
+    private double Target => MaxIntervals * _interval + RoundTrips * RoundTrip;
 
     /// <summary>Returns the budget of a packet for all peers from that of each: the median. It sorts them.</summary>
     /// <remarks>So a single slow peer does not slow the others down, but two equal sites follow the link between them.</remarks>
@@ -34,14 +52,19 @@ internal sealed class SendingRate
     /// <summary>Records that the peer has confirmed the batch.</summary>
     public void Delivered(TimeSpan now)
     {
-        TimeSpan duration = now - _batch.Began;
-        if (_batch.Bytes > 0 && duration > TimeSpan.Zero)
-        {
-            _delivered = (Decay * _delivered.Bytes + _batch.Bytes, Decay * _delivered.Seconds + duration.TotalSeconds);
-            _roundTrip = duration < _roundTrip ? duration : _roundTrip;
-        }
-
+        (long bytes, double seconds) = (_batch.Bytes, (now - _batch.Began).TotalSeconds);
         Abandon();
+        if (bytes == 0 || seconds <= 0)
+            return;
+        _shortest = Math.Min(_shortest, seconds);
+        RoundTrip = Math.Max(_shortest, Math.Abs(seconds - RoundTrip) < RoundTrip / 2 ? RoundTrip : RoundTripDecay * RoundTrip);
+        _lateness = Math.Max(0, _lateness + Math.Min(1, seconds / Target - 1));
+        if (_lateness >= MaxLateness)
+            (RoundTrip, _lateness) = (Math.Min(seconds, (1 - Decay) * _delivered.Seconds), 0);
+
+        // A batch that leaves the link idle for most of an interval shows only a lower bound of the rate.
+        if (seconds > _interval / 2 || bytes / seconds > BytesPerSecond(now))
+            _delivered = (Decay * _delivered.Bytes + bytes, Decay * _delivered.Seconds + seconds);
     }
 
     /// <summary>Forgets the batch in flight.</summary>
@@ -52,7 +75,7 @@ internal sealed class SendingRate
     {
         if (_delivered.Bytes == 0)
             return 0;
-        double elapsed = _batch.Bytes > 0 ? (now - _batch.Began).TotalSeconds : 0;
+        double elapsed = _batch.Bytes > 0 ? Math.Max(0, (now - _batch.Began).TotalSeconds - RoundTrip) : 0;
         return Math.Min(_delivered.Bytes / _delivered.Seconds, (_delivered.Bytes + _batch.Bytes) / (_delivered.Seconds + elapsed));
     }
 
@@ -69,9 +92,7 @@ internal sealed class SendingRate
     /// <param name="interval">The expected time until the next packet.</param>
     public double Budget(TimeSpan now, long queued, TimeSpan interval)
     {
-        if (_delivered.Bytes == 0)
-            return 0;
-        double target = MaxIntervals * interval.TotalSeconds + RoundTrips * _roundTrip.TotalSeconds;
-        return BytesPerSecond(now) * Math.Max(target - Backlog(now, queued), MinIntervals * interval.TotalSeconds);
+        _interval = interval.TotalSeconds;
+        return BytesPerSecond(now) * Math.Max(Target - Backlog(now, queued), MinIntervals * _interval);
     }
 }

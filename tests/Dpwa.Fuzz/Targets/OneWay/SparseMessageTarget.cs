@@ -9,9 +9,6 @@ namespace Dpwa.Fuzz.Targets.OneWay;
 /// </summary>
 internal sealed class SparseMessageTarget : FuzzTarget
 {
-    /// <summary>As in a worker, one codec reads all messages, so that the bytes of an earlier one are still in its buffer.</summary>
-    private readonly SparseCodec _codec = new();
-
     public override string Name => "sparse-messages";
 
     /// <summary>More than the largest valid message.</summary>
@@ -21,7 +18,8 @@ internal sealed class SparseMessageTarget : FuzzTarget
     public static byte[] Message(int length, int every, float step)
     {
         int[] indices = [.. Enumerable.Range(0, length).Where(index => index % every == 0)];
-        return new SparseCodec().Encode(length, indices, [.. indices.Select(index => index % 61 - 30)], step).ToArray();
+        int[] levels = [.. indices.Select(index => index % 61 - 30)];
+        return [.. SparseCodec.Encode(length, indices, levels, step, new byte[SparseCodec.BufferBytes])];
     }
 
     public override IEnumerable<byte[]> Seeds() =>
@@ -35,7 +33,7 @@ internal sealed class SparseMessageTarget : FuzzTarget
             return false;
         int length = 1 + ReadUInt16LittleEndian(input) % WeightBlock.MaxLength;
         (int[] indices, float[] values) = (new int[length], new float[length]);
-        if (_codec.TryDecode(input.AsSpan(sizeof(ushort)), length, indices, values) is not { } count)
+        if (SparseCodec.TryDecode(input.AsSpan(sizeof(ushort)), length, indices, values, out _) is not { } count)
             return false;
         Require(count >= 1 && count <= length, "the count is out of range");
         Require(indices[0] >= 0 && indices[count - 1] < length, "an index is outside of the block");

@@ -8,7 +8,6 @@ namespace Dpwa.Tests.Faults.Checkers;
 internal sealed class SparseRule(Evidence evidence, ExpectedWeights expected) : IRule
 {
     private readonly ModelValues _values = evidence.Values;
-    private readonly SparseCodec _codec = new();
     private int[] _heard = [];
 
     public void Reset(int blocks) => _heard = new int[blocks];
@@ -51,13 +50,13 @@ internal sealed class SparseRule(Evidence evidence, ExpectedWeights expected) : 
 
     private static double[] Floats(byte[] message) => [.. MemoryMarshal.Cast<byte, float>(message)];
 
-    /// <summary>A visit publishes the largest residuals, at most a quarter of them, and rounds them to half their mean.</summary>
+    /// <summary>A visit publishes the largest residuals, at most its part of 40 % of them, and rounds them to half their mean.</summary>
     private void JudgeChoice(BlockCall call, double[] weights, double[] after, int[] published)
     {
         double[] sizes = [.. weights.Select((x, i) => Math.Abs(x - call.Before[i]))];
         double magnitude = Math.Max(ModelValues.Largest(weights), ModelValues.Largest(call.Before));
         double rounding = _values.RoundingInFloat32(call.First, magnitude), error = published.Average(i => sizes[i]) / 4 + rounding;
-        Assert.True(published.Length <= weights.Length / 4 + 1, "a visit has published more than a quarter of its block");
+        Assert.True(published.Length <= 0.4 * weights.Length / call.Block.Workers + 1, "a visit has published too much of its block");
         foreach (int i in published)
             _values.Near(call.First + i, weights[i], after[i], error, "a published value is not the weight");
 
@@ -70,7 +69,7 @@ internal sealed class SparseRule(Evidence evidence, ExpectedWeights expected) : 
     private int[] Apply(BlockCall call, byte[]? message, double[] after)
     {
         (int[] indices, float[] published) = (new int[after.Length], new float[after.Length]);
-        int count = message is null ? 0 : Assert.NotNull(_codec.TryDecode(message, after.Length, indices, published));
+        int count = message is null ? 0 : Assert.NotNull(SparseCodec.TryDecode(message, after.Length, indices, published, out _));
         double[] anchor = [.. call.Before];
         for (int i = 0; i < count; i++)
         {

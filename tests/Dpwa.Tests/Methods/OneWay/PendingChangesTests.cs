@@ -1,60 +1,66 @@
 using System.Runtime.InteropServices;
 using Dpwa.Methods.OneWay;
+using Dpwa.Tensors;
 
 namespace Dpwa.Tests.Methods.OneWay;
 
 public class PendingChangesTests
 {
-    private const int Length = 50;
+    private const int Length = 4001;
 
-    private static readonly TensorInfo Tensor = new("w", [Length], ElementType.Float32, TensorRole.Parameter);
+    /// <summary>With 2 turns, the updates stay a list. More make the block crowded, and another factor then starts a new list.</summary>
+    public static MatrixTheoryData<ElementType, int, bool> Cases => new(Enum.GetValues<ElementType>(), [2, 6, 30], [false, true]);
 
     [Theory]
-    [InlineData(false)]
-    [InlineData(true)]
-    public void Queued_changes_have_the_effect_of_applying_each_in_its_turn(bool coalesces)
+    [MemberData(nameof(Cases))]
+    public void Queued_changes_have_the_effect_of_applying_each_in_its_turn(ElementType type, int turns, bool variesScale)
     {
-        (Random random, PendingChanges pending) = (new(1), new(blocks: 1, long.MaxValue));
-        float[] weights = Draw(random, Length), expected = [.. weights];
-        for (int turn = 0; turn < 30; turn++)
+        var random = new Random(1);
+        PendingChanges pending = Create(type);
+        byte[] weights = new byte[Length * type.Size()];
+        NarrowTypes.FromFloats(Draw(random, Length), type, weights);
+        float[] expected = Floats();
+        for (int turn = 0; turn < turns; turn++)
         {
-            int[] indices = [.. Enumerable.Range(0, Length).Where(_ => random.Next(5) == 0)];
-            (float[] offsets, float[] addition) = (Draw(random, indices.Length), Draw(random, Length));
-            pending.Update(0, indices, 0.75f, offsets);
-            pending.Add(0, addition);
+            int[] indices = [.. Enumerable.Range(0, Length).Where(_ => random.Next(10) == 0)];
+            float[] offsets = Draw(random, indices.Length), addition = Draw(random, Length);
+            float scale = variesScale && turn % 4 == 3 ? 0.25f : 0.75f;
+            pending.Update(0, indices, scale, offsets);
+            pending.Add(0, addition, scale: -0.125f);
             foreach ((int index, float offset) in indices.Zip(offsets))
-                expected[index] = 0.75f * expected[index] + offset;
-            expected = [.. expected.Zip(addition, (x, change) => x + change)];
+                expected[index] = scale * expected[index] + offset;
+            expected = [.. expected.Zip(addition, (x, change) => x - change / 8)];
         }
 
-        (coalesces ? pending.Coalesced(0) : pending[0])!.ApplyTo(MemoryMarshal.AsBytes(weights.AsSpan()), Tensor);
+        Assert.Equal(turns > 2, pending.NeedsHost);
+        pending[0]!.Coalesce();
+        pending[0]!.ApplyTo(weights);
+        pending.Remove(0);
 
-        Assert.All(expected.Zip(weights), pair => Assert.Equal(pair.First, pair.Second, 1e-4));
+        Assert.All(expected.Zip(Floats()), pair => Assert.Equal(pair.First, pair.Second, 1e-5 + Math.Sqrt(turns) * type.Epsilon()));
+        Assert.False(pending.NeedsHost);
+
+        float[] Floats() => [.. NarrowTypes.AsFloats(weights, type, new float[Length])];
     }
 
-    [Fact]
-    public void The_changes_of_a_block_stay_bounded_while_the_trainer_is_idle()
+    [Theory]
+    [InlineData(0.5f, 2)]
+    [InlineData(1, 10_007)]
+    public void The_changes_of_a_block_stay_bounded_and_keep_its_residual_while_the_trainer_is_idle(float scale, float expected)
     {
-        var pending = new PendingChanges(blocks: 1, long.MaxValue);
+        PendingChanges pending = Create(ElementType.Float32);
+        float[] weights = [.. Enumerable.Repeat(7f, Length)];
         for (int message = 0; message < 10_000; message++)
-            pending.Update(0, [1, 2, 3], 0.75f, [1, 1, 1]);
+            pending.Update(0, [1, 2], scale, [1, 1]);
 
-        Assert.InRange(pending.Bytes, 1, 12 * WeightBlock.MaxLength);
-        Assert.False(pending.HasResets);
+        pending[0]!.ApplyTo(MemoryMarshal.AsBytes(weights.AsSpan()));
+
+        Assert.InRange(pending[0]!.Updates.Length, 0, WeightBlock.MaxLength);
+        Assert.Equal([7, expected, expected, 7], weights[..4]);
     }
 
-    [Fact]
-    public void Beyond_the_bound_on_memory_blocks_are_marked_for_a_reset_instead()
-    {
-        var pending = new PendingChanges(blocks: 100, maxBytes: 10 * sizeof(float) * Length);
-        for (int block = 0; block < 100; block++)
-            pending.Add(block, new float[Length]);
-
-        Assert.Equal(Enumerable.Range(11, 89), Enumerable.Range(0, 100).Where(pending.Resets));
-        for (int block = 0; block < 100; block++)
-            pending.Remove(block);
-        Assert.Equal((0, false), (pending.Bytes, pending.HasResets));
-    }
+    private static PendingChanges Create(ElementType type) =>
+        new(new ParameterLayout([new("w", [Length], type, TensorRole.Parameter)]).Blocks, new(Count: 1, StripeBits: 0));
 
     private static float[] Draw(Random random, int count) => [.. Enumerable.Range(0, count).Select(_ => random.NextSingle() - 0.5f)];
 }

@@ -14,12 +14,15 @@ public class TopKTests
     {
         var random = new Random(1);
         float[] values = [.. Enumerable.Range(0, length).Select(_ => MathF.Pow(2 * random.NextSingle() - 1, 5))];
+        int[] largest = [.. Enumerable.Range(0, length).OrderByDescending(i => Math.Abs(values[i])).Take(count + count / 16)];
 
-        int[] chosen = Select(values, count);
-
-        Assert.Equal(count, chosen.Length);
-        Assert.Equal(chosen.Distinct().Order(), chosen);
-        Assert.Empty(chosen.Except(Enumerable.Range(0, length).OrderByDescending(i => Math.Abs(values[i])).Take(count + count / 16)));
+        foreach (float guess in (float[])[0, 1e-9f, 0.5f, 1e9f])
+        {
+            int[] chosen = Select(values, count, guess);
+            Assert.Equal(count, chosen.Length);
+            Assert.Equal(chosen.Distinct().Order(), chosen);
+            Assert.Empty(chosen.Except(largest));
+        }
     }
 
     [Fact]
@@ -33,9 +36,9 @@ public class TopKTests
     public void Equal_magnitudes_do_not_exceed_the_count() =>
         Assert.Equal(10, Select([.. Enumerable.Range(0, 100).Select(i => i % 2 == 0 ? 1f : -1f)], count: 10).Length);
 
-    private static int[] Select(float[] values, int count)
+    private static int[] Select(float[] values, int count, float guess = 0)
     {
         int[] indices = new int[values.Length];
-        return indices[..TopK.Select(values, count, new float[values.Length], indices)];
+        return indices[..TopK.Select(values, count, ref guess, indices)];
     }
 }

@@ -23,13 +23,27 @@ public class OptimizerStateTests
     public void An_optimizer_that_overwrites_the_model_with_its_own_copy_is_reported_once(ElementType type)
     {
         using var training = new Scenario(2) { UsesAdam = true, ByLabel = true, Type = type };
+        TrainWithMasterWeights(training, steps: 300);
+        Assert.All(training.Workers, worker => Assert.Single(worker.Logs.Of(nameof(LogMessages.AveragingIsUndone))));
+    }
+
+    [Theory]
+    [MemberData(nameof(Scenario.Types), MemberType = typeof(Scenario))]
+    public void Master_weights_that_undo_sparse_gossip_are_reported_within_100_steps(ElementType type)
+    {
+        using var training = new Scenario(2) { UsesAdam = true, Type = type, Options = GossipMethods.Options(GossipMethods.Sparse) };
+        TrainWithMasterWeights(training, steps: 100);
+        Assert.All(training.Workers, worker => Assert.Single(worker.Logs.Of(nameof(LogMessages.AveragingIsUndone))));
+    }
+
+    private static void TrainWithMasterWeights(Scenario training, int steps)
+    {
         float[][] masters = [.. training.Workers.Select(worker => worker.Weights)];
-        training.Train(300, worker =>
+        training.Train(steps, worker =>
         {
             (worker.Weights, worker.Rate) = (masters[worker.Index], 0.003);
             worker.Learn();
             (masters[worker.Index], worker.Rate) = (worker.Weights, 0);
         });
-        Assert.All(training.Workers, worker => Assert.Single(worker.Logs.Of(nameof(LogMessages.AveragingIsUndone))));
     }
 }

@@ -1,4 +1,3 @@
-using System.Numerics.Tensors;
 using System.Runtime.InteropServices;
 using Dpwa.Tests.Support;
 
@@ -39,6 +38,9 @@ internal class DeviceWorker : IParameterSet
     /// <summary>The width of the uniform noise in a step.</summary>
     public float Noise { get; set; } = 0.002f;
 
+    /// <summary>Returns true for the indices in each tensor that steps change.</summary>
+    public Func<int, bool> Learns { get; set; } = _ => true;
+
     /// <summary>How many times longer than usual its steps take.</summary>
     public int Slowdown { get; set; } = 1;
 
@@ -60,12 +62,12 @@ internal class DeviceWorker : IParameterSet
     {
         for (int tensor = 0; tensor < Device.Length; tensor++)
         {
-            if (Drift != 0)
-                TensorPrimitives.Add(Device[tensor], Drift, Device[tensor]);
+            for (int i = 0; Drift != 0 && i < Device[tensor].Length; i++)
+                Device[tensor][i] += Learns(i) ? Drift : 0;
             for (int i = _random.Next(16); i < Device[tensor].Length; i += 16)
             {
                 float before = Device[tensor][i];
-                Device[tensor][i] += Noise * (_random.NextSingle() - 0.5f);
+                Device[tensor][i] += Learns(i) ? Noise * (_random.NextSingle() - 0.5f) : 0;
                 Learned[tensor][i] += Device[tensor][i] - before;
             }
         }

@@ -12,10 +12,13 @@ internal sealed class QueuedWorker(ParameterLayout layout, int index, VirtualClu
 {
     private readonly Queue<Action> _work = [];
     private readonly Random _chance = new(index);
-    private byte[][] _buffers = [];
+    private readonly List<byte[]> _buffers = [];
+    private int _wantedBuffers = IDeviceQueue.MinBuffers;
     private TimeSpan _end;
 
     public bool CanQueue => true;
+
+    public int Buffers => _buffers.Count;
 
     public int BufferBytes { get; set; } = 1 << 20;
 
@@ -36,12 +39,14 @@ internal sealed class QueuedWorker(ParameterLayout layout, int index, VirtualClu
 
     public Span<byte> Buffer(int index) => _buffers[index];
 
+    public void WantBuffers(int count) => _wantedBuffers = Math.Min(count, IDeviceQueue.MaxBuffers);
+
     public override void Step() => Enqueue(base.Step);
 
     public override void Synchronize()
     {
         Synchronizations++;
-        _buffers = _buffers.Length > 0 ? _buffers : [.. Enumerable.Range(0, IDeviceQueue.Buffers).Select(_ => new byte[BufferBytes])];
+        AddBuffers();
         Drain();
     }
 
@@ -57,6 +62,7 @@ internal sealed class QueuedWorker(ParameterLayout layout, int index, VirtualClu
             throw new InvalidOperationException("The device is out of memory.");
         if (_chance.NextDouble() < Refusals)
             return false;
+        AddBuffers();
         DeviceTransfer[] all = [.. transfers];
         ILookup<bool, DeviceTransfer> byKind = all.ToLookup(transfer => transfer.Action == TransferAction.Read);
         foreach (DeviceTransfer read in byKind[true].Where(read => byKind[false].All(change => change.Buffer != read.Buffer)))
@@ -74,6 +80,12 @@ internal sealed class QueuedWorker(ParameterLayout layout, int index, VirtualClu
     {
         while (_work.TryDequeue(out Action? next))
             next();
+    }
+
+    private void AddBuffers()
+    {
+        while (Buffers < _wantedBuffers)
+            _buffers.Add(new byte[BufferBytes]);
     }
 
     private void Enqueue(Action work)

@@ -1,4 +1,5 @@
 using Dpwa.Tests.Methods;
+using Dpwa.Tests.Tensors.Staging;
 
 namespace Dpwa.Tests.Transport.Streams;
 
@@ -23,6 +24,19 @@ public class PacingTests
     }
 
     [Fact]
+    public void Blocks_without_progress_leave_their_budget_to_the_others()
+    {
+        const int used = 16 * WeightBlock.MaxLength, bytesPerStep = 1000;
+        var layout = new ParameterLayout([new("table", [10 * used], ElementType.Float32, TensorRole.Parameter)]);
+        using var cluster = new DeviceCluster(2, layout, DeviceCluster.Link(bytesPerStep, steps: 1), GossipMethods.Options("sparse"));
+        Array.ForEach(cluster.Workers, worker => worker.Learns = index => index < used);
+
+        cluster.Train(Steps);
+
+        Assert.InRange(cluster[0].Dpwa.Status.BytesSent / Steps, 0.7 * bytesPerStep, bytesPerStep);
+    }
+
+    [Fact]
     public void On_a_fast_link_the_workers_together_publish_two_percent_of_the_weights_per_step()
     {
         using var run = new NoisyQuadratic(4);
@@ -43,11 +57,12 @@ public class PacingTests
         double limit = NoisyQuadratic.RateOf(stepsPerModel: 200);
         using var run = new NoisyQuadratic(3) { Options = new() { Method = method, MaxUpload = 8 * limit / 1e6 } };
 
-        run.Train(Steps);
+        // GoSGD draws whether to send a block, and each takes 20 steps. A few would say little about its rate.
+        run.Train(5 * Steps);
         long[] sent = [.. run.Workers.Select(worker => worker.Dpwa.Status.BytesSent)];
         RunSummary summary = run.Merge()[0].Summary;
 
-        Assert.All(sent, bytes => Assert.InRange(bytes / Seconds / limit, 0.5, 1.1));
+        Assert.All(sent, bytes => Assert.InRange(bytes / (5 * Seconds) / limit, 0.5, 1.1));
         Assert.All(summary.Workers.Zip(sent), pair => Assert.InRange(pair.First.BytesSent, pair.Second, long.MaxValue));
     }
 

@@ -1,0 +1,56 @@
+using Dpwa.Tests.Tensors.Staging;
+
+namespace Dpwa.Tests.Methods.OneWay;
+
+public class ChangeFilterTests
+{
+    private static readonly ParameterLayout Layout = new(
+        [new("w", [2048], ElementType.Float32, TensorRole.Parameter), new("mean", [64], ElementType.Float32, TensorRole.Statistic)]);
+
+    [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
+    public void A_burst_of_changes_is_accepted_if_the_tensor_has_had_one_of_that_size(bool hasHadOne)
+    {
+        using var cluster = new DeviceCluster(2, Layout, options: GossipMethods.Options(GossipMethods.Sparse));
+        cluster.Train(2);
+        cluster[0].Device[0][5] += hasHadOne ? 1 : 0;
+        cluster.Train(300);
+        float before = cluster[1].Device[0][7];
+
+        cluster[0].Device[0][7] += 1;
+        cluster.Train(30);
+
+        Assert.Equal(hasHadOne ? 1 : 0, cluster[1].Device[0][7] - before, 0.05);
+        Assert.Equal(hasHadOne, cluster[0].Logs.Warnings.Length == 0);
+    }
+
+    [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
+    public void Diverged_running_statistics_reach_a_peer_only_without_the_filter(bool filters)
+    {
+        using var cluster = new DeviceCluster(
+            2, Layout, options: new() { Method = GossipMethods.Sparse, Policies = new() { OutlierFilter = filters } });
+        cluster.Train(100);
+
+        cluster[0].Drift = 1000;
+        cluster.Train(100);
+
+        Assert.Equal(filters, cluster[1].Device[1].Max(Math.Abs) < 10);
+    }
+
+    [Fact]
+    public void Running_statistics_that_grow_in_all_workers_are_still_averaged()
+    {
+        using var cluster = new DeviceCluster(2, Layout, options: GossipMethods.Options(GossipMethods.Sparse));
+        cluster.Train(100);
+
+        Array.Fill(cluster[0].Device[1], 1000);
+        Array.Fill(cluster[1].Device[1], 1200);
+        cluster.Train(200);
+
+        Assert.InRange(cluster[0].Device[1][0], 1000, 1200);
+        Assert.Equal(cluster[0].Device[1][0], cluster[1].Device[1][0], 1.0);
+    }
+}
