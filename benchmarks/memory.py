@@ -13,8 +13,10 @@ Exits with 1 unless the workers have exchanged updates and the final model inclu
 The staging buffers on it are subtracted, but the temporary tensors of its kernels are not. Requires Linux, PyTorch and the package dpwa.
 """
 import argparse
+import os
 import re
 import sys
+import tempfile
 import time
 from pathlib import Path
 from unittest import mock
@@ -66,12 +68,14 @@ def train(index, configuration, barrier, options):
         cores = (time.process_time() - time.thread_time() - cpu) / (began - start)
         device = torch.cuda.max_memory_allocated() - model if gpu else 0
         marked = sum(int(weights[:, 0].count_nonzero()) for weights in tensors) * BLOCK / count
-        decisions = dpwa.status()["decisions"]
+        status = dpwa.status()
         barrier.wait()
         ended = time.monotonic()
-        missing = dpwa.final_merge().missing
+        result = dpwa.final_merge()
         merge, peak = time.monotonic() - ended, resident("VmHWM") - before - buffers
-    if not averaged or missing:
+        with tempfile.TemporaryDirectory() as folder:
+            result.save(Path(folder, "layer.pt"), lambda path: torch.save(tensors[0], path))
+    if not averaged or result.missing:
         sys.exit("The workers have not exchanged updates, or the final model lacks one of them.")
     if index == 0 and marked > 0.01:
         sys.exit("The marked weights were published, so a reset would not show.")
@@ -81,8 +85,8 @@ def train(index, configuration, barrier, options):
         "peak": f"{peak / count:.2f}",
         "GPU memory": f"{device / 1e6:.0f} MB",
         "background cores": f"{cores:.2f}",
-        "upload": f"{8 * decisions['sendRate'] / 1e6:.0f} Mbit/s",
-        "steps per visit": f"{decisions['stepsPerVisit']:.1f}",
+        "upload": f"{8 * status['bytesSent'] / (began - start) / 1e6:.0f} Mbit/s",
+        "steps per visit": f"{status['decisions']['stepsPerVisit']:.1f}",
         "synchronous steps": f"{synchronous} of {len(sizes) - WARM_UP}" if gpu else "–",
         "blocks reset": f"{1 - marked:.2%}" if index == 1 else "–",
         "final merge": f"{merge:.0f} s"}
@@ -94,8 +98,11 @@ def main():
     parser.add_argument("--device", choices=["cpu", "simulated", "cuda"], default="cpu")
     parser.add_argument("--seconds", type=float, nargs=2, default=[0.3, 0.3], help="the duration of each worker's steps")
     parser.add_argument("--duration", type=float, default=30, help="the duration of the training in seconds")
+    options = parser.parse_args()
+    if options.device == "simulated":
+        os.environ["MALLOC_MMAP_THRESHOLD_"] = "131072"  # or glibc would keep the freed memory of the device, which would count as ours
 
-    (_, first), (_, second) = sorted(run_pair(train, "transport: tcp\n", parser.parse_args()))
+    (_, first), (_, second) = sorted(run_pair(train, "transport: tcp\n", options))
     for cells in first, ["---"] * len(first), first.values(), second.values():
         print(f"| {' | '.join(cells)} |")
 

@@ -237,7 +237,8 @@ internal static partial class LogMessages
         111,
         LogLevel.Warning,
         "The workers do not learn from each other, because each step undoes the averaging. If your optimizer keeps a copy of the weights "
-            + "and writes it back to the model, average that copy instead of the model.")]
+            + "and writes it back to the model, average that copy instead of the model. If you prune or clip weights, this may affect "
+            + "only those weights; use the same mask in all workers.")]
     public static partial void AveragingIsUndone(this ILogger logger);
 
     [LoggerMessage(

@@ -32,6 +32,29 @@ internal static class NarrowTypes
             Narrow(type, values, elements);
     }
 
+    /// <summary>Converts the elements of a block to as many float64 values, and returns these.</summary>
+    [SkipLocalsInit]
+    public static Span<double> ToDoubles(ReadOnlySpan<byte> elements, ElementType type, Span<double> values)
+    {
+        if (type == ElementType.Float64)
+            elements.CopyTo(MemoryMarshal.AsBytes(values));
+        else
+            TensorPrimitives.ConvertTruncating(AsFloats(elements, type, stackalloc float[values.Length]), values);
+        return values;
+    }
+
+    /// <summary>The inverse of <see cref="ToDoubles"/>.</summary>
+    [SkipLocalsInit]
+    public static void FromDoubles(ReadOnlySpan<double> values, ElementType type, Span<byte> elements)
+    {
+        Span<float> floats = stackalloc float[values.Length];
+        TensorPrimitives.ConvertTruncating(values, floats);
+        if (type == ElementType.Float64)
+            MemoryMarshal.AsBytes(values).CopyTo(elements);
+        else
+            FromFloats(floats, type, elements);
+    }
+
     /// <summary>Converts an element to float32. A <see cref="ushort"/> stands for a bfloat16.</summary>
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
     public static float From<T>(T element)
@@ -56,6 +79,7 @@ internal static class NarrowTypes
     [SkipLocalsInit]
     public static void Gather(Span<byte> elements, ElementType type, ReadOnlySpan<int> indices, Span<float> values)
     {
+        ArgumentOutOfRangeException.ThrowIfGreaterThan(indices.Length, WeightBlock.MaxLength);
         Span<byte> packed = stackalloc byte[indices.Length * type.Size()];
         Move(elements, type, indices, packed, scatters: false);
         AsFloats(packed, type, values).CopyTo(values);
@@ -65,6 +89,7 @@ internal static class NarrowTypes
     [SkipLocalsInit]
     public static void Scatter(Span<byte> elements, ElementType type, ReadOnlySpan<int> indices, Span<float> values)
     {
+        ArgumentOutOfRangeException.ThrowIfGreaterThan(indices.Length, WeightBlock.MaxLength);
         Span<byte> packed = stackalloc byte[indices.Length * type.Size()];
         if (!(TensorPrimitives.SumOfMagnitudes<float>(values) < type.MaxValue()))
             TensorPrimitives.Clamp(values, -type.MaxValue(), type.MaxValue(), values);

@@ -7,7 +7,6 @@ The engine decides which ranges go into which buffer; see ``dpwa_staging`` in dp
 """
 from __future__ import annotations
 
-import contextlib
 import itertools
 import math
 import queue
@@ -56,6 +55,8 @@ class AsyncStaging:
         self._hosts: list[torch.Tensor] = []  # the engine may use them until it is closed
         self._step_end: Any = None
         self._last_corrected = (0, 0)
+        self._last_ticket = 0
+        self._may_grow = True
         self._views = _Views(self._is_leader)
 
     def offer(self, tensors: Sequence[torch.Tensor], count: int) -> tuple[list[int], int]:
@@ -69,9 +70,12 @@ class AsyncStaging:
 
     def buffers(self, count: int) -> tuple[list[int], int]:
         """Like ``offer``, after adding host buffers up to a count. If memory is short, some steps are synchronous instead."""
-        with contextlib.suppress(RuntimeError):
-            while 0 < len(self._hosts) < count:
+        try:
+            while self._may_grow and 0 < len(self._hosts) < count:
                 self._hosts.append(empty_bytes(len(self._read), "cpu", pin_memory=True))
+        except RuntimeError as error:
+            self._may_grow = False
+            LOGGER.warning("Dpwa could not pin more host memory for the updates of faster peers, so some steps wait for the GPU: %s", error)
         return [host.data_ptr() for host in self._hosts], len(self._read)
 
     def end_step(self, loss: Any) -> None:
@@ -94,6 +98,8 @@ class AsyncStaging:
         self.is_active = self._accepts(tensors)
         if not self.is_active:
             return False
+        if ticket == self._last_ticket:  # an interrupted request is retried, but the engine may already have refilled its buffers
+            return True
         self._views.follow(tensors)
         reads = [one for one in ranges if one.action == READ]
         is_sharded = any(is_distributed(tensors[one.tensor]) for one in reads)
@@ -111,6 +117,7 @@ class AsyncStaging:
                 dist.reduce(read, 0)  # each byte is 0 in all ranks but one
             if self._is_leader:
                 self._send(read, self._hosts[reads[0].buffer if reads else 0], ticket)
+        self._last_ticket = ticket
         return True
 
     def free(self) -> None:

@@ -61,7 +61,10 @@ internal sealed class ChangeFilter(bool isOn, int tensors)
             if (source != history.Outlier && !IsSuspect(history.Outlier))
                 history.RejectedCycles = 0;
             history.Outlier = source;
-            Suspect(source);
+
+            // A worker judges its own statistics only while it is suspect, so these must not prolong that.
+            if (source != 0 || block.Tensor.Role == TensorRole.Parameter)
+                Suspect(source);
             history.Rejected = IsHuge(change) ? history.Rejected : Math.Max(history.Rejected, change);
             return change / history.Usual;
         }
@@ -95,17 +98,18 @@ internal sealed class ChangeFilter(bool isOn, int tensors)
     }
 
     /// <summary>Updates what is usual.</summary>
-    public void EndCycle()
+    /// <param name="typical">The model's typical residual. It is usual even in an expert that only weight decay has moved so far.</param>
+    public void EndCycle(float typical)
     {
         lock (_lock)
         {
             _cycle++;
             foreach (ref History history in _tensors.AsSpan())
-                EndCycle(ref history);
+                EndCycle(ref history, typical);
         }
     }
 
-    private static void EndCycle(ref History history)
+    private static void EndCycle(ref History history, float typical)
     {
         // A slower peer is not heard in every cycle, so only an accepted change of its own starts the count again.
         history.RejectedCycles = history.Rejected > 0 ? history.RejectedCycles + 1 : history.HasRecovered ? 0 : history.RejectedCycles;
@@ -120,6 +124,7 @@ internal sealed class ChangeFilter(bool isOn, int tensors)
             history.Usual = history.Accepted;
         else if (history.Accepted > 0)
             history.Usual = Math.Clamp(history.Accepted, 0.7f * history.Usual, 2 * history.Usual);
+        history.Usual = Math.Max(history.Usual, typical);
         history.Largest = Math.Max(history.Largest, history.Accepted);
         history.Accepted = 0;
         history.Rejected = 0;

@@ -10,9 +10,6 @@ using Dpwa.Transport.Wire;
 
 namespace Dpwa.Methods.OneWay;
 
-/// <summary>Receives the changes of a block for a device. Returns false if there is no room for them.</summary>
-internal delegate bool ChangeSink(int block, BlockChange change);
-
 /// <summary>
 /// Calls a <see cref="OneWayMethod"/>, and owns the state that the method changes: the anchor, the pending changes and the outgoing
 /// messages.
@@ -49,6 +46,9 @@ internal sealed class MethodRunner
 
     /// <summary>For each block, the bytes that have arrived while the anchor is downloaded.</summary>
     private int[] _arrived = [];
+
+    /// <summary>The root mean square of the parameters' residuals in the last cycle of visits.</summary>
+    private float _typicalResidual;
 
     private int _visitsInCycle;
     private Tuple<string, double>? _discarded;
@@ -175,6 +175,13 @@ internal sealed class MethodRunner
         _hasFoundNotFinite = false;
     }
 
+    /// <inheritdoc cref="PendingChanges.Trim"/>
+    public void Trim()
+    {
+        using Lanes.Scope all = Lanes.EnterAll();
+        _pending.Trim();
+    }
+
     /// <inheritdoc cref="VisitSchedule.Plan"/>
     public void PlanRound(List<int> round, TimeSpan time, Func<int, bool> tryClaim)
     {
@@ -203,16 +210,8 @@ internal sealed class MethodRunner
             SendLedger();
         if (_schedule.IsBehind && Workers > 1)
             _parts.Context.Log.Visible.Once("rare visits")?.VisitsAreRare(StepsPerVisit, _method.VisitInterval);
-        if ((_visitsInCycle += round.Count) < Blocks.Length)
-            return;
-
-        _visitsInCycle = 0;
-        _filter.EndCycle();
-        double residual = 0, size = 0;
-        foreach ((float ofResidual, float ofAnchor) in _squared)
-            (residual, size) = (residual + ofResidual, size + ofAnchor);
-        if (residual > 0)
-            _parts.Replica.RecordDistance(residual, size);
+        if ((_visitsInCycle += round.Count) >= Blocks.Length)
+            EndCycle();
     }
 
     /// <summary>Sends the messages so far, or only the ledger.</summary>
@@ -249,11 +248,11 @@ internal sealed class MethodRunner
     }
 
     /// <summary>Hands the pending changes of a block to a device, unless they do not fit. Returns false in that case.</summary>
-    public bool TryHandOver(int block, ChangeSink sink)
+    public bool TryHandOver(int block, Func<int, BlockChange, bool> tryTake)
     {
         using (Lanes.Enter(block))
         {
-            if (_pending[block] is { } change && sink(block, change))
+            if (_pending[block] is { } change && tryTake(block, change))
                 _pending.Remove(block);
             return _pending[block] is null;
         }
@@ -334,6 +333,23 @@ internal sealed class MethodRunner
         return reception with { IsSuspect = _filter.IsSuspect(origin) };
     }
 
+    private void EndCycle()
+    {
+        double residual = 0, size = 0, ofParameters = 0;
+        for (int block = 0; block < Blocks.Length; block++)
+        {
+            residual += _squared[block].Residual;
+            size += _squared[block].Anchor;
+            ofParameters += Blocks[block].Tensor.Role == TensorRole.Parameter ? _squared[block].Residual : 0;
+        }
+
+        _visitsInCycle = 0;
+        _typicalResidual = (float)Math.Sqrt(ofParameters / _parts.Replica.Layout.Elements);
+        _filter.EndCycle(_typicalResidual);
+        if (residual > 0)
+            _parts.Replica.RecordDistance(residual, size);
+    }
+
     private void Replace(Snapshot anchor, bool isWhole)
     {
         if (anchor != _anchor)
@@ -391,8 +407,10 @@ internal sealed class MethodRunner
 
         bool isPrivate = block.Tensor.Role == TensorRole.MovingAverage;
         _squared[index] = (block.Norms.Residual.Squared, block.Norms.Anchor.Squared);
-        (block.Steps, block.Budget) = _schedule.ShareOf(index);
-        _schedule.Visited(index, isIdle: isPrivate || (_sharesAnchor && block.Norms.Residual.Largest == 0));
+
+        // Weight decay also moves the rows that no batch uses, so an idle block's residual need not be 0.
+        bool isIdle = isPrivate || (_sharesAnchor && block.Norms.Residual.Largest <= _typicalResidual / 10);
+        (block.Steps, block.Budget) = (_schedule.StepsSinceVisit(index), _schedule.TakeBudget(index, isIdle));
         if (isPrivate || (block.Workers == 1 && !IsInOutage))
             elements.CopyTo(block.Elements);
         else if (block.Workers > 1)

@@ -309,7 +309,11 @@ internal sealed class OneWayHost : IMethod
             Recency = (long)_recency,
             UsualRate = _streams?.Neighbors.UsualRate() ?? 0,
         };
+
+        // The first call makes room for the residual, and the second for those of the peers.
+        _runner.Trim();
         _staging.Finish(takesChanges: !isConstrained);
+        _runner.Trim();
         return !_runner.HasFoundNotFinite || _parts.Live.Recovers;
     }
 

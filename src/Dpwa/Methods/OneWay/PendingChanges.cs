@@ -8,13 +8,19 @@ namespace Dpwa.Methods.OneWay;
 /// <param name="lanes">Their lanes.</param>
 internal sealed class PendingChanges(Piece[] blocks, LaneMap lanes)
 {
-    private static readonly BlockChange ResetMark = new([]);
+    /// <summary>The memory of the updates beyond which a block may become crowded: those of a quarter of its values.</summary>
+    private const int CrowdedBytes = 16 * UpdateChunk.Bytes;
+
+    /// <summary>The number of weights from which spare memory is worth a garbage collection.</summary>
+    private const long LargeModel = 100_000_000;
+
+    private static readonly BlockChange ResetMark = new(new());
 
     private readonly BlockChange?[] _changes = new BlockChange?[blocks.Length];
-    private readonly (Stack<BlockChange> Changes, Stack<byte[]> Additions)[] _spare =
-        [.. Enumerable.Range(0, lanes.Count).Select(_ => (new Stack<BlockChange>(), new Stack<byte[]>()))];
+    private readonly SpareMemory[] _spare = [.. Enumerable.Range(0, lanes.Count).Select(_ => new SpareMemory())];
+    private readonly long _weights = blocks.Sum(block => (long)block.Count);
     private int _forHost;
-    private long _updates;
+    private long _updates, _updateBytes;
 
     /// <summary>The number of updates of single values so far. It needs no lock.</summary>
     public long Updates => Volatile.Read(ref _updates);
@@ -36,10 +42,15 @@ internal sealed class PendingChanges(Piece[] blocks, LaneMap lanes)
     /// <inheritdoc cref="WeightBlock.Update"/>
     public void Update(int block, ReadOnlySpan<int> indices, float scale, ReadOnlySpan<float> offsets)
     {
-        if (Edit(block) is not { IsCrowded: var wasCrowded } change)
+        if (Edit(block) is not { IsCrowded: var wasCrowded, UpdateBytes: var before } change)
             return;
         change.Update(indices, scale, offsets);
+
+        // Up to a byte per weight, nothing is crowded, so that a short backlog does not make a device wait for the host.
+        if (change.UpdateBytes > CrowdedBytes && Volatile.Read(ref _updateBytes) > _weights)
+            change.MakeDense();
         Interlocked.Add(ref _updates, indices.Length);
+        Interlocked.Add(ref _updateBytes, change.UpdateBytes - before);
         if (change.IsCrowded && !wasCrowded)
             Interlocked.Increment(ref _forHost);
     }
@@ -50,10 +61,19 @@ internal sealed class PendingChanges(Piece[] blocks, LaneMap lanes)
         Interlocked.Increment(ref _forHost);
         Remove(block);
         _changes[block] = ResetMark;
+    }
 
-        // The end of a run resets all blocks, and needs this memory for the residual.
-        _spare[lanes.Of(block)].Changes.Clear();
-        _spare[lanes.Of(block)].Additions.Clear();
+    /// <summary>Frees the spare memory, for the residual at the end of a run. The caller holds the locks of all lanes.</summary>
+    public void Trim()
+    {
+        foreach (SpareMemory spare in _spare)
+        {
+            spare.Chunks.Clear();
+            spare.Additions.Clear();
+        }
+
+        if (_weights > LargeModel)
+            GC.Collect(GC.MaxGeneration, GCCollectionMode.Aggressive, blocking: true, compacting: true);
     }
 
     /// <summary>Removes the changes or the mark of a block.</summary>
@@ -63,6 +83,7 @@ internal sealed class PendingChanges(Piece[] blocks, LaneMap lanes)
             Interlocked.Decrement(ref _forHost);
         if (this[block] is { } change)
         {
+            Interlocked.Add(ref _updateBytes, -change.UpdateBytes);
             change.Clear();
             _spare[lanes.Of(block)].Changes.Push(change);
         }
@@ -75,12 +96,22 @@ internal sealed class PendingChanges(Piece[] blocks, LaneMap lanes)
     {
         if (!Affects(block))
         {
-            (Stack<BlockChange> changes, Stack<byte[]> additions) = _spare[lanes.Of(block)];
-            BlockChange change = changes.TryPop(out BlockChange? free) ? free : new(additions);
+            SpareMemory spare = _spare[lanes.Of(block)];
+            BlockChange change = spare.Changes.TryPop(out BlockChange? free) ? free : new(spare);
             change.Block = blocks[block];
             _changes[block] = change;
         }
 
         return this[block];
     }
+}
+
+/// <summary>The memory that a lane reuses, so that a warm step allocates nothing.</summary>
+internal sealed class SpareMemory
+{
+    public Stack<BlockChange> Changes { get; } = [];
+
+    public Stack<UpdateChunk> Chunks { get; } = [];
+
+    public Stack<byte[]> Additions { get; } = [];
 }

@@ -98,12 +98,12 @@ internal sealed class VisitJob : IDeviceJob
     private void HandOverChanges()
     {
         _sparse = (_dense + 2, 0);
-        ChangeSink sink = TryAdd;
+        Func<int, BlockChange, bool> tryAdd = TryAdd;
         int? left = null;
         for (int count = 0; count < _blocks.Length; count++)
         {
             int block = (_common.Next + count) % _blocks.Length;
-            if (!_common.IsRead[block] && _runner.Affects(block) && !_runner.TryHandOver(block, sink))
+            if (!_common.IsRead[block] && _runner.Affects(block) && !_runner.TryHandOver(block, tryAdd))
                 left ??= block;
         }
 
@@ -132,26 +132,23 @@ internal sealed class VisitJob : IDeviceJob
     private bool TryAdd(int block, BlockChange change)
     {
         ref readonly Piece piece = ref _blocks[block];
-        change.Coalesce();
-        int bytes = IndexUpdate.Size * change.Updates.Length;
+        int bytes = IndexUpdate.Size * change.MaxUpdates;
         if (bytes > _device.BufferBytes - _sparse.Offset && _sparse.Buffer + 2 < _device.Buffers)
             _sparse = (_sparse.Buffer + 2, 0);
-        if (change.IsCrowded || bytes > _device.BufferBytes - _sparse.Offset || (!change.Addition.IsEmpty && !HasRoomFor(piece)))
+        if (change.IsCrowded || bytes > _device.BufferBytes - _sparse.Offset || (change.HasAddition && !HasRoomFor(piece)))
             return false;
         _changed.Add(block);
-        if (!change.Addition.IsEmpty)
+        if (change.HasAddition)
             change.CopyAdditionTo(Copy(block, Append(piece.Tensor.Addition, piece, continues: true)));
         if (bytes > 0)
-            AppendUpdates(piece, change.Updates);
+            AppendUpdates(piece, change);
         return true;
     }
 
-    private void AppendUpdates(in Piece piece, ReadOnlySpan<IndexUpdate> updates)
+    private void AppendUpdates(in Piece piece, BlockChange change)
     {
-        int bytes = IndexUpdate.Size * updates.Length, first = piece.Start / piece.Tensor.Type.Size();
-        Span<IndexUpdate> packed = MemoryMarshal.Cast<byte, IndexUpdate>(_device.Buffer(_sparse.Buffer).Slice(_sparse.Offset, bytes));
-        for (int i = 0; i < packed.Length; i++)
-            packed[i] = updates[i] with { Index = first + updates[i].Index };
+        Span<byte> room = _device.Buffer(_sparse.Buffer)[_sparse.Offset..];
+        int bytes = IndexUpdate.Size * change.CopyUpdatesTo(MemoryMarshal.Cast<byte, IndexUpdate>(room));
         if (_updates is [.., var last] && last.Range.Tensor == piece.Index && last.Buffer == _sparse.Buffer)
             _updates[^1] = last with { Range = last.Range with { Length = last.Range.Length + bytes } };
         else

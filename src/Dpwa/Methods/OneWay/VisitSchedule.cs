@@ -5,7 +5,7 @@ namespace Dpwa.Methods.OneWay;
 /// <summary>Decides which blocks are due, and how they share the links. One thread at a time plans and ends the rounds.</summary>
 /// <remarks>
 /// A <i>round</i> is the list of blocks that a step visits. Each block is due once in the method's interval, unless that takes too much
-/// time. A block is <i>idle</i> if its last visit has found nothing to publish, and leaves its budget to the others of its round.
+/// time. A block is <i>idle</i> if its last visit has found next to nothing to publish, and leaves its budget to the others.
 /// </remarks>
 internal sealed class VisitSchedule
 {
@@ -14,6 +14,9 @@ internal sealed class VisitSchedule
 
     /// <summary>The number of ranges of consecutive blocks. A device copies each range at once.</summary>
     private const int Ranges = 256;
+
+    /// <summary>The part of an equal share of the budget that an idle block keeps, so that small changes still spread.</summary>
+    private const double IdleShare = 1.0 / 16;
 
     private const double GoldenRatio = 1.618033988749895;
 
@@ -31,7 +34,7 @@ internal sealed class VisitSchedule
     private double _credit;
 
     private double? _secondsPerValue;
-    private (double Idle, double Active) _bytesPerValue;
+    private (double Equal, double Active) _bytesPerValue;
 
     /// <param name="blocks">The blocks.</param>
     /// <param name="interval">The number of steps in which each block should be visited.</param>
@@ -56,7 +59,7 @@ internal sealed class VisitSchedule
     /// <summary>Counts a step that is not local. Any thread may call it.</summary>
     public void Step() => Interlocked.Increment(ref _steps);
 
-    /// <summary>Replaces a round with the blocks that are due.</summary>
+    /// <summary>Fills an empty round with the blocks that are due.</summary>
     /// <param name="round">The round.</param>
     /// <param name="hasRoom">false to wait for more room on the links, unless the whole model is due.</param>
     /// <param name="time">The time that the visits may take.</param>
@@ -86,20 +89,23 @@ internal sealed class VisitSchedule
     public void Begin(List<int> round, double budget) =>
         _bytesPerValue = (budget / Math.Max(1, ValuesOf(round, withIdle: true)), budget / Math.Max(1, ValuesOf(round, withIdle: false)));
 
-    /// <summary>Returns the steps since the last visit of a block of the current round, at least 1, and its budget in bytes.</summary>
-    public (int Steps, double Budget) ShareOf(int block) => (
-        Math.Max(1, Volatile.Read(ref _steps) - _lastVisits[block].Step),
-        _blocks[block].Count * (_lastVisits[block].IsIdle ? _bytesPerValue.Idle : _bytesPerValue.Active));
+    /// <summary>Returns the steps since the last visit of a block, at least 1.</summary>
+    public int StepsSinceVisit(int block) => Math.Max(1, Volatile.Read(ref _steps) - _lastVisits[block].Step);
 
-    /// <summary>Records the result of a visit. The lanes of a round may call it at the same time.</summary>
-    public void Visited(int block, bool isIdle) => _lastVisits[block].IsIdle = isIdle;
+    /// <summary>Returns the bytes for a block of the current round. The lanes may call it at the same time.</summary>
+    public double TakeBudget(int block, bool isIdle)
+    {
+        bool wasIdle = _lastVisits[block].IsIdle;
+        _lastVisits[block].IsIdle = isIdle;
+        return _blocks[block].Count * (isIdle ? IdleShare * _bytesPerValue.Equal : wasIdle ? _bytesPerValue.Equal : _bytesPerValue.Active);
+    }
 
     /// <summary>Records the duration of a round. A slow one counts only a little, because it may be due to a busy machine.</summary>
     public void End(List<int> round, TimeSpan duration)
     {
         foreach (int block in round)
         {
-            StepsPerVisit += (ShareOf(block).Steps - StepsPerVisit) * Math.Min(1, 2.0 / _blocks.Length);
+            StepsPerVisit += (StepsSinceVisit(block) - StepsPerVisit) * Math.Min(1, 2.0 / _blocks.Length);
             _lastVisits[block].Step = Volatile.Read(ref _steps);
         }
 

@@ -28,7 +28,6 @@ internal sealed class BlockMean(Snapshot own, Residual? residual, Snapshot resul
         Piece block = own.Layout.Blocks[index];
         ElementType type = block.Tensor.Type;
         Span<double> sum = _sum.AsSpan(0, block.Count);
-        Span<float> floats = _floats.AsSpan(0, block.Count);
         sum.Clear();
         ILookup<bool, ReadOnlyMemory<byte>> isDense = messages.ToLookup(one => BlockCodec.IsDense(block, one.IsResidual), one => one.Bytes);
         int residuals = 1 + isDense[false].Count(), workers = residuals + isDense[true].Count();
@@ -41,11 +40,7 @@ internal sealed class BlockMean(Snapshot own, Residual? residual, Snapshot resul
         double largest = type == ElementType.Float64 ? double.MaxValue : type.MaxValue();
         TensorPrimitives.Divide(sum, workers, sum);
         TensorPrimitives.Clamp(sum, -largest, largest, sum);
-        TensorPrimitives.ConvertTruncating<double, float>(sum, floats);
-        if (type == ElementType.Float64)
-            MemoryMarshal.AsBytes(sum).CopyTo(block.In(result));
-        else
-            NarrowTypes.FromFloats(floats, type, block.In(result));
+        NarrowTypes.FromDoubles(sum, type, block.In(result));
     }
 
     /// <summary>Sums the differences of some residuals, this worker's among them, from this worker's.</summary>
@@ -67,12 +62,6 @@ internal sealed class BlockMean(Snapshot own, Residual? residual, Snapshot resul
         Add(MemoryMarshal.AsBytes(mine), ElementType.Float32, -count, sum);
     }
 
-    private void Add(ReadOnlySpan<byte> elements, ElementType type, double times, Span<double> sum)
-    {
-        if (type == ElementType.Float64)
-            MemoryMarshal.Cast<byte, double>(elements).CopyTo(_widened);
-        else
-            TensorPrimitives.ConvertTruncating<float, double>(NarrowTypes.AsFloats(elements, type, _floats), _widened);
-        TensorPrimitives.MultiplyAdd(_widened.AsSpan(0, sum.Length), times, sum, sum);
-    }
+    private void Add(ReadOnlySpan<byte> elements, ElementType type, double times, Span<double> sum) =>
+        TensorPrimitives.MultiplyAdd(NarrowTypes.ToDoubles(elements, type, _widened.AsSpan(0, sum.Length)), times, sum, sum);
 }

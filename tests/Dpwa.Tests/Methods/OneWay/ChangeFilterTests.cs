@@ -41,6 +41,24 @@ public class ChangeFilterTests
     }
 
     [Fact]
+    public void The_first_use_of_an_expert_that_has_only_decayed_is_accepted()
+    {
+        var layout = new ParameterLayout([Layout.Tensors[0], new("expert", [64], ElementType.Float32, TensorRole.Parameter)]);
+        using var cluster = new DeviceCluster(2, layout, options: GossipMethods.Options(GossipMethods.Sparse));
+        foreach (DeviceWorker worker in cluster.Workers)
+        {
+            (worker.Noise, worker.Decay, worker.Learns) = (0.1f, 1e-5f, index => index >= 64);
+            Array.Fill(worker.Device[1], 0.02f);
+        }
+
+        cluster.Train(100);
+        cluster[0].Device[1][7] += 0.1f;
+        cluster.Train(30);
+
+        Assert.Equal(0.12, cluster[1].Device[1][7], 0.01);
+    }
+
+    [Fact]
     public void Running_statistics_that_grow_in_all_workers_are_still_averaged()
     {
         using var cluster = new DeviceCluster(2, Layout, options: GossipMethods.Options(GossipMethods.Sparse));

@@ -1,6 +1,7 @@
 using System.Runtime.InteropServices;
 using Dpwa.Methods.OneWay;
 using Dpwa.Tensors;
+using Dpwa.Tensors.Staging;
 
 namespace Dpwa.Tests.Methods.OneWay;
 
@@ -8,7 +9,7 @@ public class PendingChangesTests
 {
     private const int Length = 4001;
 
-    /// <summary>With 2 turns, the updates stay a list. More make the block crowded, and another factor then starts a new list.</summary>
+    /// <summary>With 2 turns, the updates stay a list. More make the block crowded.</summary>
     public static MatrixTheoryData<ElementType, int, bool> Cases => new(Enum.GetValues<ElementType>(), [2, 6, 30], [false, true]);
 
     [Theory]
@@ -33,7 +34,6 @@ public class PendingChangesTests
         }
 
         Assert.Equal(turns > 2, pending.NeedsHost);
-        pending[0]!.Coalesce();
         pending[0]!.ApplyTo(weights);
         pending.Remove(0);
 
@@ -55,8 +55,19 @@ public class PendingChangesTests
 
         pending[0]!.ApplyTo(MemoryMarshal.AsBytes(weights.AsSpan()));
 
-        Assert.InRange(pending[0]!.Updates.Length, 0, WeightBlock.MaxLength);
+        Assert.InRange(pending[0]!.UpdateBytes, 0, sizeof(float) * Length);
         Assert.Equal([7, expected, expected, 7], weights[..4]);
+    }
+
+    [Fact]
+    public void A_device_gets_one_update_for_each_value()
+    {
+        PendingChanges pending = Create(ElementType.Float32);
+        pending.Update(0, [3, 9], scale: 0.5f, [1, 2]);
+        pending.Update(0, [9, 4], scale: 0.25f, [3, 4]);
+        var updates = new IndexUpdate[pending[0]!.MaxUpdates];
+
+        Assert.Equal([new(3, 0.5f, 1), new(9, 0.125f, 3.5f), new(4, 0.25f, 4)], updates[..pending[0]!.CopyUpdatesTo(updates)]);
     }
 
     private static PendingChanges Create(ElementType type) =>

@@ -1,3 +1,4 @@
+using System.Numerics.Tensors;
 using System.Runtime.InteropServices;
 using Dpwa.Tests.Support;
 
@@ -38,6 +39,9 @@ internal class DeviceWorker : IParameterSet
     /// <summary>The width of the uniform noise in a step.</summary>
     public float Noise { get; set; } = 0.002f;
 
+    /// <summary>The share by which each step shrinks all values, including those that it does not learn.</summary>
+    public float Decay { get; set; }
+
     /// <summary>Returns true for the indices in each tensor that steps change.</summary>
     public Func<int, bool> Learns { get; set; } = _ => true;
 
@@ -62,6 +66,7 @@ internal class DeviceWorker : IParameterSet
     {
         for (int tensor = 0; tensor < Device.Length; tensor++)
         {
+            TensorPrimitives.Multiply(Device[tensor], 1 - Decay, Device[tensor]);
             for (int i = 0; Drift != 0 && i < Device[tensor].Length; i++)
                 Device[tensor][i] += Learns(i) ? Drift : 0;
             for (int i = _random.Next(16); i < Device[tensor].Length; i += 16)

@@ -23,17 +23,22 @@ public class PacingTests
         });
     }
 
-    [Fact]
-    public void Blocks_without_progress_leave_their_budget_to_the_others()
+    [Theory]
+    [InlineData(0)]
+    [InlineData(1e-6f)]
+    public void Blocks_without_progress_leave_their_budget_to_the_others(float decay)
     {
         const int used = 16 * WeightBlock.MaxLength, bytesPerStep = 1000;
         var layout = new ParameterLayout([new("table", [10 * used], ElementType.Float32, TensorRole.Parameter)]);
         using var cluster = new DeviceCluster(2, layout, DeviceCluster.Link(bytesPerStep, steps: 1), GossipMethods.Options("sparse"));
-        Array.ForEach(cluster.Workers, worker => worker.Learns = index => index < used);
+        Array.ForEach(cluster.Workers, worker => (worker.Decay, worker.Learns) = (decay, index => worker.Index == 0 && index < used));
+        cluster[0].Noise = 0.1f;
+        float[] initial = cluster[1].Device[0][..used];
 
         cluster.Train(Steps);
 
         Assert.InRange(cluster[0].Dpwa.Status.BytesSent / Steps, 0.7 * bytesPerStep, bytesPerStep);
+        Assert.InRange(initial.Zip(cluster[1].Device[0]).Count(pair => Math.Abs(pair.First - pair.Second) > 0.01), used / 3, used);
     }
 
     [Fact]
