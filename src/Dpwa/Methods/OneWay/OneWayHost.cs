@@ -26,7 +26,7 @@ internal sealed class OneWayHost : IMethod
     /// The steps without peers for which a shared anchor waits, so that their progress is published afterwards. Then it follows the
     /// weights, because a late joiner copies it, and a NaN falls back to it.
     /// </summary>
-    private const int MaxOutageSteps = 200;
+    private const int MaxOutageSteps = 50;
 
     private static readonly Pool<Ledger> Ledgers = new(static () => new());
 
@@ -68,6 +68,9 @@ internal sealed class OneWayHost : IMethod
         _sharesAnchor = sharesAnchor;
         _staging = new(parts, _runner);
         _download = new(parts, _runner, _sharesAnchor);
+
+        // After a switch of the method, the peers may take several steps to follow.
+        _outageSteps = sharesAnchor && parts.Clock.Step > 1 && parts.Context.Peers.Count > 0 ? MaxOutageSteps : 0;
     }
 
     public string Name { get; }

@@ -161,10 +161,12 @@ internal sealed class OutlierFilter
         return CommitOutcome.Tolerated;
     }
 
-    /// <summary>Records a squared distance and norm as normal, without judging them.</summary>
+    /// <summary>Records a squared distance and norm as normal. With a one-way method, the verdicts on earlier swaps end.</summary>
     public void Record(double squared, double size)
     {
         _normalSize = size;
+        _rejections.Clear();
+        _asOutlier = 0;
         Remember(squared);
     }
 

@@ -22,21 +22,21 @@ internal sealed class SendingRate
     /// <summary>The lateness at which the round trip expires. A batch adds its relative delay, up to 1, or takes its lead off.</summary>
     private const int MaxLateness = 8;
 
-    /// <summary>The share of a longer round trip that a batch of another duration keeps. Our own queue may have caused it.</summary>
-    private const double RoundTripDecay = 0.97;
+    /// <summary>The decay of a longer round trip, which our own queue may have caused, and of the longest interval.</summary>
+    private const double SlowDecay = 0.97;
 
     private (long Bytes, TimeSpan Began) _batch;
     private (double Bytes, double Seconds) _delivered;
-    private double _shortest = double.MaxValue, _interval, _lateness;
+    private double _shortest = double.MaxValue, _lateness;
+
+    /// <summary>The longest recent interval in seconds. On a very slow link, a packet waits for several steps.</summary>
+    private double _interval;
 
     /// <summary>The seconds of the recent round trips.</summary>
     public double RoundTrip { get; private set; }
 
     /// <summary>Whether a batch waits for its receipt.</summary>
     public bool IsBusy => _batch.Bytes > 0;
-
-    /// <summary>The seconds of backlog to aim for.</summary>
-    private double Target => MaxIntervals * _interval + RoundTrips * RoundTrip;
 
     /// <summary>Returns the budget of a packet for all peers from that of each: the median. It sorts them.</summary>
     /// <remarks>So a single slow peer does not slow the others down, but two equal sites follow the link between them.</remarks>
@@ -57,13 +57,14 @@ internal sealed class SendingRate
         if (bytes == 0 || seconds <= 0)
             return;
         _shortest = Math.Min(_shortest, seconds);
-        RoundTrip = Math.Max(_shortest, Math.Abs(seconds - RoundTrip) < RoundTrip / 2 ? RoundTrip : RoundTripDecay * RoundTrip);
-        _lateness = Math.Max(0, _lateness + Math.Min(1, seconds / Target - 1));
+        RoundTrip = Math.Max(_shortest, Math.Abs(seconds - RoundTrip) < RoundTrip / 2 ? RoundTrip : SlowDecay * RoundTrip);
+        _lateness = Math.Max(0, _lateness + Math.Min(1, seconds / TargetFor(_interval) - 1));
         if (_lateness >= MaxLateness)
             (RoundTrip, _lateness) = (Math.Min(seconds, (1 - Decay) * _delivered.Seconds), 0);
 
-        // A batch that leaves the link idle for most of an interval shows only a lower bound of the rate.
-        if (seconds > _interval / 2 || bytes / seconds > BytesPerSecond(now))
+        // A small batch that leaves the link idle shows only a lower bound of the rate.
+        bool isSmall = seconds < _interval / 2 && bytes < (1 - Decay) * _delivered.Bytes / 2;
+        if (!isSmall || bytes / seconds > BytesPerSecond(now))
             _delivered = (Decay * _delivered.Bytes + bytes, Decay * _delivered.Seconds + seconds);
     }
 
@@ -92,7 +93,11 @@ internal sealed class SendingRate
     /// <param name="interval">The expected time until the next packet.</param>
     public double Budget(TimeSpan now, long queued, TimeSpan interval)
     {
-        _interval = interval.TotalSeconds;
-        return BytesPerSecond(now) * Math.Max(Target - Backlog(now, queued), MinIntervals * _interval);
+        double seconds = interval.TotalSeconds;
+        _interval = Math.Max(seconds, SlowDecay * _interval);
+        return BytesPerSecond(now) * Math.Max(TargetFor(seconds) - Backlog(now, queued), MinIntervals * seconds);
     }
+
+    /// <summary>Returns the seconds of backlog to aim for.</summary>
+    private double TargetFor(double interval) => MaxIntervals * interval + RoundTrips * RoundTrip;
 }
