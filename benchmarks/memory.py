@@ -102,7 +102,8 @@ def main():
     if options.device == "simulated":
         os.environ["MALLOC_MMAP_THRESHOLD_"] = "131072"  # or glibc would keep the freed memory of the device, which would count as ours
 
-    (_, first), (_, second) = sorted(run_pair(train, "transport: tcp\n", options))
+    # As in a run with a plan, only the saver gets the final model. This loop has none, because it ends by the clock.
+    (_, first), (_, second) = sorted(run_pair(train, "transport: tcp\nfinal_model: saver\n", options))
     for cells in first, ["---"] * len(first), first.values(), second.values():
         print(f"| {' | '.join(cells)} |")
 

@@ -93,7 +93,7 @@ public sealed class WeightBlock
     public Span<float> Residual => _residual.AsSpan(0, _isMeasured ? Length : 0);
 
     /// <summary>The ID of the worker whose change is judged: the sender of the message, or 0 in a visit.</summary>
-    internal ulong Source { get; private set; }
+    private ulong Source { get; set; }
 
     /// <summary>How many times larger than usual the change was if <see cref="IsOutlier"/> has rejected one; otherwise, 0.</summary>
     internal double TimesUsual { get; private set; }
