@@ -181,3 +181,13 @@ internal sealed class BlockChange(SpareMemory spare)
         return true;
     }
 }
+
+/// <summary>The memory that a lane reuses, so that a warm step allocates nothing.</summary>
+internal sealed class SpareMemory
+{
+    public Stack<BlockChange> Changes { get; } = [];
+
+    public Stack<UpdateChunk> Chunks { get; } = [];
+
+    public Stack<byte[]> Additions { get; } = [];
+}

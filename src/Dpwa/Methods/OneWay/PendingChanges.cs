@@ -105,13 +105,3 @@ internal sealed class PendingChanges(Piece[] blocks, LaneMap lanes)
         return this[block];
     }
 }
-
-/// <summary>The memory that a lane reuses, so that a warm step allocates nothing.</summary>
-internal sealed class SpareMemory
-{
-    public Stack<BlockChange> Changes { get; } = [];
-
-    public Stack<UpdateChunk> Chunks { get; } = [];
-
-    public Stack<byte[]> Additions { get; } = [];
-}
