@@ -42,7 +42,7 @@ def run_steps(module):
 
     staging = module.AsyncStaging([torch.float32] * 2, arrived)
     torch.cuda.synchronize()
-    staging.offer([weight, variance])
+    staging.offer([weight, variance], count=4)
     hosts = [host.view(torch.float32) for host in staging._hosts]
     staging._arrivals.expect(types.SimpleNamespace(synchronize=both_queued.wait), ticket=0)
     try:
@@ -81,7 +81,7 @@ class Streams(unittest.TestCase):
         weight, arrivals = torch.zeros(3, 2, device="cuda").t(), []
         staging = _async_staging.AsyncStaging([torch.float32], arrivals.append)
         torch.cuda.synchronize()
-        staging.offer([weight])
+        staging.offer([weight], count=4)
         hosts = [host.view(torch.float32) for host in staging._hosts]
         GPU.work(0.05)
         before = GPU.synchronizations

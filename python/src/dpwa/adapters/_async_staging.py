@@ -55,7 +55,7 @@ class AsyncStaging:
         self._hosts: list[torch.Tensor] = []  # the engine may use them until it is closed
         self._step_end: Any = None
         self._last_corrected = (0, 0)
-        self._last_ticket = 0
+        self._last_ticket: int | None = None
         self._may_grow = True
         self._views = _Views(self._is_leader)
 
