@@ -91,6 +91,8 @@ internal static class NarrowTypes
     {
         ArgumentOutOfRangeException.ThrowIfGreaterThan(indices.Length, WeightBlock.MaxLength);
         Span<byte> packed = stackalloc byte[indices.Length * type.Size()];
+
+        // Values are almost never out of range, and one sum shows that.
         if (!(TensorPrimitives.SumOfMagnitudes<float>(values) < type.MaxValue()))
             TensorPrimitives.Clamp(values, -type.MaxValue(), type.MaxValue(), values);
         FromFloats(values, type, packed);

@@ -414,10 +414,10 @@ internal sealed class MethodRunner
         if (isPrivate || (block.Workers == 1 && !IsInOutage))
             elements.CopyTo(block.Elements);
         else if (block.Workers > 1)
-            TryVisit(block, weights);
+            CallVisit(block, weights);
     }
 
-    private void TryVisit(WeightBlock block, ReadOnlySpan<float> weights)
+    private void CallVisit(WeightBlock block, ReadOnlySpan<float> weights)
     {
         try
         {

@@ -175,7 +175,7 @@ internal sealed class VisitJob : IDeviceJob
         return (_denseBytes += piece.Length) - piece.Length;
     }
 
-    /// <summary>What the two jobs share.</summary>
+    /// <summary>The state that the two jobs share.</summary>
     /// <param name="IsRead">For each block, whether either job reads it.</param>
     private sealed record Common(bool[] IsRead)
     {

@@ -157,7 +157,7 @@ internal sealed class SparseGossip : OneWayMethod
         return Math.Abs(TensorPrimitives.MaxMagnitude<float>(difference));
     }
 
-    /// <summary>What a block remembers.</summary>
+    /// <summary>The state of a block between its visits.</summary>
     private struct State
     {
         /// <summary>The number of values that peers have published since its last visit.</summary>
