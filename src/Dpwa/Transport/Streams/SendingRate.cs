@@ -56,8 +56,10 @@ internal sealed class SendingRate
         Abandon();
         if (bytes == 0 || seconds <= 0)
             return;
-        _shortest = Math.Min(_shortest, seconds);
-        RoundTrip = Math.Max(_shortest, Math.Abs(seconds - RoundTrip) < RoundTrip / 2 ? RoundTrip : SlowDecay * RoundTrip);
+        if (seconds < _shortest)
+            RoundTrip = _shortest = seconds;
+        else if (Math.Abs(seconds - RoundTrip) >= RoundTrip / 2)
+            RoundTrip = Math.Max(_shortest, SlowDecay * RoundTrip);
         _lateness = Math.Max(0, _lateness + Math.Min(1, seconds / TargetFor(_interval) - 1));
         if (_lateness >= MaxLateness)
             (RoundTrip, _lateness) = (Math.Min(seconds, (1 - Decay) * _delivered.Seconds), 0);

@@ -36,6 +36,17 @@ public class SendingRateTests
         Assert.InRange(Run(100, fast, roundTrip: 0.004), 0.8 * Wanted, Wanted);
     }
 
+    [Fact]
+    public void A_slow_first_batch_does_not_lengthen_the_queue()
+    {
+        _rate.Sent(50, _now);
+        _rate.Delivered(_now += TimeSpan.FromSeconds(2));
+
+        Run(100, bytesPerSecond: 2e4, roundTrip: 0.004);
+
+        Assert.InRange(_rate.Backlog(_now, _queued), 0, 0.5);
+    }
+
     /// <summary>Returns the mean bytes of a step.</summary>
     private double Run(int stepMilliseconds, double bytesPerSecond, double roundTrip)
     {
