@@ -1,3 +1,4 @@
+using System.Numerics;
 using System.Numerics.Tensors;
 using System.Runtime.InteropServices;
 using Dpwa.Methods.OneWay;
@@ -37,6 +38,7 @@ public sealed class WeightBlock
     private Residual? _lastResidual;
     private Piece _piece;
     private bool _isWidened, _isMeasured;
+    private float _pull;
 
     internal WeightBlock(PendingChanges changes, ChangeFilter filter, Publisher publisher, PeerTable peers, Random random)
     {
@@ -136,15 +138,27 @@ public sealed class WeightBlock
         _isWidened = false;
     }
 
-    /// <summary>Queues <c>x ← x + scale · change</c> for all live weights. A running variance falls by at most half.</summary>
+    /// <summary>Queues <c>x ← x + change</c> for all live weights. A running variance falls by at most half.</summary>
     /// <param name="change">One value for each weight of the block.</param>
-    /// <param name="scale">The factor, which saves a pass over the block. The default is 1.</param>
     /// <exception cref="ArgumentException">The number of values is not <see cref="Length"/>, or a value is not finite.</exception>
-    public void Add(ReadOnlySpan<float> change, float scale = 1)
+    public void Add(ReadOnlySpan<float> change)
     {
         ThrowUnlessFinite(change, Length);
-        ThrowUnlessFinite([scale], 1);
-        _changes.Add(Index, change, scale);
+        _changes.Add(Index, change);
+    }
+
+    /// <summary>
+    /// In a visit, moves the live weights towards the anchor: <c>x ← x + share · (anchor − weights)</c>. This is faster than
+    /// <see cref="Add"/>. It is the last change of the visit, and uses the anchor as the visit leaves it. Several shares add up.
+    /// </summary>
+    /// <param name="share">The share of the distance, from 0 to 1.</param>
+    /// <exception cref="ArgumentException">The share is out of range.</exception>
+    /// <exception cref="InvalidOperationException">The block is not being visited.</exception>
+    public void Pull(float share)
+    {
+        if (!_isMeasured)
+            throw new InvalidOperationException("Pull needs the weights, so call it in Visit.");
+        _pull += share is >= 0 and <= 1 ? share : throw new ArgumentException("The share must be from 0 to 1.", nameof(share));
     }
 
     /// <summary>Queues <c>x[i] ← scale · x[i] + offset</c> for some live weights of the block.</summary>
@@ -203,6 +217,7 @@ public sealed class WeightBlock
         Length = _piece.Count;
         Workers = _publisher.Workers;
         _isWidened = _isMeasured = HasSent = false;
+        _pull = 0;
         Steps = 0;
         Budget = 0;
         TimesUsual = 0;
@@ -214,6 +229,33 @@ public sealed class WeightBlock
         _isMeasured = true;
         Norms = BlockKernels.Subtract(weights, Elements, Type, _weights, Residual);
         return Type == ElementType.Float32 ? MemoryMarshal.Cast<byte, float>(weights) : _weights.AsSpan(0, Length);
+    }
+
+    /// <summary>Queues the <see cref="Pull"/> of a visit. In the live model, it is applied at once if nothing is ahead of it.</summary>
+    /// <param name="weights">The elements that were measured.</param>
+    /// <param name="isLive">false if they are a copy from a device.</param>
+    /// <returns>true if there was a pull; otherwise, false.</returns>
+    internal bool CompletePull(Span<byte> weights, bool isLive)
+    {
+        if (_pull == 0)
+            return false;
+        if (Type == ElementType.BFloat16)
+            CompletePull<ushort>(weights, isLive);
+        else if (Type == ElementType.Float32)
+            CompletePull<float>(weights, isLive);
+        else
+            _changes.Add(Index, Anchor, _weights, _pull);
+        return true;
+    }
+
+    private void CompletePull<T>(Span<byte> weights, bool isLive)
+        where T : unmanaged, INumberBase<T>
+    {
+        ReadOnlySpan<T> anchor = MemoryMarshal.Cast<byte, T>(Elements), x = MemoryMarshal.Cast<byte, T>(weights);
+        if (isLive && !_changes.Affects(Index) && !Tensor.IsNeverNegative)
+            BlockKernels.Add<T, T>(weights, anchor, x, _pull);
+        else
+            _changes.Add(Index, anchor, x, _pull);
     }
 
     private static void ThrowUnlessFinite(ReadOnlySpan<float> values, int count)

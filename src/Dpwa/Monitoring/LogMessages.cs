@@ -446,6 +446,12 @@ internal static partial class LogMessages
     public static partial void VisitsAreRare(this ILogger logger, double steps, int interval);
 
     [LoggerMessage(
+        183,
+        LogLevel.Information,
+        "No peer has been connected for {Steps} steps. This worker continues alone, and no longer keeps its updates for them.")]
+    public static partial void TrainsAlone(this ILogger logger, int steps);
+
+    [LoggerMessage(
         155,
         LogLevel.Warning,
         "No response from {Workers}. In case that is a network outage, the {What} waits for up to {Seconds:0} s ('outage_timeout_ms').")]

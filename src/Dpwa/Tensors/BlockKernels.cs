@@ -29,33 +29,43 @@ internal static unsafe class BlockKernels
             ? Subtract(MemoryMarshal.Cast<byte, ushort>(weights), MemoryMarshal.Cast<byte, ushort>(anchor), widened, residual)
             : Subtract(NarrowTypes.AsFloats(weights, type, widened), NarrowTypes.AsFloats(anchor, type, residual), widened, residual);
 
-    /// <summary>Computes <c>x ← x + scale·y</c> in float32, and rounds once.</summary>
-    /// <param name="x">The elements to change.</param>
+    /// <summary>Computes <c>x ← x + scale·(y − z)</c> in float32, and rounds once.</summary>
+    /// <param name="x">The elements to change. They may be those of y or z.</param>
     /// <param name="y">As many other elements.</param>
+    /// <param name="z">As many again, or none for 0.</param>
     /// <param name="scale">The factor.</param>
     /// <param name="overwrites">true to take x as 0, without reading it.</param>
     [MethodImpl(Kernel)]
-    public static void Add<T, TOther>(Span<byte> x, ReadOnlySpan<TOther> y, float scale = 1, bool overwrites = false)
+    public static void Add<T, TOther>(
+        Span<byte> x, ReadOnlySpan<TOther> y, ReadOnlySpan<TOther> z = default, float scale = 1, bool overwrites = false)
         where T : unmanaged, INumberBase<T>
         where TOther : unmanaged, INumberBase<TOther>
     {
         fixed (T* to = MemoryMarshal.Cast<byte, T>(x)[..y.Length])
-        fixed (TOther* from = y)
+        fixed (TOther* plus = y, minus = z.IsEmpty ? z : z[..y.Length])
         {
             nint i = 0, step = 2 * Vector<float>.Count;
             for (Vector<float> factor = new(scale); i <= y.Length - step; i += step)
             {
-                Load(from + i, out Vector<float> low, out Vector<float> high);
-                Vector<float> x0 = default, x1 = default;
+                bool inAnyOrder = typeof(T) == typeof(TOther);
+                Load(plus + i, out Vector<float> y0, out Vector<float> y1, inAnyOrder);
+                Vector<float> x0 = default, x1 = default, z0 = default, z1 = default;
+                if (minus is not null)
+                    Load(minus + i, out z0, out z1, inAnyOrder);
                 if (!overwrites)
-                    Load(to + i, out x0, out x1);
-                Store(x0 + factor * low, x1 + factor * high, to + i);
+                    Load(to + i, out x0, out x1, inAnyOrder);
+                Store(x0 + factor * (y0 - z0), x1 + factor * (y1 - z1), to + i, inAnyOrder);
             }
 
             for (; i < y.Length; i++)
-                to[i] = NarrowTypes.To<T>((overwrites ? 0 : NarrowTypes.From(to[i])) + scale * NarrowTypes.From(from[i]));
+                to[i] = NarrowTypes.To<T>((overwrites ? 0 : NarrowTypes.From(to[i])) + scale * Difference(y, z, (int)i));
         }
     }
+
+    /// <summary>Returns <c>y − z</c> at an index, where an empty z stands for 0.</summary>
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
+    public static float Difference<T>(ReadOnlySpan<T> y, ReadOnlySpan<T> z, int index)
+        where T : INumberBase<T> => NarrowTypes.From(y[index]) - (z.IsEmpty ? 0 : NarrowTypes.From(z[index]));
 
     [MethodImpl(Kernel)]
     private static (Norms, Norms) Subtract<T>(ReadOnlySpan<T> weights, ReadOnlySpan<T> anchor, Span<float> widened, Span<float> residual)
@@ -101,23 +111,31 @@ internal static unsafe class BlockKernels
         static Norms With(Norms norms, float value) => new(Math.Max(norms.Largest, Math.Abs(value)), norms.Squared + value * value);
     }
 
+    /// <summary>Loads two vectors. If their order does not matter, bfloat16 is split into even and odd, which needs no shuffle.</summary>
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
-    private static void Load<T>(T* elements, out Vector<float> low, out Vector<float> high)
-        where T : unmanaged
-    {
-        bool isNarrow = typeof(T) == typeof(ushort);
-        var halves = Vector.Load((ushort*)elements);
-        low = isNarrow ? Vector.AsVectorSingle(Vector.WidenLower(halves) << 16) : Vector.AsVectorSingle(halves);
-        high = isNarrow ? Vector.AsVectorSingle(Vector.WidenUpper(halves) << 16) : Vector.Load((float*)elements + Vector<float>.Count);
-    }
-
-    [MethodImpl(MethodImplOptions.AggressiveInlining)]
-    private static void Store<T>(Vector<float> low, Vector<float> high, T* elements)
+    private static void Load<T>(T* elements, out Vector<float> low, out Vector<float> high, bool inAnyOrder = false)
         where T : unmanaged
     {
         if (typeof(T) == typeof(ushort))
         {
-            NarrowTypes.ToBFloat16(low, high).Store((ushort*)elements);
+            var pairs = Vector.Load((uint*)elements);
+            low = (Vector<float>)((inAnyOrder ? pairs : Vector.WidenLower((Vector<ushort>)pairs)) << 16);
+            high = (Vector<float>)(inAnyOrder ? pairs & new Vector<uint>(0xFFFF_0000) : Vector.WidenUpper((Vector<ushort>)pairs) << 16);
+            return;
+        }
+
+        low = Vector.Load((float*)elements);
+        high = Vector.Load((float*)elements + Vector<float>.Count);
+    }
+
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
+    private static void Store<T>(Vector<float> low, Vector<float> high, T* elements, bool inAnyOrder = false)
+        where T : unmanaged
+    {
+        if (typeof(T) == typeof(ushort))
+        {
+            Vector<uint> first = NarrowTypes.ToBFloat16(low), second = NarrowTypes.ToBFloat16(high);
+            (inAnyOrder ? (Vector<ushort>)(first | second << 16) : Vector.Narrow(first, second)).Store((ushort*)elements);
             return;
         }
 

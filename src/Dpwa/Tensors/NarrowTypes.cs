@@ -122,9 +122,13 @@ internal static class NarrowTypes
             RoundToBFloat16(wide, MemoryMarshal.Cast<byte, ushort>(narrow));
     }
 
+    /// <summary>Returns each value as a bfloat16 in the lower half of its element.</summary>
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
-    public static Vector<ushort> ToBFloat16(Vector<float> low, Vector<float> high) =>
-        Vector.Narrow(Rounded(Vector.AsVectorUInt32(low)), Rounded(Vector.AsVectorUInt32(high)));
+    public static Vector<uint> ToBFloat16(Vector<float> values)
+    {
+        var bits = (Vector<uint>)values;
+        return (bits + new Vector<uint>(0x7FFF) + ((bits >>> 16) & Vector<uint>.One)) >>> 16;
+    }
 
     private static void Move(Span<byte> elements, ElementType type, ReadOnlySpan<int> indices, Span<byte> packed, bool scatters)
     {
@@ -152,14 +156,10 @@ internal static class NarrowTypes
     {
         int i = 0, half = Vector<uint>.Count;
         for (; i <= wide.Length - 2 * half; i += 2 * half)
-            ToBFloat16(Vector.Create(wide[i..]), Vector.Create(wide[(i + half)..])).CopyTo(narrow[i..]);
+            Vector.Narrow(ToBFloat16(new(wide[i..])), ToBFloat16(new(wide[(i + half)..]))).CopyTo(narrow[i..]);
         for (; i < wide.Length; i++)
             narrow[i] = Rounded(BitConverter.SingleToUInt32Bits(wide[i]));
     }
 
     private static ushort Rounded(uint bits) => (ushort)((bits + 0x7FFF + ((bits >> 16) & 1)) >> 16);
-
-    [MethodImpl(MethodImplOptions.AggressiveInlining)]
-    private static Vector<uint> Rounded(Vector<uint> bits) =>
-        (bits + new Vector<uint>(0x7FFF) + ((bits >>> 16) & Vector<uint>.One)) >>> 16;
 }

@@ -29,7 +29,7 @@ internal static class OneWayMutants
         ["a received value does not reach the anchor"] = ("sparse", module =>
             Removes(Method(module, typeof(SparseGossip), nameof(SparseGossip.Receive)), nameof(WeightBlock.SetAnchor))),
         ["the residual is not pulled towards the anchor"] = ("sparse", module =>
-            Removes(Method(module, typeof(SparseGossip), nameof(SparseGossip.Visit)), nameof(WeightBlock.Add))),
+            Removes(Method(module, typeof(SparseGossip), nameof(SparseGossip.Visit)), nameof(WeightBlock.Pull))),
         ["a visit publishes every residual"] = ("sparse", module =>
             EachResult(Method(module, typeof(TopK), nameof(TopK.Select)), "CountAbove", 0)),
         ["a change is applied twice"] = ("sparse", module =>

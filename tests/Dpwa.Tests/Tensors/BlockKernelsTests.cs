@@ -1,3 +1,4 @@
+using System.Runtime.InteropServices;
 using Dpwa.Tensors;
 
 namespace Dpwa.Tests.Tensors;
@@ -58,12 +59,31 @@ public class BlockKernelsTests
             NarrowTypes.Set(expected, type, i, (overwrites ? 0 : NarrowTypes.Get(x, type, i)) + 0.3f * y[i]);
 
         if (type == ElementType.BFloat16)
-            BlockKernels.Add<ushort, float>(x, y, 0.3f, overwrites);
+            BlockKernels.Add<ushort, float>(x, y, z: [], 0.3f, overwrites);
         else
-            BlockKernels.Add<float, float>(x, y, 0.3f, overwrites);
+            BlockKernels.Add<float, float>(x, y, z: [], 0.3f, overwrites);
 
         Assert.Equal(expected, x);
     }
+
+    [Theory]
+    [MemberData(nameof(Additions))]
+    public void A_pull_in_place_equals_the_scalar_reference(ElementType type, int length, bool overwrites)
+    {
+        byte[] x = Draw(type, length), anchor = Draw(type, length), expected = new byte[x.Length];
+        foreach ((int i, float weight) in Floats(x, type).Index())
+            NarrowTypes.Set(expected, type, i, (overwrites ? 0 : weight) + 0.3f * (NarrowTypes.Get(anchor, type, i) - weight));
+
+        if (type == ElementType.BFloat16)
+            BlockKernels.Add<ushort, ushort>(x, As<ushort>(anchor), As<ushort>(x), 0.3f, overwrites);
+        else
+            BlockKernels.Add<float, float>(x, As<float>(anchor), As<float>(x), 0.3f, overwrites);
+
+        Assert.Equal(expected, x);
+    }
+
+    private static ReadOnlySpan<T> As<T>(byte[] elements)
+        where T : struct => MemoryMarshal.Cast<byte, T>(elements);
 
     private static float[] Floats(byte[] elements, ElementType type) =>
         [.. Enumerable.Range(0, elements.Length / type.Size()).Select(i => NarrowTypes.Get(elements, type, i))];

@@ -1,3 +1,4 @@
+using System.Numerics;
 using System.Numerics.Tensors;
 using System.Runtime.CompilerServices;
 using System.Runtime.InteropServices;
@@ -38,20 +39,21 @@ internal sealed class BlockChange(SpareMemory spare)
 
     private Span<byte> Addition => _addition.AsSpan(0, Block.Count * DenseType.Size());
 
-    /// <summary>Appends an addition.</summary>
-    public void Add(ReadOnlySpan<float> change, float scale)
+    /// <summary>Appends the addition of <c>scale·(y − z)</c>; see <see cref="BlockKernels.Add"/>.</summary>
+    public void Add<T>(ReadOnlySpan<T> y, ReadOnlySpan<T> z, float scale)
+        where T : unmanaged, INumberBase<T>
     {
         bool isFirst = TryCreateAddition();
         if (Type == ElementType.BFloat16)
-            BlockKernels.Add<ushort, float>(Addition, change, scale, overwrites: isFirst);
+            BlockKernels.Add<ushort, T>(Addition, y, z, scale, overwrites: isFirst);
         else
-            BlockKernels.Add<float, float>(Addition, change, scale, overwrites: isFirst);
+            BlockKernels.Add<float, T>(Addition, y, z, scale, overwrites: isFirst);
 
         // The addition now comes before the updates, which would scale it: a·(x + d) + b + (1 − a)·d = (a·x + b) + d.
         foreach (UpdateChunk chunk in _chunks)
         {
             for (int i = 0; i < chunk.Count; i++)
-                chunk.Offsets[i] += (1 - chunk.Scale) * scale * change[chunk.Indices[i]];
+                chunk.Offsets[i] += (1 - chunk.Scale) * scale * BlockKernels.Difference(y, z, chunk.Indices[i]);
         }
     }
 

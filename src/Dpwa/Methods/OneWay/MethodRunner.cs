@@ -82,8 +82,8 @@ internal sealed class MethodRunner
     /// <summary>Whether a visit has found a NaN or an infinity in a parameter since the last <see cref="ResetAll"/>.</summary>
     public bool HasFoundNotFinite { get => _hasFoundNotFinite; set => _hasFoundNotFinite = value; }
 
-    /// <summary>Whether the peers are expected back soon. Otherwise, the anchor follows the weights while none is connected.</summary>
-    public bool IsInOutage { get; set; }
+    /// <summary>The steps for which peers are still expected back. At 0, the anchor follows the weights while none is connected.</summary>
+    public int OutageSteps { get; set; }
 
     /// <inheritdoc cref="PendingChanges.NeedsHost"/>
     public bool NeedsHost => _pending.NeedsHost;
@@ -229,8 +229,7 @@ internal sealed class MethodRunner
         using (Lanes.Enter(block))
         {
             bool hasChanged = Apply(block, elements);
-            if (visits)
-                Visit(block, elements);
+            hasChanged |= visits && Visit(block, elements, isLive: true);
             return Apply(block, elements) || hasChanged;
         }
     }
@@ -243,7 +242,7 @@ internal sealed class MethodRunner
         using (Lanes.Enter(block))
         {
             _pending[block]?.ApplyTo(copy);
-            Visit(block, copy);
+            Visit(block, copy, isLive: false);
         }
     }
 
@@ -386,10 +385,18 @@ internal sealed class MethodRunner
         return true;
     }
 
-    private void Visit(int index, ReadOnlySpan<byte> elements)
+    /// <summary>Returns true if the visit has pulled the weights, which may have changed live elements; otherwise, false.</summary>
+    private bool Visit(int index, Span<byte> elements, bool isLive)
     {
         if (_hasFoundNotFinite || TryMeasure(index, elements, out ReadOnlySpan<float> weights) is not { } block || !CheckFinite(block))
-            return;
+            return false;
+        Visit(block, elements, weights);
+        return block.CompletePull(elements, isLive);
+    }
+
+    private void Visit(WeightBlock block, ReadOnlySpan<byte> elements, ReadOnlySpan<float> weights)
+    {
+        int index = block.Index;
         if (_filter.IsEdit(Blocks[index].Index, block))
         {
             // All workers make the same edit, so publishing it would apply it twice.
@@ -411,7 +418,7 @@ internal sealed class MethodRunner
         // Weight decay also moves the rows that no batch uses, so an idle block's residual need not be 0.
         bool isIdle = isPrivate || (_sharesAnchor && block.Norms.Residual.Largest <= _typicalResidual / 10);
         (block.Steps, block.Budget) = (_schedule.StepsSinceVisit(index), _schedule.TakeBudget(index, isIdle));
-        if (isPrivate || (block.Workers == 1 && !IsInOutage))
+        if (isPrivate || (block.Workers == 1 && OutageSteps == 0))
             elements.CopyTo(block.Elements);
         else if (block.Workers > 1)
             CallVisit(block, weights);
@@ -482,11 +489,11 @@ internal sealed class MethodRunner
         return true;
     }
 
-    /// <summary>An addition could not lower a running variance by more than half.</summary>
+    /// <summary>A pull could not lower a running variance by more than half.</summary>
     private void DiscardResidual(WeightBlock block)
     {
         if (block.Tensor.Role == TensorRole.Parameter)
-            block.Add(block.Residual, scale: -1);
+            block.Pull(1);
         else
             _pending.Reset(block.Index);
     }

@@ -46,9 +46,6 @@ internal sealed class OneWayHost : IMethod
     /// </summary>
     private int _privateSteps;
 
-    /// <summary>The steps for which the current outage may still last.</summary>
-    private int _outageSteps;
-
     /// <inheritdoc cref="Residual.Recency"/>
     private double _recency;
 
@@ -70,7 +67,7 @@ internal sealed class OneWayHost : IMethod
         _download = new(parts, _runner, _sharesAnchor);
 
         // After a switch of the method, the peers may take several steps to follow.
-        _outageSteps = sharesAnchor && parts.Clock.Step > 1 && parts.Context.Peers.Count > 0 ? MaxOutageSteps : 0;
+        _runner.OutageSteps = parts.Clock.Step > 1 && parts.Context.Peers.Count > 0 ? AllowedOutageSteps : 0;
     }
 
     public string Name { get; }
@@ -80,6 +77,8 @@ internal sealed class OneWayHost : IMethod
     public Residual? Residual => _runner.Residual;
 
     private double MissedShare => _streams?.MissedShare ?? 0;
+
+    private int AllowedOutageSteps => _sharesAnchor && _parts.Context.Options.OutageTimeout > TimeSpan.Zero ? MaxOutageSteps : 0;
 
     /// <summary>Returns true if there is a stream to a peer; otherwise, false.</summary>
     public bool IsConnected(ulong peer) => _streams?.Neighbors.SendsTo(peer) is true;
@@ -182,7 +181,7 @@ internal sealed class OneWayHost : IMethod
         Interlocked.Exchange(ref _streams, null)?.Close();
         _download.Cancel();
         _runner.Connect(null);
-        _outageSteps = 0;
+        _runner.OutageSteps = 0;
     }
 
     public void Dispose() => _runner.Release()?.Dispose();
@@ -209,8 +208,10 @@ internal sealed class OneWayHost : IMethod
         if (_isInStep)
             _parts.Clock.DiscountOwnStep(_runner.Workers);
         _privateSteps = Math.Clamp(_privateSteps + (_runner.Workers == 1 ? 1 : -1), 0, StepsToMix);
-        _outageSteps = _runner.Workers > 1 && _sharesAnchor ? MaxOutageSteps : Math.Max(0, _outageSteps - 1);
-        _runner.IsInOutage = _outageSteps > 0;
+        if (_runner.Workers > 1)
+            _runner.OutageSteps = AllowedOutageSteps;
+        else if (_runner.OutageSteps > 0 && --_runner.OutageSteps == 0)
+            _parts.Context.Log.Visible.TrainsAlone(MaxOutageSteps);
         _recency += (_parts.Clock.Info.Work - _recency) / Staleness.FewSteps;
         if (isIncomplete)
             _parts.Context.Log.Visible.Once("missed messages")?.MissesMessages();

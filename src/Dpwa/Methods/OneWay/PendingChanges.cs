@@ -1,3 +1,4 @@
+using System.Numerics;
 using Dpwa.Tensors;
 
 namespace Dpwa.Methods.OneWay;
@@ -36,8 +37,9 @@ internal sealed class PendingChanges(Piece[] blocks, LaneMap lanes)
 
     public bool Resets(int block) => _changes[block] == ResetMark;
 
-    /// <inheritdoc cref="WeightBlock.Add"/>
-    public void Add(int block, ReadOnlySpan<float> change, float scale) => Edit(block)?.Add(change, scale);
+    /// <inheritdoc cref="BlockChange.Add"/>
+    public void Add<T>(int block, ReadOnlySpan<T> y, ReadOnlySpan<T> z = default, float scale = 1)
+        where T : unmanaged, INumberBase<T> => Edit(block)?.Add(y, z, scale);
 
     /// <inheritdoc cref="WeightBlock.Update"/>
     public void Update(int block, ReadOnlySpan<int> indices, float scale, ReadOnlySpan<float> offsets)

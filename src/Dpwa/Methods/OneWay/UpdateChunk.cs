@@ -50,12 +50,15 @@ internal sealed class UpdateChunk
         where T : unmanaged, INumberBase<T>
     {
         Span<T> values = MemoryMarshal.Cast<byte, T>(elements);
-        for (int i = 0; i < Count; i++)
+        Span<ushort> indices = Indices;
+        Span<float> offsets = _offsets[..indices.Length];
+        float scale = Scale;
+        for (int i = 0; i < indices.Length; i++)
         {
-            ref T x = ref values[_indices[i]];
+            ref T x = ref values[indices[i]];
             x = typeof(T) == typeof(double)
-                ? T.CreateTruncating(Scale) * x + T.CreateTruncating(_offsets[i])
-                : NarrowTypes.To<T>(Scale * NarrowTypes.From(x) + _offsets[i]);
+                ? T.CreateTruncating(scale) * x + T.CreateTruncating(offsets[i])
+                : NarrowTypes.To<T>(scale * NarrowTypes.From(x) + offsets[i]);
         }
     }
 

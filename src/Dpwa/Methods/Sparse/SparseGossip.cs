@@ -76,8 +76,7 @@ internal sealed class SparseGossip : OneWayMethod
         if (TopK.Select(block.Residual, (int)count, ref state.Threshold, indices) is var chosen and > 0)
             state.BytesPerValue = (float)(Publish(block, weights, indices[..chosen]) + Overhead) / chosen;
 
-        if (state.Heard > 0)
-            block.Add(block.Residual, MathF.Exp(-Pull * state.Heard / block.Length) - 1);
+        block.Pull(1 - MathF.Exp(-Pull * state.Heard / block.Length));
         state.Heard = 0;
     }
 
@@ -126,8 +125,6 @@ internal sealed class SparseGossip : OneWayMethod
         TensorPrimitives.ConvertToIntegerNative<float, int>(values, levels);
         TensorPrimitives.Multiply(values, step, values);
         block.SetAnchor(indices, values);
-        for (int i = 0; i < indices.Length; i++)
-            residual[indices[i]] = weights[indices[i]] - values[i];
 
         Span<byte> message = SparseCodec.Encode(block.Length, indices, levels, step, stackalloc byte[SparseCodec.BufferBytes]);
         block.SendToAll(message);

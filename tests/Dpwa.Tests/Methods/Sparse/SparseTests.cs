@@ -1,3 +1,4 @@
+using System.Numerics.Tensors;
 using Dpwa.Tests.Support;
 
 namespace Dpwa.Tests.Methods.Sparse;
@@ -211,6 +212,25 @@ public class SparseTests
 
         Assert.Equal(filters, run[0].Loss < before && run[1].Loss < before);
         Assert.Equal(filters, run[2].Logs.Of("OwnUpdatesDiscarded").Length > 0);
+    }
+
+    /// <summary>No message shows such damage, so the change filter alone could not keep it out of the final model.</summary>
+    [Theory]
+    [InlineData(0)]
+    [InlineData(2)]
+    public void The_final_merge_leaves_out_a_worker_that_has_loaded_corrupt_weights(int bad)
+    {
+        using var run = new NoisyQuadratic(3);
+        Array.ForEach(run.Workers, worker => worker.NoiseLevel = 1);
+        run.Train(300);
+        double before = run.WorstLoss;
+
+        TensorPrimitives.Multiply(run[bad].Weights, 100, run[bad].Weights);
+        run[bad].Dpwa.WeightsLoaded();
+        run.Train(1);
+        run.Merge();
+
+        Assert.InRange(run.WorstLoss, 0, before);
     }
 
     [Theory]

@@ -60,10 +60,12 @@ public class UnequalWorkerTests
         Assert.Equal(warnings, cluster[0].Logs.Of(nameof(LogMessages.VisitsAreRare)).Length);
     }
 
-    [Fact]
-    public void Progress_during_a_short_outage_is_published_afterwards()
+    [Theory]
+    [InlineData(180, 0.8, 0.85)]
+    [InlineData(0, 0.99, 1)]
+    public void Progress_during_a_short_outage_is_published_afterwards_unless_that_is_off(int timeoutSeconds, double low, double high)
     {
-        using var run = new NoisyQuadratic(2);
+        using var run = new NoisyQuadratic(2) { Options = Sparse with { OutageTimeout = TimeSpan.FromSeconds(timeoutSeconds) } };
         run[0].Rate = run[1].Rate = run[0].NoiseLevel = 0;
         run.Train(10);
         run.Cluster.Freeze(1, frozen: true);
@@ -73,12 +75,29 @@ public class UnequalWorkerTests
         run[0].Rate = 0.005f;
         run.Train(20, only: [0]);
         Assert.Equal(UpdateOutcome.NoPeer, run[0].Results[^1].Outcome);
+
+        // Published values are absolute, so any residual that is left would carry the earlier progress along.
         run[0].Rate = 0;
+        run.Train(10, only: [0]);
         run.Cluster.Freeze(1, frozen: false);
         run.Train(200);
 
         Assert.Null(run[1].Decisions.StateTransferSource);
-        Assert.InRange(run[1].Loss / before, 0.8, 0.85);
+        Assert.InRange(run[1].Loss / before, low, high);
+    }
+
+    [Theory]
+    [InlineData(40, 0)]
+    [InlineData(200, 1)]
+    public void A_long_outage_is_reported_once(int steps, int lines)
+    {
+        using var run = new NoisyQuadratic(2);
+        run.Train(10);
+        run[1].Dpwa.Dispose();
+
+        run.Train(steps, only: [0]);
+
+        Assert.Equal(lines, run[0].Logs.Of(nameof(LogMessages.TrainsAlone)).Length);
     }
 
     [Fact]
