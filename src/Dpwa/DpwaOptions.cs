@@ -93,7 +93,8 @@ public sealed record DpwaOptions
 
     /// <summary>
     /// How long the final merge and model transfers wait for a peer that has fallen silent without exiting, as in a network outage
-    /// (<c>outage_timeout_ms</c>). The default is three minutes. With zero, a silent peer counts as dead. Training never waits.
+    /// (<c>outage_timeout_ms</c>). The default is three minutes. With zero, a silent peer counts as dead, and sparse gossip keeps no
+    /// updates for it. Training never waits.
     /// </summary>
     public TimeSpan OutageTimeout { get; init; } = TimeSpan.FromMinutes(3);
 

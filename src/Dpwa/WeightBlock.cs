@@ -18,7 +18,7 @@ namespace Dpwa;
 /// </para>
 /// <para>
 /// The anchor has the model's element type. Methods compute in float32, whatever that type is. Changes of the live weights are queued,
-/// and take effect in order at the end of a later step.
+/// and take effect in order at the end of a step.
 /// </para>
 /// </remarks>
 public sealed class WeightBlock
@@ -148,8 +148,8 @@ public sealed class WeightBlock
     }
 
     /// <summary>
-    /// In a visit, moves the live weights towards the anchor: <c>x ← x + share · (anchor − weights)</c>. This is faster than
-    /// <see cref="Add"/>. It is the last change of the visit, and uses the anchor as the visit leaves it. Several shares add up.
+    /// In a visit, moves the live weights towards the anchor: <c>x ← x + share · (anchor − weights)</c>. It works like
+    /// <see cref="Add"/>, but is faster, comes last in the visit, and uses the anchor as the visit leaves it. Several shares add up.
     /// </summary>
     /// <param name="share">The share of the distance, from 0 to 1.</param>
     /// <exception cref="ArgumentException">The share is out of range.</exception>
@@ -262,7 +262,7 @@ public sealed class WeightBlock
     {
         if (values.Length != count)
             throw new ArgumentException($"Expected {count} values, but got {values.Length}.", nameof(values));
-        if (!TensorPrimitives.IsFiniteAll(values))
+        if (count > 0 && !TensorPrimitives.IsFiniteAll(values))
             throw new ArgumentException("The values contain a NaN or an infinity.", nameof(values));
     }
 

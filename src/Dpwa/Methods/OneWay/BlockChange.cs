@@ -43,7 +43,7 @@ internal sealed class BlockChange(SpareMemory spare)
     public void Add<T>(ReadOnlySpan<T> y, ReadOnlySpan<T> z, float scale)
         where T : unmanaged, INumberBase<T>
     {
-        bool isFirst = TryCreateAddition();
+        bool isFirst = TryCreateAddition(), isVariance = Block.Tensor.IsNeverNegative;
         if (Type == ElementType.BFloat16)
             BlockKernels.Add<ushort, T>(Addition, y, z, scale, overwrites: isFirst);
         else
@@ -53,7 +53,11 @@ internal sealed class BlockChange(SpareMemory spare)
         foreach (UpdateChunk chunk in _chunks)
         {
             for (int i = 0; i < chunk.Count; i++)
-                chunk.Offsets[i] += (1 - chunk.Scale) * scale * BlockKernels.Difference(y, z, chunk.Indices[i]);
+            {
+                ref float offset = ref chunk.Offsets[i];
+                float rest = (1 - chunk.Scale) * scale * BlockKernels.Difference(y, z, chunk.Indices[i]);
+                offset += isVariance ? Math.Max(rest, -Math.Abs(offset) / 2) : rest;
+            }
         }
     }
 

@@ -406,9 +406,9 @@ internal sealed class MethodRunner
 
         if (HasDiverged(block))
         {
-            // Without peers, the worker trains as it would alone, and only its anchor waits.
+            // Subtracting so large a residual would round the weights away. Without peers, the worker trains as it would alone.
             if (block.Workers > 1)
-                DiscardResidual(block);
+                _pending.Reset(index);
             return;
         }
 
@@ -487,15 +487,6 @@ internal sealed class MethodRunner
             return false;
         _discarded ??= block.Workers > 1 ? new(block.Tensor.Name, block.TimesUsual) : null;
         return true;
-    }
-
-    /// <summary>A pull could not lower a running variance by more than half.</summary>
-    private void DiscardResidual(WeightBlock block)
-    {
-        if (block.Tensor.Role == TensorRole.Parameter)
-            block.Pull(1);
-        else
-            _pending.Reset(block.Index);
     }
 }
 

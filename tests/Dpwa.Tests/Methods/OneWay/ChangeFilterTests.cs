@@ -40,6 +40,21 @@ public class ChangeFilterTests
         Assert.Equal(filters, cluster[1].Device[1].Max(Math.Abs) < 10);
     }
 
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    public void A_diverged_block_is_restored_although_rounding_has_erased_its_weights(bool queues)
+    {
+        using var cluster = new DeviceCluster(2, Layout, options: GossipMethods.Options(GossipMethods.Sparse), queues: queues);
+        cluster.Train(100);
+        float[] before = [.. cluster[0].Device[0]];
+
+        Array.Fill(cluster[0].Device[0], 1e9f);
+        cluster.Train(40);
+
+        Assert.All(before.Zip(cluster[0].Device[0]), pair => Assert.Equal(pair.First, pair.Second, 0.02));
+    }
+
     [Fact]
     public void The_first_use_of_an_expert_that_has_only_decayed_is_accepted()
     {

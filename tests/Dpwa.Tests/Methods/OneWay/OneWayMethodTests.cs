@@ -38,6 +38,19 @@ public class OneWayMethodTests
     }
 
     [Fact]
+    public void A_pull_comes_after_the_other_changes_of_a_visit_and_empty_changes_are_allowed()
+    {
+        using var run = new NoisyQuadratic(2) { Options = new() { CustomMethod = static () => new Pulling() } };
+        run[0].Rate = run[1].Rate = 0;
+
+        run.Train(50);
+
+        // The fixed points of x ← 7 + (2 − x) / 2, and of the pull alone.
+        Assert.Equal(16.0 / 3, run[0].Weights[0], 1e-4);
+        Assert.Equal(2, run[0].Weights[1], 1e-4);
+    }
+
+    [Fact]
     public void An_exception_of_a_method_is_thrown_by_UpdateWait()
     {
         using var run = new NoisyQuadratic(2) { Options = new() { CustomMethod = static () => new Throwing() } };
@@ -91,6 +104,18 @@ public class OneWayMethodTests
             Assert.False(block.SendTo("nobody", message));
             block.Add([.. Enumerable.Repeat(change, block.Length)]);
             return true;
+        }
+    }
+
+    private sealed class Pulling : HalfwayAveraging
+    {
+        public override void Visit(WeightBlock block, ReadOnlySpan<float> weights)
+        {
+            block.Pull(0.5f);
+            block.SetAnchor([0, 1], [2, 2]);
+            block.Update([0], scale: 0, [7]);
+            block.SetAnchor([], []);
+            block.Update([], scale: 0, []);
         }
     }
 

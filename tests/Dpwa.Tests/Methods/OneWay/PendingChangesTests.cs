@@ -70,6 +70,20 @@ public class PendingChangesTests
         Assert.Equal([new(3, 0.5f, 1), new(9, 0.125f, 3.5f), new(4, 0.25f, 4)], updates[..pending[0]!.CopyUpdatesTo(updates)]);
     }
 
+    [Fact]
+    public void An_addition_after_an_update_lowers_a_running_variance_by_at_most_half()
+    {
+        var layout = new ParameterLayout([new("running_var", [1], ElementType.Float32, TensorRole.Statistic)]);
+        var pending = new PendingChanges(layout.Blocks, new(Count: 1, StripeBits: 0));
+        float[] variance = [1];
+        pending.Update(0, [0], scale: 0, [0.1f]);
+        pending.Add<float>(0, [-0.4f]);
+
+        pending[0]!.ApplyTo(MemoryMarshal.AsBytes(variance.AsSpan()));
+
+        Assert.Equal([0.05f], variance);
+    }
+
     private static PendingChanges Create(ElementType type) =>
         new(new ParameterLayout([new("w", [Length], type, TensorRole.Parameter)]).Blocks, new(Count: 1, StripeBits: 0));
 
