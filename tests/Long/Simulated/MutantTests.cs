@@ -29,8 +29,7 @@ public class MutantTests(ITestOutputHelper output)
 
     private void AssertFound(string mutant, string[] methods, Action<ModuleDefinition> mutate)
     {
-        string? failure =
-            methods.Select(method => Mutants.FirstFailure(mutate, method, seeds: 500)).FirstOrDefault(text => text is not null);
+        string? failure = Mutants.FirstFailure(mutate, methods, seeds: 500);
         Assert.True(failure is not null, $"500 seeds find nothing wrong when {mutant}");
         output.WriteLine($"{mutant}: {failure.Split('\n')[0]}");
     }
