@@ -10,7 +10,7 @@ internal static class Member
 {
     private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(20);
 
-    /// <summary>Trains until a file exists, and says when it knows all workers' parameters.</summary>
+    /// <summary>Trains until a file exists, and says when it knows all workers' parameters, and when it has averaged often.</summary>
     public static void Run(string endFile)
     {
         using var logs = new LineLogs();
@@ -18,12 +18,14 @@ internal static class Member
         (int own, float[] x, bool knowsAll) = (worker.Shard.Rank, new float[worker.Shard.WorldSize + 1], false);
         LineLogs.Say($"has share {own + 1} of {worker.Shard.WorldSize}");
         var random = new Random(own);
+        int averages = 0;
         while (!File.Exists(endFile) && !StopSignal.Token.IsCancellationRequested)
         {
             worker.UpdateSend(x, 1);
             (x[own], x[^1]) = (x[own] + 0.1f * (1 - x[own]), x[^1] + 0.1f * (random.NextSingle() - 0.5f));
             Thread.Sleep(Pause);
-            worker.UpdateWait(x, 1);
+            if (worker.UpdateWait(x, 1) is { Outcome: UpdateOutcome.Averaged, Factor: < 1 } && ++averages == 10)
+                LineLogs.Say("keeps up");
             if (!knowsAll && (knowsAll = x[..^1].All(value => value > 0.9)))
                 LineLogs.Say("knows all");
         }

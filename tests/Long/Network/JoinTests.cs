@@ -122,6 +122,7 @@ public class JoinTests
 
         await SeeAsync(replacement, "has share 1 of 3");
         await Task.WhenAll(SeeAsync(again, "knows all"), SeeAsync(replacement, "knows all"));
+        await Task.WhenAll(SeeAsync(again, "keeps up"), SeeAsync(replacement, "keeps up"));
         await users.AssertOneModelAsync(runs[1], again, replacement);
     }
 
@@ -145,6 +146,9 @@ public class JoinTests
         DpwaProcess again = await restart();
         await SeeAsync(again, "has share 3 of 3");
         await SeeAsync(again, "knows all");
+
+        // It knows all from a copied model, which can become stale before its first exchange.
+        await SeeAsync(again, "keeps up");
         await users.AssertOneModelAsync(runs[0], runs[1], again);
     }
 }
