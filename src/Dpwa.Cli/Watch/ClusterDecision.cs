@@ -20,22 +20,17 @@ internal sealed record ClusterDecision(
     public static IReadOnlyList<ClusterDecision> Group(
         IEnumerable<(string Worker, Decision Decision)> made, ClusterView view, bool hasEnded = false)
     {
-        // Each worker has its own figures for a one-way method, so their common line shows the medians.
+        // Each worker has its own figures for a one-way method, so their common line shows the maxima.
         return
         [
             .. made.GroupBy(one => one.Decision.WithoutFigures())
                 .OrderBy(same => same.Key.Kind)
                 .Take(MaxCount)
-                .Select(same => Describe(WithMedians(same.Key, same.Select(one => one.Decision)), [.. same.Select(one => one.Worker)])),
+                .Select(same => Describe(WithMaxima(same.Key, [.. same.Select(one => one.Decision)]), [.. same.Select(one => one.Worker)])),
         ];
 
-        static Decision WithMedians(Decision common, IEnumerable<Decision> same)
-        {
-            Decision[] known = [.. same.Where(one => one.StepsPerVisit > 0)];
-            return common with { StepsPerVisit = Median(one => one.StepsPerVisit), SendRate = Median(one => one.SendRate) };
-
-            T Median<T>(Func<Decision, T> figure) where T : struct => known.Select(figure).Order().ElementAtOrDefault(known.Length / 2);
-        }
+        static Decision WithMaxima(Decision common, Decision[] same) =>
+            common with { StepsPerVisit = same.Max(one => one.StepsPerVisit), SendRate = same.Max(one => one.SendRate) };
 
         ClusterDecision Describe(Decision decision, string[] workers)
         {

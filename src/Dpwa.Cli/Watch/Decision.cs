@@ -128,9 +128,9 @@ internal sealed record Decision(DecisionKind Kind, string? Peer = null)
     }
 
     private string Figures(bool isOne) => StepsPerVisit == 0 ? ""
-        : $": {(isOne ? "it" : "each")} visits every block of the model once "
+        : $": {(isOne ? "it" : "each")} visits every block of the model at least once "
             + $"{(StepsPerVisit == 1 ? "per step" : $"in {Numbers.Count(StepsPerVisit)} steps")}, "
-            + $"and publishes {Numbers.Bytes(SendRate)}/s";
+            + $"and publishes up to {Numbers.Bytes(SendRate)}/s";
 
     private static bool HasJoinedLate(WorkerView worker, ClusterView view) =>
         view.Running.Any(other => other.Uptime > worker.Uptime + StartupSkew);

@@ -40,7 +40,7 @@ public sealed class DecisionTests : IDisposable
     }
 
     [Fact]
-    public async Task Sparse_gossip_is_summarized_with_medians_and_high_message_loss_is_a_warning()
+    public async Task Sparse_gossip_is_summarized_with_bounds_and_high_message_loss_is_a_warning()
     {
         Decide(new() { Method = "sparse", StepsPerVisit = 7.6, SendRate = 1.3e6 }, 0);
         Decide(new() { Method = "sparse", StepsPerVisit = 8.4, SendRate = 1.2e6, MissedShare = 0.4 }, 1);
@@ -52,7 +52,8 @@ public sealed class DecisionTests : IDisposable
         Assert.Equal(
             [
                 ("w1", false,
-                    "All 4 workers use sparse gossip: each visits every block of the model once in 8 steps, and publishes 1.2 MB/s"),
+                    "All 4 workers use sparse gossip: each visits every block of the model at least once in 30 steps, "
+                    + "and publishes up to 1.3 MB/s"),
                 ("w3", true, "w3 misses most of the peers' messages"),
             ],
             await ShownAsync());
