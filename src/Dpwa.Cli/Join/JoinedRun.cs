@@ -136,7 +136,9 @@ internal sealed class JoinedRun : IAsyncDisposable
     /// <exception cref="LaunchException">The run has stopped answering.</exception>
     public async Task MeetAsync(Action<string> say, CancellationToken ct)
     {
-        await Gathering.WaitAsync(_keeper, _request.Token.Workers, _request.Wait, say, ct);
+        // The inviter must not depend on its own lobby's answer, which can time out on a busy machine.
+        TimeSpan? wait = _request.Wait ?? (_request.Invites && _lobby is not null ? Gathering.DefaultWait : null);
+        await Gathering.WaitAsync(_keeper, _request.Token.Workers, wait, say, ct);
         if (ct.IsCancellationRequested) return;
         _keeper.Start();
         if (_lobby is not null && _request.Wait != TimeSpan.Zero && Names.Count < _request.Token.Workers)

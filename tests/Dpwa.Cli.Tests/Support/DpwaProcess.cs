@@ -83,6 +83,9 @@ internal sealed class DpwaProcess : IAsyncDisposable
         if (!_process.HasExited) _process.Kill(entireProcessTree: true);
         await _process.WaitForExitAsync();
         _process.Dispose();
+
+        // Only a test that fails shows this. Without it, a hang says nothing about its cause.
+        TestContext.Current.TestOutputHelper?.WriteLine($"{OutputText}\n{ErrorText}");
     }
 
     private static async Task ReadAsync(StreamReader from, Lines<string> to)
