@@ -65,6 +65,16 @@ internal sealed class ManualTimer(ManualTime time, Action callback) : ITimer
             callback();
     }
 
+    /// <summary>Lets the timer expire until a task ends. A busy connection ignores an expiry between two calls.</summary>
+    public Task ExpireUntilAsync(Task closed) => Eventually.Is(
+        () =>
+        {
+            if (Due is not null)
+                callback();
+            return closed.IsCompleted;
+        },
+        "the connection has ended");
+
     public bool Change(TimeSpan dueTime, TimeSpan period)
     {
         Volatile.Write(ref _due, dueTime == Timeout.InfiniteTimeSpan ? Stopped : (time.Now + dueTime).Ticks);

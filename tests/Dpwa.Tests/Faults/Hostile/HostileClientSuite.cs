@@ -206,7 +206,7 @@ public abstract class HostileClientSuite
         var flood = Task.Run(() => client.Flood(Frames.Of(Fetch(Answers.Length))));
         await client.Exactly(Envelope.Size);
         await worker.AveragesWithGoodPeer();
-        await timeout.ExpireAsync();
+        await timeout.ExpireUntilAsync(flood);
         await flood;
         await Eventually.NothingIsLeased(worker.Node);
     }
