@@ -20,13 +20,19 @@ class Internet:
         self._prefix, self._numbers, self._namespaces = f"dpwa-spot-{os.getpid()}-", itertools.count(11), []
         self._switch = self._add_namespace("switch")
         ip(f"-n {self._switch} link add switch type bridge", f"-n {self._switch} link set switch up")
-        self.server, proxies = self._add_public("relay", RELAY), self._add_public("proxy", PROXY)
+        self.server, self._folder = self._add_public("relay", RELAY), folder
+
+    def start_proxies(self):
+        proxies, folder = self._add_public("proxy", PROXY), self._folder
         (folder / "tinyproxy.conf").write_text("Port 8888\nMaxClients 1000\nTimeout 600\nLogLevel Critical\n")
         self.start(proxies, ["tinyproxy", "-d", "-c", "tinyproxy.conf"], folder, folder / "tinyproxy.log")
         self.start(proxies, ["microsocks", "-u", "spot", "-P", "secret"], folder, folder / "microsocks.log")
 
-    def add_machine(self, proxy=None):
-        """Returns a new machine behind a router of its own. With a proxy, the router lets it reach nothing else."""
+    def add_machine(self, proxy=None, rates=None):
+        """Returns a new machine behind a router of its own. With a proxy, the router lets it reach nothing else.
+
+        `rates` are its upload and its download in Mbit/s.
+        """
         number = next(self._numbers)
         router, machine = self._add_public(f"r{number}", f"203.0.113.{number}"), self._add_namespace(f"m{number}")
         ip(f"-n {router} link add lan type veth peer name eth0 netns {machine}", f"-n {router} address add 192.168.1.1/24 dev lan",
@@ -35,7 +41,14 @@ class Internet:
         rules = ("table ip spot {\nchain nat { type nat hook postrouting priority 100; oifname eth0 masquerade; }\n"
                  f"chain out {{ type filter hook forward priority 0; {f'iifname lan ip daddr != {PROXY} drop;' if proxy else ''} }}\n}}\n")
         subprocess.run(["ip", "netns", "exec", router, "nft", "-f", "-"], input=rules, text=True, check=True)
+        for device, rate in zip(("eth0", "lan"), rates or ()):
+            ip(f"netns exec {router} tc qdisc add dev {device} root tbf rate {rate}mbit burst 3200 latency 300ms")
+        if rates:
+            ip(f"-n {machine} link set eth0 gso_max_segs 1")  # so that the card counts the headers of every packet
         return machine
+
+    def bytes_sent(self, machine):
+        return int(subprocess.check_output(["ip", "netns", "exec", machine, "cat", "/sys/class/net/eth0/statistics/tx_bytes"]))
 
     def start(self, namespace, command, folder, log, variables=None):
         # With process IDs of their own, machines cannot share memory.

@@ -1,4 +1,4 @@
-"""A small character-level transformer with AdamW and a schedule. It appends the numbers of its samples to a file.
+"""A small character-level transformer with AdamW and a schedule. It notes its samples, and the bytes that it publishes.
 
 A pause in each step stands for the time of a GPU, so that six workers fit on two cores.
 """
@@ -14,7 +14,7 @@ from torch.utils.data import DataLoader
 
 import dpwa
 
-CONTEXT, WIDTH, BATCH = 32, 48, 4
+CONTEXT, WIDTH, BATCH = 32, int(sys.argv[4]) if len(sys.argv) > 4 else 48, 4
 text, samples, pause = Path(sys.argv[1]).read_bytes(), int(sys.argv[2]), float(sys.argv[3])
 tokens = torch.frombuffer(bytearray(text), dtype=torch.uint8).long() % 128
 
@@ -34,18 +34,21 @@ class Gpt(nn.Module):
 
 
 dpwa.init()
+torch.manual_seed(0)
 model = Gpt()
-optimizer = torch.optim.AdamW(model.parameters(), 3e-3)
+optimizer = torch.optim.AdamW(model.parameters(), 3e-3 * (48 / WIDTH) ** 0.5, fused=True)
 loader = dpwa.join(model, optimizer, DataLoader(range(samples), BATCH, shuffle=True), epochs=1,
                    scheduler=lambda progress: min(1, 0.01 + 20 * progress) * (1 - progress))
-with open("samples", "a", buffering=1) as read:
+with open("samples", "a", buffering=1) as read, open("published", "a", buffering=1) as published:
     for batch in loader:
+        began = time.monotonic()
         optimizer.zero_grad()
         loader.training.loss = loss = model(batch)
         loss.backward()
         time.sleep(pause)
         print(loader.training.progress, *batch.tolist(), file=read)
         optimizer.step()
+        print(loader.training.worker.status()["decisions"]["sendRate"] * (time.monotonic() - began), file=published)
 result = loader.finish()
 result.save("model.pt", lambda path: torch.save(model.state_dict(), path))
 if not result.has_final_model:

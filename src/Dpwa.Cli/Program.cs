@@ -39,7 +39,7 @@ try
     return await parsed
         .InvokeAsync(new() { EnableDefaultExceptionHandler = false, ProcessTerminationTimeout = null });
 }
-catch (Exception e) when (e is LaunchException or DpwaConfigurationException or DpwaBindException
+catch (Exception e) when (e is LaunchException or DpwaException
     or IOException or UnauthorizedAccessException)
 {
     Screen.PrintErrors(e.Message);

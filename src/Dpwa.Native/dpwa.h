@@ -472,7 +472,8 @@ int32_t dpwa_stand_by(int64_t merge, int32_t *exit_code);
  * without this call counts as lost. It does nothing in other workers. */
 int32_t dpwa_release_standbys(int64_t worker, int32_t trains_again);
 
-/* Writes the saver's tensors to a rescue file, which dpwa_confirm_save deletes. It does nothing in other workers. */
+/* Makes the saver's tensors the final model that a relay keeps. After dpwa_stand_by, it also writes them to a rescue file, which
+ * dpwa_confirm_save deletes. It does nothing in other workers. */
 int32_t dpwa_keep_final_model(int64_t worker);
 
 /* Waits while peers still need this worker for the final model. dpwa_close does that without a limit, unless you have

@@ -111,7 +111,10 @@ public sealed class ParameterLayout
         }
 
         for (long start = 0, piece = 0; start < tensor.Elements; start += pieceElements, piece++)
-            yield return tensor with { Name = $"{tensor.Name}[{piece}]", Shape = [Math.Min(pieceElements, tensor.Elements - start)] };
+        {
+            long length = Math.Min(pieceElements, tensor.Elements - start);
+            yield return tensor with { Name = $"{tensor.Name}[{piece}]", Shape = [length], Whole = tensor };
+        }
     }
 
     /// <summary>Returns the pieces that overlap a range.</summary>

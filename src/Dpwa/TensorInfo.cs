@@ -35,6 +35,9 @@ public sealed record TensorInfo(string Name, ImmutableArray<long> Shape, Element
     /// <summary>The size in bytes, without padding.</summary>
     public long ByteLength => checked(Elements * Type.Size());
 
+    /// <summary>The tensor that <see cref="ParameterLayout.Split"/> has cut this one from, or else this one.</summary>
+    internal TensorInfo Whole { get => field ?? this; init; }
+
     /// <summary>Whether the values are variances.</summary>
     internal bool IsNeverNegative => Role != TensorRole.Parameter && Name.EndsWith("running_var", StringComparison.Ordinal);
 

@@ -104,4 +104,7 @@ public readonly record struct BootstrapResult(string? Peer, double Clock, long S
 {
     /// <summary>true if a peer's model was copied; false if the parameters are unchanged.</summary>
     public bool HasModel => Peer is not null;
+
+    /// <summary>The reason why the worker must not train at all, or null.</summary>
+    internal string? Refusal { get; init; }
 }

@@ -31,7 +31,7 @@ public sealed class WeightBlock
 
     private readonly PendingChanges _changes;
     private readonly ChangeFilter _filter;
-    private readonly Publisher _publisher;
+    private readonly Publisher? _publisher;
     private readonly PeerTable _peers;
     private readonly float[] _widened = new float[MaxLength], _weights = new float[MaxLength], _residual = new float[MaxLength];
     private Snapshot _anchor = null!;
@@ -40,7 +40,7 @@ public sealed class WeightBlock
     private bool _isWidened, _isMeasured;
     private float _pull;
 
-    internal WeightBlock(PendingChanges changes, ChangeFilter filter, Publisher publisher, PeerTable peers, Random random)
+    internal WeightBlock(PendingChanges changes, ChangeFilter filter, Publisher? publisher, PeerTable peers, Random random)
     {
         _changes = changes;
         _filter = filter;
@@ -176,7 +176,7 @@ public sealed class WeightBlock
 
     /// <summary>Sends a message about this block to all peers.</summary>
     /// <exception cref="ArgumentException">The message is longer than <see cref="MaxMessageBytes"/>.</exception>
-    public void SendToAll(ReadOnlySpan<byte> message) => _publisher.ToAll(Index, Checked(message));
+    public void SendToAll(ReadOnlySpan<byte> message) => _publisher!.ToAll(Index, Checked(message));
 
     /// <summary>
     /// Sends a message about this block to one peer that is directly connected. <see cref="DpwaOptions.Topology"/> or
@@ -184,7 +184,7 @@ public sealed class WeightBlock
     /// </summary>
     /// <returns>false if no peer is available, so that the message is not sent; otherwise, true.</returns>
     /// <exception cref="ArgumentException">The message is longer than <see cref="MaxMessageBytes"/>.</exception>
-    public bool SendToOne(ReadOnlySpan<byte> message) => _publisher.ToOne(Index, Checked(message));
+    public bool SendToOne(ReadOnlySpan<byte> message) => _publisher!.ToOne(Index, Checked(message));
 
     /// <summary>Sends a message about this block to a peer, such as the sender of the message that you are receiving.</summary>
     /// <param name="peer">The name of the peer.</param>
@@ -192,7 +192,7 @@ public sealed class WeightBlock
     /// <returns>false if that peer is not directly connected, so that the message is not sent; otherwise, true.</returns>
     /// <exception cref="ArgumentException">The message is longer than <see cref="MaxMessageBytes"/>.</exception>
     public bool SendTo(string peer, ReadOnlySpan<byte> message) =>
-        _publisher.To(peer ?? throw new ArgumentNullException(nameof(peer)), Index, Checked(message));
+        _publisher!.To(peer ?? throw new ArgumentNullException(nameof(peer)), Index, Checked(message));
 
     /// <summary>
     /// Judges a change that a peer proposes. Returns true if it is far larger than usual for this tensor, so that the message should be
@@ -215,7 +215,7 @@ public sealed class WeightBlock
         _piece = anchor.Layout.Blocks[index];
         Source = source;
         Length = _piece.Count;
-        Workers = _publisher.Workers;
+        Workers = _publisher?.Workers ?? _peers.WorkerCount;
         _isWidened = _isMeasured = HasSent = false;
         _pull = 0;
         Steps = 0;

@@ -5,9 +5,12 @@ using Dpwa.Cli.Join;
 using Dpwa.Cli.Output;
 using Dpwa.Cli.Watch;
 using Dpwa.Cluster.Rendezvous;
+using Dpwa.Keeping;
+using Dpwa.Monitoring;
 using Dpwa.Storage;
 using Dpwa.Transport.Security;
 using Dpwa.Transport.Sockets;
+using Microsoft.Extensions.Logging;
 using static Dpwa.Cli.CommonOptions;
 
 namespace Dpwa.Cli.Commands;
@@ -24,27 +27,51 @@ internal sealed class RelayCommand : DpwaCommand
     private readonly Option<int?> _port =
         Value<int?>("--port", "PORT", "Port to listen on. [default: the port in the token]").AtLeast(1).AtMost(IPEndPoint.MaxPort);
 
+    private readonly Option<string?> _keep = Value<string?>(
+        "--keep", "DIR", "Keep the model in this folder, for 'dpwa pull' and for new workers after all have been lost.");
+
+    private readonly Option<double> _interval =
+        Value("--save-every", "SECONDS", "Time between two saves of the model (with --keep).", 60.0).AtLeast(1).AtMostADay();
+
     public RelayCommand()
         : base(
             "relay",
-            "Admit the workers of a run, and connect those that cannot reach each other.",
-            "dpwa relay token.txt",
+            "Admit the workers of a run, connect those that cannot reach each other, and keep its model.",
+            "dpwa relay token.txt --keep runs",
             "dpwa relay --port 8443")
     {
         Add(_token);
-        AddOptions(_port);
+        AddOptions(_port, _keep, _interval);
+        Validators.Add(result =>
+        {
+            if (result.GetResult(_interval) is { Implicit: false } && result.GetResult(_keep) is null)
+                result.AddError("--save-every requires --keep.");
+        });
     }
 
     protected override async Task<int> RunAsync(ParseResult arguments, CancellationToken ct)
     {
         JoinToken token = TokenArgument.Read(arguments.GetValue(_token), "'dpwa relay'");
         int port = arguments.GetValue(_port) ?? (await LocalAddresses.FindOwnAsync(token.Addresses) ?? token.Addresses[0]).Port;
-        var options = new DpwaOptions { Cluster = token.Cluster, Discovery = new() { Gossip = token.Workers } };
+        var options = new DpwaOptions
+        {
+            Cluster = token.Cluster,
+            Discovery = new() { Gossip = token.Workers },
+            LoggerFactory = new Logger(),
+        };
         using IDisposable housekeeping = Housekeeping.Start();
         using var quit = new Quit(readsKeys: false, ct);
         await using var host = new SocketHost(options, ClusterKey.Parse(path: null, token.Key).Mint(token.Cluster, Relay.Name));
         var relay = new Relay(options, host);
         RememberEnd(relay.Admission, token.Cluster);
+        if (arguments.GetValue(_keep) is { } folder)
+        {
+            var file = new KeptFile(Path.GetFullPath(Path.Combine(folder, $"{token.Cluster}.safetensors")));
+            Writable.Require(file.Newest);
+            Say($"The relay keeps the model in {file.Newest}.");
+            Keeper.Start(relay, file, TimeSpan.FromSeconds(arguments.GetValue(_interval)));
+        }
+
         try
         {
             host.Listen(new(Relay.Name, OwnAddress.AllAddresses, port), relay.Endpoint.Connections.AcceptedAsync);
@@ -57,7 +84,7 @@ internal sealed class RelayCommand : DpwaCommand
 
         Say($"The relay listens on port {port}, for up to {Screen.Plural(token.Workers, "worker")}.");
         await ReportAsync(relay, token.Workers, quit.Token);
-        Say($"The relay has stopped, after forwarding {Numbers.Bytes(relay.Switchboard.BytesForwarded)}.");
+        Say($"The relay has stopped, after forwarding {Numbers.Bytes(relay.BytesForwarded)}.");
         return ExitCode.Ok;
     }
 
@@ -80,7 +107,7 @@ internal sealed class RelayCommand : DpwaCommand
         for (bool hasEnded = false; !ct.IsCancellationRequested; await Pause())
         {
             string[] now = relay.Switchboard.Connected;
-            string traffic = $"{Numbers.Bytes(relay.Switchboard.BytesForwarded)} forwarded";
+            string traffic = $"{Numbers.Bytes(relay.BytesForwarded)} forwarded";
             foreach (string name in connected.Except(now).ToList().Where(connected.Remove))
                 Say($"{name} disconnected ({connected.Count} of {workers} workers, {traffic}).");
             foreach (string name in now.Where(connected.Add))
@@ -98,5 +125,17 @@ internal sealed class RelayCommand : DpwaCommand
     {
         string time = TimeProvider.System.GetLocalNow().ToString("yyyy-MM-dd HH:mm:ss", CultureInfo.InvariantCulture);
         Console.Out.WriteLine($"{Ansi.OnOutput.Colour(time, Ansi.Dim)}  {text}");
+    }
+
+    /// <summary>Prints the messages about the model. Clients without the key are not worth a line on an open port.</summary>
+    private sealed class Logger : SingleLogger
+    {
+        public override void Log<TState>(
+            LogLevel logLevel, EventId eventId, TState state, Exception? exception, Func<TState, Exception?, string> formatter)
+        {
+            string text = $"{formatter(state, exception)}{exception}";
+            if (eventId.Name is not (nameof(LogMessages.ClientRejected) or nameof(LogMessages.PeerLeft)))
+                Say(logLevel >= LogLevel.Error ? Ansi.OnOutput.Colour(text, Ansi.Red) : text);
+        }
     }
 }

@@ -89,7 +89,10 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
         if (model.Parts.Replica.HasRemoteUpdates)
             model.Parts.Live.TakeMergedModel();
         CutOffFrom = model.End!.CutOffFrom;
-        return End(endsRun: _final is not null || (!request.IsLeaving && CutOffFrom is []));
+        MergeResult result = End(endsRun: _final is not null || (!request.IsLeaving && CutOffFrom is []));
+        if (_marked is not null && (!request.IsLeaving || _final!.Seal.EndsRun))
+            model.Supply.SetResult(result);
+        return result;
     }
 
     /// <summary>
@@ -120,10 +123,11 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
         return true;
     }
 
-    /// <summary>Writes the saver's live weights to the rescue file, unless its program has already saved them.</summary>
+    /// <summary>Offers the saver's live weights to the relay. In an unchanged program, it also writes the rescue file.</summary>
     public void KeepFinalModel()
     {
-        if (_saving is { Saves: true, IsSettled: false })
+        model.Supply.TakeLiveModel();
+        if (_saving is { Saves: true, HasStandbys: true, IsSettled: false })
             Keep(LiveTensor.Staged(model.Parts.Live.Parameters));
     }
 
@@ -135,20 +139,26 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
 
         // A sweep must not fill the disk with models. A program that has failed in its last evaluation has not come to KeepFinalModel.
         if (trainsAgain)
+        {
+            model.Supply.SetResult(null);
             (_result!.DeleteRescueFile + _report)();
+        }
         else if (_rescueFile is null && !_saving.IsSettled)
+        {
             KeepSharedState();
+        }
+
         _saving.Release(trainsAgain);
     }
 
-    /// <summary>Waits while peers still need this worker for the final model. Returns false if <paramref name="limit"/> expires.</summary>
+    /// <summary>Waits while peers or the relay still need the final model. Returns false if <paramref name="limit"/> expires.</summary>
     public async ValueTask<bool> LingerAsync(WaitUntil wait, TimeSpan limit)
     {
         // Only heartbeats can end the wait, so it lasts only as long as they run.
         for (long beat = -1; !IsFree() && beat < _heartbeats.View.Self.Heartbeat;)
         {
             beat = _heartbeats.View.Self.Heartbeat;
-            if (_context.Now > _endedAt + _context.Options.Timeout)
+            if (_context.Now > _endedAt + _context.Options.Timeout && IsNeeded())
                 _context.Log.Visible.Once("lingers")?.StaysForPeers();
             if (limit != Timeout.InfiniteTimeSpan)
                 return await WatchAsync(wait, IsFree, limit).ConfigureAwait(false);
@@ -157,7 +167,9 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
 
         return true;
 
-        bool IsFree() => _saving is null || !(model.End!.IsNeeded || _saving.IsNeeded) || StopSignal.IsRequested;
+        bool IsNeeded() => model.End!.IsNeeded || _saving!.IsNeeded;
+
+        bool IsFree() => _saving is null || StopSignal.IsRequested || !(IsNeeded() || model.Supply.IsAwaited(worker.Seeds?.Saved));
     }
 
     /// <summary>If the worker trains again after a final merge, starts a new run, or rejoins the one that it left.</summary>
@@ -168,7 +180,7 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
         Close();
         model.Parts.LastSaver = OtherSaver;
         model.Parts.Hashes.Initial = [];
-        _result = null;
+        model.Supply.SetResult(_result = null);
         _report = null;
         _marked = null;
         _rescueFile = null;

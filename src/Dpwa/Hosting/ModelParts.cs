@@ -11,6 +11,8 @@ internal sealed class ModelParts(MethodParts parts)
 
     public IMethod Method { get; } = MethodFactory.Create(parts);
 
+    public ModelSupply Supply { get; } = new(parts);
+
     /// <summary>The end of the current run; null while this worker trains.</summary>
     public RunEnd? End { get; set; }
 

@@ -104,6 +104,7 @@ internal sealed class StepCoordinator(WorkerParts worker) : IDisposable
     public void Dispose()
     {
         _method.Dispose();
+        _parts.Server.Returned = null;
         _parts.Server.Pinned.Release(static _ => true);
         _parts.Replica.Dispose();
     }

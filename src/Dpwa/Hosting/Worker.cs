@@ -132,7 +132,7 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
     public void BeginPlan(PlanRequest request)
     {
         using CallGuard.Scope call = _guard.Enter();
-        TryLinger(Timeout.InfiniteTimeSpan);
+        LeaveEndedRun();
         Runtime.Steps?.Merge.ResetAfterMerge();
         Loop.Begin(request);
         Parts.Rejections.Begin();
@@ -165,6 +165,8 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
 
         _guard.Unfinished = null;
         _waitingSince = null;
+        if (joined.Refusal is { } refusal)
+            throw Refused(refusal);
         _hasAskedForModel = true;
         if (!joined.HasModel && !isOptional)
             Runtime.Log.NotBootstrapped(joined.Reason!);
@@ -194,7 +196,7 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
     public void Send(double loss)
     {
         using CallGuard.Scope call = _guard.Enter();
-        TryLinger(Timeout.InfiniteTimeSpan);
+        LeaveEndedRun();
         ThrowIfRejected();
         _waitingSince = null;
         Reporter.Sent();
@@ -292,6 +294,14 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
         return Loop.Request is null ? deadline : null;
     }
 
+    /// <summary>Waits for the peers that need the last run's final model. Training never waits for the relay.</summary>
+    private void LeaveEndedRun()
+    {
+        if (Parts.Endpoint.HasFinished)
+            Parts.Model!.Supply.SetResult(null);
+        TryLinger(Timeout.InfiniteTimeSpan);
+    }
+
     private void ThrowIfRejected()
     {
         if (Parts.Rejections.Take() is var (peer, reason))
@@ -300,10 +310,15 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
 
     private DpwaConfigurationException Rejected(PeerRecord peer, Failure reason)
     {
-        Parts.Start.Launcher?.Mark(_self.Name, WorkerMark.CannotJoin);
         Task<Failure> details = Parts.RunForTrainer(() => Parts.Model!.Parts.Contacts.ExplainAsync(peer, reason).AsTask(), reason);
         reason = ResultOf(_block(() => details.IsCompleted, Options.Timeout)) ? details.Result : reason;
-        return new([new(null, 0, 0, $"This worker cannot join the run: {reason.Sentence}.")]);
+        return Refused(reason.Sentence);
+    }
+
+    private DpwaConfigurationException Refused(string why)
+    {
+        Parts.Start.Launcher?.Mark(_self.Name, WorkerMark.CannotJoin);
+        return new([new(null, 0, 0, $"This worker cannot join the run: {why}.")]);
     }
 
     private bool TryJoin(TimeSpan limit) => !NeedsModel || Join(timeout: null, limit, isOptional: true) is not null;

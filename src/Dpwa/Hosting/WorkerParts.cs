@@ -16,7 +16,6 @@ namespace Dpwa.Hosting;
 internal sealed class WorkerParts
 {
     private readonly RequestHandler _handler;
-    private readonly Seeds? _seeds;
 
     /// <summary>Creates the parts. The caller then lets the endpoint accept connections, and calls <see cref="Begin"/>.</summary>
     public WorkerParts(RpcEndpoint endpoint, WorkerStart start, IWaiter waiter)
@@ -35,7 +34,8 @@ internal sealed class WorkerParts
         Watch = new(endpoint, Heartbeats, start.Store);
         Rejections = new(endpoint, Heartbeats);
         Loop = new(endpoint, Heartbeats, Clock, Watch, start.Shard);
-        endpoint.Dialer.Relays = _seeds = endpoint.Options.HasToken ? new Seeds(endpoint, Addresses!, Heartbeats) : null;
+        if (endpoint.Options.HasToken)
+            endpoint.Dialer.Relays = Seeds = new(endpoint, Addresses!, Heartbeats, () => Model?.Supply.Offer ?? default);
         endpoint.Owner = _handler = new(endpoint, Heartbeats, Clock, Addresses, Rejections);
     }
 
@@ -52,6 +52,9 @@ internal sealed class WorkerParts
 
     /// <summary>Discovers the addresses of peers by gossip, or null if the options use another discovery method.</summary>
     public AddressGossip? Addresses { get; }
+
+    /// <summary>The addresses of the token; null without one.</summary>
+    public Seeds? Seeds { get; }
 
     public RunWatch Watch { get; }
 
@@ -72,7 +75,7 @@ internal sealed class WorkerParts
     public void Begin()
     {
         Heartbeats.StartIfSmall();
-        _seeds?.Start();
+        Seeds?.Start();
         Start.Launcher?.Mark(Endpoint.Name, WorkerMark.Joined);
         Start.Launcher?.Unmark(Endpoint.Name, WorkerMark.Preparing);
         Start.Launcher?.Unmark(Endpoint.Name, WorkerMark.Ended);
@@ -86,6 +89,7 @@ internal sealed class WorkerParts
         return _handler.Model = new(new(Endpoint, transport: Endpoint, Heartbeats, Clock, model, memory, Start.IsRejoining)
         {
             Addresses = Addresses,
+            RelayHasModel = Start.Launcher?.HasMark(Endpoint.Name, WorkerMark.RelayHasModel) is true,
             ExchangeEnded = Waiter.Changed,
             CreateStreams = owner => new StreamMesh(Endpoint, owner),
         });

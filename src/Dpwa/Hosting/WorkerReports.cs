@@ -16,6 +16,9 @@ internal enum WorkerMark
 
     /// <summary>The run has rejected the worker, or the worker has lost its route. A restart would make it finish alone.</summary>
     CannotJoin,
+
+    /// <summary>The relay keeps a model of the run. The launcher sets it.</summary>
+    RelayHasModel,
 }
 
 /// <summary>

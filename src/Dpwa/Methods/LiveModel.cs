@@ -31,7 +31,10 @@ internal sealed class LiveModel(WorkerContext context, Replica replica, WorkerPo
     public IParameterSet Parameters => model;
 
     /// <summary>Whether the model needs the training thread for each copy, because only that can hide constant infinities.</summary>
-    public bool HasInfinities => _infinities?.Tensor is not null;
+    public bool HasInfinities => InfiniteTensor is not null;
+
+    /// <inheritdoc cref="ConstantInfinities.Tensor"/>
+    public string? InfiniteTensor => _infinities?.Tensor;
 
     /// <summary>Whether a model that is not finite is restored.</summary>
     public bool Recovers => context.Options.Policies.NanRecovery;
@@ -121,12 +124,15 @@ internal sealed class LiveModel(WorkerContext context, Replica replica, WorkerPo
         StopDevice();
         replica.AwaitAnchor();
         using IncomingPayload? spare = replica.TryRent();
-        isFinite = spare is null || AllPieces(piece => FiniteCopy.Copy(piece.In(model), piece.In(spare), piece.Tensor.Type));
+        isFinite = spare is null || TryCopyTo(spare);
         if (!Report(new(IsPublished: spare is not null && isFinite, isFinite)).IsPublished)
             return null;
         replica.PublishWritten(spare!.Memory, Loss);
         return replica.LeaseNewest();
     }
+
+    /// <summary>Copies the model. Returns false if it is not finite.</summary>
+    public bool TryCopyTo(IPayload copy) => AllPieces(piece => FiniteCopy.Copy(piece.In(model), piece.In(copy), piece.Tensor.Type));
 
     /// <inheritdoc cref="Replica.TryPublishConstrained"/>
     public bool TryPublishConstrained()

@@ -1,3 +1,4 @@
+using Dpwa.Execution;
 using Dpwa.Methods.AdPsgd;
 using Dpwa.Methods.Auto;
 using Dpwa.Methods.OneWay;
@@ -36,6 +37,9 @@ internal static class MethodFactory
 
         OneWayHost CreateSparse() => new(parts, new SparseGossip(), sharesAnchor: true);
     }
+
+    /// <summary>Creates the receiving half of sparse gossip, for a relay.</summary>
+    public static AnchorFollower CreateFollower(WorkerContext context) => new(context, new SparseGossip());
 
     /// <summary>Returns true if the method may read the snapshots of peers on the same machine from their memory.</summary>
     public static bool ReadsSharedMemory(DpwaOptions options, ParameterLayout layout) => options.Method switch

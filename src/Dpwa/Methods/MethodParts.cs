@@ -75,6 +75,9 @@ internal sealed class MethodParts
     /// <inheritdoc cref="LateJoin.Saver"/>
     public string? LastSaver { get; set; }
 
+    /// <inheritdoc cref="LateJoin.RelayHasModel"/>
+    public bool RelayHasModel { get; init; }
+
     /// <summary>Wakes the training thread if it waits for an exchange.</summary>
     public required Action ExchangeEnded { get; init; }
 
@@ -83,6 +86,7 @@ internal sealed class MethodParts
         new(Context, Transport, Heartbeats, Addresses, Clock, Decisions, Schedules, copy ?? Transfer.CopyAsync)
         {
             Saver = LastSaver,
+            RelayHasModel = RelayHasModel,
             CatchesUpWith = catchesUpWith ?? (static _ => false),
         };
 }

@@ -520,4 +520,47 @@ internal static partial class LogMessages
         "This worker loads the final model only now. If the program saves a copy of the weights that it has made earlier, the file "
             + "lacks the last unsent updates of the peers. To give every worker the final model in time, set 'final_model: all'.")]
     public static partial void CollectsAgain(this ILogger logger);
+
+    [LoggerMessage(
+        183,
+        LogLevel.Information,
+        "This worker has found no live peer, so it continues from the model that the relay has kept, after {Steps:N0} steps. Its "
+            + "optimizer {Optimizer}.")]
+    public static partial void ResumesFromRelay(this ILogger logger, double steps, string optimizer);
+
+    [LoggerMessage(184, LogLevel.Information, "This worker has found no live peer, and waits for the model that the relay keeps.")]
+    public static partial void WaitsForKeptModel(this ILogger logger);
+
+    [LoggerMessage(
+        185,
+        LogLevel.Warning,
+        "The relay keeps training {Number} of the program, but this worker is in an earlier one. That is not kept, and starts anew.")]
+    public static partial void RelayKeepsLaterRun(this ILogger logger, int number);
+
+    [LoggerMessage(186, LogLevel.Information, "This worker stays until the relay has saved the final model.")]
+    public static partial void StaysForRelay(this ILogger logger);
+
+    [LoggerMessage(
+        187,
+        LogLevel.Warning,
+        "The relay has not saved the final model, so it may exist only on this machine. See the relay's log.")]
+    public static partial void RelayLacksFinalModel(this ILogger logger);
+
+    [LoggerMessage(188, LogLevel.Information, "Copied {Model} from {Worker}.")]
+    public static partial void CopiedModel(this ILogger logger, string model, string worker);
+
+    [LoggerMessage(189, LogLevel.Information, "Saved {Model}.")]
+    public static partial void SavedModel(this ILogger logger, string model);
+
+    [LoggerMessage(190, LogLevel.Information, "Loaded {Model} from {Path}.")]
+    public static partial void LoadedModel(this ILogger logger, string model, string path);
+
+    [LoggerMessage(191, LogLevel.Warning, "Cannot copy the model of {Worker}: {Why}. The relay will try again.")]
+    public static partial void CannotCopyModel(this ILogger logger, string worker, string why);
+
+    [LoggerMessage(192, LogLevel.Error, "{Why} The relay goes on forwarding, and will try again. Its folder needs room for two models.")]
+    public static partial void CannotSaveModel(this ILogger logger, string why);
+
+    [LoggerMessage(193, LogLevel.Error, "{Why} The relay uses its previous checkpoint instead, or else the next worker's model.")]
+    public static partial void CannotLoadModel(this ILogger logger, string why);
 }

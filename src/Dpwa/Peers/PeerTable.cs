@@ -48,6 +48,9 @@ internal sealed class PeerTable
     /// <summary>The current list. Every change replaces it.</summary>
     public PeerList List => _workers;
 
+    /// <summary>The relay that has answered last, or null. Only <see cref="Find"/> and <see cref="Record"/> know it.</summary>
+    public RelayContact? Relay { get; set; }
+
     /// <summary>The names of all workers.</summary>
     public IReadOnlyList<string> Names => _workers.Names;
 
@@ -149,7 +152,9 @@ internal sealed class PeerTable
     }
 
     /// <summary>Returns a worker, or null. This needs no lock, because the list is immutable.</summary>
-    public WorkerAddress? Find(ulong id) => _workers.Find(id);
+    public WorkerAddress? Find(ulong id) => _workers.Find(id) ?? (IsRelay(id) ? Relay!.Address : null);
+
+    public bool IsRelay(ulong id) => id == Relay?.Record.Id;
 
     /// <summary>Returns the record of a worker, creating it if needed; null if the worker is unknown.</summary>
     public PeerRecord? Record(ulong id)
@@ -159,7 +164,7 @@ internal sealed class PeerTable
             if (_records.TryGetValue(id, out PeerRecord? record))
                 return record;
             if (id == _self || _workers.IndexOf(id) < 0)
-                return null;
+                return IsRelay(id) ? Relay!.Record : null;
             return _records[id] = new PeerRecord(id);
         }
     }

@@ -4,7 +4,7 @@ namespace Dpwa.Transport;
 
 /// <summary>Processes a packet, on the thread of its stream. Returns false if it is malformed.</summary>
 /// <param name="origin">The worker that has written it.</param>
-/// <param name="neighbor">The worker that has delivered it: the same one, or one that forwards.</param>
+/// <param name="neighbor">The worker that has delivered it: one that forwards, or else the same one.</param>
 /// <param name="packet">The packet.</param>
 internal delegate bool PacketHandler(ulong origin, PeerRecord neighbor, ReadOnlySpan<byte> packet);
 
@@ -13,7 +13,7 @@ internal delegate bool PacketHandler(ulong origin, PeerRecord neighbor, ReadOnly
 /// <param name="Receive">Called with each packet.</param>
 /// <param name="Opened">Called when a stream to a peer has opened.</param>
 /// <param name="Contacts">Reports the failures.</param>
-internal sealed record StreamOwner(string Method, PacketHandler Receive, Action Opened, IContactLog Contacts);
+internal sealed record StreamOwner(string Method, PacketHandler Receive, Action? Opened = null, IContactLog? Contacts = null);
 
 /// <summary>Streams of packets to and from every peer that can be reached, for one run. Packets may be dropped, but never repeat.</summary>
 internal interface IStreams

@@ -21,6 +21,7 @@ internal static class AllTargets
         new RecordTarget(),
         new LedgerTarget(),
         new SealTarget(),
+        new ManifestTarget(),
         new ResidualTarget(),
         new RunStateTarget(),
     ];

@@ -1,6 +1,7 @@
 using System.Numerics.Tensors;
 using Dpwa.Monitoring;
 using Dpwa.Run.StateTransfer;
+using Dpwa.Tests.Support;
 
 namespace Dpwa.Tests.Run;
 
@@ -19,12 +20,16 @@ internal static class RunChecker
             return hasGivenUp ? [] : ["nobody has saved"];
         if (run.Scenario.HasOneModel && run.Saves.DistinctBy(save => save.Seal).Count() > 1)
             return [$"there are several final models: {string.Join("; ", run.Saves.Select(save => save.Summary))}"];
-        return [.. run.Saves.SelectMany(save => OfSamples(run, save).Concat(OfContent(run, save))), .. OfEnd(run), .. OfTraining(run)];
+        IEnumerable<string> ofSaves = run.Saves.SelectMany(save => OfSamples(run, save).Concat(OfContent(run, save)));
+        return [.. ofSaves, .. OfEnd(run), .. OfTraining(run), .. run.Scenario.RelayKeeps ? OfRelay(run) : []];
     }
 
     /// <summary>Returns the samples that the summary counts as read, but that are not in the weights.</summary>
     public static long LostIn(Save save) =>
         Math.Max(0, save.Summary.SamplesRead - save.Worker.Weights.Skip(SimulatedWorker.FirstSample).Count(weight => weight != 0));
+
+    public static long LackedBy(float[] weights, long samples) =>
+        samples - (weights.Length - SimulatedWorker.FirstSample - weights.AsSpan(SimulatedWorker.FirstSample).Count(0f));
 
     public static int CopiesOf(SimulatedWorker worker) =>
         worker.Logs.Lines.Count(line =>
@@ -45,7 +50,10 @@ internal static class RunChecker
         bool mayBeShort = (run.WasStopped && summary is { Outcome: RunOutcome.Stopped, StopReason: "early stopping" })
             || (summary.HasLostFinalModel && (run.WasCutOff || run.Deaths > 0))
             || (run.Scenario is { HasOwnData: true, HasFaults: true } && summary.Outcome == RunOutcome.Incomplete);
-        if (run.Scenario.HasPlan && !mayBeShort && summary is not { Outcome: RunOutcome.Completed, SamplesUnread: 0, SamplesRead: > 0 })
+        bool hasResumed = run.Workers.Any(worker => worker.Logs.Of(nameof(LogMessages.ResumesFromRelay)).Length > 0);
+        bool isComplete = summary is { Outcome: RunOutcome.Completed, SamplesRead: > 0 }
+            && (summary.SamplesUnread == 0 || (hasResumed && summary.SamplesRead == summary.PlannedSamples));
+        if (run.Scenario.HasPlan && !mayBeShort && !isComplete)
             yield return $"the run is not complete: {summary}";
 
         if (run.EverRead.Count < summary.SamplesRead)
@@ -78,6 +86,22 @@ internal static class RunChecker
         double error = TensorPrimitives.Distance(save.Worker.Weights, mean);
         if (error > 1e-3 + (run.Method is "sparse" or "auto" ? 1.5 * spread : 0))
             yield return $"the saved model is {error} from the mean, and the workers at most {spread}: {save.Summary}";
+    }
+
+    /// <summary>The relay may lack what a worker's anchor lacks: unsent updates. In the end, it has the weights of a saver.</summary>
+    private static IEnumerable<string> OfRelay(SimulatedRun run)
+    {
+        foreach (KeptModel kept in run.Kept.Where(kept => !kept.Offer.IsFinal))
+        {
+            long lacked = LackedBy(kept.Weights, kept.Ledger.Samples);
+            if (lacked > run.MostLackedByWorker + (run.Method == "ad-psgd" ? 8 : run.Total / 20))
+                yield return $"the relay lacks {lacked} samples of its ledger, and a worker at most {run.MostLackedByWorker}";
+        }
+
+        if (run.Saves is not [{ Worker.WasKilled: false, Summary.Outcome: RunOutcome.Completed } save] || run.WasCutOff)
+            yield break;
+        if (run.Kept is not [.., { Offer.IsFinal: true } last] || !last.Weights.SequenceEqual(save.Worker.Weights))
+            yield return "the relay does not have the saved model";
     }
 
     private static float[][] LastModelsIn(SimulatedRun run, Save save) =>

@@ -19,6 +19,9 @@ internal enum RunFault
 
     /// <summary>The relay, or the only worker that is reachable, disappears for good.</summary>
     HubLoss,
+
+    /// <summary>All workers disappear with their checkpoints, and new ones start later.</summary>
+    TotalLoss,
 }
 
 internal enum NetworkShape
@@ -91,6 +94,16 @@ internal sealed record RunScenario
         },
         ["relay"] = new() { IsUnequal = true, Shapes = [NetworkShape.Relay], MayCopy = true, Cost = 2 },
         ["relay, everything"] = new() { Shapes = [NetworkShape.Relay], Faults = RelayFaults, EndFaults = RelayFaults, Cost = 4 },
+        ["keeping relay"] = new()
+        {
+            Steps = 200,
+            Shapes = [NetworkShape.Relay],
+            RelayKeeps = true,
+            Faults = [RunFault.TotalLoss, RunFault.TotalLoss, RunFault.RelayRestart, RunFault.Restart, RunFault.Sleep, RunFault.Outage],
+            Cost = 6,
+        },
+        ["keeping relay, everything"] =
+            new() { Shapes = [NetworkShape.Relay], RelayKeeps = true, Faults = RelayFaults, EndFaults = RelayFaults, Cost = 6 },
         ["outage at end"] = new() { Shapes = UsualShapes, EndFaults = [RunFault.Outage, RunFault.Partition], HasOneModel = true, Cost = 2 },
         ["outage at slow end"] = new()
         {
@@ -140,6 +153,8 @@ internal sealed record RunScenario
     public string[] Methods { get; init; } = ["auto", "sparse", "ad-psgd"];
 
     public NetworkShape[] Shapes { get; init; } = [NetworkShape.Mesh];
+
+    public bool RelayKeeps { get; init; }
 
     /// <summary>The number of steps that sending the model takes; 0 for a fast network.</summary>
     public int TransferSteps { get; init; }

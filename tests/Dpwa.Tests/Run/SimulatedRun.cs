@@ -1,5 +1,7 @@
 using System.Runtime.InteropServices;
 using Dpwa.Cluster.Membership;
+using Dpwa.Cluster.Rendezvous;
+using Dpwa.Keeping;
 using Dpwa.Run.Progress;
 using Dpwa.Run.Replicas;
 using Dpwa.Simulation;
@@ -35,6 +37,7 @@ internal sealed class SimulatedRun : IDisposable
     private readonly int _hub;
     private int _worldSize, _pending;
     private TimeSpan? _disturbedAt;
+    private Relay? _relay;
 
     public SimulatedRun(RunScenario scenario, int seed)
     {
@@ -93,6 +96,12 @@ internal sealed class SimulatedRun : IDisposable
 
     public List<Save> Saves { get; } = [];
 
+    /// <summary>Each model that the relay has saved.</summary>
+    public List<KeptModel> Kept { get; } = [];
+
+    /// <summary>The most samples that a worker's published weights have lacked, although its ledger counted them.</summary>
+    public long MostLackedByWorker { get; private set; }
+
     /// <summary>The faults that have struck, for the message of a failure.</summary>
     public List<string> History { get; } = [];
 
@@ -120,6 +129,8 @@ internal sealed class SimulatedRun : IDisposable
     /// <summary>The machine of the relay, after those of the workers.</summary>
     private int RelayIndex => _machines.Length;
 
+    private string KeptPath => Path.Combine(_folder.Location, "kept.safetensors");
+
     /// <summary>Runs until all processes have exited, or for much too long.</summary>
     public void Run()
     {
@@ -136,6 +147,8 @@ internal sealed class SimulatedRun : IDisposable
         for (TimeSpan end = TimeSpan.FromMinutes(5) + 50 * Scenario.Steps * StepTime; Cluster.Now < end && (_pending > 0 || Running.Any());)
         {
             Cluster.Run(StepTime);
+            if (_relay?.Keeper?.Saved is { Run: > 0 } saved && saved != Kept.LastOrDefault()?.Offer)
+                Kept.Add(KeptModel.Read(KeptPath, _relay));
             if (!IsConnected())
                 _disturbedAt = Cluster.Now;
         }
@@ -157,6 +170,12 @@ internal sealed class SimulatedRun : IDisposable
 
     public void Stepped(SimulatedWorker worker)
     {
+        if (Scenario.RelayKeeps && worker.Dpwa.Worker.Parts.Model!.Parts is { Replica.Newest: { } published, Clock: var clock })
+        {
+            long lacked = RunChecker.LackedBy(KeptModel.WeightsOf(published), clock.SharedLedger(new()).Samples);
+            MostLackedByWorker = Math.Max(MostLackedByWorker, lacked);
+        }
+
         if (Scenario.HasFaults && _random.Next(50) == 0)
             _checkpoints[worker.Rank] = ([.. worker.Weights], worker.Dpwa.Worker.ExportState());
     }
@@ -252,8 +271,11 @@ internal sealed class SimulatedRun : IDisposable
 
     private void StartRelay()
     {
-        if (Cluster.Host(RelayIndex) is not { IsDown: false })
-            Cluster.StartRelay(RelayIndex, new() { Discovery = new() { Gossip = _worldSize } });
+        if (Cluster.Host(RelayIndex) is { IsDown: false })
+            return;
+        _relay = Cluster.StartRelay(RelayIndex, new() { Discovery = new() { Gossip = _worldSize } });
+        if (Scenario.RelayKeeps)
+            Keeper.Start(_relay, new(KeptPath), interval: 30 * StepTime);
     }
 
     private void Switch()
@@ -300,6 +322,15 @@ internal sealed class SimulatedRun : IDisposable
                 _worldSize = _random.Next(1, _machines.Length + 1);
                 for (int rank = 0; rank < _worldSize; rank++)
                     StartLater(rank, 1 + 9 * _random.NextDouble(), isRestarted: false);
+                break;
+            case RunFault.TotalLoss:
+                _checkpoints.Clear();
+                foreach (SimulatedWorker worker in running)
+                {
+                    Cluster.Kill(worker.Rank, silently: true);
+                    StartLater(worker.Rank, Admission.LeaseTime / StepTime + later * _random.NextDouble() / 10, isRestarted: false);
+                }
+
                 break;
             case RunFault.Stop when victim is { IsAwake: true, IsTraining: true }:
                 victim.Dpwa.Stop("early stopping");

@@ -81,3 +81,6 @@ class Session:
         self.training.finish()
         if self.stands_by:
             _standby.keep_final_model(self.training)
+        else:
+            self.training.worker._after_merge("keep_final_model")
+            self.training.worker._free()

@@ -192,15 +192,30 @@ internal sealed class Heartbeats
             BeginBy(_createdAt -= time);
     }
 
-    /// <summary>Continues the run of a checkpoint.</summary>
-    public void Restore(uint id, IEnumerable<WorkerEntry> counts, TimeSpan age)
+    /// <summary>Returns the part of the record that belongs in a checkpoint.</summary>
+    public RecordMessage Counts()
     {
-        Backdate(AgeAtLastStep = age);
+        IEnumerable<WorkerEntry> trained = ViewWithCounts().All.Where(entry => entry.Steps > 0).Take(RecordFormat.MaxEntries);
+        return new([.. trained.Select(entry => (CountsOf(entry), 0))], null, null) { Age = AgeAtLastStep };
+    }
+
+    /// <summary>Takes the number of a later run of the program, which a checkpoint has resumed.</summary>
+    public void SkipTo(byte number)
+    {
+        lock (_lock)
+            _id = _id with { Number = number };
+    }
+
+    /// <summary>Continues the run of a checkpoint, also in place of an older one.</summary>
+    public void Restore(uint id, RecordMessage counts)
+    {
+        Backdate(counts.Age - AgeAtLastStep);
+        AgeAtLastStep = counts.Age;
         lock (_lock)
         {
             if (id != 0)
                 _id = _id with { Value = id, Standing = RunStanding.Restored };
-            foreach (WorkerEntry entry in counts)
+            foreach ((WorkerEntry entry, _) in counts.Entries)
                 _record.Restore(entry);
             _view = null;
         }
@@ -367,6 +382,15 @@ internal sealed class Heartbeats
 
     /// <summary>Wakes the heartbeat loop, so that it ends when the worker shuts down.</summary>
     public void Wake() => _alarm.Ring();
+
+    private static WorkerEntry CountsOf(WorkerEntry entry) => new(entry.Name, entry.Rank)
+    {
+        Ranks = entry.Ranks,
+        Steps = entry.Steps,
+        Samples = entry.Samples,
+        TrainingTime = entry.TrainingTime,
+        OwnSamples = entry.OwnSamples,
+    };
 
     private void BeginBy(TimeSpan time) => _record.BeganAt = time < _record.BeganAt ? time : _record.BeganAt;
 

@@ -37,6 +37,13 @@ internal readonly record struct RunId(uint Value, byte Number, RunStanding Stand
     /// <summary>The number of the next run in the same process. It wraps around to 2, so that 1 always means a new process.</summary>
     public byte NextNumber => (byte)(Number == byte.MaxValue ? 2 : Number + 1);
 
+    /// <summary>
+    /// Whether a checkpoint continues with this ID: only if peers share it and the run has not ended, because training on from a final
+    /// model is a new run. A replacement always needs it to join a program's later run.
+    /// </summary>
+    public bool IsResumable =>
+        this is { Standing: RunStanding.Shared or RunStanding.Restored } or { Standing: RunStanding.Drawn, Number: > 1 };
+
     /// <summary>Returns true if the two workers are in different runs of their programs; otherwise, false.</summary>
     public bool HasOtherNumberThan(in RunId peer) =>
         peer.Value != 0 && Number != peer.Number && !Resumes(peer) && !peer.Resumes(this);

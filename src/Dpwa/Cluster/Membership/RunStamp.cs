@@ -15,9 +15,12 @@ internal readonly record struct RunStamp(RunId Run, RunTerms Terms, ulong Finger
     public static RunStamp Of(ICall call)
     {
         WireReader reader = call.Message.Stamp;
-        RunStamp stamp = new(reader.Fixed<RunId>(), reader.Fixed<RunTerms>(), reader.Fixed<ulong>(), reader.Flag(), reader.Fixed<ulong>());
+        RunStamp stamp = Read(ref reader);
         return reader.IsComplete && stamp.Run.Standing <= RunStanding.Sealed ? stamp : default;
     }
+
+    public static RunStamp Read(ref WireReader reader) =>
+        new(reader.Fixed<RunId>(), reader.Fixed<RunTerms>(), reader.Fixed<ulong>(), reader.Flag(), reader.Fixed<ulong>());
 
     public void Write(ref WireWriter writer)
     {

@@ -22,6 +22,9 @@ internal sealed class Admission(WorkerContext context, bool isNew = false)
     /// <summary>Returns the names of the workers that are known to run, whoever has admitted them.</summary>
     public Func<IEnumerable<string>> Running { get; set; } = static () => [];
 
+    /// <summary>Returns <see cref="Calls.Saved"/>.</summary>
+    public Func<ModelOffer?> Saved { get; set; } = static () => null;
+
     /// <inheritdoc cref="RankLeases.End"/>
     public RankRequest? End
     {
@@ -56,7 +59,8 @@ internal sealed class Admission(WorkerContext context, bool isNew = false)
 
         if (request.Action >= RankAction.Complete && !hadEnded)
             Ended?.Invoke(request);
-        answer = answer with { HasStarted = answer.HasStarted || running.Count > 0, IsGathering = IsGathering };
-        return call.AnswerAsync(answer);
+        bool hasModel = Saved() is { Run: > 0 };
+        answer = answer with { HasStarted = answer.HasStarted || hasModel || running.Count > 0, IsGathering = IsGathering };
+        return call.AnswerAsync(answer with { HasModel = hasModel });
     }
 }

@@ -16,8 +16,6 @@ internal static class Circuit
     {
         TaskCompletionSource ended = new();
         int running = 2;
-        one.Watchdog.EndCall();
-        other.Watchdog.EndCall();
         foreach ((Link from, Link to) in new[] { (one, other), (other, one) })
         {
             from.Endpoint.Host.Run(async () =>

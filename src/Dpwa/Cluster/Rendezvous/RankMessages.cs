@@ -87,6 +87,9 @@ internal sealed record RankAnswer(RankVerdict Verdict, int Rank = 0, ulong Lease
     /// <summary>Whether the machines should wait for each other, because a user is still passing the token around.</summary>
     public bool IsGathering { get; init; }
 
+    /// <summary>Whether the sender is a relay that keeps a model, so that a worker must not start from scratch.</summary>
+    public bool HasModel { get; init; }
+
     /// <summary>Whether a relay has sent the answer. It comes from the envelope.</summary>
     public bool IsFromRelay { get; init; }
 
@@ -98,6 +101,7 @@ internal sealed record RankAnswer(RankVerdict Verdict, int Rank = 0, ulong Lease
         {
             HasStarted = reader.Flag(),
             IsGathering = reader.Flag(),
+            HasModel = reader.Flag(),
             Held = new bool[reader.Number(WorkerNames.MaxWorkers)],
         };
         ReadOnlySpan<byte> bits = reader.Take((answer.Held.Length + 7) / 8);
@@ -113,6 +117,7 @@ internal sealed record RankAnswer(RankVerdict Verdict, int Rank = 0, ulong Lease
         writer.Fixed(Lease);
         writer.Flag(HasStarted);
         writer.Flag(IsGathering);
+        writer.Flag(HasModel);
         writer.Number(Held.Length);
         foreach (bool[] eight in Held.Chunk(8))
             writer.Fixed((byte)eight.Select((isHeld, bit) => isHeld ? 1 << bit : 0).Sum());

@@ -3,7 +3,10 @@ using Dpwa.Transport.Rpc;
 namespace Dpwa.Cluster.Rendezvous;
 
 /// <summary>A connection to a peer through a relay. The relay has checked the peer's certificate, and is trusted like any member.</summary>
-internal sealed class RelayedDuplex(IDuplex toRelay, string peer) : IDuplex
+/// <param name="toRelay">The connection between a worker and the relay.</param>
+/// <param name="peer">The name of the other end.</param>
+/// <param name="dispose">Ends the connection.</param>
+internal sealed class RelayedDuplex(IDuplex toRelay, string peer, Action dispose) : IDuplex
 {
     public string Remote { get; } = $"{peer} (through the relay)";
 
@@ -21,5 +24,5 @@ internal sealed class RelayedDuplex(IDuplex toRelay, string peer) : IDuplex
 
     public void Abort() => toRelay.Abort();
 
-    public void Dispose() => toRelay.Dispose();
+    public void Dispose() => dispose();
 }

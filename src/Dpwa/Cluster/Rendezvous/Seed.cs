@@ -4,8 +4,6 @@ using Dpwa.Monitoring;
 using Dpwa.Peers;
 using Dpwa.Transport;
 using Dpwa.Transport.Rpc;
-using Dpwa.Transport.Wire;
-using Microsoft.Extensions.Logging.Abstractions;
 
 namespace Dpwa.Cluster.Rendezvous;
 
@@ -16,12 +14,30 @@ namespace Dpwa.Cluster.Rendezvous;
 internal sealed class Seed(RpcEndpoint endpoint, AddressGossip addresses, Heartbeats heartbeats, WorkerAddress address)
 {
     private readonly Lock _lock = new();
-    private readonly WorkerAddress _relay = address with { Name = Relay.Name };
+    private ModelOffer? _saved;
     private TimeSpan? _relaysSince;
     private bool _wasTried, _hasLostRelay;
 
     /// <summary>The worker that has answered last; 0 if none has.</summary>
     private ulong _worker;
+
+    public SeedClient Client { get; } = new(endpoint, address);
+
+    /// <summary>Returns the model that this worker can give out.</summary>
+    public required Func<ModelOffer> Offer { get; init; }
+
+    /// <summary>Called after each answer of a relay.</summary>
+    public required Action Answered { get; init; }
+
+    /// <inheritdoc cref="Calls.Saved"/>
+    public ModelOffer? Saved
+    {
+        get
+        {
+            lock (_lock)
+                return _saved;
+        }
+    }
 
     /// <summary>The time since which a relay has answered here without a break; null if none does.</summary>
     public TimeSpan? RelaysSince
@@ -59,67 +75,48 @@ internal sealed class Seed(RpcEndpoint endpoint, AddressGossip addresses, Heartb
         }
     }
 
-    /// <summary>Asks the relay for a connection to a peer or, without one, to a worker that calls this one.</summary>
-    /// <exception cref="TransportException">The relay cannot be reached, or has no connection to the peer.</exception>
-    public async ValueTask<IDuplex> OpenCircuitAsync(string? peer)
-    {
-        var request = new CircuitMessage(MessageType.CircuitRequest, peer is null ? 0 : NameHash.Of(peer));
-        (IDuplex duplex, Envelope answer, byte[] fields) =
-            await CallAsync(_relay, endpoint.NewEnvelope(request.Type, Relay.Id), request).ConfigureAwait(false);
-        if (answer.Type == MessageType.Circuit && endpoint.Peers.Find(new WireReader(fields).Fixed<ulong>()) is { } other)
-            return new RelayedDuplex(duplex, other.Name);
-        duplex.Dispose();
-        throw new TransportException(
-            new(FailureKind.NoRoute, $"{peer} is not connected to the {_relay}") { IsRefused = answer.Reason == RefusalReason.Leaving });
-    }
-
     /// <summary>Finds out who answers at the address. If that is a relay, returns only when it is lost.</summary>
     private async ValueTask<Failure> VisitAsync()
     {
-        Envelope greeting;
+        string name;
         try
         {
-            // As a tool, so that a worker does not take this connection for its own requests.
-            Envelope envelope = endpoint.NewEnvelope(MessageType.GreetingRequest, to: 0) with { Incarnation = 0 };
-            (IDuplex duplex, greeting, _) = await CallAsync(address, envelope, Greeting.Request).ConfigureAwait(false);
-            duplex.Dispose();
+            name = await Client.GreetAsync().ConfigureAwait(false);
         }
         catch (TransportException e)
         {
             return e.Failure;
         }
 
-        if (greeting.Cluster != endpoint.Cluster)
-            return new(FailureKind.OtherCluster, $"{address} belongs to a different cluster");
-        if (greeting.Sender == Relay.Id)
+        if (name == Relay.Name)
             return await StayWithRelayAsync().ConfigureAwait(false);
-        _worker = greeting.Sender;
-        HasMetWorker |= _worker != NameHash.Of(Lobby.Name);
+        _worker = NameHash.Of(name);
+        HasMetWorker |= name != Lobby.Name;
         if (endpoint.Peers.Record(_worker) is not { } peer)
             return default;
-        endpoint.Peers.Confirm(address with { Name = endpoint.NameOf(_worker) });
+        endpoint.Peers.Confirm(address with { Name = name });
         return await addresses.SwapAsync(endpoint, peer).ConfigureAwait(false);
     }
 
     /// <summary>Asks the relay for calls, accepts them, and exchanges addresses in between.</summary>
     private async ValueTask<Failure> StayWithRelayAsync()
     {
-        // A relay is no worker, so it stays out of this worker's peers and connections.
-        var client = new RpcEndpoint(
-            new(endpoint.Name, "", 0), endpoint.Options, new([_relay]), new Random(0), endpoint.Incarnation, endpoint.Host,
-            new WorkerLog(NullLogger.Instance));
+        // The relay holds each request for a while, so these need a connection of their own.
+        RpcEndpoint client = endpoint.NewClient(endpoint.Options.Timeout, [Client.AsRelay], endpoint.Incarnation);
         PeerRecord relay = client.Peers.Record(Relay.Id)!;
-        Failure failure = await addresses.SwapAsync(client, relay).ConfigureAwait(false);
-        while (!failure.Exists && !endpoint.IsClosing)
+        Failure failure = default;
+        for (bool isFirst = true; !failure.Exists && !endpoint.IsClosing; isFirst = false)
         {
-            Attached();
-            (failure, Calls calls) = await client
-                .GetAsync(relay, new CallsRequest(endpoint.Options.Timeout), static (link, _) => Calls.Read(link)).ConfigureAwait(false);
-            EndedBy = endpoint.Peers.Find(calls.EndedBy)?.Name ?? EndedBy;
+            var request = new CallsRequest(endpoint.Options.Timeout, Offer());
+            (failure, Calls calls) = await client.GetAsync(relay, request, static (link, _) => Calls.Read(link)).ConfigureAwait(false);
+            if (failure.Exists)
+                break;
+            Attached(calls);
             for (uint call = 0; call < Math.Min(calls.Count, endpoint.Options.MaxConnections); call++)
                 endpoint.Host.Run(AcceptAsync);
-            if (!failure.Exists && calls.Count == 0)
+            if (calls.Count == 0 || isFirst)
                 failure = await addresses.SwapAsync(client, relay).ConfigureAwait(false);
+            Tried(failure);
         }
 
         client.Connections.Drop(Relay.Id);
@@ -133,10 +130,13 @@ internal sealed class Seed(RpcEndpoint endpoint, AddressGossip addresses, Heartb
         return failure;
     }
 
-    private void Attached()
+    private void Attached(in Calls calls)
     {
+        lock (_lock)
+            _saved = calls.Saved;
+        EndedBy = endpoint.Peers.Find(calls.EndedBy)?.Name ?? EndedBy;
         RelaysSince ??= endpoint.Now;
-        Tried(default);
+        Answered();
         if (_hasLostRelay)
             endpoint.Log.Visible.Sometimes("relay is back", address.Address)?.RelayIsBack(address.Address);
         _hasLostRelay = false;
@@ -154,7 +154,7 @@ internal sealed class Seed(RpcEndpoint endpoint, AddressGossip addresses, Heartb
         IDuplex duplex;
         try
         {
-            duplex = await OpenCircuitAsync(peer: null).ConfigureAwait(false);
+            duplex = await Client.OpenCircuitAsync().ConfigureAwait(false);
         }
         catch (TransportException)
         {
@@ -163,50 +163,5 @@ internal sealed class Seed(RpcEndpoint endpoint, AddressGossip addresses, Heartb
         }
 
         await endpoint.Connections.AcceptedAsync(duplex).ConfigureAwait(false);
-    }
-
-    /// <summary>Opens a connection, sends a request, and reads the response without its body. The caller owns the connection.</summary>
-    /// <exception cref="TransportException">There is no valid response.</exception>
-    private async ValueTask<(IDuplex Duplex, Envelope Response, byte[] Fields)> CallAsync<T>(WorkerAddress to, Envelope envelope, T request)
-        where T : IMessage
-    {
-        IDuplex duplex;
-        try
-        {
-            duplex = await endpoint.Host.ConnectAsync(to).ConfigureAwait(false);
-        }
-        catch (TransportException e)
-        {
-            // A relay that is down says nothing about the peers behind it.
-            throw new TransportException(e.Failure with { IsRefused = false }, e);
-        }
-
-        try
-        {
-            using var watchdog = new Watchdog(duplex, endpoint, isAsking: request.Type == MessageType.GreetingRequest);
-            using (var encoded = EncodedMessage.Of(envelope, sender: null, request))
-                duplex.Post(encoded.Bytes);
-            Envelope response = MessageChecks.ReadEnvelope(await ReceiveAsync(Envelope.Size).ConfigureAwait(false), duplex);
-            byte[] content = await ReceiveAsync(response.ContentWithChecksum).ConfigureAwait(false);
-            MessageChecks.CheckContent(content, duplex);
-            return (duplex, response, content[response.StampLength..response.ContentLength]);
-        }
-        catch (TransportException)
-        {
-            duplex.Dispose();
-            throw;
-        }
-
-        async ValueTask<byte[]> ReceiveAsync(int length)
-        {
-            byte[] bytes = new byte[length];
-            for (int have = 0, count; have < length; have += count)
-            {
-                if ((count = (await duplex.MoveAsync(default, bytes.AsMemory(have)).ConfigureAwait(false)).Received) == 0)
-                    throw new TransportException(new(FailureKind.Unreachable, $"{to} did not respond"));
-            }
-
-            return bytes;
-        }
     }
 }

@@ -6,6 +6,9 @@ using Dpwa.Transport.Wire;
 
 namespace Dpwa.Cluster.Rendezvous;
 
+/// <summary>A connected worker, its timeout and its model.</summary>
+internal sealed record Supplier(string Name, TimeSpan Timeout, ModelOffer Offer);
+
 /// <summary>
 /// Pairs the connections of a relay. A worker opens one and <i>calls</i> a peer. The peer, which always has a request for its calls
 /// pending, hears of it, and opens a connection to <i>accept</i> it. The two then become a <see cref="Circuit"/>.
@@ -14,9 +17,6 @@ internal sealed class Switchboard(RpcEndpoint endpoint, Admission admission)
 {
     private readonly Lock _lock = new();
     private readonly Dictionary<ulong, Line> _lines = [];
-
-    /// <summary>The bytes that the circuits have forwarded.</summary>
-    public long BytesForwarded => endpoint.Upload.PayloadBytes;
 
     /// <summary>The names of the workers that are connected.</summary>
     public string[] Connected
@@ -28,21 +28,49 @@ internal sealed class Switchboard(RpcEndpoint endpoint, Admission admission)
         }
     }
 
+    /// <summary>The connected worker whose model is furthest; null if none has one.</summary>
+    public Supplier? Furthest
+    {
+        get
+        {
+            Supplier? best = null;
+            lock (_lock)
+            {
+                foreach ((ulong id, Line line) in _lines)
+                {
+                    if (IsOpen(line) && line.Offer.Supersedes(best?.Offer ?? default))
+                        best = new(endpoint.NameOf(id), line.Timeout, line.Offer);
+                }
+            }
+
+            return best;
+        }
+    }
+
+    /// <summary>Returns the timeout of a worker; null if it has not asked for its calls yet.</summary>
+    public TimeSpan? TimeoutOf(ulong worker)
+    {
+        lock (_lock)
+            return _lines.GetValueOrDefault(worker)?.Timeout;
+    }
+
     /// <summary>Answers a worker's request for its calls when there is one, or in time to show that the relay is alive.</summary>
     public ValueTask AnnounceCallsAsync(Link link)
     {
         Pending request;
-        TimeSpan timeout = CallsRequest.Read(link).Timeout;
+        (TimeSpan timeout, ModelOffer offer) = CallsRequest.Read(link);
         link.Watchdog.EndCall();
         lock (_lock)
         {
             Line line = _lines.GetValueOrDefault(link.Peer) ?? (_lines[link.Peer] = new());
+            bool isDue = line.Unannounced > 0 || line.Link != link;
             line.WasSteady = line.Link == link && IsOpen(line);
             line.Link = link;
             line.AskedAt = endpoint.Now;
             line.Timeout = timeout;
+            line.Offer = offer;
             request = line.Request = new(link);
-            request.Timer = After(line.Unannounced > 0 ? TimeSpan.Zero : 0.4 * line.Timeout, () => Announce(line, request));
+            request.Timer = After(isDue ? TimeSpan.Zero : 0.4 * line.Timeout, () => Announce(line, request));
         }
 
         return new(request.Done.Task);
@@ -52,24 +80,20 @@ internal sealed class Switchboard(RpcEndpoint endpoint, Admission admission)
     public ValueTask CallAsync(Link link, ulong callee)
     {
         var call = new Pending(link);
-        RefusalReason refusal;
         link.Watchdog.EndCall();
-        lock (_lock)
-        {
-            Line? line = _lines.GetValueOrDefault(callee);
-            refusal = line is not null && IsOpen(line) ? RefusalReason.None
-                : line is not null && HasHungUp(line) ? RefusalReason.Leaving
-                : RefusalReason.NotReady;
-            if (refusal == RefusalReason.None)
-            {
-                call.Timer = After(line!.Timeout, () => Expire(line, call));
-                line.Calls.Add(call);
-                line.Unannounced++;
-                line.Request?.Timer!.Change(TimeSpan.Zero, Timeout.InfiniteTimeSpan);
-            }
-        }
+        return Place(call, callee) is { } refusal ? link.RefuseAsync(refusal) : new(call.Done.Task);
+    }
 
-        return refusal == RefusalReason.None ? new(call.Done.Task) : link.RefuseAsync(refusal);
+    /// <summary>Calls a worker for the relay itself.</summary>
+    /// <exception cref="TransportException">The worker does not accept.</exception>
+    public async ValueTask<IDuplex> DialAsync(Supplier worker)
+    {
+        var call = new Pending(link: null);
+        RefusalReason? refusal = Place(call, NameHash.Of(worker.Name));
+        if (refusal is null)
+            await call.Done.Task.ConfigureAwait(false);
+        return call.Accepted
+            ?? throw new TransportException(new(refusal is null ? FailureKind.NoRoute : FailureKind.Leaving, "it does not respond"));
     }
 
     /// <summary>Connects a worker to the oldest call for it, and serves the circuit until it ends.</summary>
@@ -89,15 +113,44 @@ internal sealed class Switchboard(RpcEndpoint endpoint, Admission admission)
             return;
         }
 
-        foreach ((Link end, Link other) in new[] { (link, call.Link), (call.Link, link) })
+        Connect(link, call.Link is null ? endpoint.Name : NameOf(call.Link));
+        if (call.Link is null)
         {
-            endpoint.Connections.Detach(end);
-            end.Answer(new CircuitMessage(MessageType.Circuit, other.Peer));
+            TaskCompletionSource ended = new();
+            call.Accepted = new RelayedDuplex(link.Duplex, NameOf(link), dispose: () => ended.TrySetResult());
+            call.End();
+            await ended.Task.ConfigureAwait(false);
+            throw link.Abort(new(FailureKind.Closed, "the call has ended"));
         }
 
+        Connect(call.Link, NameOf(link));
         await Circuit.RunAsync(link, call.Link).ConfigureAwait(false);
         call.End();
     }
+
+    /// <summary>Queues a call for a worker. Returns the reason if that is not possible.</summary>
+    private RefusalReason? Place(Pending call, ulong callee)
+    {
+        lock (_lock)
+        {
+            if (!_lines.TryGetValue(callee, out Line? line) || !IsOpen(line))
+                return line is not null && HasHungUp(line) ? RefusalReason.Leaving : RefusalReason.NotReady;
+            call.Timer = After(line.Timeout, () => Expire(line, call));
+            line.Calls.Add(call);
+            line.Unannounced++;
+            line.Request?.Timer!.Change(TimeSpan.Zero, Timeout.InfiniteTimeSpan);
+            return null;
+        }
+    }
+
+    private void Connect(Link end, string other)
+    {
+        endpoint.Connections.Detach(end);
+        end.Answer(new CircuitMessage(MessageType.Circuit, other));
+        end.Watchdog.EndCall();
+    }
+
+    private string NameOf(Link link) => link.Duplex.Identity ?? endpoint.NameOf(link.Peer);
 
     private bool IsOpen(Line line) => !line.Link!.HasEnded && endpoint.Now < line.AskedAt + line.Timeout;
 
@@ -123,7 +176,7 @@ internal sealed class Switchboard(RpcEndpoint endpoint, Admission admission)
         }
 
         ulong completedBy = admission.End?.Rank is { } rank ? NameHash.Of(WorkerNames.NameOf(rank)) : 0;
-        request.Link.Answer(new Calls(calls, completedBy));
+        request.Link!.Answer(new Calls(calls, completedBy, admission.Saved()));
         request.End();
     }
 
@@ -136,14 +189,17 @@ internal sealed class Switchboard(RpcEndpoint endpoint, Admission admission)
             line.Unannounced = Math.Min(line.Unannounced, (uint)line.Calls.Count);
         }
 
-        call.Link.Refuse(RefusalReason.NotReady);
+        call.Link?.Refuse(RefusalReason.NotReady);
         call.End();
     }
 
-    /// <summary>A request whose answer comes later.</summary>
-    private sealed class Pending(Link link)
+    /// <summary>A request whose answer comes later. A call of the relay itself has no link.</summary>
+    private sealed class Pending(Link? link)
     {
-        public Link Link => link;
+        public Link? Link => link;
+
+        /// <summary>The connection with which the worker has accepted a call of the relay itself.</summary>
+        public IDuplex? Accepted { get; set; }
 
         public TaskCompletionSource Done { get; } = new();
 
@@ -171,6 +227,8 @@ internal sealed class Switchboard(RpcEndpoint endpoint, Admission admission)
 
         /// <summary>The worker's timeout, so that a relay needs no settings.</summary>
         public TimeSpan Timeout { get; set; }
+
+        public ModelOffer Offer { get; set; }
 
         /// <summary>Whether the last request has followed the one before without a break.</summary>
         public bool WasSteady { get; set; }

@@ -97,7 +97,9 @@ internal sealed class AutoMethod : IMethod
         BootstrapResult result = default;
         if (!_parts.Heartbeats.HasSwitchedMethod)
             result = await _parts.NewLateJoin(CopyUnlessSlowAsync).RunAsync(timeout, isOptional).ConfigureAwait(false);
-        return result.HasModel || Follow() is not { } sparse ? result : await sparse.JoinAsync(timeout, isOptional).ConfigureAwait(false);
+        return result.HasModel || result.Refusal is not null || Follow() is not { } sparse
+            ? result
+            : await sparse.JoinAsync(timeout, isOptional).ConfigureAwait(false);
     }
 
     public void TakeJoinedModel() => Current.TakeJoinedModel();

@@ -8,7 +8,7 @@ namespace Dpwa.Methods.OneWay;
 /// the largest one that its tensor usually sees, and large relative to the block's weights.
 /// </summary>
 /// <remarks>Time is counted in <i>cycles</i>, in each of which this worker visits every block once. All lanes share it.</remarks>
-internal sealed class ChangeFilter(bool isOn, int tensors)
+internal sealed class ChangeFilter(bool isOn, int tensors, float largestWeight = 0)
 {
     /// <summary>
     /// The ratio to the usual change above which a change is unusual, and the lower one for a worker that has just had an outlier or a
@@ -29,7 +29,7 @@ internal sealed class ChangeFilter(bool isOn, int tensors)
     private readonly Dictionary<ulong, long> _rejectedIn = [];
 
     private long _cycle;
-    private float _largestWeight;
+    private float _largestWeight = largestWeight;
 
     /// <summary>Returns true if a worker has had an outlier in this cycle or the last one; otherwise, false.</summary>
     public bool IsSuspect(ulong source)

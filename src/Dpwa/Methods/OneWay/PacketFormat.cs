@@ -12,15 +12,15 @@ internal static class PacketFormat
     /// <summary>The maximum size of the index and the length before a message.</summary>
     public const int MessageOverhead = 8;
 
-    private const int FromFirstBit = 1, IsolatedBit = 2, JumpedBit = 4;
+    private const int FromFirstBit = 1, IsolatedBit = 2, JumpedBit = 4, FirstPacketBit = 8;
 
     /// <summary>Returns the maximum size of the part before the messages.</summary>
     public static int MaxStatusBytes(Ledger ledger) => 24 + LedgerFormat.MaxBytes(ledger);
 
     public static void WriteStatus(ref WireWriter writer, in ModelInfo status, Ledger ledger)
     {
-        int bits =
-            (status.Version.IsFromFirst ? FromFirstBit : 0) | (status.IsIsolated ? IsolatedBit : 0) | (status.HasJumped ? JumpedBit : 0);
+        int bits = (status.Version.IsFromFirst ? FromFirstBit : 0) | (status.IsIsolated ? IsolatedBit : 0)
+            | (status.HasJumped ? JumpedBit : 0) | (status.IsFirstPacket ? FirstPacketBit : 0);
         writer.Number(bits);
         writer.Fixed(status.Version.Loads);
         writer.Fixed(status.Version.Lineage);
@@ -33,11 +33,12 @@ internal static class PacketFormat
     /// <summary>Reads the part before the messages from untrusted bytes.</summary>
     public static ModelInfo ReadStatus(ref WireReader reader, Ledger ledger)
     {
-        long bits = reader.Number(FromFirstBit | IsolatedBit | JumpedBit);
+        long bits = reader.Number(FromFirstBit | IsolatedBit | JumpedBit | FirstPacketBit);
         var status = new ModelInfo
         {
             IsIsolated = (bits & IsolatedBit) != 0,
             HasJumped = (bits & JumpedBit) != 0,
+            IsFirstPacket = (bits & FirstPacketBit) != 0,
             Version = new()
             {
                 IsFromFirst = (bits & FromFirstBit) != 0,

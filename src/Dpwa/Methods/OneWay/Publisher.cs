@@ -24,6 +24,7 @@ internal sealed class Publisher(MethodParts parts)
 
     private int _overhead = Frame.HeaderSize;
     private (long Step, long Bytes) _last;
+    private INeighbors? _sentTo;
 
     /// <summary>The peers of the current run; null between runs.</summary>
     public INeighbors? Neighbors { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); }
@@ -138,7 +139,8 @@ internal sealed class Publisher(MethodParts parts)
     {
         ModelInfo status = parts.Policies.Annotate(parts.Clock.Info, parts.Clock.Step);
         var writer = new WireWriter(packet.Reserve(PacketFormat.MaxStatusBytes(parts.Clock.SharedLedger(_ledger))));
-        PacketFormat.WriteStatus(ref writer, status with { Loss = parts.Live.Loss }, _ledger);
+        PacketFormat.WriteStatus(ref writer, status with { Loss = parts.Live.Loss, IsFirstPacket = _sentTo != Neighbors }, _ledger);
+        _sentTo = Neighbors;
         (packet.Length, _overhead) = (writer.Length, Frame.HeaderSize + writer.Length);
     }
 

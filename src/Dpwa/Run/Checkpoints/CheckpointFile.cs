@@ -85,13 +85,15 @@ internal sealed class CheckpointFile : IDisposable
     /// <param name="tensors">The tensors.</param>
     /// <param name="texts">The library's metadata.</param>
     /// <param name="notes">The user's metadata.</param>
+    /// <param name="hasDigest">false to leave the checksum out, which other programs would take for a tensor of the model.</param>
     /// <exception cref="ArgumentException">A name is reserved or used twice, or the file could not be read back.</exception>
     /// <exception cref="DpwaCheckpointException">The file cannot be written. An earlier one is unchanged.</exception>
     public static void Write(
         string path,
         IEnumerable<LiveTensor> tensors,
         IEnumerable<KeyValuePair<string, string>> texts,
-        IReadOnlyDictionary<string, string>? notes = null)
+        IReadOnlyDictionary<string, string>? notes = null,
+        bool hasDigest = true)
     {
         ArgumentException.ThrowIfNullOrEmpty(path);
         if (notes?.Keys.FirstOrDefault(name => name.StartsWith(Reserved, StringComparison.Ordinal)) is { } reserved)
@@ -104,6 +106,7 @@ internal sealed class CheckpointFile : IDisposable
             texts.Concat(notes ?? new Dictionary<string, string>()).ToDictionary(StringComparer.Ordinal));
         byte[] json = header.Encode();
         ThrowIfUnreadable(path, header, json);
+        json = hasDigest ? json : (header with { Tensors = header.Tensors[..^1] }).Encode();
 
         DurableFile? file = null;
         try
@@ -125,7 +128,7 @@ internal sealed class CheckpointFile : IDisposable
                     }
                 }
 
-                file.Stream.Write(hash.GetHashAndReset());
+                file.Stream.Write(hasDigest ? hash.GetHashAndReset() : []);
                 file.Commit();
 
                 void Put(Span<byte> bytes)

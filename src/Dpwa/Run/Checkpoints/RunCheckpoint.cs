@@ -14,16 +14,8 @@ internal static class RunCheckpoint
     {
         RunId id = heartbeats.Id;
         Ledger ledger = clock.LiveLedger(new());
-        (WorkerEntry, int)[] counts =
-        [
-            .. heartbeats.ViewWithCounts().All.Where(entry => entry.Steps > 0).Take(RecordFormat.MaxEntries)
-                .Select(entry => (CountsOf(entry), 0)),
-        ];
-
-        // Save the run ID only if peers share it and the run has not ended. Training on from a final model is a new run.
-        // A replacement always needs it to join a program's later run.
-        bool continues = id is { Standing: RunStanding.Shared or RunStanding.Restored } or { Standing: RunStanding.Drawn, Number: > 1 };
-        byte[] record = RecordFormat.Encode(new(counts, null, null) { Age = heartbeats.AgeAtLastStep });
+        bool continues = id.IsResumable;
+        byte[] record = RecordFormat.Encode(heartbeats.Counts());
         byte[] bytes = new byte[8 + LedgerFormat.MaxBytes(ledger)];
         var writer = new WireWriter(bytes);
         writer.Fixed(continues ? id.Value : 0);
@@ -42,19 +34,11 @@ internal static class RunCheckpoint
     {
         Contents? saved = TryDecode(state.Run);
         clock.Restore(state, saved?.Lineage ?? 0, saved?.Ledger);
-        heartbeats.Restore(saved?.Id ?? 0, saved?.Record.Entries.Select(item => item.Entry) ?? [], saved?.Record.Age ?? default);
+        if (saved is not null)
+            heartbeats.Restore(saved.Id, saved.Record);
         if (saved is { HasSwitchedMethod: true })
             heartbeats.SwitchMethod();
     }
-
-    private static WorkerEntry CountsOf(WorkerEntry entry) => new(entry.Name, entry.Rank)
-    {
-        Ranks = entry.Ranks,
-        Steps = entry.Steps,
-        Samples = entry.Samples,
-        TrainingTime = entry.TrainingTime,
-        OwnSamples = entry.OwnSamples,
-    };
 
     private static Contents? TryDecode(string text)
     {

@@ -65,12 +65,22 @@ internal sealed record LiveTensor(StoredTensor Stored, Action<CopyElements> Save
         copy(model.Segment(i));
     });
 
-    /// <summary>Returns the tensors of a snapshot.</summary>
-    public static IEnumerable<LiveTensor> Of(ParameterBuffer snapshot) => Of(snapshot.Layout, (i, copy) =>
+    /// <summary>Returns the tensors of a snapshot, with their shapes in the model.</summary>
+    public static IEnumerable<LiveTensor> Of(ParameterBuffer snapshot)
     {
-        foreach (Piece piece in snapshot.Layout.Pieces.Where(piece => piece.Index == i))
-            copy(piece.In(snapshot));
-    });
+        // An anchor may change between the checksum and the write.
+        byte[] stable = new byte[snapshot.Layout.PieceSize];
+        return snapshot.Layout.Pieces.GroupBy(piece => piece.Tensor.Whole, (tensor, pieces) => new LiveTensor(
+            new(tensor.Name, StoredTypeOf(tensor.Type), tensor.Shape),
+            Save: write => pieces.ToList().ForEach(piece => write(CopyOf(piece))),
+            Load: fill => pieces.ToList().ForEach(piece => fill(piece.In(snapshot)))));
+
+        Span<byte> CopyOf(Piece piece)
+        {
+            piece.In(snapshot).CopyTo(stable);
+            return stable.AsSpan(0, piece.Length);
+        }
+    }
 
     private static IEnumerable<LiveTensor> Of(ParameterLayout layout, Action<int, CopyElements> copyTensor) =>
         layout.Tensors.Select((tensor, i) => new LiveTensor(

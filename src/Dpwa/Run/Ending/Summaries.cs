@@ -32,7 +32,8 @@ internal static class Summaries
             StopReason = record.Stop?.Reason,
             PlannedSamples = planned,
             SamplesRead = read,
-            WhyCoverageIsUnknown = DataCheck.WhyCoverageIsUnknown(record, ledger.Plan.Terms.Data),
+            WhyCoverageIsUnknown = DataCheck.WhyCoverageIsUnknown(record, ledger.Plan.Terms.Data)
+                ?? (ledger.HasLostResiduals ? "all workers were lost, and the relay's model lacked their last unsent updates" : null),
             SamplesReadTwice = Math.Max(0, workers.Sum(worker => worker.Samples) - read),
             Workers = workers,
             Duration = duration,

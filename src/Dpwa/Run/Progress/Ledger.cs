@@ -26,6 +26,9 @@ internal sealed class Ledger
     /// <summary>The rank of the worker that created the plan.</summary>
     public int Creator { get; private set; }
 
+    /// <summary>Whether the plan has continued from a relay's anchor, without the updates that nobody had published.</summary>
+    public bool HasLostResiduals { get; set; }
+
     /// <summary>The number of samples of each lane that the model contains. They always form a prefix of the lane.</summary>
     public Span<long> Cursors => _cursors;
 
@@ -93,6 +96,7 @@ internal sealed class Ledger
     {
         Plan = plan;
         Creator = creator;
+        HasLostResiduals = false;
         if (_cursors.Length != plan.Lanes)
             _cursors = new long[plan.Lanes];
         Array.Clear(_cursors);
@@ -137,6 +141,7 @@ internal sealed class Ledger
         if (Plan == other.Plan)
         {
             Creator = Math.Min(Creator, other.Creator);
+            HasLostResiduals |= other.HasLostResiduals;
             for (int lane = 0; lane < _cursors.Length; lane++)
                 _cursors[lane] = Math.Max(_cursors[lane], other._cursors[lane]);
             Stream?.Join(other.Stream!.Lengths);
@@ -169,6 +174,7 @@ internal sealed class Ledger
     {
         if (Plan.Exists || other.Plan.Exists)
             Begin(other.Plan, other.Creator);
+        HasLostResiduals = other.HasLostResiduals;
         other._cursors.CopyTo(Cursors);
         Stream?.Join(other.Stream!.Lengths);
     }

@@ -27,6 +27,7 @@ internal static class LedgerFormat
         writer.Fixed(plan.Seed);
         writer.Number(plan.IsSharded ? 1 : 0);
         writer.Number(ledger.Creator);
+        writer.Flag(ledger.HasLostResiduals);
         foreach (long cursor in ledger.Cursors)
             writer.Number(cursor);
         foreach (long length in ledger.Stream is { } stream ? stream.Lengths : [])
@@ -58,6 +59,7 @@ internal static class LedgerFormat
         }
 
         ledger.Begin(plan, creator: (int)reader.Number(int.MaxValue));
+        ledger.HasLostResiduals = reader.Flag();
         for (int lane = 0; lane < plan.Lanes; lane++)
             ledger.Cursors[lane] = reader.Number(plan.LengthOf(lane));
         for (int shard = 0; plan.IsStream && shard < plan.Shards; shard++)

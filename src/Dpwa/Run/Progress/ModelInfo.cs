@@ -43,6 +43,9 @@ internal readonly record struct ModelInfo
     /// <summary>Whether one of the worker's last steps was suddenly much larger than usual.</summary>
     public bool HasJumped { get; init; }
 
+    /// <summary>In a packet, whether it is the worker's first of this run.</summary>
+    public bool IsFirstPacket { get; init; }
+
     /// <inheritdoc cref="ModelVersion.Clock"/>
     public double Clock => Version.Clock;
 

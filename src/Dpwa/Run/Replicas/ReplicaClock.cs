@@ -152,6 +152,13 @@ internal sealed class ReplicaClock(ulong incarnation, int counter)
         }
     }
 
+    /// <summary>Sets <see cref="Ledger.HasLostResiduals"/> in the shared state.</summary>
+    public void LoseResiduals()
+    {
+        lock (_lock)
+            _shared.HasLostResiduals = true;
+    }
+
     /// <summary>Counts weights that the program has loaded.</summary>
     public void Load()
     {

@@ -7,13 +7,14 @@ using Dpwa.Run.Policies;
 using Dpwa.Run.Progress;
 using Dpwa.Run.Replicas;
 using Dpwa.Transport;
+using Dpwa.Transport.Wire;
 
 namespace Dpwa.Run.StateTransfer;
 
 /// <summary>Downloads a peer's model, and makes it the shared state. Returns its description, or the failure.</summary>
 internal delegate ValueTask<Response<ModelInfo>> CopyModel(PeerRecord peer, DownloadRequest request);
 
-/// <summary>Copies the model of a random peer to a worker that joins late, before its first step.</summary>
+/// <summary>Copies the model of a random peer, or else of the relay, to a worker that joins late, before its first step.</summary>
 internal sealed class LateJoin(
     WorkerContext context, ITransport transport, Heartbeats heartbeats, AddressGossip? addresses, ReplicaClock clock, DecisionLog decisions,
     ScheduleTransfer schedules, CopyModel copy)
@@ -29,6 +30,9 @@ internal sealed class LateJoin(
 
     /// <summary>The worker that has the final model of this program's last run; null if this one has it too, or there was none.</summary>
     public string? Saver { get; init; }
+
+    /// <summary>Whether the launcher has heard that the relay keeps a model, so that it is worth waiting for.</summary>
+    public bool RelayHasModel { get; init; }
 
     /// <summary>Returns true if the method catches up with a peer that is ahead without a copy, given the peer's state.</summary>
     public Func<ModelInfo, bool> CatchesUpWith { get; init; } = static _ => false;
@@ -47,8 +51,13 @@ internal sealed class LateJoin(
             await context.PauseAsync(RetryDelay).ConfigureAwait(false);
         if (Saver is not null && await FollowSaverAsync(Saver).ConfigureAwait(false) is { } followed)
             return followed;
-        _progressedAt = context.Now;
+        BootstrapResult result = await AskPeersAsync(timeout, isOptional).ConfigureAwait(false);
+        return result.HasModel ? result : await AskRelayAsync().ConfigureAwait(false) ?? result;
+    }
 
+    private async ValueTask<BootstrapResult> AskPeersAsync(TimeSpan timeout, bool isOptional)
+    {
+        _progressedAt = context.Now;
         string why = "this worker has no peers";
         var failures = context.Peers.Ids.ToDictionary(peer => peer, _ => 0);
         while (context.Now < _progressedAt + timeout && failures.Count > 0 && !context.IsClosing)
@@ -78,6 +87,66 @@ internal sealed class LateJoin(
         }
 
         return new(null, 0, 0, 0, default, context.IsClosing ? "this worker is shutting down" : why);
+    }
+
+    /// <summary>Copies the model that the relay keeps. Returns null if there is none that this worker needs.</summary>
+    private async ValueTask<BootstrapResult?> AskRelayAsync()
+    {
+        for (_progressedAt = context.Now; !context.IsClosing; await context.PauseAsync(heartbeats.Interval).ConfigureAwait(false))
+        {
+            (Failure failure, BootstrapResult copied) = context.Peers.Relay switch
+            {
+                { Keeps: true } relay => await ResumeAsync(relay.Record).ConfigureAwait(false),
+                null => (new(FailureKind.Unreachable, "the relay does not respond"), default),
+                _ => default,
+            };
+            if (copied.HasModel)
+                return copied;
+            if (failure.Kind is FailureKind.OtherRun or FailureKind.OtherModel)
+                return copied with { Refusal = $"{failure.Text}. For a new experiment, create a new token" };
+
+            // Starting from scratch would lose the run, unless a peer trains.
+            bool mayHaveModel = RelayHasModel || failure.Kind == FailureKind.Busy;
+            if (!failure.IsTransient || !mayHaveModel || heartbeats.View.Trainers > 1 || heartbeats.Id.Number > 1)
+                break;
+            if (context.Now > _progressedAt + context.Options.OutageTimeout + context.Deadline)
+                return copied with { Refusal = $"only the relay has its model, and {failure.Text}. Start the relay, and try again" };
+            context.Log.Visible.Once("awaits relay")?.WaitsForKeptModel();
+        }
+
+        return null;
+    }
+
+    private async ValueTask<(Failure, BootstrapResult)> ResumeAsync(PeerRecord relay)
+    {
+        (Failure failure, Manifest? kept) = await Manifest.FetchAsync(transport, relay).ConfigureAwait(false);
+        if (kept is null || heartbeats.Id.HasOtherNumberThan(kept.Stamp.Run))
+        {
+            if (kept is not null && heartbeats.Id.Precedes(kept.Stamp.Run))
+                context.Log.Visible.Once("later run")?.RelayKeepsLaterRun(kept.Offer.Run);
+            return (failure, default);
+        }
+
+        // Live workers reject a worker that does not fit them.
+        if (heartbeats.Stamp.ConflictWith(kept.Stamp) is { } conflict)
+        {
+            string how = conflict == RefusalReason.OtherModel ? "has another model" : heartbeats.Stamp.Terms.DifferenceOf(kept.Stamp.Terms);
+            return kept.IsOrphaned ? (new(FailureKind.OtherRun, $"the run that the relay keeps {how}"), default) : default;
+        }
+
+        heartbeats.SkipTo(kept.Offer.Run);
+        if (kept.Stamp.HasSwitchedMethod)
+            heartbeats.SwitchMethod();
+        return await CopyAsync(relay, isOnlyIfNewer: true, kept.IsOrphaned ? kept : null).ConfigureAwait(false);
+    }
+
+    /// <summary>Continues a run whose workers are all gone, as from a checkpoint.</summary>
+    private void Resumed(Manifest kept, bool hasCheckpoint)
+    {
+        heartbeats.Restore(kept.Stamp.Run.IsResumable ? kept.Stamp.Run.Value : 0, kept.Counts);
+        if (kept is { Stamp.HasSwitchedMethod: true, Offer.IsFinal: false })
+            clock.LoseResiduals();
+        context.Log.Visible.ResumesFromRelay(clock.Info.Work, hasCheckpoint ? "keeps the state of its older checkpoint" : "starts anew");
     }
 
     /// <summary>
@@ -122,7 +191,7 @@ internal sealed class LateJoin(
         return candidates[context.Peers.NextRandom(candidates.Length)];
     }
 
-    private async ValueTask<(Failure, BootstrapResult)> CopyAsync(PeerRecord peer, bool isOnlyIfNewer)
+    private async ValueTask<(Failure, BootstrapResult)> CopyAsync(PeerRecord peer, bool isOnlyIfNewer, Manifest? orphan = null)
     {
         ModelInfo own = clock.Info;
         if (isOnlyIfNewer)
@@ -130,14 +199,14 @@ internal sealed class LateJoin(
             (Failure failure, ModelInfo theirs) = await new Ping().SendAsync(transport, peer).ConfigureAwait(false);
             if (failure.Exists)
                 return (failure, default);
-            if (!Staleness.IsWorthCopy(own.Clock, own.Work, theirs.Clock, theirs.Work) || CatchesUpWith(theirs))
+            if (!Staleness.IsWorthCopy(own.Clock, own.Work, theirs.Clock, theirs.Work) || (orphan is null && CatchesUpWith(theirs)))
                 return (new(FailureKind.NothingNewer, $"the model of {context.Describe(peer.Id)} is not newer"), default);
         }
 
-        return await CopyFromAsync(peer).ConfigureAwait(false);
+        return await CopyFromAsync(peer, orphan).ConfigureAwait(false);
     }
 
-    private async ValueTask<(Failure, BootstrapResult)> CopyFromAsync(PeerRecord peer)
+    private async ValueTask<(Failure, BootstrapResult)> CopyFromAsync(PeerRecord peer, Manifest? orphan = null)
     {
         ModelInfo own = clock.Info;
         var request = new DownloadRequest("to join the run", FetchPurpose.Copy) { Arrived = (_, _, _) => _progressedAt = context.Now };
@@ -146,7 +215,9 @@ internal sealed class LateJoin(
             return (copied.Failure, default);
         ModelInfo source = copied.Value;
         clock.JoinedLate((long)source.Step);
-        if (Saver is null)
+        if (orphan is not null)
+            Resumed(orphan, hasCheckpoint: own.Step > 0);
+        else if (Saver is null)
             decisions.Met(ExchangeAction.Adopt, own, source);
         else
             context.Log.Visible.StartsFromPeer(Saver);

@@ -20,11 +20,11 @@ internal sealed class PinnedSnapshots(WorkerContext context)
             return sequence == 0 ? null : Find(sequence)?.Snapshot.Lease();
     }
 
-    /// <summary>Returns true if a peer has asked for a fragment within the time that one may take, and wants more.</summary>
-    public bool IsDownloading(ulong peer)
+    /// <summary>Returns true if a peer, or any, has asked for a fragment within the time that one may take, and wants more.</summary>
+    public bool IsDownloading(ulong? peer = null)
     {
         lock (_lock)
-            return _kept.Exists(kept => kept.Peer == peer && !IsOlder(kept, context.Deadline));
+            return _kept.Exists(kept => kept.Peer == (peer ?? kept.Peer) && !IsOlder(kept, context.Deadline));
     }
 
     /// <summary>Keeps a snapshot for a peer's next request. Returns false if others are fetching too many versions.</summary>

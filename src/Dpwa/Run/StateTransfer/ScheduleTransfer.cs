@@ -17,6 +17,9 @@ internal sealed class ScheduleTransfer(WorkerContext context, ITransport transpo
     private volatile string _own = "";
     private string? _copied;
 
+    /// <summary>The state that peers get.</summary>
+    public string State => _own;
+
     /// <summary>Whether <see cref="Take"/> has a state to return.</summary>
     public bool HasCopy => Volatile.Read(ref _copied) is not null;
 

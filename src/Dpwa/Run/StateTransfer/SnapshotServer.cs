@@ -23,6 +23,20 @@ internal sealed class SnapshotServer(WorkerContext context, Replica replica, Rep
 
     public PinnedSnapshots Pinned { get; } = new(context);
 
+    /// <summary>The lease of the final weights, if they differ from the newest snapshot; otherwise, null.</summary>
+    public Snapshot? Returned
+    {
+        get;
+        set
+        {
+            lock (_lock)
+            {
+                field?.Dispose();
+                field = value;
+            }
+        }
+    }
+
     public async ValueTask AnswerAsync(ICall call, FetchRequest request)
     {
         using Snapshot? snapshot = TryBegin(call.Message.Sender, request, out RefusalReason reason);
@@ -65,7 +79,9 @@ internal sealed class SnapshotServer(WorkerContext context, Replica replica, Rep
         using Snapshot? newest = replica.LeaseNewest(), pinned = Pinned.Lease(request.Sequence);
         lock (_lock)
         {
-            Snapshot? wanted = request.Sequence == 0 || request.Sequence == newest?.Sequence ? newest : pinned;
+            Snapshot? wanted = request.Sequence == 0 || request.Sequence == newest?.Sequence ? newest
+                : request.Sequence == Returned?.Sequence ? Returned
+                : pinned;
             bool isSeries = request.Fragment != default;
 
             // An anchor is sent with the current version, which no longer describes one that has been replaced.

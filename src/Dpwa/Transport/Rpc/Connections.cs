@@ -315,7 +315,7 @@ internal sealed class Connections(RpcEndpoint endpoint) : IConnectionPool
     private ValueTask<Link> ConnectAsync(PeerRecord peer, Purpose purpose = Purpose.Call)
     {
         WorkerAddress[] addresses = endpoint.Peers.AddressesOf(peer.Id);
-        if (addresses.Length == 0)
+        if (addresses.Length == 0 && endpoint.Dialer.OnlyRoute is null)
             throw new TransportException(new(FailureKind.Unreachable, $"the address of {endpoint.NameOf(peer.Id)} is not known"));
         var opened = new TaskCompletionSource<Link>();
         endpoint.Dispatcher.BeforeWait();

@@ -26,15 +26,20 @@ internal sealed class Dialer(WorkerContext context, IHost host)
     /// <summary>The relays; null if the run can have none.</summary>
     public IRelays? Relays { get; set; }
 
+    /// <summary>Opens all connections of a tool that talks to one peer; null to use the peers' addresses.</summary>
+    public Func<ValueTask<IDuplex>>? OnlyRoute { get; set; }
+
     /// <summary>Opens a connection. It may block the thread.</summary>
     /// <exception cref="TransportException">The peer cannot be reached. If a relay was tried, the failure is its.</exception>
     public async ValueTask<IDuplex> ConnectAsync(PeerRecord peer, WorkerAddress[] addresses)
     {
+        if (OnlyRoute is not null)
+            return await OnlyRoute().ConfigureAwait(false);
         IEnumerable<(WorkerAddress Address, bool IsRelayed)> routes = addresses.Select(address => (address, false));
         bool hasRelay = Relays?.ReachableSince is not null || peer.Route == PeerRoute.Relayed;
         if (peer.Route == PeerRoute.Relayed)
             routes = routes.Prepend((addresses[^1], true));
-        else if (hasRelay)
+        else if (hasRelay && !context.Peers.IsRelay(peer.Id))
             routes = routes.Append((addresses[^1], true));
 
         TransportException? failed = null;

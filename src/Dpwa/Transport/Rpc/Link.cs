@@ -91,7 +91,7 @@ internal sealed class Link : ICall, IDisposable
     public bool CarriesOwnRequests { get => IsOutgoing || field; set; }
 
     /// <summary>Whether the other side is a worker: this one has connected to it, or it has sent a heartbeat or a response.</summary>
-    public bool TakesHeartbeats { get => Record is not null && (IsOutgoing || field); private set; }
+    public bool TakesHeartbeats { get => Record is not null && (IsOutgoing || field) && !Endpoint.Peers.IsRelay(Peer); private set; }
 
     public TimeSpan HeartbeatSentAt { get; private set; } = TimeSpan.MinValue;
 

@@ -2,6 +2,7 @@ using Dpwa.Execution;
 using Dpwa.Monitoring;
 using Dpwa.Peers;
 using Dpwa.Transport.Wire;
+using Microsoft.Extensions.Logging.Abstractions;
 
 namespace Dpwa.Transport.Rpc;
 
@@ -43,7 +44,8 @@ internal sealed class RpcEndpoint : WorkerContext, ITransport
     /// <summary>The memory of the snapshots if peers on this host may read it; otherwise, null.</summary>
     public ISharedMemory? Memory { get; set; }
 
-    public IEnumerable<ulong> ConnectedPeers => Connections.All().Where(link => !link.HasEnded).Select(link => link.Peer);
+    public IEnumerable<ulong> ConnectedPeers =>
+        Connections.All().Where(link => !link.HasEnded && !Peers.IsRelay(link.Peer)).Select(link => link.Peer);
 
     public IConnectionPool Pool => Connections;
 
@@ -55,6 +57,10 @@ internal sealed class RpcEndpoint : WorkerContext, ITransport
         where T : IMessage => Connections.AskAsync(peer, request);
 
     public ValueTask<Failure> ShareMemoryAsync(PeerRecord peer) => MemorySharing.AgreeAsync(this, peer);
+
+    /// <summary>Creates a silent endpoint with this one's name and host, but other peers. By default, it counts as a tool.</summary>
+    public RpcEndpoint NewClient(TimeSpan timeout, WorkerAddress[] peers, ulong incarnation = 0) =>
+        new(new(Name, "", 0), Options with { Timeout = timeout }, new(peers), new(0), incarnation, Host, new(NullLogger.Instance));
 
     /// <summary>Creates the envelope for a message of this worker, with a new request number.</summary>
     /// <param name="type">The type.</param>

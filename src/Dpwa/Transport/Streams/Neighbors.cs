@@ -7,8 +7,18 @@ using Dpwa.Transport.Wire;
 namespace Dpwa.Transport.Streams;
 
 /// <summary>The peers that this worker has streams to or from. It queues packets for them, and routes and paces the broadcasts.</summary>
-internal sealed class Neighbors(WorkerContext context, Upload upload) : INeighbors
+/// <remarks>
+/// A relay is a neighbor too. It forwards the broadcasts of those peers whose streams lead through it anyway. These streams stay open:
+/// they prove that the peer belongs to the run, and carry the packets for one receiver.
+/// </remarks>
+/// <param name="context">This worker.</param>
+/// <param name="upload">Its upload.</param>
+/// <param name="sharesAnchor">Whether a relay can keep the model from the broadcasts.</param>
+internal sealed class Neighbors(WorkerContext context, Upload upload, bool sharesAnchor) : INeighbors
 {
+    /// <summary>The size of a queue beyond which a forwarded frame replaces the oldest ones.</summary>
+    private const long MaxForwardedBytes = 16 << 20;
+
     /// <summary>The number of intervals between two packets for which a frame may wait, and the least time.</summary>
     private const int MaxWaitingIntervals = 8;
 
@@ -23,13 +33,22 @@ internal sealed class Neighbors(WorkerContext context, Upload upload) : INeighbo
     private ushort _sequence = (ushort)context.Nonce(count: 0);
     private volatile int _sources;
 
+    /// <summary>Whether the method has sent a packet to one peer, so that the peers' own streams must pace it.</summary>
+    private bool _sendsToOne;
+
     public int Sources => _sources;
+
+    public long BytesForwarded { get; private set; }
+
+    /// <summary>The relay, if there is a stream to it.</summary>
+    private Neighbor? Relay => _all.GetValueOrDefault(context.Peers.Relay?.Record.Id ?? 0) is { Sender: not null } relay ? relay : null;
 
     public double UsualRate()
     {
         lock (_lock)
         {
-            double[] rates = [.. _all.Values.Where(one => one.Sender is not null).Select(one => one.Outbox.BytesPerSecond(context.Now))];
+            double[] rates =
+                [.. _all.Values.Select(NextHopTo).OfType<Neighbor>().Distinct().Select(hop => hop.Outbox.BytesPerSecond(context.Now))];
             return rates.Length * SendingRate.BudgetForAll(rates);
         }
     }
@@ -87,15 +106,17 @@ internal sealed class Neighbors(WorkerContext context, Upload upload) : INeighbo
     }
 
     /// <summary>Counts a stream from a peer that begins (1) or ends (−1).</summary>
-    public void CountReceiver(ulong peer, int change)
+    public void CountReceiver(ulong peer, int change, bool isRelayed = false)
     {
         lock (_lock)
         {
             Neighbor neighbor = Get(peer);
             neighbor.Receivers += change;
+            if (change > 0)
+                neighbor.IsRelayed = isRelayed;
             if (neighbor.Receivers == (change > 0 ? 1 : 0))
             {
-                _sources += change;
+                _sources += context.Peers.IsRelay(peer) ? 0 : change;
                 neighbor.Routes = Routes.None;
             }
         }
@@ -113,10 +134,16 @@ internal sealed class Neighbors(WorkerContext context, Upload upload) : INeighbo
     {
         lock (_lock)
         {
-            ulong[] heard = [.. _all.Where(peer => peer.Value.Receivers > 0).Select(peer => peer.Key).Take(GossipMethods.MaxOneWayWorkers)];
-            HashSet<ulong> routed = [.. heard, context.Id];
-            foreach (Neighbor neighbor in _all.Values.Where(neighbor => neighbor.Sender is not null))
-                Tell(neighbor, new(heard, [.. neighbor.Routes.Heard.Where(id => context.Peers.Find(id) is not null && routed.Add(id))]));
+            IEnumerable<ulong> sources = _all.Keys.Where(id => _all[id].Receivers > 0 && !context.Peers.IsRelay(id));
+            ulong[] relayed = [.. sources.Where(id => _all[id].IsRelayed).Intersect(Relay?.Routes.Heard ?? [])];
+            ulong[] heard = [.. sources.Except(relayed).Take(GossipMethods.MaxOneWayWorkers)];
+            HashSet<ulong> routed = [.. heard, .. relayed, context.Id];
+            foreach ((ulong id, Neighbor neighbor) in _all.Where(peer => peer.Value.Sender is not null))
+            {
+                IEnumerable<ulong> wanted = neighbor.Routes.Heard.Where(one => context.Peers.Find(one) is not null && routed.Add(one));
+                Tell(neighbor, neighbor == Relay ? new([], relayed) : new(heard, [.. wanted], UsesRelay: relayed.Contains(id)));
+            }
+
             _sources = routed.Count - 1;
         }
     }
@@ -126,15 +153,29 @@ internal sealed class Neighbors(WorkerContext context, Upload upload) : INeighbo
         lock (_lock)
         {
             ReadOnlySpan<byte> sequence = [(byte)++_sequence, (byte)(_sequence >> 8)];
+            bool needsRelay = sharesAnchor && context.Peers.Relay is { Keeps: true };
             for (int i = 0; i < _all.Count; i++)
-                Queue(_all.GetValueAtIndex(i), FrameKind.Broadcast, sequence, packet);
+            {
+                Neighbor? neighbor = _all.GetValueAtIndex(i), hop = NextHopTo(neighbor);
+                if (hop == neighbor)
+                    Queue(neighbor, FrameKind.Broadcast, sequence, packet);
+                else
+                    needsRelay |= hop is not null;
+            }
+
+            // A worker without peers publishes no weights, so its ledger would mislead the relay.
+            if (needsRelay && _sources > 0 && Relay is { } relay)
+                Queue(relay, FrameKind.Broadcast, sequence, packet);
         }
     }
 
     public void Send(ulong peer, ReadOnlySpan<byte> packet)
     {
         lock (_lock)
+        {
+            _sendsToOne = true;
             Queue(Get(peer), FrameKind.Direct, [], packet);
+        }
     }
 
     /// <summary>
@@ -152,6 +193,7 @@ internal sealed class Neighbors(WorkerContext context, Upload upload) : INeighbo
                 if (neighbor.Sender is null || !neighbor.Routes.Wanted.Contains(origin))
                     continue;
                 Queue(neighbor, FrameKind.Forwarded, MemoryMarshal.AsBytes(new ReadOnlySpan<ulong>(in origin)), broadcast);
+                BytesForwarded += broadcast.Length;
                 backlogs[count++] = neighbor.Outbox.Backlog(context.Now);
             }
 
@@ -170,13 +212,17 @@ internal sealed class Neighbors(WorkerContext context, Upload upload) : INeighbo
             for (int i = 0; i < _all.Count; i++)
             {
                 // This worker's packets share a stream with those that it forwards.
-                if (_all.GetValueAtIndex(i) is { Sender: not null } neighbor)
-                    budgets[count++] = neighbor.Outbox.Budget(context.Now, interval) / (1 + neighbor.Routes.Wanted.Length);
+                if (NextHopTo(_all.GetValueAtIndex(i)) is { } hop)
+                    budgets[count++] = hop.Outbox.Budget(context.Now, interval) / (1 + hop.Routes.Wanted.Length);
             }
 
             return SendingRate.BudgetForAll(budgets[..count]);
         }
     }
+
+    /// <summary>Returns the neighbor that carries the broadcasts for a worker: itself or the relay. Otherwise, it returns null.</summary>
+    private Neighbor? NextHopTo(Neighbor neighbor) =>
+        neighbor.Sender is null || neighbor == Relay ? null : neighbor.Routes.UsesRelay && !_sendsToOne ? Relay ?? neighbor : neighbor;
 
     private Neighbor Get(ulong peer) => _all.TryGetValue(peer, out Neighbor? neighbor) ? neighbor : _all[peer] = new();
 
@@ -184,7 +230,8 @@ internal sealed class Neighbors(WorkerContext context, Upload upload) : INeighbo
     {
         if (neighbor.Sender is null)
             return;
-        neighbor.Outbox.Add(Frame.Of(kind, head, body, context.Now), _queueTimeout);
+        long maxBytes = kind == FrameKind.Forwarded ? MaxForwardedBytes : long.MaxValue;
+        neighbor.Outbox.Add(Frame.Of(kind, head, body, context.Now), _queueTimeout, maxBytes);
         neighbor.Sender.Wake();
     }
 
@@ -205,6 +252,9 @@ internal sealed class Neighbors(WorkerContext context, Upload upload) : INeighbo
 
         /// <summary>The number of streams from the peer. There are two for a moment if both workers have opened one.</summary>
         public int Receivers { get; set; }
+
+        /// <summary>Whether the newest stream from the peer leads through a relay.</summary>
+        public bool IsRelayed { get; set; }
 
         /// <summary>The routes that the peer has sent.</summary>
         public Routes Routes { get; set; } = Routes.None;

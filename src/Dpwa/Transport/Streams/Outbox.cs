@@ -33,13 +33,13 @@ internal sealed class Outbox
             return _rate.BytesPerSecond(now);
     }
 
-    /// <summary>Queues a frame, and drops those that have waited for longer than a timeout and two round trips.</summary>
-    public void Add(Frame frame, TimeSpan queueTimeout)
+    /// <summary>Queues a frame, and drops those that have waited for longer than a timeout and two round trips, or do not fit.</summary>
+    public void Add(Frame frame, TimeSpan queueTimeout, long maxBytes = long.MaxValue)
     {
         lock (_lock)
         {
             queueTimeout += TimeSpan.FromSeconds(2 * _rate.RoundTrip);
-            while (_frames.TryPeek(out Frame oldest) && frame.QueuedAt - oldest.QueuedAt > queueTimeout)
+            while (_frames.TryPeek(out Frame oldest) && (frame.QueuedAt - oldest.QueuedAt > queueTimeout || _queuedBytes > maxBytes))
                 Dequeue().Dispose();
             _frames.Enqueue(frame);
             _queuedBytes += frame.Length;

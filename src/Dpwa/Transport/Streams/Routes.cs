@@ -8,7 +8,8 @@ namespace Dpwa.Transport.Streams;
 /// </summary>
 /// <param name="Heard">The workers that the sender has a stream from, so that it can forward their broadcasts.</param>
 /// <param name="Wanted">The workers whose broadcasts the neighbor should forward to the sender.</param>
-internal sealed record Routes(ulong[] Heard, ulong[] Wanted)
+/// <param name="UsesRelay">Whether the sender has asked the relay to forward the neighbor's broadcasts.</param>
+internal sealed record Routes(ulong[] Heard, ulong[] Wanted, bool UsesRelay = false)
 {
     public static Routes None { get; } = new([], []);
 
@@ -16,7 +17,7 @@ internal sealed record Routes(ulong[] Heard, ulong[] Wanted)
     public static Routes? TryDecode(ReadOnlySpan<byte> bytes)
     {
         var reader = new WireReader(bytes);
-        var routes = new Routes(Read(ref reader), Read(ref reader));
+        var routes = new Routes(Read(ref reader), Read(ref reader), reader.Flag());
         return reader.IsComplete ? routes : null;
 
         static ulong[] Read(ref WireReader reader) =>
@@ -24,8 +25,11 @@ internal sealed record Routes(ulong[] Heard, ulong[] Wanted)
     }
 
     public byte[] Encode() =>
-        [(byte)Heard.Length, .. MemoryMarshal.AsBytes(Heard.AsSpan()), (byte)Wanted.Length, .. MemoryMarshal.AsBytes(Wanted.AsSpan())];
+    [
+        (byte)Heard.Length, .. MemoryMarshal.AsBytes(Heard.AsSpan()), (byte)Wanted.Length, .. MemoryMarshal.AsBytes(Wanted.AsSpan()),
+        (byte)(UsesRelay ? 1 : 0),
+    ];
 
     public bool IsSameAs(Routes? other) =>
-        other is not null && Heard.AsSpan().SequenceEqual(other.Heard) && Wanted.AsSpan().SequenceEqual(other.Wanted);
+        other?.UsesRelay == UsesRelay && Heard.AsSpan().SequenceEqual(other.Heard) && Wanted.AsSpan().SequenceEqual(other.Wanted);
 }

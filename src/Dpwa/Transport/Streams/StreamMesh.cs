@@ -37,7 +37,7 @@ internal sealed class StreamMesh(RpcEndpoint endpoint, StreamOwner owner) : IStr
 
     private readonly Lock _lock = new();
     private readonly Alarm _alarm = new(endpoint);
-    private readonly Neighbors _neighbors = new(endpoint, endpoint.Upload);
+    private readonly Neighbors _neighbors = new(endpoint, endpoint.Upload, sharesAnchor: owner.Method == GossipMethods.Sparse);
     private readonly SequenceTracker _sequences = new();
     private readonly List<Link> _links = [];
 
@@ -50,6 +50,11 @@ internal sealed class StreamMesh(RpcEndpoint endpoint, StreamOwner owner) : IStr
 
     public double MissedShare => _sequences.MissedShare;
 
+    public long BytesForwarded => _neighbors.BytesForwarded;
+
+    /// <summary>Called in a relay with the content of each broadcast, after that has been forwarded.</summary>
+    public Action<Link, ReadOnlySpan<byte>>? Heard { get; init; }
+
     public void ResetMissedShare() => _sequences.Reset();
 
     public void Start() => endpoint.RunInBackground(async () =>
@@ -58,7 +63,10 @@ internal sealed class StreamMesh(RpcEndpoint endpoint, StreamOwner owner) : IStr
         {
             foreach (ulong id in endpoint.Peers.Ids.Take(GossipMethods.MaxOneWayWorkers))
                 DialIfMissing(id);
-            Abort(link => endpoint.Peers.Find(link.Peer) is null);
+            PeerRecord? relay = endpoint.Peers.Relay?.Record;
+            if (relay is not null)
+                DialIfMissing(relay.Id);
+            Abort(link => link.Peer == relay?.Id ? link.Record != relay : endpoint.Peers.Find(link.Peer) is null);
             _neighbors.UpdateRoutes();
             await _alarm.WaitAsync(Tick).ConfigureAwait(false);
         }
@@ -84,7 +92,7 @@ internal sealed class StreamMesh(RpcEndpoint endpoint, StreamOwner owner) : IStr
 
         bool sends = request.Subscribes;
         link.Answer(MessageType.Stream);
-        owner.Contacts.Note(peer, failure: default);
+        owner.Contacts?.Note(peer, failure: default);
         lock (_lock)
         {
             if (_notBefore.GetValueOrDefault(peer.Id) != TimeSpan.MaxValue)
@@ -121,12 +129,18 @@ internal sealed class StreamMesh(RpcEndpoint endpoint, StreamOwner owner) : IStr
             _notBefore[peer.Id] = endpoint.Now + Tick;
         if (!response.Failure.Exists)
         {
-            owner.Contacts.Note(peer, failure: default);
-            await ServeAsync((Link)response.Call!, peer, sends).ConfigureAwait(false);
+            // The relay may have changed meanwhile, and this stream must then end.
+            var link = (Link)response.Call!;
+            link.Record = peer;
+            owner.Contacts?.Note(peer, failure: default);
+            await ServeAsync(link, peer, sends).ConfigureAwait(false);
             return;
         }
 
+        // The loss of a relay is reported elsewhere.
         response.Call?.Abort();
+        if (owner.Contacts is null || endpoint.Peers.IsRelay(peer.Id))
+            return;
         Failure failure = await owner.Contacts.ExplainAsync(peer, response.Failure).ConfigureAwait(false);
 
         // A peer that sends to this worker is healthy, although it cannot be reached, and will open the other stream too.
@@ -157,7 +171,7 @@ internal sealed class StreamMesh(RpcEndpoint endpoint, StreamOwner owner) : IStr
         FrameSender sender = _neighbors.BeginSending(peer, link.Duplex);
         try
         {
-            owner.Opened();
+            owner.Opened?.Invoke();
             await sender.RunAsync().ConfigureAwait(false);
         }
         finally
@@ -168,12 +182,12 @@ internal sealed class StreamMesh(RpcEndpoint endpoint, StreamOwner owner) : IStr
 
     private async Task ReceiveAsync(Link link, PeerRecord peer)
     {
-        _neighbors.CountReceiver(peer.Id, 1);
+        _neighbors.CountReceiver(peer.Id, 1, link.Duplex.IsRelayed);
         try
         {
-            var receiver = new FrameReceiver(endpoint, endpoint.Upload, link.Duplex, (kind, content) => Handle(peer, kind, content));
+            var receiver = new FrameReceiver(endpoint, endpoint.Upload, link.Duplex, (kind, content) => Handle(link, peer, kind, content));
             if (!await receiver.RunAsync().ConfigureAwait(false))
-                owner.Contacts.Note(peer, new(FailureKind.Checksum, $"{link.PeerName} sent data that was corrupted in transit"));
+                owner.Contacts?.Note(peer, new(FailureKind.Checksum, $"{link.PeerName} sent data that was corrupted in transit"));
         }
         finally
         {
@@ -184,11 +198,13 @@ internal sealed class StreamMesh(RpcEndpoint endpoint, StreamOwner owner) : IStr
     /// <summary>
     /// Delivers a frame. The receipt of a forwarded one waits for the backlog, so that its origin follows this worker's upload.
     /// </summary>
-    private TimeSpan Handle(PeerRecord neighbor, FrameKind kind, ReadOnlySpan<byte> content)
+    private TimeSpan Handle(Link link, PeerRecord neighbor, FrameKind kind, ReadOnlySpan<byte> content)
     {
         TimeSpan backlog = kind == FrameKind.Broadcast ? _neighbors.Forward(neighbor.Id, content) : TimeSpan.Zero;
+        if (kind == FrameKind.Broadcast)
+            Heard?.Invoke(link, content);
         if (!TryDeliver(neighbor, kind, content))
-            owner.Contacts.Note(neighbor, new(FailureKind.Protocol, $"{endpoint.Describe(neighbor.Id)} sent a malformed message"));
+            owner.Contacts?.Note(neighbor, new(FailureKind.Protocol, $"{endpoint.Describe(neighbor.Id)} sent a malformed message"));
         return backlog;
     }
 
@@ -207,8 +223,9 @@ internal sealed class StreamMesh(RpcEndpoint endpoint, StreamOwner owner) : IStr
         ushort sequence = reader.Fixed<ushort>();
         if (reader.HasFailed)
             return false;
-        bool isWanted = endpoint.Peers.Record(origin) is not null && _sequences.IsNew(origin, sequence);
-        return !isWanted || owner.Receive(origin, neighbor, reader.Rest);
+        if (endpoint.Peers.Record(origin) is not { } sender || !_sequences.IsNew(origin, sequence))
+            return true;
+        return owner.Receive(origin, endpoint.Peers.IsRelay(neighbor.Id) ? sender : neighbor, reader.Rest);
     }
 
     private void Abort(Predicate<Link> isOver)

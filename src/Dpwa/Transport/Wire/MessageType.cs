@@ -81,6 +81,10 @@ internal enum MessageType : byte
     /// <summary>Requests blocks of the receiver's last model or of its residual, which are the body of the response.</summary>
     BlocksRequest = 35,
     Blocks = 36,
+
+    /// <summary>Requests the description of the receiver's model and run, which is the body of the response.</summary>
+    ManifestRequest = 37,
+    Manifest = 38,
 }
 
 /// <summary>Extensions of <see cref="MessageType"/>.</summary>
@@ -91,7 +95,7 @@ internal static class MessageTypes
         type is MessageType.Fetch or MessageType.LayoutRequest or MessageType.Ping or MessageType.MapRequest or MessageType.Offer
             or MessageType.StreamRequest or MessageType.StatusRequest or MessageType.SealRequest or MessageType.AddressRequest
             or MessageType.RankRequest or MessageType.CircuitRequest or MessageType.CallsRequest or MessageType.GreetingRequest
-            or MessageType.ScheduleRequest or MessageType.ProfileRequest or MessageType.BlocksRequest;
+            or MessageType.ScheduleRequest or MessageType.ProfileRequest or MessageType.BlocksRequest or MessageType.ManifestRequest;
 
     /// <summary>Returns true if a message is neither a request nor a response.</summary>
     public static bool IsNotice(this MessageType type) =>
@@ -103,7 +107,7 @@ internal static class MessageTypes
     /// <summary>Returns true if a body follows a message.</summary>
     public static bool HasBody(this MessageType type) =>
         type is MessageType.Snapshot or MessageType.Layout or MessageType.Status or MessageType.Seal or MessageType.Schedule
-            or MessageType.Blocks;
+            or MessageType.Blocks or MessageType.Manifest;
 
     /// <summary>Returns true if a message is a valid response to a request.</summary>
     public static bool Answers(this MessageType type, MessageType request) => type == MessageType.Refusal || type == request + 1;

@@ -1,5 +1,3 @@
-using System.Runtime.InteropServices;
-using Dpwa.Cluster.Membership;
 using Dpwa.Cluster.Rendezvous;
 using Dpwa.Monitoring;
 using Dpwa.Simulation;
@@ -15,11 +13,11 @@ public sealed class OutageTests : IDisposable
 {
     private const int Steps = 100, FirstRelay = 3, SecondRelay = 4;
 
-    private static readonly TimeSpan StepTime = TimeSpan.FromMilliseconds(100), Outage = new DpwaOptions().OutageTimeout;
+    private static readonly TimeSpan StepTime = PollingWorker.StepTime, Outage = new DpwaOptions().OutageTimeout;
 
     private readonly TemporaryFolder _folder = new();
     private readonly List<NetworkPartition> _partitions = [];
-    private readonly List<Worker> _workers = [];
+    private readonly List<PollingWorker> _workers = [];
     private readonly RecordingLogs _logs = new();
     private DpwaOptions _options = new DpwaOptions { Method = "ad-psgd", Policies = new() { OutlierFilter = false } }.Workers(5);
     private VirtualCluster _cluster = null!;
@@ -33,13 +31,13 @@ public sealed class OutageTests : IDisposable
         _options = _options with { Method = method };
         (_, Relay second) = StartWithRelays();
         RunUntil(() => _workers[0].Dpwa.Progress > 0.3);
-        Assert.Equal(0, second.Switchboard.BytesForwarded);
+        Assert.Equal(0, second.BytesForwarded);
 
         _cluster.Kill(FirstRelay, silently: true);
         RunToEnd();
 
         AssertOneModel(_workers);
-        Assert.True(second.Switchboard.BytesForwarded > 0);
+        Assert.True(second.BytesForwarded > 0);
         Assert.Equal(3, _logs.Of(nameof(LogMessages.RelayLost)).Length);
     }
 
@@ -51,7 +49,7 @@ public sealed class OutageTests : IDisposable
         RunToEnd();
 
         AssertOneModel(_workers);
-        Assert.Equal(0, relay.Switchboard.BytesForwarded);
+        Assert.Equal(0, relay.BytesForwarded);
     }
 
     [Theory]
@@ -90,7 +88,7 @@ public sealed class OutageTests : IDisposable
 
         _workers.ForEach(worker => _cluster.Kill(worker.Rank));
         StartRelay(FirstRelay);
-        List<Worker> again = [];
+        List<PollingWorker> again = [];
         for (int rank = 0; rank < 3; _cluster.Run(Outage / 4), rank++)
             again.Add(Start(rank, WithRelays(rank)));
         RunToEnd();
@@ -175,7 +173,7 @@ public sealed class OutageTests : IDisposable
         relay.Admission.End = new(RankAction.Complete, Rank: 0);
         _workers.ForEach(worker => _cluster.Kill(worker.Rank));
 
-        Worker late = Start(1, WithRelays(1));
+        PollingWorker late = Start(1, WithRelays(1));
         RunToEnd();
 
         MergeResult result = late.Result!;
@@ -190,7 +188,7 @@ public sealed class OutageTests : IDisposable
         _folder.Dispose();
     }
 
-    private static void AssertOneModel(IReadOnlyList<Worker> workers) => Assert.All(workers, worker =>
+    private static void AssertOneModel(IReadOnlyList<PollingWorker> workers) => Assert.All(workers, worker =>
     {
         Assert.Null(worker.Error);
         Assert.Equal((RunOutcome.Completed, workers.Count - 1), (worker.Result!.Summary.Outcome, worker.Result.Merged));
@@ -225,9 +223,9 @@ public sealed class OutageTests : IDisposable
         Discovery = new() { Gossip = FirstRelay, Seeds = [.. _options.Workers.Skip(FirstRelay).Select(relay => relay.Address)] },
     };
 
-    private Worker Start(int rank, DpwaOptions options)
+    private PollingWorker Start(int rank, DpwaOptions options)
     {
-        _workers.Add(new(_cluster, rank, _length, options with { LoggerFactory = _logs }));
+        _workers.Add(new(_cluster, rank, _length, Steps, options with { LoggerFactory = _logs }));
         return _workers[^1];
     }
 
@@ -237,76 +235,5 @@ public sealed class OutageTests : IDisposable
     {
         for (TimeSpan end = _cluster.Now + 5 * Outage; !holds(); _cluster.Run(StepTime))
             Assert.True(_cluster.Now < end, "it hangs");
-    }
-
-    /// <summary>A process that trains and merges. It polls the calls that block, as Python does.</summary>
-    private sealed class Worker : IParameterSet
-    {
-        private readonly VirtualCluster _cluster;
-        private readonly VirtualHost _host;
-
-        public Worker(VirtualCluster cluster, int rank, int length, DpwaOptions options)
-        {
-            (_cluster, Rank, Weights, Layout) = (cluster, rank, new float[length], ParameterLayout.Flat(length));
-            (Dpwa, _host) = (cluster.Connect(rank, this, options), cluster.Host(rank)!);
-            cluster.Events.Watch(RunAsync());
-        }
-
-        public int Rank { get; }
-
-        public string Name => $"w{Rank + 1}";
-
-        public float[] Weights { get; }
-
-        public ParameterLayout Layout { get; }
-
-        public DpwaConnection Dpwa { get; }
-
-        public int StepsTaken { get; private set; }
-
-        public bool HasTrained { get; private set; }
-
-        public MergeResult? Result { get; private set; }
-
-        public string? Error { get; private set; }
-
-        public bool HasEnded => _host.IsDown || Result is not null || Error is not null;
-
-        public Span<byte> Segment(int index) => MemoryMarshal.AsBytes(Weights.AsSpan());
-
-        private async ValueTask RunAsync()
-        {
-            Dpwa.Worker.BeginPlan(new(DataKind.Counted, LengthUnit.Steps, Steps, Samples: 0, Batch: 1));
-            while (await PauseAsync(TimeSpan.Zero) && Dpwa.Worker.Continues(TimeSpan.Zero) is not false and var continues)
-                await (continues is null ? PauseAsync(StepTime) : StepAsync());
-            HasTrained = true;
-            try
-            {
-                while (await PauseAsync(StepTime) && (Result = Dpwa.Worker.Merge(timeout: null, TimeSpan.Zero)) is null)
-                {
-                }
-            }
-            catch (DpwaCutOffException e)
-            {
-                Error = e.Message;
-            }
-        }
-
-        private async Task StepAsync()
-        {
-            Dpwa.Worker.Loop.Draw(1);
-            Dpwa.Worker.Loop.Consume();
-            Dpwa.UpdateSend(1);
-            (Weights[Rank], StepsTaken) = (Weights[Rank] + 1, StepsTaken + 1);
-            while (await PauseAsync(StepTime) && Dpwa.Worker.Wait(1, TimeSpan.Zero) is null)
-            {
-            }
-        }
-
-        private async Task<bool> PauseAsync(TimeSpan time)
-        {
-            await _cluster.Events.Until(_cluster.Now + time);
-            return !_host.IsDown;
-        }
     }
 }

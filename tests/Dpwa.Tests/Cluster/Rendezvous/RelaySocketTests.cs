@@ -53,12 +53,12 @@ public sealed class RelaySocketTests : IAsyncDisposable
         await Eventually.Is(() => _relay.Endpoint.Connections.All().Length <= MaxConnections, "all but so many are closed");
 
         DpwaConnection[] workers = [Start("w1"), Start("w2")];
-        await Eventually.Is(() => _relay.Switchboard.Connected.Length == 2, "both workers are connected");
+        await Eventually.Is(() => workers.All(worker => !worker.Worker.Parts.Addresses!.IsStarting), "both workers are connected");
         float[][] models = [[.. Enumerable.Repeat(1f, Length)], [.. Enumerable.Repeat(3f, Length)]];
         await Task.WhenAll(workers.Zip(models, (worker, model) => Task.Run(() => worker.FinalMerge(model, 1), Token)));
 
         Assert.All(models, model => Assert.Equal(Length, model.Count(weight => weight == 2)));
-        Assert.InRange(_relay.Switchboard.BytesForwarded, 2L * Length * sizeof(float), long.MaxValue);
+        Assert.InRange(_relay.BytesForwarded, 2L * Length * sizeof(float), long.MaxValue);
     }
 
     [Theory(Timeout = Limit)]
@@ -81,7 +81,7 @@ public sealed class RelaySocketTests : IAsyncDisposable
 
         Failure failure = Assert.Throws<TransportException>(() => MessageChecks.ReadEnvelope(answer, duplex)).Failure;
         Assert.Equal(FailureKind.NotAuthenticated, failure.Kind);
-        Assert.Equal(0, _relay.Switchboard.BytesForwarded);
+        Assert.Equal(0, _relay.BytesForwarded);
     }
 
     public async ValueTask DisposeAsync()

@@ -117,22 +117,25 @@ internal static class GoldenFrames
             "rank",
             Answering,
             new RankAnswer(RankVerdict.Granted, Rank: 2, Lease) { HasStarted = true, Held = [true, false, true] },
-            [0, 2, .. Bytes(Lease), 1, 0, 3, 0b101]),
-        new("circuit-request", Asking, new CircuitMessage(MessageType.CircuitRequest, Third), Bytes(Third)),
-        new("circuit", Answering, new CircuitMessage(MessageType.Circuit, Third), Bytes(Third)),
-        new("calls-request", Asking, new CallsRequest(TimeSpan.FromMilliseconds(2500)), [0xC4, 0x13]),
-        new("calls", Answering, new Calls(Count: 2, EndedBy: 0), [2, .. Bytes(0L)]),
+            [0, 2, .. Bytes(Lease), 1, 0, 0, 3, 0b101]),
+        new("circuit-request", Asking, new CircuitMessage(MessageType.CircuitRequest, "w3"), [2, .. "w3"u8]),
+        new("circuit", Answering, new CircuitMessage(MessageType.Circuit, "w3"), [2, .. "w3"u8]),
+        new("calls-request", Asking, new CallsRequest(TimeSpan.FromMilliseconds(2500), new(Run: 1, Work: 5)), [0xC4, 0x13, 1, 5, 0, 0]),
+        new("calls", Answering, new Calls(Count: 2, EndedBy: 0, Saved: new(Run: 1, Work: 4)), [2, .. Bytes(0L), 1, 1, 4, 0, 0]),
         new("greeting-request", Asking with { Receiver = 0, Fingerprint = 0 }, Greeting.Request),
         new("greeting", Answering, new Greeting("w2", Clock: 4), [2, .. "w2"u8, .. Bytes(4.0)]),
         new("schedule-request", Asking, new RawMessage(MessageType.ScheduleRequest)),
         new("schedule", Answering, new RawMessage(MessageType.Schedule), Body: [.. "{}"u8]),
+        new("manifest-request", Asking, new RawMessage(MessageType.ManifestRequest)),
+        new("manifest", Answering, new RawMessage(MessageType.Manifest), Body: Described.Encode()),
     ];
 
     private static WireMessage Published => Answering with { Sequence = 4, AgeMicroseconds = 1500 };
 
     private static WireMessage Offered => Asking with { Sequence = 7, Terms = Terms };
 
-    private static ulong Third => NameHash.Of("w3");
+    private static Manifest Described =>
+        new(new(Run: 1, Work: 8), new(Asking.Run, Terms, Layout.Fingerprint, true), Sequence: 0, "{}", "", Layout, new([], null, null));
 
     private static GoldenFrame Notice(string name, MessageType type, WireMessage sender) =>
         new(name, sender, new RawMessage(type, RecordFormat.Encode(RecordOf(name))), RecordFormat.Encode(RecordOf(name)));
@@ -150,7 +153,7 @@ internal static class GoldenFrames
     /// <summary>Encodes the ledger of <see cref="LedgerOf"/> with a plan by hand, for the steps of w1 and w2.</summary>
     private static byte[] LedgerBytes(byte first, byte second)
     {
-        byte[] plan = [2, 1, 1, .. Bytes(50_000L), .. Bytes(2.0), .. Bytes(0L), 0xA0, 0x8D, 0x06, 50, 0x90, 0x03, .. Bytes(7L), 0, 0];
+        byte[] plan = [2, 1, 1, .. Bytes(50_000L), .. Bytes(2.0), .. Bytes(0L), 0xA0, 0x8D, 0x06, 50, 0x90, 0x03, .. Bytes(7L), 0, 0, 0];
         byte[] tallies = [.. Varint(50 * first), 0, 0x80, 0x32, first, .. Bytes(2.25), 0, 0, 0, 0];
         return [2, first, second, .. plan, .. Varint(50 * first), .. Varint(50 * second), .. new byte[30], .. tallies];
 

@@ -1,0 +1,108 @@
+using System.CommandLine;
+using Dpwa.Cli.Join;
+using Dpwa.Cli.Output;
+using Dpwa.Cluster.Rendezvous;
+using Dpwa.Configuration;
+using Dpwa.Keeping;
+using Dpwa.Monitoring;
+using Dpwa.Run.StateTransfer;
+using Dpwa.Transport;
+using Dpwa.Transport.Rpc;
+using Dpwa.Transport.Security;
+using Dpwa.Transport.Sockets;
+using Spectre.Console;
+
+namespace Dpwa.Cli.Commands;
+
+internal sealed class PullCommand : DpwaCommand
+{
+    /// <summary>The number of downloads that may fail, because their source has left or has replaced its model.</summary>
+    private const int MaxAttempts = 3;
+
+    private readonly Argument<string> _token = new("TOKEN") { Description = "The token of the run, or a file that contains it." };
+    private readonly Argument<string> _file = new("FILE") { Description = "The safetensors file to write." };
+
+    public PullCommand()
+        : base("pull", "Download the present or the final weights from the relay or a worker.", "dpwa pull token.txt model.safetensors")
+    {
+        Add(_token);
+        Add(_file);
+    }
+
+    protected override async Task<int> RunAsync(ParseResult arguments, CancellationToken ct)
+    {
+        JoinToken token = TokenArgument.Read(arguments.GetValue(_token), "'dpwa pull'");
+        string path = arguments.GetRequiredValue(_file), name = $"pull-{Guid.NewGuid():N}";
+        Writable.Require(path);
+        var options = new DpwaOptions { Cluster = token.Cluster, Timeout = TimeSpan.FromSeconds(10) };
+        await using var host = new SocketHost(options, ClusterKey.Parse(path: null, token.Key).Mint(token.Cluster, name));
+        var self = new RpcEndpoint(new(name, "", 0), options, new([]), new(), incarnation: 0, host, WorkerLog.Of(options));
+        for (int attempt = 1; ; attempt++)
+        {
+            (ModelReader reader, Manifest manifest) = await FindAsync(self, token);
+            var copy = new ModelCopy(self, manifest);
+            if (await DownloadAsync(reader, manifest, copy) is { Exists: true } failure)
+            {
+                Screen.PrintErrors($"The download has failed: {failure.Text}.{(attempt < MaxAttempts ? " Trying again." : "")}");
+                if (attempt == MaxAttempts)
+                    return ExitCode.Failed;
+                continue;
+            }
+
+            copy.Export(path);
+            Console.Out.WriteLine($"Saved {copy.Description} to {path}.");
+            if (manifest.Infinite is not "")
+                Screen.PrintErrors($"The model's infinities, such as those in {manifest.Infinite}, are finite in the file. Restore them.");
+            return ExitCode.Ok;
+        }
+    }
+
+    /// <summary>Returns the source that is furthest. Workers behind a relay are asked only if that has no model.</summary>
+    /// <exception cref="LaunchException">There is none.</exception>
+    private static async Task<(ModelReader, Manifest)> FindAsync(RpcEndpoint self, JoinToken token)
+    {
+        (ModelReader, Manifest Manifest)? best = null;
+        string? why = null;
+        foreach (WorkerAddress address in token.Addresses)
+        {
+            try
+            {
+                var seed = new SeedClient(self, address);
+                string name = await seed.GreetAsync();
+                why = "no worker trains, and no relay has a model. To keep it after the workers have gone, run 'dpwa relay --keep DIR'.";
+                if (await TryAsync(name, () => self.Host.ConnectAsync(address)) || name != Relay.Name)
+                    continue;
+                foreach (string worker in Enumerable.Range(0, token.Workers).Select(WorkerNames.NameOf))
+                    await TryAsync(worker, () => seed.OpenCircuitAsync(worker));
+            }
+            catch (TransportException e)
+            {
+                why ??= e.Failure.IsAway
+                    ? $"{e.Failure.Text}. Check that 'dpwa relay' or a worker runs there."
+                    : RunContacts.Explain(new(address, null, e.Failure));
+            }
+        }
+
+        return best ?? throw new LaunchException($"Cannot pull the model: {why}");
+
+        async Task<bool> TryAsync(string name, Func<ValueTask<IDuplex>> connect)
+        {
+            var reader = new ModelReader(self, name, self.Options.Timeout, connect);
+            Response<Manifest> response;
+            while ((response = await reader.DescribeAsync()).Failure.Kind == FailureKind.Busy)
+                await Task.Delay(Admission.RenewEvery);
+            if (response.Value is { } manifest && manifest.Offer.Supersedes(best?.Manifest.Offer ?? default))
+                best = (reader, manifest);
+            return response.IsSuccess;
+        }
+    }
+
+    private static Task<Failure> DownloadAsync(ModelReader reader, Manifest manifest, ModelCopy copy) => Screen.Create().Progress()
+        .Columns(new TaskDescriptionColumn(), new ProgressBarColumn(), new PercentageColumn(), new RemainingTimeColumn())
+        .StartAsync(progress =>
+        {
+            long length = copy.Memory.Length;
+            ProgressTask bar = progress.AddTask(Markup.Escape($"{Numbers.Bytes(length)} from {reader.Source}"), maxValue: length);
+            return reader.ReadAsync(manifest, copy, (bytes, _) => bar.Value = bytes, static () => true).AsTask();
+        });
+}

@@ -1,0 +1,13 @@
+using Dpwa.Transport.Rpc;
+
+namespace Dpwa.Cluster.Rendezvous;
+
+/// <summary>The part of a relay that keeps the model, and answers the requests for it.</summary>
+internal interface IKeeper : IEndpointOwner
+{
+    /// <summary>The model that is on the disk.</summary>
+    ModelOffer Saved { get; }
+
+    /// <summary>Receives the content of a worker's broadcast, on the thread of its stream.</summary>
+    void Hear(Link stream, ReadOnlySpan<byte> broadcast);
+}

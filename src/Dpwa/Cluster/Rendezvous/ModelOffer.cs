@@ -1,0 +1,30 @@
+using Dpwa.Cluster.Membership;
+using Dpwa.Transport.Wire;
+
+namespace Dpwa.Cluster.Rendezvous;
+
+/// <summary>The progress of a model that a worker or a relay can give out; <c>default</c> if it has none.</summary>
+/// <param name="Run">See <see cref="RunId.Number"/>.</param>
+/// <param name="Work">The steps of all workers that it contains.</param>
+/// <param name="Seal">The seal of a final model in its saver; otherwise, <c>default</c>.</param>
+/// <param name="Revision">Orders final models with the same seal: another saver may step in, and a trainer may load its best one.</param>
+internal readonly record struct ModelOffer(byte Run, long Work, Seal Seal = default, int Revision = 0)
+{
+    public bool IsFinal => Seal.Exists;
+
+    public static ModelOffer Read(ref WireReader reader) =>
+        new(reader.Fixed<byte>(), reader.Number(long.MaxValue), RecordFormat.ReadSeal(ref reader), (int)reader.Number(int.MaxValue));
+
+    public void Write(ref WireWriter writer)
+    {
+        writer.Fixed(Run);
+        writer.Number(Work);
+        RecordFormat.Write(ref writer, Seal);
+        writer.Number(Revision);
+    }
+
+    /// <summary>Returns true if a relay should replace another model with this one; otherwise, false.</summary>
+    public bool Supersedes(in ModelOffer other) => Run == other.Run || Run == 0 || other.Run == 0
+        ? (Seal, Revision, Work).CompareTo((other.Seal, other.Revision, other.Work)) > 0
+        : new RunId { Number = other.Run }.Precedes(new() { Number = Run });
+}

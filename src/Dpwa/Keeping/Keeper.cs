@@ -1,0 +1,235 @@
+using Dpwa.Cluster.Membership;
+using Dpwa.Cluster.Rendezvous;
+using Dpwa.Methods;
+using Dpwa.Methods.OneWay;
+using Dpwa.Monitoring;
+using Dpwa.Run.StateTransfer;
+using Dpwa.Transport;
+using Dpwa.Transport.Rpc;
+using Dpwa.Transport.Wire;
+
+namespace Dpwa.Keeping;
+
+/// <summary>Keeps the model of a run in a relay, and gives it out as a worker does to a late joiner.</summary>
+/// <remarks>
+/// It copies the model of the worker that is furthest. With sparse gossip, the broadcasts then keep the copy up to date. Otherwise, and
+/// after a gap, it copies again at intervals. Only <see cref="RunAsync"/> replaces and saves the copy.
+/// </remarks>
+/// <param name="endpoint">The relay.</param>
+/// <param name="switchboard">Knows the workers, and calls them.</param>
+/// <param name="file">The checkpoint.</param>
+/// <param name="interval">The time between two saves, and the least time between two downloads.</param>
+internal sealed class Keeper(RpcEndpoint endpoint, Switchboard switchboard, KeptFile file, TimeSpan interval) : IKeeper
+{
+    /// <summary>The pause after a download, in its durations, so that downloads take at most a fifth of one worker's upload.</summary>
+    private const int PauseAfterDownload = 4;
+
+    /// <summary>The pauses after which even an intact copy is refreshed. Moving averages and pruning are never broadcast.</summary>
+    private const int PausesWhileFollowing = 30;
+
+    private static readonly TimeSpan Tick = TimeSpan.FromMilliseconds(250);
+
+    private readonly Lock _lock = new();
+    private readonly AnchorFollower _follower = MethodFactory.CreateFollower(endpoint);
+    private readonly ScheduleTransfer _schedules = new(endpoint, endpoint);
+    private volatile ModelCopy? _copy;
+
+    /// <summary>The model whose broadcasts are heard.</summary>
+    private volatile Manifest? _followed;
+
+    private ModelOffer _saved;
+    private (ModelOffer Offer, TimeSpan At) _advanced;
+    private TimeSpan _downloadedAt, _pause, _savesAt, _retriesAt;
+
+    public ModelOffer Saved
+    {
+        get
+        {
+            lock (_lock)
+                return _saved;
+        }
+
+        private set
+        {
+            lock (_lock)
+                _saved = value;
+        }
+    }
+
+    private ModelOffer Held => _copy?.Offer ?? default;
+
+    private WorkerLog Log => endpoint.Log.Visible;
+
+    /// <summary>Loads the checkpoint, if there is one, and starts. Call it before the relay accepts connections.</summary>
+    public static void Start(Relay relay, KeptFile file, TimeSpan interval)
+    {
+        var keeper = new Keeper(relay.Endpoint, relay.Switchboard, file, interval);
+        keeper.Restore();
+        relay.Keeper = keeper;
+        relay.Endpoint.RunInBackground(keeper.RunAsync);
+    }
+
+    public void Hear(Link stream, ReadOnlySpan<byte> broadcast)
+    {
+        if (_followed is { } model && IsOf(model, RunStamp.Of(stream)))
+            _follower.Hear(stream.Record!, broadcast);
+    }
+
+    public void WriteStamp(ref WireWriter writer) => _copy?.Manifest.Stamp.Write(ref writer);
+
+    public ValueTask AnswerAsync(Link link)
+    {
+        // If the source of a download has been lost, the checkpoint is about to be loaded again.
+        bool isOrphaned = switchboard.Furthest?.Offer.Run != _copy?.Manifest.Offer.Run;
+        if (_copy is not { IsComplete: true } copy)
+            return link.RefuseAsync(isOrphaned && Saved != default ? RefusalReason.Busy : RefusalReason.NotReady);
+        if (link.Message.Type == MessageType.Ping && Ping.Read(link).EndsDownload)
+            copy.Server.Pinned.Release(link.Peer);
+        _schedules.Publish(copy.Manifest.Schedules);
+        return link.Message.Type switch
+        {
+            MessageType.ManifestRequest => (copy.Manifest with { Sequence = 0, IsOrphaned = isOrphaned }).SendAsync(link),
+            MessageType.Ping => link.AnswerAsync(new Pong(copy.Clock.Info)),
+            MessageType.Fetch => copy.Server.AnswerAsync(link, FetchRequest.Read(link)),
+            MessageType.ScheduleRequest => _schedules.AnswerAsync(link),
+            _ => link.RefuseAsync(RefusalReason.Unsupported),
+        };
+    }
+
+    private static bool IsOf(Manifest model, in RunStamp stamp) =>
+        stamp.Run.Number == model.Offer.Run && stamp.ConflictWith(model.Stamp) is null;
+
+    private async Task RunAsync()
+    {
+        while (!endpoint.IsClosing)
+        {
+            await endpoint.PauseAsync(Tick).ConfigureAwait(false);
+            Supplier? furthest = switchboard.Furthest;
+            if (Held != _advanced.Offer)
+                _advanced = (Held, endpoint.Now);
+
+            // The next workers may start from a checkpoint of their program.
+            if (furthest is null)
+                _follower.Stop();
+            bool needsDownload = furthest is not null && NeedsDownload(furthest.Offer);
+            bool needsSave = Held != Saved && (endpoint.Now >= _savesAt || furthest is null || Held.IsFinal);
+            if ((needsDownload || needsSave) && endpoint.Now >= _retriesAt)
+                await UpdateAsync(furthest, needsDownload).ConfigureAwait(false);
+        }
+    }
+
+    private bool NeedsDownload(in ModelOffer offer)
+    {
+        if (offer.IsFinal || Held == default)
+            return offer.Supersedes(Held);
+        if (_copy!.Server.Pinned.IsDownloading())
+            return false;
+        return _follower.IsIntact && endpoint.Now < _advanced.At + _pause
+            ? endpoint.Now >= _downloadedAt + PausesWhileFollowing * _pause
+            : endpoint.Now >= _downloadedAt + _pause && offer.Supersedes(Held);
+    }
+
+    /// <summary>Saves the copy with the present state of the schedules, and then replaces it if that is wanted.</summary>
+    private async ValueTask UpdateAsync(Supplier? worker, bool downloads)
+    {
+        using ModelReader? reader = worker is null ? null : new(endpoint, worker.Name, worker.Timeout, () => switchboard.DialAsync(worker));
+        Manifest? manifest = reader is null ? null : (await reader.DescribeAsync().ConfigureAwait(false)).Value;
+        if (manifest is not null && _follower.IsIntact && IsOf(_copy!.Manifest, manifest.Stamp))
+            _copy.Manifest = manifest with { Offer = Held, Layout = _copy.Manifest.Layout };
+        Save();
+        if (!downloads)
+            return;
+        _retriesAt = endpoint.Now + worker!.Timeout;
+        if (manifest is null)
+            return;
+        try
+        {
+            await DownloadAsync(worker, reader!, manifest).ConfigureAwait(false);
+            _retriesAt = default;
+            Save();
+        }
+        catch (Exception e) when (e is TransportException or DpwaCheckpointException or OutOfMemoryException)
+        {
+            Log.Sometimes("download")?.CannotCopyModel(worker.Name, e.Message.TrimEnd('.'));
+            Restore();
+        }
+    }
+
+    private async ValueTask DownloadAsync(Supplier worker, ModelReader reader, Manifest manifest)
+    {
+        _follower.Stop();
+        if (manifest is { Stamp.HasSwitchedMethod: true, Offer.IsFinal: false })
+        {
+            // The source needs time to receive the packets from before those that are held.
+            _followed = manifest;
+            _follower.Hold(maxBytes: (32 << 20) + manifest.Layout.PayloadLength / 8);
+            await endpoint.PauseAsync(worker.Timeout / 2).ConfigureAwait(false);
+        }
+
+        while (_copy?.TryWithdraw() == false)
+            await endpoint.PauseAsync(Tick).ConfigureAwait(false);
+        ModelCopy copy = MemoryFor(manifest);
+        TimeSpan began = endpoint.Now;
+        Failure failure = await reader.ReadAsync(manifest, copy, Arrived, IsWanted).ConfigureAwait(false);
+        if (failure.Exists)
+            throw new TransportException(failure);
+        _follower.Follow(copy.Clock);
+        _downloadedAt = endpoint.Now;
+        _pause = TimeSpan.FromTicks(Math.Max(interval.Ticks, PauseAfterDownload * (_downloadedAt - began).Ticks));
+        Log.CopiedModel(copy.Description, worker.Name);
+
+        void Arrived(long bytes, DownloadSource source) => _follower.Arrived(copy.Memory, source.Info!.Value, source.Ledger);
+
+        bool IsWanted() => switchboard.Furthest?.Offer is { } best && !(best.IsFinal && best.Supersedes(manifest.Offer));
+    }
+
+    private ModelCopy MemoryFor(Manifest manifest)
+    {
+        if (_copy?.Manifest.Layout.Fingerprint == manifest.Layout.Fingerprint)
+            return _copy;
+        _copy?.Replica.Dispose();
+        _copy = null;
+        return _copy = new(endpoint, manifest);
+    }
+
+    private void Save()
+    {
+        ModelOffer held = Held;
+        if (held == Saved)
+            return;
+        try
+        {
+            string description = _copy!.Description;
+            file.Save(_copy);
+            Saved = held;
+            Log.SavedModel(description);
+        }
+        catch (DpwaCheckpointException e)
+        {
+            Log.Sometimes("save")?.CannotSaveModel(e.Message);
+            _retriesAt = endpoint.Now + endpoint.Deadline;
+        }
+
+        _savesAt = endpoint.Now + interval;
+    }
+
+    /// <summary>Loads the newest intact checkpoint, at the start or because a download has left only a part of a model.</summary>
+    private void Restore()
+    {
+        _follower.Stop();
+        foreach (string path in new[] { file.Newest, file.Previous }.Where(path => Held == default && File.Exists(path)))
+        {
+            try
+            {
+                KeptFile.Load(path, MemoryFor);
+                Log.LoadedModel(_copy!.Description, path);
+            }
+            catch (DpwaCheckpointException e)
+            {
+                Log.CannotLoadModel(e.Message);
+            }
+        }
+
+        Saved = Held;
+    }
+}

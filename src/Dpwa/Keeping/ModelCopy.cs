@@ -1,0 +1,84 @@
+using Dpwa.Cluster.Rendezvous;
+using Dpwa.Execution;
+using Dpwa.Run.Checkpoints;
+using Dpwa.Run.Policies;
+using Dpwa.Run.Progress;
+using Dpwa.Run.Replicas;
+using Dpwa.Run.StateTransfer;
+using static System.FormattableString;
+
+namespace Dpwa.Keeping;
+
+/// <summary>The only copy of a model in a process that does not train. It is overwritten in place.</summary>
+internal sealed class ModelCopy
+{
+    /// <exception cref="DpwaCheckpointException">The machine has too little memory.</exception>
+    public ModelCopy(WorkerContext context, Manifest manifest)
+    {
+        // The kernel would end the process, and with it the forwarding.
+        double needed = 1.25 * manifest.Layout.PayloadLength, available = GC.GetGCMemoryInfo().TotalAvailableMemoryBytes;
+        if (needed > available)
+            throw new DpwaCheckpointException(Invariant($"The model needs {needed / 1e9:0.0} GB of memory, more than this machine has."));
+        Manifest = manifest;
+        Clock = new(context.Incarnation, counter: 0);
+        Replica = new(new(manifest.Layout), Clock, new(context.Options, manifest.Layout), () => context.Now);
+        Server = new(context, Replica, Clock, new(Clock));
+        using IncomingPayload memory = Replica.TryRent()!;
+        Memory = memory.Memory;
+    }
+
+    public Manifest Manifest { get; set; }
+
+    public ReplicaClock Clock { get; }
+
+    public Replica Replica { get; }
+
+    public SnapshotServer Server { get; }
+
+    public Snapshot Memory { get; }
+
+    public bool IsComplete => Replica.Newest is not null;
+
+    public Ledger Ledger => Clock.SharedLedger(new());
+
+    public ModelOffer Offer => IsComplete ? Manifest.Offer with { Work = Ledger.Work } : default;
+
+    /// <summary>A phrase such as "the model at 42 % of the run (1,234 steps)".</summary>
+    public string Description =>
+        (Manifest.Offer.IsFinal ? "the final model" : "the model")
+        + (Manifest.Offer.Run > 1 ? $" of training {Manifest.Offer.Run}" : "")
+        + (Ledger is { Plan.Exists: true } ledger ? Invariant($" at {Math.Floor(100 * ledger.Coverage)} % of the run") : "")
+        + Invariant($" ({Ledger.Work:N0} steps)");
+
+    /// <summary>Stops giving the model out. Returns false if a reader is still receiving a fragment of it.</summary>
+    public bool TryWithdraw()
+    {
+        Replica.AwaitAnchor();
+        Server.Pinned.Release(static _ => true);
+        return !Memory.IsLeased;
+    }
+
+    /// <summary>Gives out the model that has been written into the memory.</summary>
+    public void Publish(Manifest manifest, in ModelInfo info, Ledger ledger)
+    {
+        Manifest = manifest;
+        Clock.JoinedLate((long)info.Clock);
+        Replica.AwaitAnchor();
+        Replica.Commit(new(ExchangeAction.Adopt), Memory.Incoming, info, ledger, own: null, evidence: default);
+    }
+
+    /// <summary>Writes a file with only the model's own tensors, and the progress of the run as metadata.</summary>
+    /// <exception cref="DpwaCheckpointException">The file cannot be written. An earlier one is unchanged.</exception>
+    public void Export(string path)
+    {
+        var texts = new Dictionary<string, string>
+        {
+            ["format"] = "pt",
+            ["dpwa.final"] = Manifest.Offer.IsFinal ? "true" : "false",
+            ["dpwa.training"] = $"{Manifest.Offer.Run}",
+            ["dpwa.steps"] = $"{Ledger.Work}",
+            ["dpwa.progress"] = Ledger.Plan.Exists ? Invariant($"{Ledger.Coverage}") : "unknown",
+        };
+        CheckpointFile.Write(path, LiveTensor.Of(Memory), texts, hasDigest: false);
+    }
+}

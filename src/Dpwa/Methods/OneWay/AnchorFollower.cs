@@ -1,0 +1,187 @@
+using Dpwa.Execution;
+using Dpwa.Peers;
+using Dpwa.Run.Progress;
+using Dpwa.Run.Replicas;
+using Dpwa.Tensors;
+using Dpwa.Transport.Wire;
+
+namespace Dpwa.Methods.OneWay;
+
+/// <summary>Keeps a copy of a shared anchor up to date from the workers' broadcasts, in a process that does not train.</summary>
+/// <remarks>
+/// <para>
+/// It stops at the first <i>gap</i>: a packet that is missing, is an outlier, or belongs to other weights. The copy then stays as it is
+/// until the next download, which calls <see cref="Hold"/>, <see cref="Arrived"/> for each fragment, and <see cref="Follow"/>.
+/// </para>
+/// <para>
+/// During a download, a packet is held until the source has it too. Later fragments then contain it, and it is applied to the earlier ones.
+/// </para>
+/// </remarks>
+internal sealed class AnchorFollower(WorkerContext context, OneWayMethod method)
+{
+    private readonly Lock _lock = new();
+    private readonly Dictionary<ulong, (ushort Sequence, long Step)> _last = [];
+    private readonly List<(Origin Origin, Frame Packet)> _held = [];
+
+    /// <summary>The steps of each worker up to which the copy has all packets.</summary>
+    private readonly Ledger _heard = new();
+
+    /// <summary>The ledger of the current packet, and an earlier one that counts steps whose packets are still under way.</summary>
+    private readonly Ledger _current = new(), _awaited = new();
+
+    private Target? _target;
+    private ReplicaClock? _clock;
+    private long _room;
+    private double _cycleEndsAt;
+    private volatile bool _isIntact;
+
+    /// <summary>Whether there has been no gap since the last <see cref="Hold"/>.</summary>
+    public bool IsIntact => _isIntact;
+
+    /// <summary>Lets go of the copy, and holds packets up to a number of bytes from now on.</summary>
+    public void Hold(long maxBytes)
+    {
+        lock (_lock)
+        {
+            Stop();
+            _room = maxBytes;
+            _isIntact = true;
+        }
+    }
+
+    /// <summary>Applies the packets that the source of a download had when it sent a fragment. Call it between two fragments.</summary>
+    public void Arrived(Snapshot anchor, ModelInfo source, Ledger ledger)
+    {
+        lock (_lock)
+        {
+            if (_isIntact && _target is null)
+                Begin(anchor, source.Version, ledger);
+            Release(origin => origin.Step < ledger.Steps[origin.Counter]);
+        }
+    }
+
+    /// <summary>Applies all packets from now on, and counts their work in the clock of the complete copy.</summary>
+    public void Follow(ReplicaClock clock)
+    {
+        lock (_lock)
+        {
+            _clock = clock;
+            Release(static _ => true);
+
+            // The changes so far were measured against memory that had not arrived yet.
+            _target?.Filter.Reset();
+        }
+    }
+
+    /// <summary>Leaves the copy as it is.</summary>
+    public void Stop()
+    {
+        lock (_lock)
+        {
+            _isIntact = false;
+            _target = null;
+            _clock = null;
+            Release(static _ => true);
+        }
+    }
+
+    /// <summary>Receives a worker's broadcast: its sequence number and its packet.</summary>
+    public void Hear(PeerRecord worker, ReadOnlySpan<byte> broadcast)
+    {
+        var reader = new WireReader(broadcast);
+        ushort sequence = reader.Fixed<ushort>();
+        ReadOnlySpan<byte> packet = reader.Rest;
+        int counter = context.Peers.List.IndexOf(worker.Id) % Ledger.Counters;
+        lock (_lock)
+        {
+            bool isFirst = PacketFormat.ReadStatus(ref reader, _current).IsFirstPacket;
+            long step = _current.Steps[counter];
+            bool isNext = _last.TryGetValue(worker.Id, out (ushort Sequence, long Step) last) && sequence == (ushort)(last.Sequence + 1);
+            _last[worker.Id] = (sequence, step);
+
+            // A step can have several packets, so one that was lost may belong to this step.
+            var origin = new Origin(worker.Id, counter, step, isFirst ? step - 2 * method.VisitInterval : isNext ? last.Step : step + 1);
+            if (_isIntact && !(_clock is null ? TryHold(origin, packet) : TryApply(origin, packet)))
+                Stop();
+        }
+    }
+
+    private void Begin(Snapshot anchor, ModelVersion version, Ledger ledger)
+    {
+        Piece[] blocks = anchor.Layout.Blocks;
+        var filter = new ChangeFilter(isOn: true, anchor.Layout.Tensors.Length, largestWeight: float.MaxValue);
+
+        // There are no live weights, and a block that waits for a reset drops their changes.
+        var changes = new PendingChanges(blocks, new(Count: 1, StripeBits: 0));
+        for (int block = 0; block < blocks.Length; block++)
+            changes.Reset(block);
+        method.Reset(blocks.Length);
+        _target = new(anchor, version, filter, new(changes, filter, publisher: null, context.Peers, context.Peers.Random));
+        _heard.CopyFrom(ledger);
+        _awaited.CopyFrom(ledger);
+        _cycleEndsAt = 0;
+    }
+
+    private bool TryHold(Origin origin, ReadOnlySpan<byte> packet)
+    {
+        _held.Add((origin, Frame.Of(FrameKind.Direct, [], packet, context.Now)));
+        return (_room -= _held[^1].Packet.Buffer.Length) >= 0;
+    }
+
+    private void Release(Predicate<Origin> isDue)
+    {
+        foreach ((Origin origin, Frame packet) in _held.Where(held => isDue(held.Origin)))
+        {
+            _isIntact = _isIntact && TryApply(origin, packet.Buffer.AsSpan(Frame.HeaderSize..packet.Length));
+            _room += packet.Buffer.Length;
+            packet.Dispose();
+        }
+
+        _held.RemoveAll(held => isDue(held.Origin));
+    }
+
+    private bool TryApply(Origin origin, ReadOnlySpan<byte> packet)
+    {
+        (Snapshot anchor, ModelVersion version, ChangeFilter filter, WeightBlock block) = _target!;
+        var messages = new WireReader(packet);
+        ModelInfo theirs = PacketFormat.ReadStatus(ref messages, _current);
+        bool isOtherModel = theirs.Version.Loads != version.Loads || theirs.Version.InitialWeights.DifferFrom(version.InitialWeights);
+        if (isOtherModel || origin.Follows > _heard.Steps[origin.Counter])
+            return false;
+        while (!messages.IsComplete)
+        {
+            ReadOnlySpan<byte> message = PacketFormat.ReadMessage(ref messages, anchor.Layout.Blocks.Length, out int index);
+            block.Select(anchor, lastResidual: null, index, origin.Id);
+            if (messages.HasFailed || !method.Receive("", block, message) || block.TimesUsual > 0)
+                return false;
+        }
+
+        _heard.Steps[origin.Counter] = Math.Max(_heard.Steps[origin.Counter], _current.Steps[origin.Counter]);
+        if (_clock is null)
+            return true;
+        if (TryClaim(theirs, _current) || TryClaim(theirs, _awaited))
+            _awaited.CopyFrom(_current);
+        if (theirs.Clock >= _cycleEndsAt)
+        {
+            filter.EndCycle(typical: 0);
+            _cycleEndsAt = theirs.Clock + method.VisitInterval;
+        }
+
+        return true;
+    }
+
+    /// <summary>A worker's ledger also counts what it has heard from its peers, so it is true of the copy only when that has too.</summary>
+    private bool TryClaim(in ModelInfo theirs, Ledger ledger)
+    {
+        if (ledger.WorkMissingIn(_heard) > 0)
+            return false;
+        _clock!.Received(theirs, ledger, workers: int.MaxValue);
+        _clock.JoinedLate((long)_clock.Version.Clock);
+        return true;
+    }
+
+    /// <summary>The sender of a packet, its step counter and step, and the step up to which the copy must have its packets.</summary>
+    private readonly record struct Origin(ulong Id, int Counter, long Step, long Follows);
+
+    private sealed record Target(Snapshot Anchor, ModelVersion Version, ChangeFilter Filter, WeightBlock Block);
+}

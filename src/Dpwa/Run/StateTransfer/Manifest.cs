@@ -1,0 +1,94 @@
+using Dpwa.Cluster.Membership;
+using Dpwa.Cluster.Rendezvous;
+using Dpwa.Peers;
+using Dpwa.Transport;
+using Dpwa.Transport.Wire;
+
+namespace Dpwa.Run.StateTransfer;
+
+/// <summary>Describes a model to a side that has none of its own: a relay that keeps the run, or <c>dpwa pull</c>.</summary>
+/// <param name="Offer">Its progress.</param>
+/// <param name="Stamp">The stamp of its run.</param>
+/// <param name="Sequence">The number of the snapshot to fetch; 0 for the newest.</param>
+/// <param name="Schedules">The state of the learning-rate schedules.</param>
+/// <param name="Infinite">The name of a tensor with infinities, which snapshots hide; empty if there is none.</param>
+/// <param name="Layout">Its tensors.</param>
+/// <param name="Counts">The counts of the workers, and the age of the run.</param>
+internal sealed record Manifest(
+    ModelOffer Offer, RunStamp Stamp, ulong Sequence, string Schedules, string Infinite, ParameterLayout Layout, RecordMessage Counts)
+{
+    private const int MaxBytes = 16 << 20, MaxDimensions = 64;
+
+    /// <summary>Whether the model is a relay's, and no connected worker is as far.</summary>
+    public bool IsOrphaned { get; init; }
+
+    public static ValueTask<Response<Manifest>> FetchAsync(ITransport transport, PeerRecord peer) => transport.GetAsync(
+        peer, new RawMessage(MessageType.ManifestRequest),
+        static (call, body) => TryDecode(body) ?? throw call.Violation("sent an invalid manifest"), MaxBytes);
+
+    /// <summary>Reads untrusted bytes. Returns null if they are invalid.</summary>
+    public static Manifest? TryDecode(ReadOnlySpan<byte> bytes)
+    {
+        var reader = new WireReader(bytes);
+        bool isOrphaned = reader.Flag();
+        try
+        {
+            var manifest = new Manifest(
+                ModelOffer.Read(ref reader), RunStamp.Read(ref reader), reader.Fixed<ulong>(), reader.RawText(), reader.Text(),
+                ReadLayout(ref reader), RecordFormat.TryDecode(reader.Rest)!);
+            return manifest.Counts is null ? null : manifest with { IsOrphaned = isOrphaned };
+        }
+        catch (Exception e) when (e is ArgumentException or OverflowException)
+        {
+            return null;
+        }
+    }
+
+    public ValueTask SendAsync(ICall call) => call.AnswerAsync(new RawMessage(MessageType.Manifest), Encode());
+
+    public byte[] Encode()
+    {
+        byte[] bytes = new byte[1024 + WireWriter.MaxBytes(Schedules + Infinite) + 2 * Layout.EncodedLength];
+        var writer = new WireWriter(bytes);
+        writer.Flag(IsOrphaned);
+        Offer.Write(ref writer);
+        Stamp.Write(ref writer);
+        writer.Fixed(Sequence);
+        writer.Text(Schedules);
+        writer.Text(Infinite);
+        writer.Number(Layout.PieceSize / ParameterLayout.Alignment - 1);
+        TensorInfo[] tensors = [.. Layout.Tensors.Select(tensor => tensor.Whole).Distinct()];
+        writer.Number(tensors.Length);
+        foreach (TensorInfo tensor in tensors)
+        {
+            writer.Text(tensor.Name);
+            writer.Number(tensor.Shape.Length);
+            foreach (long dimension in tensor.Shape)
+                writer.Number(dimension);
+            writer.Fixed(tensor.Type);
+            writer.Fixed(tensor.Role);
+        }
+
+        return [.. bytes.AsSpan(0, writer.Length), .. RecordFormat.Encode(Counts)];
+    }
+
+    private static ParameterLayout ReadLayout(ref WireReader reader)
+    {
+        const long maxElements = 1L << 40;
+        int pieceSize = ParameterLayout.Alignment * (1 + (int)reader.Number(ushort.MaxValue));
+        List<TensorInfo> tensors = [];
+        for (long left = reader.Number(MaxBytes), elements = 0; left > 0 && !reader.HasFailed; left--)
+        {
+            string name = reader.RawText();
+            long[] shape = new long[reader.Number(MaxDimensions)];
+            foreach (ref long dimension in shape.AsSpan())
+                dimension = reader.Number(maxElements);
+            var tensor = new TensorInfo(name, [.. shape], reader.Fixed<ElementType>(), reader.Fixed<TensorRole>());
+            elements = checked(elements + tensor.Elements);
+            if (reader.Require(Enum.IsDefined(tensor.Type) && Enum.IsDefined(tensor.Role) && elements <= maxElements))
+                tensors.AddRange(ParameterLayout.Split(tensor));
+        }
+
+        return new(tensors) { PieceSize = pieceSize };
+    }
+}

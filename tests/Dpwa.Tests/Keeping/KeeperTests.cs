@@ -1,0 +1,195 @@
+using Dpwa.Monitoring;
+using Dpwa.Run.Replicas;
+using Dpwa.Tests.Support;
+
+namespace Dpwa.Tests.Keeping;
+
+/// <summary>Tests a relay that keeps the model, in virtual time.</summary>
+public sealed class KeeperTests
+{
+    private const string Copied = nameof(LogMessages.CopiedModel), Resumes = nameof(LogMessages.ResumesFromRelay);
+
+    private static readonly TimeSpan Interval = RelayedFleet.Interval;
+
+    [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
+    public void One_slow_download_and_the_broadcasts_give_exactly_the_anchor_of_a_worker(bool isBehindNat)
+    {
+        using var fleet = new RelayedFleet(workers: 3, isBehindNat: isBehindNat) { Length = 200_000 };
+        PollingWorker[] workers = fleet.StartAll();
+        foreach (PollingWorker worker in workers)
+            fleet.Cluster.Network.SetRate(worker.Rank, 200_000);
+        fleet.RunUntil(() => fleet.Saved.Work > 0);
+        fleet.Cluster.Run(5 * Interval);
+        int downloads = fleet.Logs.Of(Copied).Length;
+
+        Array.ForEach(workers, worker => worker.IsPaused = true);
+        fleet.Cluster.Run(2 * Interval);
+
+        KeptModel kept = fleet.ReadFile();
+        Assert.Contains(workers, worker => AnchorOf(worker).SequenceEqual(kept.Weights));
+        Assert.Equal(workers.Sum(worker => worker.StepsTaken), kept.Ledger.Work);
+        Assert.Equal(downloads, fleet.Logs.Of(Copied).Length);
+        Assert.InRange(downloads, 1, 2);
+    }
+
+    [Fact]
+    public void The_relay_claims_no_work_after_a_gap_until_it_has_copied_the_model_again()
+    {
+        using var fleet = new RelayedFleet(workers: 3, isBehindNat: false);
+        PollingWorker[] workers = fleet.StartAll();
+        fleet.Cluster.Run(4 * Interval);
+        int downloads = fleet.Logs.Of(Copied).Length, steps = workers.Sum(worker => worker.StepsTaken);
+
+        // It is short enough for the streams to survive, but their queues overflow.
+        fleet.Partitions.Add(new(fleet.RelayIndex, fleet.RelayIndex, fleet.Cluster.Now, fleet.Cluster.Now + Interval / 4));
+        fleet.RunUntil(() => fleet.Saved.Work > steps + 2 * workers.Length);
+
+        Assert.Equal(downloads + 1, fleet.Logs.Of(Copied).Length);
+    }
+
+    [Theory]
+    [InlineData("sparse", 3)]
+    [InlineData("sparse", 1)]
+    [InlineData("auto", 3)]
+    [InlineData("dpwa", 3)]
+    [InlineData("gosgd", 3)]
+    public void New_workers_continue_from_a_restarted_relay_and_leave_it_the_final_model(string method, int before)
+    {
+        using var fleet = new RelayedFleet(workers: 3, method);
+        PollingWorker[] lost = [.. Enumerable.Range(0, before).Select(fleet.Start)];
+        fleet.RunUntil(() => lost[0].Dpwa.Progress > 0.5);
+        fleet.LoseAll();
+        fleet.Cluster.Kill(fleet.RelayIndex);
+        fleet.StartRelay();
+        KeptModel kept = fleet.ReadFile();
+
+        PollingWorker[] next = fleet.StartAll();
+        fleet.RunUntil(() => next.All(worker => worker.HasEnded) && next[0].Dpwa.Worker.TryLinger(TimeSpan.Zero));
+
+        Assert.InRange(kept.Ledger.Coverage, 0.38, 0.52);
+        Assert.Contains(next, worker => worker.FirstWeights!.SequenceEqual(kept.Weights));
+        Assert.InRange(next.Sum(worker => worker.StepsTaken) + kept.Ledger.Samples, 3 * fleet.Steps, 3.3 * fleet.Steps);
+        Assert.Contains("optimizer starts anew", $"{fleet.Logs.Of(Resumes)[0]}");
+        Assert.Equal(RunOutcome.Completed, next[0].Result!.Summary.Outcome);
+        Assert.Equal(next[0].Weights, fleet.ReadFile().Weights);
+        Assert.Equal(method == "sparse", fleet.ReadFile().Ledger.HasLostResiduals);
+    }
+
+    [Theory]
+    [InlineData(0.1, true)]
+    [InlineData(0.45, false)]
+    public void A_checkpoint_with_about_as_much_progress_wins_over_the_relay(double savedAt, bool usesRelay)
+    {
+        using var fleet = new RelayedFleet(workers: 2);
+        PollingWorker first = fleet.StartAll()[0];
+        fleet.RunUntil(() => first.Dpwa.Progress > savedAt);
+        (float[] weights, WorkerState state) = ([.. first.Weights], first.Dpwa.Worker.ExportState());
+        fleet.RunUntil(() => first.Dpwa.Progress > 0.5);
+        fleet.LoseAll();
+
+        PollingWorker next = fleet.Start(0);
+        weights.CopyTo(next.Weights);
+        next.Dpwa.Worker.ImportState(state);
+        fleet.RunUntil(() => next.StepsTaken > 0);
+
+        Assert.Equal(usesRelay ? fleet.ReadFile().Weights : weights, next.FirstWeights);
+    }
+
+    [Theory]
+    [InlineData(1, 0, "has another model")]
+    [InlineData(0, 1, "trains for 600 steps, but this worker trains for 601 steps")]
+    public void Another_experiment_with_the_same_token_is_refused(int moreWeights, int moreSteps, string reason)
+    {
+        using RelayedFleet fleet = Halfway();
+        fleet.LoseAll();
+        fleet.Length += moreWeights;
+        fleet.Steps += moreSteps;
+
+        PollingWorker other = fleet.Start(0);
+        fleet.RunUntil(() => other.HasEnded);
+
+        Assert.Contains($"the run that the relay keeps {reason}. For a new experiment, create a new token.", other.Error);
+        Assert.Equal(0, other.StepsTaken);
+    }
+
+    [Fact]
+    public void Weights_that_a_trainer_loads_after_the_merge_replace_the_final_model()
+    {
+        using RelayedFleet fleet = Halfway();
+        PollingWorker saver = fleet.Workers[0];
+        fleet.RunUntil(() => fleet.Saved.IsFinal);
+
+        Array.Fill(saver.Weights, 7);
+        saver.Dpwa.Worker.Steps.Merge.KeepFinalModel();
+        Array.Fill(saver.Weights, 8);
+        fleet.RunUntil(() => saver.Dpwa.Worker.TryLinger(TimeSpan.Zero));
+
+        Assert.Equal([7], fleet.ReadFile().Weights.Distinct());
+    }
+
+    [Fact]
+    public void A_damaged_file_is_reported_and_the_one_before_is_used()
+    {
+        using RelayedFleet fleet = Halfway();
+        fleet.LoseAll();
+        fleet.Cluster.Kill(fleet.RelayIndex);
+        byte[] bytes = File.ReadAllBytes(fleet.File.Newest);
+        bytes[^100] ^= 1;
+        File.WriteAllBytes(fleet.File.Newest, bytes);
+
+        fleet.StartRelay();
+        PollingWorker next = fleet.Start(0);
+        fleet.RunUntil(() => next.StepsTaken > 0);
+
+        Assert.Contains("is corrupted", $"{Assert.Single(fleet.Logs.Of(nameof(LogMessages.CannotLoadModel)))}");
+        Assert.Equal(KeptModel.Read(fleet.File.Previous, fleet.Relay).Weights, next.FirstWeights);
+    }
+
+    [Fact]
+    public void A_disk_that_fails_keeps_the_last_file_and_the_run_and_the_saver_warns()
+    {
+        using RelayedFleet fleet = Halfway();
+        KeptModel good = fleet.ReadFile();
+        File.Move(fleet.File.Newest, fleet.File.Previous, overwrite: true);
+        Directory.CreateDirectory(fleet.File.Newest);
+
+        fleet.RunUntil(() => fleet.Workers.All(worker => worker.HasEnded && worker.Dpwa.Worker.TryLinger(TimeSpan.Zero)));
+
+        Assert.Equal(1, fleet.Workers[0].Result!.Merged);
+        Assert.NotEmpty(fleet.Logs.Of(nameof(LogMessages.CannotSaveModel)));
+        Assert.Single(fleet.Logs.Of(nameof(LogMessages.RelayLacksFinalModel)));
+        Assert.Equal(good.Weights, KeptModel.Read(fleet.File.Previous, fleet.Relay).Weights);
+        Directory.Delete(fleet.File.Newest);
+        fleet.RunUntil(() => fleet.Saved.IsFinal);
+        Assert.Equal(fleet.Workers[0].Weights, fleet.ReadFile().Weights);
+    }
+
+    [Fact]
+    public void A_download_whose_source_is_lost_leaves_the_last_whole_model()
+    {
+        using var fleet = new RelayedFleet(workers: 2) { Length = 100_000 };
+        PollingWorker first = fleet.Start(0);
+        fleet.Cluster.Network.SetRate(0, 100_000);
+        fleet.RunUntil(() => fleet.Logs.Of(Copied).Length == 2);
+        fleet.RunUntil(() => first.Dpwa.Worker.Parts.Endpoint.Upload.PayloadBytes > 2.5 * sizeof(float) * fleet.Length);
+        fleet.LoseAll();
+
+        PollingWorker next = fleet.Start(1);
+        fleet.RunUntil(() => next.StepsTaken > 0);
+
+        Assert.Single(fleet.Logs.Of(nameof(LogMessages.CannotCopyModel)));
+        Assert.Equal(fleet.ReadFile().Weights, next.FirstWeights);
+    }
+
+    private static RelayedFleet Halfway()
+    {
+        var fleet = new RelayedFleet(workers: 2);
+        PollingWorker first = fleet.StartAll()[0];
+        fleet.RunUntil(() => first.Dpwa.Progress > 0.5);
+        return fleet;
+    }
+
+    private static float[] AnchorOf(PollingWorker worker) => KeptModel.WeightsOf(worker.Dpwa.Worker.Parts.Model!.Parts.Replica.Newest!);
+}

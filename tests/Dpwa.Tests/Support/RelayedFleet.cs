@@ -1,0 +1,102 @@
+using Dpwa.Cluster.Rendezvous;
+using Dpwa.Keeping;
+using Dpwa.Simulation;
+using Dpwa.Simulation.Machines;
+using Dpwa.Tests.Shared;
+using Dpwa.Tests.Simulation;
+
+namespace Dpwa.Tests.Support;
+
+/// <summary>Workers behind NAT and their relay, in virtual time. Each step of a worker adds about 1 to each of its own weights.</summary>
+internal sealed class RelayedFleet : IDisposable
+{
+    public static readonly TimeSpan Interval = TimeSpan.FromSeconds(5);
+
+    private readonly TemporaryFolder _folder = new();
+    private readonly DpwaOptions _options;
+    private readonly bool _keeps;
+
+    public RelayedFleet(int workers, string method = "sparse", bool keeps = true, bool isBehindNat = true)
+    {
+        _options = new DpwaOptions { Method = method, Policies = new() { OutlierFilter = false } }.Workers(workers + 1);
+        _keeps = keeps;
+        RelayIndex = workers;
+        File = new(Path.Combine(_folder.Location, "run.safetensors"));
+        Cluster = new(_options, seed: 1, new() { Partitions = Partitions, BytesPerSecond = 1e7 })
+        {
+            IsDropped = (_, to) => isBehindNat && to != RelayIndex,
+        };
+        StartRelay();
+    }
+
+    public VirtualCluster Cluster { get; }
+
+    public Relay Relay { get; private set; } = null!;
+
+    public int RelayIndex { get; }
+
+    public KeptFile File { get; }
+
+    public List<NetworkPartition> Partitions { get; } = [];
+
+    public List<PollingWorker> Workers { get; } = [];
+
+    public RecordingLogs Logs { get; } = new();
+
+    public int Length { get; set; } = 4000;
+
+    public int Steps { get; set; } = 600;
+
+    public ModelOffer Saved => Relay.Keeper!.Saved;
+
+    public void StartRelay()
+    {
+        Relay = Cluster.StartRelay(RelayIndex, new() { Discovery = new() { Gossip = RelayIndex }, LoggerFactory = Logs });
+        if (_keeps)
+            Keeper.Start(Relay, File, Interval);
+    }
+
+    public PollingWorker Start(int rank)
+    {
+        DpwaOptions options = _options with
+        {
+            Workers = [_options.Workers[rank]],
+            Discovery = new() { Gossip = RelayIndex, Seeds = [_options.Workers[RelayIndex].Address] },
+            LoggerFactory = Logs,
+        };
+        Workers.Add(new(Cluster, rank, Length, Steps, options)
+        {
+            Train = weights =>
+            {
+                for (int i = rank; i < weights.Length; i += RelayIndex)
+                    weights[i] += 1 + i % 97 / 1000f;
+            },
+        });
+        return Workers[^1];
+    }
+
+    public PollingWorker[] StartAll() => [.. Enumerable.Range(0, RelayIndex).Select(Start)];
+
+    /// <summary>Switches all workers off, and waits until their ranks would be free.</summary>
+    public void LoseAll()
+    {
+        Workers.ForEach(worker => Cluster.Kill(worker.Rank, silently: true));
+        Cluster.Run(Admission.LeaseTime);
+    }
+
+    public void RunUntil(Func<bool> holds)
+    {
+        for (TimeSpan end = Cluster.Now + TimeSpan.FromMinutes(10); !holds(); Cluster.Run(PollingWorker.StepTime))
+            Assert.True(Cluster.Now < end, $"it hangs:\n{string.Join('\n', Logs.Lines)}");
+    }
+
+    public KeptModel ReadFile() => KeptModel.Read(File.Newest, Relay);
+
+    public void Dispose()
+    {
+        Workers.ForEach(worker => Cluster.Kill(worker.Rank));
+        Workers.ForEach(worker => worker.Dpwa.Dispose());
+        Logs.Dispose();
+        _folder.Dispose();
+    }
+}
