@@ -35,16 +35,6 @@ internal sealed class PeerRecord(ulong id)
     /// <summary>Whether the peer has said goodbye, so that a failure to reach it is not reported.</summary>
     public bool HasSaidGoodbye => _backOff?.Left ?? false;
 
-    /// <summary>The last failure; none if the peer has succeeded since.</summary>
-    public Failure LastFailure
-    {
-        get
-        {
-            lock (_lock)
-                return BackOff.LastFailure;
-        }
-    }
-
     /// <summary>The speed of the peer and its link.</summary>
     public LinkEstimate Estimate
     {
