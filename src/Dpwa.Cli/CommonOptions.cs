@@ -1,5 +1,4 @@
 using System.CommandLine;
-using System.Globalization;
 using Dpwa.Cli.Run;
 using Dpwa.Cluster.Launchers;
 using Dpwa.Configuration;
@@ -62,10 +61,10 @@ internal static class CommonOptions
             .Split(',', StringSplitOptions.RemoveEmptyEntries | StringSplitOptions.TrimEntries);
 
     public static Option<T> AtLeast<T>(this Option<T> option, double least) =>
-        option.Check(value => value >= least, $"must be at least {least.ToString(CultureInfo.InvariantCulture)}");
+        option.Check(value => value >= least, $"must be at least {least}");
 
     public static Option<T> AtMost<T>(this Option<T> option, double most) =>
-        option.Check(value => value <= most, $"must be at most {most.ToString(CultureInfo.InvariantCulture)}");
+        option.Check(value => value <= most, $"must be at most {most}");
 
     /// <summary>Limits a duration to one day: longer ones are typing errors, and timers have limits too.</summary>
     public static Option<T> AtMostADay<T>(this Option<T> option) =>
@@ -77,7 +76,7 @@ internal static class CommonOptions
         {
             // If the value is not a number, the option's own conversion reports that.
             if (result.Tokens is [var token]
-                && double.TryParse(token.Value, CultureInfo.InvariantCulture, out double value)
+                && double.TryParse(token.Value, out double value)
                 && !isRight(value))
                 result.AddError($"{option.Name} {must}.");
         });

@@ -1,5 +1,4 @@
 using System.CommandLine;
-using System.Globalization;
 using System.Text.Json.Nodes;
 using Dpwa.Cli.Check;
 using Dpwa.Cli.Output;
@@ -138,7 +137,7 @@ internal sealed class CheckCommand : DpwaCommand
         string method = options.Method
             + (running is null || running == options.Method ? "" : $" (now {running})")
             + (options.Method == GossipMethods.Pull ? $", interpolation {options.Interpolation}" : "")
-            + (options.MaxUpload is { } limit ? FormattableString.Invariant($", upload limited to {limit} Mbit/s per worker") : "");
+            + (options.MaxUpload is { } limit ? $", upload limited to {limit} Mbit/s per worker" : "");
         console.MarkupLineInterpolated($"[green]{path} is valid[/]: {Screen.Plural(reports.Count, "worker")}, method {method}.");
         Table table = new Table().Border(Screen.Border).AddColumns("worker", "address", "resolves to", "machine", "state", "model");
         foreach (WorkerReport report in reports)
@@ -174,7 +173,7 @@ internal sealed class CheckCommand : DpwaCommand
 
     // Workers can average only if these are equal. A worker may not know its model before its first step.
     private static string? Model(WorkerReport report) =>
-        report.Fingerprint == 0 ? null : report.Fingerprint?.ToString("x16", CultureInfo.InvariantCulture);
+        report.Fingerprint == 0 ? null : report.Fingerprint?.ToString("x16");
 
     private static string Describe(CheckState state) => state switch
     {

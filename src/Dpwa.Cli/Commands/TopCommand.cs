@@ -1,5 +1,4 @@
 using System.CommandLine;
-using System.Globalization;
 using Dpwa.Cli.Output;
 using Dpwa.Cli.Watch;
 using Microsoft.Win32.SafeHandles;
@@ -70,7 +69,7 @@ internal sealed class TopCommand : DpwaCommand
     /// <summary>Prints one table after another, for output that is not a terminal.</summary>
     private static void PrintLines(ClusterView view, IReadOnlyList<ClusterEvent> events)
     {
-        Console.Out.WriteLine(view.At.ToLocalTime().ToString("yyyy-MM-dd HH:mm:ss", CultureInfo.InvariantCulture));
+        Console.Out.WriteLine(view.At.ToLocalTime().ToString("yyyy-MM-dd HH:mm:ss"));
         StatusCommand.Print(view);
         foreach (ClusterEvent what in events) Console.Out.WriteLine(what.Text);
         Console.Out.WriteLine();

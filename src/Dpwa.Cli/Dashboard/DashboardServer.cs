@@ -1,4 +1,3 @@
-using System.Globalization;
 using System.Net;
 using System.Net.Sockets;
 using System.Security.Cryptography;
@@ -136,9 +135,9 @@ internal sealed class DashboardServer : IAsyncDisposable
 
     private static IResult History(RunReader runs, HttpRequest request)
     {
-        long run = long.Parse((string)request.RouteValues["run"]!, CultureInfo.InvariantCulture);
+        long run = long.Parse((string)request.RouteValues["run"]!);
         int points = UsualPoints;
-        if ((string?)request.Query["points"] is { } asked && !int.TryParse(asked, CultureInfo.InvariantCulture, out points))
+        if ((string?)request.Query["points"] is { } asked && !int.TryParse(asked, out points))
             return Results.BadRequest();
         RunHistory? history = runs.History(run, Math.Clamp(points, 1, RunStore.MaxPoints));
         return history is null ? NotFound($"There is no run {run}.") : Results.Json(history, JsonTypes.Default.RunHistory);

@@ -1,5 +1,4 @@
 using System.Collections.Concurrent;
-using System.Globalization;
 using System.Net.ServerSentEvents;
 using System.Runtime.CompilerServices;
 using System.Security.Cryptography;
@@ -24,7 +23,7 @@ internal sealed class LiveFeed
 
     public void Publish(JsonObject update)
     {
-        string number = (++_number).ToString(CultureInfo.InvariantCulture);
+        string number = (++_number).ToString();
         var item = new SseItem<string>(update.ToJsonString(JsonTypes.Default.Options)) { EventId = number };
         Volatile.Write(ref _last, [item]);
         foreach (Channel<SseItem<string>> page in _pages.Keys) page.Writer.TryWrite(item);

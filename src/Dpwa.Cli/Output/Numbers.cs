@@ -1,5 +1,3 @@
-using System.Globalization;
-
 namespace Dpwa.Cli.Output;
 
 /// <summary>Formats numbers so that they are quick to read. Unknown values become a dash.</summary>
@@ -8,14 +6,14 @@ internal static class Numbers
     public const string Unknown = "-";
 
     /// <summary><c>12,345</c>.</summary>
-    public static string Count(long? count) => count?.ToString("N0", CultureInfo.InvariantCulture) ?? Unknown;
+    public static string Count(long? count) => count?.ToString("N0") ?? Unknown;
 
     /// <summary>Returns three or four significant digits: <c>0.0123</c>, <c>2.31</c>, <c>131</c>, <c>4.1 k</c>.</summary>
     public static string Show(double? number) => number switch
     {
         null => Unknown,
         0 => "0",
-        { } n when Math.Abs(n) is >= 1e9 or < 1e-3 => n.ToString("0.0e0", CultureInfo.InvariantCulture),
+        { } n when Math.Abs(n) is >= 1e9 or < 1e-3 => n.ToString("0.0e0"),
         { } n when Math.Abs(n) >= 1e6 => Of(n / 1e6, "0.0 M"),
         { } n when Math.Abs(n) >= 1e4 => Of(n / 1e3, "0.0 k"),
         { } n when Math.Abs(n) >= 100 => Of(n, "0"),
@@ -41,9 +39,9 @@ internal static class Numbers
     {
         < 10 => Of(time.TotalSeconds, "0.# s"),
         < 60 => Of(time.TotalSeconds, "0 s"),
-        < 3600 => time.ToString(@"m\:ss", CultureInfo.InvariantCulture),
+        < 3600 => time.ToString(@"m\:ss"),
         _ => $"{(int)time.TotalHours}:{time:mm\\:ss}",
     };
 
-    private static string Of(double number, string format) => number.ToString(format, CultureInfo.InvariantCulture);
+    private static string Of(double number, string format) => number.ToString(format);
 }

@@ -1,4 +1,3 @@
-using System.Globalization;
 using Spectre.Console;
 
 namespace Dpwa.Cli.Watch;
@@ -24,8 +23,8 @@ internal sealed record RunProgress(double Done, double? SecondsLeft)
 
     /// <summary>The loss, the throughput and the time left, as far as they are known, each after a comma.</summary>
     public string Details => string.Concat(
-        Loss is { } loss ? Invariant($", loss {loss:G4}") : "",
-        SamplesPerSecond is { } rate ? rate < 10 ? Invariant($", {rate:0.0#} samples/s") : Invariant($", {rate:N0} samples/s") : "",
+        Loss is { } loss ? $", loss {loss:G4}" : "",
+        SamplesPerSecond is { } rate ? rate < 10 ? $", {rate:0.0#} samples/s" : $", {rate:N0} samples/s" : "",
         TimeLeft is { } time ? $", {time}" : "");
 
     /// <summary>The time left in words, as coarse as the estimate is; null if it is not known.</summary>
@@ -33,14 +32,14 @@ internal sealed record RunProgress(double Done, double? SecondsLeft)
     {
         null => null,
         < 5 => "a few seconds left",
-        < 57.5 and { } s => Invariant($"about {5 * Math.Round(s / 5):0} s left"),
-        < 90 * 60 and { } s => Invariant($"about {s / 60:0} min left"),
-        < 36 * 3600 and { } s => Invariant($"about {s / 3600:0.#} h left"),
-        { } s => Invariant($"about {s / 86400:#,0.#} days left"),
+        < 57.5 and { } s => $"about {5 * Math.Round(s / 5):0} s left",
+        < 90 * 60 and { } s => $"about {s / 60:0} min left",
+        < 36 * 3600 and { } s => $"about {s / 3600:0.#} h left",
+        { } s => $"about {s / 86400:#,0.#} days left",
     };
 
     /// <summary>The part that is done, rounded down, such as <c>42%</c>.</summary>
-    public string Percent => Invariant($"{Math.Floor(100 * (decimal)Done):0}%");
+    public string Percent => $"{Math.Floor(100 * (decimal)Done):0}%";
 
     /// <summary>Returns the progress of the model that is furthest ahead, which the others soon have too; null without a plan.</summary>
     public static RunProgress? Of(IEnumerable<WorkerStatus> workers)
@@ -59,6 +58,4 @@ internal sealed record RunProgress(double Done, double? SecondsLeft)
         string bar = length < ShortestBar ? "" : $"[aqua]{new string('━', filled)}[/][dim]{new string('─', length - filled)}[/]  ";
         return new($"{bar}[bold]{Percent}[/]{(TimeLeft is { } left ? $", {left}" : "")}");
     }
-
-    private static string Invariant(FormattableString text) => text.ToString(CultureInfo.InvariantCulture);
 }

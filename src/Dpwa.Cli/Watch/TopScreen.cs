@@ -1,4 +1,3 @@
-using System.Globalization;
 using Dpwa.Cli.Output;
 using Spectre.Console;
 using Spectre.Console.Rendering;
@@ -153,5 +152,5 @@ internal sealed class TopScreen : IDisposable
         return new(text.Length <= width ? text : $"{text[..(width - 1)]}…", new Style(colour));
     }
 
-    private static string Time(DateTimeOffset at) => at.ToLocalTime().ToString("HH:mm:ss", CultureInfo.InvariantCulture);
+    private static string Time(DateTimeOffset at) => at.ToLocalTime().ToString("HH:mm:ss");
 }

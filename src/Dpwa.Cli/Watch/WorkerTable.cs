@@ -1,4 +1,3 @@
-using System.Globalization;
 using Dpwa.Cli.Output;
 using Spectre.Console;
 
@@ -20,7 +19,7 @@ internal static class WorkerTable
         new("worker", 0, worker => worker.Endpoint.Name, IsLeft: true),
         new("state", 1, worker => worker.Condition, IsLeft: true),
         new("step", 2, worker => Numbers.Count(worker.Status?.Step)),
-        new("clock", 9, worker => worker.Status?.Clock.ToString("#,0.0", CultureInfo.InvariantCulture) ?? Numbers.Unknown),
+        new("clock", 9, worker => worker.Status?.Clock.ToString("#,0.0") ?? Numbers.Unknown),
         new("loss", 3, worker => Numbers.Show(worker.Status?.Loss)) { Curve = worker => worker.Status?.Loss },
         new("steps/s", 4, worker => Numbers.Show(worker.StepsPerSecond)) { Curve = worker => worker.StepsPerSecond, IsRate = true },
         new("samples/s", 8, worker => Numbers.Show(worker.SamplesPerSecond)) { IsOptional = true },
@@ -29,7 +28,7 @@ internal static class WorkerTable
         new("NaN", 10, worker => Numbers.Count(worker.Status?.ModelReplacements)) { IsOptional = true },
         new("received", 11, worker => Numbers.Bytes(worker.BytesIn)),
         new("sent", 7, worker => Numbers.Bytes(worker.BytesOut)),
-        new("score", 10, worker => worker.Score is { } score ? score.ToString("0", CultureInfo.InvariantCulture) : Numbers.Unknown),
+        new("score", 10, worker => worker.Score is { } score ? score.ToString("0") : Numbers.Unknown),
     ];
 
     /// <param name="history">The data for curves; null for a table without curves.</param>

@@ -1,6 +1,5 @@
 using System.ComponentModel;
 using System.Diagnostics;
-using System.Globalization;
 using System.Runtime.Versioning;
 using Dpwa.Cli.Run.Processes;
 
@@ -129,7 +128,7 @@ internal sealed class CpuSet(IEnumerable<int> cpus)
     /// <summary>Parses the format of <see cref="ToString"/>.</summary>
     public static CpuSet Parse(string text) => new(text.Split(',').SelectMany(part =>
     {
-        int[] ends = part.Split('-').Select(end => int.Parse(end, CultureInfo.InvariantCulture)).ToArray();
+        int[] ends = part.Split('-').Select(end => int.Parse(end)).ToArray();
         return Enumerable.Range(ends[0], ends[^1] - ends[0] + 1);
     }));
 

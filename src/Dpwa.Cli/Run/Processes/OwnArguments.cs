@@ -1,4 +1,3 @@
-using System.Globalization;
 using System.Text;
 using Dpwa.Storage;
 using Microsoft.Win32.SafeHandles;
@@ -22,7 +21,7 @@ internal static class OwnArguments
             byte[] bytes = Encoding.UTF8.GetBytes(secret);
             int at = File.ReadAllBytes("/proc/self/cmdline").AsSpan().IndexOf(bytes);
             string[] fields = ProcessTable.StatFields(Environment.ProcessId);
-            if (at < 0 || !long.TryParse(fields.ElementAtOrDefault(StartField), CultureInfo.InvariantCulture, out long start) || start == 0)
+            if (at < 0 || !long.TryParse(fields.ElementAtOrDefault(StartField), out long start) || start == 0)
                 return;
             Array.Fill(bytes, (byte)'x');
             using SafeFileHandle memory = File.OpenHandle("/proc/self/mem", FileMode.Open, FileAccess.Write, FileShare.ReadWrite);

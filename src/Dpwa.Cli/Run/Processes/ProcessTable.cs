@@ -1,6 +1,5 @@
 using System.ComponentModel;
 using System.Diagnostics;
-using System.Globalization;
 using Dpwa.Storage;
 
 namespace Dpwa.Cli.Run.Processes;
@@ -22,7 +21,7 @@ internal static class ProcessTable
         if (!IsSupported) return [];
         IEnumerable<string?> names = Directory.EnumerateDirectories("/proc").Select(Path.GetFileName);
         IEnumerable<int> ids = names.Where(name => char.IsAsciiDigit(name![0]))
-            .Select(name => int.Parse(name!, CultureInfo.InvariantCulture));
+            .Select(name => int.Parse(name!));
         return ids.Select(Find).OfType<ProcessEntry>().Where(entry => entry.IsAlive);
     }
 
@@ -41,9 +40,9 @@ internal static class ProcessTable
     {
         // The start time is field 22.
         if (StatFields(id) is not { Length: > 0 } fields) return null;
-        return new(id, Number(1), Number(3), fields[0] is not ("Z" or "X"), long.Parse(fields[19], CultureInfo.InvariantCulture));
+        return new(id, Number(1), Number(3), fields[0] is not ("Z" or "X"), long.Parse(fields[19]));
 
-        int Number(int field) => int.Parse(fields[field], CultureInfo.InvariantCulture);
+        int Number(int field) => int.Parse(fields[field]);
     }
 
     /// <summary>Returns the fields of a process's <c>stat</c> from the third on; none if it has ended.</summary>

@@ -1,5 +1,3 @@
-using System.Globalization;
-
 namespace Dpwa.Cli.Run.Processes;
 
 /// <summary>PyTorch's launcher, which starts the ranks of a worker that has several.</summary>
@@ -16,6 +14,6 @@ internal static class Torchrun
             .SelectMany(word => word.Split('=', 2))
             .SkipWhile(word => word is not ("--nproc-per-node" or "--nproc_per_node"))
             .ElementAtOrDefault(1);
-        return int.TryParse(value, CultureInfo.InvariantCulture, out int ranks) && ranks > 0 ? ranks : null;
+        return int.TryParse(value, out int ranks) && ranks > 0 ? ranks : null;
     }
 }
