@@ -1,3 +1,4 @@
+using Dpwa.Configuration;
 using Spectre.Console;
 
 namespace Dpwa.Cli.Output;
@@ -39,6 +40,6 @@ internal static class Screen
         0 => "",
         1 => names[0],
         <= MaxNames => $"{string.Join(", ", names.Take(names.Count - 1))} and {names[^1]}",
-        _ => $"{string.Join(", ", names.Take(MaxNames))} and {names.Count - MaxNames} more",
+        _ => Words.List(names, MaxNames),
     };
 }

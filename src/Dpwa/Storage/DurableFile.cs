@@ -126,15 +126,10 @@ internal sealed partial class DurableFile : IDisposable
             if (Path.GetFileName(left) is not { } found || found.Length != length
                 || !found.StartsWith(name + ".", StringComparison.Ordinal))
                 continue;
-            try
-            {
-                // A process that is still saving has locked the file; a killed one has not.
-                new FileStream(left, FileMode.Open, FileAccess.Write, FileShare.None, bufferSize: 1, FileOptions.DeleteOnClose).Dispose();
-            }
-            catch (Exception e) when (e is IOException or UnauthorizedAccessException)
-            {
-                // The file is locked, gone or belongs to another user. It does no harm.
-            }
+
+            // A process that is still saving has locked the file; a killed one has not.
+            BestEffort.Run(() =>
+                new FileStream(left, FileMode.Open, FileAccess.Write, FileShare.None, bufferSize: 1, FileOptions.DeleteOnClose).Dispose());
         }
     }
 

@@ -1,5 +1,5 @@
-using System.Globalization;
 using System.Runtime.InteropServices;
+using static System.FormattableString;
 
 namespace Dpwa.Cluster.Membership;
 
@@ -80,6 +80,4 @@ internal readonly record struct RunTerms(DataKind Data, LengthUnit Unit, long Sa
     };
 
     private bool IsNear(double one, double other) => IsEstimate && Math.Abs(one - other) <= Math.Ceiling(Tolerance * Math.Min(one, other));
-
-    private static string Invariant(FormattableString text) => text.ToString(CultureInfo.InvariantCulture);
 }
