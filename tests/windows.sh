@@ -98,11 +98,11 @@ grep '"epoch":1' first.log || fail "the first epoch" first.log
 grep '"epoch":2' second.log && ! grep '"epoch":1' second.log || fail "the second epoch does not continue" second.log
 cd ..
 
-echo "== Encryption: Windows 10 lacks TLS 1.3"
+echo "== Encryption: a clear error, because Wine has no elliptic curves"
 openssl rand -hex 32 > cluster.key
 echo 'cluster_key: { file: cluster.key }' >> dpwa.yaml
 if timeout 300 "$wine" "$dpwa" status > tls.log 2>&1 < /dev/null; then fail "dpwa status with cluster_key" tls.log; fi
-grep 'requires TLS 1.3, which .NET supports only on' tls.log || fail "the message about TLS" tls.log
+grep 'needs an ECDSA P-256 key' tls.log && ! grep -q '^ *at ' tls.log || fail "the message about encryption" tls.log
 
 # In Wine 8, .NET still hangs or crashes now and then when xunit calls a test. Only that is repeated, no test that fails.
 test_class() {

@@ -1,7 +1,7 @@
 namespace Dpwa;
 
 /// <summary>
-/// Mutual TLS 1.3 with certificate files (<c>tls</c>). In a path, <c>{name}</c> is replaced with the worker's name.
+/// Mutual TLS with certificate files (<c>tls</c>). In a path, <c>{name}</c> is replaced with the worker's name.
 /// Relative paths are resolved from the folder of the configuration file.
 /// </summary>
 /// <param name="Authority">

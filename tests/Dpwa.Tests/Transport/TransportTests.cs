@@ -103,8 +103,8 @@ public class TransportTests
     /// <summary>Between workers of one Linux machine, <see cref="TransportChoice.Auto"/> is shared memory.</summary>
     private static DpwaOptions Options(TransportChoice transport, bool encrypts, string method)
     {
-        bool hasTls13 = OperatingSystem.IsLinux() || OperatingSystem.IsWindowsVersionAtLeast(10, 0, 20348);
-        Assert.SkipWhen(encrypts && !hasTls13, ".NET has no TLS 1.3 on this system.");
+        bool isWine = OperatingSystem.IsWindows() && Environment.GetEnvironmentVariable("WINEPREFIX") is not null;
+        Assert.SkipWhen(encrypts && isWine, "Wine has no elliptic curves.");
         return Mesh.Options with
         {
             Method = method,

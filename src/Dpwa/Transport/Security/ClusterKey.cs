@@ -68,15 +68,22 @@ internal sealed class ClusterKey
     /// <summary>Creates a worker's certificate, signed by the authority that all workers derive.</summary>
     public WorkerIdentity Mint(string cluster, string name)
     {
-        using var authorityKey = ECDsa.Create(new ECParameters { Curve = ECCurve.NamedCurves.nistP256, D = AuthorityKey(cluster) });
-        using X509Certificate2 issuer = Certificates.Authority("Dpwa cluster key", authorityKey, Always, Forever);
-        using var key = ECDsa.Create(ECCurve.NamedCurves.nistP256);
+        try
+        {
+            using var authorityKey = ECDsa.Create(new ECParameters { Curve = ECCurve.NamedCurves.nistP256, D = AuthorityKey(cluster) });
+            using X509Certificate2 issuer = Certificates.Authority("Dpwa cluster key", authorityKey, Always, Forever);
+            using var key = ECDsa.Create(ECCurve.NamedCurves.nistP256);
 
-        // Keep only the authority's certificate, without its private key.
-        return new(
-            name,
-            Certificates.Worker(issuer, name, key, Always, Forever),
-            X509CertificateLoader.LoadCertificate(issuer.RawDataMemory.Span));
+            // Keep only the authority's certificate, without its private key.
+            return new(
+                name,
+                Certificates.Worker(issuer, name, key, Always, Forever),
+                X509CertificateLoader.LoadCertificate(issuer.RawDataMemory.Span));
+        }
+        catch (Exception e) when (e is CryptographicException or PlatformNotSupportedException)
+        {
+            throw SecretFile.Wrong(path: null, $"encryption needs an ECDSA P-256 key, which this system cannot create: {e.Message}");
+        }
     }
 
     /// <summary>Returns the authority's private key: 32 bytes, big-endian.</summary>

@@ -1,4 +1,6 @@
+using System.Diagnostics.CodeAnalysis;
 using System.Net.Security;
+using System.Security.Authentication;
 using System.Security.Cryptography;
 using System.Security.Cryptography.X509Certificates;
 using Dpwa.Configuration;
@@ -15,7 +17,7 @@ internal sealed class WorkerIdentity
         Name = name;
         Authority = authority;
 
-        // Windows does not accept a key that exists only in memory.
+        // Windows does not accept a key that exists only in memory. On macOS, .NET has already put it into a keychain.
         X509Certificate2 usable = OperatingSystem.IsWindows()
             ? X509CertificateLoader.LoadPkcs12(certificate.Export(X509ContentType.Pfx), password: null)
             : certificate;
@@ -42,6 +44,12 @@ internal sealed class WorkerIdentity
     /// <summary>The authority whose certificates are trusted.</summary>
     internal X509Certificate2 Authority { get; }
 
+    /// <summary>The TLS versions to offer. Requesting TLS 1.3 can fail the handshake on macOS, and before Windows Server 2022.</summary>
+    [SuppressMessage("Security", "CA5398", Justification = "The system's default may allow TLS 1.0.")]
+    internal SslProtocols Protocols { get; init; } = OperatingSystem.IsLinux() || OperatingSystem.IsWindowsVersionAtLeast(10, 0, 20348)
+        ? SslProtocols.Tls12 | SslProtocols.Tls13
+        : SslProtocols.Tls12;
+
     /// <summary>
     /// Loads a worker's identity from <c>tls</c> or <c>cluster_key</c>. Null if the options have neither.
     /// </summary>
@@ -51,7 +59,6 @@ internal sealed class WorkerIdentity
         if (options is { Tls: null, ClusterKey: null })
             return null;
         options.Validate();
-        ThrowWithoutTls13(options);
         return options.ClusterKey is { } key
             ? ClusterKey.Load(options, key).Mint(options.Cluster, name)
             : FromFiles(options, options.Tls!, name, expected: name);
@@ -68,7 +75,6 @@ internal sealed class WorkerIdentity
         if (options.Tls is not { } tls)
             return Load(options, WorkerAddress.Operator);
         options.Validate();
-        ThrowWithoutTls13(options);
         foreach (string name in options.Workers.Select(worker => worker.Name).Prepend(WorkerAddress.Operator))
         {
             if (File.Exists(Path(options, tls.Certificate, name)) && File.Exists(Path(options, tls.Key, name)))
@@ -84,19 +90,6 @@ internal sealed class WorkerIdentity
 
     /// <summary>Returns the name.</summary>
     public override string ToString() => Name;
-
-    /// <summary>Throws if this system lacks TLS 1.3, because every connection would otherwise fail with an obscure error.</summary>
-    private static void ThrowWithoutTls13(DpwaOptions options)
-    {
-        const int server2022 = 20348;
-        if (OperatingSystem.IsMacOS() || (OperatingSystem.IsWindows() && !OperatingSystem.IsWindowsVersionAtLeast(10, 0, server2022)))
-            throw SecretFile.Wrong(
-                options.Source,
-                $"{(options.Tls is null ? "cluster_key" : "tls")}: encryption requires TLS 1.3, which .NET supports only on Linux "
-                    + "(including WSL), Windows 11 and Windows Server 2022 or later; run the workers there, or remove this key and use a "
-                    + "trusted network, such as a VPN"
-            );
-    }
 
     private static WorkerIdentity FromFiles(DpwaOptions options, TlsOptions tls, string name, string? expected)
     {

@@ -7,7 +7,7 @@ using Dpwa.Transport.Security;
 namespace Dpwa.Transport.Sockets;
 
 /// <summary>
-/// A connection with TLS 1.3 and certificates on both sides. <see cref="SslStream"/> has no call that moves both directions, but it
+/// A connection with TLS and certificates on both sides. <see cref="SslStream"/> has no call that moves both directions, but it
 /// reads and writes independently. So a read is always pending, and is resumed whenever data arrives.
 /// </summary>
 [SuppressMessage("Reliability", "CA2012", Justification = "The result of each read is taken once, after it has ended.")]

@@ -4,6 +4,7 @@ using System.Net.Sockets;
 using System.Security.Authentication;
 using System.Security.Cryptography.X509Certificates;
 using Dpwa.Transport.Security;
+using static System.Net.Security.TlsCipherSuite;
 
 namespace Dpwa.Transport.Sockets;
 
@@ -29,6 +30,12 @@ internal sealed class TlsHandshake(
     /// <summary>Whether a client has sent a complete ClientHello, and this side has answered it.</summary>
     public bool HasAnswered { get; private set; }
 
+    /// <summary>Whether the cipher suite has forward secrecy and AEAD. Windows cannot restrict the suites before the handshake.</summary>
+    private bool IsStrong => tls.SslProtocol > SslProtocols.Tls12 || tls.NegotiatedCipherSuite
+        is TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256 or TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256
+        or TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384 or TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384
+        or TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256 or TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256;
+
     /// <summary>Whether an exception of <see cref="SslStream"/> means that the connection has ended.</summary>
     public static bool IsEnd(Exception e) =>
         e
@@ -51,7 +58,7 @@ internal sealed class TlsHandshake(
                 // Certificates contain worker names, not host names. PeerCertificate checks those instead.
                 TargetHost = "",
                 ClientCertificateContext = identity.Certificate,
-                EnabledSslProtocols = SslProtocols.Tls13,
+                EnabledSslProtocols = identity.Protocols,
                 AllowTlsResume = false,
                 AllowRenegotiation = false,
                 CertificateRevocationCheckMode = X509RevocationMode.NoCheck,
@@ -125,7 +132,7 @@ internal sealed class TlsHandshake(
     {
         ServerCertificateContext = identity.Certificate,
         ClientCertificateRequired = true,
-        EnabledSslProtocols = SslProtocols.Tls13,
+        EnabledSslProtocols = identity.Protocols,
         AllowTlsResume = false,
         AllowRenegotiation = false,
         CertificateRevocationCheckMode = X509RevocationMode.NoCheck,
@@ -154,6 +161,13 @@ internal sealed class TlsHandshake(
     private string Approve(PeerCertificate peer)
     {
         stream.Flush();
+        if (!IsStrong)
+        {
+            throw new TransportException(new(
+                FailureKind.NotAuthenticated,
+                $"{remote} negotiated the weak cipher suite {tls.NegotiatedCipherSuite}. Both systems must prefer ECDHE with AES-GCM"));
+        }
+
         if (peer.Fault.Kind == FailureKind.None)
             return peer.Name;
         try

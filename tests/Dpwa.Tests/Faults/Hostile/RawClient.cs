@@ -2,7 +2,6 @@ using System.Diagnostics.CodeAnalysis;
 using System.Net;
 using System.Net.Security;
 using System.Net.Sockets;
-using System.Security.Authentication;
 using System.Security.Cryptography.X509Certificates;
 using Dpwa.Tests.Support;
 using Dpwa.Transport.Security;
@@ -36,7 +35,7 @@ internal sealed class RawClient : IDisposable
     }
 
     public static async Task<RawClient> ConnectWithTls(
-        int port, X509Certificate2? certificate = null, X509Certificate2? issuer = null, SslProtocols protocols = SslProtocols.Tls13)
+        int port, X509Certificate2? certificate = null, X509Certificate2? issuer = null, CipherSuitesPolicy? suites = null)
     {
         Socket socket = NewSocket();
         await socket.ConnectAsync(IPAddress.Loopback, port);
@@ -45,7 +44,7 @@ internal sealed class RawClient : IDisposable
             new SslClientAuthenticationOptions
             {
                 TargetHost = "",
-                EnabledSslProtocols = protocols,
+                CipherSuitesPolicy = suites,
                 ClientCertificateContext = certificate is null
                     ? null
                     : SslStreamCertificateContext.Create(certificate, issuer is null ? null : [issuer], offline: true),

@@ -1,5 +1,4 @@
 using System.Runtime.InteropServices;
-using System.Security.Authentication;
 using System.Text;
 using Dpwa.Tests.Faults.Hostile;
 using Dpwa.Tests.Support;
@@ -49,18 +48,6 @@ public class WireTests
 
         await client.AveragesAgainWith(server);
         Assert.Equal(2, client.Value);
-    }
-
-    [Fact]
-    public async Task An_older_version_of_TLS_is_rejected()
-    {
-        await using var server = new TlsWorker("w1", Identities.Member("w1"), 3);
-#pragma warning disable SYSLIB0039, CA5397, CA5398 // The test needs an old version.
-        await Assert.ThrowsAnyAsync<Exception>(() =>
-            RawClient.ConnectWithTls(
-                server.Address.Port, Identities.Member("w2").Certificate.TargetCertificate, protocols: SslProtocols.Tls12));
-#pragma warning restore SYSLIB0039, CA5397, CA5398
-        Assert.Contains("the TLS handshake with 127.0.0.1", await server.OfClient(), StringComparison.Ordinal);
     }
 
     /// <summary>
