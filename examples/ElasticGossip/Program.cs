@@ -33,7 +33,8 @@ else
         Settings = new() { Speeds = [0.5], Network = new() { BytesPerSecond = 250_000 } },
         Outages = [new(Rank: 3, From: TimeSpan.FromSeconds(20), To: TimeSpan.FromSeconds(30))],
     };
-    IReadOnlyList<LearningCurve> curves = comparison.Run(CreateTrainer, new(() => new ElasticGossip()), "sparse", "all-reduce", "alone");
+    IReadOnlyList<LearningCurve> curves = comparison.Run(
+        CreateTrainer, new(() => new ElasticGossip()), new(() => new NoGossip()), "sparse", "all-reduce", "alone");
     Console.WriteLine(string.Join('\n', curves));
     File.WriteAllText("curves.csv", LearningCurve.ToCsv(curves));
 }

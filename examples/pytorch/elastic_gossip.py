@@ -62,11 +62,19 @@ def train(model, optimizer, batch):
 if sys.argv[1:] == ["simulate"]:
     from matplotlib import pyplot
 
+    class NoGossip(dpwa.OneWayMethod):
+        def visit(self, block, weights):
+            block.set_anchor(weights)
+
+        def receive(self, peer, block, message):
+            pass
+
     def create_worker(worker):
         model, optimizer = create_model()
         return model, lambda: train(model, optimizer, torch.randint(50_000, (8,)))
 
-    curves = dpwa.simulate(create_worker, [ElasticGossip(), "sparse", "all-reduce", "alone"], evaluate=loss_of,
+    methods = [ElasticGossip(), NoGossip(), "sparse", "all-reduce", "alone"]
+    curves = dpwa.simulate(create_worker, methods, evaluate=loss_of,
                            workers=4, speeds=[0.5], bandwidth=2, outages=[(3, 20, 30)], duration=60)
     for name, curve in curves.items():
         print(curve)

@@ -76,7 +76,7 @@ class Scripts(InFolder):
         self.assertEqual(code_of("elastic_gossip.py").split(), "".join(blocks).split())
 
         losses = dict(re.findall(r"(\S+): final evaluation ([\d.]+)", self.run_python(str(EXAMPLES / "elastic_gossip.py"), "simulate")))
-        self.assertLess(float(losses["ElasticGossip"]), min(float(losses["alone"]), float(losses["all-reduce"])))
+        self.assertLess(float(losses["ElasticGossip"]), min(float(losses[name]) for name in ("NoGossip", "alone", "all-reduce")))
         self.assertTrue((self.folder / "curves.png").exists())
         self.assertLess(float(self.run_example("elastic_gossip.py", r"Test loss: ([\d.]+)", "model.pt")), 0.4)
 

@@ -24,13 +24,14 @@ public sealed partial class ElasticGossipTests : IDisposable
     }
 
     [Fact]
-    public async Task The_method_beats_one_worker_and_the_all_reduce_in_the_simulator()
+    public async Task The_method_beats_the_baselines_in_the_simulator()
     {
         string output = await RunAsync("simulate");
 
         double[] losses = [.. Loss().Matches(output).Select(line => double.Parse(line.Groups[1].Value, CultureInfo.InvariantCulture))];
-        Assert.True(losses is [var own, _, var allReduce, var alone] && own < Math.Min(allReduce, alone), output);
-        Assert.Equal(1 + 4 * 22, File.ReadLines(Path.Combine(_folder.Location, "curves.csv")).Count());
+        Assert.True(
+            losses is [var own, var silent, _, var allReduce, var alone] && own < silent && own < Math.Min(allReduce, alone), output);
+        Assert.Equal(1 + 5 * 22, File.ReadLines(Path.Combine(_folder.Location, "curves.csv")).Count());
     }
 
     [Fact]
