@@ -15,11 +15,14 @@ internal static class Gathering
     /// <param name="keeper">Has the answers of the run.</param>
     /// <param name="workers">The world size.</param>
     /// <param name="wait">The time after which the training begins without the others; null to let the run decide.</param>
+    /// <param name="isGathering">See <see cref="RankSearch.IsGathering"/>.</param>
     /// <param name="say">Receives the messages for the user.</param>
     /// <param name="ct">Ends the wait.</param>
     /// <exception cref="LaunchException">The run has stopped answering before it began.</exception>
-    public static async Task WaitAsync(LeaseKeeper keeper, int workers, TimeSpan? wait, Action<string> say, CancellationToken ct)
+    public static async Task WaitAsync(
+        LeaseKeeper keeper, int workers, TimeSpan? wait, bool isGathering, Action<string> say, CancellationToken ct)
     {
+        TimeSpan limit = wait ?? (isGathering ? DefaultWait : TimeSpan.Zero);
         HashSet<int> present = [.. keeper.Leases.Select(lease => lease.Rank)];
         long start = Stopwatch.GetTimestamp();
         bool hasSaidWait = false;
@@ -33,18 +36,17 @@ internal static class Gathering
             if (hasStarted || present.Count >= workers) return;
 
             if (keeper.Replies.Count == 0 && wait != TimeSpan.Zero) continue;
-            wait ??= answers.Any(answer => answer.IsGathering) ? DefaultWait : TimeSpan.Zero;
             TimeSpan waited = Stopwatch.GetElapsedTime(start);
-            if (waited >= wait && wait > TimeSpan.Zero && answers is [])
+            if (waited >= limit && limit > TimeSpan.Zero && answers is [])
                 throw new LaunchException($"Cannot join the run: {RunContacts.Explain(keeper.Replies.First())}");
-            if (waited >= wait)
+            if (waited >= limit)
             {
                 say($"The run starts with {present.Count} of {workers} workers. The others can still join later.");
                 return;
             }
 
             if (!hasSaidWait && (hasSaidWait = waited > ReportAfter))
-                say($"Waiting up to {wait.Value.TotalSeconds:0} s for the other workers to join. Pass --wait 0 to start immediately.");
+                say($"Waiting up to {limit.TotalSeconds:0} s for the other workers to join. Pass --wait 0 to start immediately.");
         }
     }
 }

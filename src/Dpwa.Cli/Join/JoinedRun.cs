@@ -34,7 +34,7 @@ internal sealed class JoinedRun : IAsyncDisposable
     private readonly RunContacts _contacts;
     private readonly LeaseKeeper _keeper;
     private SocketHost? _lobby;
-    private bool _goesAlone;
+    private bool _goesAlone, _isGathering;
 
     private JoinedRun(JoinRequest request, JoinState saved, LocalAddresses local, DpwaOptions settings, RunDirectory directory)
     {
@@ -136,9 +136,7 @@ internal sealed class JoinedRun : IAsyncDisposable
     /// <exception cref="LaunchException">The run has stopped answering.</exception>
     public async Task MeetAsync(Action<string> say, CancellationToken ct)
     {
-        // The inviter must not depend on its own lobby's answer, which can time out on a busy machine.
-        TimeSpan? wait = _request.Wait ?? (_request.Invites && _lobby is not null ? Gathering.DefaultWait : null);
-        await Gathering.WaitAsync(_keeper, _request.Token.Workers, wait, say, ct);
+        await Gathering.WaitAsync(_keeper, _request.Token.Workers, _request.Wait, _isGathering, say, ct);
         if (ct.IsCancellationRequested) return;
         _keeper.Start();
         if (_lobby is not null && _request.Wait != TimeSpan.Zero && Names.Count < _request.Token.Workers)
@@ -229,6 +227,7 @@ internal sealed class JoinedRun : IAsyncDisposable
         }
 
         _goesAlone = search.GoesAlone;
+        _isGathering = search.IsGathering;
         _saved.Save(saved => saved with { Leases = [.. _keeper.Leases], Port = _local.First.ListenPort!.Value });
         _directory.WriteConfig(Options);
         string share = $"{string.Join(", ", Names)} ({count} of {Screen.Plural(_request.Token.Workers, "worker")})";
