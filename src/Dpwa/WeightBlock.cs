@@ -91,8 +91,8 @@ public sealed class WeightBlock
         }
     }
 
-    /// <summary>In a visit, the weights minus the anchor as it was before the visit; otherwise, empty. You may overwrite it.</summary>
-    public Span<float> Residual => _residual.AsSpan(0, _isMeasured ? Length : 0);
+    /// <summary>In a visit, the weights minus the anchor as it was before the visit; otherwise, empty.</summary>
+    public ReadOnlySpan<float> Residual => _residual.AsSpan(0, _isMeasured ? Length : 0);
 
     /// <summary>The ID of the worker whose change is judged: the sender of the message, or 0 in a visit.</summary>
     private ulong Source { get; set; }
@@ -227,7 +227,7 @@ public sealed class WeightBlock
     internal ReadOnlySpan<float> Measure(ReadOnlySpan<byte> weights)
     {
         _isMeasured = true;
-        Norms = BlockKernels.Subtract(weights, Elements, Type, _weights, Residual);
+        Norms = BlockKernels.Subtract(weights, Elements, Type, _weights, _residual.AsSpan(0, Length));
         return Type == ElementType.Float32 ? MemoryMarshal.Cast<byte, float>(weights) : _weights.AsSpan(0, Length);
     }
 

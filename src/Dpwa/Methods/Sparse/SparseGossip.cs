@@ -110,7 +110,8 @@ internal sealed class SparseGossip : OneWayMethod
     [MethodImpl(MethodImplOptions.AggressiveOptimization)]
     private static int Publish(WeightBlock block, ReadOnlySpan<float> weights, ReadOnlySpan<int> indices)
     {
-        Span<float> residual = block.Residual, values = stackalloc float[indices.Length];
+        ReadOnlySpan<float> residual = block.Residual;
+        Span<float> values = stackalloc float[indices.Length];
         Span<int> levels = stackalloc int[indices.Length];
         float sum = 0;
         for (int i = 0; i < indices.Length; i++)

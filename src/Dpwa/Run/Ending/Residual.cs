@@ -25,11 +25,13 @@ internal sealed class Residual(ParameterLayout layout)
     /// <summary>The bytes per second that the worker has been able to send during the training.</summary>
     public double UsualRate { get; init; }
 
-    /// <summary>Sets the finite values of a block, and overwrites the argument.</summary>
-    public void Set(int block, Span<float> values)
+    /// <summary>Sets the finite values of a block.</summary>
+    public void Set(int block, ReadOnlySpan<float> residual)
     {
-        if (!values.ContainsAnyExcept(0))
+        if (!residual.ContainsAnyExcept(0))
             return;
+        Span<float> values = stackalloc float[residual.Length];
+        residual.CopyTo(values);
         float[] steps = new float[(values.Length + Group - 1) / Group];
         for (int i = 0; i < steps.Length; i++)
         {
