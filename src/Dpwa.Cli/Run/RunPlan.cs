@@ -184,6 +184,7 @@ internal sealed record RunPlan(string Config, IReadOnlyList<WorkerSpec> Workers,
         IEnumerable<WorkerAddress> workers = Enumerable.Range(0, count)
             .Select(rank => new WorkerAddress(WorkerNames.NameOf(rank), "127.0.0.1", first + rank));
         string source = config is null ? "the default settings" : $"the settings in {config}";
+        if (request.Overrides != default) source = $"your command-line options and otherwise {source}";
         notes.Add($"This run uses {source}, with {Screen.Plural(count, "local worker")}: {directory.ConfigCopy}");
         return directory.WriteConfig(settings with { Workers = [.. workers] });
     }

@@ -43,6 +43,16 @@ public sealed class RunTests : CommandTest
     }
 
     [Fact(Timeout = TestLimits.Milliseconds)]
+    public async Task A_run_with_a_method_does_not_claim_to_use_only_the_default_settings()
+    {
+        TestLimits.NeedsLinux();
+
+        Command dpwa = await RunAsync("--workers", "2", "--method", "sparse", "--", "true");
+
+        Assert.Contains("uses your command-line options and otherwise the default settings", dpwa.OutputText);
+    }
+
+    [Fact(Timeout = TestLimits.Milliseconds)]
     public async Task Workers_share_the_cpus_and_have_as_many_threads()
     {
         TestLimits.NeedsLinux();
