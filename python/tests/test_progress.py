@@ -193,11 +193,11 @@ class Join(unittest.TestCase):
 
 
 class Documents(unittest.TestCase):
-    PAGES = ("quickstart-pytorch", "coming-from-ddp", "python", "frameworks", "notebooks", "checkpoints", "gpus", "islands")
+    PAGES = ("quickstart-pytorch", "coming-from-ddp", "python", "frameworks", "notebooks", "checkpoints", "gpus", "islands", "spot")
 
     def test_every_documented_python_line_is_in_a_tested_program(self):
         examples = REPOSITORY / "examples/pytorch"
-        programs = [REPOSITORY / "python/tests/programs.py", REPOSITORY / "python/tests/guides.py", *examples.glob("*.py")]
+        programs = [*(REPOSITORY / f"python/tests/{name}.py" for name in ("programs", "guides", "test_relay")), *examples.glob("*.py")]
         known = {code(line) for program in programs for line in program.read_text("utf-8").splitlines()}
         known |= {code(line) for cell in json.loads((examples / "notebook.ipynb").read_text())["cells"] for line in cell["source"]}
         known.add('dpwa.init("dpwa1-...")')  # test_examples.py runs it with a real token

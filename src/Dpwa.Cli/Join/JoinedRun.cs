@@ -230,6 +230,8 @@ internal sealed class JoinedRun : IAsyncDisposable
         _isGathering = search.IsGathering;
         _saved.Save(saved => saved with { Leases = [.. _keeper.Leases], Port = _local.First.ListenPort!.Value });
         _directory.WriteConfig(Options);
+        foreach (string name in search.RelayHasModel ? Names : [])
+            _directory.Record.Reports?.Mark(name, WorkerMark.RelayHasModel);
         string share = $"{string.Join(", ", Names)} ({count} of {Screen.Plural(_request.Token.Workers, "worker")})";
         Notes.Add(earlier.Length == 0 ? $"This machine runs {share}." : $"This machine rejoins as {share}.");
     }

@@ -42,6 +42,9 @@ internal sealed class RankSearch(RunContacts contacts, TimeSpan? wait, Action<st
     /// <summary>Whether the run was waiting for more machines when this one asked for a rank.</summary>
     public bool IsGathering { get; private set; }
 
+    /// <inheritdoc cref="RankAnswer.HasModel"/>
+    public bool RelayHasModel { get; private set; }
+
     private bool IsOver => Stopwatch.GetElapsedTime(_start) >= _limit;
 
     /// <summary>Returns the lease of one rank.</summary>
@@ -76,6 +79,7 @@ internal sealed class RankSearch(RunContacts contacts, TimeSpan? wait, Action<st
     {
         RankReply[] replies = await contacts.ProbeAsync(contacts.All);
         HadStarted |= replies.Any(reply => reply.Answer is { HasStarted: true });
+        RelayHasModel |= replies.Any(reply => reply.Answer is { HasModel: true });
         IsGathering |= replies.Any(reply => reply.Answer is { IsGathering: true, HasStarted: false });
         WorkerAddress[] reached =
             [.. replies.Where(reply => reply.Answer is not null).OrderBy(reply => !reply.Answer!.HasStarted).Select(reply => reply.From)];

@@ -1,4 +1,5 @@
 using Dpwa.Cluster.Membership;
+using Dpwa.Hosting;
 using Dpwa.Methods.OneWay;
 using Dpwa.Peers;
 using Dpwa.Run.Ending;
@@ -30,6 +31,10 @@ internal static class RunMutants
             Redirect(Method(module, typeof(EndRules), nameof(EndRules.Next)), nameof(RecordView.Live), nameof(RecordView.All))),
         ["a finished worker does not repeat its ledger"] = ("straggler", module =>
             Returns(Method(module, typeof(OneWayHost), "RepeatLastLedger"), null)),
+        ["the relay counts packets without applying them"] = ("keeping relay", module =>
+            Returns(Method(module, typeof(AnchorFollower), "TryReceive"), 1)),
+        ["the saver does not stay for the relay"] = ("keeping relay", module =>
+            Returns(Method(module, typeof(ModelSupply), nameof(ModelSupply.IsAwaited)), 0)),
         ["the last saver wins"] = ("everything", module => Returns(Method(module, typeof(ResultFile), "WriteSeal"), null)),
     };
 

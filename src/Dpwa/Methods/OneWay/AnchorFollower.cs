@@ -142,20 +142,12 @@ internal sealed class AnchorFollower(WorkerContext context, OneWayMethod method)
 
     private bool TryApply(Origin origin, ReadOnlySpan<byte> packet)
     {
-        (Snapshot anchor, ModelVersion version, ChangeFilter filter, WeightBlock block) = _target!;
+        ModelVersion version = _target!.Version;
         var messages = new WireReader(packet);
         ModelInfo theirs = PacketFormat.ReadStatus(ref messages, _current);
         bool isOtherModel = theirs.Version.Loads != version.Loads || theirs.Version.InitialWeights.DifferFrom(version.InitialWeights);
-        if (isOtherModel || origin.Follows > _heard.Steps[origin.Counter])
+        if (isOtherModel || origin.Follows > _heard.Steps[origin.Counter] || !TryReceive(origin, messages))
             return false;
-        while (!messages.IsComplete)
-        {
-            ReadOnlySpan<byte> message = PacketFormat.ReadMessage(ref messages, anchor.Layout.Blocks.Length, out int index);
-            block.Select(anchor, lastResidual: null, index, origin.Id);
-            if (messages.HasFailed || !method.Receive("", block, message) || block.TimesUsual > 0)
-                return false;
-        }
-
         _heard.Steps[origin.Counter] = Math.Max(_heard.Steps[origin.Counter], _current.Steps[origin.Counter]);
         if (_clock is null)
             return true;
@@ -163,8 +155,22 @@ internal sealed class AnchorFollower(WorkerContext context, OneWayMethod method)
             _awaited.CopyFrom(_current);
         if (theirs.Clock >= _cycleEndsAt)
         {
-            filter.EndCycle(typical: 0);
+            _target.Filter.EndCycle(typical: 0);
             _cycleEndsAt = theirs.Clock + method.VisitInterval;
+        }
+
+        return true;
+    }
+
+    private bool TryReceive(Origin origin, WireReader messages)
+    {
+        (Snapshot anchor, _, _, WeightBlock block) = _target!;
+        while (!messages.IsComplete)
+        {
+            ReadOnlySpan<byte> message = PacketFormat.ReadMessage(ref messages, anchor.Layout.Blocks.Length, out int index);
+            block.Select(anchor, lastResidual: null, index, origin.Id);
+            if (messages.HasFailed || !method.Receive("", block, message) || block.TimesUsual > 0)
+                return false;
         }
 
         return true;

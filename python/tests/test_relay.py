@@ -1,0 +1,115 @@
+"""``dpwa relay --keep`` and ``dpwa pull`` with an unchanged LoRA program, which is this file. KeeperTests.cs tests the rules."""
+import os
+import signal
+import socket
+import subprocess
+import sys
+import time
+from pathlib import Path
+
+import torch
+from teams import TIMEOUT, InFolder, needs
+
+STEPS, PAUSE_AT, BEST_AT = 60, 30, 40
+
+
+def base_and_config():
+    from peft import LoraConfig
+    from transformers import LlamaConfig, LlamaForCausalLM
+
+    torch.manual_seed(0)
+    base = LlamaForCausalLM(LlamaConfig(vocab_size=32, hidden_size=16, intermediate_size=16, num_hidden_layers=1, num_attention_heads=2))
+    return base, LoraConfig(task_type="CAUSAL_LM")
+
+
+def train(pauses):
+    from peft import get_peft_model
+    from transformers import Trainer, TrainerCallback, TrainingArguments
+
+    class Notes(TrainerCallback):
+        def on_step_begin(self, args, state, control, optimizer, **_):
+            with open("rates", "a") as file:
+                print(optimizer.param_groups[0]["lr"] / args.learning_rate, file=file)
+            if pauses and state.global_step == PAUSE_AT:
+                print(f"paused in process {os.getpid()}", flush=True)
+                time.sleep(TIMEOUT)
+
+    model = get_peft_model(*base_and_config())
+    data = [{"input_ids": row, "labels": row} for row in torch.randint(32, (8 * STEPS, 8))]
+    args = TrainingArguments("out", use_cpu=True, report_to="none", disable_tqdm=True, max_steps=STEPS, learning_rate=0.01, save_steps=20,
+                             eval_strategy="steps", eval_steps=20, load_best_model_at_end=True, metric_for_best_model="is_best")
+    trainer = Trainer(model, args, train_dataset=data, eval_dataset=data[:8], callbacks=[Notes()],
+                      compute_metrics=lambda _: {"is_best": int(trainer.state.global_step == BEST_AT)})
+    trainer.train()
+
+
+def save_adapter(base_model, lora_config):
+    """The code of docs/spot.md."""
+    from peft import get_peft_model
+    from safetensors.torch import load_file
+
+    model = get_peft_model(base_model, lora_config)
+    keys = model.load_state_dict(load_file("model.safetensors"), strict=False)
+    assert not keys.unexpected_keys
+    model.save_pretrained("adapter")
+
+
+class KeepingRelay(InFolder):
+    def start(self, machine, *arguments):
+        (self.folder / machine).mkdir(exist_ok=True)
+        with open(self.folder / f"{machine}.log", "w") as log:
+            process = subprocess.Popen([sys.executable, "-m", "dpwa", *arguments], cwd=self.folder / machine, stdout=log, stderr=log,
+                                       env={**os.environ, "XDG_DATA_HOME": str(self.folder / machine)})
+        self.addCleanup(process.wait)
+        self.addCleanup(process.terminate)
+        return process
+
+    def await_line(self, machine, text):
+        """Returns the rest of the first line with a text."""
+        deadline = time.monotonic() + TIMEOUT
+        while "\n" not in (rest := (log := Path(f"{machine}.log").read_text()).partition(text)[2]):
+            self.assertLess(time.monotonic(), deadline, log)
+            time.sleep(0.05)
+        return rest.splitlines()[0]
+
+    def pull(self, token):
+        from safetensors import safe_open
+
+        self.assertEqual(0, self.start("home", "pull", token, "../model.safetensors").wait(TIMEOUT), Path("home.log").read_text())
+        with safe_open("model.safetensors", "pt") as file:
+            return file.metadata()["dpwa.final"], float(file.metadata()["dpwa.progress"])
+
+    @needs("transformers", "accelerate", "peft")
+    def test_a_new_machine_continues_the_schedule_and_pull_gives_the_best_model_that_train_has_returned(self):
+        from safetensors.torch import load_file
+
+        self.addCleanup(os.chdir, os.getcwd())
+        os.chdir(self.folder)
+        with socket.create_server(("", 0)) as free:
+            self.start("home", "token", "--workers", "1", f"127.0.0.1:{free.getsockname()[1]}").wait(TIMEOUT)
+        token = "dpwa1-" + self.await_line("home", "dpwa1-")
+        line = ["run", "--no-pin", "--join", token, "--", sys.executable, __file__]
+        plain, first = self.start("plain", "relay", token), self.start("first", *line, "--pause")
+        worker = int(self.await_line("first", "paused in process"))
+        self.assertEqual(("false", PAUSE_AT / STEPS), self.pull(token))
+        self.await_line("home", "from w1")
+        plain.terminate()
+        plain.wait(TIMEOUT)
+        self.start("relay", "relay", token, "--keep", "kept")
+        self.await_line("relay", "Saved the model at 50 %")
+        os.kill(worker, signal.SIGKILL)
+        first.wait(TIMEOUT)
+
+        self.assertEqual(0, self.start("second", *line).wait(TIMEOUT), Path("second.log").read_text())
+
+        self.await_line("second", "Its optimizer starts anew")
+        rates = [float(word) for word in Path("second/rates").read_text().split()]
+        torch.testing.assert_close(rates, [1 - step / STEPS for step in range(PAUSE_AT, STEPS)])
+        self.assertEqual(("true", 1), self.pull(token))
+        save_adapter(*base_and_config())
+        best = load_file(f"second/out/checkpoint-{BEST_AT}/adapter_model.safetensors")
+        torch.testing.assert_close(load_file("adapter/adapter_model.safetensors"), best, rtol=0, atol=0)
+
+
+if __name__ == "__main__":
+    train(pauses="--pause" in sys.argv)
