@@ -1,4 +1,4 @@
-"""``dpwa relay --keep`` and ``dpwa pull`` with an unchanged LoRA program, which is this file. KeeperTests.cs tests the rules."""
+"""``dpwa relay --keep`` and ``dpwa pull`` with an unchanged LoRA program. KeeperTests.cs tests the rules."""
 import os
 import signal
 import socket
@@ -7,40 +7,10 @@ import sys
 import time
 from pathlib import Path
 
+import lora
 import torch
+from lora import BEST_AT, PAUSE_AT, STEPS, base_and_config
 from teams import TIMEOUT, InFolder, needs
-
-STEPS, PAUSE_AT, BEST_AT = 60, 30, 40
-
-
-def base_and_config():
-    from peft import LoraConfig
-    from transformers import LlamaConfig, LlamaForCausalLM
-
-    torch.manual_seed(0)
-    base = LlamaForCausalLM(LlamaConfig(vocab_size=32, hidden_size=16, intermediate_size=16, num_hidden_layers=1, num_attention_heads=2))
-    return base, LoraConfig(task_type="CAUSAL_LM")
-
-
-def train(pauses):
-    from peft import get_peft_model
-    from transformers import Trainer, TrainerCallback, TrainingArguments
-
-    class Notes(TrainerCallback):
-        def on_step_begin(self, args, state, control, optimizer, **_):
-            with open("rates", "a") as file:
-                print(optimizer.param_groups[0]["lr"] / args.learning_rate, file=file)
-            if pauses and state.global_step == PAUSE_AT:
-                print(f"paused in process {os.getpid()}", flush=True)
-                time.sleep(TIMEOUT)
-
-    model = get_peft_model(*base_and_config())
-    data = [{"input_ids": row, "labels": row} for row in torch.randint(32, (8 * STEPS, 8))]
-    args = TrainingArguments("out", use_cpu=True, report_to="none", disable_tqdm=True, max_steps=STEPS, learning_rate=0.01, save_steps=20,
-                             eval_strategy="steps", eval_steps=20, load_best_model_at_end=True, metric_for_best_model="is_best")
-    trainer = Trainer(model, args, train_dataset=data, eval_dataset=data[:8], callbacks=[Notes()],
-                      compute_metrics=lambda _: {"is_best": int(trainer.state.global_step == BEST_AT)})
-    trainer.train()
 
 
 def save_adapter(base_model, lora_config):
@@ -86,9 +56,9 @@ class KeepingRelay(InFolder):
         self.addCleanup(os.chdir, os.getcwd())
         os.chdir(self.folder)
         with socket.create_server(("", 0)) as free:
-            self.start("home", "token", "--workers", "1", f"127.0.0.1:{free.getsockname()[1]}").wait(TIMEOUT)
+            self.start("home", "token", "--workers", "2", f"127.0.0.1:{free.getsockname()[1]}").wait(TIMEOUT)
         token = "dpwa1-" + self.await_line("home", "dpwa1-")
-        line = ["run", "--no-pin", "--join", token, "--", sys.executable, __file__]
+        line = ["run", "--no-pin", "--join", token, "--", sys.executable, lora.__file__]
         plain, first = self.start("plain", "relay", token), self.start("first", *line, "--pause")
         worker = int(self.await_line("first", "paused in process"))
         self.assertEqual(("false", PAUSE_AT / STEPS), self.pull(token))
@@ -109,7 +79,3 @@ class KeepingRelay(InFolder):
         save_adapter(*base_and_config())
         best = load_file(f"second/out/checkpoint-{BEST_AT}/adapter_model.safetensors")
         torch.testing.assert_close(load_file("adapter/adapter_model.safetensors"), best, rtol=0, atol=0)
-
-
-if __name__ == "__main__":
-    train(pauses="--pause" in sys.argv)

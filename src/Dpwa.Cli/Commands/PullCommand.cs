@@ -37,15 +37,15 @@ internal sealed class PullCommand : DpwaCommand
         var options = new DpwaOptions { Cluster = token.Cluster, Timeout = TimeSpan.FromSeconds(10) };
         await using var host = new SocketHost(options, ClusterKey.Parse(path: null, token.Key).Mint(token.Cluster, name));
         var self = new RpcEndpoint(new(name, "", 0), options, new([]), new(), incarnation: 0, host, WorkerLog.Of(options));
-        for (int attempt = 1; ; attempt++)
+        ModelCopy? copy = null;
+        for (int attempt = 1; attempt <= MaxAttempts; attempt++)
         {
             (ModelReader reader, Manifest manifest) = await FindAsync(self, token);
-            var copy = new ModelCopy(self, manifest);
+            copy = copy?.Manifest.Layout.Fingerprint == manifest.Layout.Fingerprint ? copy : new(self, manifest);
             if (await DownloadAsync(reader, manifest, copy) is { Exists: true } failure)
             {
-                Screen.PrintErrors($"The download has failed: {failure.Text}.{(attempt < MaxAttempts ? " Trying again." : "")}");
-                if (attempt == MaxAttempts)
-                    return ExitCode.Failed;
+                string why = failure.Kind == FailureKind.NotReady ? $"{reader.Source} has replaced its model" : failure.Text;
+                Screen.PrintErrors($"Attempt {attempt} of {MaxAttempts} has failed: {why}.");
                 continue;
             }
 
@@ -55,6 +55,8 @@ internal sealed class PullCommand : DpwaCommand
                 Screen.PrintErrors($"The model's infinities, such as those in {manifest.Infinite}, are finite in the file. Restore them.");
             return ExitCode.Ok;
         }
+
+        return ExitCode.Failed;
     }
 
     /// <summary>Returns the source that is furthest. Workers behind a relay are asked only if that has no model.</summary>
@@ -69,7 +71,7 @@ internal sealed class PullCommand : DpwaCommand
             {
                 var seed = new SeedClient(self, address);
                 string name = await seed.GreetAsync();
-                why = "no worker trains, and no relay has a model. To keep it after the workers have gone, run 'dpwa relay --keep DIR'.";
+                why = "no worker trains, and no relay has a model. Wait for the first steps, and check that the relay runs with --keep.";
                 if (await TryAsync(name, () => self.Host.ConnectAsync(address)) || name != Relay.Name)
                     continue;
                 foreach (string worker in Enumerable.Range(0, token.Workers).Select(WorkerNames.NameOf))
@@ -88,9 +90,9 @@ internal sealed class PullCommand : DpwaCommand
         async Task<bool> TryAsync(string name, Func<ValueTask<IDuplex>> connect)
         {
             var reader = new ModelReader(self, name, self.Options.Timeout, connect);
-            Response<Manifest> response;
-            while ((response = await reader.DescribeAsync()).Failure.Kind == FailureKind.Busy)
-                await Task.Delay(Admission.RenewEvery);
+            Response<Manifest> response = await reader.DescribeAsync();
+            if (response.Failure.Kind == FailureKind.Busy)
+                why = "the relay is replacing its copy. Try again in a moment.";
             if (response.Value is { } manifest && manifest.Offer.Supersedes(best?.Manifest.Offer ?? default))
                 best = (reader, manifest);
             return response.IsSuccess;

@@ -66,6 +66,9 @@ internal sealed class RelayCommand : DpwaCommand
         RememberEnd(relay.Admission, token.Cluster);
         if (arguments.GetValue(_keep) is { } folder)
         {
+            // With a world size of 1, a program trains as it would without Dpwa, and has no ledger to continue from.
+            if (token.Workers == 1)
+                throw new LaunchException("--keep requires a token for at least 2 workers. It is enough to start one of them.");
             var file = new KeptFile(Path.GetFullPath(Path.Combine(folder, $"{token.Cluster}.safetensors")));
             Writable.Require(file.Newest);
             Say($"The relay keeps the model in {file.Newest}.");

@@ -155,6 +155,7 @@ internal sealed class JoinedRun : IAsyncDisposable
         while (!ct.IsCancellationRequested)
         {
             await Task.Delay(RememberEvery, ct).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            if (_keeper.Replies.Any(reply => reply.Answer is { HasModel: true })) MarkKeptModel();
             try
             {
                 WorkerStatus status = await query.AskAsync(withSketch: false, ct);
@@ -230,10 +231,16 @@ internal sealed class JoinedRun : IAsyncDisposable
         _isGathering = search.IsGathering;
         _saved.Save(saved => saved with { Leases = [.. _keeper.Leases], Port = _local.First.ListenPort!.Value });
         _directory.WriteConfig(Options);
-        foreach (string name in search.RelayHasModel ? Names : [])
-            _directory.Record.Reports?.Mark(name, WorkerMark.RelayHasModel);
+        if (search.RelayHasModel) MarkKeptModel();
         string share = $"{string.Join(", ", Names)} ({count} of {Screen.Plural(_request.Token.Workers, "worker")})";
         Notes.Add(earlier.Length == 0 ? $"This machine runs {share}." : $"This machine rejoins as {share}.");
+    }
+
+    /// <summary>Keeps the workers from starting from scratch if the relay is down when they start or restart.</summary>
+    private void MarkKeptModel()
+    {
+        foreach (string name in Names.Where(name => _directory.Record.Reports?.HasMark(name, WorkerMark.RelayHasModel) is false))
+            _directory.Record.Reports!.Mark(name, WorkerMark.RelayHasModel);
     }
 
     private void Remember(IEnumerable<PeerStatus> peers)

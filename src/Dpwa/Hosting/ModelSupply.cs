@@ -28,9 +28,14 @@ internal sealed class ModelSupply(MethodParts parts)
         }
     }
 
-    public Manifest Manifest => new(
-        Offer, parts.Heartbeats.Stamp, parts.Server.Returned?.Sequence ?? 0, parts.Schedules.State, parts.Live.InfiniteTensor ?? "",
-        parts.Replica.Layout, parts.Heartbeats.Counts());
+    public Manifest Describe()
+    {
+        ModelOffer offer = Offer;
+        Snapshot? final = offer.IsFinal ? parts.Server.Returned ?? parts.Replica.Newest : null;
+        return new(
+            offer, parts.Heartbeats.Stamp, final?.Sequence ?? 0, parts.Schedules.State, parts.Live.InfiniteTensor ?? "",
+            parts.Replica.Layout, parts.Heartbeats.Counts());
+    }
 
     /// <summary>Sets the result of a run that has ended for good, or null when the worker trains again.</summary>
     public void SetResult(MergeResult? result)
@@ -47,7 +52,11 @@ internal sealed class ModelSupply(MethodParts parts)
             return;
         using IncomingPayload? spare = parts.Replica.TryRent();
         if (spare is null || !parts.Live.TryCopyTo(spare))
+        {
+            parts.Context.Log.Visible.OffersMergedModel();
             return;
+        }
+
         parts.Clock.Stamp(spare.Memory);
         spare.Memory.Sequence = ulong.MaxValue;
         spare.Memory.IsAnchor = false;

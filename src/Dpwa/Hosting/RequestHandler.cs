@@ -68,7 +68,7 @@ internal sealed class RequestHandler(
             MessageType.SealRequest when model!.End is { } end => end.Seals.AnswerAsync(link),
             MessageType.ProfileRequest or MessageType.BlocksRequest when model!.End is { } end => end.Own.AnswerAsync(link),
             MessageType.LayoutRequest => link.AnswerAsync(new RawMessage(MessageType.Layout), model!.Parts.Replica.Layout.Encode()),
-            MessageType.ManifestRequest when model!.Supply.Manifest is { Offer.Run: > 0 } manifest => manifest.SendAsync(link),
+            MessageType.ManifestRequest when model!.Supply.Describe() is { Offer.Run: > 0 } manifest => manifest.SendAsync(link),
             MessageType.Ping => AnswerPingAsync(link, model),
             MessageType.GreetingRequest => link.AnswerAsync(new Greeting(endpoint.Name, clock.Version.Clock)),
             MessageType.AddressRequest => addresses!.AnswerAsync(link),

@@ -89,7 +89,7 @@ internal sealed class WorkerParts
         return _handler.Model = new(new(Endpoint, transport: Endpoint, Heartbeats, Clock, model, memory, Start.IsRejoining)
         {
             Addresses = Addresses,
-            RelayHasModel = Start.Launcher?.HasMark(Endpoint.Name, WorkerMark.RelayHasModel) is true,
+            RelayHasModel = () => Seeds?.Saved is { Run: > 0 } || Start.Launcher?.HasMark(Endpoint.Name, WorkerMark.RelayHasModel) is true,
             ExchangeEnded = Waiter.Changed,
             CreateStreams = owner => new StreamMesh(Endpoint, owner),
         });

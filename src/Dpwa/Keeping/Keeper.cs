@@ -71,18 +71,18 @@ internal sealed class Keeper(RpcEndpoint endpoint, Switchboard switchboard, Kept
 
     public void Hear(Link stream, ReadOnlySpan<byte> broadcast)
     {
-        if (_followed is { } model && IsOf(model, RunStamp.Of(stream)))
-            _follower.Hear(stream.Record!, broadcast);
+        if (_followed is { } model && !IsOf(model, RunStamp.Of(stream)))
+            _follower.Stop();
+        _follower.Hear(stream.Record!, broadcast);
     }
 
     public void WriteStamp(ref WireWriter writer) => _copy?.Manifest.Stamp.Write(ref writer);
 
     public ValueTask AnswerAsync(Link link)
     {
-        // If the source of a download has been lost, the checkpoint is about to be loaded again.
         bool isOrphaned = switchboard.Furthest?.Offer.Run != _copy?.Manifest.Offer.Run;
         if (_copy is not { IsComplete: true } copy)
-            return link.RefuseAsync(isOrphaned && Saved != default ? RefusalReason.Busy : RefusalReason.NotReady);
+            return link.RefuseAsync(Saved != default ? RefusalReason.Busy : RefusalReason.NotReady);
         if (link.Message.Type == MessageType.Ping && Ping.Read(link).EndsDownload)
             copy.Server.Pinned.Release(link.Peer);
         _schedules.Publish(copy.Manifest.Schedules);
@@ -104,22 +104,40 @@ internal sealed class Keeper(RpcEndpoint endpoint, Switchboard switchboard, Kept
         while (!endpoint.IsClosing)
         {
             await endpoint.PauseAsync(Tick).ConfigureAwait(false);
-            Supplier? furthest = switchboard.Furthest;
-            if (Held != _advanced.Offer)
-                _advanced = (Held, endpoint.Now);
-
-            // The next workers may start from a checkpoint of their program.
-            if (furthest is null)
-                _follower.Stop();
-            bool needsDownload = furthest is not null && NeedsDownload(furthest.Offer);
-            bool needsSave = Held != Saved && (endpoint.Now >= _savesAt || furthest is null || Held.IsFinal);
-            if ((needsDownload || needsSave) && endpoint.Now >= _retriesAt)
-                await UpdateAsync(furthest, needsDownload).ConfigureAwait(false);
+            try
+            {
+                if (endpoint.Now >= _retriesAt)
+                    await TickAsync().ConfigureAwait(false);
+            }
+            catch (Exception e)
+            {
+                Log.Sometimes("keep")?.CannotKeepModel(e.Message);
+                _retriesAt = endpoint.Now + endpoint.Deadline;
+            }
         }
+    }
+
+    private ValueTask TickAsync()
+    {
+        if (Held == default && Saved != default)
+            Restore();
+        if (Held != _advanced.Offer)
+            _advanced = (Held, endpoint.Now);
+
+        // The next workers may start from a checkpoint of their program.
+        Supplier? furthest = switchboard.Furthest;
+        if (furthest is null)
+            _follower.Stop();
+        bool needsDownload = furthest is not null && NeedsDownload(furthest.Offer);
+        bool needsSave = Held != Saved && (endpoint.Now >= _savesAt || furthest is null || Held.IsFinal);
+        return needsDownload || needsSave ? UpdateAsync(furthest, needsDownload) : default;
     }
 
     private bool NeedsDownload(in ModelOffer offer)
     {
+        // A worker that has not continued from this copy must not set it back. Offers are a moment old.
+        if (offer.Run == Held.Run && offer.Work < 0.9 * Held.Work && !offer.Seal.EndsRun)
+            return false;
         if (offer.IsFinal || Held == default)
             return offer.Supersedes(Held);
         if (_copy!.Server.Pinned.IsDownloading())
@@ -148,9 +166,9 @@ internal sealed class Keeper(RpcEndpoint endpoint, Switchboard switchboard, Kept
             _retriesAt = default;
             Save();
         }
-        catch (Exception e) when (e is TransportException or DpwaCheckpointException or OutOfMemoryException)
+        catch (TransportException e)
         {
-            Log.Sometimes("download")?.CannotCopyModel(worker.Name, e.Message.TrimEnd('.'));
+            Log.Sometimes("download")?.CannotCopyModel(worker.Name, e.Message);
             Restore();
         }
     }
@@ -214,6 +232,7 @@ internal sealed class Keeper(RpcEndpoint endpoint, Switchboard switchboard, Kept
     }
 
     /// <summary>Loads the newest intact checkpoint, at the start or because a download has left only a part of a model.</summary>
+    /// <exception cref="DpwaCheckpointException">A file is not damaged, but cannot be loaded. It must not be overwritten.</exception>
     private void Restore()
     {
         _follower.Stop();
@@ -224,7 +243,7 @@ internal sealed class Keeper(RpcEndpoint endpoint, Switchboard switchboard, Kept
                 KeptFile.Load(path, MemoryFor);
                 Log.LoadedModel(_copy!.Description, path);
             }
-            catch (DpwaCheckpointException e)
+            catch (DpwaCheckpointException e) when (!File.Exists(path))
             {
                 Log.CannotLoadModel(e.Message);
             }

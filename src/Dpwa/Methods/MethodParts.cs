@@ -76,7 +76,7 @@ internal sealed class MethodParts
     public string? LastSaver { get; set; }
 
     /// <inheritdoc cref="LateJoin.RelayHasModel"/>
-    public bool RelayHasModel { get; init; }
+    public Func<bool> RelayHasModel { get; init; } = static () => false;
 
     /// <summary>Wakes the training thread if it waits for an exchange.</summary>
     public required Action ExchangeEnded { get; init; }

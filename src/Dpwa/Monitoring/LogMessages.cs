@@ -563,4 +563,10 @@ internal static partial class LogMessages
 
     [LoggerMessage(193, LogLevel.Error, "{Why} The relay uses its previous checkpoint instead, or else the next worker's model.")]
     public static partial void CannotLoadModel(this ILogger logger, string why);
+
+    [LoggerMessage(194, LogLevel.Error, "The relay cannot keep the model, but goes on forwarding. {Why}")]
+    public static partial void CannotKeepModel(this ILogger logger, string why);
+
+    [LoggerMessage(195, LogLevel.Warning, "The weights that the trainer has loaded at the end cannot be pulled, only the merged ones.")]
+    public static partial void OffersMergedModel(this ILogger logger);
 }

@@ -13,7 +13,9 @@ internal delegate bool PacketHandler(ulong origin, PeerRecord neighbor, ReadOnly
 /// <param name="Receive">Called with each packet.</param>
 /// <param name="Opened">Called when a stream to a peer has opened.</param>
 /// <param name="Contacts">Reports the failures.</param>
-internal sealed record StreamOwner(string Method, PacketHandler Receive, Action? Opened = null, IContactLog? Contacts = null);
+/// <param name="MaxQueuedBytes">The size beyond which the queue for a peer drops its oldest packets, however new they are.</param>
+internal sealed record StreamOwner(
+    string Method, PacketHandler Receive, Action? Opened = null, IContactLog? Contacts = null, long MaxQueuedBytes = long.MaxValue);
 
 /// <summary>Streams of packets to and from every peer that can be reached, for one run. Packets may be dropped, but never repeat.</summary>
 internal interface IStreams

@@ -14,6 +14,7 @@ public sealed partial class DocumentationTests
     [Theory]
     [InlineData("configuration.md", 3)]
     [InlineData("encryption.md", 2)]
+    [InlineData("../README.md", 1)]
     public void Documented_configurations_load(string page, int count)
     {
         MatchCollection files = Yaml().Matches(File.ReadAllText(Configs.RepositoryFile("docs", page)).ReplaceLineEndings("\n"));

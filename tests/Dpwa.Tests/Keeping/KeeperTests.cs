@@ -148,6 +148,37 @@ public sealed class KeeperTests
     }
 
     [Fact]
+    public void A_file_that_is_intact_but_cannot_be_read_keeps_the_relay_from_starting_without_it()
+    {
+        using RelayedFleet fleet = Halfway();
+        fleet.Cluster.Kill(fleet.RelayIndex);
+        using FileStream locked = File.Open(fleet.File.Newest, FileMode.Open, FileAccess.ReadWrite, FileShare.None);
+
+        Assert.Contains("could not be read", Assert.Throws<DpwaCheckpointException>(fleet.StartRelay).Message);
+    }
+
+    [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
+    public void A_worker_that_loses_the_relay_while_it_joins_never_starts_from_scratch(bool returns)
+    {
+        using RelayedFleet fleet = Halfway();
+        fleet.LoseAll();
+        PollingWorker next = fleet.Start(0);
+        fleet.RunUntil(() => next.Dpwa.Worker.Parts.Seeds!.Saved is not null);
+        fleet.Cluster.Kill(fleet.RelayIndex);
+        fleet.Cluster.Run(10 * Interval);
+        Assert.Equal(0, next.StepsTaken);
+
+        if (returns)
+            fleet.StartRelay();
+        fleet.RunUntil(() => next.StepsTaken > 0 || next.HasEnded);
+
+        Assert.Equal(returns ? fleet.ReadFile().Weights : null, next.FirstWeights);
+        Assert.Equal(!returns, next.Error?.Contains("only the relay has its model") is true);
+    }
+
+    [Fact]
     public void A_disk_that_fails_keeps_the_last_file_and_the_run_and_the_saver_warns()
     {
         using RelayedFleet fleet = Halfway();

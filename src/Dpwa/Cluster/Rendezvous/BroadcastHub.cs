@@ -57,7 +57,7 @@ internal sealed class BroadcastHub(RpcEndpoint relay, Action<Link, ReadOnlySpan<
                 // The mesh knows no addresses, so it never dials.
                 _run = run;
                 RpcEndpoint endpoint = relay.NewClient(timeout, [.. WorkerNames.AllWorkers(relay.Options)]);
-                _mesh = new(endpoint, new(run.Method, static (_, _, _) => true)) { Heard = heard };
+                _mesh = new(endpoint, new(run.Method, static (_, _, _) => true, MaxQueuedBytes: 16 << 20)) { Heard = heard };
                 _mesh.Start();
             }
 

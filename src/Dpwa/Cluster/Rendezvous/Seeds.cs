@@ -25,7 +25,7 @@ internal sealed class Seeds : IRelays
     }
 
     /// <inheritdoc cref="Calls.Saved"/>
-    public ModelOffer? Saved => _chosen?.Saved;
+    public ModelOffer? Saved => _chosen?.Saved ?? Array.Find(_all, static seed => seed.Saved is not null)?.Saved;
 
     /// <inheritdoc/>
     public TimeSpan? ReachableSince => _all.Min(seed => seed.RelaysSince);

@@ -31,8 +31,8 @@ internal sealed class LateJoin(
     /// <summary>The worker that has the final model of this program's last run; null if this one has it too, or there was none.</summary>
     public string? Saver { get; init; }
 
-    /// <summary>Whether the launcher has heard that the relay keeps a model, so that it is worth waiting for.</summary>
-    public bool RelayHasModel { get; init; }
+    /// <summary>Returns true if a relay is known to keep a model, so that it is worth waiting for.</summary>
+    public required Func<bool> RelayHasModel { get; init; }
 
     /// <summary>Returns true if the method catches up with a peer that is ahead without a copy, given the peer's state.</summary>
     public Func<ModelInfo, bool> CatchesUpWith { get; init; } = static _ => false;
@@ -94,20 +94,16 @@ internal sealed class LateJoin(
     {
         for (_progressedAt = context.Now; !context.IsClosing; await context.PauseAsync(heartbeats.Interval).ConfigureAwait(false))
         {
-            (Failure failure, BootstrapResult copied) = context.Peers.Relay switch
-            {
-                { Keeps: true } relay => await ResumeAsync(relay.Record).ConfigureAwait(false),
-                null => (new(FailureKind.Unreachable, "the relay does not respond"), default),
-                _ => default,
-            };
+            (Failure failure, BootstrapResult copied) = context.Peers.Relay is { Keeps: true } relay
+                ? await ResumeAsync(relay.Record).ConfigureAwait(false)
+                : (new(FailureKind.Unreachable, "that does not respond"), default);
             if (copied.HasModel)
                 return copied;
             if (failure.Kind is FailureKind.OtherRun or FailureKind.OtherModel)
                 return copied with { Refusal = $"{failure.Text}. For a new experiment, create a new token" };
 
             // Starting from scratch would lose the run, unless a peer trains.
-            bool mayHaveModel = RelayHasModel || failure.Kind == FailureKind.Busy;
-            if (!failure.IsTransient || !mayHaveModel || heartbeats.View.Trainers > 1 || heartbeats.Id.Number > 1)
+            if (!failure.IsTransient || !RelayHasModel() || heartbeats.View.Trainers > 1 || heartbeats.Id.Number > 1)
                 break;
             if (context.Now > _progressedAt + context.Options.OutageTimeout + context.Deadline)
                 return copied with { Refusal = $"only the relay has its model, and {failure.Text}. Start the relay, and try again" };

@@ -11,14 +11,8 @@ namespace Dpwa.Transport.Streams;
 /// A relay is a neighbor too. It forwards the broadcasts of those peers whose streams lead through it anyway. These streams stay open:
 /// they prove that the peer belongs to the run, and carry the packets for one receiver.
 /// </remarks>
-/// <param name="context">This worker.</param>
-/// <param name="upload">Its upload.</param>
-/// <param name="sharesAnchor">Whether a relay can keep the model from the broadcasts.</param>
-internal sealed class Neighbors(WorkerContext context, Upload upload, bool sharesAnchor) : INeighbors
+internal sealed class Neighbors(WorkerContext context, Upload upload, StreamOwner owner) : INeighbors
 {
-    /// <summary>The size of a queue beyond which a forwarded frame replaces the oldest ones.</summary>
-    private const long MaxForwardedBytes = 16 << 20;
-
     /// <summary>The number of intervals between two packets for which a frame may wait, and the least time.</summary>
     private const int MaxWaitingIntervals = 8;
 
@@ -153,7 +147,7 @@ internal sealed class Neighbors(WorkerContext context, Upload upload, bool share
         lock (_lock)
         {
             ReadOnlySpan<byte> sequence = [(byte)++_sequence, (byte)(_sequence >> 8)];
-            bool needsRelay = sharesAnchor && context.Peers.Relay is { Keeps: true };
+            bool needsRelay = owner.Method == GossipMethods.Sparse && context.Peers.Relay is { Keeps: true };
             for (int i = 0; i < _all.Count; i++)
             {
                 Neighbor? neighbor = _all.GetValueAtIndex(i), hop = NextHopTo(neighbor);
@@ -230,8 +224,7 @@ internal sealed class Neighbors(WorkerContext context, Upload upload, bool share
     {
         if (neighbor.Sender is null)
             return;
-        long maxBytes = kind == FrameKind.Forwarded ? MaxForwardedBytes : long.MaxValue;
-        neighbor.Outbox.Add(Frame.Of(kind, head, body, context.Now), _queueTimeout, maxBytes);
+        neighbor.Outbox.Add(Frame.Of(kind, head, body, context.Now), _queueTimeout, owner.MaxQueuedBytes);
         neighbor.Sender.Wake();
     }
 

@@ -37,7 +37,7 @@ internal sealed class StreamMesh(RpcEndpoint endpoint, StreamOwner owner) : IStr
 
     private readonly Lock _lock = new();
     private readonly Alarm _alarm = new(endpoint);
-    private readonly Neighbors _neighbors = new(endpoint, endpoint.Upload, sharesAnchor: owner.Method == GossipMethods.Sparse);
+    private readonly Neighbors _neighbors = new(endpoint, endpoint.Upload, owner);
     private readonly SequenceTracker _sequences = new();
     private readonly List<Link> _links = [];
 
