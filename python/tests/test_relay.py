@@ -58,7 +58,8 @@ class KeepingRelay(InFolder):
         with socket.create_server(("", 0)) as free:
             self.start("home", "token", "--workers", "2", f"127.0.0.1:{free.getsockname()[1]}").wait(TIMEOUT)
         token = "dpwa1-" + self.await_line("home", "dpwa1-")
-        line = ["run", "--no-pin", "--join", token, "--", sys.executable, lora.__file__]
+        # Another rank would write no checkpoints in its first seconds, while it still expects rank 0.
+        line = ["run", "--no-pin", "--names", "w1", "--join", token, "--", sys.executable, lora.__file__]
         plain, first = self.start("plain", "relay", token), self.start("first", *line, "--pause")
         worker = int(self.await_line("first", "paused in process"))
         self.assertEqual(("false", PAUSE_AT / STEPS), self.pull(token))

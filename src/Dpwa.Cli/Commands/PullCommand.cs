@@ -50,7 +50,7 @@ internal sealed class PullCommand : DpwaCommand
             }
 
             copy.Export(path);
-            Console.Out.WriteLine($"Saved {copy.Description} to {path}.");
+            Console.Out.WriteLine($"Saved {copy.Description} from {reader.Source} to {path}.");
             if (manifest.Infinite is not "")
                 Screen.PrintErrors($"The model's infinities, such as those in {manifest.Infinite}, are finite in the file. Restore them.");
             return ExitCode.Ok;
