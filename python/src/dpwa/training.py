@@ -164,7 +164,7 @@ class Training:
                 earlier._on_next()
             if earlier._result or key == (name, config_file):
                 earlier.close()
-        self._schedules = Schedules(optimizers, feed, self._position, self.world_size)
+        self._schedules = Schedules(optimizers, feed, self._position, self.world_size, _listed(ema))
         adapter = functools.partial(IslandAdapter, self._island) if self._island.world else DpwaPyTorchAdapter
         try:
             self._schedules.add_all(_listed(scheduler), scheduler_interval)

@@ -484,6 +484,7 @@ def _close(loaded: ctypes.CDLL, number: int, process: int, method: MethodCallbac
         return  # a forked child, such as a worker of a DataLoader, has none of the engine's threads
     try:
         repeat(loaded.dpwa_linger, number)
+        pass_messages()
     finally:
         if loaded.dpwa_close(number) == abi.STATE and method is not None:
             # The garbage collector runs inside the method. Another thread can wait for that, and keeps the callback alive.

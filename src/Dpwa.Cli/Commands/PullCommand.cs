@@ -31,8 +31,10 @@ internal sealed class PullCommand : DpwaCommand
 
     protected override async Task<int> RunAsync(ParseResult arguments, CancellationToken ct)
     {
-        JoinToken token = TokenArgument.Read(arguments.GetValue(_token), "'dpwa pull'");
         string path = arguments.GetRequiredValue(_file), name = $"pull-{Guid.NewGuid():N}";
+        if (Path.GetExtension(path) != ".safetensors")
+            throw new LaunchException("The last argument must name a safetensors file, as in 'dpwa pull TOKEN model.safetensors'.");
+        JoinToken token = TokenArgument.Read(arguments.GetValue(_token), "TOKEN");
         Writable.Require(path);
         var options = new DpwaOptions { Cluster = token.Cluster, Timeout = TimeSpan.FromSeconds(10) };
         await using var host = new SocketHost(options, ClusterKey.Parse(path: null, token.Key).Mint(token.Cluster, name));
@@ -44,13 +46,15 @@ internal sealed class PullCommand : DpwaCommand
             copy = copy?.Manifest.Layout.Fingerprint == manifest.Layout.Fingerprint ? copy : new(self, manifest);
             if (await DownloadAsync(reader, manifest, copy) is { Exists: true } failure)
             {
-                string why = failure.Kind == FailureKind.NotReady ? $"{reader.Source} has replaced its model" : failure.Text;
+                string why = failure.Kind == FailureKind.NotReady ? $"{NameOf(reader)} has replaced its model" : failure.Text;
                 Screen.PrintErrors($"Attempt {attempt} of {MaxAttempts} has failed: {why}.");
                 continue;
             }
 
             copy.Export(path);
-            Console.Out.WriteLine($"Saved {copy.Description} from {reader.Source} to {path}.");
+            Console.Out.WriteLine($"Saved {copy.Description} from {NameOf(reader)} to {path}.");
+            if (!manifest.Offer.IsFinal && !manifest.IsOrphaned && reader.Source == Relay.Name)
+                Console.Out.WriteLine("The run goes on, and its workers may be ahead of the relay's copy.");
             if (manifest.Infinite is not "")
                 Screen.PrintErrors($"The model's infinities, such as those in {manifest.Infinite}, are finite in the file. Restore them.");
             return ExitCode.Ok;
@@ -71,7 +75,7 @@ internal sealed class PullCommand : DpwaCommand
             {
                 var seed = new SeedClient(self, address);
                 string name = await seed.GreetAsync();
-                why = "no worker trains, and no relay has a model. Wait for the first steps, and check that the relay runs with --keep.";
+                why = "no worker trains, and no relay has a model. A relay gets one after the first steps, if it runs with --keep.";
                 if (await TryAsync(name, () => self.Host.ConnectAsync(address)) || name != Relay.Name)
                     continue;
                 foreach (string worker in Enumerable.Range(0, token.Workers).Select(WorkerNames.NameOf))
@@ -99,12 +103,14 @@ internal sealed class PullCommand : DpwaCommand
         }
     }
 
+    private static string NameOf(ModelReader reader) => reader.Source == Relay.Name ? "the relay" : reader.Source;
+
     private static Task<Failure> DownloadAsync(ModelReader reader, Manifest manifest, ModelCopy copy) => Screen.Create().Progress()
         .Columns(new TaskDescriptionColumn(), new ProgressBarColumn(), new PercentageColumn(), new RemainingTimeColumn())
         .StartAsync(progress =>
         {
             long length = copy.Memory.Length;
-            ProgressTask bar = progress.AddTask(Markup.Escape($"{Numbers.Bytes(length)} from {reader.Source}"), maxValue: length);
+            ProgressTask bar = progress.AddTask(Markup.Escape($"{Numbers.Bytes(length)} from {NameOf(reader)}"), maxValue: length);
             return reader.ReadAsync(manifest, copy, (bytes, _) => bar.Value = bytes, static () => true).AsTask();
         });
 }

@@ -37,7 +37,7 @@ internal sealed class RequestHandler(
     /// <inheritdoc/>
     public void Heard(Link link)
     {
-        if (link.Record is not { } peer)
+        if (link.Record is not { } peer || endpoint.Peers.IsRelay(peer.Id))
             return;
         var stamp = RunStamp.Of(link);
         peer.Reached(stamp.Step, endpoint.Now);

@@ -37,6 +37,7 @@ internal sealed class Keeper(RpcEndpoint endpoint, Switchboard switchboard, Kept
     /// <summary>The model whose broadcasts are heard.</summary>
     private volatile Manifest? _followed;
 
+    private bool _wasFollowing;
     private ModelOffer _saved;
     private (ModelOffer Offer, TimeSpan At) _advanced;
     private TimeSpan _downloadedAt, _pause, _savesAt, _retriesAt;
@@ -128,6 +129,9 @@ internal sealed class Keeper(RpcEndpoint endpoint, Switchboard switchboard, Kept
         Supplier? furthest = switchboard.Furthest;
         if (furthest is null)
             _follower.Stop();
+        else if (_wasFollowing && !_follower.IsIntact)
+            Log.HasGap(_pause.TotalSeconds);
+        _wasFollowing &= _follower.IsIntact;
         bool needsDownload = furthest is not null && NeedsDownload(furthest.Offer);
         bool needsSave = Held != Saved && (endpoint.Now >= _savesAt || furthest is null || Held.IsFinal);
         return needsDownload || needsSave ? UpdateAsync(furthest, needsDownload) : default;
@@ -195,6 +199,7 @@ internal sealed class Keeper(RpcEndpoint endpoint, Switchboard switchboard, Kept
         _downloadedAt = endpoint.Now;
         _pause = TimeSpan.FromTicks(Math.Max(interval.Ticks, PauseAfterDownload * (_downloadedAt - began).Ticks));
         Log.CopiedModel(copy.Description, worker.Name);
+        _wasFollowing = ReferenceEquals(_followed, manifest);
 
         void Arrived(long bytes, DownloadSource source) => _follower.Arrived(copy.Memory, source.Info!.Value, source.Ledger);
 

@@ -47,7 +47,7 @@ internal sealed class ModelCopy
     public string Description =>
         (Manifest.Offer.IsFinal ? "the final model" : "the model")
         + (Manifest.Offer.Run > 1 ? $" of training {Manifest.Offer.Run}" : "")
-        + (Ledger is { Plan.Exists: true } ledger ? Invariant($" at {Math.Floor(100 * ledger.Coverage)} % of the run") : "")
+        + (Ledger is { Plan.Exists: true, IsFull: false } ledger ? Invariant($" at {Math.Floor(100 * ledger.Coverage)} % of the run") : "")
         + Invariant($" ({Ledger.Work:N0} steps)");
 
     /// <summary>Stops giving the model out. Returns false if a reader is still receiving a fragment of it.</summary>

@@ -569,4 +569,7 @@ internal static partial class LogMessages
 
     [LoggerMessage(195, LogLevel.Warning, "The weights that the trainer has loaded at the end cannot be pulled, only the merged ones.")]
     public static partial void OffersMergedModel(this ILogger logger);
+
+    [LoggerMessage(196, LogLevel.Information, "The relay's copy has missed updates, so it will be refreshed within {Seconds:0} s.")]
+    public static partial void HasGap(this ILogger logger, double seconds);
 }

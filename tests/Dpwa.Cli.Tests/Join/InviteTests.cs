@@ -118,20 +118,22 @@ public sealed class InviteTests : CommandTest
     [Fact(Timeout = TestLimits.Milliseconds)]
     public async Task Pull_gets_the_final_model_after_the_workers_have_gone_and_nothing_without_the_key()
     {
+        const string file = "model.safetensors";
         string token = (await DpwaAsync("token", "--workers", "2", $"127.0.0.1:{_port}")).OutputText;
-        Assert.Contains("Check that 'dpwa relay' or a worker runs there", (await DpwaAsync("pull", token, "model")).ErrorText);
+        Assert.Contains("Check that 'dpwa relay' or a worker runs there", (await DpwaAsync("pull", token, file)).ErrorText);
         await using DpwaProcess relay = StartOn("relay", "relay", token, "--keep", "kept");
         await relay.Output.FirstAsync(line => line.Contains("listens"));
-        Assert.Contains("no relay has a model", (await DpwaAsync("pull", token, "model")).ErrorText);
+        Assert.Contains("no relay has a model", (await DpwaAsync("pull", token, file)).ErrorText);
         Folder.Write("end", "");
         await using DpwaProcess both = Start("both", "--join", token, "--local", "2");
         Assert.Equal(0, await both.ExitCodeAsync());
 
-        Assert.Contains("the token does not belong to the run", (await DpwaAsync("pull", NewToken(), "model")).ErrorText);
-        Assert.Contains("it is a folder", (await DpwaAsync("pull", token, "kept")).ErrorText);
+        Assert.Contains("the token does not belong to the run", (await DpwaAsync("pull", NewToken(), file)).ErrorText);
+        Assert.Contains("must name a safetensors file", (await DpwaAsync("pull", token, "model.pt")).ErrorText);
+        Assert.Contains("Cannot write", (await DpwaAsync("pull", token, $"end/{file}")).ErrorText);
         Assert.Empty(Directory.GetFiles(Folder.Location, "model*"));
-        Assert.Contains("Saved the final model", (await DpwaAsync("pull", token, "model")).OutputText);
-        Assert.True(File.Exists(Folder["model"]));
+        Assert.Contains("Saved the final model", (await DpwaAsync("pull", token, file)).OutputText);
+        Assert.True(File.Exists(Folder[file]));
     }
 
     [Fact(Timeout = TestLimits.Milliseconds)]

@@ -115,6 +115,31 @@ public sealed class KeeperTests
     }
 
     [Fact]
+    public void A_lone_worker_does_not_take_the_relay_for_a_peer_and_gets_no_warning()
+    {
+        using var fleet = new RelayedFleet(workers: 3, "ad-psgd");
+        PollingWorker only = fleet.Start(0);
+
+        fleet.RunUntil(() => only.HasTrained);
+
+        Assert.Empty(fleet.Logs.Of(nameof(LogMessages.PeerFailed)));
+        Assert.Empty(fleet.Logs.Of(nameof(LogMessages.TrainsOnAlone)));
+    }
+
+    [Fact]
+    public void A_worker_that_has_missed_much_of_a_short_run_copies_the_model_although_it_has_the_same_start()
+    {
+        using var fleet = new RelayedFleet(workers: 2) { Steps = 120 };
+        PollingWorker first = fleet.Start(0);
+        fleet.RunUntil(() => first.StepsTaken == 35);
+
+        PollingWorker late = fleet.Start(1);
+        fleet.RunUntil(() => late.StepsTaken > 0);
+
+        Assert.InRange(late.FirstWeights![0], 25, first.StepsTaken);
+    }
+
+    [Fact]
     public void Weights_that_a_trainer_loads_after_the_merge_replace_the_final_model()
     {
         using RelayedFleet fleet = Halfway();

@@ -23,11 +23,15 @@ CHANGING_RATES = 4
 # A scheduler that advances equally in this many first steps is stepped in every step.
 WATCHED_STEPS = 3
 
+# The counters of PyTorch's and ema-pytorch's moving averages. While they are 0, an update overwrites the average with the model.
+COUNTERS = ("n_averaged", "initted", "step")
+
 
 class Schedules:
     """The schedulers and schedule functions of a training, and the learning rates that go with a copy of the model."""
 
-    def __init__(self, optimizers: Sequence[torch.optim.Optimizer], feed: Feed, position: Position, world_size: int) -> None:
+    def __init__(self, optimizers: Sequence[torch.optim.Optimizer], feed: Feed, position: Position, world_size: int,
+                 averages: Sequence[Any]) -> None:
         self.all: list[Schedule] = []
         self.epoch = 0  #: the epochs that have ended or were skipped
         #: whether the script may still turn out to compute a schedule from its own step count
@@ -37,6 +41,7 @@ class Schedules:
         self._has_loop_epochs = feed.whole is not None and bool(feed.epochs)
         self._functions: list[Callable[[float], float]] = []
         self._first_rates: list[float] = []
+        self._counters = [(one, name) for one in averages for name in COUNTERS if torch.is_tensor(getattr(one, name, None))]
         self._published: Any = None
         self._watched: list[tuple[Any, Any, list[int]]] = []  #: each scheduler, its first state, and its count after each step
 
@@ -137,7 +142,8 @@ class Schedules:
         has_own_rates = by_metric or not (self._functions or any(one.pace for one in self.all))
         rates = [rate / base for rate, base in self._rates()] if has_own_rates else []
         states = [{key: value for key, value in vars(one).items() if isinstance(value, (int, float))} for one in by_metric]
-        state = {"rates": rates[:1] if len(set(rates)) == 1 else rates, "states": states, "idle": [one.idle for one in self.all]}
+        state = {"rates": rates[:1] if len(set(rates)) == 1 else rates, "states": states, "idle": [one.idle for one in self.all],
+                 "counts": [int(getattr(*counter)) for counter in self._counters]}
         if state == self._published:
             return None
         self._published = state
@@ -151,6 +157,8 @@ class Schedules:
             idle, rates = [float(one) for one in read["idle"]], [float(one) for one in read["rates"]]
             if len(idle) == len(self.all) and all(0 <= one < math.inf for one in (*idle, *rates)):
                 state = {"idle": idle, "rates": rates, "states": [dict(one) for one in read["states"]]}
+            for counter, count in zip(self._counters, read["counts"]):
+                getattr(*counter).fill_(count)
         for schedule, idle in zip(self.all, state.get("idle", ())):
             schedule.idle = idle
         catch_up()

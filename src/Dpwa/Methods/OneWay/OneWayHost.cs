@@ -16,6 +16,9 @@ internal sealed class OneWayHost : IMethod
     /// <summary>The share of missed broadcasts beyond which the model is left out of the final mean.</summary>
     private const double MaxMissedShare = 0.5;
 
+    /// <summary>The share of the plan that a late worker may have missed without copying a model.</summary>
+    private const double MaxMissedPlan = 0.1;
+
     /// <summary>The squared ratio to the step before beyond which loaded weights are not the same as before.</summary>
     private const double LoadThreshold = 5 * 5;
 
@@ -345,7 +348,11 @@ internal sealed class OneWayHost : IMethod
         ModelInfo own = _parts.Clock.Info;
         bool hasSameStart = !own.Version.InitialWeights.DifferFrom(peer.Version.InitialWeights);
         bool isComparable = (own.Version.InitialWeights == default) == (peer.Version.InitialWeights == default);
-        return _requiresCommonModel && hasSameStart && isComparable && !(_sharesAnchor && own.Version.IsFromFirst)
+
+        // In a short run, the learning rate would decay before the two models agree.
+        bool hasMissedMuch = _parts.Clock.LiveLedger(new()).Plan is { Exists: true } plan
+            && (peer.Work - own.Work) * plan.Batch > MaxMissedPlan * plan.Total;
+        return _requiresCommonModel && !hasMissedMuch && hasSameStart && isComparable && !(_sharesAnchor && own.Version.IsFromFirst)
             && peer.Work - own.Work <= Staleness.SlackOf(_parts.Comparison.Pace, _parts.Context.Options);
     }
 

@@ -57,7 +57,9 @@ internal sealed class RunWatch(WorkerContext context, Heartbeats heartbeats, Sta
             // When all workers resume together, the first one is always alone for a moment. That is no reason for a warning.
             context.Log.Visible.NoPeerYet();
             _isAlone = true;
-            _warnsAt = context.Now + PeerRecord.TimeToStart;
+
+            // A relay would know if the run had ended.
+            _warnsAt = context.Peers.Relay is null ? context.Now + PeerRecord.TimeToStart : null;
         }
 
         FoundNobody(saver);
