@@ -90,6 +90,7 @@ internal sealed class WorkerParts
         {
             Addresses = Addresses,
             RelayHasModel = () => Seeds?.Saved is { Run: > 0 } || Start.Launcher?.HasMark(Endpoint.Name, WorkerMark.RelayHasModel) is true,
+            PlannedWork = () => Loop.Request?.StepsOfAll(Endpoint.Peers.WorkerCount),
             ExchangeEnded = Waiter.Changed,
             CreateStreams = owner => new StreamMesh(Endpoint, owner),
         });

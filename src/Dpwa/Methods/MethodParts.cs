@@ -78,6 +78,9 @@ internal sealed class MethodParts
     /// <inheritdoc cref="LateJoin.RelayHasModel"/>
     public Func<bool> RelayHasModel { get; init; } = static () => false;
 
+    /// <summary>Returns the planned steps of all workers; null if they are not known.</summary>
+    public Func<long?> PlannedWork { get; init; } = static () => null;
+
     /// <summary>Wakes the training thread if it waits for an exchange.</summary>
     public required Action ExchangeEnded { get; init; }
 

@@ -350,8 +350,7 @@ internal sealed class OneWayHost : IMethod
         bool isComparable = (own.Version.InitialWeights == default) == (peer.Version.InitialWeights == default);
 
         // In a short run, the learning rate would decay before the two models agree.
-        bool hasMissedMuch = _parts.Clock.LiveLedger(new()).Plan is { Exists: true } plan
-            && (peer.Work - own.Work) * plan.Batch > MaxMissedPlan * plan.Total;
+        bool hasMissedMuch = peer.Work - own.Work > MaxMissedPlan * _parts.PlannedWork();
         return _requiresCommonModel && !hasMissedMuch && hasSameStart && isComparable && !(_sharesAnchor && own.Version.IsFromFirst)
             && peer.Work - own.Work <= Staleness.SlackOf(_parts.Comparison.Pace, _parts.Context.Options);
     }

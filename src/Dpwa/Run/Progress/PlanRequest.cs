@@ -65,6 +65,10 @@ internal sealed record PlanRequest(DataKind Data, LengthUnit Unit, double Length
     public long SamplesOfAllEpochs => (long)Math.Min(
         Math.Ceiling(Length * Samples), Data == DataKind.Own ? TrainingPlan.WholeShare : TrainingPlan.MaxSamples);
 
+    /// <summary>Returns the steps of all workers if they have this one's batch size; null if each has its own data.</summary>
+    public long? StepsOfAll(int worldSize) =>
+        Data == DataKind.Own ? null : TotalOf(new(Terms, Total: 0, worldSize, Batch, Chunk: Batch, Seed)) / Batch;
+
     /// <summary>
     /// Creates a plan with these terms in a ledger. Work that the model already contains is carried over where possible.
     /// </summary>
