@@ -7,6 +7,10 @@ namespace Dpwa.Long.Tests.Network;
 /// </summary>
 public class JoinAndLeaveTests
 {
+    // A goodbye arrives on each connection. One request may precede the first. Another may follow if a request of the peer arrives between
+    // the two goodbyes, which looks as if it had returned. Both run in the background, so any later step may report them.
+    private const int RequestsDuringGoodbyes = 2;
+
     // Failures after a peer's process has ended: its connection closes, and new ones are refused.
     private static readonly string[] Gone = ["Closed", "Broken", "Unreachable"];
 
@@ -46,13 +50,13 @@ public class JoinAndLeaveTests
         Assert.Equal(0, await cluster.ExitAsync("w3"));
         await Task.WhenAll(one.GoodbyeAsync("w3"), two.GoodbyeAsync("w3"));
 
-        Assert.DoesNotContain(await AfterTheGoodbyesAsync(one), step => step.Peer == "w3");
+        Assert.InRange((await one.StepsAsync(22)).Count(step => step.Peer == "w3"), 0, RequestsDuringGoodbyes);
 
         await cluster.SignalAsync("w2", "TERM");
 
         Assert.Equal(0, await cluster.ExitAsync("w2"));
         await one.GoodbyeAsync("w2");
-        Assert.All(await AfterTheGoodbyesAsync(one), step => Assert.Equal(("NoPeer", "-"), step));
+        Assert.InRange((await one.StepsAsync(22)).Count(step => step != ("NoPeer", "-")), 0, RequestsDuringGoodbyes);
     }
 
     [Fact(Timeout = TestLimits.Milliseconds)]
@@ -74,10 +78,4 @@ public class JoinAndLeaveTests
         await cluster.AverageAsync("w1", "w2", "w3");
         Assert.Equal((1, 1, 1), (cluster.Starts("w1"), cluster.Starts("w2"), cluster.Starts("w3")));
     }
-
-    // A goodbye arrives on each connection. The step in which the first one arrives may have sent its request before.
-    // The next step may send a request too: if a request of the peer was in flight on the other connection, it arrives
-    // between the two goodbyes and looks as if the peer had returned.
-    private static async Task<IEnumerable<(string Outcome, string Peer)>> AfterTheGoodbyesAsync(Listener worker) =>
-        (await worker.StepsAsync(22)).Skip(2);
 }
