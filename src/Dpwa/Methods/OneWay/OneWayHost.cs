@@ -44,10 +44,11 @@ internal sealed class OneWayHost : IMethod
 
     private bool _isInStep, _isLocal, _mayBeLoaded;
 
-    /// <summary>
-    /// The recent steps without peers, whose progress is only in this worker's anchor. Each step with peers makes up for one.
-    /// </summary>
-    private int _privateSteps;
+    /// <summary>The recent steps without peers. Each step with peers makes up for one.</summary>
+    private int _stepsAlone;
+
+    /// <summary>Whether the anchor took the progress of those steps, so that the residual lacks it.</summary>
+    private bool _isAnchorPrivate;
 
     /// <inheritdoc cref="Residual.Recency"/>
     private double _recency;
@@ -210,11 +211,12 @@ internal sealed class OneWayHost : IMethod
         _parts.Clock.JoinLedgers(isIncomplete);
         if (_isInStep)
             _parts.Clock.DiscountOwnStep(_runner.Workers);
-        _privateSteps = Math.Clamp(_privateSteps + (_runner.Workers == 1 ? 1 : -1), 0, StepsToMix);
+        _stepsAlone = Math.Clamp(_stepsAlone + (_runner.Workers == 1 ? 1 : -1), 0, StepsToMix);
         if (_runner.Workers > 1)
             _runner.OutageSteps = AllowedOutageSteps;
         else if (_runner.OutageSteps > 0 && --_runner.OutageSteps == 0)
             _parts.Context.Log.Visible.TrainsAlone(MaxOutageSteps);
+        _isAnchorPrivate = _stepsAlone > 0 && (_isAnchorPrivate || (_runner.Workers == 1 && _runner.OutageSteps == 0));
         _recency += (_parts.Clock.Info.Work - _recency) / Staleness.FewSteps;
         if (isIncomplete)
             _parts.Context.Log.Visible.Once("missed messages")?.MissesMessages();
@@ -265,7 +267,8 @@ internal sealed class OneWayHost : IMethod
         }
 
         _download.Cancel();
-        _privateSteps = StepsToMix;
+        _stepsAlone = StepsToMix;
+        _isAnchorPrivate = true;
         _parts.Clock.Load();
         _parts.Policies.Loaded(_parts.Clock.Step);
         _runner.Release()?.Dispose();
@@ -283,7 +286,7 @@ internal sealed class OneWayHost : IMethod
             return;
         _parts.Clock.Synced(isReplaced: true);
         _streams?.ResetMissedShare();
-        _privateSteps = 0;
+        _stepsAlone = 0;
     }
 
     /// <summary>Ends all that could still replace the anchor: a download and a load. Returns false if there is no anchor then.</summary>
@@ -310,9 +313,11 @@ internal sealed class OneWayHost : IMethod
         if (_runner.HasFoundNotFinite && _parts.Live.Recovers)
             _runner.ResetAll();
         _parts.Clock.JoinLedgers(MissedShare > MaxMissedShare);
+        bool wasAlone = _stepsAlone >= Math.Min(Staleness.FewSteps, _parts.Clock.Step / 2);
         _runner.Residual = !_sharesAnchor || _parts.Context.Peers.Count == 0 ? null : new(_parts.Replica.Layout)
         {
-            IsPrivate = isConstrained || _privateSteps >= Math.Min(Staleness.FewSteps, _parts.Clock.Step / 2),
+            IsPrivate = isConstrained || (wasAlone && _isAnchorPrivate),
+            HasStaleAnchor = wasAlone,
             Recency = (long)_recency,
             UsualRate = _streams?.Neighbors.UsualRate() ?? 0,
         };

@@ -105,7 +105,7 @@ internal sealed class MergeCollector(
             foreach (Contributor peer in await context
                 .WhereAsync(group, Reachability.MaxAtOnce, peer => peer.TryFetchProfileAsync(), skipsSlow: !needsAll).ConfigureAwait(false))
             {
-                verdicts.Add(judge.Judge(own.Profile!, peer, supporters: accepted + _replaced.Count));
+                verdicts.Add(judge.Judge(own, peer, supporters: accepted + _replaced.Count));
                 accepted += verdicts[^1].IsAccepted ? 1 : 0;
             }
         }

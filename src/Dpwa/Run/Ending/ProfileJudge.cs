@@ -26,19 +26,19 @@ internal sealed record Verdict(Contributor Peer, ExchangeAction Action, CommitRe
 internal sealed class ProfileJudge(WorkerContext context, Replica replica, ModelComparison comparison, DecisionLog decisions)
 {
     /// <summary>Judges a peer, and decides whether its residual is enough.</summary>
-    /// <param name="own">The collector's model.</param>
+    /// <param name="collector">The collector's model.</param>
     /// <param name="peer">The peer.</param>
     /// <param name="supporters">
     /// The number of peers whose models agree with the collector's, which it then has no reason to distrust.
     /// </param>
-    public Verdict Judge(ModelProfile own, Contributor peer, int supporters)
+    public Verdict Judge(OwnContribution collector, Contributor peer, int supporters)
     {
-        ModelProfile theirs = peer.Profile!;
+        ModelProfile own = collector.Profile!, theirs = peer.Profile!;
         ExchangeAction action = Staleness.DecideInMerge(own.History, theirs.History, comparison.Pace, context.Options);
         if (action == ExchangeAction.KeepOwn)
             return new(peer, action, default);
 
-        peer.SendsResidual = own.HasResidual && theirs.HasResidual
+        peer.SendsResidual = own.HasResidual && !collector.Residual!.HasStaleAnchor && theirs.HasResidual
             && !own.Info.Version.InitialWeights.DifferFrom(theirs.Info.Version.InitialWeights)
             && theirs.Ledger.WorkMissingIn(own.Ledger) <= Staleness.SlackOf(comparison.Pace, context.Options);
         OutlierEvidence evidence = comparison.EvidenceFor(theirs.Info, theirs.Info.Sender) with { Majority = -supporters };

@@ -19,6 +19,9 @@ internal sealed class Residual(ParameterLayout layout)
     /// </summary>
     public bool IsPrivate { get; set; }
 
+    /// <summary>Whether the anchor missed the peers' updates in an outage, so that their residuals cannot be added to it.</summary>
+    public bool HasStaleAnchor { get; init; }
+
     /// <summary>The mean position of the worker's last steps among those of all workers. It is highest for the most recent work.</summary>
     public long Recency { get; init; }
 

@@ -90,6 +90,23 @@ public sealed class SparseEndTests : IDisposable
     }
 
     [Theory]
+    [InlineData(3, 30, false)]
+    [InlineData(3, 90, true)]
+    [InlineData(0, 30, true)]
+    public void A_residual_is_enough_after_a_short_outage_unless_the_collector_was_cut_off(int rank, int steps, bool needsWeights)
+    {
+        using SparseFleet fleet = Trained(4);
+        fleet.Partitions.Add(new(rank, rank, fleet.Cluster.Now, fleet.Cluster.Now + steps * StepTime));
+        fleet.Run(async worker =>
+        {
+            await worker.TrainAsync(steps);
+            await worker.MergeAsync();
+        });
+
+        Assert.Equal(needsWeights, fleet.Workers.Any(worker => worker.Logs.Of(nameof(LogMessages.MergeNeedsWeights)).Length > 0));
+    }
+
+    [Theory]
     [InlineData(false)]
     [InlineData(true)]
     public void If_the_saver_dies_the_next_worker_collects_unless_its_program_has_changed_the_weights(bool isChanged)
