@@ -20,7 +20,7 @@ internal sealed class ModelSupply(MethodParts parts)
     {
         get
         {
-            var offer = new ModelOffer(parts.Heartbeats.Id.Number, parts.Clock.SharedLedger(new()).Work);
+            var offer = new ModelOffer(parts.Heartbeats.Id.Number, parts.Clock.Work);
             if (_result is not { Saves: true, HasFinalModel: true })
                 return parts.Replica.Newest is null || parts.Clock.Version.IsIncomplete ? default : offer;
             WorkerEntry self = parts.Heartbeats.View.Self;

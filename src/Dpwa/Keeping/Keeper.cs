@@ -112,6 +112,7 @@ internal sealed class Keeper(RpcEndpoint endpoint, Switchboard switchboard, Kept
             }
             catch (Exception e)
             {
+                _follower.Stop();
                 Log.Sometimes("keep")?.CannotKeepModel(e.Message);
                 _retriesAt = endpoint.Now + endpoint.Deadline;
             }

@@ -41,7 +41,7 @@ internal sealed class ModelCopy
 
     public Ledger Ledger => Clock.SharedLedger(new());
 
-    public ModelOffer Offer => IsComplete ? Manifest.Offer with { Work = Ledger.Work } : default;
+    public ModelOffer Offer => IsComplete ? Manifest.Offer with { Work = Clock.Work } : default;
 
     /// <summary>A phrase such as "the model at 42 % of the run (1,234 steps)".</summary>
     public string Description =>

@@ -83,8 +83,12 @@ internal sealed record LiveTensor(StoredTensor Stored, Action<CopyElements> Save
     }
 
     private static IEnumerable<LiveTensor> Of(ParameterLayout layout, Action<int, CopyElements> copyTensor) =>
-        layout.Tensors.Select((tensor, i) => new LiveTensor(
-            new(tensor.Name, StoredTypeOf(tensor.Type), tensor.Shape), copy => copyTensor(i, copy), copy => copyTensor(i, copy)));
+        Enumerable.Range(0, layout.Tensors.Length).GroupBy(i => layout.Tensors[i].Whole, (tensor, parts) =>
+        {
+            return new LiveTensor(new(tensor.Name, StoredTypeOf(tensor.Type), tensor.Shape), CopyParts, CopyParts);
+
+            void CopyParts(CopyElements copy) => parts.ToList().ForEach(i => copyTensor(i, copy));
+        });
 
     private static StoredType StoredTypeOf(ElementType type) => type switch
     {

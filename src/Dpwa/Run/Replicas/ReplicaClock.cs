@@ -47,6 +47,16 @@ internal sealed class ReplicaClock(ulong incarnation, int counter)
         }
     }
 
+    /// <summary>The exact <see cref="Ledger.Work"/> of the shared state.</summary>
+    public long Work
+    {
+        get
+        {
+            lock (_lock)
+                return _shared.Work;
+        }
+    }
+
     /// <summary>Returns the description of a snapshot at a time.</summary>
     public ModelInfo InfoOf(Snapshot snapshot, TimeSpan now) => new()
     {

@@ -19,7 +19,7 @@ internal sealed record Manifest(
 {
     private const int MaxBytes = 16 << 20, MaxDimensions = 64;
 
-    /// <summary>Whether the model is a relay's, and no connected worker is as far.</summary>
+    /// <summary>Whether the model is a relay's, and no connected worker of its run has a model.</summary>
     public bool IsOrphaned { get; init; }
 
     public static ValueTask<Response<Manifest>> FetchAsync(ITransport transport, PeerRecord peer) => transport.GetAsync(

@@ -202,16 +202,20 @@ internal sealed class Neighbors(WorkerContext context, Upload upload, StreamOwne
         {
             _queueTimeout = MaxWaitingIntervals * interval > MinQueueTimeout ? MaxWaitingIntervals * interval : MinQueueTimeout;
             Span<double> budgets = stackalloc double[_all.Count];
+            double? ofRelay = null;
             int count = 0;
             for (int i = 0; i < _all.Count; i++)
             {
-                // This worker's packets share a stream with those that it forwards.
+                // Each call advances the estimates of a stream by one interval.
                 if (NextHopTo(_all.GetValueAtIndex(i)) is { } hop)
-                    budgets[count++] = hop.Outbox.Budget(context.Now, interval) / (1 + hop.Routes.Wanted.Length);
+                    budgets[count++] = hop == Relay ? ofRelay ??= BudgetOf(hop) : BudgetOf(hop);
             }
 
             return SendingRate.BudgetForAll(budgets[..count]);
         }
+
+        // This worker's packets share a stream with those that it forwards.
+        double BudgetOf(Neighbor hop) => hop.Outbox.Budget(context.Now, interval) / (1 + hop.Routes.Wanted.Length);
     }
 
     /// <summary>Returns the neighbor that carries the broadcasts for a worker: itself or the relay. Otherwise, it returns null.</summary>
