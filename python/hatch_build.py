@@ -1,6 +1,8 @@
 """The build hook of the package: compiles the engine and the command dpwa ahead of time. Needs the .NET SDK and a C compiler.
 
-For x64 Linux, the engine is compiled twice: for all processors, and for those since about 2015.
+Both are in one library, which runs on every processor of its architecture. x64 Linux also gets a faster engine for processors with
+AVX2. That takes a second compilation, because Native AOT cannot choose AVX at run time (dotnet/runtime#68110).
+
 To compile for arm64 on x64 Linux, set DPWA_CPU=arm64, and install Debian's packages clang, lld, llvm and gcc-aarch64-linux-gnu.
 """
 from __future__ import annotations
@@ -30,6 +32,10 @@ SYSTEM = {"linux": "linux", "darwin": "osx", "win32": "win"}.get(sys.platform, "
 CPU = {"amd64": "x64", "x86_64": "x64", "aarch64": "arm64", "arm64": "arm64"}.get(platform.machine().lower(), "")
 COMMAND = "dpwa/bin/dpwa.exe" if SYSTEM == "win" else "dpwa/bin/dpwa"
 
+# The compilers are .NET programs that allocate much and end soon. They need less CPU time with rare collections (every 256 MB, in
+# hexadecimal) and without profile-guided recompilation. The compiled files stay the same.
+COMPILER_SETTINGS = {"DOTNET_GCgen0size": "10000000", "DOTNET_gcServer": "0", "DOTNET_gcConcurrent": "0", "DOTNET_TieredPGO": "0"}
+
 
 class CompileHook(BuildHookInterface):
     def initialize(self, version: str, build_data: dict[str, Any]) -> None:
@@ -39,6 +45,7 @@ class CompileHook(BuildHookInterface):
 
         cpu = os.environ.get("DPWA_CPU", CPU)
         check_tools(cpu)
+        show("Building Dpwa takes a few minutes.")
         files = compile_all(cpu)
         build_data.update(pure_python=False, tag=f"py3-none-{platform_tag(cpu, files)}")
         build_data["extra_metadata"][str(REPOSITORY / "LICENSE.txt")] = "LICENSE.txt"
@@ -142,7 +149,7 @@ def run_quietly(*command: str | Path) -> subprocess.CompletedProcess[str]:
 
 def publish(project: str, title: str, cpu: str, instructions: str = "") -> Path:
     """Compiles a project ahead of time, unless it is up to date. Returns the folder with the result."""
-    show(f"Compiling {title} for {cpu}{instructions and f' ({instructions})'}, which takes a minute or two ...")
+    show(f"Compiling {title} for {cpu}{instructions and f' ({instructions})'} ...")
     # Each variant has its own folders, so that it does not overwrite another one's files.
     folder = BUILD / "compiled" / f"{project}-{SYSTEM}-{cpu}{instructions and f'-{instructions}'}"
     properties = {
@@ -153,10 +160,10 @@ def publish(project: str, title: str, cpu: str, instructions: str = "") -> Path:
     }
     if SYSTEM == "linux" and cpu != CPU:
         properties["CppCompilerAndLinker"] = "clang"        # gcc links for one processor only
-    # Build servers would outlive the installation.
-    command = ["dotnet", "publish", f"src/{project}", "-c", "Release", "-v", "quiet", "--nologo", "--disable-build-servers",
+    # Build servers would outlive the installation. Each project needs the one before, so one MSBuild process is enough.
+    command = ["dotnet", "publish", f"src/{project}", "-c", "Release", "-v", "quiet", "--nologo", "--disable-build-servers", "-m:1",
                "--artifacts-path", str(BUILD), *(f"-p:{name}={value}" for name, value in properties.items())]
-    if subprocess.run(command, cwd=REPOSITORY).returncode != 0:
+    if subprocess.run(command, cwd=REPOSITORY, env={**COMPILER_SETTINGS, **os.environ}).returncode != 0:
         sys.exit(f"Cannot compile {title}; the errors are above. The first build needs a network, to download NuGet packages.")
     return folder / "publish"
 
@@ -164,12 +171,11 @@ def publish(project: str, title: str, cpu: str, instructions: str = "") -> Path:
 def compile_all(cpu: str) -> dict[str, Path]:
     """Returns the compiled files by their names in the wheel."""
     prefix, suffix = {"linux": ("lib", ".so"), "osx": ("lib", ".dylib"), "win": ("", ".dll")}[SYSTEM]
-    paths = {f"dpwa/{prefix}dpwa{suffix}": publish("Dpwa.Native", "the engine", cpu) / f"Dpwa.Native{suffix}"}
+    library, sqlite = publish("Dpwa.Cli", "the engine and the command", cpu), f"{prefix}e_sqlite3{suffix}"
+    paths = {f"dpwa/{prefix}dpwa{suffix}": library / f"Dpwa.Cli{suffix}", f"dpwa/bin/{sqlite}": library / sqlite}
     if (SYSTEM, cpu) == ("linux", "x64"):
         paths["dpwa/libdpwa-v3.so"] = publish("Dpwa.Native", "the engine", cpu, "x86-64-v3") / "Dpwa.Native.so"
-    command, sqlite = publish("Dpwa.Cli", "the command", cpu), f"{prefix}e_sqlite3{suffix}"
-    paths[COMMAND] = command / f"Dpwa.Cli{Path(COMMAND).suffix}"
-    paths[f"dpwa/bin/{sqlite}"] = command / sqlite
+    paths[COMMAND] = publish("Dpwa.Shim", "the command's executable", cpu) / f"Dpwa.Shim{Path(COMMAND).suffix}"
     return paths
 
 

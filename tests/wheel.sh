@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
 # Builds the Python package's wheel from its source distribution, and tests it as users install it: its command without .NET, its
-# adapters with Debian's older PyTorch, and the examples. Compiling takes about four minutes.
+# adapters with Debian's older PyTorch, and the examples. Compiling takes about three minutes.
 #
 #   bash tests/wheel.sh
 #   bash tests/wheel.sh --arm64       compiles for arm64 instead, and runs the C program in an emulator
 #
-# Installs Debian's PyTorch with apt-get.
+# Installs Debian's PyTorch and QEMU with apt-get.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 work=$(mktemp -d)
@@ -26,6 +26,13 @@ python=/usr/bin/python3
 "$present" -m pip install --no-index --no-cache-dir --no-compile --target "$work/site" "$work"/*.whl
 timeout 300 "$python" python/tests/wheel_only.py "$work/site"
 export PYTHONPATH=$work/site OMP_NUM_THREADS=1
+
+# A wheel may be copied to an older machine, so its command and its portable engine must run on a processor without AVX.
+if [ "$(uname -m)" = x86_64 ]; then
+  bash tests/install.sh qemu-user
+  qemu-x86_64 -cpu Nehalem "$work/site/dpwa/bin/dpwa" token --workers 2 127.0.0.1 | grep -c '^dpwa1-' > /dev/null
+  bash tests/c-client.sh "$work/site/dpwa" qemu-x86_64 -cpu Nehalem
+fi
 
 # Debian's PyTorch is some years old. It has the adapters, but not dpwa.Training.
 timeout 300 "$python" -m unittest discover -s python/tests

@@ -133,6 +133,14 @@ class WheelOnly(unittest.TestCase):
     def test_init_writes_a_configuration(self):
         self.assertIn("2 workers", self.execute("dpwa", "init", "--workers", "2").stdout)
 
+    def test_the_command_in_the_library_has_its_own_version_and_any_arguments(self):
+        release = next(SITE.glob("dpwa-*.dist-info")).name.removeprefix("dpwa-").partition(".d")[0]
+        self.assertEqual(release, self.execute("dpwa", "--version").stdout.strip().partition("+")[0])
+        self.assertIn("'größer 😀'", self.execute("dpwa", "größer 😀", code=2).stderr)
+
+    def test_the_command_starts_with_the_limited_address_space_of_a_login_node(self):
+        self.assertIn("dpwa1-", self.execute("sh", "-c", "ulimit -v 4000000; dpwa token --workers 2 127.0.0.1").stdout)
+
     def test_the_module_runs_the_command_without_heavy_imports(self):
         result = self.execute(sys.executable, "-X", "importtime", "-m", "dpwa", "--help")
         self.assertIn("dashboard", result.stdout)

@@ -39,10 +39,9 @@ internal sealed class Command
             foreach ((string? name, string? value) in environment) Environment.SetEnvironmentVariable(name, value);
             Console.SetOut(TextWriter.Synchronized(written));
             Console.SetError(TextWriter.Synchronized(complaints));
-            MethodInfo main = typeof(DpwaCommandLine).Assembly.EntryPoint!;
             var command = new Command
             {
-                ExitCode = await Task.Run(() => (int)main.Invoke(null, [arguments])!, TestContext.Current.CancellationToken),
+                ExitCode = await Task.Run(() => Program.Main(arguments), TestContext.Current.CancellationToken),
             };
             Split(written, command.Output);
             Split(complaints, command.Error);
