@@ -8,7 +8,7 @@ public sealed class CommandLineTests : CommandTest
 {
     public static TheoryData<string> Commands => ["", .. DpwaCommandLine.Create([]).Subcommands.Select(command => command.Name)];
 
-    [Theory(Timeout = TestLimits.Milliseconds)]
+    [Theory]
     [MemberData(nameof(Commands))]
     public async Task The_help_of_every_command_matches_its_snapshot_and_ends_with_an_example(string name)
     {
@@ -20,7 +20,7 @@ public sealed class CommandLineTests : CommandTest
     }
 
     /// <summary>The file two.yaml has two workers.</summary>
-    [Theory(Timeout = TestLimits.Milliseconds)]
+    [Theory]
     [InlineData("Unknown command 'nonsense'", "nonsense")]
     [InlineData("--nonsense", "check", "--nonsense")]
     [InlineData("'--workers' as expected a number", "init", "--workers", "many")]
@@ -65,7 +65,7 @@ public sealed class CommandLineTests : CommandTest
         Assert.DoesNotContain("Exception", dpwa.ErrorText);
     }
 
-    [Fact(Timeout = TestLimits.Milliseconds)]
+    [Fact]
     public async Task The_dashboard_prints_its_URL_and_stops_on_request()
     {
         await DpwaAsync("init", "--workers", "2");

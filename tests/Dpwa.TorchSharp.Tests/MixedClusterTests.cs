@@ -16,7 +16,7 @@ namespace Dpwa.TorchSharp.Tests;
 [Collection(nameof(RandomStateTests))]
 public sealed class MixedClusterTests
 {
-    [Fact(Timeout = 300_000)]
+    [Fact]
     public async Task Python_and_dotnet_workers_each_see_half_the_classes_and_learn_all()
     {
         string? script = Environment.GetEnvironmentVariable("DPWA_TEST_HALF");

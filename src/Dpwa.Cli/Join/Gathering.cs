@@ -1,4 +1,3 @@
-using System.Diagnostics;
 using Dpwa.Cluster.Rendezvous;
 using Dpwa.Configuration;
 
@@ -24,9 +23,9 @@ internal static class Gathering
     {
         TimeSpan limit = wait ?? (isGathering ? DefaultWait : TimeSpan.Zero);
         HashSet<int> present = [.. keeper.Leases.Select(lease => lease.Rank)];
-        long start = Stopwatch.GetTimestamp();
+        long start = keeper.Time.GetTimestamp();
         bool hasSaidWait = false;
-        for (; !ct.IsCancellationRequested && !keeper.Lost.IsCompleted; await Task.Delay(Pause, CancellationToken.None))
+        for (; !ct.IsCancellationRequested && !keeper.Lost.IsCompleted; await Task.Delay(Pause, keeper.Time, CancellationToken.None))
         {
             RankAnswer[] answers = [.. keeper.Replies.Select(reply => reply.Answer).OfType<RankAnswer>()];
             IEnumerable<int> held = answers.SelectMany(answer => answer.Held.Index()).Where(rank => rank.Item).Select(rank => rank.Index);
@@ -36,7 +35,7 @@ internal static class Gathering
             if (hasStarted || present.Count >= workers) return;
 
             if (keeper.Replies.Count == 0 && wait != TimeSpan.Zero) continue;
-            TimeSpan waited = Stopwatch.GetElapsedTime(start);
+            TimeSpan waited = keeper.Time.GetElapsedTime(start);
             if (waited >= limit && limit > TimeSpan.Zero && answers is [])
                 throw new LaunchException($"Cannot join the run: {RunContacts.Explain(keeper.Replies.First())}");
             if (waited >= limit)

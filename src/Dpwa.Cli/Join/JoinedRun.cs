@@ -52,7 +52,7 @@ internal sealed class JoinedRun : IAsyncDisposable
             Workers = [],
             Source = null,
         };
-        _contacts = new(_settings, local.Seeds, () => Known);
+        _contacts = new(Operator.Of(_settings, _settings.Timeout), local.Seeds, () => Known);
         _keeper = new(_contacts);
     }
 

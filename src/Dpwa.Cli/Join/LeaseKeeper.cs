@@ -1,6 +1,5 @@
 using System.Collections.Concurrent;
 using System.Collections.Immutable;
-using System.Diagnostics;
 using Dpwa.Cluster.Rendezvous;
 using Dpwa.Hosting;
 
@@ -29,6 +28,8 @@ internal sealed class LeaseKeeper : IDisposable
         foreach (WorkerAddress seed in contacts.Seeds) _ = RenewAsync(seed, _disposed.Token);
     }
 
+    public TimeProvider Time => _contacts.Time;
+
     public IReadOnlyList<RankLease> Leases => _leases;
 
     /// <summary>The last reply of each address that has been asked.</summary>
@@ -56,18 +57,18 @@ internal sealed class LeaseKeeper : IDisposable
     /// <param name="ct">Ends the attempts.</param>
     public async Task ReportEndAsync(RankAction end, Action<string> say, CancellationToken ct)
     {
-        long start = Stopwatch.GetTimestamp();
+        long start = Time.GetTimestamp();
         for (bool isFirst = true; !_relays.IsEmpty && !ct.IsCancellationRequested; isFirst = false)
         {
             RankReply[] replies = await _contacts.AskAsync(_relays.Keys, new(end, _leases[0].Rank));
-            if (replies.Any(reply => reply.Answer is not null) || Stopwatch.GetElapsedTime(start) > TimeToReport) return;
+            if (replies.Any(reply => reply.Answer is not null) || Time.GetElapsedTime(start) > TimeToReport) return;
             if (isFirst)
             {
                 say($"Trying for up to {TimeToReport.TotalSeconds:0} s to tell the relay that the run has ended. Until it knows, a new "
                     + "machine would train the run again.");
             }
 
-            await Task.Delay(Admission.RenewEvery, ct).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            await Task.Delay(Admission.RenewEvery, Time, ct).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         }
     }
 
@@ -86,7 +87,7 @@ internal sealed class LeaseKeeper : IDisposable
                 if (reply.Answer is null) break;
             }
 
-            await Task.Delay(_action == RankAction.Wait ? WhileWaiting : Admission.RenewEvery, ct)
+            await Task.Delay(_action == RankAction.Wait ? WhileWaiting : Admission.RenewEvery, Time, ct)
                 .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         }
     }

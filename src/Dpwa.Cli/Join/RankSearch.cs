@@ -1,4 +1,3 @@
-using System.Diagnostics;
 using System.Security.Cryptography;
 using Dpwa.Cluster.Rendezvous;
 using Dpwa.Configuration;
@@ -29,7 +28,7 @@ internal sealed class RankSearch(RunContacts contacts, TimeSpan? wait, Action<st
 
     private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(500);
 
-    private readonly long _start = Stopwatch.GetTimestamp();
+    private readonly long _start = contacts.Time.GetTimestamp();
     private readonly TimeSpan _limit = wait ?? DefaultWait;
     private bool _hasSaidSilent, _hasSaidFull;
 
@@ -45,7 +44,7 @@ internal sealed class RankSearch(RunContacts contacts, TimeSpan? wait, Action<st
     /// <inheritdoc cref="RankAnswer.HasModel"/>
     public bool RelayHasModel { get; private set; }
 
-    private bool IsOver => Stopwatch.GetElapsedTime(_start) >= _limit;
+    private bool IsOver => contacts.Time.GetElapsedTime(_start) >= _limit;
 
     /// <summary>Returns the lease of one rank.</summary>
     /// <param name="earlier">The lease from before a restart, which is kept unless another machine has taken its rank.</param>
@@ -56,7 +55,7 @@ internal sealed class RankSearch(RunContacts contacts, TimeSpan? wait, Action<st
     {
         // The lease must outrank its saved self, because a copy of this machine's disk may be using that.
         earlier = earlier is { } saved ? saved with { Lease = saved.Lease + NewNumber() % MaxIncrement + 1 } : null;
-        for (ulong number = NewNumber(); ; await Task.Delay(Pause))
+        for (ulong number = NewNumber(); ; await Task.Delay(Pause, contacts.Time))
         {
             WorkerAddress[] reached = await ReachAsync(mayGoAlone: earlier is not null);
             if ((earlier ?? (reached is [] ? null : await TryAcquireAsync(reached[0], wanted, number))) is not { } lease) continue;
@@ -99,7 +98,7 @@ internal sealed class RankSearch(RunContacts contacts, TimeSpan? wait, Action<st
         var request = new RankRequest(RankAction.Acquire, wanted, number);
         RankAnswer? answer;
         while ((answer = (await contacts.AskAsync([address], request))[0].Answer) is { Verdict: RankVerdict.NotYet })
-            await Task.Delay(Pause);
+            await Task.Delay(Pause, contacts.Time);
         HadStarted |= answer is { HasStarted: true };
         if (answer is { Verdict: RankVerdict.Granted }) return new(answer.Rank, answer.Lease);
         if (answer is not { Verdict: RankVerdict.Taken }) return null;

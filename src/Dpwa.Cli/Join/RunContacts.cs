@@ -9,14 +9,14 @@ namespace Dpwa.Cli.Join;
 internal sealed record RankReply(WorkerAddress From, RankAnswer? Answer, Failure Failure = default);
 
 /// <summary>The addresses at which a run assigns its ranks.</summary>
-/// <param name="options">The run's options, including its key.</param>
+/// <param name="me">The identity of this machine, with the run's options.</param>
 /// <param name="seeds">The addresses of the token.</param>
 /// <param name="known">Returns the last known addresses of the other workers, which outlive those of the token.</param>
-internal sealed class RunContacts(DpwaOptions options, IReadOnlyList<WorkerAddress> seeds, Func<IEnumerable<WorkerAddress>> known)
+internal sealed class RunContacts(Operator me, IReadOnlyList<WorkerAddress> seeds, Func<IEnumerable<WorkerAddress>> known)
 {
     private const int MaxKnown = 16;
 
-    private readonly Operator _me = Operator.Of(options, options.Timeout);
+    public TimeProvider Time => me.Options.TimeProvider;
 
     public IReadOnlyList<WorkerAddress> Seeds => seeds;
 
@@ -36,7 +36,7 @@ internal sealed class RunContacts(DpwaOptions options, IReadOnlyList<WorkerAddre
     }
 
     /// <summary>Returns a query that keeps its connection.</summary>
-    public WorkerQuery Open(WorkerAddress address) => _me.Query(address);
+    public WorkerQuery Open(WorkerAddress address) => me.Query(address);
 
     /// <summary>Sends a request to several addresses at once, and returns their replies in the same order.</summary>
     public Task<RankReply[]> AskAsync(IEnumerable<WorkerAddress> addresses, RankRequest request) =>

@@ -9,6 +9,10 @@ internal sealed class EventQueue
 {
     private const int None = -1, Phases = (int)EventPhase.Send + 1;
 
+    // Heartbeats never end, so a cluster that hangs does not run out of events. Only test projects set this limit.
+    private static readonly long MaxEvents =
+        long.TryParse(AppContext.GetData("Dpwa.Simulation.MaxEvents") as string, out long limit) ? limit : long.MaxValue;
+
     // Thousands of workers have events at the same instant, so only instants are sorted. The events of each form a linked
     // list.
     private readonly PriorityQueue<long, long> _instants = new();
@@ -16,6 +20,7 @@ internal sealed class EventQueue
     private readonly List<Event> _events = [];
     private readonly Queue<int> _free = [];
     private int _thread = Environment.CurrentManagedThreadId;
+    private long _count;
     private ExceptionDispatchInfo? _failure;
 
     public TimeSpan Now { get; private set; }
@@ -70,6 +75,9 @@ internal sealed class EventQueue
     /// <summary>Runs the next event. Returns false if there is none.</summary>
     public bool RunNext()
     {
+        // Calls without an event count too, so that a caller cannot spin on an empty queue.
+        if (++_count > MaxEvents)
+            throw new SimulationException($"The simulation hangs: it has not ended after {MaxEvents:N0} events, at virtual time {Now}.");
         if (!_instants.TryPeek(out long instant, out _))
             return false;
         (int first, int last) = _chains[instant];

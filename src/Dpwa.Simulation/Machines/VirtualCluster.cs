@@ -122,8 +122,7 @@ internal sealed class VirtualCluster
     /// <param name="isRestarted">true if a launcher has started this new process, as <c>dpwa run</c> does after a failure.</param>
     public DpwaConnection Connect(int index, IParameterSet? parameters = null, DpwaOptions? options = null, bool isRestarted = false)
     {
-        Events.Enter();
-        VirtualHost host = NewHost(index, ++_incarnations);
+        VirtualHost host = StartHost(index);
         options ??= _options;
         options = options with
         {
@@ -136,11 +135,17 @@ internal sealed class VirtualCluster
         return new(new Worker(_peers.Names[index], options, host, new VirtualWaiter(host), series), parameters);
     }
 
+    /// <summary>Starts a process on the machine of an index. It listens once <see cref="VirtualHost.Accept"/> is set.</summary>
+    public VirtualHost StartHost(int index)
+    {
+        Events.Enter();
+        return NewHost(index, ++_incarnations);
+    }
+
     /// <summary>Starts a relay on the machine of an index, in place of a worker.</summary>
     public Relay StartRelay(int index, DpwaOptions options)
     {
-        Events.Enter();
-        VirtualHost host = NewHost(index, ++_incarnations);
+        VirtualHost host = StartHost(index);
         var relay = new Relay(options with { LoggerFactory = StrictLogger.Of(options, Events) }, host);
         host.Accept = relay.Endpoint.Connections.AcceptedAsync;
         return relay;

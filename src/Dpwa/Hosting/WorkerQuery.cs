@@ -4,6 +4,7 @@ using Dpwa.Cluster.Rendezvous;
 using Dpwa.Peers;
 using Dpwa.Transport;
 using Dpwa.Transport.Rpc;
+using Dpwa.Transport.Sockets;
 using Dpwa.Transport.Wire;
 using Microsoft.Extensions.Logging.Abstractions;
 
@@ -108,7 +109,7 @@ internal sealed class WorkerQuery : IWorkerQuery
         _self.Connections.AbortBusy();
     }
 
-    [SuppressMessage("ApiDesign", "RS0030", Justification = "The simulator does not run this.")]
+    [SuppressMessage("ApiDesign", "RS0030", Justification = "It does not yield in the simulator.")]
     private async Task<T> AskAsync<TRequest, T>(TRequest request, Func<ICall, byte[], T> read, long maxBody, CancellationToken ct)
         where TRequest : IMessage
     {
@@ -116,8 +117,9 @@ internal sealed class WorkerQuery : IWorkerQuery
         using CancellationTokenRegistration hangUp = ct.Register(HangUp);
         Response<T> response = await _self.GetAsync(_worker, request, read, maxBody).ConfigureAwait(false);
 
-        // The response arrives on the connection's thread, which the caller must not block.
-        await Task.Yield();
+        // A socket's response arrives on the connection's thread, which the caller must not block. A simulation has only one thread.
+        if (_self.Host is SocketHost)
+            await Task.Yield();
         if (response.IsSuccess)
             return response.Value!;
         Failure failure =

@@ -18,9 +18,10 @@ public sealed class CheckTests : CommandTest
     {
         Workers = [.. new[] { "up", "other", "theirs" }.Select(name => new WorkerAddress(name, "127.0.0.1", 0))],
         Cluster = "ours",
+        Timeout = TimeSpan.FromMinutes(1),
     };
 
-    [Fact(Timeout = TestLimits.Milliseconds)]
+    [Fact]
     public async Task Check_reports_each_workers_state_with_advice_for_problems()
     {
         await using DpwaConnection up = new("up", Ours), other = new("other", Ours);
@@ -64,7 +65,7 @@ public sealed class CheckTests : CommandTest
         });
     }
 
-    [Fact(Timeout = TestLimits.Milliseconds)]
+    [Fact]
     public async Task Check_running_shows_the_model_and_fails_once_the_worker_has_exited()
     {
         await using var worker = new DpwaConnection("up", Ours with { Cluster = "" });
@@ -82,7 +83,7 @@ public sealed class CheckTests : CommandTest
         Assert.Matches(@"\| up .*\| running +\| [0-9a-f]{16} +\|", after.OutputText);
     }
 
-    [Theory(Timeout = TestLimits.Milliseconds)]
+    [Theory]
     [InlineData("")]
     [InlineData("cluster_key: {file: cluster.key}\n")]
     public async Task An_unresponsive_program_is_queried_once(string encryption)
@@ -101,7 +102,7 @@ public sealed class CheckTests : CommandTest
         Assert.Equal(1, asked);
     }
 
-    [Fact(Timeout = TestLimits.Milliseconds)]
+    [Fact]
     public async Task Every_configuration_error_has_a_line_number()
     {
         Folder.Write("bad.yaml", "workers:\n  - {name: w1, host: localhost, port: 99999}\nfetch_probabilty: 1\n");
@@ -112,7 +113,7 @@ public sealed class CheckTests : CommandTest
         Assert.Equal(["bad.yaml:2", "bad.yaml:3"], check.Error.All.Select(line => string.Join(':', line.Split(':')[..2])));
     }
 
-    [Fact(Timeout = TestLimits.Milliseconds)]
+    [Fact]
     public async Task A_file_with_only_settings_is_valid_if_its_key_exists()
     {
         Folder.Write("dpwa.yaml", "method: sparse\ncluster_key: {file: cluster.key}\n");

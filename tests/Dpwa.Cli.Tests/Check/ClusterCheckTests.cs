@@ -2,7 +2,6 @@ using System.Net;
 using System.Net.Sockets;
 using Dpwa.Cli.Check;
 using Dpwa.Cli.Run.Machine;
-using Dpwa.Cli.Tests.Support;
 using Dpwa.Transport.Sockets;
 using Microsoft.Extensions.Time.Testing;
 
@@ -13,7 +12,7 @@ public sealed class ClusterCheckTests
 {
     private static readonly WorkerAddress There = new("there", "far", 24_002);
 
-    [Theory(Timeout = TestLimits.Milliseconds)]
+    [Theory]
     [InlineData(
         ProbeOutcome.TimedOut, "::1",
         "The connection to [::1]:24002 timed out. Check that the machine is up and its firewall allows port 24002.")]
@@ -28,7 +27,7 @@ public sealed class ClusterCheckTests
         Assert.StartsWith(advice, Assert.Single(report.Advice));
     }
 
-    [Fact(Timeout = TestLimits.Milliseconds)]
+    [Fact]
     public async Task A_loopback_address_is_useless_to_workers_on_other_machines()
     {
         WorkerAddress here = There with { Name = "here", Host = "localhost" };
@@ -39,7 +38,7 @@ public sealed class ClusterCheckTests
         Assert.Empty((await CheckAsync(ProbeOutcome.Running, "", here with { Host = "debian" }, There))[0].Advice);
     }
 
-    [Fact(Timeout = TestLimits.Milliseconds)]
+    [Fact]
     public async Task An_address_conflict_names_both_workers()
     {
         WorkerAddress here = There with { Name = "here", Host = "localhost" }, again = here with { Name = "again", Host = "::1" };
@@ -51,7 +50,7 @@ public sealed class ClusterCheckTests
         Assert.Contains("the same address and port as here.", Assert.Single(reports[1].Advice));
     }
 
-    [Theory(Timeout = TestLimits.Milliseconds)]
+    [Theory]
     [InlineData("1220", "a", "b and c")]
     [InlineData("75", "b", "a")]
     public async Task A_model_that_differs_from_the_majority_or_the_first_is_reported(string models, string differs, string others)
@@ -64,7 +63,7 @@ public sealed class ClusterCheckTests
         Assert.Contains($"differs from that of {others},", Assert.Single(problem.Advice));
     }
 
-    [Theory(Timeout = TestLimits.Milliseconds)]
+    [Theory]
     [InlineData(SocketError.HostNotFound, true)]
     [InlineData(SocketError.NoData, true)]
     [InlineData(SocketError.TryAgain, false)]

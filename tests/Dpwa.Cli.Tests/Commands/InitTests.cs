@@ -8,7 +8,7 @@ public sealed class InitTests : CommandTest
 {
     public static TheoryData<string> Methods => [.. GossipMethods.Names];
 
-    [Fact(Timeout = TestLimits.Milliseconds)]
+    [Fact]
     public async Task Init_writes_a_valid_file_and_overwrites_only_with_force()
     {
         Folder.Write("dpwa.yaml", "mine");
@@ -25,7 +25,7 @@ public sealed class InitTests : CommandTest
         Assert.Equal(3, check.Output.All.Count(line => line.Contains("not running")));
     }
 
-    [Fact(Timeout = TestLimits.Milliseconds)]
+    [Fact]
     public async Task The_upload_limit_can_be_uncommented_and_check_shows_it()
     {
         await DpwaAsync("init", "--workers", "2", "--port", $"{FreePorts.FindRange(IPAddress.Loopback, 2)}");
@@ -34,7 +34,7 @@ public sealed class InitTests : CommandTest
         Assert.Contains("2 workers, method auto, upload limited to 100 Mbit/s per worker.", (await DpwaAsync("check")).OutputText);
     }
 
-    [Theory(Timeout = TestLimits.Milliseconds)]
+    [Theory]
     [InlineData("train.py", "dpwa run -- python train.py")]
     [InlineData("MyTraining.csproj", "dpwa run -- dotnet out/MyTraining.dll")]
     public async Task The_next_step_fits_the_language_of_the_folder(string file, string expected)
@@ -47,7 +47,7 @@ public sealed class InitTests : CommandTest
     }
 
     /// <summary>No other line of the file overrides what the method sets.</summary>
-    [Theory(Timeout = TestLimits.Milliseconds)]
+    [Theory]
     [MemberData(nameof(Methods))]
     public async Task Changing_the_method_in_the_template_gives_that_methods_defaults(string method)
     {

@@ -8,7 +8,7 @@ namespace Dpwa.Cli.Tests.Docs;
 /// <summary>Tests the key and the certificates that docs/encryption.md creates.</summary>
 public sealed class EncryptionGuideTests : CommandTest
 {
-    [Fact(Timeout = TestLimits.Milliseconds)]
+    [Fact]
     public async Task Workers_and_check_authenticate_with_the_certificates_of_the_guide()
     {
         await EncryptionGuide.CreateKeysAsync(Folder.Location);
@@ -31,10 +31,11 @@ public sealed class EncryptionGuideTests : CommandTest
         Assert.DoesNotContain(w1.Peers, peer => peer.Name == "operator");
     }
 
-    [Fact(Timeout = TestLimits.Milliseconds)]
+    [Fact]
     public async Task Check_with_the_key_of_the_guide_reports_a_worker_without_encryption()
     {
-        await using var worker = new DpwaConnection("w1", new DpwaOptions { Workers = [new("w1", "127.0.0.1", 0)] });
+        var options = new DpwaOptions { Workers = [new("w1", "127.0.0.1", 0)], Timeout = TimeSpan.FromMinutes(1) };
+        await using var worker = new DpwaConnection("w1", options);
         await EncryptionGuide.CreateKeysAsync(Folder.Location);
         Folder.Write(
             "dpwa.yaml", $"workers: [{{name: w1, host: 127.0.0.1, port: {PortOf(worker)}}}]\ncluster_key: {{file: cluster.key}}\n");

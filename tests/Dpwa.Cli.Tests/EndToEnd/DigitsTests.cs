@@ -8,7 +8,7 @@ namespace Dpwa.Cli.Tests.EndToEnd;
 public sealed class DigitsTests : CommandTest
 {
     /// <summary>How much they learn depends on how many exchanges fit into the run, so <c>tests/Long</c> checks that.</summary>
-    [Fact(Timeout = TestLimits.Milliseconds)]
+    [Fact]
     public async Task Workers_that_see_different_digits_end_with_the_same_model_and_the_output_ends_with_one_summary()
     {
         TestLimits.NeedsLinux();
@@ -23,7 +23,7 @@ public sealed class DigitsTests : CommandTest
         Assert.Single(results.Select(result => result.GetProperty("test_accuracy").GetDouble()).Distinct());
     }
 
-    [Theory(Timeout = TestLimits.Milliseconds)]
+    [Theory]
     [InlineData(false)]
     [InlineData(true)]
     public async Task A_single_worker_learns_all_digits_and_saves_the_model(bool areReal)
@@ -47,7 +47,7 @@ public sealed class DigitsTests : CommandTest
             File.ReadLines(Folder["net"]).Count(line => float.IsFinite(float.Parse(line, CultureInfo.InvariantCulture))));
     }
 
-    [Theory(Timeout = TestLimits.Milliseconds)]
+    [Theory]
     [InlineData("--lr must be above 0", "--lr", "NaN")]
     [InlineData("some.csv(2): expected 64 comma-separated pixels", "--data", "some.csv")]
     [InlineData("Cannot read none.csv", "--data", "none.csv")]

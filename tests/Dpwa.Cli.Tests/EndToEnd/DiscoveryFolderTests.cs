@@ -5,7 +5,7 @@ namespace Dpwa.Cli.Tests.EndToEnd;
 /// <summary>Tests worker processes that want the same name in one discovery folder.</summary>
 public sealed class DiscoveryFolderTests : CommandTest
 {
-    [Fact(Timeout = TestLimits.Milliseconds)]
+    [Fact]
     public async Task A_second_experiment_is_rejected_but_a_killed_worker_comes_back_at_once()
     {
         Folder.Write("dpwa.yaml", "discovery: {folder: members}");

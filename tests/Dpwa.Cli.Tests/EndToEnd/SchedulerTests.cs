@@ -7,7 +7,7 @@ namespace Dpwa.Cli.Tests.EndToEnd;
 /// </summary>
 public sealed class SchedulerTests : CommandTest
 {
-    [Theory(Timeout = TestLimits.Milliseconds)]
+    [Theory]
     [InlineData("GPU-a,GPU-b", "GPU-b")]
     [InlineData("GPU-c", "GPU-c")]
     public async Task A_task_gets_one_GPU_of_those_that_the_scheduler_has_given_to_all(string visible, string own)
@@ -21,7 +21,7 @@ public sealed class SchedulerTests : CommandTest
         Assert.True(File.Exists(Folder["dpwa-logs/7-1/rank1.log"]));
     }
 
-    [Theory(Timeout = TestLimits.Milliseconds)]
+    [Theory]
     [InlineData("cluster_key: {file: cluster.key}", "/cluster.key\"")]
     [InlineData("tls: certs", "/certs/authority.pem\"")]
     public async Task Key_paths_of_a_task_are_relative_to_the_users_configuration(string setting, string path)

@@ -13,7 +13,7 @@ public sealed class StopSignalTests : CommandTest
 {
     private static readonly string[] AsProcessOne = ["unshare", "--pid", "--fork", "--kill-child", "--mount-proc"];
 
-    [Theory(Timeout = TestLimits.Milliseconds)]
+    [Theory]
     [InlineData("TERM", false)]
     [InlineData("TERM", true)]
     [InlineData("HUP", false)]
@@ -30,7 +30,7 @@ public sealed class StopSignalTests : CommandTest
         Assert.Equal("ended", worker.Output.All[^1]);
     }
 
-    [Fact(Timeout = TestLimits.Milliseconds)]
+    [Fact]
     public async Task Under_nohup_a_worker_outlives_its_terminal()
     {
         await using DpwaProcess worker = Start(["nohup"]);
@@ -45,7 +45,7 @@ public sealed class StopSignalTests : CommandTest
     }
 
     /// <summary>This mode of the worker does not use <c>StopSignal</c>.</summary>
-    [Theory(Timeout = TestLimits.Milliseconds)]
+    [Theory]
     [InlineData(false, 128 + 15)]
     [InlineData(true, 128 + 15)]
     [InlineData(true, 3, "handled")]

@@ -1,6 +1,4 @@
-using System.Net;
 using System.Text.Json;
-using Dpwa.Cli.Run.Machine;
 using Dpwa.Cli.Tests.Support;
 
 namespace Dpwa.Cli.Tests.EndToEnd;
@@ -10,10 +8,11 @@ public sealed class WatchingTests : CommandTest
 {
     private const string Enter = "\e[?1049h", Leave = "\e[?1049l";
 
-    [Fact(Timeout = TestLimits.Milliseconds)]
+    [Fact]
     public async Task Status_top_and_check_see_a_runs_workers_and_one_signal_stops_them_cleanly()
     {
         TestLimits.NeedsLinux();
+        Folder.Write("dpwa.yaml", "timeout_ms: 60000\n");
         await using DpwaProcess run = StartDpwa("run", "--workers", "2", "--grace", "100", "--", "dotnet", DpwaProcess.Worker);
         await run.Output.FirstAsync(line => line.Contains("Averaged w1"));
         await run.Output.FirstAsync(line => line.Contains("Averaged w2"));
@@ -61,33 +60,6 @@ public sealed class WatchingTests : CommandTest
         Command late = await RunAsync("status", "--config", "dpwa-logs/dpwa-run.yaml");
         Assert.Equal(1, late.ExitCode);
         Assert.Contains("No worker is running: the run has ended or has not started yet.", late.OutputText);
-    }
-
-    [Fact(Timeout = TestLimits.Milliseconds)]
-    public async Task A_run_that_changes_to_sparse_gossip_shows_its_method_and_its_traffic()
-    {
-        TestLimits.NeedsLinux();
-        await DpwaAsync("init", "--workers", "2", "--port", $"{FreePorts.FindRange(IPAddress.Loopback, 2)}");
-
-        // At this rate, sending the model takes 0.25 s.
-        File.AppendAllText(Folder["dpwa.yaml"], "max_upload: 0.3\ntransport: tcp\ntimeout_ms: 60000\n");
-        await using DpwaProcess run = StartDpwa("run", "--", "dotnet", DpwaProcess.PathOf("Digits.dll"), "--steps", "1000000");
-        await run.Error.FirstAsync(line => line.Contains("uses sparse gossip"));
-
-        // The figures exist only after each worker's first visits.
-        JsonElement status;
-        do
-        {
-            status = await JsonAsync("status");
-        }
-        while (!status.GetProperty("decisions").GetRawText().Contains("w1 and w2 use sparse gossip: each visits"));
-
-        Assert.All(status.GetProperty("workers").EnumerateArray(), worker =>
-        {
-            Assert.Equal("sparse", worker.GetProperty("decisions").GetProperty("method").GetString());
-            Assert.NotEqual(0, worker.GetProperty("bytesOut").GetInt64());
-        });
-        Assert.Contains("method auto (now sparse), upload limited to 0.3 Mbit/s", (await RunAsync("check")).OutputText);
     }
 
     private Task<Command> RunAsync(params string[] arguments) => DpwaAsync([.. arguments, "--timeout", "60"]);

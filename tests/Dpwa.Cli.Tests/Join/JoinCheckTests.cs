@@ -10,7 +10,7 @@ public sealed class JoinCheckTests : CommandTest
 {
     private static readonly Dictionary<string, string> Checked = new() { [WorkerGroup.RequireJoinVariable] = "" };
 
-    [Fact(Timeout = TestLimits.Milliseconds)]
+    [Fact]
     public async Task A_program_that_never_joins_fails_the_run_and_is_not_restarted()
     {
         Command run = await RunAsync("--workers", "2", "--restart", "on-failure", "--", "dotnet", "--version");
@@ -20,11 +20,11 @@ public sealed class JoinCheckTests : CommandTest
         Assert.Contains("add dpwa.join()", run.OutputText);
     }
 
-    [Fact(Timeout = TestLimits.Milliseconds)]
+    [Fact]
     public async Task A_single_worker_need_not_join() =>
         Assert.Equal(0, (await RunAsync("--workers", "1", "--", "dotnet", "--version")).ExitCode);
 
-    [Fact(Timeout = TestLimits.Milliseconds)]
+    [Fact]
     public async Task A_program_that_joins_succeeds_also_with_a_file_that_has_only_settings()
     {
         Folder.Write("dpwa.yaml", "method: sparse\n");
@@ -37,7 +37,7 @@ public sealed class JoinCheckTests : CommandTest
         Assert.Contains("method: sparse", (await DpwaAsync("run", "--workers", "2", "--", "cat", "{config}")).OutputText);
     }
 
-    [Fact(Timeout = TestLimits.Milliseconds)]
+    [Fact]
     public async Task Only_the_first_start_of_the_first_worker_starts_the_run()
     {
         TestLimits.NeedsLinux();
@@ -49,11 +49,12 @@ public sealed class JoinCheckTests : CommandTest
         Assert.Equal(["00", "00"], File.ReadAllLines(Folder["dpwa-logs/w2.log"]));
     }
 
-    [Fact(Timeout = TestLimits.Milliseconds)]
+    [Fact]
     public async Task A_replacement_for_rank_0_does_not_start_the_run()
     {
         TestLimits.NeedsLinux();
         await DpwaAsync("init", "--workers", "2", "--port", $"{FreePorts.FindRange(IPAddress.Loopback, 2)}");
+        File.AppendAllText(Folder["dpwa.yaml"], "timeout_ms: 60000\n");
         await using DpwaProcess other =
             StartDpwa("run", "--names", "w2", "--logs", "other", "--", "dotnet", DpwaProcess.Worker, "member", "end");
         await other.Output.FirstAsync(line => line.Contains("has share"));
@@ -63,7 +64,7 @@ public sealed class JoinCheckTests : CommandTest
         Assert.Equal(["01"], File.ReadAllLines(Folder["dpwa-logs/w1.log"]));
     }
 
-    [Fact(Timeout = TestLimits.Milliseconds)]
+    [Fact]
     public async Task A_program_that_fails_after_the_end_of_its_run_is_not_restarted()
     {
         TestLimits.NeedsLinux();

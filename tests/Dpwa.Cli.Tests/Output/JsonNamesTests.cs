@@ -11,7 +11,7 @@ namespace Dpwa.Cli.Tests.Output;
 /// </summary>
 public sealed class JsonNamesTests : CommandTest
 {
-    [Fact(Timeout = TestLimits.Milliseconds)]
+    [Fact]
     public async Task The_JSON_fields_of_status_check_and_top_are_stable()
     {
         // w3 has another model, so an exchange with it fails and is reported. w4 exists only in the file, so check has
@@ -55,7 +55,7 @@ public sealed class JsonNamesTests : CommandTest
         Snapshot.Matches("json-top", Names(await top.Output.FirstAsync(line => line.Contains("\"events\":[{", StringComparison.Ordinal))));
     }
 
-    [Fact(Timeout = TestLimits.Milliseconds)]
+    [Fact]
     public async Task The_JSON_fields_of_run_events_are_stable()
     {
         TestLimits.NeedsLinux();

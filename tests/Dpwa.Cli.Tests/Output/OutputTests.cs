@@ -9,7 +9,7 @@ namespace Dpwa.Cli.Tests.Output;
 /// <summary>Output to files, to pipes whose reader stops, and to terminals of different sizes.</summary>
 public sealed partial class OutputTests : CommandTest
 {
-    [Theory(Timeout = TestLimits.Milliseconds)]
+    [Theory]
     [InlineData("--json")]
     [InlineData("")]
     public async Task Top_exits_cleanly_when_its_pipe_is_closed(string form)
@@ -25,7 +25,7 @@ public sealed partial class OutputTests : CommandTest
     }
 
     /// <summary>The text before and after it in the file is preserved.</summary>
-    [Fact(Timeout = TestLimits.Milliseconds)]
+    [Fact]
     public async Task Top_shares_an_output_file_with_other_writers()
     {
         TestLimits.NeedsLinux();
@@ -41,7 +41,7 @@ public sealed partial class OutputTests : CommandTest
         Assert.All(lines[1..^1], line => Assert.Matches("^{.*}$", line));
     }
 
-    [Fact(Timeout = TestLimits.Milliseconds)]
+    [Fact]
     public async Task Piped_messages_are_not_wrapped()
     {
         await using var web = new FixedResponseServer([]);
@@ -57,7 +57,7 @@ public sealed partial class OutputTests : CommandTest
         );
     }
 
-    [Fact(Timeout = TestLimits.Milliseconds)]
+    [Fact]
     public async Task Output_fits_a_narrow_terminal_and_keeps_its_last_column()
     {
         TestLimits.NeedsLinux();
@@ -80,7 +80,7 @@ public sealed partial class OutputTests : CommandTest
         }
     }
 
-    [Theory(Timeout = TestLimits.Milliseconds)]
+    [Theory]
     [InlineData("0.5", "--interval", "0.1")]
     [InlineData("2", "--interval", "5")]
     [InlineData("0.2", "--interval", "5", "--timeout", "0.2")]

@@ -29,7 +29,7 @@ public sealed class IslandTests : CommandTest
     public void The_ranks_are_read_from_the_command(string command, int? ranks) =>
         Assert.Equal(ranks, Torchrun.RanksOf(command.Split(' ')));
 
-    [Theory(Timeout = TestLimits.Milliseconds)]
+    [Theory]
     [InlineData("a,b,c,d,e", "w1 has [a,b]", "w2 has [c,d]", "The run uses 4 of 5 GPUs, 2 per worker.")]
     [InlineData("-1", "w1 has [-1]", "w2 has [-1]", "No GPU was found")]
     public async Task Each_worker_gets_its_own_GPUs(string visible, string first, string second, string note)
@@ -39,7 +39,7 @@ public sealed class IslandTests : CommandTest
         Assert.All([first, second, note], text => Assert.Contains(text, run.OutputText));
     }
 
-    [Theory(Timeout = TestLimits.Milliseconds)]
+    [Theory]
     [InlineData("--workers 2 --gpus-per-worker 2", "requires 4 GPUs for 2 workers, but this machine has only 3")]
     [InlineData("--invite --workers 2 --gpus-per-worker 4", "requires 4 GPUs for 1 worker")]
     [InlineData("--workers 1", "Add '--gpus-per-worker 2'")]
@@ -51,7 +51,7 @@ public sealed class IslandTests : CommandTest
         Assert.False(File.Exists(Folder["started"]));
     }
 
-    [Fact(Timeout = TestLimits.Milliseconds)]
+    [Fact]
     public async Task The_printed_join_command_has_the_number_of_GPUs()
     {
         int port = FreePorts.FindRange(IPAddress.Loopback, 1);
@@ -63,7 +63,7 @@ public sealed class IslandTests : CommandTest
         Assert.Contains("w1 has [a,b]", run.OutputText);
     }
 
-    [Theory(Timeout = TestLimits.Milliseconds)]
+    [Theory]
     [InlineData("1(x2)", 0, "0,1,2,3", "node2-0 has [0,1,2,3]")]
     [InlineData("2(x2)", 1, "0,1,2,3,4,5,6,7", "node2-1 has [4,5,6,7]")]
     [InlineData("2(x2)", 1, "4,5,6,7", "node2-1 has [4,5,6,7]")]
@@ -86,7 +86,7 @@ public sealed class IslandTests : CommandTest
         Assert.Contains(said, run.OutputText + run.ErrorText);
     }
 
-    [Fact(Timeout = TestLimits.Milliseconds)]
+    [Fact]
     public async Task The_ranks_divide_the_threads_of_their_worker()
     {
         Dictionary<string, string> variables = new(EndToEnd.SchedulerTests.Variables(0)) { ["CUDA_VISIBLE_DEVICES"] = "-1" };
@@ -96,7 +96,7 @@ public sealed class IslandTests : CommandTest
         Assert.Contains($"threads {Math.Max(1, Environment.ProcessorCount / 2)}, island unset", run.OutputText);
     }
 
-    [Fact(Timeout = TestLimits.Milliseconds)]
+    [Fact]
     public async Task A_worker_is_not_an_island_if_torchrun_has_started_its_launcher()
     {
         Dictionary<string, string> variables =
@@ -105,7 +105,7 @@ public sealed class IslandTests : CommandTest
         Assert.Contains("island 0", (await RunAsync(variables, "--no-pin", "echo island $DPWA_ISLAND")).OutputText);
     }
 
-    [Fact(Timeout = TestLimits.Milliseconds)]
+    [Fact]
     public async Task Without_device_files_the_driver_lists_the_GPUs()
     {
         Assert.SkipWhen(Directory.Exists("/proc/driver/nvidia"), "This machine has real GPUs.");
@@ -119,7 +119,7 @@ public sealed class IslandTests : CommandTest
         Assert.Contains("The run uses 2 of 2 GPUs", run.OutputText);
     }
 
-    [Theory(Timeout = TestLimits.Milliseconds)]
+    [Theory]
     [InlineData("TERM")]
     [InlineData("INT")]
     public async Task A_stop_goes_to_the_ranks_instead_of_their_launcher(string signal)
@@ -133,7 +133,7 @@ public sealed class IslandTests : CommandTest
         Assert.Equal(["saved"], File.ReadLines(Folder["dpwa-logs/w1.log"]).Skip(1));
     }
 
-    [Fact(Timeout = TestLimits.Milliseconds)]
+    [Fact]
     public async Task The_ranks_of_a_killed_launcher_end_before_the_restart()
     {
         await using DpwaProcess dpwa = StartIsland("ignore", "--restart", "on-failure", "--grace", "0.1");

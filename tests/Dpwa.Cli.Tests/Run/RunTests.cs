@@ -10,7 +10,7 @@ namespace Dpwa.Cli.Tests.Run;
 /// <summary>Which workers <c>dpwa run</c> starts, what they get, and what users see of them.</summary>
 public sealed class RunTests : CommandTest
 {
-    [Fact(Timeout = TestLimits.Milliseconds)]
+    [Fact]
     public async Task Each_worker_gets_its_name_rank_and_log_file()
     {
         TestLimits.NeedsLinux();
@@ -29,7 +29,7 @@ public sealed class RunTests : CommandTest
         }
     }
 
-    [Fact(Timeout = TestLimits.Milliseconds)]
+    [Fact]
     public async Task Method_and_upload_limit_override_the_configuration_without_changing_the_file()
     {
         TestLimits.NeedsLinux();
@@ -42,7 +42,7 @@ public sealed class RunTests : CommandTest
         Assert.Equal(before, File.ReadAllText(config));
     }
 
-    [Fact(Timeout = TestLimits.Milliseconds)]
+    [Fact]
     public async Task A_run_with_a_method_does_not_claim_to_use_only_the_default_settings()
     {
         TestLimits.NeedsLinux();
@@ -52,7 +52,7 @@ public sealed class RunTests : CommandTest
         Assert.Contains("uses your command-line options and otherwise the default settings", dpwa.OutputText);
     }
 
-    [Fact(Timeout = TestLimits.Milliseconds)]
+    [Fact]
     public async Task Workers_share_the_cpus_and_have_as_many_threads()
     {
         TestLimits.NeedsLinux();
@@ -65,7 +65,7 @@ public sealed class RunTests : CommandTest
         Assert.Equal([$"{Affinity.Threads(shares[1], 2)}", $"Cpus_allowed_list:\t{shares[1]}"], Of(dpwa, "w2"));
     }
 
-    [Fact(Timeout = TestLimits.Milliseconds)]
+    [Fact]
     public async Task If_a_worker_fails_the_run_fails_and_the_summary_says_why()
     {
         TestLimits.NeedsLinux();
@@ -82,7 +82,7 @@ public sealed class RunTests : CommandTest
         Assert.DoesNotContain('\e', dpwa.OutputText + dpwa.ErrorText);
     }
 
-    [Fact(Timeout = TestLimits.Milliseconds)]
+    [Fact]
     public async Task Without_a_configuration_a_temporary_one_is_made()
     {
         TestLimits.NeedsLinux();
@@ -99,7 +99,7 @@ public sealed class RunTests : CommandTest
         Assert.Equal("workers: []  # mine", File.ReadAllText(Folder["exp1/dpwa.yaml"]));
     }
 
-    [Fact(Timeout = TestLimits.Milliseconds)]
+    [Fact]
     public async Task The_workers_of_this_machine_are_started_or_those_that_are_named()
     {
         TestLimits.NeedsLinux();
@@ -123,7 +123,7 @@ public sealed class RunTests : CommandTest
     }
 
     /// <summary>If some workers failed at once, the others would train alone, on a part of the data.</summary>
-    [Theory(Timeout = TestLimits.Milliseconds)]
+    [Theory]
     [InlineData("workers: [{name: w1, host: 127.0.0.1, port: FREE},\n{name: w2, host: 127.0.0.1, port: TAKEN}]", "dpwa.yaml:2:")]
     [InlineData(
         "workers: [{name: w1, host: 127.0.0.1, port: FREE}, {name: w2, host: localhost, port: FREE}]",
@@ -147,7 +147,7 @@ public sealed class RunTests : CommandTest
         Assert.Empty(Directory.EnumerateFiles(Folder["dpwa-logs"]));
     }
 
-    [Fact(Timeout = TestLimits.Milliseconds)]
+    [Fact]
     public async Task A_worker_that_failed_is_restarted_when_asked_for()
     {
         TestLimits.NeedsLinux();
@@ -163,7 +163,7 @@ public sealed class RunTests : CommandTest
         Assert.Equal(["life", "life"], File.ReadAllLines(Folder["dpwa-logs/w1.log"]));
     }
 
-    [Fact(Timeout = TestLimits.Milliseconds)]
+    [Fact]
     public async Task Json_output_has_the_events_and_the_JSON_lines_of_workers()
     {
         TestLimits.NeedsLinux();
@@ -185,7 +185,7 @@ public sealed class RunTests : CommandTest
         Assert.False(events[6].GetProperty("success").GetBoolean());
     }
 
-    [Fact(Timeout = TestLimits.Milliseconds)]
+    [Fact]
     public async Task Arguments_after_the_dashes_are_passed_to_the_command()
     {
         TestLimits.NeedsLinux();
@@ -197,7 +197,7 @@ public sealed class RunTests : CommandTest
     }
 
     /// <summary>The others of its run continue meanwhile.</summary>
-    [Theory(Timeout = TestLimits.Milliseconds)]
+    [Theory]
     [InlineData("--workers", "2")]
     [InlineData("--config", "two.yaml")]
     public async Task A_worker_that_failed_can_join_the_run_again_by_its_name_and_one_command_stops_all(string option, string value)

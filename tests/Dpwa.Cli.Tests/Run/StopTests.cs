@@ -36,7 +36,7 @@ public sealed class StopTests : IAsyncDisposable
         _folder.Dispose();
     }
 
-    [Theory(Timeout = TestLimits.Milliseconds)]
+    [Theory]
     [InlineData("HUP", 129, Saves, "saved")]
     // A background job does not get Ctrl-C.
     [InlineData("INT", 130, "sh -c \"trap 'echo saved; exit 0' TERM; echo ready; while :; do sleep 0.05; done\" & wait", "saved")]
@@ -62,7 +62,7 @@ public sealed class StopTests : IAsyncDisposable
         Assert.Empty(Directory.EnumerateFiles(Logs, "run.*"));
     }
 
-    [Theory(Timeout = TestLimits.Milliseconds)]
+    [Theory]
     [InlineData("TERM", "trap '' TERM INT; sleep 1000 & echo child $!; while :; do sleep 0.05; done")]
     [InlineData("TERM", "setsid sh -c 'echo child $$; exec sleep 1000' & wait")]
     [InlineData("QUIT", "trap '' TERM INT; sleep 1000 & echo child $!; while :; do sleep 0.05; done")]
@@ -82,7 +82,7 @@ public sealed class StopTests : IAsyncDisposable
         Assert.False(Signals.IsAlive(child));
     }
 
-    [Theory(Timeout = TestLimits.Milliseconds)]
+    [Theory]
     [InlineData("sleep 1000 & echo child $!", "w1 left 1 process running, which will be stopped.")]
     [InlineData("setsid sh -c 'echo child $$; touch begun; exec sleep 1000' & until [ -e begun ]; do sleep 0.01; done", "w1 finished")]
     public async Task Child_processes_of_an_exited_worker_are_stopped(string script, string told)
@@ -96,7 +96,7 @@ public sealed class StopTests : IAsyncDisposable
         Assert.False(Signals.IsAlive(ChildOf(dpwa.Output.All.Single(line => line.Contains("| child")))));
     }
 
-    [Theory(Timeout = TestLimits.Milliseconds)]
+    [Theory]
     [InlineData("exit 5", "restarting")]
     [InlineData("trap 'exit 5' TERM; echo ready; while :; do sleep 0.05; done", "WorkerOutput")]
     public async Task A_worker_that_is_stopped_is_not_restarted(string script, string when)
@@ -113,7 +113,7 @@ public sealed class StopTests : IAsyncDisposable
         Assert.Equal((WorkerOutcome.Failed, 5, 0), (result.Outcome, result.ExitCode, result.Restarts));
     }
 
-    [Theory(Timeout = TestLimits.Milliseconds)]
+    [Theory]
     [InlineData(PosixSignal.SIGINT, 0, false, "Stopped")]
     [InlineData(PosixSignal.SIGINT, 2, true, "Killed")]
     [InlineData(PosixSignal.SIGTERM, 2, false, "Killed")]
@@ -137,7 +137,7 @@ public sealed class StopTests : IAsyncDisposable
         Assert.Equal(outcome, Assert.Single(await running).Outcome.ToString());
     }
 
-    [Theory(Timeout = TestLimits.Milliseconds)]
+    [Theory]
     [InlineData(110, "Stopped")]
     [InlineData(120, "Killed")]
     public async Task A_worker_has_two_minutes_to_save_and_the_user_sees_the_time_left(int seconds, string outcome)
@@ -157,7 +157,7 @@ public sealed class StopTests : IAsyncDisposable
         Assert.Contains("110 s left", events.All.OfType<Notice>().First(notice => notice.Name == "stillStopping").Text);
     }
 
-    [Fact(Timeout = TestLimits.Milliseconds)]
+    [Fact]
     public async Task A_run_records_its_grace_period_and_that_it_is_stopping()
     {
         TestLimits.NeedsLinux();
@@ -174,7 +174,7 @@ public sealed class StopTests : IAsyncDisposable
         Assert.Equal(StopOutcome.Stopped, outcome);
     }
 
-    [Fact(Timeout = TestLimits.Milliseconds)]
+    [Fact]
     public async Task A_run_in_the_background_continues_until_it_is_stopped()
     {
         TestLimits.NeedsLinux();
@@ -201,7 +201,7 @@ public sealed class StopTests : IAsyncDisposable
         Assert.Contains("No run is using", again.ErrorText);
     }
 
-    [Fact(Timeout = TestLimits.Milliseconds)]
+    [Fact]
     public async Task A_run_whose_log_directory_was_deleted_can_be_stopped()
     {
         TestLimits.NeedsLinux();
@@ -214,7 +214,7 @@ public sealed class StopTests : IAsyncDisposable
         Assert.False(Signals.IsAlive(supervisor));
     }
 
-    [Fact(Timeout = TestLimits.Milliseconds)]
+    [Fact]
     public async Task Detach_reports_errors_before_the_run_goes_to_the_background()
     {
         TestLimits.NeedsLinux();
@@ -226,7 +226,7 @@ public sealed class StopTests : IAsyncDisposable
         Assert.Null(LaunchRecord.Read(Logs));
     }
 
-    [Fact(Timeout = TestLimits.Milliseconds)]
+    [Fact]
     public async Task Stop_ends_the_workers_of_a_killed_launcher()
     {
         TestLimits.NeedsLinux();
@@ -241,7 +241,7 @@ public sealed class StopTests : IAsyncDisposable
         Assert.Contains("No run is using", (await StopAsync()).ErrorText);
     }
 
-    [Fact(Timeout = TestLimits.Milliseconds)]
+    [Fact]
     public async Task Stop_never_touches_another_process_that_has_the_id_of_the_run()
     {
         TestLimits.NeedsLinux();

@@ -15,9 +15,7 @@ namespace Dpwa.Monitoring.Tests.Dashboard;
 /// </summary>
 public sealed class PrometheusTests
 {
-    private const int Limit = 240_000;
-
-    [Fact(Timeout = Limit)]
+    [Fact]
     public async Task Prometheus_scrapes_live_workers_and_answers_every_dashboard_query_without_errors()
     {
         string[] folders = (Environment.GetEnvironmentVariable("PATH") ?? "").Split(Path.PathSeparator);

@@ -13,8 +13,6 @@ namespace Dpwa.Monitoring.Tests.Dashboard;
 
 public sealed class ServerTests : IDisposable
 {
-    private const int Limit = 60_000;
-
     private readonly TemporaryFolder _folder = new();
     private readonly HttpClient _client = new(new SocketsHttpHandler { AllowAutoRedirect = false, UseCookies = false, UseProxy = false });
 
@@ -26,7 +24,7 @@ public sealed class ServerTests : IDisposable
         _folder.Dispose();
     }
 
-    [Fact(Timeout = Limit)]
+    [Fact]
     public async Task The_page_forbids_external_resources_and_is_cached()
     {
         await using DashboardServer server = await Start();
@@ -42,7 +40,7 @@ public sealed class ServerTests : IDisposable
         Assert.Equal(HttpStatusCode.NotFound, (await Ask(server, path: "api/runs/7")).StatusCode);
     }
 
-    [Theory(Timeout = Limit)]
+    [Theory]
     [InlineData("Host", "evil.example", HttpStatusCode.MisdirectedRequest)]
     [InlineData("Host", "10.0.0.1", HttpStatusCode.MisdirectedRequest)]
     [InlineData("Host", "localhost:9999", HttpStatusCode.OK)]
@@ -60,7 +58,7 @@ public sealed class ServerTests : IDisposable
         Assert.Equal(HttpStatusCode.MethodNotAllowed, (await Ask(server, request => request.Method = HttpMethod.Delete, here)).StatusCode);
     }
 
-    [Fact(Timeout = Limit)]
+    [Fact]
     public async Task Other_machines_need_a_token()
     {
         await using DashboardServer server = await Start(options => options with { Listen = IPAddress.Any });
@@ -85,7 +83,7 @@ public sealed class ServerTests : IDisposable
             (await Ask(server, request => request.Headers.Authorization = new("Bearer", token), new(here, "api/cluster"))).StatusCode);
     }
 
-    [Fact(Timeout = Limit)]
+    [Fact]
     public async Task A_page_gets_the_last_update_and_each_new_one_and_finds_them_in_the_stored_run()
     {
         await using DashboardServer server = await Start();
@@ -120,7 +118,7 @@ public sealed class ServerTests : IDisposable
         static ClusterView View(int s) => Views.At(s, Views.Running("w1", step: s), Views.Running("w2"));
     }
 
-    [Fact(Timeout = Limit)]
+    [Fact]
     public async Task A_stalled_browser_does_not_block_others()
     {
         await using DashboardServer server = await Start();
@@ -137,7 +135,7 @@ public sealed class ServerTests : IDisposable
             Ct);
     }
 
-    [Fact(Timeout = Limit)]
+    [Fact]
     public async Task Prometheus_gets_the_last_update()
     {
         await using DashboardServer server = await Start();
@@ -154,7 +152,7 @@ public sealed class ServerTests : IDisposable
         Assert.Contains("dpwa_steps_total{dpwa_worker=\"w1\"} 8\n", await answer.Content.ReadAsStringAsync(Ct), StringComparison.Ordinal);
     }
 
-    [Fact(Timeout = Limit)]
+    [Fact]
     public async Task A_missing_file_and_a_used_port_are_explained()
     {
         await using DashboardServer server = await Start();

@@ -11,12 +11,10 @@ namespace Dpwa.Monitoring.Tests.Monitoring;
 /// <summary>Compares the instruments of the meter <c>Dpwa</c> with the table in docs/monitoring.md.</summary>
 public sealed partial class InstrumentTests
 {
-    private const int Limit = 60_000;
-
     /// <summary>
     /// The attributes of rare events are not compared with the table; MeterTests triggers these events.
     /// </summary>
-    [Fact(Timeout = Limit)]
+    [Fact]
     public async Task The_table_has_every_instrument_with_its_kind_and_unit_and_attributes_and_no_other()
     {
         await using var workers = new Workers(2);

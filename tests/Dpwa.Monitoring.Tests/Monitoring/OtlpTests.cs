@@ -13,6 +13,7 @@ namespace Dpwa.Monitoring.Tests.Monitoring;
 public sealed class OtlpTests : IDisposable
 {
     private const string Endpoint = "OTEL_EXPORTER_OTLP_ENDPOINT", Protocol = "OTEL_EXPORTER_OTLP_PROTOCOL";
+    private const string Interval = "OTEL_METRIC_EXPORT_INTERVAL";
 
     private readonly IWebProxy _proxy = HttpClient.DefaultProxy;
 
@@ -22,26 +23,33 @@ public sealed class OtlpTests : IDisposable
     {
         Environment.SetEnvironmentVariable(Endpoint, null);
         Environment.SetEnvironmentVariable(Protocol, null);
+        Environment.SetEnvironmentVariable(Interval, null);
         HttpClient.DefaultProxy = _proxy;
     }
 
-    [Fact(Timeout = 60_000)]
+    [Fact]
     public async Task The_exporter_of_OpenTelemetry_sends_the_metrics_to_a_collector()
     {
         await using var collector = new Collector();
         Environment.SetEnvironmentVariable(Endpoint, collector.Address);
         Environment.SetEnvironmentVariable(Protocol, "http/protobuf");
+        Environment.SetEnvironmentVariable(Interval, "100");
         await using var workers = new Workers(2);
-
-        // The exporter sends everything when it is disposed.
-        Snippets.Otlp(workers.AverageWithPlan);
-
-        // Names are plain text within the protobuf messages.
-        string metrics = collector.Received("/v1/metrics");
         string[] histograms =
         ["dpwa.exchange.duration", "dpwa.update_wait.duration", "dpwa.exchange.size", "dpwa.exchange.factor", "dpwa.exchange.staleness"];
-        Assert.All(StatusMetric.All.Select(metric => metric.Name).Concat(histograms), name =>
-            Assert.Contains(name, metrics, StringComparison.Ordinal));
+
+        // The last export has only five seconds, so wait for the periodic ones.
+        Snippets.Otlp(() =>
+        {
+            workers.AverageWithPlan();
+            SpinWait.SpinUntil(() => !Missing().Any() || TestContext.Current.CancellationToken.IsCancellationRequested);
+        });
+
+        Assert.Empty(Missing());
+
+        // Names are plain text within the protobuf messages.
+        IEnumerable<string> Missing() => StatusMetric.All.Select(metric => metric.Name).Concat(histograms)
+            .Where(name => !collector.Received("/v1/metrics").Contains(name, StringComparison.Ordinal));
     }
 
     /// <summary>Accepts every request and reports success.</summary>

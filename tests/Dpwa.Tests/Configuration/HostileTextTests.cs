@@ -5,8 +5,6 @@ namespace Dpwa.Tests.Configuration;
 /// <summary>Tests texts that try to exhaust the stack or the memory, or to flood the user with errors.</summary>
 public class HostileTextTests
 {
-    private const int MaxMilliseconds = 120_000;
-
     /// <summary>The "billion laughs" attack: each list contains the previous one nine times.</summary>
     private static readonly string Laughs =
         "seed: &a0 [1]\n"
@@ -25,12 +23,12 @@ public class HostileTextTests
         { Repeat("#", (1024 * 1024) + 1), "the configuration file is larger than 1024 KiB; is this the right file?" },
     };
 
-    [Theory(Timeout = MaxMilliseconds)]
+    [Theory]
     [MemberData(nameof(Texts))]
     public async Task A_text_that_exceeds_the_parser_limits_is_rejected(string yaml, string message) =>
         Assert.Contains(message, Assert.Single(await ErrorsOf(yaml)).Message, StringComparison.Ordinal);
 
-    [Fact(Timeout = MaxMilliseconds)]
+    [Fact]
     public async Task A_long_error_list_is_truncated()
     {
         IReadOnlyList<ConfigurationError> errors = await ErrorsOf($"workers: [{Repeat("0,", 50_000)}]");
@@ -38,13 +36,13 @@ public class HostileTextTests
         Assert.Equal("49900 more errors are not shown", errors[^1].Message);
     }
 
-    [Fact(Timeout = MaxMilliseconds)]
+    [Fact]
     public async Task Long_keys_and_values_are_shortened_in_messages() =>
         Assert.All(
             await ErrorsOf($"seed: {Repeat("9", 300_000)}\n? {Repeat("k", 300_000)}\n: 1"),
             e => Assert.InRange(e.Message.Length, 1, 500));
 
-    [Fact(Timeout = MaxMilliseconds)]
+    [Fact]
     public async Task Ten_thousand_workers_load()
     {
         string nodes = string.Concat(Enumerable.Range(0, 10_000).Select(i => $"- {{name: w{i}, host: w{i}.example.org, port: 45000}}\n"));

@@ -39,7 +39,7 @@ public class RoundTripTests
                 ExchangeEvery = timeout,
             });
 
-    [Theory(Timeout = 60_000)]
+    [Theory]
     [InlineData("")]
     [InlineData("- ")]
     public Task Options_survive_a_round_trip_through_YAML(string item) => Task.Run(

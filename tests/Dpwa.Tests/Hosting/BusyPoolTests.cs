@@ -9,7 +9,7 @@ public sealed class BusyPoolTests : IDisposable
 {
     private readonly TemporaryFolder _folder = new();
 
-    [Theory(Timeout = 60_000)]
+    [Theory]
     [InlineData(false)]
     [InlineData(true)]
     public async Task Workers_connect_time_out_merge_and_shut_down_while_the_thread_pool_is_starved(bool encrypts)

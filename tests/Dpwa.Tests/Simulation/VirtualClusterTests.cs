@@ -12,6 +12,17 @@ public class VirtualClusterTests
     };
 
     [Fact]
+    public void A_simulation_that_never_ends_fails_after_a_number_of_events()
+    {
+        var events = new EventQueue();
+        Repeat();
+
+        Assert.Throws<SimulationException>(() => events.Run(TimeSpan.Zero));
+
+        void Repeat() => events.At(events.Now, EventPhase.Network, Repeat);
+    }
+
+    [Fact]
     public void A_worker_can_start_its_next_step_as_soon_as_its_wait_ends()
     {
         VirtualCluster cluster = Cluster();

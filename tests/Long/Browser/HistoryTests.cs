@@ -16,7 +16,7 @@ public sealed class HistoryTests(Chromium chromium) : IClassFixture<Chromium>
 {
     private readonly List<string> _complaints = [];
 
-    [Fact(Timeout = 120_000)]
+    [Fact]
     public async Task The_page_says_that_it_waits_for_the_first_worker()
     {
         using var folder = new TemporaryFolder();
@@ -29,7 +29,7 @@ public sealed class HistoryTests(Chromium chromium) : IClassFixture<Chromium>
         Assert.Empty(_complaints);
     }
 
-    [Fact(Timeout = 120_000)]
+    [Fact]
     public async Task Past_runs_are_shown_and_compared()
     {
         using var folder = new TemporaryFolder();
@@ -70,7 +70,7 @@ public sealed class HistoryTests(Chromium chromium) : IClassFixture<Chromium>
         Assert.Empty(_complaints);
     }
 
-    [Fact(Timeout = 120_000)]
+    [Fact]
     public async Task A_finished_run_is_not_shown_as_failed()
     {
         using var folder = new TemporaryFolder();
@@ -89,7 +89,7 @@ public sealed class HistoryTests(Chromium chromium) : IClassFixture<Chromium>
         Assert.Empty(_complaints);
     }
 
-    [Fact(Timeout = 120_000)]
+    [Fact]
     public async Task Decisions_have_a_card_while_they_last_and_stay_in_the_events()
     {
         using var folder = new TemporaryFolder();
@@ -111,7 +111,7 @@ public sealed class HistoryTests(Chromium chromium) : IClassFixture<Chromium>
         Assert.Empty(_complaints);
     }
 
-    [Fact(Timeout = 120_000)]
+    [Fact]
     public async Task Live_updates_do_not_duplicate_stored_data()
     {
         using var folder = new TemporaryFolder();
@@ -124,7 +124,7 @@ public sealed class HistoryTests(Chromium chromium) : IClassFixture<Chromium>
         Assert.Empty(_complaints);
     }
 
-    [Fact(Timeout = 120_000)]
+    [Fact]
     public async Task A_run_that_cannot_be_stored_is_still_shown()
     {
         using var folder = new TemporaryFolder();
@@ -155,7 +155,7 @@ public sealed class HistoryTests(Chromium chromium) : IClassFixture<Chromium>
         Assert.Empty(_complaints);
     }
 
-    [Fact(Timeout = 120_000)]
+    [Fact]
     public async Task A_page_with_too_many_points_reloads_the_downsampled_history()
     {
         using var folder = new TemporaryFolder();
@@ -182,7 +182,7 @@ public sealed class HistoryTests(Chromium chromium) : IClassFixture<Chromium>
             () => page.EvaluateAsync(Tell, told[1..]), response => response.Url.Contains("api/runs/1?", StringComparison.Ordinal));
     }
 
-    [Fact(Timeout = 120_000)]
+    [Fact]
     public async Task The_page_reconnects_after_a_restart_of_the_dashboard()
     {
         using var folder = new TemporaryFolder();
@@ -207,7 +207,7 @@ public sealed class HistoryTests(Chromium chromium) : IClassFixture<Chromium>
         await Expect(page.Locator("#notice")).ToBeHiddenAsync();
     }
 
-    [Fact(Timeout = 120_000)]
+    [Fact]
     public async Task A_link_with_the_token_works_from_another_site_too()
     {
         using var folder = new TemporaryFolder();

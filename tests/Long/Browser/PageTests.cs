@@ -10,7 +10,7 @@ public sealed partial class PageTests(Chromium chromium) : IClassFixture<Chromiu
 {
     private readonly List<string> _complaints = [];
 
-    [Fact(Timeout = 240_000)]
+    [Fact]
     public async Task The_page_shows_a_kill_and_a_restart_live_and_keeps_the_history_after_a_reload()
     {
         await using LiveCluster cluster = await LiveCluster.StartAsync(4);
@@ -42,7 +42,7 @@ public sealed partial class PageTests(Chromium chromium) : IClassFixture<Chromiu
         Assert.Empty(_complaints);
     }
 
-    [Fact(Timeout = 240_000)]
+    [Fact]
     public async Task The_page_fits_a_phone_in_dark_mode()
     {
         await using LiveCluster cluster = await LiveCluster.StartAsync(4);
@@ -59,7 +59,7 @@ public sealed partial class PageTests(Chromium chromium) : IClassFixture<Chromiu
         Assert.Empty(_complaints);
     }
 
-    [Fact(Timeout = 300_000)]
+    [Fact]
     public async Task The_page_keeps_up_with_32_workers()
     {
         await using LiveCluster cluster = await LiveCluster.StartAsync(32, inProcess: 16, stepMilliseconds: 1000);

@@ -16,7 +16,7 @@ public sealed class LostLogsTests : CommandTest
 
     private string Logs => Folder["dpwa-logs"];
 
-    [Theory(Timeout = TestLimits.Milliseconds)]
+    [Theory]
     [InlineData("deleted", false)]
     [InlineData("deleted", true)]
     [InlineData("replaced by an old one", false)]

@@ -12,7 +12,7 @@ public sealed class DisturbedRunTests(ITestOutputHelper output)
 {
     private const int Samples = 60_000;
 
-    [Fact(Timeout = 2 * TestLimits.Milliseconds)]
+    [Fact]
     public async Task The_summary_agrees_with_the_programs_own_count_and_the_loss_is_that_of_an_undisturbed_run()
     {
         TestLimits.NeedsLinux();

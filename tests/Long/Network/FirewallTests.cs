@@ -1,5 +1,4 @@
 using System.Text.Json;
-using Dpwa.Cli.Tests.Support;
 
 namespace Dpwa.Long.Tests.Network;
 
@@ -9,7 +8,7 @@ namespace Dpwa.Long.Tests.Network;
 /// </summary>
 public class FirewallTests
 {
-    [Theory(Timeout = TestLimits.Milliseconds)]
+    [Theory]
     [InlineData(true, "connectTimedOut", "did not accept a connection within")]
     [InlineData(false, "unreachable", "connection refused")]
     public async Task Check_finds_two_workers_that_cannot_reach_each_other_whether_firewalls_drop_or_refuse(

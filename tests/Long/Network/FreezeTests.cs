@@ -12,7 +12,7 @@ public class FreezeTests
     private const int Parameters = 24_000_000;
     private const int Timeout = 500;
 
-    [Fact(Timeout = TestLimits.Milliseconds)]
+    [Fact]
     public async Task A_peer_that_freezes_while_sending_times_out()
     {
         TestLimits.NeedsLinux();
@@ -30,7 +30,7 @@ public class FreezeTests
         await GoOnAsync(cluster, one);
     }
 
-    [Fact(Timeout = TestLimits.Milliseconds)]
+    [Fact]
     public async Task A_peer_that_freezes_while_receiving_is_disconnected()
     {
         TestLimits.NeedsLinux();

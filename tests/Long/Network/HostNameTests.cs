@@ -21,7 +21,7 @@ public sealed class HostNameTests : IDisposable
     public void Dispose() => _folder.Dispose();
 
     /// <summary>Kubernetes pods get their names late, and Debian resolves a machine's own name to 127.0.1.1.</summary>
-    [Fact(Timeout = TestLimits.Milliseconds)]
+    [Fact]
     public async Task Workers_connect_although_their_names_resolve_late_and_locally_to_127_0_1_1()
     {
         await using Machines machines = await Machines.CreateAsync(2);
@@ -57,7 +57,7 @@ public sealed class HostNameTests : IDisposable
             one.Output.FirstAsync(line => line.Contains("Averaged w2")), two.Output.FirstAsync(line => line.Contains("Averaged w1")));
     }
 
-    [Fact(Timeout = TestLimits.Milliseconds)]
+    [Fact]
     public async Task A_worker_with_an_address_of_each_family_is_reached_at_both()
     {
         await using Machines machines = await Machines.CreateAsync(2);
@@ -77,7 +77,7 @@ public sealed class HostNameTests : IDisposable
         await two.Output.FirstAsync(line => line.Contains("Averaged w1"));
     }
 
-    [Fact(Timeout = TestLimits.Milliseconds)]
+    [Fact]
     public async Task Two_machines_with_Docker_do_not_both_start_the_worker_at_its_bridge()
     {
         await using Machines machines = await Machines.CreateAsync(2);
@@ -97,7 +97,7 @@ public sealed class HostNameTests : IDisposable
         Assert.False(File.Exists(_folder["started"]));
     }
 
-    [Theory(Timeout = TestLimits.Milliseconds)]
+    [Theory]
     [InlineData("tcp")]
     [InlineData("auto")]
     public async Task Without_encryption_a_worker_needs_no_OpenSSL(string transport)

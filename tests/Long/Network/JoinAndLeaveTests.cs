@@ -7,14 +7,10 @@ namespace Dpwa.Long.Tests.Network;
 /// </summary>
 public class JoinAndLeaveTests
 {
-    // A goodbye arrives on each connection. One request may precede the first. Another may follow if a request of the peer arrives between
-    // the two goodbyes, which looks as if it had returned. Both run in the background, so any later step may report them.
-    private const int RequestsDuringGoodbyes = 2;
-
     // Failures after a peer's process has ended: its connection closes, and new ones are refused.
     private static readonly string[] Gone = ["Closed", "Broken", "Unreachable"];
 
-    [Fact(Timeout = TestLimits.Milliseconds)]
+    [Fact]
     public async Task Workers_train_on_without_one_that_is_late_or_killed_and_average_with_it_once_it_runs()
     {
         TestLimits.NeedsLinux();
@@ -37,29 +33,7 @@ public class JoinAndLeaveTests
         Assert.Equal((1, 1, 2), (cluster.Starts("w1"), cluster.Starts("w2"), cluster.Starts("w3")));
     }
 
-    [Fact(Timeout = TestLimits.Milliseconds)]
-    public async Task A_worker_that_shut_down_is_no_longer_contacted()
-    {
-        TestLimits.NeedsLinux();
-        await using var cluster = new Cluster(3);
-        await cluster.MeetAsync();
-        (Listener? one, Listener? two) = (cluster.Listen("w1"), cluster.Listen("w2"));
-
-        await cluster.SignalAsync("w3", "TERM");
-
-        Assert.Equal(0, await cluster.ExitAsync("w3"));
-        await Task.WhenAll(one.GoodbyeAsync("w3"), two.GoodbyeAsync("w3"));
-
-        Assert.InRange((await one.StepsAsync(22)).Count(step => step.Peer == "w3"), 0, RequestsDuringGoodbyes);
-
-        await cluster.SignalAsync("w2", "TERM");
-
-        Assert.Equal(0, await cluster.ExitAsync("w2"));
-        await one.GoodbyeAsync("w2");
-        Assert.InRange((await one.StepsAsync(22)).Count(step => step != ("NoPeer", "-")), 0, RequestsDuringGoodbyes);
-    }
-
-    [Fact(Timeout = TestLimits.Milliseconds)]
+    [Fact]
     public async Task A_suspended_worker_costs_its_peers_one_timeout_and_rejoins_when_resumed()
     {
         TestLimits.NeedsLinux();

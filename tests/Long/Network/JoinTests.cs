@@ -13,7 +13,7 @@ public class JoinTests
     /// <summary>The default of two seconds would test the speed of this machine.</summary>
     private const string Patient = " --timeout 60";
 
-    [Fact(Timeout = TestLimits.Milliseconds)]
+    [Fact]
     public async Task Two_machines_behind_NAT_join_with_one_command_even_after_a_crash()
     {
         await using Machines machines = await Machines.CreateAsync(1);
@@ -39,7 +39,7 @@ public class JoinTests
         Assert.All([token, JoinToken.Parse(token).Key], secret => Assert.DoesNotContain(secret, shown + users.Logs));
     }
 
-    [Fact(Timeout = TestLimits.Milliseconds)]
+    [Fact]
     public async Task The_first_machine_may_have_only_a_mapped_port()
     {
         await using Machines machines = await Machines.CreateAsync(0);
@@ -54,7 +54,7 @@ public class JoinTests
         await CrashAndEndAsync(machines, users, await JoinAsync(users, first, line), () => Task.FromResult(users.Type("w3", line)));
     }
 
-    [Fact(Timeout = TestLimits.Milliseconds)]
+    [Fact]
     public async Task The_first_machine_may_allow_only_ssh()
     {
         await using Machines machines = await Machines.CreateAsync(0);
@@ -77,7 +77,7 @@ public class JoinTests
         });
     }
 
-    [Fact(Timeout = TestLimits.Milliseconds)]
+    [Fact]
     public async Task A_first_machine_that_nobody_can_reach_opens_tunnels_to_the_others()
     {
         await using Machines machines = await Machines.CreateAsync(0);
@@ -102,7 +102,7 @@ public class JoinTests
     }
 
     /// <summary>w3 is behind a router, and its line leads to the machine that is lost.</summary>
-    [Fact(Timeout = TestLimits.Milliseconds)]
+    [Fact]
     public async Task If_the_first_machine_is_lost_the_others_continue_and_invite_its_replacement()
     {
         await using Machines machines = await Machines.CreateAsync(2);

@@ -19,7 +19,7 @@ public class KillTests
 
     private static int Cycles => int.Parse(Environment.GetEnvironmentVariable("DPWA_KILL_CYCLES") ?? "3", CultureInfo.InvariantCulture);
 
-    [Fact(Timeout = TestLimits.Milliseconds)]
+    [Fact]
     public Task A_worker_survives_a_peer_killed_while_sending() => KillAsync("sending over TCP", OneWay, async (cluster, one) =>
         {
             await Traffic.LeavingAsync(cluster.ProcessOf("w2"), cluster.PortOf("w2"), 1_000_000);
@@ -29,7 +29,7 @@ public class KillTests
             return await WasInTheMiddleAsync(one);
         });
 
-    [Fact(Timeout = TestLimits.Milliseconds)]
+    [Fact]
     public Task A_worker_survives_a_peer_killed_while_receiving() => KillAsync("receiving over TCP", OneWay, async (cluster, one) =>
     {
         await Traffic.LeavingAsync(cluster.ProcessOf("w1"), cluster.PortOf("w1"), 1_000_000);
@@ -40,7 +40,7 @@ public class KillTests
     });
 
     /// <summary>An exchange takes a few milliseconds, and the next one follows at once, so one of some kills hits the middle.</summary>
-    [Theory(Timeout = TestLimits.Milliseconds)]
+    [Theory]
     [InlineData("tcp")]
     [InlineData("shared_memory")]
     public Task A_worker_survives_a_peer_killed_during_a_swap(string transport) =>

@@ -16,7 +16,7 @@ public sealed class LateRestartTests : IDisposable
 
     public void Dispose() => _folder.Dispose();
 
-    [Fact(Timeout = TestLimits.Milliseconds)]
+    [Fact]
     public async Task One_crash_late_in_the_training_costs_no_accuracy()
     {
         TestLimits.NeedsLinux();

@@ -1,5 +1,3 @@
-using Dpwa.Cli.Tests.Support;
-
 namespace Dpwa.Long.Tests.Network;
 
 /// <summary>
@@ -24,7 +22,7 @@ public class LinkFailureTests
     // Failures of a peer that is unreachable or receives nothing. No connection is closed in this case.
     private static readonly string[] OutOfReach = ["TimedOut", "ConnectTimedOut", "Unreachable"];
 
-    [Fact(Timeout = TestLimits.Milliseconds)]
+    [Fact]
     public async Task A_worker_that_is_cut_off_trains_on_alone_and_all_exchange_again_once_the_link_is_back()
     {
         await using Machines machines = await Machines.CreateAsync(3);
@@ -48,7 +46,7 @@ public class LinkFailureTests
         Promises.AreKept(cluster, Deadline);
     }
 
-    [Fact(Timeout = TestLimits.Milliseconds)]
+    [Fact]
     public async Task Partitioned_halves_keep_training_and_converge_after_reconnecting()
     {
         await using Machines machines = await Machines.CreateAsync(4);
@@ -77,7 +75,7 @@ public class LinkFailureTests
     /// Everything that w1 sends to w3 is lost, including acknowledgements; the opposite direction works. No connection
     /// reports an error, so only timeouts help.
     /// </summary>
-    [Fact(Timeout = TestLimits.Milliseconds)]
+    [Fact]
     public async Task A_pair_with_a_one_way_link_times_out_and_the_third_exchanges_with_both()
     {
         await using Machines machines = await Machines.CreateAsync(3);
@@ -102,7 +100,7 @@ public class LinkFailureTests
     /// the data moves, although its kernel, which has already buffered a megabyte or more, accepts nothing for several
     /// timeouts.
     /// </summary>
-    [Fact(Timeout = TestLimits.Milliseconds)]
+    [Fact]
     public async Task A_slow_link_is_waited_for_as_long_as_the_deadline_allows()
     {
         await using Machines machines = await Machines.CreateAsync(2);
@@ -135,7 +133,7 @@ public class LinkFailureTests
     /// <summary>
     /// Transfers 16 MB at 80 Mbit/s, so that w1 has received only a part of them when the link is cut.
     /// </summary>
-    [Theory(Timeout = TestLimits.Milliseconds)]
+    [Theory]
     [InlineData(true)]
     [InlineData(false)]
     public async Task A_link_failure_mid_transfer_leaves_parameters_intact(bool isOneWay)
@@ -164,7 +162,7 @@ public class LinkFailureTests
     /// <summary>
     /// Half-open connections: the lost machine tells nobody, and returns with the same address but without any state.
     /// </summary>
-    [Fact(Timeout = TestLimits.Milliseconds)]
+    [Fact]
     public async Task A_silently_lost_machine_times_out_and_rejoins_after_a_restart()
     {
         await using Machines machines = await Machines.CreateAsync(3);

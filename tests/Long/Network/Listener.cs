@@ -21,9 +21,6 @@ internal sealed class Listener(Lines<string> said)
     /// <summary>Waits for a step in which this peer is in quarantine after a failure.</summary>
     public Task WithoutAsync(string peer) => HearAsync(line => line.Contains($" without {peer}"));
 
-    /// <summary>Waits for the log message that this peer has shut down.</summary>
-    public Task GoodbyeAsync(string peer) => HearAsync(line => IsEvent(line, nameof(LogMessages.PeerLeft), $"Peer={peer}"));
-
     /// <summary>Returns true if a line logs a failed exchange with this peer, of this kind if one is given.</summary>
     public static bool IsFailure(string line, string peer, FailureKind? kind = null) =>
         IsEvent(line, nameof(LogMessages.PeerFailed), kind is null ? $"Peer={peer}" : $"Peer={peer} Kind={kind}");

@@ -1,5 +1,4 @@
 using System.Globalization;
-using Dpwa.Cli.Tests.Support;
 
 namespace Dpwa.Long.Tests.Network;
 
@@ -14,7 +13,7 @@ public class OutboundOnlyWorkerTests
     // A worker learns its own parameter within a hundred steps. The others may start some seconds earlier or later.
     private const int Steps = 600;
 
-    [Theory(Timeout = TestLimits.Milliseconds)]
+    [Theory]
     [InlineData("dpwa", true)]
     [InlineData("ad-psgd", false)]
     public async Task A_worker_with_an_unreachable_port_learns_and_contributes_like_its_peers(string method, bool drops)

@@ -82,7 +82,7 @@ internal sealed class WorkerGroup : IDisposable
     /// <summary>Whether a scheduler sends the signals to this process.</summary>
     public bool IsUnderScheduler { get; init; }
 
-    /// <summary>The clock for the grace period.</summary>
+    /// <summary>The clock for the grace period, and for the wait for a disk that hangs.</summary>
     public TimeProvider Time { get; init; } = TimeProvider.System;
 
     /// <summary>The restart count of each worker's first process: above 0 if an earlier run has started these workers.</summary>

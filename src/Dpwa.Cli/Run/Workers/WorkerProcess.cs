@@ -243,7 +243,7 @@ internal sealed class WorkerProcess
     {
         if (_log is null) return;
         // A disk that hangs must not delay the end of the run. Its thread ends with this process.
-        await Task.WhenAny(_log.CompleteAsync(), Task.Delay(DiskTimeout));
+        await Task.WhenAny(_log.CompleteAsync(), Task.Delay(DiskTimeout, _group.Time));
         if (_log.Unwritten == 0) return;
         _group.Raise(Notice.Error("logIncomplete", $"{_spec.LogFile} is missing {Screen.Plural(_log.Unwritten, "line")} of {Name}'s "
             + $"output: {_log.Trouble ?? "the disk is not responding"}."));

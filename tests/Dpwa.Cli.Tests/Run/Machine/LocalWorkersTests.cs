@@ -15,7 +15,7 @@ public class LocalWorkersTests
     private readonly Lines<string> _said = new();
     private readonly Machine _machine = new();
 
-    [Theory(Timeout = TestLimits.Milliseconds)]
+    [Theory]
     [InlineData("gpu1 gpu2", "gpu1")]
     [InlineData("localhost 10.0.0.1 10.0.0.2", "localhost 10.0.0.1")]
     [InlineData("gpu1 gpu2-with-docker", "gpu1")]
@@ -30,7 +30,7 @@ public class LocalWorkersTests
         Assert.Empty(_said.All);
     }
 
-    [Theory(Timeout = TestLimits.Milliseconds)]
+    [Theory]
     [InlineData("172.17.0.1 gpu1")]
     [InlineData("172.17.0.1 gpu2")]
     public async Task A_virtual_bridge_address_is_rejected_in_a_multi_machine_run(string hosts)
@@ -42,7 +42,7 @@ public class LocalWorkersTests
             refused.Message);
     }
 
-    [Fact(Timeout = TestLimits.Milliseconds)]
+    [Fact]
     public async Task An_unresolved_host_name_is_retried()
     {
         Task<WorkerLocations> finding = FindAsync("late gpu2");
@@ -55,7 +55,7 @@ public class LocalWorkersTests
         Assert.Single(_said.All);
     }
 
-    [Fact(Timeout = TestLimits.Milliseconds)]
+    [Fact]
     public async Task An_unresolvable_host_is_not_assumed_to_be_remote()
     {
         Task<WorkerLocations> finding = FindAsync("gpu1 never gpu2");

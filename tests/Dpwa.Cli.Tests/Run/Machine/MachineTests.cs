@@ -49,7 +49,7 @@ public sealed class MachineTests : CommandTest
         Assert.All(logs, log => Assert.Equal(directory.Location, Path.GetDirectoryName(log)));
     }
 
-    [Fact(Timeout = TestLimits.Milliseconds)]
+    [Fact]
     public async Task Only_one_of_concurrent_launches_claims_a_stale_log_directory()
     {
         for (int round = 0; round < 20; round++)
@@ -64,7 +64,7 @@ public sealed class MachineTests : CommandTest
         }
     }
 
-    [Fact(Timeout = TestLimits.Milliseconds)]
+    [Fact]
     public async Task Machines_that_share_a_log_directory_get_subdirectories_and_stop_only_their_own_run()
     {
         LeaveRecord("node01");
@@ -93,7 +93,7 @@ public sealed class MachineTests : CommandTest
         Assert.Equal(name, RunDirectory.SchedulerTask(variables.GetValueOrDefault));
     }
 
-    [Fact(Timeout = TestLimits.Milliseconds)]
+    [Fact]
     public async Task A_run_deletes_its_own_state_and_old_state_that_is_not_locked()
     {
         TestLimits.NeedsLinux();

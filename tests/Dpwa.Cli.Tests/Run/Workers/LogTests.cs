@@ -12,7 +12,7 @@ namespace Dpwa.Cli.Tests.Run.Workers;
 /// </summary>
 public sealed partial class LogTests : CommandTest
 {
-    [Fact(Timeout = TestLimits.Milliseconds)]
+    [Fact]
     public async Task Progress_bars_long_lines_and_unterminated_output_are_split_into_lines()
     {
         TestLimits.NeedsLinux();
@@ -28,7 +28,7 @@ public sealed partial class LogTests : CommandTest
     }
 
     /// <summary>Programs in C, such as <c>cut</c>, keep the lines that they write to a pipe.</summary>
-    [Fact(Timeout = TestLimits.Milliseconds)]
+    [Fact]
     public async Task Lines_appear_as_they_are_printed()
     {
         TestLimits.NeedsLinux();
@@ -42,7 +42,7 @@ public sealed partial class LogTests : CommandTest
         Assert.Equal(0, await dpwa.ExitCodeAsync());
     }
 
-    [Fact(Timeout = TestLimits.Milliseconds)]
+    [Fact]
     public async Task A_worker_trains_on_when_the_disk_of_its_log_is_full()
     {
         TestLimits.NeedsLinux();
@@ -58,21 +58,22 @@ public sealed partial class LogTests : CommandTest
         Assert.Equal(10000, File.ReadLines(Folder["dpwa-logs/w2.log"]).Count());
     }
 
-    [Fact(Timeout = TestLimits.Milliseconds)]
+    [Fact]
     public async Task A_disk_that_hangs_does_not_hold_up_the_end_of_a_run()
     {
         TestLimits.NeedsLinux();
-        Directory.CreateDirectory(Folder["dpwa-logs"]);
         // Opening a pipe without a reader blocks, like a file on a server that is down.
-        await PipeAsync("dpwa-logs/w1.log");
+        var worker = new WorkerSpec("w1", ["sh", "-c", "echo a; echo b"], [], LogFile: await PipeAsync("w1.log"));
+        var events = new Lines<LaunchEvent>();
+        using var group = new WorkerGroup([worker], events.Add) { Time = new ImpatientTime() };
 
-        Command dpwa = await RunAsync("echo a; echo b");
+        Assert.Equal(WorkerOutcome.Succeeded, Assert.Single(await group.RunAsync()).Outcome);
 
-        Assert.Equal(0, dpwa.ExitCode);
-        Assert.Contains("dpwa-logs/w1.log is missing 2 lines of w1's output: the disk is not responding", dpwa.OutputText);
+        Notice notice = Assert.Single(events.All.OfType<Notice>(), notice => notice.Name == "logIncomplete");
+        Assert.Contains("w1.log is missing 2 lines of w1's output: the disk is not responding", notice.Text);
     }
 
-    [Fact(Timeout = TestLimits.Milliseconds)]
+    [Fact]
     public async Task When_a_full_disk_has_room_again_the_log_says_how_many_lines_are_missing_there()
     {
         var written = new List<string>();
@@ -92,7 +93,7 @@ public sealed partial class LogTests : CommandTest
         }
     }
 
-    [Fact(Timeout = TestLimits.Milliseconds)]
+    [Fact]
     public async Task A_log_directory_that_disappears_is_made_again_also_in_the_background()
     {
         TestLimits.NeedsLinux();
@@ -109,7 +110,7 @@ public sealed partial class LogTests : CommandTest
         Assert.Contains("w1   | after", File.ReadAllText(Folder["dpwa-logs/dpwa-run.log"]));
     }
 
-    [Fact(Timeout = TestLimits.Milliseconds)]
+    [Fact]
     public async Task A_blocked_console_does_not_stall_training_and_dropped_output_is_reported()
     {
         TestLimits.NeedsLinux();
@@ -129,7 +130,7 @@ public sealed partial class LogTests : CommandTest
         Assert.Equal(200000, File.ReadLines(Folder["dpwa-logs/w1.log"]).Count());
     }
 
-    [Fact(Timeout = TestLimits.Milliseconds)]
+    [Fact]
     public async Task A_signal_ends_a_run_whose_console_nobody_reads()
     {
         TestLimits.NeedsLinux();
@@ -159,4 +160,11 @@ public sealed partial class LogTests : CommandTest
 
     [GeneratedRegex(@"^dpwa \| The console dropped (\d+) lines? of output: ")]
     private static partial Regex Missing();
+
+    /// <summary>A clock on which every timeout expires at once.</summary>
+    private sealed class ImpatientTime : TimeProvider
+    {
+        public override ITimer CreateTimer(TimerCallback callback, object? state, TimeSpan dueTime, TimeSpan period) =>
+            base.CreateTimer(callback, state, dueTime == Timeout.InfiniteTimeSpan ? dueTime : TimeSpan.Zero, period);
+    }
 }

@@ -16,7 +16,7 @@ namespace Dpwa.Tests.Cluster.Rendezvous;
 [Collection(NonParallelCollection.Name)]
 public sealed class RelaySocketTests : IAsyncDisposable
 {
-    private const int Limit = 60_000, MaxConnections = 16, Length = 500_000;
+    private const int MaxConnections = 16, Length = 500_000;
 
     private readonly DpwaOptions _options = new()
     {
@@ -39,15 +39,11 @@ public sealed class RelaySocketTests : IAsyncDisposable
         _address = new("", "127.0.0.1", port);
     }
 
-    [Theory(Timeout = Limit)]
-    [InlineData("")]
-    [InlineData("\u0016\u0003\u0001\u0000\u0004junk")]
-    [InlineData("D")]
-    [InlineData("GET /")]
-    [InlineData(null)]
-    public async Task Workers_merge_through_a_flooded_relay_that_keeps_its_connection_limit(string? text)
+    /// <summary><see cref="FloodTests"/> sends other bytes to the same code.</summary>
+    [Fact]
+    public async Task Workers_merge_through_a_flooded_relay_that_keeps_its_connection_limit()
     {
-        byte[] bytes = text is null ? await WireTests.Hello() : [.. text.Select(letter => (byte)letter)];
+        byte[] bytes = await WireTests.Hello();
         TcpClient[] flood = [.. Enumerable.Range(0, 10 * MaxConnections).Select(_ => Opened(new TcpClient(_address.Host, _address.Port)))];
         Array.ForEach(flood, client => client.Client.Send(bytes, SocketFlags.None, out _));
         await Eventually.Is(() => _relay.Endpoint.Connections.All().Length <= MaxConnections, "all but so many are closed");
@@ -61,7 +57,7 @@ public sealed class RelaySocketTests : IAsyncDisposable
         Assert.InRange(_relay.BytesForwarded, 2L * Length * sizeof(float), long.MaxValue);
     }
 
-    [Theory(Timeout = Limit)]
+    [Theory]
     [InlineData(false)]
     [InlineData(true)]
     public async Task The_relay_forwards_nothing_without_the_key(bool encrypts)

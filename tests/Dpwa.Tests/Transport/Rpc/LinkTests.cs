@@ -21,7 +21,7 @@ public class LinkTests
     }
 
     /// <summary>Peer a refuses, so its thread asks b. The response of b arrives before that thread has begun to wait for it.</summary>
-    [Fact(Timeout = 60_000)]
+    [Fact]
     public async Task The_thread_of_one_connection_never_continues_the_call_on_another()
     {
         Envelope offer = _worker.NewEnvelope(MessageType.Offer, to: 0);

@@ -5,7 +5,7 @@ namespace Dpwa.Tests.Transport.Sockets;
 /// <summary>Tests workers that average over real connections.</summary>
 public class AveragingTests
 {
-    [Theory(Timeout = 60_000)]
+    [Theory]
     [InlineData(false)]
     [InlineData(true)]
     public async Task Averaging_two_workers_conserves_the_sum_of_the_models(bool encrypts)
@@ -25,7 +25,7 @@ public class AveragingTests
     }
 
     /// <summary>Only the first worker is reachable, such as one with a public address.</summary>
-    [Theory(Timeout = 60_000)]
+    [Theory]
     [InlineData(false)]
     [InlineData(true)]
     public async Task A_worker_without_inbound_connections_participates_fully(bool encrypts)

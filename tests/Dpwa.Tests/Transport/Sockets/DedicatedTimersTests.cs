@@ -5,11 +5,9 @@ namespace Dpwa.Tests.Transport.Sockets;
 
 public class DedicatedTimersTests
 {
-    private const int Limit = 60_000;
-
     private static readonly TimeSpan Never = Timeout.InfiniteTimeSpan, Soon = TimeSpan.FromMilliseconds(1), Late = TimeSpan.FromDays(100);
 
-    [Fact(Timeout = Limit)]
+    [Fact]
     public async Task A_callback_that_blocks_delays_no_other_timer()
     {
         TaskCompletionSource began = NewSignal(), other = NewSignal();
@@ -25,7 +23,7 @@ public class DedicatedTimersTests
         await other.Task;
     }
 
-    [Fact(Timeout = Limit)]
+    [Fact]
     public async Task A_timer_fires_at_the_time_of_its_last_change()
     {
         TaskCompletionSource fired = NewSignal();

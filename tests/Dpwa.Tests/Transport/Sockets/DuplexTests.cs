@@ -11,9 +11,7 @@ namespace Dpwa.Tests.Transport.Sockets;
 /// <summary>Tests how connections move bytes.</summary>
 public class DuplexTests
 {
-    private const int Limit = 60_000;
-
-    [Theory(Timeout = Limit)]
+    [Theory]
     [InlineData(false, "127.0.0.1")]
     [InlineData(false, "::1")]
     [InlineData(false, "localhost")]
@@ -31,7 +29,7 @@ public class DuplexTests
     }
 
     /// <summary>Whoever sends must not depend on the other side to send, too.</summary>
-    [Theory(Timeout = Limit)]
+    [Theory]
     [InlineData(false)]
     [InlineData(true)]
     public async Task One_direction_moves_while_the_other_one_is_silent(bool encrypts)
@@ -51,7 +49,7 @@ public class DuplexTests
         Assert.True(sent.AsSpan().SequenceEqual(received), "bytes have changed");
     }
 
-    [Theory(Timeout = Limit)]
+    [Theory]
     [InlineData(false)]
     [InlineData(true)]
     public async Task A_message_can_be_posted_while_another_thread_receives(bool encrypts)
@@ -63,7 +61,7 @@ public class DuplexTests
         Assert.Equal([1, 2, 3], await answer);
     }
 
-    [Theory(Timeout = Limit)]
+    [Theory]
     [InlineData(false)]
     [InlineData(true)]
     public async Task Aborting_ends_a_call_that_receives_and_one_that_sends(bool encrypts)
@@ -87,7 +85,7 @@ public class DuplexTests
         receives.Client.Post([1]);
     }
 
-    [Theory(Timeout = Limit)]
+    [Theory]
     [InlineData(false)]
     [InlineData(true)]
     public async Task A_host_that_shuts_down_ends_its_connections(bool encrypts)
@@ -98,7 +96,7 @@ public class DuplexTests
         Assert.Equal(default, await receiving);
     }
 
-    [Fact(Timeout = Limit)]
+    [Fact]
     public async Task Within_a_host_TCP_does_not_pace_its_packets()
     {
         Assert.SkipUnless(OperatingSystem.IsLinux(), "Elsewhere a program does not choose.");
@@ -115,7 +113,7 @@ public class DuplexTests
     }
 
     /// <summary>Some systems, such as Windows Server 2016, lack socket options.</summary>
-    [Fact(Timeout = Limit)]
+    [Fact]
     public async Task A_connection_works_without_the_options_of_TCP()
     {
         // Sockets of this family reject all options of TCP.

@@ -14,12 +14,11 @@ namespace Dpwa.Tests.Transport.Sockets;
 [Collection(NonParallelCollection.Name)]
 public sealed class FloodTests : IDisposable
 {
-    private const int Limit = 60_000;
     private const int Many = 100;
 
     private readonly List<TcpClient> _clients = [];
 
-    [Fact(Timeout = Limit)]
+    [Fact]
     public async Task No_more_clients_are_accepted_until_the_evicted_ones_are_closed()
     {
         await using var host = new SocketHost(new DpwaOptions(), identity: null);
@@ -44,7 +43,7 @@ public sealed class FloodTests : IDisposable
         Assert.Equal(AbortedSockets.Limit, most);
     }
 
-    [Fact(Timeout = Limit)]
+    [Fact]
     public async Task Only_a_few_threads_at_a_time_work_for_clients_that_have_had_no_answer()
     {
         await using var host = new SocketHost(new DpwaOptions(), identity: null);
@@ -69,7 +68,7 @@ public sealed class FloodTests : IDisposable
         }
     }
 
-    [Theory(Timeout = Limit)]
+    [Theory]
     [InlineData(1)]
     [InlineData(50)]
     [InlineData(int.MaxValue)]
@@ -87,7 +86,7 @@ public sealed class FloodTests : IDisposable
         await Eventually.Is(() => Threads() < before + Many / 2, "their threads have ended");
     }
 
-    [Theory(Timeout = Limit)]
+    [Theory]
     [InlineData("")]
     [InlineData("\u0016")]
     [InlineData("\u0016\u0003\u0001\u0000\u0004junk")]

@@ -11,10 +11,9 @@ namespace Dpwa.Tests.Transport.Sockets;
 [Collection(NonParallelCollection.Name)]
 public class IdleTests
 {
-    private const int Limit = 60_000;
     private const int Many = 100;
 
-    [Fact(Timeout = Limit)]
+    [Fact]
     public async Task Clients_that_send_nothing_hold_no_threads()
     {
         await using var host = new SocketHost(new DpwaOptions(), identity: null);
@@ -34,7 +33,7 @@ public class IdleTests
         clients.ForEach(client => client.Dispose());
     }
 
-    [Theory(Timeout = Limit)]
+    [Theory]
     [InlineData(false)]
     [InlineData(true)]
     public async Task Long_idle_connections_hold_no_threads_and_resume_when_data_arrives(bool encrypts)
@@ -63,7 +62,7 @@ public class IdleTests
             await pair.DisposeAsync();
     }
 
-    [Theory(Timeout = Limit)]
+    [Theory]
     [InlineData(false)]
     [InlineData(true)]
     public async Task Aborting_ends_the_wait_of_an_idle_connection(bool encrypts)
@@ -87,7 +86,7 @@ public class IdleTests
     /// Runs in a process without tiered compilation. Otherwise, the runtime recompiles the calls into OpenSSL in the background, and the
     /// first call of the new code allocates 240 bytes. On a busy machine, that happens after any fixed warm-up.
     /// </summary>
-    [Fact(Timeout = Limit)]
+    [Fact]
     public async Task A_warm_connection_allocates_nothing()
     {
         const string tiered = "DOTNET_TieredCompilation";

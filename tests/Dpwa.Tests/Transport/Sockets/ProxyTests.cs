@@ -9,7 +9,6 @@ namespace Dpwa.Tests.Transport.Sockets;
 /// <summary>Tests the choice of a proxy, and the bytes of its handshake. <c>benchmarks/spot</c> uses real proxies.</summary>
 public sealed class ProxyTests : IDisposable
 {
-    private const int Limit = 60_000;
     private const string Connect = "CONNECT relay.example.com:443 HTTP/1.1\r\nHost: relay.example.com:443\r\n";
 
     private readonly TcpListener _listener = new(IPAddress.Loopback, 0);
@@ -40,7 +39,7 @@ public sealed class ProxyTests : IDisposable
     }
 
     /// <summary>The script alternates between what the proxy expects and what it sends.</summary>
-    [Theory(Timeout = Limit)]
+    [Theory]
     [InlineData("http://", $"{Connect}\r\n|HTTP/1.0 200 OK\r\nVia: x\r\n\r\n")]
     [InlineData("http://me:p%40ss@", $"{Connect}Proxy-Authorization: Basic bWU6cEBzcw==\r\n\r\n|HTTP/1.1 200 OK\r\n\r\n")]
     [InlineData("socks5h://", "\x05\x01\0|\x05\0|\x05\x01\0\x03\u0011relay.example.com\x01\xBB|\x05\0\0\x01\0\0\0\0\0\0")]
@@ -58,7 +57,7 @@ public sealed class ProxyTests : IDisposable
         Assert.Equal((byte)'!', first[0]);
     }
 
-    [Fact(Timeout = Limit)]
+    [Fact]
     public async Task If_the_proxy_refuses_the_connection_is_direct()
     {
         string target = $"127.0.0.1:{Port}";
@@ -71,7 +70,7 @@ public sealed class ProxyTests : IDisposable
         Assert.Equal(((IPEndPoint)direct.Socket.LocalEndPoint!).Port, ((IPEndPoint)accepted.Client.RemoteEndPoint!).Port);
     }
 
-    [Fact(Timeout = Limit)]
+    [Fact]
     public async Task A_failure_names_the_proxy_and_its_answer_but_not_its_password()
     {
         Task<NonBlockingSocket> connecting = ConnectAsync("socks5://me:secret@", "127.0.0.1", 1);

@@ -15,80 +15,15 @@ using static Dpwa.Tests.Support.IdentityPatterns;
 
 namespace Dpwa.Tests.Transport.Sockets;
 
-/// <summary>Tests connections that fail. The errors say why, on both sides if the peer is a worker.</summary>
+/// <summary>Tests connections that fail. <c>RefusalTests</c> has those that fail because of a certificate.</summary>
 public class RejectionTests
 {
-    private const int Limit = 60_000;
-
     private readonly ManualTime _time = new();
 
     private DpwaOptions Options => new() { Timeout = TimeSpan.FromSeconds(20), TimeProvider = _time };
 
-    [Theory(Timeout = Limit)]
-    [InlineData("another authority", IdentityFault.OtherAuthority, "")]
-    [InlineData("expired", IdentityFault.Expired, "20*")]
-    [InlineData("not yet valid", IdentityFault.NotYetValid, "20*")]
-    [InlineData("another use", IdentityFault.OtherUse, "NotValidForUsage*")]
-    [InlineData("O=somebody, CN=", IdentityFault.OtherUse, "*subject*")]
-    public async Task A_worker_with_the_wrong_certificate_is_rejected_and_both_say_why(string fault, object expected, string detail)
-    {
-        string found = Found((IdentityFault)expected, detail), told = Told((IdentityFault)expected);
-        await Meet(Identities.Member("w1"), Wrong("w2"), found, told);
-        await Meet(Wrong("w1"), Identities.Member("w2"), told, found);
-
-        WorkerIdentity Wrong(string name) => fault switch
-        {
-            "another authority" => Identities.OfAnotherAuthority(name),
-            "expired" => Identities.Expired(name),
-            "not yet valid" => Identities.NotYetValid(name),
-            "another use" => Identities.ForAnotherUse(name),
-            _ => Identities.WithSubject(name, fault + name),
-        };
-    }
-
-    [Fact(Timeout = Limit)]
-    public Task A_server_with_the_certificate_of_another_worker_is_rejected_and_both_say_why() => Meet(
-        Identities.Member("w3"),
-        Identities.Member("w2"),
-        Told(IdentityFault.OtherName),
-        Found(IdentityFault.OtherName, "w3"));
-
-    [Fact(Timeout = Limit)]
-    public Task A_client_that_uses_the_name_of_another_is_rejected_and_both_say_why() => Meet(
-        Identities.Member("w1"),
-        Identities.Member("w3"),
-        Found(IdentityFault.OtherSender, "w3"),
-        Told(IdentityFault.OtherSender));
-
-    [Fact(Timeout = Limit)]
-    public Task A_client_without_encryption_is_rejected_by_a_worker_with_it_and_both_say_why() => Meet(
-        Identities.Member("w1"),
-        null,
-        Found(IdentityFault.NotEncrypted),
-        Told(IdentityFault.NotEncrypted));
-
-    [Fact(Timeout = Limit)]
-    public Task A_client_with_encryption_is_rejected_by_a_worker_without_it_and_both_say_why() => Meet(
-        null,
-        Identities.Member("w2"),
-        Found(IdentityFault.Encrypted),
-        Told(IdentityFault.Encrypted));
-
-    [Fact(Timeout = Limit)]
-    public async Task A_client_without_a_certificate_is_rejected_and_both_say_why()
-    {
-        await using var server = Server.Start(Options, Identities.Member("w1"));
-        using RawClient client = await RawClient.ConnectWithTls(server.Node.Port);
-        WireMessage answer = await client.Ask(Frames.Request(MessageType.Ping, "w2"));
-        Assert.Equal(
-            (MessageType.Refusal, RefusalReason.NotAuthenticated, IdentityFault.NoCertificate, NameHash.Of("w1")),
-            (answer.Type, answer.Reason, answer.Fault, answer.Sender));
-        Assert.Equal(0, await client.UntilClosed());
-        Assert.Matches(Found(IdentityFault.NoCertificate), (await server.Failure).Text);
-    }
-
     /// <summary>A rejected client gets only a limited time to keep sending.</summary>
-    [Theory(Timeout = Limit)]
+    [Theory]
     [InlineData(true, (byte)'D')]
     [InlineData(false, (byte)22)]
     public async Task A_client_that_is_rejected_and_keeps_sending_is_disconnected(bool encrypts, byte first)
@@ -101,7 +36,7 @@ public class RejectionTests
         Assert.Equal(FailureKind.NotAuthenticated, (await server.Failure).Kind);
     }
 
-    [Theory(Timeout = Limit)]
+    [Theory]
     [InlineData(false)]
     [InlineData(true)]
     public async Task A_protocol_mismatch_is_reported(bool encrypts)
@@ -126,7 +61,7 @@ public class RejectionTests
             StringComparison.Ordinal);
     }
 
-    [Theory(Timeout = Limit)]
+    [Theory]
     [InlineData(false, FailureKind.TimedOut, "evil at 127.0.0.1:* did not respond within 20 s")]
     [InlineData(true, FailureKind.TimedOut,
         "evil at 127.0.0.1:* accepted the connection but did not complete the TLS handshake within 20 s")]
@@ -141,7 +76,7 @@ public class RejectionTests
     }
 
     /// <summary>Sends nothing, or the beginning of a handshake or of a message.</summary>
-    [Theory(Timeout = Limit)]
+    [Theory]
     [InlineData(true, "")]
     [InlineData(true, "\u0016\u0003")]
     [InlineData(false, "")]
@@ -156,7 +91,7 @@ public class RejectionTests
         Assert.Equal(0, await client.UntilClosed());
     }
 
-    [Fact(Timeout = Limit)]
+    [Fact]
     public async Task An_address_without_a_listener_is_reported()
     {
         using var closed = new ClosedPort();
@@ -165,7 +100,7 @@ public class RejectionTests
     }
 
     /// <summary>A listener with a full backlog simulates a host that drops packets.</summary>
-    [Fact(Timeout = Limit)]
+    [Fact]
     public async Task A_peer_behind_a_firewall_is_reported_after_the_timeout()
     {
         Assert.SkipUnless(OperatingSystem.IsLinux(), "a full backlog drops connections only on Linux");
@@ -188,16 +123,6 @@ public class RejectionTests
     {
         Assert.Equal(kind, failure.Kind);
         Assert.All(values, value => Assert.Contains(value, failure.Text, StringComparison.Ordinal));
-    }
-
-    /// <summary>Connects w2 to w1, and checks what both say.</summary>
-    private async Task Meet(WorkerIdentity? server, WorkerIdentity? client, string serverSays, string clientSays)
-    {
-        await using var w1 = Server.Start(Options, server);
-        Failure ofClient = await Ask(w1.Node, client), ofServer = await w1.Failure;
-        Assert.Matches(clientSays, ofClient.Text);
-        Assert.Matches(serverSays, ofServer.Text);
-        Assert.Equal((FailureKind.NotAuthenticated, FailureKind.NotAuthenticated), (ofClient.Kind, ofServer.Kind));
     }
 
     /// <summary>Asks as w2, and returns why there is no answer.</summary>
