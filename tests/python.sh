@@ -2,7 +2,8 @@
 # Tests the Python package from its sources, on the CPU and on the simulated GPU. Also runs ruff and mypy, and tests the C interface and a
 # cluster with a TorchSharp worker. tests/wheel.sh tests the packaging and the examples.
 #
-#   bash tests/python.sh                      everything; takes about eight minutes on two cores
+#   bash tests/python.sh                      the linters, and the tests of the gate
+#   bash tests/python.sh --matrix             the other tests: all frameworks on both devices, and the long scenarios
 #   bash tests/python.sh --build              only builds the package, into artifacts/python
 #   bash tests/python.sh --oldest             the tests of the integrations, with the oldest versions of the frameworks that are supported
 #   bash tests/python.sh PYTEST_ARGUMENT...   only some tests, such as: python/tests/test_run.py -k saves
@@ -15,8 +16,40 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 python=$(bash tests/python-environment.sh)
 site=$PWD/artifacts/python
-[ "${1-}" != --oldest ] || site+=-oldest        # it may run beside the other tests
+case ${1-} in --oldest | --matrix) site+=${1#-} ;; esac        # they may run beside each other
 export PYTHONPATH=$site OMP_NUM_THREADS=1 DPWA_TEST_FRAMEWORKS=required
+
+# The gate runs every test on the CPU, except these. It keeps at least one test of each kind, and one for each framework.
+matrix_on_cpu=(
+  test_auto.py::Unchanged::test_a_{program_that_also_calls_dpwa_joins_once,worker_that_starts_after_a_short_first_stage_follows_into_the_second}
+  test_conformance.py::{Trainer,Lightning,Accelerate}
+  test_frameworks.py::{Lightning,Accelerate}
+  test_frameworks.py::Loop::test_equal_workers_divide_an_epoch_and_save_one_merged_model_without_a_process_group
+  test_frameworks.py::Trainer::test_all_resume_after_a_kill_and_the_survivor_of_a_second_kill_saves
+  test_frameworks.py::Trainer::test_one_worker_stops_all_early_and_a_stream_is_sharded
+  test_islands.py::Frameworks::test_{lightning_resumes_from_a_sharded_checkpoint,the_trainer_resumes_with_different_island_sizes}
+  test_islands.py::{Sparse,Loop::test_dpwa_run_restarts_an_island_whose_rank_has_died}
+  test_oracle.py::{Loop,Accelerate}::test_indexed_data_match_one_process
+  test_oracle.py::{Trainer,Lightning,Accelerate}::test_streamed_data_match_one_process
+  test_oracle.py::{Trainer,Lightning,Loop}::test_with_ddp_ranks_the_steps_match_ddp
+  test_relay.py
+  test_run.py::Adapter::test_a_function_that_saves_may_append_a_suffix_but_must_write_something
+)
+
+# Only these tests run on the simulated GPU.
+gate_on_gpu=(
+  test_{simulated_gpu,gpu_choice,async_staging,sparse}.py
+  test_conformance.py::Trainer
+  test_conformance.py::{Lightning,Accelerate}::test_a_run_resumes_with_more_workers
+  test_devices.py::{Averaging,Buffers,ChangedModels,Checkpoints,Loading,Optimizers}
+  test_devices.py::{Ways,SparseWays}::test_mixed_precision_with_fused_adam_channels_last_and_a_checkpoint
+  test_islands.py::Sparse::test_each_update_reaches_its_element_in_every_replica_and_shard
+)
+matrix_on_gpu=(
+  test_{devices,end}.py
+  test_conformance.py::{Lightning,Accelerate,SparseLoop}
+  test_islands.py::{Sparse,Loop::test_ddp_and_fsdp2_islands_train_one_model,Frameworks::test_the_trainer_resumes_with_different_island_sizes}
+)
 
 build() {
   [ -n "${CI-}" ] || dotnet build -c Release -v quiet --nologo src/Dpwa.Cli        # CI builds the whole solution
@@ -35,14 +68,19 @@ PYTHON
 
 lint() { (cd python && "$python" -m ruff check --no-cache && "$python" -m mypy --cache-dir ../artifacts/mypy); }
 
-# One process more than there are cores, because many tests wait for a peer.
-pytest() { timeout 1800 "$python" -m pytest -q -p no:cacheprovider -n $(($(nproc) + 1)) --maxprocesses 8 --dist worksteal "$@"; }
+# More processes than cores, because many tests wait for a peer.
+pytest() { timeout 1800 "$python" -m pytest -q -p no:cacheprovider -n $(($(nproc) + 2)) --maxprocesses 8 --dist worksteal "$@"; }
 
 build
 [ "${1-}" != --build ] || exit 0
 if [ "${1-}" = --oldest ]; then
   python=$(bash tests/python-environment.sh requirements-oldest.txt)
   DPWA_TEST_DEVICE=cpu pytest python/tests/test_{auto,conformance,frameworks,oracle,run,whole_run}.py "${@:2}"
+  exit
+fi
+if [ "${1-}" = --matrix ]; then
+  DPWA_TEST_DEVICE=simulated pytest "${matrix_on_gpu[@]/#/python/tests/}" "${gate_on_gpu[@]/#/--deselect=tests/}"
+  DPWA_TEST_DEVICE=cpu pytest "${matrix_on_cpu[@]/#/python/tests/}"
   exit
 fi
 [ $# = 0 ] || exec "$python" -m pytest "$@"
@@ -53,9 +91,6 @@ bash tests/c-client.sh "$site/dpwa"
 DPWA_TEST_HALF=$PWD/python/tests/half.py PATH=$(dirname "$python"):$PATH \
   dotnet test --project tests/Dpwa.TorchSharp.Tests -c Release ${CI:+--no-build} -- --filter-class '*.MixedClusterTests' --fail-skips on
 
-# The conformance suite runs on the simulated GPU for the frameworks, on the CPU for the plain loop, and on both for that with sparse gossip.
-DPWA_TEST_DEVICE=simulated pytest python/tests/test_{simulated_gpu,gpu_choice,async_staging,devices,sparse,end}.py \
-  python/tests/test_conformance.py::{Trainer,Lightning,Accelerate,SparseLoop} python/tests/test_islands.py::Sparse \
-  python/tests/test_islands.py::{Loop::test_ddp_and_fsdp2_islands_train_one_model,Frameworks::test_the_trainer_resumes_with_different_island_sizes}
+DPWA_TEST_DEVICE=simulated pytest -n "$(nproc)" "${gate_on_gpu[@]/#/python/tests/}"
 wait "$linter"
-DPWA_TEST_DEVICE=cpu pytest python/tests -k 'not test_conformance or Loop' --ignore python/tests/test_examples.py
+DPWA_TEST_DEVICE=cpu pytest python/tests "${matrix_on_cpu[@]/#/--deselect=tests/}" --ignore python/tests/test_examples.py
