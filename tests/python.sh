@@ -32,7 +32,6 @@ matrix_on_cpu=(
   test_oracle.py::{Loop,Accelerate}::test_indexed_data_match_one_process
   test_oracle.py::{Trainer,Lightning,Accelerate}::test_streamed_data_match_one_process
   test_oracle.py::{Trainer,Lightning,Loop}::test_with_ddp_ranks_the_steps_match_ddp
-  test_relay.py
   test_run.py::Adapter::test_a_function_that_saves_may_append_a_suffix_but_must_write_something
 )
 
@@ -58,7 +57,7 @@ build() {
   (cd python/src && find dpwa -name '*.py' -exec cp --parents -t "$site" {} +)
   cp python/tests/fast_imports.py "$site/sitecustomize.py"
   ln -s "$PWD/src/Dpwa.Cli/bin/Release/net10.0/Dpwa.Cli" "$site/dpwa/bin/dpwa"
-  PYTHONPATH=python "$python" - "$site/dpwa/libdpwa.so" << 'PYTHON'
+  PYTHONPATH=python flock --close artifacts "$python" - "$site/dpwa/libdpwa.so" << 'PYTHON'
 import shutil, sys
 from hatch_build import CPU, publish
 shutil.copy(publish("Dpwa.Native", "the engine", CPU) / "Dpwa.Native.so", sys.argv[1])
@@ -68,8 +67,8 @@ PYTHON
 
 lint() { (cd python && "$python" -m ruff check --no-cache && "$python" -m mypy --cache-dir ../artifacts/mypy); }
 
-# More processes than cores, because many tests wait for a peer.
-pytest() { timeout 1800 "$python" -m pytest -q -p no:cacheprovider -n $(($(nproc) + 2)) --maxprocesses 8 --dist worksteal "$@"; }
+# One process more than there are cores, because many tests wait for a peer.
+pytest() { timeout 1800 "$python" -m pytest -q -p no:cacheprovider -n $(($(nproc) + 1)) --maxprocesses 8 --dist worksteal "$@"; }
 
 build
 [ "${1-}" != --build ] || exit 0
@@ -79,18 +78,24 @@ if [ "${1-}" = --oldest ]; then
   exit
 fi
 if [ "${1-}" = --matrix ]; then
-  DPWA_TEST_DEVICE=simulated pytest "${matrix_on_gpu[@]/#/python/tests/}" "${gate_on_gpu[@]/#/--deselect=tests/}"
-  DPWA_TEST_DEVICE=cpu pytest "${matrix_on_cpu[@]/#/python/tests/}"
+  DPWA_TEST_DEVICE=simulated pytest "${matrix_on_gpu[@]/#/python/tests/}" "${gate_on_gpu[@]/#/--deselect=tests/}" "${@:2}"
+  DPWA_TEST_DEVICE=cpu pytest "${matrix_on_cpu[@]/#/python/tests/}" "${@:2}"
   exit
 fi
 [ $# = 0 ] || exec "$python" -m pytest "$@"
 
-lint &
-linter=$!
-bash tests/c-client.sh "$site/dpwa"
-DPWA_TEST_HALF=$PWD/python/tests/half.py PATH=$(dirname "$python"):$PATH \
-  dotnet test --project tests/Dpwa.TorchSharp.Tests -c Release ${CI:+--no-build} -- --filter-class '*.MixedClusterTests' --fail-skips on
+# These use the cores while the tests on the CPU wait for their peers.
+{
+  bash tests/c-client.sh "$site/dpwa"
+  DPWA_TEST_HALF=$PWD/python/tests/half.py PATH=$(dirname "$python"):$PATH \
+    dotnet test --project tests/Dpwa.TorchSharp.Tests -c Release ${CI:+--no-build} -- --filter-class '*.MixedClusterTests' --fail-skips on
+  DPWA_TEST_DEVICE=simulated pytest -n 0 "${gate_on_gpu[@]/#/python/tests/}"
+  lint
+} > "$site/others.log" 2>&1 &
+others=$!
 
-DPWA_TEST_DEVICE=simulated pytest -n "$(nproc)" "${gate_on_gpu[@]/#/python/tests/}"
-wait "$linter"
-DPWA_TEST_DEVICE=cpu pytest python/tests "${matrix_on_cpu[@]/#/--deselect=tests/}" --ignore python/tests/test_examples.py
+status=0
+DPWA_TEST_DEVICE=cpu pytest python/tests "${matrix_on_cpu[@]/#/--deselect=tests/}" --ignore python/tests/test_examples.py || status=$?
+wait "$others" || status=$?
+cat "$site/others.log"
+exit "$status"

@@ -34,8 +34,9 @@ if [ "$(uname -m)" = x86_64 ]; then
   bash tests/c-client.sh "$work/site/dpwa" qemu-x86_64 -cpu Nehalem
 fi
 
-# Debian's PyTorch is some years old. It has the adapters, but not dpwa.Training.
-timeout 300 "$python" -m unittest discover -s python/tests
+# Debian's PyTorch is some years old. It has the adapters, but not dpwa.Training. It gets the portable engine, which the
+# other tests would not load on this processor.
+DPWA_LIBRARY=$work/site/dpwa/libdpwa.so timeout 300 "$python" -m unittest discover -s python/tests
 
 # Besides the examples, these use features of the compiled command that wheel_only.py does not: invitations and islands.
 DPWA_TEST_FRAMEWORKS=required timeout 900 "$present" -m pytest -q -p no:cacheprovider python/tests/test_{examples,notebook}.py \

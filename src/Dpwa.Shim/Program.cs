@@ -2,9 +2,14 @@ using System.Runtime.InteropServices;
 
 string name = OperatingSystem.IsWindows() ? "dpwa.dll" : OperatingSystem.IsMacOS() ? "libdpwa.dylib" : "libdpwa.so";
 string path = Path.GetFullPath(Path.Combine(AppContext.BaseDirectory, "..", name));
-if (!NativeLibrary.TryLoad(path, out nint library) || !NativeLibrary.TryGetExport(library, "dpwa_command", out nint command))
+nint command;
+try
 {
-    Console.Error.WriteLine($"Cannot load the dpwa command from {path}. Reinstall the package with pip.");
+    command = NativeLibrary.GetExport(NativeLibrary.Load(path), "dpwa_command");
+}
+catch (Exception e) when (e is DllNotFoundException or BadImageFormatException or EntryPointNotFoundException)
+{
+    Console.Error.WriteLine($"Cannot load the dpwa command. Reinstall the package with pip.\n{e.Message.TrimEnd()}");
     Environment.ExitCode = 2;
     return;
 }
