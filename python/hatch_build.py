@@ -33,8 +33,8 @@ CPU = {"amd64": "x64", "x86_64": "x64", "aarch64": "arm64", "arm64": "arm64"}.ge
 COMMAND = "dpwa/bin/dpwa.exe" if SYSTEM == "win" else "dpwa/bin/dpwa"
 
 # The compilers are .NET programs that allocate much and end soon. They need less CPU time with rare collections (every 256 MB, in
-# hexadecimal) and without recompiling their own code. These settings do not reach the compiled files.
-COMPILER_SETTINGS = {"DOTNET_GCgen0size": "10000000", "DOTNET_gcServer": "0", "DOTNET_gcConcurrent": "0", "DOTNET_TieredCompilation": "0"}
+# hexadecimal) and without profile-guided recompilation. These settings do not reach the compiled files.
+COMPILER_SETTINGS = {"DOTNET_GCgen0size": "10000000", "DOTNET_gcServer": "0", "DOTNET_gcConcurrent": "0", "DOTNET_TieredPGO": "0"}
 
 
 class CompileHook(BuildHookInterface):

@@ -44,7 +44,9 @@ FAR_AHEAD = 100
 # Below the ports that the system gives to connections, one of which could take a free port before its worker does.
 # Each process of pytest-xdist has its own residue class, so that two tests never choose the same port.
 _PROCESS, _PROCESSES = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0")[2:]), int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", 1))
-PORTS = itertools.count(random.SystemRandom().randrange(10000, 20000, _PROCESSES) + _PROCESS, _PROCESSES)
+# The tests on the simulated GPU run beside those on the CPU, so they have their own range.
+_FIRST_PORTS = (3000, 8000) if os.environ.get("DPWA_TEST_DEVICE") == "simulated" else (10000, 20000)
+PORTS = itertools.count(random.SystemRandom().randrange(*_FIRST_PORTS, _PROCESSES) + _PROCESS, _PROCESSES)
 
 
 def free_ports(count):
