@@ -174,8 +174,8 @@ def compile_all(cpu: str) -> dict[str, Path]:
     library, sqlite = publish("Dpwa.Cli", "the engine and the command", cpu), f"{prefix}e_sqlite3{suffix}"
     paths = {f"dpwa/{prefix}dpwa{suffix}": library / f"Dpwa.Cli{suffix}", f"dpwa/bin/{sqlite}": library / sqlite}
     if (SYSTEM, cpu) == ("linux", "x64"):
-        paths["dpwa/libdpwa-v3.so"] = publish("Dpwa.Native", "the engine", cpu, "x86-64-v3") / "Dpwa.Native.so"
-    paths[COMMAND] = publish("Dpwa.Shim", "the command's executable", cpu) / f"Dpwa.Shim{Path(COMMAND).suffix}"
+        paths["dpwa/libdpwa-v3.so"] = publish("Dpwa.Native", "a faster engine", cpu, "x86-64-v3") / "Dpwa.Native.so"
+    paths[COMMAND] = publish("Dpwa.Shim", "the small executable that starts the command", cpu) / f"Dpwa.Shim{Path(COMMAND).suffix}"
     return paths
 
 
