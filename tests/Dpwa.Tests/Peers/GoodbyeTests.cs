@@ -24,7 +24,11 @@ public class GoodbyeTests
             mesh.RunUntil(() => mesh.Workers[..leaving].All(worker => worker.Peers.Single(p => p.Name == name).State == PeerState.Left));
             List<MessageType> received = ListenInPlaceOf(mesh, leaving);
 
-            Assert.DoesNotContain(Train(workers: leaving), result => result.Peer == name);
+            UpdateResult[] results = Train(workers: leaving);
+
+            Assert.DoesNotContain(results, result => result.Peer == name);
+            if (leaving == 1 && method is not ("sparse" or "gosgd"))
+                Assert.All(results, result => Assert.Equal(UpdateOutcome.NoPeer, result.Outcome));
 
             // Heartbeats find out whether it has returned. They are not requests, so nobody waits for a response.
             Assert.Equal([MessageType.Heartbeat], received.Distinct());

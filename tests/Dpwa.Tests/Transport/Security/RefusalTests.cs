@@ -216,6 +216,24 @@ public class RefusalTests
         Assert.Single(server.Logs.Of(nameof(LogMessages.ClientRejected)));
     }
 
+    /// <summary>A refused client gets only a limited time to keep sending.</summary>
+    [Theory]
+    [InlineData(true, (byte)'D')]
+    [InlineData(false, (byte)22)]
+    public async Task A_client_that_is_rejected_and_keeps_sending_is_disconnected(bool encrypts, byte first)
+    {
+        const int more = 512;
+        await using var server = new TlsWorker("w1", encrypts ? Identities.Member("w1") : null, 3);
+        using RawClient client = await RawClient.Connect(server.Address.Port);
+        byte[] bytes = new byte[1024 * 1024];
+        Array.Fill(bytes, first);
+        await Assert.ThrowsAsync<IOException>(async () =>
+        {
+            for (int i = 0; i < more; i++)
+                await client.Send(bytes);
+        });
+    }
+
     /// <summary>Operators do not need to see the models.</summary>
     [Theory]
     [InlineData(MessageType.Ping, MessageType.Pong)]
