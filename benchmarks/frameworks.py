@@ -6,10 +6,8 @@ number of steps (median over the seeds), and the training time when every step s
 Requires the packages dpwa, transformers, accelerate and lightning.
 
     python3 benchmarks/frameworks.py TEXT
-    python3 benchmarks/frameworks.py TEXT --recipes     the loss of one Trainer recipe, alone and on several workers
 """
 import argparse
-import functools
 import json
 import subprocess
 import sys
@@ -34,7 +32,6 @@ def train(framework, steps, *arguments, workers=2):
         return json.loads(Path(folder, "report0.json").read_text())
 
 
-@functools.cache
 def loss(framework, *arguments, workers=2):
     losses = [train(framework, options.steps, "--seed", seed + 1, *arguments, workers=workers)["loss"] for seed in range(options.seeds)]
     return f"{median(losses):.3f}" + (f" ({min(losses):.3f}–{max(losses):.3f})" if len(losses) > 1 else "")
@@ -45,26 +42,13 @@ def seconds(framework, *arguments):
     return f"{report['seconds']:.1f}"
 
 
-def compare_recipes(steps=1600):
-    """All runs of a row train on the same samples. DDP's recipe has the steps and the warmup divided by its ranks."""
-    print("| Workers | Warmup | One process | Dpwa | DDP | Dpwa with `ddp_ranks` |\n" + "|---" * 6 + "|")
-    for workers, warmup in (2, 160), (8, 160), (8, 8):
-        alone, ddp = (("trainer", "--samples", steps * BATCH, "--steps", steps // ranks, "--warmup", warmup // ranks) for ranks in (1, workers))
-        cells = (loss(*alone, workers=1), loss(*alone, workers=workers), loss(*ddp, "--ddp", workers=workers),
-                 loss(*ddp, "--dpwa", json.dumps({"ddp_ranks": workers}), workers=workers))
-        print(f"| {workers} | {warmup} | {' | '.join(cells)} |", flush=True)
-
-
 if __name__ == "__main__":
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("text", type=Path)
     parser.add_argument("--steps", type=int, default=600)
     parser.add_argument("--seeds", type=int, default=3)
     parser.add_argument("--frameworks", nargs="+", choices=FRAMEWORKS, default=FRAMEWORKS)
-    parser.add_argument("--recipes", action="store_true")
     options = parser.parse_args()
-    if options.recipes:
-        sys.exit(compare_recipes())
 
     print("| | loss, one worker | DDP | Dpwa | seconds with a slow worker, DDP | Dpwa |\n" + "|---" * 6 + "|")
     for name in options.frameworks:

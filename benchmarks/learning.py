@@ -69,10 +69,12 @@ def losses(runs, method, workers, link, slowdown):
         cell["method"] = method.removesuffix(WAITING)
     if method == "all-reduce":      # stored as one worker with all batches; see Recipe.AllReduce
         cell |= {"workers": 1, "link": 0, "slowdown": 1, "batch": 8 * workers, "steps": 1000 // slowdown}
+    if method == DPWA:
+        cell["optimizer"] = "ScaledAdamW"
     by_settings = {}
     for run in sorted(runs, key=lambda run: int(run["seed"])):
         if all(run[column] == str(value) for column, value in cell.items()):
-            settings = tuple(run[column] for column in ("learning rate", "gain", "momentum", "interval"))
+            settings = tuple(run[column] for column in ("optimizer", "schedule", "learning rate", "gain", "momentum", "interval"))
             by_settings.setdefault(settings, []).append(float(run["loss"]))
     return min(by_settings.values(), key=lambda values: (-len(values), values[0]), default=[])
 

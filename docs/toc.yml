@@ -32,6 +32,7 @@
 - name: Concepts
 - { name: How gossip averaging works, href: methods.md }
 - { name: "Progress, data and the final merge", href: run.md }
+- { name: One recipe on several workers, href: recipes.md }
 - { name: Automatic decisions, href: decisions.md }
 - { name: Reliability, href: reliability.md }
 - { name: Security, href: ../SECURITY.md }

@@ -4,7 +4,6 @@
 #
 #   bash tests/faults.sh [SEEDS] [FIRST] [METHOD]        default: 20,000 seeds, starting at 1,001, each with a method that it draws
 #
-# With the method `auto`, every cluster switches from AD-PSGD to sparse gossip.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 seeds=${1:-20000} first=${2:-1001}

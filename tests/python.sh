@@ -22,7 +22,7 @@ export PYTHONPATH=$site OMP_NUM_THREADS=1 DPWA_TEST_FRAMEWORKS=required
 # The gate runs every test on the CPU, except these. It keeps at least one test of each kind, and one for each framework.
 matrix_on_cpu=(
   test_auto.py::Unchanged::test_a_{program_that_also_calls_dpwa_joins_once,worker_that_starts_after_a_short_first_stage_follows_into_the_second}
-  test_conformance.py::{Trainer,Lightning,Accelerate}
+  test_conformance.py::{Trainer,Lightning,Accelerate,SparseLightning}
   test_frameworks.py::{Lightning,Accelerate}
   test_frameworks.py::Loop::test_equal_workers_divide_an_epoch_and_save_one_merged_model_without_a_process_group
   test_frameworks.py::Trainer::test_all_resume_after_a_kill_and_the_survivor_of_a_second_kill_saves
@@ -74,7 +74,8 @@ build
 [ "${1-}" != --build ] || exit 0
 if [ "${1-}" = --oldest ]; then
   python=$(bash tests/python-environment.sh requirements-oldest.txt)
-  DPWA_TEST_DEVICE=cpu pytest python/tests/test_{auto,conformance,frameworks,oracle,run,whole_run}.py "${@:2}"
+  DPWA_TEST_DEVICE=cpu pytest python/tests/test_{auto,conformance,frameworks,oracle,run,whole_run}.py \
+    python/tests/test_recipes.py::{Trainer,Lightning} "${@:2}"
   exit
 fi
 if [ "${1-}" = --matrix ]; then

@@ -81,7 +81,6 @@ rm w?.txt dpwa-logs/*
 saved || fail "the workers have not saved after Ctrl-C" console.log
 
 echo "== TorchSharp: three workers"
-# On a busy CPU, 'auto' may switch to sparse gossip, which reaches only about 94 % in this example. A test must not depend on the load.
 run torch.log "$dpwa" run --no-pin --method ad-psgd -- "$work/torch/GettingStarted.exe"
 grep 'accuracy: ' torch.log
 # All three end with the same model.

@@ -14,7 +14,8 @@ internal static class DpwaMethods
     /// <summary>The methods that can be trained.</summary>
     public static readonly string[] Names = [Default, Sparse, Trial.Gossip, "gosgd"];
 
-    public static DpwaOptions Options(string method) => method == Default ? new() : GossipMethods.Options(method);
+    /// <summary>The default is measured only on slow links, where a run has a token, and so sparse gossip.</summary>
+    public static DpwaOptions Options(string method) => GossipMethods.Options(method == Default ? Sparse : method);
 
     /// <summary>Throws if a training that the results lack is one of <see cref="Before"/>.</summary>
     public static void ThrowIfGone(string method, string training)

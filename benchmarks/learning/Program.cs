@@ -19,7 +19,7 @@ using static TorchSharp.torch;
 
 string[] names =
 [
-    LinkTable.Name, SizeTable.Name, EndTable.Name, BeforeAfterTable.Name, AdamTable.Name, IslandTable.Name,
+    LinkTable.Name, SizeTable.Name, EndTable.Name, BeforeAfterTable.Name, IslandTable.Name,
     .. Table.All.Select(table => table.Name).Distinct(), PolicyTable.Name,
 ];
 Argument<string[]> chosen = new("tables") { Description = $"The tables: {string.Join(", ", names)}", DefaultValueFactory = _ => names };
@@ -32,7 +32,7 @@ Option<string> directory = new("--directory")
 Option<int> seeds = new("--seeds") { Description = "How often each training runs", DefaultValueFactory = _ => 3 };
 Option<int> parallel = new("--parallel")
 {
-    Description = "How many trainings run at a time, each on one core; not for transformer, sizes, before-after, adam and islands",
+    Description = "How many trainings run at a time, each on one core; not for transformer, sizes, before-after and islands",
     DefaultValueFactory = _ => 1,
 };
 Option<string> folder = new("--results")
@@ -42,7 +42,7 @@ Option<string> folder = new("--results")
 };
 Option<int[]> workers = new("--workers")
 {
-    Description = "Tables transformer and adam: only these numbers of workers",
+    Description = "Table transformer: only these numbers of workers",
     DefaultValueFactory = _ => [1, 2, 4, 8, 16],
     AllowMultipleArgumentsPerToken = true,
 };
@@ -67,7 +67,7 @@ Option<string[]> rows = new("--rows")
 };
 Option<bool> again = new("--again")
 {
-    Description = "Tables transformer, sizes, end, before-after, adam and islands: train Dpwa again, and replace its results",
+    Description = "Tables transformer, sizes, end, before-after and islands: train Dpwa again, and replace its results",
 };
 Option<bool> check = new("--check") { Description = "Run a short training, and fail if gossip averaging needs more steps than it should" };
 
@@ -94,8 +94,6 @@ root.SetAction(parsed =>
         Console.WriteLine(EndTable.Run(study, parsed.GetValue(rows)!));
     if (parsed.GetValue(chosen)!.Contains(BeforeAfterTable.Name, StringComparer.Ordinal))
         Console.WriteLine(BeforeAfterTable.Run(study, parsed.GetValue(rows)!, parsed.GetValue(methods)!));
-    if (parsed.GetValue(chosen)!.Contains(AdamTable.Name, StringComparer.Ordinal))
-        Console.WriteLine(AdamTable.Run(study, parsed.GetValue(workers)!));
     if (parsed.GetValue(chosen)!.Contains(IslandTable.Name, StringComparer.Ordinal))
         Console.WriteLine(IslandTable.Run(study));
 

@@ -33,11 +33,12 @@ if os.path.exists("checkpoint.pt"):
     for name, state in torch.load("checkpoint.pt", map_location="cpu").items():
         parts[name].load_state_dict(state)
 
-loader = dpwa.join(model, optimizer, loader, epochs=EPOCHS, scheduler=scheduler)
+loader = dpwa.join(model, optimizer, loader, epochs=EPOCHS, scheduler=scheduler, ddp_ranks=2)
 for epoch in range(loader.training.epoch, EPOCHS):
     for inputs, targets in loader:
         optimizer.zero_grad()
         loss = nn.functional.cross_entropy(model(inputs.to(device)), targets.to(device))
+        loader.training.loss = loss
         loss.backward()
         nn.utils.clip_grad_norm_(model.parameters(), 1.0)
         optimizer.step()

@@ -39,7 +39,9 @@ if saved := sorted(Path("checkpoints").glob("*/random_states_0.pkl")):
 for _ in range(loader.training.epoch, EPOCHS):
     for inputs, targets in loader:
         with accelerator.accumulate(model):
-            accelerator.backward(nn.functional.cross_entropy(model(inputs), targets))
+            loss = nn.functional.cross_entropy(model(inputs), targets)
+            loader.training.loss = loss
+            accelerator.backward(loss)
             optimizer.step()
             scheduler.step()
             optimizer.zero_grad()

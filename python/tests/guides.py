@@ -80,7 +80,7 @@ def one_curve():
 def accumulation_and_mixed_precision(device="cpu"):
     model, optimizer, loader, _ = create()
     scaler = torch.amp.GradScaler(device, init_scale=2)
-    loader = dpwa.join(model, optimizer, loader, epochs=EPOCHS, accumulation=4)
+    loader = dpwa.join(model, optimizer, loader, epochs=EPOCHS, accumulation=4, ddp_ranks=4)
     batches = 0
     for epoch in range(loader.training.epoch, EPOCHS):
         for batch in loader:
@@ -89,6 +89,7 @@ def accumulation_and_mixed_precision(device="cpu"):
             scaler.scale(loss).backward()
             batches += 1
             if batches % 4 == 0:
+                loader.training.loss = 4 * loss
                 scaler.step(optimizer)
                 scaler.update()
                 optimizer.zero_grad()

@@ -152,7 +152,8 @@ def _with_loop(net, data, island):
     if island.resumes:
         dcp.load(loaded := state(), checkpoint_id="checkpoint")
         set_state_dict(model, optimizer, model_state_dict=loaded["model"], optim_state_dict=loaded["optimizer"])
-    optimizer.register_step_pre_hook(lambda *_: net.notes.update(factor=optimizer.param_groups[0]["lr"] / RATE or net.notes["factor"]))
+    optimizer.register_step_pre_hook(lambda *_: net.notes.update(
+        factor=optimizer.param_groups[0]["lr"] / RATE / training._rates._scale.learning_rate or net.notes["factor"]))
     net.notes["initial_loss"] = _evaluate(model)
     training.begin()
     net.notes["first_loss"] = _evaluate(model)

@@ -51,7 +51,8 @@ class InFolder(unittest.TestCase):
 
     def configure(self, workers, settings=""):
         config = self.folder / "dpwa.yaml"
-        config.write_text(cluster(workers, f"method: {self.method}\npolicies: {{outlier_filter: false}}\n{settings}"))
+        policies = "" if self.method == "sparse" else "policies: {outlier_filter: false}\n"  # users with real models get the former
+        config.write_text(cluster(workers, f"method: {self.method}\n{policies}{settings}"))
         return config
 
     def team(self, workers, is_oracle=False, settings="", world_size=None):

@@ -115,3 +115,11 @@ class Loop(FrameworkCases, InFolder):
 
 class SparseLoop(Loop):
     method = "sparse"
+
+
+class SparseTrainer(Trainer):
+    method = "sparse"
+
+
+class SparseLightning(Lightning):
+    method = "sparse"

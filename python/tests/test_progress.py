@@ -159,21 +159,6 @@ class Join(unittest.TestCase):
         self.assertEqual((1, 1, 3), (epoch(), epoch(), len(list(loader))))
         self.assertTrue(torch.equal(merged, net.weight))
 
-    def test_only_the_rate_of_adam_is_raised_and_only_during_a_step(self):
-        for kind, rate, options, factor in [(torch.optim.Adam, 1e-3, {}, 2), (torch.optim.AdamW, 1e-2, {}, 2),
-                                            (torch.optim.Adam, 1e-3, {"scale_lr": False}, 1), (torch.optim.SGD, 1e-3, {}, 1)]:
-            with self.subTest(kind=kind, rate=rate, **options), Warnings():
-                net = nn.Linear(1, 1, bias=False)
-                before, optimizer = net.weight.item(), kind(net.parameters(), rate, weight_decay=0)
-                training = dpwa.Training(net, optimizer, 10, name="w1", config_file=cluster(4, DEFAULT), **options)
-                training.begin()
-                training._rates.scale(adam_factor=2, size=1)
-                net.weight.sum().backward()
-                optimizer.step()
-                training.close()
-                self.assertAlmostEqual(factor, (before - net.weight.item()) / rate, places=3)
-                self.assertEqual(rate, optimizer.param_groups[0]["lr"])
-
     def test_the_adam_lr_factor_ramps_up_and_counts_only_active_workers(self):
         config, optimizers, factors = cluster(4, "timeout_ms: 1000\n"), [], []
         with Warnings():

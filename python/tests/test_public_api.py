@@ -26,13 +26,13 @@ MEMBERS = {
     "WorkerInfo": "local_rank rank world_size",
     "ConfigurationError": "",
     "MergeResult": "has_final_model merged missing save summary",
-    "RunSummary": "duration loss merge_time outcome planned_samples relative_throughput samples_read samples_read_twice samples_unread "
+    "RunSummary": "duration loss lr_factor merge_time outcome planned_samples samples_read samples_read_twice samples_unread "
                   "saved_by saved_to stop_reason stopped_by text unit why_coverage_is_unknown workers",
     "WorkerShare": "bytes_sent contribution host idle_time name samples steps",
     "OneWayMethod": "name receive requires_common_model reset visit visit_interval",
     "WeightBlock": "add anchor budget index is_outlier length names random rank send_to send_to_all send_to_one set_anchor steps tensor "
                    "update workers",
-    "SimulatedWorker": "progress rank world_size",
+    "SimulatedWorker": "lr_factor progress rank scale_lr world_size",
     "LearningCurve": "bytes_sent consensus_distance evaluation loss merged method model steps time",
     "CurvePoint": "bytes_sent consensus_distance evaluation loss steps time",
 }

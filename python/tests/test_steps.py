@@ -1,6 +1,5 @@
 """Where a step of the training ends, and what Dpwa's hooks do in an optimizer's step."""
 import itertools
-import logging
 import unittest
 from unittest import mock
 
@@ -11,7 +10,6 @@ from torch import nn
 from torch.utils.data import DataLoader
 
 import dpwa
-from dpwa.schedules._factor import StepRates
 
 # Each word is an iteration of a GAN, and each letter a step of its generator or its critic. A bar is the end of a step of the training.
 ORDERS = {
@@ -159,17 +157,3 @@ class Hooks(unittest.TestCase):
         is_capturing = mock.patch.multiple(torch.cuda, is_initialized=lambda: True, is_current_stream_capturing=lambda: True)
         with is_capturing, self.assertRaisesRegex(RuntimeError, "CUDA graph"):
             optimizer.step()
-
-    def test_only_the_adam_optimizers_of_bitsandbytes_get_learning_rate_scaling(self):
-        class Optimizer2State(torch.optim.Optimizer):
-            __module__ = "bitsandbytes.optim.optimizer"
-
-            def step(self):
-                return self.param_groups[0]["lr"], self.param_groups[0]["weight_decay"]
-
-        for name, expected in ("adam", (0.002, 0.05)), ("lamb", (0.001, 0.1)):
-            optimizer = Optimizer2State(nn.Linear(1, 1).parameters(), {"lr": 0.001, "weight_decay": 0.1})
-            optimizer.optimizer_name = name
-            with mock.patch.object(logging.getLogger("dpwa"), "disabled", True):
-                StepRates([optimizer], is_scaled=True).scale(adam_factor=2, size=1)
-            self.assertEqual(expected, optimizer.step())

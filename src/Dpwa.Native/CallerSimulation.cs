@@ -47,7 +47,14 @@ internal sealed unsafe class CallerSimulation(NativeSimulation* simulation)
         ModelTensor[] tensors = NativeTensor.ReadAll(simulation->Tensors, simulation->Count);
         var memory = new CallerMemory(new TensorSelector(new([], []), includesFrozen: true).Select(tensors).Tensors);
         memory.Use(simulation->Memory, simulation->Count);
-        return new(memory, () => Ask(TrainerTask.Train, worker)) { Evaluate = () => Ask(TrainerTask.Evaluate, worker) };
+        (OptimizerKind optimizer, int ranks) = (simulation->Optimizer, Math.Max(1, simulation->DdpRanks));
+        return new(memory, Train) { Evaluate = () => Ask(TrainerTask.Evaluate, worker) };
+
+        double Train()
+        {
+            simulation->Scale = optimizer == OptimizerKind.None ? OptimizerScale.None : worker.Scale(optimizer, ranks);
+            return Ask(TrainerTask.Train, worker);
+        }
     }
 
     private double Ask(TrainerTask task, SimulatedWorker worker)

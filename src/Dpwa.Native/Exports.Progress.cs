@@ -100,6 +100,13 @@ internal static unsafe partial class Exports
         At(rate) = pace.Rate;
     });
 
+    [UnmanagedCallersOnly(EntryPoint = "dpwa_scale_betas")]
+    public static Status ScaleBetas(OptimizerScale* scale, double* betas) => Call(() =>
+    {
+        At(betas) = At(scale).Beta1(At(betas));
+        betas[1] = scale->Beta2(betas[1]);
+    });
+
     [UnmanagedCallersOnly(EntryPoint = "dpwa_publish_schedules")]
     public static Status PublishSchedules(long worker, byte* state) =>
         Call(() => NativeWorker.Of(worker).Worker.Schedules.Publish(Texts.Read(state) ?? ""));

@@ -29,7 +29,7 @@ internal static class MergeJson
         ["merge_time"] = summary.MergeTime.TotalSeconds,
         ["duration"] = summary.Duration.TotalSeconds,
         ["loss"] = summary.Loss,
-        ["relative_throughput"] = summary.RelativeThroughput,
+        ["lr_factor"] = summary.LearningRateFactor,
         ["workers"] = new JsonArray([.. summary.Workers.Select(Of)]),
         ["saved_by"] = summary.SavedBy,
         ["saved_to"] = summary.SavedTo,

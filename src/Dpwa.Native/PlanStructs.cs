@@ -1,6 +1,7 @@
 using Dpwa.Cluster.Membership;
 using Dpwa.Hosting;
 using Dpwa.Run.Progress;
+using Dpwa.Run.Training;
 
 namespace Dpwa.Native;
 
@@ -18,6 +19,8 @@ internal struct NativePlan
     public double StepsDone;
     public double WorkersPerStep;
     public long Seed;
+    public int Accumulation;
+    public int RecipeAccumulation;
 
     /// <exception cref="ArgumentException">A member is invalid.</exception>
     public readonly PlanRequest Read()
@@ -28,6 +31,7 @@ internal struct NativePlan
         {
             BatchedItems = BatchedItems,
             Seed = Seed,
+            Accumulation = (Accumulation, RecipeAccumulation),
             Shards = Shards,
             Prefetch = Prefetch,
             StepsDone = StepsDone,
@@ -79,7 +83,9 @@ internal struct NativeStep
     public double Loss;
     public long Tokens;
     public double RelativeSize;
-    public double AdamFactor;
+    public OptimizerKind Optimizer;
+    public FactorSource FactorSource;
+    public OptimizerScale Scale;
     public NativePosition Position;
 
     public void Set(Worker worker, bool continues)
@@ -88,7 +94,7 @@ internal struct NativeStep
         IsMain = worker.Parts.Heartbeats.View.IsMain ? 1 : 0;
         HasSchedules = worker.Schedules.HasCopy ? 1 : 0;
         RelativeSize = worker.Parts.Heartbeats.View.RelativeSize;
-        AdamFactor = worker.Loop.AdamFactor;
+        Scale = worker.Loop.Scale(Optimizer, FactorSource);
         Position = new(worker);
     }
 }

@@ -64,4 +64,7 @@ internal unsafe struct NativeSimulation
     public NativeTensor* Tensors;
     public TensorMemory* Memory;
     public int Count;
+    public OptimizerKind Optimizer;
+    public int DdpRanks;
+    public OptimizerScale Scale;
 }

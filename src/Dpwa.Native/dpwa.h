@@ -19,7 +19,7 @@
 extern "C" {
 #endif
 
-#define DPWA_ABI 16
+#define DPWA_ABI 17
 
 enum dpwa_status {
   DPWA_OK = 0,
@@ -222,7 +222,24 @@ typedef struct dpwa_plan {
   double steps_done; /* the steps per worker in a checkpoint that has no state from dpwa_save; usually 0 */
   double workers_per_step; /* the steps of any workers that count as one in length and steps_done; 0 for the world size */
   int64_t seed;      /* the seed for shuffling; all workers use the first worker's seed */
+  int32_t accumulation;        /* for the summary: the batches in one step of this worker, or 0 */
+  int32_t recipe_accumulation; /* the same before you have divided them among the workers */
 } dpwa_plan;
+
+/* DPWA_ADAPTIVE: another optimizer that normalizes the gradient. */
+enum dpwa_optimizer { DPWA_UNSCALED, DPWA_SGD, DPWA_ADAM, DPWA_ADAPTIVE };
+
+/* What the learning-rate factor follows, unless lr_factor fixes it. */
+enum dpwa_factor_source { DPWA_BY_LOSS, DPWA_BY_PROGRESS, DPWA_NO_FACTOR };
+
+/* The changes to the optimizer's settings for the duration of the next step; see docs/recipes.md. */
+typedef struct dpwa_scale {
+  double learning_rate; /* a factor */
+  double weight_decay;  /* a factor for decoupled weight decay */
+  double workers;       /* this member and the next two are for dpwa_scale_betas */
+  double beta1_phase;
+  double beta2_power;
+} dpwa_scale;
 
 /* The position of the run. The members from steps on are 0 without a plan. The totals of all workers lack only the last
  * few steps of each peer. The mean loss between two readings is the difference in loss_sum divided by that in loss_steps. */
@@ -252,8 +269,9 @@ typedef struct dpwa_step_state {
   int64_t tokens;       /* set by you: the tokens of the step, if you count them; the library resets it to 0 */
   double relative_size; /* this worker's ranks divided by the mean over all workers seen in this run. Multiply Adam's
                            learning rate by its square root, so that a larger worker has more weight. */
-  double adam_factor;   /* multiply Adam's learning rate by it in the next step, and divide AdamW's weight decay by it. For N
-                           workers that train, it rises from 1 to sqrt(min(N, 8)) while progress goes from 0.1 to 0.3. */
+  int32_t optimizer;    /* set by you: a dpwa_optimizer */
+  int32_t factor_source; /* set by you: a dpwa_factor_source */
+  dpwa_scale scale;
   dpwa_position position; /* before the next step is counted */
 } dpwa_step_state;
 
@@ -327,6 +345,9 @@ typedef struct dpwa_simulation {
   const dpwa_tensor *tensors; /* set it with DPWA_CREATE: the tensors to average, all of a floating-point type */
   const dpwa_memory *memory;  /* set it with DPWA_CREATE: their memory, which must stay valid until dpwa_simulate returns */
   int32_t count;              /* set it with DPWA_CREATE: their number */
+  int32_t optimizer;          /* set it with DPWA_CREATE: a dpwa_optimizer */
+  int32_t ddp_ranks;          /* set it with DPWA_CREATE: the steps of any workers that make one step of the recipe */
+  dpwa_scale scale;           /* set by the library with DPWA_TRAIN */
 } dpwa_simulation;
 
 /* Returns the DPWA_ABI of the library. */
@@ -388,6 +409,9 @@ int32_t dpwa_describe_data(int64_t worker, const dpwa_hashes *hashes);
  * rate: receives its steps for each epoch (if *is_by_epoch is 1) or each global step; 0 if that is unclear. */
 int32_t dpwa_schedule_pace(int32_t interval, double declared, double steps, double epochs, double stretch, int32_t accumulation,
                            int32_t *is_by_epoch, double *rate);
+
+/* Replaces the two betas of Adam with those for the next step. */
+int32_t dpwa_scale_betas(const dpwa_scale *scale, double *betas);
 
 /* Sets the state of your learning rates and schedulers, as text of up to 4,096 bytes in a format of your choice. A peer
  * that copies this worker's model gets it. Call it before the first step, and whenever the state has changed. */

@@ -4,11 +4,13 @@ namespace Dpwa.Simulation;
 public sealed class SimulatedWorker
 {
     private readonly Func<double> _progress;
+    private readonly Func<TrainingSimulation?> _simulation;
 
-    internal SimulatedWorker(DataShard shard, Func<double> progress)
+    internal SimulatedWorker(DataShard shard, Func<double> progress, Func<TrainingSimulation?> simulation)
     {
         Shard = shard;
         _progress = progress;
+        _simulation = simulation;
     }
 
     /// <summary>The worker's share of the data.</summary>
@@ -22,4 +24,14 @@ public sealed class SimulatedWorker
 
     /// <summary>The fraction of <see cref="MethodComparison.Duration"/> that has passed, from 0 to 1. Read it in each step.</summary>
     public double Progress => _progress();
+
+    /// <summary>Does what <see cref="DpwaConnection.Scale"/> does in real training. It changes nothing in the two baselines.</summary>
+    /// <param name="optimizer">The kind of your optimizer.</param>
+    /// <param name="ddpRanks">The number of steps of any workers that make one step of the recipe.</param>
+    /// <exception cref="ArgumentOutOfRangeException"><paramref name="ddpRanks"/> is less than 1.</exception>
+    public OptimizerScale Scale(OptimizerKind optimizer, int ddpRanks = 1)
+    {
+        ArgumentOutOfRangeException.ThrowIfLessThan(ddpRanks, 1);
+        return _simulation()?.Scale(Rank, optimizer, Progress, ddpRanks) ?? OptimizerScale.None;
+    }
 }

@@ -51,6 +51,8 @@ public abstract class DpwaTraining : IDisposable
     private readonly CopiedRates _rates;
     private readonly PlanRequest _request;
     private readonly int _accumulation;
+    private readonly FactorSource _factorSource;
+    private OptimizerScale _scale;
     private MergeResult? _result;
     private RunMetrics _metrics;
     private double _stepBefore, _loss;
@@ -66,9 +68,14 @@ public abstract class DpwaTraining : IDisposable
         ArgumentOutOfRangeException.ThrowIfLessThan(options.DdpRanks ?? 1, 1);
         Data = data;
         _accumulation = options.Accumulation;
-        _request = data.RequestFor(epochs, steps, options) with { WorkersPerStep = options.DdpRanks };
+        _request = data.RequestFor(epochs, steps, options) with
+        {
+            WorkersPerStep = options.DdpRanks,
+            Accumulation = (_accumulation, _accumulation),
+        };
         Adapter = new(net, [optimizer], options.Tensors, options.Connect ?? (parameters => Launch(parameters, options)));
-        _optimizer = new(optimizer, isScaled: options.ScaleLearningRate ?? options.DivideData);
+        _optimizer = new(optimizer, isScaled: options.ScaleLearningRate ?? true);
+        _factorSource = options.ScaleLearningRate ?? options.DivideData ? FactorSource.SlowStart : FactorSource.None;
         _rates = new(optimizer, options.Scheduler, Connection);
         if (options.Scheduler is { } scheduler)
             Adapter.Follow(scheduler, options.SchedulerInterval);
@@ -209,7 +216,7 @@ public abstract class DpwaTraining : IDisposable
 
     /// <summary>Steps the optimizer, and averages the model with peers. Call it in place of <c>optimizer.step()</c>.</summary>
     /// <remarks>After the final merge, it does nothing.</remarks>
-    /// <param name="loss">The loss of the step, for <see cref="Metrics"/> and the monitoring tools.</param>
+    /// <param name="loss">The mean loss of the step, which the learning-rate factor follows, and <see cref="Metrics"/> shows.</param>
     /// <param name="tokens">The number of tokens in the step's batches, for <see cref="Metrics"/>.</param>
     /// <returns>The outcome of the exchange. A failure of a peer is reported here and never thrown.</returns>
     /// <exception cref="InvalidOperationException">
@@ -222,7 +229,7 @@ public abstract class DpwaTraining : IDisposable
             return new() { Outcome = UpdateOutcome.Skipped };
         CheckBatches();
         BeginStep();
-        _optimizer.Step(Connection.AdamFactor);
+        _optimizer.Step(_scale);
         Loop.AddTokens(tokens);
 
         // A step without a new batch trains on those that the loop has read ahead, which have counted as skipped.
@@ -356,6 +363,7 @@ public abstract class DpwaTraining : IDisposable
         RunMetrics now = Connection.Metrics;
         long steps = Loop.PlannedSteps;
         _metrics = steps > 0 ? now with { Step = Math.Min(now.Step, steps - 1) } : now;
+        _scale = Loop.Scale(_optimizer.Kind, _factorSource);
         _isMain = Connection.IsMain;
         if (!continues)
             Finish();

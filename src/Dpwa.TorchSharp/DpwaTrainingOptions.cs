@@ -32,8 +32,8 @@ public sealed class DpwaTrainingOptions
     public bool DivideData { get; init; } = true;
 
     /// <summary>
-    /// Whether to multiply the learning rate of Adam and AdamW by <see cref="DpwaConnection.AdamFactor"/> during each step. Schedulers and
-    /// checkpoints still see your value. The default, null, does so unless <see cref="DivideData"/> is false.
+    /// Whether to apply <see cref="DpwaConnection.Scale"/> to the optimizer during each step. Schedulers and
+    /// checkpoints still see your values. The default, null, does so unless <see cref="DivideData"/> is false.
     /// </summary>
     public bool? ScaleLearningRate { get; init; }
 

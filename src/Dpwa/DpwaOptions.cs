@@ -151,6 +151,12 @@ public sealed record DpwaOptions
     public double? MaxUpload { get; init; }
 
     /// <summary>
+    /// A fixed factor for the learning rate, from 0.01 to 100 (<c>lr_factor</c>). The default is null, with which the factor rises while
+    /// the loss falls; see <see cref="DpwaConnection.Scale"/>.
+    /// </summary>
+    public double? LearningRateFactor { get; init; }
+
+    /// <summary>
     /// The name of the cluster (<c>cluster</c>). Peers with a different cluster name are rejected. The default is empty.
     /// </summary>
     public string Cluster { get; init; } = "";

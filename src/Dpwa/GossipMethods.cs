@@ -30,8 +30,8 @@ internal static class GossipMethods
     /// <summary>The names of the methods.</summary>
     /// <remarks>
     /// <list type="bullet">
-    /// <item><c>auto</c>, the default, uses <c>ad-psgd</c> while that can average the whole model within a step, and otherwise
-    /// <c>sparse</c>.</item>
+    /// <item><c>auto</c>, the default, means <c>sparse</c> for a model above 50 MB, and with a token or an upload limit. Otherwise, it
+    /// means <c>ad-psgd</c>.</item>
     /// <item><c>ad-psgd</c>: two workers swap their models and move to the mean (AD-PSGD, arXiv 1710.06952).</item>
     /// <item><c>sparse</c>: each worker publishes the few weights that it has moved most. It is made for slow links and large
     /// models.</item>

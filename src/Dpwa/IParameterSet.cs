@@ -20,10 +20,7 @@ public interface IParameterSet
     Span<byte> Segment(int index);
 
     /// <summary>Waits until the device has finished the training step. The default implementation does nothing.</summary>
-    /// <remarks>
-    /// Implement it if the tensors are on a GPU. Otherwise, the remaining compute time counts as copy time, which makes
-    /// <c>method: auto</c> switch to sparse gossip.
-    /// </remarks>
+    /// <remarks>Implement it if the tensors are on a GPU.</remarks>
     void Synchronize()
     {
     }

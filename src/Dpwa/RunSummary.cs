@@ -151,12 +151,8 @@ public sealed record RunSummary
     /// <summary>The mean training loss of the last 32 or more steps of all workers, or null if it is not known.</summary>
     public double? Loss { get; init; }
 
-    /// <summary>
-    /// The run's useful samples per second over its <see cref="Duration"/>, divided by those of its fastest worker while that trained,
-    /// or null if it is not known. Samples that were read twice count once.
-    /// </summary>
-    /// <remarks>This is throughput. Several workers usually need more samples than one to reach the same loss.</remarks>
-    public double? RelativeThroughput { get; init; }
+    /// <summary>The factor of the learning rate near the end of the run, or null if Dpwa has not scaled the optimizer.</summary>
+    public double? LearningRateFactor { get; init; }
 
     /// <summary>The work of each worker, in rank order. Step and sample counts are available for at most 128 workers.</summary>
     public IReadOnlyList<WorkerShare> Workers { get; init; } = [];
@@ -208,6 +204,9 @@ public sealed record RunSummary
 
     /// <summary>Whether the workers other than the saver keep their own weights.</summary>
     internal bool IsOnlyInSaver { get; init; }
+
+    /// <summary>The steps, the accumulation and the factor in words; null if Dpwa has not changed the recipe.</summary>
+    internal string? Recipe { get; init; }
 
     private string WhyIncomplete =>
         HasLostOwnData ? "the data of the missing workers was not fully read"

@@ -3,7 +3,7 @@ namespace Dpwa;
 /// <summary>The current state of a worker's automatic decisions. <see cref="PolicyOptions"/> enables or disables them.</summary>
 internal sealed record WorkerDecisions
 {
-    /// <summary>The method that runs now. With <c>method: auto</c>, it is <c>ad-psgd</c> or <c>sparse</c>.</summary>
+    /// <summary>The method. With <c>method: auto</c>, it is <c>ad-psgd</c> or <c>sparse</c>, and empty until the worker joins.</summary>
     public string Method { get; init; } = "";
 
     /// <summary>The peers whose models this worker rejects as outliers.</summary>

@@ -59,10 +59,8 @@ internal sealed record WorkerStatus
     /// <summary>Whether this worker writes the checkpoints; see <see cref="DpwaConnection.IsMain"/>.</summary>
     public bool IsMain { get; init; }
 
-    /// <summary>
-    /// The factor for Adam's learning rate, whether or not the program applies it; see <see cref="DpwaConnection.AdamFactor"/>.
-    /// </summary>
-    public double AdamFactor { get; init; } = 1;
+    /// <summary>The factor of the learning rate; see <see cref="DpwaConnection.Scale"/>.</summary>
+    public double LrFactor { get; init; } = 1;
 
     /// <summary>
     /// The loss that was passed to the last <c>UpdateWait</c>, or null before the first call or if the loss is not finite.

@@ -170,16 +170,21 @@ public sealed class ChecksTests
     }
 
     [Fact]
-    public void The_factor_scales_the_step_of_AdamW_but_neither_its_weight_decay_nor_the_rate_that_the_program_sees()
+    public void The_scale_changes_the_step_of_AdamW_but_not_the_settings_that_the_program_sees()
     {
         using Linear net = nn.Linear(1, 1, hasBias: false, dtype: float64);
         using AdamW optimizer = optim.AdamW(net.parameters(), 1e-3, weight_decay: 0.1);
         double before = net.weight.item<double>();
         net.weight.sum().backward();
 
-        new ScaledStep(optimizer, isScaled: true).Step(factor: 2);
+        var scale = new OptimizerScale { LearningRate = 2, WeightDecay = 0.25, Workers = 2, Beta1Phase = 1, Beta2Power = 2 };
+        new ScaledStep(optimizer, isScaled: true).Step(scale);
 
-        Assert.Equal(before * (1 - 1e-4) - 2e-3, net.weight.item<double>(), 1e-9);
+        var state = (AdamW.State)optimizer.state_dict().State[0];
+        Assert.Equal(1 - 0.9 * 0.9, state.exp_avg.item<double>(), 1e-9);
+        Assert.Equal(1 - 0.999 * 0.999, state.exp_avg_sq.item<double>(), 1e-9);
+        Assert.Equal((0.9, 0.999), ((optim.IBetas)optimizer.ParamGroups.First()).Betas);
+        Assert.Equal(before * (1 - 5e-5) - 2e-3, net.weight.item<double>(), 1e-9);
         Assert.Equal(1e-3, optimizer.ParamGroups.First().LearningRate);
     }
 

@@ -11,7 +11,7 @@ namespace Dpwa.Benchmarks.Learning.Transformer;
 /// </summary>
 internal sealed class FusedAdamW : IInnerOptimizer
 {
-    private const float Beta1 = 0.9f, Beta2 = 0.99f, Epsilon = 1e-8f, WeightDecay = 0.1f;
+    private const float Beta2 = 0.99f, Epsilon = 1e-8f, WeightDecay = 0.1f;
 
     private readonly Parameter[] _parameters;
     private readonly AdamW.State[] _states;
@@ -19,34 +19,40 @@ internal sealed class FusedAdamW : IInnerOptimizer
     public FusedAdamW(Parameter[] parameters)
     {
         _parameters = parameters;
-        Optimizer = optim.AdamW(_parameters, beta1: Beta1, beta2: Beta2);
+        Optimizer = optim.AdamW(_parameters, beta2: Beta2);
         _states = [.. Optimizer.state_dict().State.Cast<AdamW.State>()];
     }
 
     /// <summary>The owner of the moments.</summary>
     public AdamW Optimizer { get; }
 
-    /// <summary>The factor of the learning rate. As in the Python package, it does not apply to the weight decay.</summary>
-    public double RateFactor { get; set; } = 1;
+    /// <summary>The factor of the learning rate for the size of an island. It does not apply to the weight decay.</summary>
+    public double RateFactor { get; init; } = 1;
+
+    public double Beta1 { get; init; } = 0.9;
+
+    public OptimizerScale Scale { get; set; } = OptimizerScale.None;
 
     public void Dispose() => Optimizer.Dispose();
 
     public void Step(double rate)
     {
+        float beta1 = (float)Scale.Beta1(Beta1), beta2 = (float)Scale.Beta2(Beta2);
+        rate *= Scale.LearningRate;
         Tensor[] gradients = [.. _parameters.Select(parameter => parameter.grad!)];
         float clip = (float)Math.Min(1, 1 / (Math.Sqrt(gradients.Sum(SumOfSquares)) + 1e-6));
         foreach ((Parameter parameter, Tensor gradient, AdamW.State state) in _parameters.Zip(gradients, _states))
         {
             state.step++;
-            float size = (float)(rate * RateFactor / (1 - Math.Pow(Beta1, state.step)));
-            float unbias = (float)(1 / (1 - Math.Pow(Beta2, state.step)));
-            float decay = parameter.dim() >= 2 ? (float)(1 - rate * WeightDecay) : 1;
+            float size = (float)(rate * RateFactor / (1 - Math.Pow(beta1, state.step)));
+            float unbias = (float)(1 / (1 - Math.Pow(beta2, state.step)));
+            float decay = parameter.dim() >= 2 ? (float)(1 - rate * WeightDecay * Scale.WeightDecay) : 1;
             Span<Vector<float>> x = Vectors(parameter), g = Vectors(gradient), m = Vectors(state.exp_avg), v = Vectors(state.exp_avg_sq);
             for (int i = 0; i < x.Length; i++)
             {
                 Vector<float> clipped = clip * g[i];
-                m[i] = Beta1 * m[i] + (1 - Beta1) * clipped;
-                v[i] = Beta2 * v[i] + (1 - Beta2) * clipped * clipped;
+                m[i] = beta1 * m[i] + (1 - beta1) * clipped;
+                v[i] = beta2 * v[i] + (1 - beta2) * clipped * clipped;
                 x[i] = decay * x[i] - size * m[i] / (Vector.SquareRoot(unbias * v[i]) + new Vector<float>(Epsilon));
             }
 

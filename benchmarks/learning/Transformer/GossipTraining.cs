@@ -38,6 +38,8 @@ internal static class GossipTraining
                 int time = worker == 0 && recipe.Slowdown > 1 ? simulation.Steps : simulation.StepsOf(worker);
                 if (mishaps.RollsBack(learner.Parameters, time))
                     simulation.WeightsLoaded(worker);
+                if (recipe.Optimizer == OptimizerKind.ScaledAdamW)
+                    ((TextLearner)learner).Apply(simulation.Scale(worker, Dpwa.OptimizerKind.Adam, (double)time / recipe.Steps, split: 1));
                 return learner.Step(time);
             });
         }
@@ -46,7 +48,7 @@ internal static class GossipTraining
     private static TrainingSettings Settings(Recipe recipe, long modelBytes)
     {
         var network = new VirtualNetworkSettings { FailureRate = recipe.Mishap == Mishap.FailingConnections ? 0.1 : 0 };
-        DpwaOptions options = DpwaMethods.Options(recipe.Method);
+        DpwaOptions options = DpwaMethods.Options(recipe.Method) with { LearningRateFactor = recipe.Gain > 0 ? recipe.Gain : null };
         if (recipe.Link > 0)
         {
             double bytesPerSecond = modelBytes / (recipe.Link * StepTime.TotalSeconds);

@@ -9,11 +9,8 @@ internal enum OptimizerKind
     Sgd,
     Muon,
 
-    /// <summary>AdamW whose rate is multiplied by √N from the first step.</summary>
+    /// <summary>AdamW with the engine's <see cref="OptimizerScale"/>, as in <c>DpwaTraining</c>.</summary>
     ScaledAdamW,
-
-    /// <summary>AdamW whose rate is multiplied by the engine's factor, which rises to √N.</summary>
-    RampedAdamW,
 }
 
 /// <summary>The optimizer of a worker's own steps.</summary>

@@ -9,6 +9,8 @@ internal sealed record Knob(double[] Grid, Func<Recipe, double> Get, Func<Recipe
     public static readonly Knob Rate =
         new([.. Enumerable.Range(-4, 14).Select(i => Math.ScaleB(0.004, i))], r => r.Rate, (r, value) => r with { Rate = value });
 
+    public static readonly Knob Beta1 = new([0.5, 0.75, 0.9], r => r.Beta1, (r, value) => r with { Beta1 = value });
+
     public static readonly Knob Gain = new([0.7, 1, 1.4, 2, 2.8, 4, 5.6, 8], r => r.Gain, (r, value) => r with { Gain = value });
 
     public static readonly Knob Momentum =

@@ -60,8 +60,8 @@ internal static class LinkTable
         $"{column.Workers} workers, link {column.Link}{(column.Slowdown > 1 ? $", one {column.Slowdown} × slower" : "")}";
 
     /// <summary>
-    /// Each method takes the learning rate that is best for it in the reference column. Dpwa has its defaults in all cells, while the
-    /// outer optimizers of the rivals are tuned in each.
+    /// A rival takes the learning rate that is best for it in the reference column, and its outer optimizer is tuned in each column. Dpwa
+    /// has its defaults, and the best learning rate for each number of workers.
     /// </summary>
     private static Recipe Tuned(Study study, Recipe column, string row)
     {
@@ -71,8 +71,13 @@ internal static class LinkTable
         Recipe reference = Reference with { Method = method };
         switch (method)
         {
-            case Alone or Trial.AllReduce:
-                return study.Tuned(method == Alone ? recipe.Alone : recipe.AllReduce, Knob.Rate);
+            case Alone:
+                return study.Tuned(recipe.Alone, Knob.Rate, Knob.Beta1);
+            case Trial.AllReduce:
+                return study.Tuned(recipe.AllReduce, Knob.Rate);
+            case DpwaMethods.Default:
+                reference = reference with { Optimizer = OptimizerKind.ScaledAdamW, Workers = recipe.Workers, Rate = 0.004 };
+                return recipe with { Optimizer = reference.Optimizer, Rate = study.Tuned(reference, Knob.Rate).Rate };
             case Recipe.DiLoCo or Recipe.SparseLoCo:
                 recipe = FirstGuess(recipe) with { Rate = study.Tuned(FirstGuess(reference), Knob.Gain, Knob.Rate).Rate };
                 return study.Tuned(recipe, Knob.Gain, method == Recipe.DiLoCo ? Knob.Momentum : Knob.Interval);

@@ -30,6 +30,8 @@ internal sealed record Recipe
 
     public OptimizerKind Optimizer { get; init; }
 
+    public double Beta1 { get; init; } = 0.9;
+
     /// <summary>Whether the learning rate stays at its peak after the warm-up.</summary>
     public bool HasConstantRate { get; init; }
 
@@ -61,7 +63,7 @@ internal sealed record Recipe
     /// <summary>The learning rate at the end of the warm-up.</summary>
     public double Rate { get; init; } = 0.008;
 
-    /// <summary>The factor by which the outer optimizer multiplies steady progress; 0 for the default of the method.</summary>
+    /// <summary>The factor by which the outer optimizer multiplies steady progress, or Dpwa's lr_factor; 0 for the default.</summary>
     public double Gain { get; init; }
 
     /// <summary>The momentum of DiLoCo's outer optimizer.</summary>
@@ -104,7 +106,8 @@ internal sealed record Recipe
     /// <summary>Returns the cells of this recipe in the results.</summary>
     public override string ToString() => string.Create(
         CultureInfo.InvariantCulture,
-        $"{Text}{(ByLabel ? " by label" : "")}{(Width == UsualWidth ? "" : $" at width {Width}")},{Weights},{Optimizer},"
+        $"{Text}{(ByLabel ? " by label" : "")}{(Width == UsualWidth ? "" : $" at width {Width}")},{Weights},{Optimizer}"
+            + $"{(Beta1 == 0.9 ? "" : FormattableString.Invariant($" with beta1 {Beta1}"))},"
             + $"{(HasConstantRate ? "constant" : "cosine")}{(Mishap == Mishap.None ? "" : $" with {Mishap}")},"
             + $"{Method}{(Waits ? Waiting : "")}{(Islands is null ? "" : $" of {Islands}")},"
             + $"{Workers},{Link},{Slowdown},{Batch},{Steps},{Rate:0.########},{Gain},{Momentum},{Interval},{Seed}");

@@ -10,12 +10,12 @@ internal static class SizeTable
 
     /// <summary>The widths, with the number of weights, the first guesses of the rate, and the seeds that we can afford.</summary>
     private static readonly (int Width, string Weights, double Alone, double Together, int Seeds)[] Sizes =
-        [(Recipe.UsualWidth, "0.1 M", 0.008, 0.016, 3), (176, "0.8 M", 0.002, 0.002, 3), (352, "3 M", 0.0005, 0.001, 1)];
+        [(Recipe.UsualWidth, "0.1 M", 0.008, 0.008, 3), (176, "0.8 M", 0.002, 0.002, 3)];
 
     /// <summary>Trains what the table lacks for some methods of the <see cref="LinkTable"/>, and returns it in Markdown.</summary>
     public static string Run(Study study, string[] methods)
     {
-        methods = [.. new[] { LinkTable.Alone, Trial.AllReduce, DpwaMethods.Default }.Intersect(methods)];
+        methods = [.. new[] { LinkTable.Alone, Trial.AllReduce, Recipe.SparseLoCo, DpwaMethods.Default }.Intersect(methods)];
         var text = new StringBuilder($"""
             **Validation loss of four workers after the time of 1,000 steps, their speed-up over one worker, and the learning rate**
 
@@ -32,8 +32,13 @@ internal static class SizeTable
             string Cell(string method)
             {
                 Recipe faster = gossip with { Rate = together };
-                Recipe tuned = study.Tuned(
-                    method == LinkTable.Alone ? gossip.Alone : method == Trial.AllReduce ? faster.AllReduce : faster, Knob.Rate);
+                Recipe tuned = method switch
+                {
+                    LinkTable.Alone => study.Tuned(gossip.Alone, Knob.Rate, Knob.Beta1),
+                    Trial.AllReduce => study.Tuned(faster.AllReduce, Knob.Rate),
+                    Recipe.SparseLoCo => study.Tuned(faster with { Method = method, Gain = 2, Interval = 15 }, Knob.Gain, Knob.Rate),
+                    _ => study.Tuned(faster with { Optimizer = OptimizerKind.ScaledAdamW, Rate = together / 2 }, Knob.Rate),
+                };
                 double[] ratios = [.. study.Results(tuned, seeds).Select(figures => speedUp.Of(figures, gossip.Steps)).Order()];
                 return string.Create(
                     CultureInfo.InvariantCulture, $"{study.Cell(tuned, seeds)}, {ratios[ratios.Length / 2]:0.0} ×, {tuned.Rate}");

@@ -15,7 +15,7 @@ internal sealed class SpeedUp(
     public (int Steps, double Loss)[] Alone => field ??=
     [
         .. from run in runs ?? UsualRuns
-           let tuned = study.Tuned(new Recipe { Width = width, Steps = run.Steps, Rate = run.Rate }.Alone, Knob.Rate)
+           let tuned = study.Tuned(new Recipe { Width = width, Steps = run.Steps, Rate = run.Rate }.Alone, Knob.Rate, Knob.Beta1)
            let losses = study.Results(tuned, maxSeeds).Select(figures => figures.Loss).Order().ToArray()
            select (run.Steps, losses[losses.Length / 2]),
     ];

@@ -1,5 +1,4 @@
 using Dpwa.Benchmarks.Learning.Language;
-using Dpwa.Run.Progress;
 using Dpwa.TorchSharp;
 using TorchSharp;
 using static TorchSharp.torch;
@@ -35,8 +34,7 @@ internal sealed class TextLearner : ILearner
         {
             OptimizerKind.Sgd => new MomentumSgd(_weights.Optimized, rateFactor),
             OptimizerKind.Muon => new Muon(Net),
-            OptimizerKind.ScaledAdamW => new FusedAdamW(_weights.Optimized) { RateFactor = Math.Sqrt(recipe.Workers) },
-            _ => new FusedAdamW(_weights.Optimized) { RateFactor = rateFactor },
+            _ => new FusedAdamW(_weights.Optimized) { RateFactor = rateFactor, Beta1 = recipe.Beta1 },
         };
         Parameters = new(_weights.Shared, new() { Optimizer = _weights.Shared == Net ? (_optimizer as FusedAdamW)?.Optimizer : null });
     }
@@ -47,6 +45,8 @@ internal sealed class TextLearner : ILearner
 
     /// <summary>The size of the weights that the workers share.</summary>
     public long TrainedBytes => _weights.Shared.parameters().Sum(parameter => parameter.numel() * parameter.ElementSize);
+
+    public void Apply(OptimizerScale scale) => ((FusedAdamW)_optimizer).Scale = scale;
 
     /// <summary>Trains on a batch at a time of the schedule, in steps, and returns its loss.</summary>
     public double Step(int time)
@@ -63,8 +63,6 @@ internal sealed class TextLearner : ILearner
             sum += loss.item<float>();
         }
 
-        if (_recipe.Optimizer == OptimizerKind.RampedAdamW)
-            ((FusedAdamW)_optimizer).RateFactor = LearningRateFactor.FactorAt((double)time / _recipe.Steps, _recipe.Workers);
         _weights.Update(() => _optimizer.Step(_recipe.RateAt(time)));
         return sum;
     }

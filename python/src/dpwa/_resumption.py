@@ -66,7 +66,7 @@ class Resumption:
             **self._terms, "worker": self._last_state or self._worker._save_state(), "steps": position.steps,
             "world_size": self._world_size, "progress": position.progress, "epochs": position.loop_epoch,
             "schedules": [schedule.state() for schedule in self._schedules.all], "stream": self._feed.stream_state(),
-            "is_finished": self._is_finished})
+            "is_finished": self._is_finished, "split": self._feed.split})
 
     def end(self, outcome: str) -> None:
         """Keeps the engine's state, so that :meth:`state` also works after the worker has been closed."""
@@ -142,6 +142,11 @@ class Resumption:
         if feed.whole is not None:
             position.loop_epoch = saved.get("epochs") or steps_done * (feed.epochs or 0) // position.steps
         self._terms = terms
+
+
+def saved_split(optimizer: torch.optim.Optimizer) -> int:
+    """Returns the split of the accumulation in a checkpoint that the optimizer has loaded."""
+    return (_parse(optimizer.param_groups[0].get(KEY)) or {}).get("split", 1)
 
 
 def _parse(entry: object) -> dict[str, Any] | None:

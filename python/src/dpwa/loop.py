@@ -60,7 +60,8 @@ def join(model: torch.nn.Module | Sequence[torch.nn.Module], optimizer: Any, loa
         for epoch in range(10):
             for inputs, targets in loader:
                 optimizer.zero_grad()
-                criterion(model(inputs), targets).backward()
+                loss = loader.training.loss = criterion(model(inputs), targets)
+                loss.backward()
                 optimizer.step()
         loader.finish().save("model.pt", lambda path: torch.save(model.state_dict(), path))
     """

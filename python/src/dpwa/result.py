@@ -74,8 +74,7 @@ class RunSummary:
         duration: The seconds from the start of the first worker to the final model. Under ``dpwa run``, they include the
             start of the program. After a resume, they include the time up to the checkpoint.
         loss: The mean training loss of the last 32 or more steps of all workers, if they report one.
-        relative_throughput: The run's useful samples per second over its ``duration``, divided by those of its fastest
-            worker while that trained, if known. Several workers usually need more samples than one for the same loss.
+        lr_factor: The factor of the learning rate near the end of the run, or ``None`` if Dpwa has not scaled the optimizer.
         workers: The work of each worker, ordered by rank.
         saved_by: The name of the worker that saves the model, if known.
         saved_to: The first path to which that worker has written the model, once a write has returned.
@@ -94,7 +93,7 @@ class RunSummary:
     merge_time: float
     duration: float
     loss: float | None
-    relative_throughput: float | None
+    lr_factor: float | None
     workers: tuple[WorkerShare, ...]
     saved_by: str | None
     saved_to: str | None

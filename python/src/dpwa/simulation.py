@@ -28,11 +28,26 @@ class SimulatedWorker:
         rank: The rank of the worker, from 0 to ``world_size - 1``.
         world_size: The number of workers, which is 1 for the method ``"alone"``.
         progress: The fraction of the duration that has passed, from 0 to 1. It is updated before each step.
+        lr_factor: The factor of the learning rate in the current step; see :meth:`scale_lr`.
     """
 
     rank: int
     world_size: int
     progress: float
+    lr_factor: float = 1
+    _rates: Any = field(default=None, init=False, repr=False)
+    _ddp_ranks: int = field(default=1, init=False, repr=False)
+
+    def scale_lr(self, optimizer: Any, ddp_ranks: int = 1) -> None:
+        """Scales a PyTorch optimizer in each step as :func:`dpwa.join` does, except in the two baselines. Call it in ``create_worker``.
+
+        Args:
+            optimizer (Optimizer): The optimizer of this worker's model.
+            ddp_ranks: The number of steps of any workers that make one step of the recipe.
+        """
+        from .schedules._factor import StepRates
+
+        self._rates, self._ddp_ranks = StepRates([optimizer], is_scaled=True), ddp_ranks
 
 
 class CurvePoint(NamedTuple):
@@ -99,8 +114,8 @@ def simulate(create_worker: Callable[[SimulatedWorker], tuple[Any, Callable[[], 
     starts from the same weights. The global random number generators of Python, NumPy and PyTorch are seeded for each
     method and restored afterwards, so the same arguments give the same curves.
 
-    Unlike :func:`dpwa.join`, it does not shard your data, scale your learning rate, or repair your optimizer after a NaN. It
-    averages the parameters that are trainable from the start, and the running statistics.
+    Unlike :func:`dpwa.join`, it does not shard your data or repair your optimizer after a NaN, and it scales your learning rate
+    only with :meth:`SimulatedWorker.scale_lr`. It averages the parameters that are trainable from the start, and the running statistics.
 
     Args:
         create_worker: A function that takes a :class:`dpwa.SimulatedWorker`, and returns a new model and a function that
@@ -195,7 +210,9 @@ class _Trainers(Callback):
             self._start_worker(request)
         elif request.task == abi.TRAIN:
             worker, model, step = self._workers[request.rank]
-            worker.progress = request.progress
+            worker.progress, worker.lr_factor = request.progress, request.scale.learning_rate
+            if worker._rates:
+                worker._rates.scale(request.scale)
             model.load()
             request.value = _number(step())
             model.store()
@@ -218,6 +235,7 @@ class _Trainers(Callback):
         model.share_constants(self._constants)
         self._models.append(model)
         self._workers[worker.rank] = worker, model, created[1]
+        request.optimizer, request.ddp_ranks = worker._rates.kind if worker._rates else abi.UNSCALED, worker._ddp_ranks
         request.tensors, request.memory, request.count = library.describe(model.tensors), model.memory, len(model.tensors)
 
 

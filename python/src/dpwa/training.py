@@ -14,10 +14,10 @@ import torch
 
 from . import launch
 from ._checks import Comparison
-from ._native.abi import StepState
+from ._native.abi import BY_LOSS, BY_PROGRESS, NO_FACTOR, StepState
 from ._native.engine import LOGGER
 from ._native.signals import TerminationWatch
-from ._position import Position
+from ._position import TOLERANCE, Position
 from ._process import common_seed, identity, machine, notebook
 from ._process.randomness import seed_all
 from ._resumption import Resumption
@@ -28,6 +28,7 @@ from .islands._adapter import IslandAdapter
 from .islands._group import current_island
 from .metrics import Metrics
 from .result import MergeResult, RunSummary
+from .schedules._decay import RepeatedUpdate, update_method
 from .schedules._factor import StepRates
 from .schedules._schedules import Schedules
 
@@ -93,13 +94,13 @@ class Training:
         ddp_ranks: The number of DDP ranks for which the script's step counts were written. That many steps of any workers count
             as one in ``steps``, ``steps_done``, :attr:`clock`, :meth:`every` and the length of the loader. Pass 1 for the counts
             of a single process. Default: the number of ranks in the run.
-        scale_lr: Whether to multiply the learning rate of Adam and AdamW by up to √N for N live workers, which
-            compensates for not averaging the gradients. The factor rises from 1 to √N between 10% and 30% of the run,
-            and is at most √8. Schedulers and logs still see your original value. Default: ``True``, unless you pass
-            ``divide_data=False`` to :func:`dpwa.join`.
+        scale_lr: Whether to adapt the learning rate, Adam's betas and the weight decay to the number of workers. The factor of
+            the learning rate rises from 1 while :attr:`loss` falls, unless ``dpwa run --lr-factor`` fixes it; see docs/recipes.md.
+            Schedulers, logs and checkpoints still see your values. Default: ``True``, unless you pass ``divide_data=False``.
         ema (list | None): Moving averages of the weights, which the final merge averages together with the model. Each
             is a module or an object with a ``shadow_params`` list. Pass the same ones in all workers. An average that
-            you do not pass stays local, so only one worker needs to keep it.
+            you do not pass stays local, so only one worker needs to keep it. Dpwa repeats a call of ``update()``,
+            ``update_parameters()`` or ``step()`` for each step of the recipe that has passed.
         name: The name of this worker in the configuration. Default: taken from the launcher's environment variables.
         config_file: The path of the configuration file. Default: ``$DPWA_CONFIG``, or else ``dpwa.yaml``. Without a
             file and without a launcher, the worker trains alone.
@@ -111,8 +112,8 @@ class Training:
         world_size: The number of workers in the run.
         steps: The length of the run, as the average number of steps per worker. It is 2^53 if the run is unlimited, or lasts
             for epochs of a stream that has no length.
-        loss (Tensor | float): Assign the loss to this attribute before ``optimizer.step()`` to include it in
-            :attr:`metrics`, and to show it in ``dpwa run``, ``dpwa status`` and the dashboard.
+        loss (Tensor | float): Assign the loss to this attribute before ``optimizer.step()`` so that the learning-rate factor can
+            follow it. It also appears in :attr:`metrics`, ``dpwa run``, ``dpwa status`` and the dashboard.
         tokens (int): Add the number of tokens in each batch to this attribute to include them in :attr:`metrics`.
         worker: The underlying adapter, for methods such as :meth:`~dpwa.Worker.status`. In an island, only rank 0 can
             use it.
@@ -128,7 +129,8 @@ class Training:
             while not training.done:
                 inputs, targets = get_batch(training.rank, training.world_size)
                 optimizer.zero_grad()
-                criterion(model(inputs), targets).backward()
+                training.loss = criterion(model(inputs), targets)
+                training.loss.backward()
                 optimizer.step()
             training.finish().save("model.pt", lambda path: torch.save(model.state_dict(), path))
     """
@@ -153,7 +155,7 @@ class Training:
         self._is_main = identity.starts_run(info)
         self._island, self._seed, self._process = current_island(), torch.initial_seed(), os.getpid()
         self._feed = feed = _feed or Feed()  # dpwa.join and the integrations pass the link to their loader
-        feed.workers_per_step = 0 if ddp_ranks is None else workers_per_step(ddp_ranks)
+        feed.workers_per_step = 0 if ddp_ranks is None else workers_per_step(ddp_ranks) * feed.split
         self._has_loader = _feed is not None
         self._position = Position(feed, steps)
         self.steps: int = self._position.steps
@@ -176,8 +178,12 @@ class Training:
         self._resumption = Resumption(self.worker, optimizers[-1], feed, self._position, self._schedules, self.world_size, steps_done)
         self._comparison = Comparison(self.worker, feed, self._models if self.world_size > 1 else [])
         self._steps = Steps(optimizers, feed, self._end_step)
-        is_scaled = self.world_size > 1 and (not feed.is_own if scale_lr is None else scale_lr)
-        self._rates = StepRates(optimizers, is_scaled, self._before_step, self._after_step)
+        self._is_scaled = not feed.is_own if scale_lr is None else scale_lr
+        self._rates = StepRates(optimizers, scale_lr is None or scale_lr, self._before_step, self._after_step)
+        source = NO_FACTOR if not self._is_scaled else BY_LOSS if len(optimizers) == 1 and not feed.is_on_policy else BY_PROGRESS
+        self.worker._step_state = StepState(optimizer=self._rates.kind, factor_source=source)
+        self._updates = [RepeatedUpdate(one, method, self._count_steps, minimum=int(feed.workers_per_step <= 1))
+                         for one in _listed(ema) if self.world_size * feed.split > 1 and (method := update_method(one))]
         _open[name, config_file] = self
 
     def __enter__(self) -> Training:
@@ -407,13 +413,18 @@ class Training:
         """Lets the engine end a step and start the next, and moves all parts to the new position of the run."""
         self._publish_schedules()
         step = self.worker._step(loss, consumed, counted, tokens)
-        self._rates.scale(step.adam_factor, step.relative_size)
+        self._rates.scale(step.scale, step.relative_size if self._is_scaled else 1)
         self._position.move_to_step(step)
         # The main process may reach the end a moment earlier. Another one would start its loggers for nothing.
         steps_left = (self.steps - self._position.clock) * (self._feed.workers_per_step / self.world_size or 1)
         self._is_main = bool(step.is_main) and (self._is_main or self._stage is Stage.CREATED or steps_left > LAST_STEPS)
         self._schedules.move(ends_step=self._stage is Stage.TRAINING)
         return step
+
+    def _count_steps(self) -> tuple[int, int] | None:
+        """After the merge, the moving averages of all workers must stay equal."""
+        is_counted = self._stage is Stage.TRAINING and self._position.has_plan
+        return (self.steps_taken, int(self._position.clock * self._schedules.stretch() + TOLERANCE)) if is_counted else None
 
     def _publish_schedules(self) -> None:
         if self.world_size > 1 and (state := self._schedules.changed_state()):
@@ -457,6 +468,8 @@ class Training:
             return
         self._stage = Stage.RELEASED
         self._rates.remove()
+        for update in self._updates:
+            update.remove()
         self._schedules.release()
         self._resumption.release()
         self._comparison.end()

@@ -74,8 +74,8 @@ internal sealed class InitCommand : DpwaCommand
             # On a shared network, create a key with '(umask 077; openssl rand -hex 32 > cluster.key)' and uncomment:
             # cluster_key: {file: cluster.key}
 
-            # The gossip method. With auto, workers average whole models (ad-psgd) while that takes less than a
-            # training step. On slow links and for large models, they send only their largest changes (sparse).
+            # The gossip method. With auto, workers average whole models (ad-psgd), unless the model is above 50 MB or
+            # the upload is limited. On a slow link, choose sparse, with which they send only their largest changes.
             # See docs/methods.md for the alternatives.
             method: auto
 

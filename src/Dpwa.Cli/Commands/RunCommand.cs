@@ -42,6 +42,8 @@ internal sealed class RunCommand : DpwaCommand
     private readonly Option<double?> _maxUpload = Value<double?>(
         "--max-upload", "MBIT", "Upload limit of each worker, in Mbit/s, not counting shared memory. [default: no limit]")
         .AtLeast(0.001).AtMost(1e6);
+    private readonly Option<double?> _lrFactor = Value<double?>(
+        "--lr-factor", "X", "Fixed factor for the learning rate. [default: rises while the loss falls]").AtLeast(0.01).AtMost(100);
     private readonly JoinOptions _joining;
     private readonly Option<bool> _detach = Flag("--detach", "Run in the background. Use 'dpwa stop' to end the run.");
     private readonly Option<bool> _background = new("--background") { Hidden = true };
@@ -71,7 +73,7 @@ internal sealed class RunCommand : DpwaCommand
         _joining = new(_workers, _names);
         _command.Validators.Add(RequireDashes);
         Add(_command);
-        AddOptions([_config, _workers, _names, _gpus, _method, _maxUpload, .. _joining.All]);
+        AddOptions([_config, _workers, _names, _gpus, _method, _lrFactor, _maxUpload, .. _joining.All]);
         AddOptions([_detach, _background, _logs, _restart, _grace, _noPin, _noStagger, _json]);
         Validators.Add(result =>
         {
@@ -127,7 +129,7 @@ internal sealed class RunCommand : DpwaCommand
         using CancellationTokenRegistration marking = group.Stopping.Register(directory.MarkStopping);
         using var signals = new StopSignals(group);
         if (joining is { Invites: true, Token: var token })
-            show(new RunInvites(new(token, request.Command, request.GpusPerWorker, request.Overrides.Method)));
+            show(new RunInvites(new(token, request.Command, request.GpusPerWorker, request.Overrides.Method, request.Overrides.LrFactor)));
         if (inBackground)
         {
             show(new RunPlanned(plan));
@@ -220,7 +222,7 @@ internal sealed class RunCommand : DpwaCommand
         return new(command, config, launched, workers, names, Pin: !arguments.GetValue(_noPin), arguments.GetValue(_json))
         {
             Gpus = GpuList.Own(),
-            Overrides = new(arguments.GetValue(_method), arguments.GetValue(_maxUpload)),
+            Overrides = new(arguments.GetValue(_method), arguments.GetValue(_maxUpload), arguments.GetValue(_lrFactor)),
             GpusPerWorker = arguments.GetValue(_gpus),
         };
     }

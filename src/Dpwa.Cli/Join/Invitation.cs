@@ -10,13 +10,16 @@ namespace Dpwa.Cli.Join;
 /// <param name="Command">The program and its arguments, as the user has typed them.</param>
 /// <param name="GpusPerWorker">The number of GPUs that the command needs; null if the user has not given one.</param>
 /// <param name="Method">The value of <c>--method</c>, which all workers must share; null if the user has not given one.</param>
-internal sealed record Invitation(JoinToken Token, IReadOnlyList<string> Command, int? GpusPerWorker, string? Method)
+/// <param name="LrFactor">The same for <c>--lr-factor</c>.</param>
+internal sealed record Invitation(
+    JoinToken Token, IReadOnlyList<string> Command, int? GpusPerWorker, string? Method, double? LrFactor = null)
 {
     private static readonly IPNetwork[] Private =
         [.. new[] { "10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "fc00::/7" }.Select(IPNetwork.Parse)];
 
     public string Text =>
         $"dpwa run --join {Token.Encode()}{(GpusPerWorker is null ? "" : $" --gpus-per-worker {GpusPerWorker}")}"
+        + (LrFactor is null ? "" : FormattableString.Invariant($" --lr-factor {LrFactor}"))
         + $"{(Method is null ? "" : $" --method {Method}")} -- {Format(Command)}";
 
     /// <summary>The notes that follow the command: which address it connects to, and how to handle the token.</summary>

@@ -76,7 +76,7 @@ internal sealed class CurveRecorder
 
     private VirtualTrainer CreateTrainer(int rank)
     {
-        VirtualTrainer trainer = _create(new(new(rank, _workers), () => Math.Min(1, Time / _comparison.Duration)));
+        VirtualTrainer trainer = _create(new(new(rank, _workers), () => Math.Min(1, Time / _comparison.Duration), () => _simulation));
         return new(trainer.Parameters, () => Count(rank, trainer.Step())) { Evaluate = trainer.Evaluate };
     }
 

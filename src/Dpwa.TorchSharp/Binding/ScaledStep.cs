@@ -1,42 +1,47 @@
 using TorchSharp.Modules;
+using IBetas = TorchSharp.torch.optim.IBetas;
 
 namespace Dpwa.TorchSharp.Binding;
 
-/// <summary>
-/// Steps an optimizer, with Adam's learning rate multiplied by a factor for the duration of the step. Decoupled weight decay (arXiv
-/// 1711.05101) is proportional to the learning rate but has no noise, so it is divided by the same factor.
-/// </summary>
+/// <summary>Steps an optimizer, with its settings scaled for the duration of the step.</summary>
 internal sealed class ScaledStep(OptimizerHelper optimizer, bool isScaled)
 {
-    public void Step(double factor)
+    public OptimizerKind Kind { get; } = !isScaled ? OptimizerKind.None : optimizer switch
     {
-        if (!isScaled || factor == 1 || optimizer is not (Adam or AdamW))
-        {
-            optimizer.step();
-            return;
-        }
+        Adam or AdamW => OptimizerKind.Adam,
+        SGD or ASGD => OptimizerKind.Sgd,
+        RMSProp or Adagrad or Adamax or NAdam or RAdam => OptimizerKind.Adaptive,
+        _ => OptimizerKind.None,
+    };
 
-        (ParamGroup Group, double Rate, double? Decay)[] own =
-            [.. optimizer.ParamGroups.Cast<ParamGroup>().Select(group => (group, group.LearningRate, DecoupledOf(group)?.weight_decay))];
+    public void Step(OptimizerScale scale)
+    {
+        Settings[] own = scale == OptimizerScale.None ? [] : [.. optimizer.ParamGroups.Cast<ParamGroup>().Select(Read)];
         try
         {
-            Set(own, factor);
+            Set(own, scale);
             optimizer.step();
         }
         finally
         {
-            Set(own, factor: 1);
+            Set(own, OptimizerScale.None);
         }
     }
 
-    private static AdamW.Options? DecoupledOf(ParamGroup group) => group.Options as AdamW.Options;
-
-    private static void Set((ParamGroup Group, double Rate, double? Decay)[] own, double factor)
+    private static void Set(Settings[] own, OptimizerScale scale)
     {
-        foreach ((ParamGroup group, double rate, double? decay) in own)
+        foreach ((ParamGroup group, double rate, double? decay, (double, double)? betas) in own)
         {
-            group.LearningRate = rate * factor;
-            DecoupledOf(group)?.weight_decay = decay / factor;
+            group.LearningRate = rate * scale.LearningRate;
+            (group.Options as AdamW.Options)?.weight_decay = decay * scale.WeightDecay;
+            if (betas is var (beta1, beta2))
+                ((IBetas)group).Betas = (scale.Beta1(beta1), scale.Beta2(beta2));
         }
     }
+
+    private Settings Read(ParamGroup group) => new(
+        group, group.LearningRate, (group.Options as AdamW.Options)?.weight_decay,
+        Kind == OptimizerKind.Adam ? (group as IBetas)?.Betas : null);
+
+    private readonly record struct Settings(ParamGroup Group, double Rate, double? Decay, (double, double)? Betas);
 }

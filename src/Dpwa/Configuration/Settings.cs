@@ -29,8 +29,11 @@ internal static class Settings
             "How workers find each other at run time, if you cannot list them in advance.")
         { Default = "none", More = "#discovery" },
         new WordSetting("method", GossipMethods.Names, o => o.Method, (o, v) => o with { Method = v },
-            "The averaging algorithm. `auto` uses `ad-psgd` on fast links, and `sparse` on slow links and for large models.")
+            "The averaging algorithm. `auto` means `sparse` above 50 MB, with a token or with `max_upload`, and otherwise `ad-psgd`.")
         { Default = "`auto`", More = "methods.md#methods" },
+        new NumberSetting<DpwaOptions>("lr_factor", 0.01, 100, o => o.LearningRateFactor, (o, v) => o with { LearningRateFactor = v },
+            "A fixed factor for the learning rate.")
+        { Default = "a slow start", More = "recipes.md#the-learning-rate" },
         new NumberSetting<DpwaOptions>("fetch_probability", 0, 1, o => o.FetchProbability, (o, v) => o with { FetchProbability = v },
             "The probability that a step starts an exchange."),
         new NumberSetting<DpwaOptions>("exchange_every", 1, int.MaxValue, o => o.ExchangeEvery, (o, v) => o with { ExchangeEvery = (int)v },

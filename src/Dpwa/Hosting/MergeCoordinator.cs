@@ -299,6 +299,8 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
             Loss = worker.Loop.RecentLoss,
             Unit = worker.Loop.Unit,
             IsOnlyInSaver = model.End is { IsForAll: false },
+            LearningRateFactor = worker.Loop.Scaling.FinalFactor,
+            Recipe = worker.Loop.DescribeRecipe(record.All.Max(entry => entry.Steps)),
         };
 
     /// <summary>Returns the workers that lack the seal. Contributors that a large cluster's record omits are assumed to have it.</summary>

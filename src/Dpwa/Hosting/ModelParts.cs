@@ -7,9 +7,15 @@ namespace Dpwa.Hosting;
 /// <summary>The parts of a worker that need its model: the method, what it builds on, and the end of the run.</summary>
 internal sealed class ModelParts(MethodParts parts)
 {
+    private volatile IMethod? _method = MethodFactory.CreateOrPropose(parts);
+
     public MethodParts Parts => parts;
 
-    public IMethod Method { get; } = MethodFactory.Create(parts);
+    /// <summary>The method, for the training thread. With <c>method: auto</c>, the first use fixes it.</summary>
+    public IMethod Method => _method ??= MethodFactory.Create(parts, parts.Heartbeats.Stamp.Method.IsSparse);
+
+    /// <summary>The method, for any thread; null until it is fixed.</summary>
+    public IMethod? Running => _method;
 
     public ModelSupply Supply { get; } = new(parts);
 

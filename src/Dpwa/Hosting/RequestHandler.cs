@@ -42,12 +42,15 @@ internal sealed class RequestHandler(
         var stamp = RunStamp.Of(link);
         peer.Reached(stamp.Step, endpoint.Now);
         rejections.Heard(peer, stamp);
+        if (_model is { Running: null } && heartbeats.Stamp.TrainsLike(stamp))
+            heartbeats.Count(stamp.Method);
     }
 
     /// <inheritdoc/>
-    public Failure? ExplainRefusal(Link link) => link.Message.Envelope.Reason == RefusalReason.OtherMethod && _model is { } model
-        ? MethodMismatch.Explain(link, model.Method.Name)
-        : heartbeats.Stamp.Explain(RunStamp.Of(link), link.PeerName);
+    public Failure? ExplainRefusal(Link link) =>
+        link.Message.Envelope.Reason == RefusalReason.OtherMethod && _model?.Running is { } method
+            ? MethodMismatch.Explain(link, method.Name)
+            : heartbeats.Stamp.Explain(RunStamp.Of(link), link.PeerName);
 
     /// <inheritdoc/>
     public void Notified(Link link) => heartbeats.Received(link);
@@ -61,7 +64,7 @@ internal sealed class RequestHandler(
 
         return link.Message.Type switch
         {
-            MessageType.Offer or MessageType.StreamRequest => model!.Method.AnswerAsync(link),
+            MessageType.Offer or MessageType.StreamRequest => model!.Running?.AnswerAsync(link) ?? link.RefuseAsync(RefusalReason.Busy),
             MessageType.Fetch => model!.Parts.Server.AnswerAsync(link, FetchRequest.Read(link)),
             MessageType.MapRequest => MemorySharing.AnswerAsync(endpoint, link),
             MessageType.ScheduleRequest => model!.Parts.Schedules.AnswerAsync(link),

@@ -1,3 +1,4 @@
+using Dpwa.Cluster.Membership;
 using Dpwa.Methods;
 using Dpwa.Monitoring;
 using Dpwa.Run.Ending;
@@ -13,8 +14,8 @@ namespace Dpwa.Hosting;
 /// <param name="worker">The worker, whose model is known.</param>
 internal sealed class StepCoordinator(WorkerParts worker) : IDisposable
 {
-    private readonly IMethod _method = worker.Model!.Method;
-    private readonly MethodParts _parts = worker.Model.Parts;
+    private readonly MethodParts _parts = worker.Model!.Parts;
+    private Task<SurveyedPeer[]>? _survey;
     private Task<BootstrapResult>? _join;
     private bool _isWaiting;
 
@@ -31,6 +32,8 @@ internal sealed class StepCoordinator(WorkerParts worker) : IDisposable
     /// <summary>Whether <see cref="WeightsLoaded"/> reads the model.</summary>
     public bool WeightsLoadedReadsModel => !_hasBegun;
 
+    private IMethod Method => worker.Model!.Method;
+
     /// <summary>Starts a step.</summary>
     public void UpdateSend(double loss)
     {
@@ -42,7 +45,7 @@ internal sealed class StepCoordinator(WorkerParts worker) : IDisposable
         HasTrained = true;
         _parts.Server.Pinned.ReleaseExpired(worker.Heartbeats);
         _parts.LastSaver = null;
-        _method.BeginStep(loss);
+        Method.BeginStep(loss);
         if (worker.Loop.StepBeganAt is null)
             BeginTraining();
     }
@@ -55,32 +58,43 @@ internal sealed class StepCoordinator(WorkerParts worker) : IDisposable
             worker.Loop.Trained(loss);
         _parts.Live.Loss = loss;
         _isWaiting = true;
-        UpdateResult? result = await _method.EndStepAsync(loss, wait, limit).ConfigureAwait(false);
+        UpdateResult? result = await Method.EndStepAsync(loss, wait, limit).ConfigureAwait(false);
         _isWaiting = result is null;
         return result;
     }
 
-    /// <summary>Copies the model of a peer that is already training; see <see cref="IMethod.JoinAsync"/>.</summary>
+    /// <summary>Copies the model of a peer that is already training; see <see cref="LateJoin.RunAsync"/>.</summary>
     public async ValueTask<BootstrapResult?> JoinAsync(TimeSpan longest, bool isOptional, WaitUntil wait, TimeSpan limit)
     {
-        if (_join is null)
+        if (_survey is null)
         {
             Begin(hasStepped: false);
             Merge.ResetAfterMerge();
+            var survey = new PeerSurvey(worker.Endpoint, transport: worker.Endpoint, worker.Heartbeats, worker.Addresses);
+            _survey = worker.RunForTrainer(() => survey.RunAsync(longest), fallback: []);
+        }
+
+        if (!await wait(() => _survey.IsCompleted, limit).ConfigureAwait(false))
+            return null;
+        if (_join is null)
+        {
+            SurveyedPeer[] peers = await _survey.ConfigureAwait(false);
+            LateJoin join = Method.BeginJoin();
             if (worker.Endpoint.Peers.Count > 0)
                 _parts.Live.PrepareDownload();
             _join = worker.RunForTrainer(
-                () => _method.JoinAsync(longest, isOptional),
+                () => join.RunAsync(peers, longest, isOptional),
                 fallback: new(null, 0, 0, 0, default, "an internal error ended the transfer"));
         }
 
         if (!await wait(() => _join.IsCompleted, limit).ConfigureAwait(false))
             return null;
         BootstrapResult result = await _join.ConfigureAwait(false);
+        _survey = null;
         _join = null;
         _parts.LastSaver = null;
         if (result.HasModel)
-            _method.TakeJoinedModel();
+            Method.TakeJoinedModel();
         return result;
     }
 
@@ -95,7 +109,7 @@ internal sealed class StepCoordinator(WorkerParts worker) : IDisposable
     public void WeightsLoaded()
     {
         if (_hasBegun)
-            _method.WeightsLoaded();
+            Method.WeightsLoaded();
         else
             _created = PieceHashes.OfParameters(_parts.Replica.Layout, _parts.Live.Hashes());
     }
@@ -103,7 +117,7 @@ internal sealed class StepCoordinator(WorkerParts worker) : IDisposable
     /// <summary>Frees the snapshots.</summary>
     public void Dispose()
     {
-        _method.Dispose();
+        worker.Model!.Running?.Dispose();
         _parts.Server.Returned = null;
         _parts.Server.Pinned.Release(static _ => true);
         _parts.Replica.Dispose();
@@ -131,7 +145,10 @@ internal sealed class StepCoordinator(WorkerParts worker) : IDisposable
     {
         worker.Loop.StepBeganAt = worker.Endpoint.Now;
         bool speaks = worker.Start.Launcher is not null || worker.Start.Shard.Rank == 0;
-        if (speaks && worker.Loop.Request is not null && worker.Endpoint.Peers.Count > 0)
-            worker.Endpoint.Log.Visible.Plan(worker.Loop.DescribePlan(), _method.Description);
+        if (!speaks || worker.Loop.Request is not { } request || worker.Loop.Scaling.WorldSize == 1)
+            return;
+        worker.Loop.LogPlan(Method.Name);
+        if (request.Data == DataKind.Own && Method.Name == GossipMethods.Sparse)
+            worker.Endpoint.Log.Visible.SparseWithOwnData();
     }
 }

@@ -88,9 +88,9 @@ internal sealed class WorkerParts
         Heartbeats.Fingerprint = model.Layout.Fingerprint;
         return _handler.Model = new(new(Endpoint, transport: Endpoint, Heartbeats, Clock, model, memory, Start.IsRejoining)
         {
-            Addresses = Addresses,
             RelayHasModel = () => Seeds?.Saved is { Run: > 0 } || Start.Launcher?.HasMark(Endpoint.Name, WorkerMark.RelayHasModel) is true,
             PlannedWork = () => Loop.Request?.StepsOfAll(Endpoint.Peers.WorkerCount),
+            Beta1Phase = () => Loop.Scaling.Beta1Phase,
             ExchangeEnded = Waiter.Changed,
             CreateStreams = owner => new StreamMesh(Endpoint, owner),
         });
@@ -120,7 +120,7 @@ internal sealed class WorkerParts
     /// <summary>Shuts down, and ends what is still in progress.</summary>
     public void Close()
     {
-        Model?.Method.Close();
+        Model?.Running?.Close();
         if (!Endpoint.TryClose(Heartbeats.Close()))
             Endpoint.Connections.AbortBusy();
         Heartbeats.Wake();

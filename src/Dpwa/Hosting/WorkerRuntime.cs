@@ -139,10 +139,10 @@ internal sealed class WorkerRuntime
             PublishedStep = newest is { IsAnchor: true } ? Parts.Clock.Step : (long?)newest?.Step,
             DuplicateNames = _endpoint.DuplicateNames(),
             Peers = Peers,
-            Decisions = Parts.Model is { } model ? model.Method.Describe(model.Parts.Decisions.Status()) : new(),
+            Decisions = Parts.Model is { Running: { } method } model ? method.Describe(model.Parts.Decisions.Status()) : new(),
             Progress = Parts.Loop.Progress,
             SecondsLeft = Parts.Loop.TimeLeft?.TotalSeconds,
-            AdamFactor = Parts.Loop.AdamFactor,
+            LrFactor = Parts.Loop.Scaling.Factor,
             RunLoss = Parts.Loop.RecentLoss,
             Samples = Parts.Loop.Samples is null ? null : Parts.Loop.OwnSamples,
             RunSamples = Parts.Loop.Samples,
@@ -157,7 +157,7 @@ internal sealed class WorkerRuntime
         Steps?.Merge.Close();
         byte[] record = Parts.Heartbeats.Close();
         _observed.Dispose();
-        Parts.Model?.Method.Close();
+        Parts.Model?.Running?.Close();
 
         // Let running calls finish, so that peers see a clean shutdown instead of a failure.
         long start = Waiter.Time.GetTimestamp();

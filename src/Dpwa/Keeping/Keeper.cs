@@ -181,7 +181,7 @@ internal sealed class Keeper(RpcEndpoint endpoint, Switchboard switchboard, Kept
     private async ValueTask DownloadAsync(Supplier worker, ModelReader reader, Manifest manifest)
     {
         _follower.Stop();
-        if (manifest is { Stamp.HasSwitchedMethod: true, Offer.IsFinal: false })
+        if (manifest is { Stamp.Method.IsSparse: true, Offer.IsFinal: false })
         {
             // The source needs time to receive the packets from before those that are held.
             _followed = manifest;

@@ -11,9 +11,6 @@ internal interface IMethod : IPeerUpdates, IDisposable
     /// <summary>The name of the method that is in use.</summary>
     string Name { get; }
 
-    /// <summary>The name for the plan of the run, which says if it may change.</summary>
-    string Description => Name;
-
     /// <summary>Starts a training step, and counts it with <see cref="LocalSteps.Begin"/>.</summary>
     void BeginStep(double loss);
 
@@ -23,10 +20,10 @@ internal interface IMethod : IPeerUpdates, IDisposable
     /// </summary>
     ValueTask<UpdateResult?> EndStepAsync(double loss, WaitUntil wait, TimeSpan limit);
 
-    /// <summary>Copies the model of a peer before the first step; see <see cref="LateJoin.RunAsync"/>.</summary>
-    Task<BootstrapResult> JoinAsync(TimeSpan timeout, bool isOptional);
+    /// <summary>Prepares to copy the model of a peer before the first step.</summary>
+    LateJoin BeginJoin();
 
-    /// <summary>Replaces the live model with the one that <see cref="JoinAsync"/> has copied.</summary>
+    /// <summary>Replaces the live model with the one that the late join has copied.</summary>
     void TakeJoinedModel();
 
     /// <summary>Records that the program has loaded weights during the training.</summary>

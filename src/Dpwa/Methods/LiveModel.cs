@@ -46,9 +46,6 @@ internal sealed class LiveModel(WorkerContext context, Replica replica, WorkerPo
     public StagingQueue? Queue { get; } =
         context.Options.Policies.AsyncStaging && model is IDeviceQueue device ? new(device, model.Synchronize) : null;
 
-    /// <summary>The time that the last <see cref="Sync"/> has taken, without waiting for the device.</summary>
-    public TimeSpan SyncTime { get; private set; }
-
     /// <summary>The pieces that <see cref="Open"/> stages.</summary>
     public CopyPlan Plan => field ??= Samples.CreatePlan();
 
@@ -82,7 +79,6 @@ internal sealed class LiveModel(WorkerContext context, Replica replica, WorkerPo
     public SyncResult Sync()
     {
         StopDevice();
-        TimeSpan began = context.Now;
         Open(Plan.Begin(Layout.Whole));
         ReadOnlySpan<byte> trained = Samples.Of(model);
         SyncResult result = replica.Sync(model, Loss);
@@ -99,7 +95,6 @@ internal sealed class LiveModel(WorkerContext context, Replica replica, WorkerPo
         if (result.HasChanged)
             Plan.MarkAllChanged();
         Close();
-        SyncTime = context.Now - began;
         if (result.IsFinite)
             Stepped();
         else

@@ -1,6 +1,6 @@
+using Dpwa.Cluster.Membership;
 using Dpwa.Execution;
 using Dpwa.Methods.AdPsgd;
-using Dpwa.Methods.Auto;
 using Dpwa.Methods.OneWay;
 using Dpwa.Methods.Pull;
 using Dpwa.Methods.Sparse;
@@ -10,32 +10,31 @@ namespace Dpwa.Methods;
 /// <summary>Creates the method that the options name.</summary>
 internal static class MethodFactory
 {
-    /// <summary>The size in bytes above which <c>auto</c> starts with sparse gossip. AD-PSGD needs several copies of the model.</summary>
+    /// <summary>The size in bytes above which <c>auto</c> means sparse gossip. AD-PSGD needs several copies of the model.</summary>
     private const long LargeModel = 50_000_000;
 
-    public static IMethod Create(MethodParts parts)
+    /// <summary>Creates the method if the options determine it. Otherwise, proposes one to the peers, and returns null.</summary>
+    public static IMethod? CreateOrPropose(MethodParts parts)
     {
         DpwaOptions options = parts.Context.Options;
-        if (options.CustomMethod?.Invoke() is { } custom)
-            return new OneWayHost(parts, custom);
-        switch (options.Method)
+        OneWayMethod? oneWay = options.Method == GossipMethods.GoSgd ? new GoSgd() : options.CustomMethod?.Invoke();
+        if (oneWay is not null || options.Method == GossipMethods.Pull)
         {
-            case GossipMethods.Pull:
-                return new PullMethod(parts);
-            case GossipMethods.GoSgd:
-                return new OneWayHost(parts, new GoSgd());
-            case GossipMethods.Sparse:
-                // Peers with 'method: auto' follow.
-                parts.Heartbeats.SwitchMethod();
-                return CreateSparse();
-            case GossipMethods.Auto when MayUseSparse(options):
-                long bytes = parts.Replica.Layout.PayloadLength;
-                return new AutoMethod(parts, CreateSparse, bytes > LargeModel ? $"the model is large ({bytes / 1_000_000} MB)" : null);
-            default:
-                return new AdPsgdMethod(parts);
+            parts.Heartbeats.Count(default, isFinal: true);
+            return oneWay is null ? new PullMethod(parts) : new OneWayHost(parts, oneWay);
         }
 
-        OneWayHost CreateSparse() => new(parts, new SparseGossip(), sharesAnchor: true);
+        if (options.Method != GossipMethods.Auto || !MayUseSparse(options))
+            return Create(parts, options.Method == GossipMethods.Sparse);
+        parts.Heartbeats.Count(MethodVote.Proposed(PrefersSparse(options, parts.Replica.Layout), parts.Heartbeats.View.Self.Rank));
+        return null;
+    }
+
+    /// <summary>Creates AD-PSGD or sparse gossip, which peers with <c>method: auto</c> then follow.</summary>
+    public static IMethod Create(MethodParts parts, bool isSparse)
+    {
+        parts.Heartbeats.Count(MethodVote.Fixed(isSparse), isFinal: true);
+        return isSparse ? new OneWayHost(parts, new SparseGossip(parts.Beta1Phase), sharesAnchor: true) : new AdPsgdMethod(parts);
     }
 
     /// <summary>Creates the receiving half of sparse gossip, for a relay.</summary>
@@ -44,10 +43,14 @@ internal static class MethodFactory
     /// <summary>Returns true if the method may read the snapshots of peers on the same machine from their memory.</summary>
     public static bool ReadsSharedMemory(DpwaOptions options, ParameterLayout layout) => options.Method switch
     {
-        GossipMethods.Auto => options.CustomMethod is null && (layout.PayloadLength <= LargeModel || !MayUseSparse(options)),
+        GossipMethods.Auto => options.CustomMethod is null && !PrefersSparse(options, layout),
         GossipMethods.AdPsgd or GossipMethods.Pull => true,
         _ => false,
     };
+
+    /// <summary>A token or an upload limit stands for a slow link. Measuring the link would make the method depend on timing.</summary>
+    private static bool PrefersSparse(DpwaOptions options, ParameterLayout layout) =>
+        (layout.PayloadLength > LargeModel || options.HasToken || options.MaxUpload is not null) && MayUseSparse(options);
 
     private static bool MayUseSparse(DpwaOptions options) => !GossipMethods.OneWayConflicts(options, GossipMethods.Sparse).Any();
 }

@@ -1,4 +1,3 @@
-using Dpwa.Cluster.Discovery;
 using Dpwa.Cluster.Membership;
 using Dpwa.Execution;
 using Dpwa.Run.Policies;
@@ -69,9 +68,6 @@ internal sealed class MethodParts
 
     public ScheduleTransfer Schedules { get; }
 
-    /// <summary>Discovers the addresses of peers by gossip, or null if the options use another discovery method.</summary>
-    public required AddressGossip? Addresses { get; init; }
-
     /// <inheritdoc cref="LateJoin.Saver"/>
     public string? LastSaver { get; set; }
 
@@ -81,12 +77,15 @@ internal sealed class MethodParts
     /// <summary>Returns the planned steps of all workers; null if they are not known.</summary>
     public Func<long?> PlannedWork { get; init; } = static () => null;
 
+    /// <summary>Returns <see cref="OptimizerScale.Beta1Phase"/>.</summary>
+    public Func<double>? Beta1Phase { get; init; }
+
     /// <summary>Wakes the training thread if it waits for an exchange.</summary>
     public required Action ExchangeEnded { get; init; }
 
     /// <summary>Creates a late join that copies a model with a function, or as an immutable snapshot.</summary>
     public LateJoin NewLateJoin(CopyModel? copy = null, Func<ModelInfo, bool>? catchesUpWith = null) =>
-        new(Context, Transport, Heartbeats, Addresses, Clock, Decisions, Schedules, copy ?? Transfer.CopyAsync)
+        new(Context, Transport, Heartbeats, Clock, Decisions, Schedules, copy ?? Transfer.CopyAsync)
         {
             Saver = LastSaver,
             RelayHasModel = RelayHasModel,

@@ -414,15 +414,16 @@ internal static partial class LogMessages
     [LoggerMessage(
         150,
         LogLevel.Information,
-        "This worker uses sparse gossip from now on, because {Reason}. To choose the method yourself, set 'method'.")]
-    public static partial void MethodSwitched(this ILogger logger, string reason);
+        "Swapping the model with a peer takes {Steps:0} training steps, so the workers rarely average. For such a link, start the run "
+            + "with '--method sparse', or set 'method: sparse'.")]
+    public static partial void SwapsAreSlow(this ILogger logger, double steps);
 
     [LoggerMessage(
         151,
-        LogLevel.Warning,
-        "Sparse gossip loses accuracy if the workers' data are non-IID, and {Evidence}. Shuffle the data across the workers. If the "
-            + "network is fast, you can instead set 'method: ad-psgd'.")]
-    public static partial void SparseWithNonIid(this ILogger logger, string evidence);
+        LogLevel.Information,
+        "Each worker has its own data set, and sparse gossip loses accuracy if those are non-IID. Shuffle the data across the workers. If "
+            + "the network is fast, you can instead set 'method: ad-psgd'.")]
+    public static partial void SparseWithOwnData(this ILogger logger);
 
     [LoggerMessage(
         152,
@@ -572,4 +573,24 @@ internal static partial class LogMessages
 
     [LoggerMessage(196, LogLevel.Information, "The relay's copy has missed updates, so it will be refreshed within {Seconds:0} s.")]
     public static partial void HasGap(this ILogger logger, double seconds);
+
+    [LoggerMessage(200, LogLevel.Information, "{Description}.")]
+    public static partial void FactorPlan(this ILogger logger, string description);
+
+    [LoggerMessage(201, LogLevel.Information, "Learning rate × {Factor:0.#} from {Percent:0} % of the run{Reason}.")]
+    public static partial void FactorChanged(this ILogger logger, double factor, double percent, string reason);
+
+    [LoggerMessage(
+        202,
+        LogLevel.Information,
+        "The program reports no loss, so the learning rate is multiplied by at most {Usual:0.#} instead of {Ceiling:0.#}, and a cautious "
+            + "recipe learns less. Set training.loss before optimizer.step(), or in C#, pass the loss to Step.")]
+    public static partial void NoLoss(this ILogger logger, double usual, double ceiling);
+
+    [LoggerMessage(
+        203,
+        LogLevel.Information,
+        "This recipe is short for {Workers} workers: each takes {Each:N0} of its {Steps:N0} steps, so expect a worse model than from one "
+            + "process. Train longer, or use fewer workers.")]
+    public static partial void RecipeIsShort(this ILogger logger, int workers, double each, double steps);
 }

@@ -21,7 +21,7 @@ internal static class StatusLimits
         && s.Exchanges.Count <= StepHistory.Kept
         && s.Sketch.Count <= ParameterSketch.Length
         && s.Outcomes.Count <= MaxOutcomes
-        && AreFinite(s.Clock, s.Loss, s.RunLoss, s.BlockedSeconds, s.AdamFactor)
+        && AreFinite(s.Clock, s.Loss, s.RunLoss, s.BlockedSeconds, s.LrFactor)
         && AreCounts(s.Step, s.Samples, s.RunSamples, s.ModelReplacements, s.Elements, s.SnapshotBytes, s.BytesSent, s.PublishedStep)
         && s.BlockedSeconds >= 0
         && s.Progress is null or (>= 0 and <= 1)

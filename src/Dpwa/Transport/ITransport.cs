@@ -54,6 +54,9 @@ internal interface IConnectionPool
 
     /// <summary>Closes the connection after an exchange if it is unlikely to be reused, to free a thread on both sides.</summary>
     void Finished(PeerRecord peer);
+
+    /// <summary>Closes the connection that this worker has opened to a peer, unless it could be hard to open again.</summary>
+    void Release(ulong peer);
 }
 
 /// <summary>The response of a peer. Its holder owns the connection for the transfer that follows.</summary>

@@ -114,7 +114,7 @@ public sealed class ErrorTests : IDisposable
                 (4, 16, "unknown key 'hots'; did you mean 'host'?"),
                 (4, 31, "port must be an integer from 1 to 65535, but is '99999'"),
                 (5, 16, "interpolation has the unknown value 'los'; did you mean 'loss'?"),
-                (6, 1, "unknown key 'colour'; expected: workers, discovery, method, fetch_probability, "
+                (6, 1, "unknown key 'colour'; expected: workers, discovery, method, lr_factor, fetch_probability, "
                     + "exchange_every, timeout_ms, exchange_deadline_ms, outage_timeout_ms, transport, max_upload, bootstrap, final_model, "
                     + "policies, cluster_key, tls, cluster, seed, topology, max_serves, max_connections, interpolation, constant, "
                     + "divergence_threshold"),

@@ -18,9 +18,9 @@ internal sealed class ClusterPlan
     {
         // Neighboring seeds of Random give similar first numbers.
         (Seed, HasFaults, Random) = (seed, hasFaults, new Random((int)NormalStream.Key(seed, 0)));
-        string drawn = Pick("dpwa", "gosgd", "ad-psgd", "ad-psgd", "sparse", "sparse", "auto", "auto");
+        string drawn = Pick("dpwa", "gosgd", "ad-psgd", "ad-psgd", "sparse", "sparse", "ad-psgd", "sparse");
         method ??= drawn;
-        HasSlowLink = method is "sparse" or "auto" && OneIn(8);
+        HasSlowLink = method is "sparse" && OneIn(8);
         Workers = Random.Next(2, HasSlowLink ? 4 : method is "dpwa" or "ad-psgd" ? 9 : 7);
         Layout = new((HasSlowLink ? ParameterLayout.Flat(Random.Next(600, 800)) : DrawLayout()).Tensors)
         {
@@ -45,7 +45,7 @@ internal sealed class ClusterPlan
             ? [isCloseRace ? 1.5 / (Workers - 1) : 0.6, .. Enumerable.Repeat(1.4, Workers - 1)]
             : [.. Options.Workers.Select(_ => Pick(1.0, 1, 1, 2))];
         _hidden = OneIn(3) ? Random.Next(Workers) : -1;
-        Hub = method is "sparse" or "auto" && OneIn(4) ? Random.Next(Workers) : -1;
+        Hub = method is "sparse" && OneIn(4) ? Random.Next(Workers) : -1;
         Connection = new() { Window = !HasSlowLink && OneIn(3) ? Random.Next(8, 300) : int.MaxValue, Hesitates = OneIn(2) };
 
         // If an exchange takes several steps, a model can overtake the one that it is about to take over.
@@ -73,13 +73,13 @@ internal sealed class ClusterPlan
 
     public ParameterLayout Layout { get; }
 
-    /// <summary>Whether sending the model takes several steps, so that <c>auto</c> must switch by itself.</summary>
+    /// <summary>Whether sending the model takes several steps.</summary>
     public bool HasSlowLink { get; }
 
     public DpwaOptions Options { get; }
 
-    /// <summary>Whether the run ends with a one-way method. With <c>auto</c>, it always switches.</summary>
-    public bool EndsOneWay => IsOneWay(Options.Method);
+    /// <summary>Whether the run has a one-way method.</summary>
+    public bool HasOneWayMethod => IsOneWay(Options.Method);
 
     public bool IsGoSgd => Options.Method == "gosgd";
 

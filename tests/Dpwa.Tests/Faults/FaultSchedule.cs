@@ -14,7 +14,7 @@ internal sealed class FaultSchedule(ClusterPlan plan, VirtualCluster cluster, Tr
     public void Begin()
     {
         // The streams of sparse gossip carry far fewer bytes than swaps.
-        int bytes = (int)((plan.Options.Method is "sparse" or "auto" ? 4 : 20) * (plan.Layout.PayloadLength + 300));
+        int bytes = (int)((plan.Options.Method is "sparse" ? 4 : 20) * (plan.Layout.PayloadLength + 300));
         cluster.Faults = random => plan.Connection with
         {
             CutAt = random.Next(4) == 0 ? random.Next(bytes) + 1 : long.MaxValue,
@@ -30,7 +30,7 @@ internal sealed class FaultSchedule(ClusterPlan plan, VirtualCluster cluster, Tr
         Sometimes(oneIn: 3, atMost: 4, Kill);
         Sometimes(oneIn: 3, atMost: 2, Jump);
         Sometimes(oneIn: 4, atMost: 2, Load);
-        if (plan.EndsOneWay)
+        if (plan.HasOneWayMethod)
             Sometimes(oneIn: 3, atMost: 2, trainers.Spoil);
 
         // A worker that stays far away for good, as with a second term in its loss, is healthy: its distance is the new normal.

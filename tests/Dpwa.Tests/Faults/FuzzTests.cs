@@ -37,6 +37,7 @@ public class FuzzTests
                 ExchangeDeadline = TimeSpan.FromMinutes(1),
                 Seed = 1,
                 MaxUpload = 100,
+                LearningRateFactor = 2,
                 Discovery = new() { Folder = "f" },
                 Tls = new("a", "c", "k"),
                 ClusterKey = new("f"),

@@ -32,6 +32,4 @@ internal enum Occurrence
     RestoredModel,
     LoadedAnchor,
     DownloadedAnchor,
-    SwitchBySlowLink,
-    SwitchDuringSwap,
 }

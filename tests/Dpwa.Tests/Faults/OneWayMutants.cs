@@ -1,6 +1,4 @@
-using Dpwa.Cluster.Membership;
 using Dpwa.Methods;
-using Dpwa.Methods.Auto;
 using Dpwa.Methods.OneWay;
 using Dpwa.Methods.Sparse;
 using Dpwa.Run.Ending;
@@ -9,7 +7,6 @@ using Dpwa.Run.Replicas;
 using Dpwa.Transport.Streams;
 using Dpwa.Transport.Wire;
 using Mono.Cecil;
-using Mono.Cecil.Cil;
 using static Dpwa.Tests.Faults.Mutants;
 
 namespace Dpwa.Tests.Faults;
@@ -60,16 +57,5 @@ internal static class OneWayMutants
             EachResult(Method(module, typeof(GoSgd), "Push"), nameof(WeightBlock.SendToOne), 0)),
         ["a push goes to a peer without a stream"] = ("gosgd", module =>
             EachResult(Method(module, typeof(Publisher), "DrawPeer"), "IsConnected", 1)),
-        ["the switch does not spread"] = ("auto", SwitchIsNotSent),
-        ["a slow link goes unnoticed"] = ("auto", module =>
-            Returns(Method(module, typeof(SlowSwapDetector), nameof(SlowSwapDetector.Swapped)), null)),
-        ["a swap is committed after the switch"] = ("auto", module =>
-            Returns(Method(module, typeof(Replica), nameof(Replica.DiscardSwaps)), null)),
     };
-
-    private static void SwitchIsNotSent(ModuleDefinition module) => After(
-        Method(module, typeof(Heartbeats), $"get_{nameof(Heartbeats.Stamp)}"),
-        Loads("_hasSwitchedMethod"),
-        Instruction.Create(OpCodes.Pop),
-        Instruction.Create(OpCodes.Ldc_I4_0));
 }

@@ -44,13 +44,9 @@ internal sealed class RandomCluster
     {
         if (_plan.HasFaults)
             _faults.Begin();
-        if (_plan is { Options.Method: "auto", HasSlowLink: false })
-            _cluster.After(_plan.Seconds(0, 7), () => _cluster[_plan.Random.Next(_plan.Workers)].Worker.Heartbeats.SwitchMethod());
         _cluster.Run(TimeSpan.FromSeconds(_plan.TrainsLong ? 40 : 9));
         AllGoOnExchanging();
         _faults.End();
-        if (_plan.Options.Method == "auto")
-            AllSwitch();
         TimeSpan connected = AllAverageWithEachOtherAgain();
         var merge = new MergeChecker(_evidence);
         _cluster.Run(_faults.BeforeMerge());
@@ -79,18 +75,6 @@ internal sealed class RandomCluster
         TrainUntil(seconds: 60, () => running.Length < 2 ? null : First(running.Except(_evidence.Active), w => $"w{w} does not exchange"));
     }
 
-    /// <summary>A slow link, or the decision of any one worker, makes all switch to sparse gossip.</summary>
-    private void AllSwitch()
-    {
-        // A worker may have died before it could tell anybody.
-        if (!_plan.HasSlowLink && _plan.HasFaults && !Workers.Any(worker => _cluster[worker].Worker.Heartbeats.HasSwitchedMethod))
-            _cluster[0].Worker.Heartbeats.SwitchMethod();
-        TrainUntil(seconds: 60, () => First(Workers.Where(w => MethodOf(w) != "sparse"), w => $"w{w} does not switch its method"));
-        _evidence.Count(Occurrence.SwitchBySlowLink, _plan.HasSlowLink);
-
-        string? MethodOf(int worker) => _cluster[worker].Worker.Model!.Method.Describe(new()).Method;
-    }
-
     /// <summary>No failure, rejection, state transfer or load keeps two healthy workers apart for good. Returns when all had met.</summary>
     private TimeSpan AllAverageWithEachOtherAgain()
     {
@@ -105,10 +89,10 @@ internal sealed class RandomCluster
         TrainUntil(seconds: 60, () => First(Workers.Where(w => !_trainers.Models[w].IsFinite), w => $"w{w} does not get rid of its NaN"));
 
         // One exchange does not undo a jump. Sparse gossip must publish each weight several times, at 2 % of them per step.
-        int seconds = _plan.EndsOneWay ? 300 : 60;
+        int seconds = _plan.HasOneWayMethod ? 300 : 60;
         if (_plan.Options.Method != "dpwa" && _trainers.Models.All(model => model.OutlierScale is null))
             TrainUntil(seconds, () => First(pairs.Where(AreUnusuallyFar), p => $"w{p.Item1} stays far away from w{p.Item2}"));
-        if (_plan.EndsOneWay && !_plan.HasFaults)
+        if (_plan.HasOneWayMethod && !_plan.HasFaults)
             _cluster.Run(TimeSpan.FromSeconds(3));
         return connected;
     }
@@ -120,7 +104,7 @@ internal sealed class RandomCluster
 
         // Without gossip, non-IID data would keep the models apart by about a fifth of their size. After a partition, sparse
         // gossip may do so too: it keeps publishing the weights that the workers pull apart, and the others do not heal.
-        bool isFar = _plan is { EndsOneWay: true, HasSlowLink: false, HasFaults: false }
+        bool isFar = _plan is { HasOneWayMethod: true, HasSlowLink: false, HasFaults: false }
             && distance > 0.15 * ModelValues.Norm(_evidence.Model(pair.One));
         return isFar || (filter.CanJudge && filter.TimesUsual(distance * distance) > OutlierFilter.ManyTimesUsual);
     }

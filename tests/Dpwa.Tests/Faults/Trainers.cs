@@ -1,7 +1,6 @@
 using Dpwa.Methods;
 using Dpwa.Methods.AdPsgd;
-using Dpwa.Methods.Auto;
-using Dpwa.Monitoring;
+using Dpwa.Methods.OneWay;
 using Dpwa.Run.Policies;
 using Dpwa.Run.Progress;
 using Dpwa.Simulation.Machines;
@@ -25,7 +24,6 @@ internal sealed class Trainers
     /// <summary>The changes that each program makes to its model after its next step.</summary>
     private readonly Action?[] _changes;
     private double _loss;
-    private int _switches;
 
     public Trainers(Evidence evidence, IReadOnlyList<RandomModel> models, DecisionChecker decisions)
     {
@@ -98,8 +96,6 @@ internal sealed class Trainers
         }
 
         _exchanges.Finish();
-        int logged = _plan.Logs.Of(nameof(LogMessages.MethodSwitched)).Length;
-        Assert.True(logged == (_plan.Options.Method == "auto" ? _switches : 0), $"{_switches} switches have {logged} lines in the log");
     }
 
     /// <summary>Returns the model that a worker contributes to the final merge, which it has just begun.</summary>
@@ -120,12 +116,8 @@ internal sealed class Trainers
     {
         Process process = _processes[worker] = new(Cluster[worker]);
         _plan.Configure(process.Parts);
-        OneWayChecker.WhenOneWay(process.Node.Worker.Model!.Method, host =>
-        {
-            Assert.True(process.OneWay is null, "a worker has switched its method twice");
+        if (process.Node.Worker.Model!.Method is OneWayHost host)
             (process.OneWay, process.Model) = (new(_evidence, process.Node, host), null);
-            _switches++;
-        });
         return process;
     }
 
@@ -144,12 +136,12 @@ internal sealed class Trainers
             }
             else if (plan.Action != ExchangeAction.AdoptFinal)
             {
-                Assert.True(own is null, "a swap was committed after the switch of the method");
+                Assert.True(own is null, "a one-way method has committed a swap");
                 _decisions.Downloaded();
             }
         });
         IMethod method = worker.Worker.Model!.Method;
-        (method as AdPsgdMethod ?? (method as AutoMethod)?.AdPsgd)?.Swaps.Decided = (theirs, own, outcome) => _evidence.Judge(() =>
+        (method as AdPsgdMethod)?.Swaps.Decided = (theirs, own, outcome) => _evidence.Judge(() =>
         {
             _decisions.Decided(worker, theirs, own, outcome);
             _exchanges.Decided(worker, theirs, own, outcome);

@@ -53,6 +53,7 @@ public sealed class KeeperTests
     [InlineData("sparse", 3)]
     [InlineData("sparse", 1)]
     [InlineData("auto", 3)]
+    [InlineData("ad-psgd", 3)]
     [InlineData("dpwa", 3)]
     [InlineData("gosgd", 3)]
     public void New_workers_continue_from_a_restarted_relay_and_leave_it_the_final_model(string method, int before)
@@ -74,7 +75,7 @@ public sealed class KeeperTests
         Assert.Contains("optimizer starts anew", $"{fleet.Logs.Of(Resumes)[0]}");
         Assert.Equal(RunOutcome.Completed, next[0].Result!.Summary.Outcome);
         Assert.Equal(next[0].Weights, fleet.ReadFile().Weights);
-        Assert.Equal(method == "sparse", fleet.ReadFile().Ledger.HasLostResiduals);
+        Assert.Equal(method is "sparse" or "auto", fleet.ReadFile().Ledger.HasLostResiduals);
     }
 
     [Theory]

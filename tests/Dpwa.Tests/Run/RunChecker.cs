@@ -65,7 +65,7 @@ internal static class RunChecker
         int dropped = run.Deaths + run.Workers.Sum(CopiesOf) + summary.Workers.Count(share => share.Contribution != Contribution.Merged);
 
         // A residual is quantized, and lacks the updates that were published but lost. OfContent limits the size of both errors.
-        float[][] sources = [save.Worker.Weights, .. run.Method is "sparse" or "auto" ? LastModelsIn(run, save) : []];
+        float[][] sources = [save.Worker.Weights, .. run.Method is "sparse" ? LastModelsIn(run, save) : []];
         long found = Enumerable.Range(0, sources[0].Length).Skip(SimulatedWorker.FirstSample).Count(i => sources.Any(x => x[i] != 0));
         if (summary.SamplesRead - found > dropped * (isOneWay ? run.Total / 4 : 8))
             yield return $"the weights lack {LostIn(save)} samples of the ledger: {summary}";
@@ -84,7 +84,7 @@ internal static class RunChecker
         float[] mean = [.. models[0].Select((_, i) => models.Average(model => model[i]))];
         double spread = run.Workers.Max(worker => worker.LastWeights is { } last ? TensorPrimitives.Distance(last, mean) : 0);
         double error = TensorPrimitives.Distance(save.Worker.Weights, mean);
-        if (error > 1e-3 + (run.Method is "sparse" or "auto" ? 1.5 * spread : 0))
+        if (error > 1e-3 + (run.Method is "sparse" ? 1.5 * spread : 0))
             yield return $"the saved model is {error} from the mean, and the workers at most {spread}: {save.Summary}";
     }
 
@@ -146,10 +146,7 @@ internal static class RunChecker
     {
         RunScenario scenario = run.Scenario;
         int copies = run.Workers.Max(CopiesOf);
-
-        // A straggler switches its method only at the end of its step, and misses the messages until then.
-        bool mayCopy = scenario.MayCopy || (scenario.HasStraggler && run.Method == "auto" && copies == 1);
-        if (copies > 0 && !scenario.BreaksConnections && !scenario.HasFaults && !mayCopy)
+        if (copies > 0 && !scenario.BreaksConnections && !scenario.HasFaults && !scenario.MayCopy)
             yield return $"a worker has copied a model {copies} times";
         if (scenario.CopiesOnce && run.Workers.Any(CopiesAgain))
             yield return "a worker has begun another copy after its first";

@@ -49,7 +49,7 @@ internal sealed record RunScenario
         ["unequal"] = new() { IsUnequal = true },
         ["long"] = new() { IsUnequal = true, Steps = 1000, Cost = 30 },
         ["64 workers"] = new() { IsUnequal = true, WorldSize = 64, Steps = 60, Cost = 200, Methods = ["ad-psgd"] },
-        ["16 workers"] = new() { IsUnequal = true, WorldSize = 16, Steps = 60, Cost = 30, Methods = ["sparse", "auto"] },
+        ["16 workers"] = new() { IsUnequal = true, WorldSize = 16, Steps = 60, Cost = 30, Methods = ["sparse"] },
         ["prefetch"] = new() { IsUnequal = true, Steps = 400, Prefetch = 8, Cost = 5 },
         ["every 16"] = new() { Steps = 1000, ExchangeEvery = 16, Cost = 5, MaxJump = 0.012 },
         ["every 100"] = new() { IsUnequal = true, Steps = 2000, ExchangeEvery = 100, Cost = 10, MayCopy = true },
@@ -149,8 +149,8 @@ internal sealed record RunScenario
 
     public int Prefetch { get; init; }
 
-    /// <summary>The methods that the seeds take in turn. With <c>auto</c>, a worker decides to switch at a random time.</summary>
-    public string[] Methods { get; init; } = ["auto", "sparse", "ad-psgd"];
+    /// <summary>The methods that the seeds take in turn.</summary>
+    public string[] Methods { get; init; } = ["sparse", "sparse", "ad-psgd"];
 
     public NetworkShape[] Shapes { get; init; } = [NetworkShape.Mesh];
 

@@ -141,8 +141,6 @@ internal sealed class SimulatedRun : IDisposable
             StartLater(rank, rank == late ? _random.Next(Scenario.Steps) : _random.NextDouble(), isRestarted: false);
         foreach (RunFault fault in faults)
             After(1 + _random.Next(Scenario.Steps), () => Strike(fault));
-        if (Method == "auto")
-            After(1 + 1.1 * Scenario.Steps * _random.NextDouble(), Switch);
 
         for (TimeSpan end = TimeSpan.FromMinutes(5) + 50 * Scenario.Steps * StepTime; Cluster.Now < end && (_pending > 0 || Running.Any());)
         {
@@ -276,14 +274,6 @@ internal sealed class SimulatedRun : IDisposable
         _relay = Cluster.StartRelay(RelayIndex, new() { Discovery = new() { Gossip = _worldSize } });
         if (Scenario.RelayKeeps)
             Keeper.Start(_relay, new(KeptPath), interval: 30 * StepTime);
-    }
-
-    private void Switch()
-    {
-        if (Running.Where(worker => worker is { IsAwake: true, IsTraining: true }).ToArray() is not { Length: > 0 } training)
-            return;
-        History.Add($"{Cluster.Now.TotalSeconds:0.###} s: switch");
-        Inside.RecordOf(Choose(training).Dpwa).SwitchMethod();
     }
 
     private void Strike(RunFault fault)

@@ -2,7 +2,6 @@ using System.Runtime.CompilerServices;
 using Dpwa.Cluster.Membership;
 using Dpwa.Hosting;
 using Dpwa.Methods.AdPsgd;
-using Dpwa.Methods.Auto;
 using Dpwa.Methods.OneWay;
 using Dpwa.Methods.Pull;
 using Dpwa.Run.Policies;
@@ -40,9 +39,8 @@ internal static class Inside
 
     /// <summary>Returns true if no exchange of the worker is under way, its own or a peer's; otherwise, false.</summary>
     /// <remarks>A one-way method has no exchanges.</remarks>
-    public static bool IsIdle(DpwaConnection connection) => connection.Worker.Parts.Model?.Method switch
+    public static bool IsIdle(DpwaConnection connection) => connection.Worker.Parts.Model?.Running switch
     {
-        AutoMethod auto => auto.AdPsgd.Exchange.IsIdle,
         AdPsgdMethod swaps => swaps.Exchange.IsIdle,
         PullMethod pulls => pulls.Exchange.IsIdle,
         _ => true,

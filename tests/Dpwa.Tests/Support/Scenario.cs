@@ -89,7 +89,7 @@ internal sealed class Scenario(int workers) : IDisposable
                 await Cluster.Events.Until(Cluster.Now + StepTime * worker.Slowdown);
                 beforeBatch?.Invoke(worker);
                 worker.Learn();
-                worker.Results.Add(await worker.Dpwa.UpdateWaitAsync(1));
+                worker.Results.Add(await worker.Dpwa.UpdateWaitAsync(worker.ReportedLoss));
             }
 
             running--;
@@ -123,7 +123,7 @@ internal sealed class Scenario(int workers) : IDisposable
                 if (host.IsDown)
                     break;
                 worker.Learn();
-                worker.Results.Add(await dpwa.UpdateWaitAsync(1));
+                worker.Results.Add(await dpwa.UpdateWaitAsync(worker.ReportedLoss));
             }
 
             // FinalMerge runs the simulation while it waits, so it needs an event of its own.

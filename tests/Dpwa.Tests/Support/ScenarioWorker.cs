@@ -44,6 +44,8 @@ internal sealed class ScenarioWorker : IParameterSet
 
     public double Rate { get; set; }
 
+    public double ReportedLoss { get; set; } = 1;
+
     public int BatchSize { get; set; } = 16;
 
     /// <summary>The factor of the loss, and so of the gradients.</summary>

@@ -12,7 +12,7 @@ namespace Dpwa.Tests.Support;
 internal readonly record struct WireMessage
 {
     /// <summary>The size of an acceptance whose ledger is empty. A snapshot's is one byte less.</summary>
-    public const int ModelSize = Envelope.Size + StampSize + 1 + InfoSize + 2 + Envelope.ChecksumSize;
+    public const int ModelSize = Envelope.Size + StampSize + 1 + InfoSize + 3 + Envelope.ChecksumSize;
 
     public const int StampSize = 49, InfoSize = 60;
 
@@ -32,7 +32,7 @@ internal readonly record struct WireMessage
     public RunId Run { get; init; }
     public RunTerms Terms { get; init; }
     public ulong Fingerprint { get; init; }
-    public bool HasSwitchedMethod { get; init; }
+    public MethodVote Method { get; init; }
     public ulong Step { get; init; }
 
     // The description of a model, and the action of an acceptance.
@@ -56,7 +56,8 @@ internal readonly record struct WireMessage
 
     private byte[] DefaultRest => new byte[Type switch
     {
-        MessageType.Offer or MessageType.Acceptance or MessageType.Snapshot or MessageType.StreamRequest => 2,
+        MessageType.Offer or MessageType.Acceptance or MessageType.Snapshot => 3,
+        MessageType.StreamRequest => 2,
         MessageType.Ping => 1,
         MessageType.AddressRequest or MessageType.CircuitRequest => 8,
         MessageType.RankRequest => 10,
@@ -93,7 +94,7 @@ internal readonly record struct WireMessage
             Run = stamp.Fixed<RunId>(),
             Terms = stamp.Fixed<RunTerms>(),
             Fingerprint = stamp.Fixed<ulong>(),
-            HasSwitchedMethod = stamp.Flag(),
+            Method = stamp.Fixed<MethodVote>(),
             Step = stamp.Fixed<ulong>(),
             Action = envelope.Type == MessageType.Acceptance ? fields.Fixed<byte>() : default,
         };
@@ -126,7 +127,7 @@ internal readonly record struct WireMessage
     public byte[] Encode()
     {
         byte[] stamp = Incarnation == 0 ? []
-            : [.. Bytes(Run), .. Bytes(Terms), .. Bytes(Fingerprint), .. Bytes(HasSwitchedMethod), .. Bytes(Step)];
+            : [.. Bytes(Run), .. Bytes(Terms), .. Bytes(Fingerprint), .. Bytes(Method), .. Bytes(Step)];
         byte[] model = !HasModel ? [] :
         [
             Notes, Loads, .. Bytes(Lineage), .. Bytes(InitialWeights), .. Bytes(Clock), .. Bytes(Step), .. Bytes(Work), .. Bytes(Grace),
@@ -135,7 +136,7 @@ internal readonly record struct WireMessage
         byte[] content = [.. stamp, .. Type == MessageType.Acceptance ? Bytes(Action) : [], .. model, .. Rest ?? DefaultRest];
         byte[] envelope =
         [
-            .. "DPWA"u8, 19, (byte)Type, (byte)Reason, (byte)Fault, .. Bytes(HasDuplicateName),
+            .. "DPWA"u8, 20, (byte)Type, (byte)Reason, (byte)Fault, .. Bytes(HasDuplicateName),
             (byte)stamp.Length, .. Bytes((ushort)content.Length),
             .. Bytes(Cluster), .. Bytes(Sender), .. Bytes(Receiver), .. Bytes(Incarnation), .. Bytes(Request), .. Bytes(BodyLength),
         ];

@@ -49,10 +49,10 @@ public class SlowLinkTests
 
     /// <summary>Workers that hear each other at different times must not let their clocks drift apart.</summary>
     [Fact]
-    public void On_a_saturated_link_the_run_switches_and_clocks_and_models_stay_in_sync()
+    public void On_a_saturated_link_clocks_and_models_stay_in_sync()
     {
         var layout = ParameterLayout.Flat(1 << 15);
-        using var cluster = new DeviceCluster(4, layout, Link(layout.PayloadLength, steps: 16));
+        using var cluster = new DeviceCluster(4, layout, Link(layout.PayloadLength, steps: 16), new() { Method = "sparse" });
         cluster.Train(600);
 
         Assert.All(cluster.Workers, worker => Assert.Equal("sparse", worker.Decisions.Method));
@@ -68,7 +68,7 @@ public class SlowLinkTests
     /// <summary>All connections are those of the hidden worker, and they are busy.</summary>
     [Theory]
     [InlineData("sparse")]
-    [InlineData("auto")]
+    [InlineData("ad-psgd")]
     public void Messages_that_fill_the_link_let_the_requests_of_the_peer_through(string method)
     {
         using var cluster = new DeviceCluster(2, Layout, Slow with { Latency = 0.02 }, new() { Method = method });
@@ -104,12 +104,10 @@ public class SlowLinkTests
             line => line.Is(nameof(LogMessages.Downloading), ("Purpose", DownloadRequest.ForFinalMerge)));
     }
 
-    [Theory]
-    [InlineData("sparse")]
-    [InlineData("auto")]
-    public void A_late_worker_copies_the_model_once_and_then_takes_part(string method)
+    [Fact]
+    public void A_late_worker_copies_the_model_once_and_then_takes_part()
     {
-        using var cluster = new DeviceCluster(2, Layout, Slow, Impatient with { Method = method });
+        using var cluster = new DeviceCluster(2, Layout, Slow, Impatient with { Method = "sparse" });
         cluster.Start(cluster[0], steps: 250);
         cluster.Cluster.Run(100.5 * StepTime);
 
@@ -122,13 +120,11 @@ public class SlowLinkTests
         Assert.All(cluster.Workers, worker => Assert.True(worker.Results.Count(step => step.Outcome == UpdateOutcome.Averaged) > 30));
     }
 
-    [Theory]
-    [InlineData("sparse")]
-    [InlineData("auto")]
-    public void A_state_transfer_replaces_the_whole_model_during_training(string method)
+    [Fact]
+    public void A_state_transfer_replaces_the_whole_model_during_training()
     {
         var apart = new NetworkPartition(0, 0, TimeSpan.Zero, 130 * StepTime);
-        using var cluster = new DeviceCluster(2, Layout, Slow with { Partitions = [apart] }, Impatient with { Method = method });
+        using var cluster = new DeviceCluster(2, Layout, Slow with { Partitions = [apart] }, Impatient with { Method = "sparse" });
         cluster[1].Device[0].AsSpan().Fill(5);
         cluster.Start(cluster[0], steps: 260);
         cluster.Cluster.Run(120 * StepTime);

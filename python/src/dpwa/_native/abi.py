@@ -4,7 +4,7 @@ from typing import Any
 
 Callback = CFUNCTYPE(None, c_void_p)
 
-ABI = 16
+ABI = 17
 BUFFERS = 16
 OK = 0
 PENDING = 1
@@ -51,6 +51,13 @@ READ = 0
 ADD = 1
 ADD_TO_VARIANCE = 2
 UPDATE = 3
+UNSCALED = 0
+SGD = 1
+ADAM = 2
+ADAPTIVE = 3
+BY_LOSS = 0
+BY_PROGRESS = 1
+NO_FACTOR = 2
 CREATE = 0
 TRAIN = 1
 EVALUATE = 2
@@ -103,7 +110,12 @@ class Result(Structure):
 class Plan(Structure):
     _fields_ = [("data", c_int32), ("unit", c_int32), ("shards", c_int32), ("batch", c_int32), ("prefetch", c_int32), ("samples", c_int64),
                 ("batched_items", c_int64), ("length", c_double), ("steps_done", c_double), ("workers_per_step", c_double),
-                ("seed", c_int64)]
+                ("seed", c_int64), ("accumulation", c_int32), ("recipe_accumulation", c_int32)]
+
+
+class Scale(Structure):
+    _fields_ = [("learning_rate", c_double), ("weight_decay", c_double), ("workers", c_double), ("beta1_phase", c_double),
+                ("beta2_power", c_double)]
 
 
 class Position(Structure):
@@ -114,8 +126,8 @@ class Position(Structure):
 
 class StepState(Structure):
     _fields_ = [("consumed", c_int32), ("counted", c_int32), ("continues", c_int32), ("is_main", c_int32), ("has_messages", c_int32),
-                ("has_schedules", c_int32), ("loss", c_double), ("tokens", c_int64), ("relative_size", c_double), ("adam_factor", c_double),
-                ("position", Position)]
+                ("has_schedules", c_int32), ("loss", c_double), ("tokens", c_int64), ("relative_size", c_double), ("optimizer", c_int32),
+                ("factor_source", c_int32), ("scale", Scale), ("position", Position)]
 
 
 class Batch(Structure):
@@ -143,7 +155,7 @@ class Simulation(Structure):
                 ("outages", POINTER(Outage)), ("speed_count", c_int32), ("outage_count", c_int32), ("config", c_char_p),
                 ("method", c_char_p), ("custom_method", POINTER(Method)), ("call", Callback), ("task", c_int32), ("rank", c_int32),
                 ("world_size", c_int32), ("answer", c_int32), ("progress", c_double), ("value", c_double), ("tensors", POINTER(Tensor)),
-                ("memory", POINTER(Memory)), ("count", c_int32)]
+                ("memory", POINTER(Memory)), ("count", c_int32), ("optimizer", c_int32), ("ddp_ranks", c_int32), ("scale", Scale)]
 
 
 #: the result and the parameters of each function
@@ -163,6 +175,7 @@ FUNCTIONS: Any = {
     "dpwa_step": (c_int32, [c_int64, POINTER(StepState)]),
     "dpwa_describe_data": (c_int32, [c_int64, POINTER(Hashes)]),
     "dpwa_schedule_pace": (c_int32, [c_int32, c_double, c_double, c_double, c_double, c_int32, POINTER(c_int32), POINTER(c_double)]),
+    "dpwa_scale_betas": (c_int32, [POINTER(Scale), POINTER(c_double)]),
     "dpwa_publish_schedules": (c_int32, [c_int64, c_char_p]),
     "dpwa_take_schedules": (c_int32, [c_int64, POINTER(c_char_p)]),
     "dpwa_publish_writer": (c_int32, [c_int64, c_double, c_char_p]),

@@ -41,12 +41,15 @@ class Feed:
             incomplete.
         steps_per_epoch: The number of global steps in an epoch, or ``None`` if the loader has no length.
         whole: The script's loader over the whole dataset, if it has called :func:`dpwa.join`.
+        split: The number of steps, of any workers, into which a framework divides the ``accumulation``.
+        is_on_policy: Whether the model generates its own data, so that its loss has no trend to follow.
     """
 
     def __init__(self, loader: Any = None, *, epochs: float | None = None, accumulation: int = 1, is_own: bool = False,
-                 is_read_fully: bool = True, steps_after_pass: bool = True, steps_per_epoch: int | None = None, whole: Any = None) -> None:
-        self.whole, self.is_own = whole, is_own
-        self.loader, self.epochs, self.accumulation, self.steps_per_epoch = loader, epochs, accumulation, steps_per_epoch
+                 is_read_fully: bool = True, steps_after_pass: bool = True, steps_per_epoch: int | None = None, whole: Any = None,
+                 split: int = 1, is_on_policy: bool = False) -> None:
+        self.whole, self.is_own, self.split, self.is_on_policy = whole, is_own, split, is_on_policy
+        self.loader, self.epochs, self.accumulation, self.steps_per_epoch = loader, epochs, accumulation // split, steps_per_epoch
         self.workers_per_step = 0.0  #: the steps of any workers that count as one global step, or 0 for the world size
         self.draws = False  #: whether the engine chooses the samples
         self.has_consumed = False  #: whether a batch has been consumed since the last step
@@ -135,6 +138,7 @@ class Feed:
         unit, length = (STEPS, steps or 0) if epochs is None else (EPOCHS, epochs)
         plan = create_plan(data, unit, length, 0, size * self.accumulation)
         plan.workers_per_step = self.workers_per_step
+        plan.accumulation, plan.recipe_accumulation = self.accumulation, self.accumulation * self.split
         if not (share.batching.size if share else _batch_size(inner)):
             plan.batched_items = (share and length_of(inner.dataset)) or -1
         if self.draws and share:
@@ -144,7 +148,12 @@ class Feed:
                 plan.batch = max(1, self.accumulation // repeats)
                 plan.length = epochs or math.ceil((steps or 0) * self.accumulation / repeats / plan.batch)
             elif epochs is None and self._steps_after_pass and (batches := share.draws_per_epoch):
-                plan.batch = round(size * batches / math.ceil(batches / self.accumulation))
+                # The last step of an epoch is short, so the mean step has fewer samples.
+                mean = size * batches / math.ceil(batches / plan.recipe_accumulation)
+                if self.split == 1:
+                    plan.batch = round(mean)
+                else:
+                    plan.workers_per_step *= mean / (size * plan.recipe_accumulation)
         elif epochs is not None:
             plan.samples = max(1, round((steps or 0) / epochs)) * plan.batch
         return plan

@@ -36,7 +36,7 @@ def patch(module: Any) -> None:
 def options() -> dict[str, Any]:
     """Returns the keyword arguments of the integrations that are set in environment variables."""
     found: dict[str, Any] = {}
-    for name in "include", "exclude", "ddp_ranks", "divide_data", "scale_lr", "include_frozen":
+    for name in "include", "exclude", "ddp_ranks", "divide_data", "divide_accumulation", "scale_lr", "include_frozen":
         if not (value := os.environ.get(variable := f"DPWA_{name.upper()}")):
             continue
         if name in ("include", "exclude"):

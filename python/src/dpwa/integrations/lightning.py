@@ -19,6 +19,7 @@ from .._patches.members import wrapped
 from .._process import identity
 from ..data import length_of, share_of
 from ..schedules._follow import Pace
+from .accumulation import why_code_keeps
 from .counters import make_plain
 from .lightning_loops import USED, RunLoops, averages_of
 from .lightning_ranks import AllRanks, OneProcess
@@ -139,11 +140,16 @@ class DpwaStrategy:
         done = trainer.global_step if self.lightning_module.automatic_optimization else trainer.fit_loop.epoch_loop._batches_that_stepped
         if per_epoch and not 0 <= done - trainer.current_epoch * per_epoch <= per_epoch:
             done = max(min(1, done), trainer.current_epoch * per_epoch)
+        if self._state:
+            self.optimizers[-1].param_groups[0]["dpwa"] = self._state
+        is_planned = self._is_regular and feed["is_read_fully"] and (feed["epochs"] or math.isfinite(self._steps))
+        feed["split"] = session.split(
+            feed["accumulation"], feed["loader"], (trainer.ckpt_path or self._state) and self.optimizers[-1],
+            obstacle=None if is_planned else "it counts its own steps",
+            doubt=why_code_keeps([self.lightning_module, *trainer.callbacks], "accumulate_grad_batches", True, harmless=["__init__"]))
         training = self.training = session.create_training(
             self.lightning_module, self.optimizers, self._steps, feed=feed, steps_done=done if trainer.ckpt_path else 0,
             ema=averages_of(trainer), include_frozen="BaseFinetuning" in _callbacks_of(trainer))  # that callback will unfreeze layers
-        if self._state:
-            self.optimizers[-1].param_groups[0]["dpwa"] = self._state
         training._steps.is_manual = self._is_regular and not self.lightning_module.automatic_optimization
         has_epochs = feed["steps_per_epoch"] or (training._feed.is_common_stream and session.has_peers)
         for config in self.lr_scheduler_configs if training._position.has_plan else []:
@@ -229,6 +235,8 @@ class DpwaStrategy:
             self._loops = None
         elif name in ("on_train_batch_end", "on_validation_end", "on_train_epoch_end"):
             self._writer.check()
+        if name in ("on_train_batch_start", "on_train_batch_end"):
+            args = (*args[:-1], self._loops.index_in_hook(args[-1]))
         with ranks.guard(self.training.is_main_worker):
             output = call(trainer, name, *args, **kwargs)
         if name == "on_train_batch_end":

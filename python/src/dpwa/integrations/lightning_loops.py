@@ -37,7 +37,9 @@ class RunLoops:
         self._has_epochs = self._is_shown and training._feed.has_epochs
         self._is_validation_due = False
         self._index, self._own_batches, self._own_steps = -1, 0, 0
-        self._averaged_at = 0, self._step  #: this worker's step and the run's at the last update of a moving average
+        self._step_losses: list[torch.Tensor] = []
+        self._is_new_step = True
+        self._skipped = 0  #: the batches of the current step that other workers train on
         self._losses: set[str] = set()  #: the names under which the module logs the loss that it returns
         self._logged = self._epoch_began = training.metrics
         self._patches = contextlib.ExitStack()
@@ -58,14 +60,22 @@ class RunLoops:
         else:
             output = training_step(batch, *index)
         loss = output.get("loss") if isinstance(output, dict) else output
-        loss = self._training.loss = loss.detach() if isinstance(loss, torch.Tensor) and loss.numel() == 1 else None
+        loss = loss.detach() if isinstance(loss, torch.Tensor) and loss.numel() == 1 else None
+        self._step_losses += [] if loss is None else [loss.float().reshape(())]
+        self._training.loss = torch.stack(self._step_losses).mean() if self._step_losses else None
         if loss is not None and self._training.steps_taken < 2:  # only at first, because it waits for the device
             self._losses |= {one.meta.name for one in self._loop._results.values() if _is_loss(one, loss)}
         return output
 
+    def index_in_hook(self, index: int) -> int:
+        """Lets this worker's first batch of a step stand for the indices before it, in tests such as ``batch_idx % 100 == 0``."""
+        is_first = self._skipped and self._is_new_step and index % self._trainer.accumulate_grad_batches == self._skipped
+        return Count(index, index - self._skipped - 1) if is_first else index
+
     def stepped(self) -> None:
         """Moves the counters after an optimizer step. Lightning then adds 1 to its step counts."""
         trainer, validated = self._trainer, self._batches()
+        self._step_losses = []
         self._session.stepped(self._stops())
         if not self._is_shown:
             return
@@ -82,8 +92,12 @@ class RunLoops:
         patches.enter_context(wrapped(self._loop, "advance", self._advance))
         patches.enter_context(wrapped(self._loop, "_should_check_val_fx", self._should_validate))
         patches.enter_context(wrapped(trainer._logger_connector, "log_metrics", self._log_metrics))
-        for average in averages_of(trainer):
-            patches.enter_context(wrapped(average, "update_parameters", self._update_average))
+        if (split := self._training._feed.split) > 1:
+            optimization = self._loop.automatic_optimization
+            patches.enter_context(wrapped(optimization, "_make_zero_grad_fn", lambda make, index, one: make(index - self._skipped, one)))
+            patches.enter_context(wrapped(trainer.strategy, "backward", lambda backward, loss, *rest: backward(loss * split, *rest)))
+            patches.enter_context(wrapped(self._loop, "update_lr_schedulers", self._once_per_step))
+            patches.enter_context(wrapped(trainer._logger_connector, "update_train_step_metrics", self._once_per_step))
         patches.callback(lambda: self._set_step(self._step))
         patches.callback(lambda: self._set_epoch(int(trainer.current_epoch)))
         self._set_step(self._step)
@@ -118,6 +132,8 @@ class RunLoops:
             self._training._feed.begin_pass()  # a fast worker needs more than one pass for an epoch of the run
             iter(fetcher)
         self._is_validation_due = False
+        if self._training._feed.split > 1:
+            self._skip_other_parts()
         advance(fetcher)
         if self._has_epochs and self._run_epoch() > self._epoch + 1:
             own, now = self._epoch + self._epochs_before, self._run_epoch() + self._epochs_before
@@ -138,13 +154,17 @@ class RunLoops:
             return should_check(fetcher)
         return self._is_validation_due and self._loop._should_check_val_epoch()
 
-    def _update_average(self, update: Callable[[Any], None], model: Any) -> None:
-        """Repeats an update for each step of the run that it stands for. Otherwise, the average would lag more with more workers."""
-        taken, step = self._averaged_at
-        self._averaged_at = self._training.steps_taken, self._step
-        is_per_step = self._training.steps_taken == taken + 1 and not self._training.done  # the merged averages must stay equal
-        for _ in range(max(1, self._step - step) if is_per_step else 1):
-            update(model)
+    def _skip_other_parts(self) -> None:
+        """Gives this worker the last batch indices of a step, so that Lightning and the program find its end where they expect it."""
+        whole, ready = self._trainer.accumulate_grad_batches, self._loop.batch_progress.current.ready
+        if ready % whole == 0:
+            self._is_new_step = not self._session.is_mid_step
+            self._skipped = max(0, min(whole, self._trainer.num_training_batches - ready) - self._training._feed.accumulation)
+            self._set_batches(ready + self._skipped, is_last=False)
+
+    def _once_per_step(self, call: Callable[..., None], *arguments: Any, **options: Any) -> None:
+        if not self._session.is_mid_step:
+            call(*arguments, **options)
 
     def _log_metrics(self, log: Callable[..., None], metrics: dict[str, Any], *arguments: Any, **options: Any) -> None:
         now, metrics = self._training.metrics, dict(metrics)

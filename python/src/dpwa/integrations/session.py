@@ -1,19 +1,23 @@
 """What the integrations of the Trainer and of Lightning have in common."""
 from __future__ import annotations
 
+import logging
 import signal
 from typing import Any, Callable
 
 from .. import _standby, launch
-from .._native.engine import ConfigurationError
+from .._native.engine import ConfigurationError, tell
 from .._process import identity
-from ..data import Feed, divide
+from .._resumption import saved_split
+from ..data import Feed, divide, workers_per_step
 from ..islands._group import current_island
 from ..training import Training
+from .accumulation import why_loader_keeps
 from .counters import moved
 
 # The keyword arguments of dpwa.join() that the framework does not determine.
-OPTIONS = {"ddp_ranks", "divide_data", "scale_lr", "ema", "include", "exclude", "include_frozen", "method", "name", "config_file"}
+OPTIONS = {"ddp_ranks", "divide_data", "divide_accumulation", "scale_lr", "ema", "include", "exclude", "include_frozen", "method", "name",
+           "config_file"}
 
 
 class Session:
@@ -23,12 +27,15 @@ class Session:
     stands_by = False  #: whether the program is unchanged, so that only the saver runs its rest
     #: whether a callback has saved and stopped. It then expects a resume, as after a preemption notice, so the others train on.
     is_leaving = False
+    is_mid_step = False  #: whether this worker's last step was a part of a divided one, which it has not completed
 
-    def __init__(self, ddp_ranks: int | None = None, divide_data: bool | None = None, **options: Any) -> None:
+    def __init__(self, ddp_ranks: int | None = None, divide_data: bool | None = None, divide_accumulation: bool | None = None,
+                 **options: Any) -> None:
         if unknown := options.keys() - OPTIONS:
             raise TypeError(f"Unknown argument {unknown.pop()!r}. The options are {', '.join(sorted(OPTIONS))}.")
         launch.require_no_group_of_workers()
         self.ddp_ranks, self._divide_data, self._options = ddp_ranks, divide_data, options
+        self._divide_accumulation = divide_accumulation
         self.info = identity.worker_info(options.get("name"), options.get("config_file"))
         self.has_peers = self.info.world_size > 1
 
@@ -36,9 +43,36 @@ class Session:
     def is_main(self) -> bool:
         return identity.is_main_worker(self.info)
 
+    @property
+    def shares_steps(self) -> bool:
+        """Whether the steps of this worker differ from those that the framework shows."""
+        return self.has_peers or self.training._feed.split > 1
+
     def divide(self, loader: Any, seed: int) -> Any:
         self.ddp_ranks = current_island().size if self.ddp_ranks is None else self.ddp_ranks
         return divide(loader, self.info, divide_data=self._divide_data, seed=seed, ddp_ranks=self.ddp_ranks)
+
+    def split(self, accumulation: int, loader: Any, resumed: Any, obstacle: str | None = None, doubt: str | None = None) -> int:
+        """Returns the number of steps into which the workers divide a step of the recipe, so that it keeps its steps in a row.
+
+        Args:
+            resumed (Optimizer | None): The optimizer if the run resumes. Its moments belong to the split of its checkpoint.
+            obstacle: Why the accumulation cannot be divided.
+            doubt: Why it is divided only if the user asks for that.
+        """
+        most = saved_split(resumed) if resumed else self.info.world_size / workers_per_step(self.ddp_ranks or current_island().size)
+        split = max(one for one in range(1, max(1, int(most)) + 1) if accumulation % one == 0)
+        if split == 1 or self._divide_accumulation is False:
+            return 1
+        if self._options.get("scale_lr") is False:
+            doubt = "scale_lr is off"  # with absent workers, the additional steps need a lower rate
+        if why := obstacle or why_loader_keeps(loader) or (not self._divide_accumulation and doubt):
+            tell(logging.INFO, "Each worker keeps the gradient accumulation of %d, because %s.", accumulation, why)
+            return 1
+        tell(logging.INFO, "Gradient accumulation: %d instead of %d on each worker, which takes %d times the optimizer steps and up to %d "
+             "times the traffic. To keep it, %s.", accumulation // split, accumulation, split, split,
+             "set DPWA_DIVIDE_ACCUMULATION=0" if self.stands_by else "pass divide_accumulation=False")
+        return split
 
     def create_training(self, *arguments: Any, feed: dict[str, Any], **defaults: Any) -> Any:
         self.training = Training(*arguments, _feed=Feed(**feed, is_own=self._divide_data is False), ddp_ranks=self.ddp_ranks,
@@ -48,10 +82,12 @@ class Session:
     def begin(self, resumed_step: int) -> None:
         """Joins the run. The step of a checkpoint may be a little ahead of its ledger."""
         self.step = int(max(self.training.clock, min(resumed_step, self.training._resumption.clock)) + 1e-6)
+        self.is_mid_step = False
         self.stand_by()
 
     def stepped(self, intervals: list[Any]) -> None:
-        self.step = moved(self.step, self.training.clock, () if self.training.done else intervals)
+        before, self.step = self.step, moved(self.step, self.training.clock, () if self.training.done else intervals)
+        self.is_mid_step = self.training._feed.split > 1 and int(self.step) == int(before) and not self.training.done
         self.stand_by()
 
     def stand_by(self) -> None:

@@ -1,15 +1,20 @@
 """Gives a Trainer's callbacks and logs the steps, epochs and totals of the run."""
 from __future__ import annotations
 
+import contextlib
+import math
 from typing import Any
 
 from transformers.trainer_callback import CallbackHandler, TrainerCallback
 
 from .._patches import ranks
-from .._patches.members import replaced
+from .._patches.members import replaced, wrapped
 from ..data import length_of
 from ..schedules._follow import Pace
+from .accumulation import why_code_keeps
 from .trainer_checkpoints import TrainerWriter
+
+ACCUMULATION = "gradient_accumulation_steps"
 
 
 class Passes(int):
@@ -25,6 +30,11 @@ class RunEvents(CallbackHandler):
     """Takes the place of the Trainer's callback handler. The Trainer's own loop makes passes, and this class finds the epochs in them."""
 
     trainer: Any
+    _whole = 0  #: the program's accumulation, while the Trainer's loop uses a part of it
+
+    def own_accumulation(self) -> Any:
+        """Shows the program's accumulation within a block, for its callbacks and checkpoints."""
+        return replaced(self.trainer.args, ACCUMULATION, self._whole) if self._whole else contextlib.nullcontext()
 
     def call_event(self, event: str, args: Any, state: Any, control: Any, **options: Any) -> Any:
         session = self.trainer._session
@@ -32,11 +42,13 @@ class RunEvents(CallbackHandler):
         state.is_world_process_zero = state.is_local_process_zero = self.trainer.is_world_process_zero()
         if event in ("on_log", "on_save") and session.stands_by and not is_main:
             return control  # a program that runs alone has no reason to guard what it writes there
+        if event in ("on_step_begin", "on_step_end") and session.is_mid_step:
+            return control  # so that a callback's moving average keeps its time constant
         if event == "on_train_begin":
             self._has_loggers = is_main
         elif is_main and self.trainer.dpwa and not self._has_loggers:
             self._start_loggers(args, state, control)
-        with ranks.guard(is_main):
+        with ranks.guard(is_main), self.own_accumulation():
             return super().call_event(event, args, state, control, **options)
 
     def on_train_begin(self, args: Any, state: Any, control: Any, **options: Any) -> Any:
@@ -44,6 +56,8 @@ class RunEvents(CallbackHandler):
         state.num_train_epochs = trainer._passes.epochs or int(trainer._passes)
         control = super().on_train_begin(args, state, control, **options)
         training = self._training = trainer.dpwa = self._create_training(args, state)
+        if training._feed.split > 1:
+            self._divide_accumulation(args, training._feed.accumulation)
         training._schedules.add(trainer.lr_scheduler, pace=Pace(False, 1))
         trainer._writer = TrainerWriter(trainer)
         trainer._session.begin(state.global_step)
@@ -55,7 +69,7 @@ class RunEvents(CallbackHandler):
         self._is_in_epoch = self._is_epoch_over = False
         self._show(state)
         trainer._globalstep_last_logged, trainer._initial_num_input_tokens_seen = state.global_step, state.num_input_tokens_seen
-        if trainer._session.has_peers:
+        if trainer._session.shares_steps:
             trainer._total_loss_scalar = self._logged.loss_sum / max(1, self._logged.loss_steps) * int(state.global_step)
         return control
 
@@ -105,7 +119,26 @@ class RunEvents(CallbackHandler):
                     steps_per_epoch=length_of(trainer._loader) and trainer._steps_per_epoch, accumulation=args.gradient_accumulation_steps)
         # A checkpoint written without Dpwa may have had another world size, and so another number of steps per epoch.
         done = state.global_step if args.max_steps > 0 else round((state.epoch or 0) * trainer._steps_per_epoch)
+        feed["is_on_policy"] = hasattr(trainer, "reward_funcs") or hasattr(trainer, "reward_model")
+        obstacle = "the model generates its own data" if feed["is_on_policy"] else None
+        # Dividing the loss by the accumulation stays right, because these two methods see this worker's part.
+        doubt = (why_code_keeps([trainer], ACCUMULATION, harmless=("training_step", "compute_loss"))
+                 or why_code_keeps(self.callbacks, ACCUMULATION, only_if_set=True, harmless=["__init__"]))
+        feed["split"] = trainer._session.split(feed["accumulation"], trainer._loader, done and trainer.optimizer, obstacle, doubt)
         return trainer._session.create_training(trainer.model, trainer.optimizer, state.max_steps, feed=feed, steps_done=done)
+
+    def _divide_accumulation(self, args: Any, part: int) -> None:
+        """Changes only the Trainer's loop, which has already computed the steps of the run and of the schedule."""
+        def run_epoch(run: Any, **options: Any) -> Any:
+            return run(**options | {"num_update_steps_per_epoch": math.ceil(options["steps_in_epoch"] / part)})
+
+        trainer, patch = self.trainer, self.trainer._patches.enter_context
+        patch(replaced(self, "_whole", args.gradient_accumulation_steps))
+        patch(replaced(args, ACCUMULATION, part))
+        if trainer.accelerator.gradient_accumulation_steps == self._whole:
+            patch(replaced(trainer.accelerator, ACCUMULATION, part))
+        if hasattr(trainer, "_run_epoch"):  # older versions compute that number in each epoch
+            patch(wrapped(trainer, "_run_epoch", run_epoch))
 
     def _show(self, state: Any) -> None:
         step, metrics, per_epoch = self.trainer._session.step, self._training.metrics, self._training._feed.steps_per_epoch

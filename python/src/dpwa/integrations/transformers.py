@@ -1,6 +1,7 @@
 """Turns a Hugging Face ``Trainer`` into a worker."""
 from __future__ import annotations
 
+import contextlib
 import functools
 import math
 import os
@@ -39,6 +40,8 @@ def prepare_trainer(trainer: T, **options: Any) -> T:
         trainer (Trainer): An instance of ``transformers.Trainer`` or of a subclass. It is modified in place.
         **options: ``ddp_ranks``, ``divide_data``, ``scale_lr``, ``ema``, ``include``, ``exclude``, ``include_frozen``, ``method``,
             ``name`` and ``config_file``, as for :func:`dpwa.join`. The default of ``ddp_ranks`` is 1, or the size of the island.
+            ``divide_accumulation=False`` keeps the whole gradient accumulation on each worker, and ``True`` divides it even if a
+            subclass uses its value.
 
     Returns:
         The same trainer.
@@ -148,7 +151,8 @@ class _Worker(Trainer):
         self.dpwa, self._is_setting_up, self._has_final_checkpoint = None, True, False
         # Before transformers 4.57, the Trainer reads ignore_data_skip before RunEvents can set it.
         with wrapped(sys.modules[Trainer.__module__], "skip_first_batches",
-                     lambda skip, loader, *count: loader if self.args.ignore_data_skip else skip(loader, *count)):
+                     lambda skip, loader, *count: loader if self.args.ignore_data_skip else skip(loader, *count)), \
+                contextlib.ExitStack() as self._patches:
             return super()._inner_training_loop(*args, **kwargs)
 
     def _load_rng_state(self, checkpoint: str | None) -> None:
@@ -169,14 +173,15 @@ class _Worker(Trainer):
     def _maybe_log_save_evaluate(self, tr_loss: Any, *args: Any, **kwargs: Any) -> None:
         # The Trainer divides this sum by the steps since its last log. At the end, it adds it to the mean of the whole training.
         steps = int(self.state.global_step) - int(self._globalstep_last_logged)
-        if steps > 0 and (self.control.should_log or self.control.should_training_stop) and self._session.has_peers:
+        if steps > 0 and (self.control.should_log or self.control.should_training_stop) and self._session.shares_steps:
             loss = self.callback_handler.take_loss()
             if math.isfinite(loss):
                 tr_loss.fill_(loss * steps)
-        super()._maybe_log_save_evaluate(tr_loss, *args, **kwargs)
-        is_after_epoch, self._is_after_epoch = self._is_after_epoch, False
-        if is_after_epoch and self.control.should_training_stop:
-            self._writer.end()
+        with self.callback_handler.own_accumulation():
+            super()._maybe_log_save_evaluate(tr_loss, *args, **kwargs)
+            is_after_epoch, self._is_after_epoch = self._is_after_epoch, False
+            if is_after_epoch and self.control.should_training_stop:
+                self._writer.end()
 
     def _determine_best_metric(self, *args: Any, **kwargs: Any) -> bool:
         self._writer.claim()  # the role may have moved during the evaluation

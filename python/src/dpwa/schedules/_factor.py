@@ -1,6 +1,7 @@
-"""Scales the learning rate only for the duration of each step, so that schedulers, logs and checkpoints see the user's value."""
+"""Scales an optimizer's settings only for the duration of each step, so that schedulers, logs and checkpoints see the user's values."""
 from __future__ import annotations
 
+import ctypes
 import functools
 import math
 from collections.abc import Sequence
@@ -8,22 +9,26 @@ from typing import Any, Callable
 
 import torch
 
+from .._native import abi, engine
 from .._native.engine import LOGGER
 from .._native.library import STATISTICS
 from ._hooks import StepHooks
 
+# Optimizers that find their own step size: by the name of a class, or by a setting, as in D-Adaptation, Prodigy and DoG.
+SELF_TUNING = {"LBFGS", "Rprop", "Adadelta", "Mechanic", "d", "d0", "reps_rel"}
+
+# These settings show that an optimizer normalizes its gradient. Any other one gets the lower factor of SGD.
+NORMALIZING = {"betas", "beta2", "beta2_decay", "decay_rate", "lr_decay", "centered", "ns_steps", "use_muon"}
+
 
 class StepRates:
-    """Multiplies Adam's learning rate by the engine's factor, and sets all learning rates to 0 while the model is frozen.
-
-    The factor makes up for the gradient noise that an all-reduce would remove. Decoupled weight decay (arXiv 1711.05101)
-    is proportional to the learning rate but has no noise, so it is divided by the same factor.
+    """Applies the engine's scale to the optimizers, and sets all learning rates to 0 while the model is frozen.
 
     Exchanges give all workers the same weight, so the size of an island also scales its learning rate; see
     :meth:`scale`.
 
     Args:
-        is_scaled: ``False`` to leave the learning rate unchanged.
+        is_scaled: ``False`` to leave the settings unchanged.
         before: Is called with the optimizer before each step, while it still has the user's learning rates.
         after: Is called after each step, when it has them again.
     """
@@ -33,27 +38,23 @@ class StepRates:
         self.is_frozen = False
         self.frozen_steps = 0  #: steps that the last optimizer has taken since the model was frozen
         self._last, self._before, self._after = optimizers[-1], before, after
-        self._is_scaled, self._has_told_size = is_scaled, False
-        self._adam_factor = self._size = 1.0
+        kinds = [_kind_of(one) if is_scaled else abi.UNSCALED for one in optimizers]
+        self.kind = abi.ADAM if abi.ADAM in kinds else kinds[-1]  #: the kind that the engine's scale is for
+        self._kinds = dict(zip(optimizers, kinds))
+        self._scale, self._size, self._has_told_size = abi.Scale(1, 1), 1.0, False
         self._changed: list[tuple[dict[str, Any], str, Any]] = []
         self._statistics: list[tuple[torch.Tensor, torch.Tensor]] = []
         self._hooks = [StepHooks(one, self._change, self._stepped) for one in optimizers]
-        if is_scaled and any(map(_is_adam, optimizers)):
-            # Logged as a warning because many scripts hide lower levels.
-            LOGGER.warning("Dpwa multiplies Adam's learning rate by up to sqrt(N) for N live workers. Pass scale_lr=False to disable this, "
-                           "or set DPWA_SCALE_LR=0 if the program does not call Dpwa.")
 
-    def scale(self, adam_factor: float, size: float) -> None:
+    def scale(self, scale: abi.Scale, size: float = 1) -> None:
         """Sets the factors for the next step.
 
         Args:
-            adam_factor: The engine's factor for Adam, which rises from 1 to √N for N workers.
+            scale: The engine's scale for an optimizer of the :attr:`kind`.
             size: The number of ranks in this worker, divided by the mean over all workers. It weights this worker by its
                 batch size: SGD's step is independent of the batch size, and Adam's grows with its square root.
         """
-        if not self._is_scaled:
-            return
-        self._adam_factor, self._size = adam_factor, size
+        self._scale, self._size = abi.Scale.from_buffer_copy(scale), size
         if self._size != 1 and not self._has_told_size:
             self._has_told_size = True
             LOGGER.warning("This worker has %.2f times as many ranks as the average worker seen so far, so Dpwa also multiplies Adam's "
@@ -92,24 +93,33 @@ class StepRates:
 
     def _apply(self, optimizer: torch.optim.Optimizer) -> None:
         self._restore()  # in case the previous step raised an exception
-        factor = 0 if self.is_frozen else self._factor_of(optimizer)
-        for group in optimizer.param_groups if factor != 1 else ():
-            if group.get("lr") is None:
-                optimizer.zero_grad(set_to_none=True)  # this optimizer computes its own learning rate
-                continue
-            self._multiply(group, "lr", factor)
-            is_adamw = isinstance(optimizer, torch.optim.AdamW) or _is_bitsandbytes_adam(optimizer)
-            if factor and group.get("decoupled_weight_decay", is_adamw):
-                self._multiply(group, "weight_decay", 1 / factor)
-
-    def _factor_of(self, optimizer: torch.optim.Optimizer) -> float:
-        if _is_adam(optimizer):
-            return self._adam_factor * math.sqrt(self._size)
-        return self._size if isinstance(optimizer, torch.optim.SGD) else 1
+        kind, scale = self._kinds[optimizer], self._scale
+        size = 1 if kind == abi.UNSCALED else self._size if kind == abi.SGD else math.sqrt(self._size)
+        for group in optimizer.param_groups:
+            if self.is_frozen:
+                self._multiply(group, "lr", 0)
+                if group.get("lr") is None:
+                    optimizer.zero_grad(set_to_none=True)  # this optimizer computes its own learning rate
+            elif kind != abi.UNSCALED:
+                self._multiply(group, "lr", size * (scale.learning_rate if kind == self.kind else 1))
+                if kind == self.kind != abi.SGD and _has_decoupled_decay(optimizer, group):
+                    self._multiply(group, "weight_decay", scale.weight_decay / size)
+                if kind == abi.ADAM and (scale.beta1_phase or scale.beta2_power > 1):
+                    self._scale_betas(group)
 
     def _multiply(self, group: dict[str, Any], key: str, factor: float) -> None:
-        self._changed.append((group, key, group[key]))
-        group[key] = group[key] * factor
+        if factor != 1 and group.get(key) is not None:
+            self._changed.append((group, key, group[key]))
+            group[key] = group[key] * factor
+
+    def _scale_betas(self, group: dict[str, Any]) -> None:
+        own = group["betas"]
+        betas = (ctypes.c_double * len(own))(*map(float, own))
+        engine.check(engine.load().dpwa_scale_betas(self._scale, betas))
+        if torch.is_tensor(group["lr"]) and betas[0] < own[0]:
+            betas[0] = min(own[0], round(betas[0], 1))  # such a step is often compiled, and each new float would compile it again
+        self._changed.append((group, "betas", own))
+        group["betas"] = tuple(torch.full_like(old, new) if torch.is_tensor(old) else new for old, new in zip(own, betas))
 
     def _stepped(self, optimizer: torch.optim.Optimizer) -> None:
         self._restore()
@@ -130,5 +140,17 @@ def _is_bitsandbytes_adam(optimizer: torch.optim.Optimizer) -> bool:
     return is_theirs and getattr(optimizer, "optimizer_name", None) == "adam"
 
 
-def _is_adam(optimizer: torch.optim.Optimizer) -> bool:
-    return isinstance(optimizer, (torch.optim.Adam, torch.optim.AdamW)) or _is_bitsandbytes_adam(optimizer)
+def _kind_of(optimizer: torch.optim.Optimizer) -> int:
+    group = optimizer.param_groups[0]
+    traits = {*group, *(kind.__name__ for kind in type(optimizer).__mro__)}
+    if group.get("lr") is None or (traits & SELF_TUNING and "Adafactor" not in traits):  # its "d" is a threshold
+        return abi.UNSCALED
+    if isinstance(optimizer, (torch.optim.Adam, torch.optim.AdamW)) or _is_bitsandbytes_adam(optimizer):
+        return abi.ADAM
+    return abi.ADAPTIVE if traits & NORMALIZING and not any("SGD" in str(name) for name in traits) else abi.SGD
+
+
+def _has_decoupled_decay(optimizer: torch.optim.Optimizer, group: dict[str, Any]) -> bool:
+    """Only the older optimizers add their weight decay to the gradient (arXiv 1711.05101)."""
+    older = torch.optim.Adam, torch.optim.Adamax, torch.optim.Adagrad, torch.optim.RMSprop
+    return group.get("decoupled_weight_decay", isinstance(optimizer, torch.optim.AdamW) or not isinstance(optimizer, older))

@@ -60,7 +60,7 @@ class Schedules:
         """
         if interval not in (None, *INTERVALS):
             raise ValueError(f'The interval of a scheduler must be "step", "batch" or "epoch", but got {interval!r}.')
-        feed, stretch = self._feed, self._stretch()
+        feed, stretch = self._feed, self.stretch()
         if type(scheduler).__name__ == "AcceleratedScheduler":
             if scheduler.step_with_optimizer:
                 # It steps the scheduler once for each process that Accelerate shows.
@@ -181,7 +181,7 @@ class Schedules:
                 self.all[-1].begin(self._position.clock, self.epoch)
         self._watched = [one for one in self._watched if len(one[2]) < WATCHED_STEPS]
 
-    def _stretch(self) -> float:
+    def stretch(self) -> float:
         """Returns the steps of a single process for each global step. A script creates its scheduler for the whole dataset."""
         feed = self._feed
         if not self._has_loop_epochs:

@@ -41,7 +41,7 @@ internal sealed class Heartbeats
     private TimeSpan _createdAt;
     private PeerList? _expected;
     private bool _isStarted, _isClosed, _awaitsSilent;
-    private volatile bool _hasSwitchedMethod;
+    private (MethodVote Vote, bool IsFixed) _method;
 
     /// <summary>Requests to the next heartbeat: to send the record to all peers at once, and to dial them without a back-off.</summary>
     private bool _hasUrgentChange, _mustRedial;
@@ -112,11 +112,11 @@ internal sealed class Heartbeats
     /// <summary>The number of workers that are known to train, including this one. Without heartbeats, all configured ones count.</summary>
     public int Trainers => Volatile.Read(ref _isStarted) ? View.Trainers : _endpoint.Peers.WorkerCount;
 
+    /// <summary>Whether peers need not wait for a tick to count this worker in <see cref="Trainers"/>.</summary>
+    public bool AnnouncesFirstStep { get; set; }
+
     /// <summary>The time from one tick to the next.</summary>
     public TimeSpan Interval => _endpoint.Options.Timeout / TicksPerTimeout;
-
-    /// <summary>Whether any worker of this run has switched its method. Every message carries this flag, and it is never cleared.</summary>
-    public bool HasSwitchedMethod => _hasSwitchedMethod;
 
     /// <inheritdoc cref="IRelays.EndedBy"/>
     public string? EndedByAtRelay => _endpoint.Dialer.Relays?.EndedBy;
@@ -133,7 +133,7 @@ internal sealed class Heartbeats
         get
         {
             lock (_lock)
-                return new(_id, _terms, Fingerprint, _hasSwitchedMethod);
+                return new(_id, _terms, Fingerprint, _method.Vote);
         }
     }
 
@@ -174,8 +174,12 @@ internal sealed class Heartbeats
             return _record.MayBeInOutage(peer);
     }
 
-    /// <summary>Sets <see cref="HasSwitchedMethod"/>.</summary>
-    public void SwitchMethod() => _hasSwitchedMethod = true;
+    /// <summary>Counts a vote for the run's method, until this worker has fixed its own.</summary>
+    public void Count(MethodVote vote, bool isFinal = false)
+    {
+        lock (_lock)
+            _method = isFinal || (!_method.IsFixed && vote.Value > _method.Vote.Value) ? (vote, isFinal) : _method;
+    }
 
     /// <summary>Sets the terms of the program's plan.</summary>
     public void Declare(in RunTerms terms, long ownSamples)
@@ -234,11 +238,15 @@ internal sealed class Heartbeats
     /// <summary>Counts a step of this worker.</summary>
     public void CountStep(long samples, TimeSpan duration)
     {
+        bool isFirst;
         lock (_lock)
         {
-            _record.CountStep(samples, duration);
+            isFirst = _record.CountStep(samples, duration) == 1 && _isStarted;
             AgeAtLastStep = Age;
         }
+
+        if (isFirst && AnnouncesFirstStep)
+            Publish(static self => self with { Heartbeat = self.Heartbeat + 1 });
     }
 
     /// <summary>
@@ -316,8 +324,6 @@ internal sealed class Heartbeats
             if (refusal is null)
             {
                 _id = id!.Value;
-                if (theirs.HasSwitchedMethod)
-                    SwitchMethod();
                 if (_isStarted && _record.TryMarkRestarted(message.Sender, message.Incarnation))
                     _view = null;
             }

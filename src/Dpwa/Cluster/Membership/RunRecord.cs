@@ -126,11 +126,12 @@ internal sealed class RunRecord(WorkerEntry self, Func<long>? bytesSent = null, 
         IsStalled = detectsStalls && _stall.IsStalled,
     };
 
-    /// <summary>Counts a step of this worker. The next heartbeat tells the peers.</summary>
-    public void CountStep(long samples, TimeSpan duration)
+    /// <summary>Counts a step of this process, and returns their number. The next heartbeat tells the peers.</summary>
+    public long CountStep(long samples, TimeSpan duration)
     {
         _own = (_own.Steps + 1, _own.Samples + samples, _own.Time + duration);
         _stall.Stepped();
+        return _own.Steps;
     }
 
     /// <summary>Counts a running transfer as a sign of life, because it blocks the heartbeats on its connection.</summary>

@@ -7,9 +7,9 @@ namespace Dpwa.Cluster.Membership;
 /// <param name="Run">The run that the worker belongs to.</param>
 /// <param name="Terms">The terms of its plan.</param>
 /// <param name="Fingerprint">The fingerprint of its model's layout; 0 until that is known.</param>
-/// <param name="HasSwitchedMethod">Whether its run has left AD-PSGD for sparse gossip, or has started with that.</param>
+/// <param name="Method">Its vote for the method of the run.</param>
 /// <param name="Step">The number of steps that it has started, from which peers estimate its speed.</param>
-internal readonly record struct RunStamp(RunId Run, RunTerms Terms, ulong Fingerprint, bool HasSwitchedMethod, ulong Step = 0)
+internal readonly record struct RunStamp(RunId Run, RunTerms Terms, ulong Fingerprint, MethodVote Method, ulong Step = 0)
 {
     /// <summary>Returns the stamp of the last message of a call; <c>default</c> if it has no valid one.</summary>
     public static RunStamp Of(ICall call)
@@ -20,14 +20,14 @@ internal readonly record struct RunStamp(RunId Run, RunTerms Terms, ulong Finger
     }
 
     public static RunStamp Read(ref WireReader reader) =>
-        new(reader.Fixed<RunId>(), reader.Fixed<RunTerms>(), reader.Fixed<ulong>(), reader.Flag(), reader.Fixed<ulong>());
+        new(reader.Fixed<RunId>(), reader.Fixed<RunTerms>(), reader.Fixed<ulong>(), reader.Fixed<MethodVote>(), reader.Fixed<ulong>());
 
     public void Write(ref WireWriter writer)
     {
         writer.Fixed(Run);
         writer.Fixed(Terms);
         writer.Fixed(Fingerprint);
-        writer.Flag(HasSwitchedMethod);
+        writer.Fixed(Method);
         writer.Fixed(Step);
     }
 
@@ -36,6 +36,9 @@ internal readonly record struct RunStamp(RunId Run, RunTerms Terms, ulong Finger
         Fingerprint != 0 && theirs.Fingerprint != 0 && Fingerprint != theirs.Fingerprint ? RefusalReason.OtherModel
         : Terms.ConflictWith(theirs.Terms) ? RefusalReason.OtherTerms
         : null;
+
+    /// <summary>Returns true if the peer is known to have this model, in the same training of its program; otherwise, false.</summary>
+    public bool TrainsLike(in RunStamp theirs) => Fingerprint == theirs.Fingerprint && !Run.HasOtherNumberThan(theirs.Run);
 
     /// <summary>Explains why a peer is not in this worker's run. Between the runs of a sweep, that is normal for a while.</summary>
     public Failure Explain(in RunStamp theirs, string peer)

@@ -110,14 +110,6 @@ internal sealed class ActiveExchanges(WorkerContext context, WorkerPolicies poli
             _all.RemoveAt(IndexOf(peer, isOwn));
     }
 
-    /// <summary>Lists the swaps in progress, without allocating.</summary>
-    public void ListTransfers(List<ActiveSwap> transfers)
-    {
-        transfers.Clear();
-        lock (_lock)
-            transfers.AddRange(_all);
-    }
-
     private int IndexOf(ulong peer, bool isOwn)
     {
         for (int i = 0; i < _all.Count; i++)

@@ -2,6 +2,7 @@ using Dpwa.Methods.Pairwise;
 using Dpwa.Monitoring;
 using Dpwa.Run.Policies;
 using Dpwa.Run.Replicas;
+using Dpwa.Run.StateTransfer;
 using Dpwa.Tensors.Staging;
 using Dpwa.Transport;
 using Dpwa.Transport.Wire;
@@ -50,9 +51,6 @@ internal sealed class AdPsgdMethod : IMethod
 
     public StepExchange Exchange { get; }
 
-    /// <summary>The time that the training thread has spent on copying the model in the last step.</summary>
-    public TimeSpan CopyTime { get; private set; }
-
     private bool IsSyncDue => _replica.HasRemoteUpdates || _parts.Steps.ExchangesNext;
 
     public bool IsExchanging => Exchange.IsUnderWay || Swaps.IsAnswering;
@@ -63,7 +61,6 @@ internal sealed class AdPsgdMethod : IMethod
             _live.Sync();
         bool exchanges = _parts.Steps.Begin() && _ahead.Count == 0;
         _ahead = default;
-        CopyTime = default;
 
         // The exchange waits until the last read has been published, so that the peer does not get an older model.
         if (exchanges && _staging?.TryDefer(_beginExchange) != true)
@@ -87,7 +84,7 @@ internal sealed class AdPsgdMethod : IMethod
         return result;
     }
 
-    public Task<BootstrapResult> JoinAsync(TimeSpan timeout, bool isOptional) => _parts.NewLateJoin().RunAsync(timeout, isOptional);
+    public LateJoin BeginJoin() => _parts.NewLateJoin();
 
     public void TakeJoinedModel() => _live.Sync();
 
@@ -137,7 +134,6 @@ internal sealed class AdPsgdMethod : IMethod
         if (!needsSync && _staging!.IsRunning && _staging.TryQueue())
             return false;
         bool isFinite = _live.Sync().IsFinite;
-        CopyTime = _live.SyncTime;
         _job?.HasFoundNotFinite = false;
         return !isFinite && _live.Recovers;
     }

@@ -2,6 +2,7 @@ using System.Runtime.CompilerServices;
 using Dpwa.Cluster.Membership;
 using Dpwa.Execution;
 using Dpwa.Methods.Pairwise;
+using Dpwa.Monitoring;
 using Dpwa.Peers;
 using Dpwa.Run.Policies;
 using Dpwa.Run.Progress;
@@ -20,6 +21,9 @@ internal sealed class ModelSwap(
     WorkerContext context, ITransport transport, Replica replica, ReplicaClock clock, WorkerPolicies policies, ModelComparison comparison,
     DecisionLog decisions, StepResults results, ScheduleTransfer schedules) : IExchange
 {
+    /// <summary>A swap is slow if it takes longer than both of these.</summary>
+    private const double SlowSteps = 4, SlowSeconds = 0.5;
+
     private static readonly Pool<Ledger> Ledgers = new(static () => new());
 
     private readonly ActiveExchanges _active = new(context, policies);
@@ -29,35 +33,25 @@ internal sealed class ModelSwap(
 
     private static readonly Failure AlreadyExchanging = new(FailureKind.Busy, "the previous exchange with the peer is still in progress");
 
+    private int _slowSwaps;
+
     /// <summary>A test hook, called after each commit attempt with the peer's model and the snapshot that was sent.</summary>
     public Action<ModelInfo, Snapshot, CommitOutcome>? Decided { get; set; }
 
     /// <summary>Called after an exchange has changed the shared state.</summary>
     public Action? Applied { get; set; }
 
-    /// <summary>Called with the peer and the duration of each swap that has been completed.</summary>
-    public Action<ulong, TimeSpan>? Swapped { get; set; }
-
-    /// <summary>Returns true once another method has taken over.</summary>
-    public Func<bool>? Retired { get; set; }
-
-    /// <inheritdoc/>
-    public bool IsRetired => Retired?.Invoke() is true;
-
     /// <inheritdoc/>
     public bool IsAnswering => _active.IsAnswering;
 
     /// <inheritdoc/>
-    public bool IsFree => _active.IsFree && replica.Newest is not null && !IsRetired;
+    public bool IsFree => _active.IsFree && replica.Newest is not null;
 
     /// <inheritdoc/>
     public bool MayAskAgain => _active.IsFree;
 
     /// <summary>Starts or stops accepting offers. Once it has stopped, <see cref="IsAnswering"/> cannot become true.</summary>
     public void Accept(bool accepts) => _active.Accept(accepts);
-
-    /// <inheritdoc cref="ActiveExchanges.ListTransfers"/>
-    public void ListTransfers(List<ActiveSwap> transfers) => _active.ListTransfers(transfers);
 
     /// <inheritdoc/>
     [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
@@ -103,7 +97,7 @@ internal sealed class ModelSwap(
             return;
         }
 
-        if (call.Record is not { } peer || IsRetired || !_active.TryAnswer(call))
+        if (call.Record is not { } peer || !_active.TryAnswer(call))
         {
             call.Refuse(RefusalReason.Busy);
             return;
@@ -143,7 +137,7 @@ internal sealed class ModelSwap(
         // If the connection breaks or times out, these calls throw, and the shared state is unchanged.
         Failure failure = await call.Transfer.SwapAsync(own, incoming, theirs.Model.Sequence).ConfigureAwait(false);
         bool isConfirmed = await call.Transfer.ConfirmAsync(isGood: !failure.Exists, context.Now - began).ConfigureAwait(false);
-        Swapped?.Invoke(call.Message.Sender, context.Now - began);
+        WarnIfSlow(context.Now - began, call);
         if (isOwn)
             policies.Exchanged(context.Now - began);
         if (failure.Exists)
@@ -197,6 +191,15 @@ internal sealed class ModelSwap(
         {
             results.Add(results.Rejection(theirs, decisions.WhyNotApplied(theirs, result)));
         }
+    }
+
+    /// <summary>One slow swap may be due to a peer that has hung, and no other method would save the round trips.</summary>
+    private void WarnIfSlow(TimeSpan duration, ICall call)
+    {
+        double seconds = (duration - 2 * (call.Record?.Estimate.RoundTrip ?? default)).TotalSeconds, step = policies.StepTime.TotalSeconds;
+        _slowSwaps = step > 0 && seconds > Math.Max(SlowSeconds, SlowSteps * step) ? _slowSwaps + 1 : 0;
+        if (_slowSwaps > 1)
+            context.Log.Visible.Once("slow swaps")?.SwapsAreSlow(duration / policies.StepTime);
     }
 
     /// <summary>Estimates the steps that the workers have taken during an exchange.</summary>

@@ -5,6 +5,7 @@ using Dpwa.Run.Ending;
 using Dpwa.Run.Policies;
 using Dpwa.Run.Progress;
 using Dpwa.Run.Replicas;
+using Dpwa.Run.StateTransfer;
 using Dpwa.Transport;
 using Dpwa.Transport.Wire;
 
@@ -70,7 +71,7 @@ internal sealed class OneWayHost : IMethod
         _staging = new(parts, _runner);
         _download = new(parts, _runner, _sharesAnchor);
 
-        // After a switch of the method, the peers may take several steps to follow.
+        // After a resume, the peers may take several steps to connect.
         _runner.OutageSteps = parts.Clock.Step > 1 && parts.Context.Peers.Count > 0 ? AllowedOutageSteps : 0;
     }
 
@@ -83,9 +84,6 @@ internal sealed class OneWayHost : IMethod
     private double MissedShare => _streams?.MissedShare ?? 0;
 
     private int AllowedOutageSteps => _sharesAnchor && _parts.Context.Options.OutageTimeout > TimeSpan.Zero ? MaxOutageSteps : 0;
-
-    /// <summary>Returns true if there is a stream to a peer; otherwise, false.</summary>
-    public bool IsConnected(ulong peer) => _streams?.Neighbors.SendsTo(peer) is true;
 
     /// <summary>Takes over the model's device, and opens the streams of this run. Does nothing while they are open.</summary>
     public void Open()
@@ -123,10 +121,10 @@ internal sealed class OneWayHost : IMethod
         return new(_parts.Results.Take(quiet) with { ModelWasReplaced = isRestored });
     }
 
-    public Task<BootstrapResult> JoinAsync(TimeSpan timeout, bool isOptional)
+    public LateJoin BeginJoin()
     {
         Open();
-        return _parts.NewLateJoin(_download.CopyAsync, CatchesUpWith).RunAsync(timeout, isOptional);
+        return _parts.NewLateJoin(_download.CopyAsync, CatchesUpWith);
     }
 
     public void TakeJoinedModel()

@@ -14,9 +14,6 @@ internal interface IExchange
     /// <summary>Whether this worker may start an exchange while its previous one is still in progress.</summary>
     bool MayAskAgain => false;
 
-    /// <summary>Whether another method has taken over, so that the failure of a last exchange means nothing.</summary>
-    bool IsRetired => false;
-
     /// <summary>Requests an exchange with a peer and carries it out. Returns the failure, or <c>default</c> on success.</summary>
     ValueTask<Failure> ExchangeAsync(PeerRecord peer);
 }

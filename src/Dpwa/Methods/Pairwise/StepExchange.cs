@@ -103,7 +103,7 @@ internal sealed class StepExchange(WorkerContext context, ITransport transport, 
 
             lock (_lock)
                 _asked.Remove(peer.Id);
-            if (context.IsClosing || method.IsRetired)
+            if (context.IsClosing)
                 return false;
             transport.Pool.Finished(peer);
 

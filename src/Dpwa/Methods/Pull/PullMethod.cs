@@ -90,7 +90,7 @@ internal sealed class PullMethod : IMethod, IExchange
         return theirs is null ? earlier : Mix(theirs, _response.Info, loss);
     }
 
-    public Task<BootstrapResult> JoinAsync(TimeSpan timeout, bool isOptional) => _parts.NewLateJoin().RunAsync(timeout, isOptional);
+    public LateJoin BeginJoin() => _parts.NewLateJoin();
 
     public void TakeJoinedModel() => _parts.Live.Sync();
 

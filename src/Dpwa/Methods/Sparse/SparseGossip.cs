@@ -19,8 +19,9 @@ namespace Dpwa.Methods.Sparse;
 /// </code>
 /// <para>The method combines ideas of SparseLoCo (arXiv 2508.15706) and CocktailSGD (Wang et al., ICML 2023).</para>
 /// </remarks>
+/// <param name="beta1Phase">Returns how far Adam's β1 has been lowered, without which the settings for many workers overshoot.</param>
 [SkipLocalsInit]
-internal sealed class SparseGossip : OneWayMethod
+internal sealed class SparseGossip(Func<double>? beta1Phase = null) : OneWayMethod
 {
     /// <summary>The share of the weights that all workers together publish in a step, if the links allow it. More does not help.</summary>
     private const double Rate = 0.02;
@@ -30,6 +31,9 @@ internal sealed class SparseGossip : OneWayMethod
 
     /// <summary>The strength of the pull towards the anchor.</summary>
     private const float Pull = 3;
+
+    /// <summary>That pull discards most of the progress of many workers, so they pull less, and publish more than their residual.</summary>
+    private const float PullOfMany = 1.5f, GainOfMany = 1.5f, FewWorkers = 4, ManyWorkers = 16;
 
     /// <summary>
     /// The share of its residual that a weight keeps if a peer publishes it. If all workers have made the same correction, as SGD does in
@@ -72,11 +76,13 @@ internal sealed class SparseGossip : OneWayMethod
         double wanted = block.Length * Math.Min(MaxDensity, block.Steps * Rate) / block.Workers;
         double allowed = Math.Min(wanted, block.Budget / state.BytesPerValue), unit = Math.Clamp(wanted, 1, MinValues);
         double count = (allowed >= unit ? allowed : block.Random.NextDouble() * unit < allowed ? unit : 0) + block.Random.NextDouble();
+        float many = Math.Clamp((block.Workers - FewWorkers) / (ManyWorkers - FewWorkers), 0, 1) * (float)(beta1Phase?.Invoke() ?? 0);
+        float kept = MathF.Exp(-float.Lerp(Pull, PullOfMany, many) * state.Heard / block.Length), lead = many * (GainOfMany - 1);
         Span<int> indices = stackalloc int[WeightBlock.MaxLength];
         if (TopK.Select(block.Residual, (int)count, ref state.Threshold, indices) is var chosen and > 0)
-            state.BytesPerValue = (float)(Publish(block, weights, indices[..chosen]) + Overhead) / chosen;
+            state.BytesPerValue = (float)(Publish(block, weights, indices[..chosen], lead, kept) + Overhead) / chosen;
 
-        block.Pull(1 - MathF.Exp(-Pull * state.Heard / block.Length));
+        block.Pull(1 - kept);
         state.Heard = 0;
     }
 
@@ -105,10 +111,10 @@ internal sealed class SparseGossip : OneWayMethod
 
     /// <summary>
     /// Publishes the chosen weights as multiples of half their mean residual, and returns the size of the message. The rounding error stays
-    /// in the residual.
+    /// in the residual. The weights first move on by <paramref name="lead"/> times their residual.
     /// </summary>
     [MethodImpl(MethodImplOptions.AggressiveOptimization)]
-    private static int Publish(WeightBlock block, ReadOnlySpan<float> weights, ReadOnlySpan<int> indices)
+    private static int Publish(WeightBlock block, ReadOnlySpan<float> weights, ReadOnlySpan<int> indices, float lead, float kept)
     {
         ReadOnlySpan<float> residual = block.Residual;
         Span<float> values = stackalloc float[indices.Length];
@@ -117,7 +123,7 @@ internal sealed class SparseGossip : OneWayMethod
         for (int i = 0; i < indices.Length; i++)
         {
             sum += Math.Abs(residual[indices[i]]);
-            values[i] = weights[indices[i]];
+            values[i] = weights[indices[i]] + lead * residual[indices[i]];
         }
 
         float step = SparseCodec.StepFor(sum / indices.Length / 2, Math.Abs(TensorPrimitives.MaxMagnitude<float>(values)));
@@ -126,6 +132,13 @@ internal sealed class SparseGossip : OneWayMethod
         TensorPrimitives.ConvertToIntegerNative<float, int>(values, levels);
         TensorPrimitives.Multiply(values, step, values);
         block.SetAnchor(indices, values);
+        if (lead > 0)
+        {
+            // The pull that follows covers the rest of the way.
+            for (int i = 0; i < indices.Length; i++)
+                values[i] = kept * lead * residual[indices[i]];
+            block.Update(indices, scale: 1, values);
+        }
 
         Span<byte> message = SparseCodec.Encode(block.Length, indices, levels, step, stackalloc byte[SparseCodec.BufferBytes]);
         block.SendToAll(message);

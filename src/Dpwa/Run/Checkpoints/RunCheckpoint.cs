@@ -20,7 +20,7 @@ internal static class RunCheckpoint
         var writer = new WireWriter(bytes);
         writer.Fixed(continues ? id.Value : 0);
         writer.Fixed(continues ? clock.Version.Lineage : default);
-        writer.Number(continues && heartbeats.HasSwitchedMethod ? 1 : 0);
+        writer.Fixed(continues ? heartbeats.Stamp.Method.Saved : default);
         LedgerFormat.Write(ref writer, ledger);
         return new(clock.Version.Clock, clock.Step, Convert.ToBase64String([.. bytes.AsSpan(0, writer.Length), .. record]));
     }
@@ -36,8 +36,7 @@ internal static class RunCheckpoint
         clock.Restore(state, saved?.Lineage ?? 0, saved?.Ledger);
         if (saved is not null)
             heartbeats.Restore(saved.Id, saved.Record);
-        if (saved is { HasSwitchedMethod: true })
-            heartbeats.SwitchMethod();
+        heartbeats.Count(saved?.Method.Saved ?? default);
     }
 
     private static Contents? TryDecode(string text)
@@ -46,10 +45,10 @@ internal static class RunCheckpoint
         uint id = reader.Fixed<uint>();
         ushort lineage = reader.Fixed<ushort>();
         var ledger = new Ledger();
-        bool hasSwitchedMethod = reader.Number(max: 1) == 1;
+        MethodVote method = reader.Fixed<MethodVote>();
         LedgerFormat.Read(ref reader, ledger);
-        return RecordFormat.TryDecode(reader.Rest) is { } record ? new(id, lineage, hasSwitchedMethod, ledger, record) : null;
+        return RecordFormat.TryDecode(reader.Rest) is { } record ? new(id, lineage, method, ledger, record) : null;
     }
 
-    private sealed record Contents(uint Id, ushort Lineage, bool HasSwitchedMethod, Ledger Ledger, RecordMessage Record);
+    private sealed record Contents(uint Id, ushort Lineage, MethodVote Method, Ledger Ledger, RecordMessage Record);
 }

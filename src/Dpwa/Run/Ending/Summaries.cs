@@ -37,7 +37,6 @@ internal static class Summaries
             SamplesReadTwice = Math.Max(0, workers.Sum(worker => worker.Samples) - read),
             Workers = workers,
             Duration = duration,
-            RelativeThroughput = RelativeThroughput(record, read, duration),
             SavedBy = endedBy,
             HasLostFinalModel = record.Saved is { Seal.EndsRun: true } || record.Gone.Any(peer => peer.Seal.EndsRun),
             HasLostOwnData = ledger.Plan.Terms.Data == DataKind.Own && workers.Any(worker => worker.IsMissing),
@@ -46,18 +45,6 @@ internal static class Summaries
 
     /// <summary>A run can end before any worker has reached the end of its stream. Its length then stays unknown.</summary>
     private static long PlannedIn(Ledger ledger) => ledger.Total == TrainingPlan.MaxSamples ? 0 : ledger.Total;
-
-    /// <summary>Samples from before a resume count only if their time does. Without a plan, all steps count as useful.</summary>
-    private static double? RelativeThroughput(RecordView record, long read, TimeSpan duration)
-    {
-        // A few steps say little about a worker's speed.
-        long minSteps = Math.Min(10, record.All.Max(worker => worker.Steps));
-        double fastest = record.All.Where(worker => worker.Steps >= minSteps && worker.TrainingTime > TimeSpan.Zero)
-            .Select(worker => (read > 0 ? worker.Samples : worker.Steps) / worker.TrainingTime.TotalSeconds).DefaultIfEmpty().Max();
-        long useful = read > 0 ? Math.Min(read, record.All.Sum(worker => worker.Samples)) : record.All.Sum(worker => worker.Steps);
-        double ratio = useful / duration.TotalSeconds / fastest;
-        return double.IsFinite(ratio) && record.All.Count() < RecordFormat.MaxEntries ? ratio : null;
-    }
 
     private static IEnumerable<WorkerShare> Shares(RecordView record, IEnumerable<string> names, SealedModel? final, TimeSpan duration)
     {

@@ -31,14 +31,11 @@ internal static class SummaryText
             yield return Samples(run, knowsRepeats: unattributed <= 0);
         if (unattributed > 0 && joined.Length <= MaxRows)
             yield return Invariant($"The total also includes {unattributed:N0} {unit} from before the run was resumed or a worker exited.");
+        if (run.Recipe is not null)
+            yield return $"Recipe: {run.Recipe}";
         if (run.Loss is { } loss)
             yield return Invariant($"Training loss: {loss:G4} in the last steps");
         yield return $"Time: {Time(run.Duration)}, of which the final merge took {Time(run.MergeTime)}";
-        if (run.RelativeThroughput is { } ratio && joined.Length > 1)
-            yield return Invariant($"Throughput: {ratio:0.0} × the useful {unit} per second of the fastest worker, start and end included");
-
-        if (run.IsOnlyInSaver && joined.Length > 1)
-            yield return "Only the saver has the final model. The others keep nearly equal weights, unless you set 'final_model: all'.";
 
         // Most programs save with their framework's functions, of which Dpwa learns nothing.
         string host = Array.Find(joined, worker => worker.Name == run.SavedBy)?.Host is [_, ..] name ? $" on {name}" : "";

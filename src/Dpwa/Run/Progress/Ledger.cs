@@ -29,6 +29,8 @@ internal sealed class Ledger
     /// <summary>Whether the plan has continued from a relay's anchor, without the updates that nobody had published.</summary>
     public bool HasLostResiduals { get; set; }
 
+    public FactorState Factor { get; set; }
+
     /// <summary>The number of samples of each lane that the model contains. They always form a prefix of the lane.</summary>
     public Span<long> Cursors => _cursors;
 
@@ -97,6 +99,7 @@ internal sealed class Ledger
         Plan = plan;
         Creator = creator;
         HasLostResiduals = false;
+        Factor = default;
         if (_cursors.Length != plan.Lanes)
             _cursors = new long[plan.Lanes];
         Array.Clear(_cursors);
@@ -142,6 +145,7 @@ internal sealed class Ledger
         {
             Creator = Math.Min(Creator, other.Creator);
             HasLostResiduals |= other.HasLostResiduals;
+            Factor = Factor.Join(other.Factor);
             for (int lane = 0; lane < _cursors.Length; lane++)
                 _cursors[lane] = Math.Max(_cursors[lane], other._cursors[lane]);
             Stream?.Join(other.Stream!.Lengths);
@@ -175,6 +179,7 @@ internal sealed class Ledger
         if (Plan.Exists || other.Plan.Exists)
             Begin(other.Plan, other.Creator);
         HasLostResiduals = other.HasLostResiduals;
+        Factor = other.Factor;
         other._cursors.CopyTo(Cursors);
         Stream?.Join(other.Stream!.Lengths);
     }

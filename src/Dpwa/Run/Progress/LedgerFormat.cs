@@ -7,7 +7,7 @@ namespace Dpwa.Run.Progress;
 internal static class LedgerFormat
 {
     public static int MaxBytes(Ledger ledger) =>
-        128 + 5 * Ledger.Counters + 40 * ledger.Tallies.Length + 8 * (ledger.Cursors.Length + ledger.Plan.Shards);
+        128 + 5 * Ledger.Counters + 48 * ledger.Tallies.Length + 8 * (ledger.Cursors.Length + ledger.Plan.Shards);
 
     public static void Write(ref WireWriter writer, Ledger ledger)
     {
@@ -16,6 +16,7 @@ internal static class LedgerFormat
         foreach (uint count in steps)
             writer.Number(count);
 
+        writer.Number(ledger.Factor.Level + 8 * ledger.Factor.Barred + (ledger.Factor.IsUnstable ? 64 : 0));
         TrainingPlan plan = ledger.Plan;
         writer.Number(plan.WorldSize);
         if (!plan.Exists)
@@ -45,6 +46,13 @@ internal static class LedgerFormat
         foreach (ref uint count in ledger.Steps[..counters])
             count = (uint)reader.Number(uint.MaxValue);
 
+        int factor = (int)reader.Number(sbyte.MaxValue);
+        ReadPlan(ref reader, ledger, counters);
+        ledger.Factor = new(factor % 8, factor / 8 % 8, factor >= 64);
+    }
+
+    private static void ReadPlan(ref WireReader reader, Ledger ledger, int counters)
+    {
         int worldSize = (int)reader.Number(TrainingPlan.MaxWorldSize);
         TrainingPlan plan = worldSize == 0 ? default : new(
             reader.Fixed<RunTerms>(), reader.Number(TrainingPlan.MaxSamples), worldSize, (int)reader.Number(int.MaxValue),
@@ -72,8 +80,10 @@ internal static class LedgerFormat
     {
         foreach (long count in (ReadOnlySpan<long>)[tally.Samples, tally.Skipped, tally.Tokens, tally.LossSteps])
             writer.Number(Math.Min(count, Tally.MaxCount));
-        if (tally.LossSteps > 0)
-            writer.Fixed(tally.LossSum);
+        if (tally.LossSteps == 0)
+            return;
+        writer.Fixed(tally.LossSum);
+        writer.Fixed(tally.LossVariance);
     }
 
     private static Tally ReadTally(ref WireReader reader)
@@ -83,6 +93,8 @@ internal static class LedgerFormat
         long tokens = reader.Number(Tally.MaxCount);
         long steps = reader.Number(Tally.MaxCount);
         double sum = steps > 0 ? reader.Fixed<double>() : 0;
-        return reader.Require(Math.Abs(sum) <= Tally.MaxLoss * Tally.MaxCount) ? new(samples, tokens, steps, sum, skipped) : default;
+        double variance = steps > 0 ? reader.Fixed<double>() : 0;
+        bool isValid = Math.Abs(sum) <= Tally.MaxLoss * Tally.MaxCount && double.IsFinite(variance) && variance >= 0;
+        return reader.Require(isValid) ? new(samples, tokens, steps, sum, skipped, variance) : default;
     }
 }

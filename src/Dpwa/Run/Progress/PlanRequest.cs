@@ -47,6 +47,9 @@ internal sealed record PlanRequest(DataKind Data, LengthUnit Unit, double Length
     /// <summary>The steps of any workers that count as one step of the program; null for the world size of the plan.</summary>
     public double? WorkersPerStep { get; init; }
 
+    /// <summary>For the output: the batches in a step of this worker, and in one of the recipe; 0 if they are not known.</summary>
+    public (int Own, int Recipe) Accumulation { get; init; }
+
     /// <summary>The program's steps in a checkpoint that has no ledger.</summary>
     public double StepsDone { get; init; }
 
@@ -95,7 +98,9 @@ internal sealed record PlanRequest(DataKind Data, LengthUnit Unit, double Length
         plan = plan with { Terms = agreed.Terms, Total = agreed.TotalOf(plan), IsSharded = isExtended ? old.IsSharded : canShard };
 
         long[] before = ledger.Cursors.ToArray(), lengths = isExtended ? ledger.Stream?.Lengths.ToArray() ?? [] : [];
+        FactorState factor = done > 0 ? ledger.Factor : default;
         ledger.Begin(plan, rank);
+        ledger.Factor = factor;
         foreach (ref Tally tally in done == 0 ? ledger.Tallies : [])
             tally = tally with { Skipped = 0 };
         if (lengths.Length > 0)

@@ -6,7 +6,8 @@ namespace Dpwa.Run.Progress;
 /// <param name="LossSteps">The number of steps that had a finite loss.</param>
 /// <param name="LossSum">The sum of these losses.</param>
 /// <param name="Skipped">The samples that the cursors have passed although no step has trained on them.</param>
-internal readonly record struct Tally(long Samples, long Tokens, long LossSteps, double LossSum, long Skipped = 0)
+/// <param name="LossVariance">The variance of <paramref name="LossSum"/>; see <see cref="LossNoise"/>.</param>
+internal readonly record struct Tally(long Samples, long Tokens, long LossSteps, double LossSum, long Skipped = 0, double LossVariance = 0)
 {
     /// <summary>The limit of the counts, below which the sum over all workers is exact in a double.</summary>
     public const long MaxCount = 1L << 48;
@@ -16,11 +17,7 @@ internal readonly record struct Tally(long Samples, long Tokens, long LossSteps,
 
     public static Tally operator +(in Tally one, in Tally other) => new(
         one.Samples + other.Samples, one.Tokens + other.Tokens, one.LossSteps + other.LossSteps, one.LossSum + other.LossSum,
-        Math.Max(0, one.Skipped + other.Skipped));
-
-    /// <summary>Returns the tally of one step.</summary>
-    public static Tally Of(long samples, long tokens, double loss) =>
-        double.IsFinite(loss) ? new(samples, tokens, 1, Math.Clamp(loss, -MaxLoss, MaxLoss)) : new(samples, tokens, 0, 0);
+        Math.Max(0, one.Skipped + other.Skipped), one.LossVariance + other.LossVariance);
 
     /// <summary>Returns true if this tally of a worker includes more of its steps than another; otherwise, false.</summary>
     public bool IsLaterThan(in Tally other) =>

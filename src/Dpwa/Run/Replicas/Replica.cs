@@ -238,7 +238,7 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     }
 
     /// <summary>Makes the swaps in progress stale, so that they change nothing.</summary>
-    public void DiscardSwaps()
+    private void DiscardSwaps()
     {
         lock (_writer)
             _replacedAt = _lastSequence + 1;

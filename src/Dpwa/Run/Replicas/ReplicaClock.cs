@@ -162,6 +162,13 @@ internal sealed class ReplicaClock(ulong incarnation, int counter)
         }
     }
 
+    /// <summary>Adds decisions about the learning rate to those of the live model, and returns the result.</summary>
+    public FactorState JoinFactor(FactorState state)
+    {
+        lock (_lock)
+            return _live.Factor = _live.Factor.Join(state);
+    }
+
     /// <summary>Sets <see cref="Ledger.HasLostResiduals"/> in the shared state.</summary>
     public void LoseResiduals()
     {

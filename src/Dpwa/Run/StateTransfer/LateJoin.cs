@@ -1,4 +1,3 @@
-using Dpwa.Cluster.Discovery;
 using Dpwa.Cluster.Membership;
 using Dpwa.Execution;
 using Dpwa.Monitoring;
@@ -14,14 +13,12 @@ namespace Dpwa.Run.StateTransfer;
 /// <summary>Downloads a peer's model, and makes it the shared state. Returns its description, or the failure.</summary>
 internal delegate ValueTask<Response<ModelInfo>> CopyModel(PeerRecord peer, DownloadRequest request);
 
-/// <summary>Copies the model of a random peer, or else of the relay, to a worker that joins late, before its first step.</summary>
+/// <summary>Copies the model of the most advanced peer, or else of the relay, to a worker before its first step.</summary>
 internal sealed class LateJoin(
-    WorkerContext context, ITransport transport, Heartbeats heartbeats, AddressGossip? addresses, ReplicaClock clock, DecisionLog decisions,
+    WorkerContext context, ITransport transport, Heartbeats heartbeats, ReplicaClock clock, DecisionLog decisions,
     ScheduleTransfer schedules, CopyModel copy)
 {
     private const int MaxFailures = 3;
-
-    private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(50);
 
     /// <summary>The longest wait for the saver of the last run, whose program may evaluate or upload the model first.</summary>
     private static readonly TimeSpan MaxWaitForSaver = TimeSpan.FromMinutes(10);
@@ -41,49 +38,48 @@ internal sealed class LateJoin(
     /// Makes a peer's model the shared state, with its clock, step and ledger. Ends when it has arrived, when no peer has one that has
     /// been trained longer, or after a timeout without progress.
     /// </summary>
+    /// <param name="peers">The result of the <see cref="PeerSurvey"/>.</param>
     /// <param name="timeout">The timeout.</param>
     /// <param name="isOptional">true to ask each peer only once, and to copy only a model that has been trained much longer: when
     /// all workers start together, none of them waits.</param>
-    public async Task<BootstrapResult> RunAsync(TimeSpan timeout, bool isOptional)
+    public async Task<BootstrapResult> RunAsync(SurveyedPeer[] peers, TimeSpan timeout, bool isOptional)
     {
-        TimeSpan began = context.Now;
-        while (addresses is { IsStarting: true } && context.Now < began + timeout)
-            await context.PauseAsync(RetryDelay).ConfigureAwait(false);
         if (Saver is not null && await FollowSaverAsync(Saver).ConfigureAwait(false) is { } followed)
             return followed;
-        BootstrapResult result = await AskPeersAsync(timeout, isOptional).ConfigureAwait(false);
+        BootstrapResult result = await AskPeersAsync(peers, timeout, isOptional).ConfigureAwait(false);
         return result.HasModel ? result : await AskRelayAsync().ConfigureAwait(false) ?? result;
     }
 
-    private async ValueTask<BootstrapResult> AskPeersAsync(TimeSpan timeout, bool isOptional)
+    private async ValueTask<BootstrapResult> AskPeersAsync(SurveyedPeer[] peers, TimeSpan timeout, bool isOptional)
     {
         _progressedAt = context.Now;
-        string why = "this worker has no peers";
-        var failures = context.Peers.Ids.ToDictionary(peer => peer, _ => 0);
-        while (context.Now < _progressedAt + timeout && failures.Count > 0 && !context.IsClosing)
+        string why = peers is [{ Pong.IsSuccess: false } first, ..] ? first.Pong.Failure.Text
+            : context.Peers.Count == 0 ? "this worker has no peers" : "the timeout has expired";
+        var queue = new Queue<(ulong Id, Response<ModelInfo> Pong, int Failures)>(
+            peers.Where(one => one.Pong.IsSuccess || !isOptional).Select(one => (one.Id, one.Pong, one.Pong.IsSuccess ? 0 : 1)));
+        while (context.Now < _progressedAt + timeout && !context.IsClosing && queue.Count > 0)
         {
-            ulong id = Choose(failures.Keys);
-            if (context.Peers.Record(id) is { } peer)
+            (ulong id, Response<ModelInfo> pong, int failures) = queue.Dequeue();
+            if (context.Peers.Record(id) is not { } peer)
+                continue;
+            (Failure failure, BootstrapResult copied) = isOptional || clock.Step > 0
+                ? await CopyIfNewerAsync(peer, pong).ConfigureAwait(false)
+                : await CopyFromAsync(peer).ConfigureAwait(false);
+            if (!failure.Exists)
+                return copied;
+            why = failure.Text;
+
+            // If the most advanced peer is not ahead, this worker is up to date.
+            if (failure.Kind == FailureKind.NothingNewer && id == peers[0].Id)
+                break;
+
+            // A busy peer has a model, so it is worth retrying.
+            bool mayRetry = failure.Kind is FailureKind.Closed or FailureKind.Broken or FailureKind.TimedOut or FailureKind.Checksum;
+            if (failure.Kind == FailureKind.Busy || (!isOptional && mayRetry && ++failures < MaxFailures))
             {
-                (Failure failure, BootstrapResult copied) = await CopyAsync(peer, isOptional || clock.Step > 0).ConfigureAwait(false);
-                if (!failure.Exists)
-                    return copied;
-                why = failure.Text;
-
-                // If one peer is not ahead, this worker is up to date.
-                if (failure.Kind == FailureKind.NothingNewer)
-                    break;
-
-                // A busy peer has a model, so it is worth retrying.
-                bool mayRetry = failure.Kind is FailureKind.Closed or FailureKind.Broken or FailureKind.TimedOut or FailureKind.Checksum;
-                if (!isOptional && (failure.Kind == FailureKind.Busy || (mayRetry && ++failures[id] < MaxFailures)))
-                {
-                    await context.PauseAsync(RetryDelay).ConfigureAwait(false);
-                    continue;
-                }
+                queue.Enqueue((id, pong, failures));
+                await context.PauseAsync(PeerSurvey.RetryDelay).ConfigureAwait(false);
             }
-
-            failures.Remove(id);
         }
 
         return new(null, 0, 0, 0, default, context.IsClosing ? "this worker is shutting down" : why);
@@ -131,16 +127,14 @@ internal sealed class LateJoin(
         }
 
         heartbeats.SkipTo(kept.Offer.Run);
-        if (kept.Stamp.HasSwitchedMethod)
-            heartbeats.SwitchMethod();
-        return await CopyAsync(relay, isOnlyIfNewer: true, kept.IsOrphaned ? kept : null).ConfigureAwait(false);
+        return await CopyIfNewerAsync(relay, pong: null, kept.IsOrphaned ? kept : null).ConfigureAwait(false);
     }
 
     /// <summary>Continues a run whose workers are all gone, as from a checkpoint.</summary>
     private void Resumed(Manifest kept, bool hasCheckpoint)
     {
         heartbeats.Restore(kept.Stamp.Run.IsResumable ? kept.Stamp.Run.Value : 0, kept.Counts);
-        if (kept is { Stamp.HasSwitchedMethod: true, Offer.IsFinal: false })
+        if (kept is { Stamp.Method.IsSparse: true, Offer.IsFinal: false })
             clock.LoseResiduals();
         context.Log.Visible.ResumesFromRelay(clock.Info.Work, hasCheckpoint ? "keeps the state of its older checkpoint" : "starts anew");
     }
@@ -167,7 +161,7 @@ internal sealed class LateJoin(
 
             if (context.Now > began + context.Options.Timeout)
                 context.Log.Visible.Once("awaits saver")?.WaitsForSavedWeights(saver);
-            await context.PauseAsync(RetryDelay).ConfigureAwait(false);
+            await context.PauseAsync(PeerSurvey.RetryDelay).ConfigureAwait(false);
         }
 
         context.Log.Visible.StartsWithoutSavedWeights(saver);
@@ -179,26 +173,16 @@ internal sealed class LateJoin(
         heartbeats.View.Live.Where(peer => peer.Steps > 0).Select(peer => peer.Id).Prepend(saver)
             .FirstOrDefault(transport.IsConnected, saver));
 
-    /// <summary>Selects a random peer. If connection attempts may time out, connected peers are preferred.</summary>
-    private ulong Choose(ICollection<ulong> peers)
-    {
-        ulong[] connected = [.. peers.Where(transport.IsConnected)];
-        ulong[] candidates = connected.Length > 0 && transport.Pool.ConnectsAhead ? connected : [.. peers];
-        return candidates[context.Peers.NextRandom(candidates.Length)];
-    }
-
-    private async ValueTask<(Failure, BootstrapResult)> CopyAsync(PeerRecord peer, bool isOnlyIfNewer, Manifest? orphan = null)
+    private async ValueTask<(Failure, BootstrapResult)> CopyIfNewerAsync(
+        PeerRecord peer, Response<ModelInfo>? pong, Manifest? orphan = null)
     {
         ModelInfo own = clock.Info;
-        if (isOnlyIfNewer)
-        {
-            (Failure failure, ModelInfo theirs) = await new Ping().SendAsync(transport, peer).ConfigureAwait(false);
-            if (failure.Exists)
-                return (failure, default);
-            if (!Staleness.IsWorthCopy(own.Clock, own.Work, theirs.Clock, theirs.Work) || (orphan is null && CatchesUpWith(theirs)))
-                return (new(FailureKind.NothingNewer, $"the model of {context.Describe(peer.Id)} is not newer"), default);
-        }
-
+        (Failure failure, ModelInfo theirs) =
+            pong is { IsSuccess: true } known ? known : await new Ping().SendAsync(transport, peer).ConfigureAwait(false);
+        if (failure.Exists)
+            return (failure, default);
+        if (!Staleness.IsWorthCopy(own.Clock, own.Work, theirs.Clock, theirs.Work) || (orphan is null && CatchesUpWith(theirs)))
+            return (new(FailureKind.NothingNewer, $"the model of {context.Describe(peer.Id)} is not newer"), default);
         return await CopyFromAsync(peer, orphan).ConfigureAwait(false);
     }
 

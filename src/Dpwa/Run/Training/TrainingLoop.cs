@@ -1,5 +1,6 @@
 using Dpwa.Cluster.Membership;
 using Dpwa.Execution;
+using Dpwa.Monitoring;
 using Dpwa.Run.Progress;
 using Dpwa.Run.Replicas;
 using static System.FormattableString;
@@ -25,6 +26,12 @@ internal sealed class TrainingLoop(WorkerContext context, Heartbeats heartbeats,
     /// <summary>Before its first step, a loop that reads ahead takes the batches of up to this many steps.</summary>
     private const long MaxLookahead = 8;
 
+    /// <summary>A run of unknown length scales its learning rate like one with this many steps per worker.</summary>
+    private const double AssumedSteps = 10_000;
+
+    /// <summary>With fewer steps per worker, the slow start takes up much of a run.</summary>
+    private const int FewSteps = 200;
+
     private readonly List<DrawnBatch> _drawn = [];
     private readonly List<DrawnBatch> _consumed = [];
     private readonly Ledger _ledger = new();
@@ -36,7 +43,7 @@ internal sealed class TrainingLoop(WorkerContext context, Heartbeats heartbeats,
     private readonly Ledger _ahead = new();
     private (TrainingPlan Plan, long Work, long Samples)? _aheadOf;
     private readonly RemainingTime _remaining = new();
-    private readonly LearningRateFactor _adam = new();
+    private readonly LossNoise _noise = new();
     private SampleSelector? _selector;
     private SchedulePosition _position = new();
     private double? _ownGain;
@@ -90,8 +97,10 @@ internal sealed class TrainingLoop(WorkerContext context, Heartbeats heartbeats,
         _ => (_ledger.Stream?.Sum ?? Request.Samples) is > 0 and var samples ? (double)_ledger.Total / samples : 0,
     };
 
-    /// <inheritdoc cref="LearningRateFactor.Factor"/>
-    public double AdamFactor => _adam.Factor;
+    public RecipeScaling Scaling { get; private set; } = new(context, heartbeats, clock, shard);
+
+    /// <summary>The losses of this process.</summary>
+    public Tally OwnLosses { get; private set; }
 
     /// <summary>The plan, as of the last call of <see cref="Continues"/>.</summary>
     public TrainingPlan Plan => _ledger.Plan;
@@ -112,6 +121,13 @@ internal sealed class TrainingLoop(WorkerContext context, Heartbeats heartbeats,
 
     private double WorkersPerStep => Request!.WorkersPerStep ?? Plan.WorldSize;
 
+    /// <summary>The steps of any workers that make one step of the recipe. Epochs of common data are a recipe for one process.</summary>
+    private double Split => Request is { WorkersPerStep: null, Unit: LengthUnit.Epochs, Data: not DataKind.Own } ? 1 : WorkersPerStep;
+
+    private double RecipeSteps => Request!.Unit == LengthUnit.Steps ? Request.Length
+        : Request.Data == DataKind.Own ? PlannedSteps
+        : Math.Ceiling(Request.Length * Math.Ceiling(Plan.Total / Request.Length / Split / Plan.Batch));
+
     private bool HasNoLength => Request is { Data: DataKind.Stream, Unit: LengthUnit.Epochs, Samples: 0 };
 
     private bool IsAlone => context.Peers.Count == 0 && context.Options.Discovery is null;
@@ -124,6 +140,7 @@ internal sealed class TrainingLoop(WorkerContext context, Heartbeats heartbeats,
         Request = request;
         _selector = new(request, HasNoRank ? -1 : shard.Rank, context.Id);
         _position = new();
+        Scaling = new(context, heartbeats, clock, shard);
         IsComplete = false;
         _skipped = _withoutStep = 0;
         Metrics = default;
@@ -149,18 +166,50 @@ internal sealed class TrainingLoop(WorkerContext context, Heartbeats heartbeats,
                 + "Python: step) for each optimizer step.");
     }
 
-    /// <summary>Returns the length of the run for the log, as far as it is known: its epochs, samples and steps.</summary>
-    public string DescribePlan()
+    /// <summary>Returns the scale of the optimizer's settings for the next step.</summary>
+    public OptimizerScale Scale(OptimizerKind kind, FactorSource source)
+    {
+        double assumed = Math.Min(1, clock.Version.Clock / AssumedSteps);
+        return Request is null || !Plan.Exists
+            ? Scaling.Next(kind, source, assumed, split: null, OwnLosses)
+            : Scaling.Next(kind, source, HasNoLength && _position.Value < MinProgress ? assumed : _position.Value, Split, _ledger.Tally);
+    }
+
+    /// <summary>Logs the length of the run, as far as it is known, and what becomes of its recipe.</summary>
+    public void LogPlan(string method)
     {
         ReadLedger();
         bool isOwn = Request!.Data == DataKind.Own;
+        int workers = Scaling.WorldSize;
+        double each = Math.Ceiling(PlannedSteps * WorkersPerStep / workers - 1e-6);
         (double Count, string Unit)[] lengths =
         [
             (Math.Round(PlannedEpochs, 2), PlannedEpochs == 1 ? "epoch" : "epochs"),
             (Unit == "steps" || HasNoLength ? 0 : isOwn ? Request.SamplesOfAllEpochs : Plan.Total, Unit),
-            (PlannedSteps * (isOwn ? 1 : WorkersPerStep), isOwn ? "steps on this worker's own data" : "steps of all workers together"),
+            (isOwn ? PlannedSteps : each, isOwn ? "steps on this worker's own data" : $"steps for each of {workers} equal workers"),
         ];
-        return string.Join(", ", lengths.Where(one => one.Count > 0).Select(one => Invariant($"{one.Count:#,0.##} {one.Unit}")));
+        string length = string.Join(", ", lengths.Where(one => one.Count > 0).Select(one => Invariant($"{one.Count:#,0.##} {one.Unit}")));
+        context.Log.Visible.Plan(length, method);
+        if (Scaling.FinalFactor is null)
+            return;
+        context.Log.Visible.FactorPlan(Scaling.Describe(workers, Split));
+        if (each is > 0 and < FewSteps && workers >= 2 * Split && !isOwn)
+            context.Log.Visible.RecipeIsShort(workers, each, RecipeSteps);
+    }
+
+    /// <summary>Returns what has become of the recipe, for the summary; null if Dpwa has not changed it.</summary>
+    public string? DescribeRecipe(long mostSteps)
+    {
+        (int own, int recipe) = Request?.Accumulation ?? default;
+        string?[] parts =
+        [
+            Request is not null && PlannedSteps > 0
+                ? Invariant($"{RecipeSteps:N0} steps planned, at most {mostSteps:N0} taken by one worker")
+                : null,
+            own != recipe ? $"accumulation {own} instead of {recipe}" : own > 1 ? $"accumulation {own}" : null,
+            Invariant($"learning rate × {Scaling.FinalFactor ?? 1:0.##}"),
+        ];
+        return IsAlone || (Scaling.FinalFactor is null && own == recipe) ? null : string.Join("; ", parts.OfType<string>());
     }
 
     /// <summary>Returns the samples of the next batch. It never waits.</summary>
@@ -249,10 +298,11 @@ internal sealed class TrainingLoop(WorkerContext context, Heartbeats heartbeats,
 
         OwnSamples += samples;
         _skipped += skipped;
-        _ownGain = clock.RecordBatches(_consumed, Tally.Of(samples, _tokens, loss) with { Skipped = skipped });
+        Tally step = _noise.Add(loss);
+        OwnLosses += step;
+        _ownGain = clock.RecordBatches(_consumed, step with { Samples = samples, Tokens = _tokens, Skipped = skipped });
         heartbeats.CountStep(samples, context.Now - StepBeganAt ?? default);
         StepBeganAt = context.Now;
-        _adam.Stepped(Progress, clock.Version.Clock, heartbeats.Trainers);
         _consumed.Clear();
         _withoutStep = 0;
         _tokens = _skipping = 0;

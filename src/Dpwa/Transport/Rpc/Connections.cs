@@ -280,8 +280,15 @@ internal sealed class Connections(RpcEndpoint endpoint) : IConnectionPool
     /// <summary>With a pull, the peer may still need the connection for the opposite direction.</summary>
     public void Finished(PeerRecord peer)
     {
-        if (!ConnectsAhead && ExchangesAreMutual && _limits.RarelyMeetsAgain && Find(_mine, peer.Id) is { } link)
-            link.Retire();
+        if (ExchangesAreMutual && _limits.RarelyMeetsAgain)
+            Release(peer.Id);
+    }
+
+    /// <inheritdoc/>
+    public void Release(ulong peer)
+    {
+        if (!ConnectsAhead)
+            Find(_mine, peer)?.Retire();
     }
 
     /// <summary>Ends the connections to a peer that has been removed or has moved.</summary>

@@ -55,16 +55,14 @@ internal sealed class DecisionChecker(Evidence evidence)
             result.HasModel ? evidence.Published.Where(pair => pair.Key.Incarnation != self).Select(pair => pair.Value) : [own];
 
         // An anchor changes while it is copied.
-        bool isAnchor = result.HasModel && evidence.Plan.EndsOneWay && evidence.Shared.IsSupersetOf(now.Index());
+        bool isAnchor = result.HasModel && evidence.Plan.HasOneWayMethod && evidence.Shared.IsSupersetOf(now.Index());
         Assert.True(isAnchor || sources.Any(source => source.SequenceEqual(now)), "a late joiner has a torn model");
         evidence.Count(Occurrence.LateJoin, result.HasModel);
     }
 
     public void Decided(VirtualWorker worker, in ModelInfo theirs, Snapshot own, CommitOutcome outcome)
     {
-        bool isRetired = outcome == CommitOutcome.Superseded && worker.Worker.Heartbeats.HasSwitchedMethod;
-        evidence.Count(Occurrence.SwitchDuringSwap, worker.Worker.Heartbeats.HasSwitchedMethod);
-        Assert.True(evidence.Plan.HasFaults || isRetired || outcome == CommitOutcome.Applied, $"without faults, a commit is {outcome}");
+        Assert.True(evidence.Plan.HasFaults || outcome == CommitOutcome.Applied, $"without faults, a commit is {outcome}");
         evidence.Count(Occurrence.StalePlan, outcome == CommitOutcome.Superseded);
         evidence.Count(Occurrence.OwnOutlier, outcome == CommitOutcome.AppliedToOutlier);
         evidence.Count(Occurrence.NewNormal, outcome == CommitOutcome.Tolerated);

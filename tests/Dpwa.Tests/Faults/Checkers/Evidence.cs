@@ -42,7 +42,7 @@ internal sealed class Evidence(ClusterPlan plan, VirtualCluster cluster, ModelVa
     public double[] Publish(VirtualWorker worker, Snapshot snapshot)
     {
         double[] published = Published[(worker.Worker.Endpoint.Incarnation, snapshot.Sequence)] = values.Of(snapshot);
-        if (plan.EndsOneWay)
+        if (plan.HasOneWayMethod)
             Shared.UnionWith(published.Index());
         return published;
     }

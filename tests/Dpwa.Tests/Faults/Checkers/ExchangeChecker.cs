@@ -38,7 +38,7 @@ internal sealed class ExchangeChecker(Evidence evidence)
     /// <summary>Counts the swaps of which one side has never learned the end.</summary>
     public void Finish()
     {
-        bool mayBeCut = evidence.Plan.HasFaults || evidence.Plan.EndsOneWay;
+        bool mayBeCut = evidence.Plan.HasFaults || evidence.Plan.HasOneWayMethod;
         Assert.True(mayBeCut || _halves.Count == 0, "without faults, an exchange has changed only one side");
 
         // A peer that has confirmed a model and then misses the receipt says so, unless it has died.
@@ -47,9 +47,7 @@ internal sealed class ExchangeChecker(Evidence evidence)
             _halves.Keys.Count(key => alive.Contains(key.Peer)) <= evidence.Plan.Logs.Of(nameof(LogMessages.OneSidedSwap)).Length,
             "an exchange has changed only one side, and the other has not reported it");
 
-        // The switch to sparse gossip aborts the last swap of each pair on purpose.
-        int aborted = evidence.Plan.Options.Method == GossipMethods.Auto ? evidence.Plan.Workers / 2 : 0;
-        evidence.Occurrences[Occurrence.OneSidedExchange] = Math.Max(0, _halves.Count - aborted);
+        evidence.Occurrences[Occurrence.OneSidedExchange] = _halves.Count;
     }
 
     /// <summary>The state moves by half of the difference of the two that have crossed.</summary>

@@ -123,7 +123,7 @@ internal sealed class MergeChecker(Evidence evidence)
         bool haveSameNorm = Math.Max(size, healthySize) < 2 * Math.Min(size, healthySize);
 
         // A one-way method takes a change that removes part of the weights for an edit, which then is that worker's normal model.
-        bool mayBeEdit = evidence.Plan.EndsOneWay && healthy[0].Zip(models[outlier], (old, now) => old * (now - old)).Sum() < 0;
+        bool mayBeEdit = evidence.Plan.HasOneWayMethod && healthy[0].Zip(models[outlier], (old, now) => old * (now - old)).Sum() < 0;
         bool isAmbiguous = (haveSameNorm && jumped.Any(w => w != outlier))
             || (healthy.Length == 1 && (mayBeEdit || !jumped.SequenceEqual([outlier])));
         return ((isFar && !isAmbiguous) || size > 4 * healthySize)

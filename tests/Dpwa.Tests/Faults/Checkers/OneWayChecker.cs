@@ -1,6 +1,4 @@
 using System.Runtime.CompilerServices;
-using Dpwa.Methods;
-using Dpwa.Methods.Auto;
 using Dpwa.Methods.OneWay;
 using Dpwa.Methods.Sparse;
 using Dpwa.Run.Progress;
@@ -57,22 +55,6 @@ internal sealed class OneWayChecker : OneWayMethod
 
     private ModelInfo Status =>
         _node.Worker.Model!.Parts.Policies.Annotate(_node.Worker.Clock.Info, _node.Worker.Clock.Step);
-
-    /// <summary>Calls an action with a worker's one-way method as soon as it has one.</summary>
-    public static void WhenOneWay(IMethod method, Action<OneWayHost> then)
-    {
-        if (method is OneWayHost host)
-            then(host);
-        if (method is not AutoMethod auto)
-            return;
-        Func<OneWayHost> create = CreateSparseOf(auto);
-        CreateSparseOf(auto) = () =>
-        {
-            OneWayHost created = create();
-            then(created);
-            return created;
-        };
-    }
 
     public override void Reset(int blocks)
     {
@@ -289,9 +271,6 @@ internal sealed class OneWayChecker : OneWayMethod
 
         _largestValue = Math.Max(_largestValue, ModelValues.Largest(anchor));
     }
-
-    [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "_createSparse")]
-    private static extern ref Func<OneWayHost> CreateSparseOf(AutoMethod method);
 
     [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "_runner")]
     private static extern ref MethodRunner RunnerOf(OneWayHost host);

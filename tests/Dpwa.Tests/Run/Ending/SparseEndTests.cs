@@ -245,7 +245,6 @@ public sealed class SparseEndTests : IDisposable
         RunSummary summary = fleet[0].Result.Summary;
         double end = fleet[0].MergeTime * Transfer.TotalSeconds;
         Assert.Equal(end, summary.Workers[1].IdleTime.TotalSeconds, tolerance: 0.2);
-        Assert.Equal(2 * 50 / (50 + end), summary.RelativeThroughput!.Value, tolerance: 0.01);
         Assert.Contains("\n  w3, w4 never joined.\n", summary.ToString(), StringComparison.Ordinal);
     }
 

@@ -108,6 +108,6 @@ public class GoldenFrameTests
         public ValueTask AnswerAsync(Link link) => throw new NotSupportedException();
 
         public void WriteStamp(ref WireWriter writer) =>
-            new RunStamp(sender.Run, sender.Terms, sender.Fingerprint, sender.HasSwitchedMethod, sender.Step).Write(ref writer);
+            new RunStamp(sender.Run, sender.Terms, sender.Fingerprint, sender.Method, sender.Step).Write(ref writer);
     }
 }

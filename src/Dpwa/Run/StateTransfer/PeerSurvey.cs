@@ -1,0 +1,53 @@
+using Dpwa.Cluster.Discovery;
+using Dpwa.Cluster.Membership;
+using Dpwa.Execution;
+using Dpwa.Peers;
+using Dpwa.Run.Progress;
+using Dpwa.Transport;
+
+namespace Dpwa.Run.StateTransfer;
+
+/// <summary>A peer's response to the ping of a joining worker.</summary>
+internal readonly record struct SurveyedPeer(ulong Id, Response<ModelInfo> Pong);
+
+/// <summary>Asks the peers for their progress before the first step. Their responses also carry the method of the run.</summary>
+internal sealed class PeerSurvey(WorkerContext context, ITransport transport, Heartbeats heartbeats, AddressGossip? addresses)
+{
+    private const int MaxPeers = 64;
+
+    /// <summary>The number of new connections that stay open. Each one carries heartbeats, which would fill a slow link.</summary>
+    private const int KeptConnections = 3;
+
+    public static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(50);
+
+    /// <summary>Returns the peers, the most advanced first. A single random peer may be another newcomer.</summary>
+    public async Task<SurveyedPeer[]> RunAsync(TimeSpan timeout)
+    {
+        TimeSpan began = context.Now;
+        while (addresses is { IsStarting: true } && context.Now < began + timeout)
+            await context.PauseAsync(RetryDelay).ConfigureAwait(false);
+
+        HashSet<ulong> trainers = [.. heartbeats.View.Live.Where(peer => peer.Steps > 0).Select(peer => peer.Id)];
+        ulong[] ids = [.. context.Peers.Ids.OrderBy(id => (!trainers.Contains(id), context.Peers.NextRandom(int.MaxValue))).Take(MaxPeers)];
+        ulong[] connected = [.. transport.ConnectedPeers];
+        SurveyedPeer[] peers = await Task.WhenAll(timeout > TimeSpan.Zero ? ids.Select(AskAsync) : []).ConfigureAwait(false);
+        peers = [.. peers.OrderByDescending(peer => (peer.Pong.IsSuccess, peer.Pong.Value.Work))];
+        foreach (ulong id in peers.Select(peer => peer.Id).Except(connected).Skip(KeptConnections))
+            transport.Pool.Release(id);
+        if (peers is not [{ Pong.Value.Work: > 0 }, ..] && context.Peers.Relay is { Keeps: true } relay)
+            await AskRelayAsync(relay.Record).ConfigureAwait(false);
+        return peers;
+    }
+
+    private async Task<SurveyedPeer> AskAsync(ulong id) => new(id, context.Peers.Record(id) is { } peer
+        ? await new Ping().SendAsync(transport, peer).ConfigureAwait(false)
+        : new(new(FailureKind.Leaving, "the peer has been removed")));
+
+    /// <summary>A run that continues from the relay keeps its method, as from a checkpoint.</summary>
+    private async Task AskRelayAsync(PeerRecord relay)
+    {
+        (_, Manifest? kept) = await Manifest.FetchAsync(transport, relay).ConfigureAwait(false);
+        if (kept is not null && heartbeats.Stamp.TrainsLike(kept.Stamp))
+            heartbeats.Count(kept.Stamp.Method.Saved);
+    }
+}
