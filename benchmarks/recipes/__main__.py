@@ -44,6 +44,7 @@ TABLES = {
         ("8 layers", GPT.but(task="post-norm", rate=0.006, steps=1600)),
         ("bfloat16", GPT.but(dtype="bfloat16")),
         ("cautious, loss without a trend", GPT.but(rate=3e-4, has_trend=False)),
+        ("loss without a trend", LORA.but(has_trend=False)),
         ("one worker 5 × slower", GPT.but(slowdown=5)),
         ("accumulation 8, 1 worker present", ACCUMULATING.but(workers=8, absent=7)),
         ("accumulation 8, 2 workers present", ACCUMULATING.but(workers=8, absent=6)),

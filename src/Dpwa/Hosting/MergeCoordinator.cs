@@ -159,7 +159,7 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
         {
             beat = _heartbeats.View.Self.Heartbeat;
             if (_context.Now > _endedAt + _context.Options.Timeout && IsNeeded())
-                _context.Log.Visible.Once("lingers")?.StaysForPeers();
+                _context.Log.Once("lingers")?.StaysForPeers();
             if (limit != Timeout.InfiniteTimeSpan)
                 return await WatchAsync(wait, IsFree, limit).ConfigureAwait(false);
             await WatchAsync(wait, IsFree, 2 * _context.Options.Timeout).ConfigureAwait(false);

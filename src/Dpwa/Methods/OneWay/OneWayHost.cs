@@ -1,3 +1,4 @@
+using System.Net;
 using Dpwa.Execution;
 using Dpwa.Monitoring;
 using Dpwa.Peers;
@@ -348,6 +349,9 @@ internal sealed class OneWayHost : IMethod
     /// </summary>
     private bool CatchesUpWith(ModelInfo peer)
     {
+        // Within one machine, as after a staggered start, a copy costs next to nothing.
+        if (_parts.Context.Options.MaxUpload is null && _parts.Context.Peers.Find(peer.Sender)?.Host == IPAddress.Loopback.ToString())
+            return false;
         ModelInfo own = _parts.Clock.Info;
         bool hasSameStart = !own.Version.InitialWeights.DifferFrom(peer.Version.InitialWeights);
         bool isComparable = (own.Version.InitialWeights == default) == (peer.Version.InitialWeights == default);

@@ -130,7 +130,7 @@ internal sealed class Saving(WorkerContext context, Heartbeats heartbeats, Resul
         _save = Ended;
         heartbeats.AwaitSilent(true);
         heartbeats.Publish(self => self with { Stage = RunStage.Agreed });
-        context.Log.Visible.Once("stands by")?.StandsBy(Saver.Worker);
+        context.Log.Once("stands by")?.StandsBy(Saver.Worker);
         if (!block(() => GoesOn || IsDecided(), limit))
             return null;
         EndWait(IsSettled);

@@ -6,7 +6,7 @@ namespace Dpwa.Run.Progress;
 /// </summary>
 /// <param name="Level">The number of times that the factor has risen by √2.</param>
 /// <param name="Barred">The number of the highest levels that the run no longer uses.</param>
-/// <param name="IsUnstable">Whether even the factor for a loss without a trend was too high.</param>
+/// <param name="IsUnstable">Whether the loss has risen so clearly that the factor may stay below that for a loss without a trend.</param>
 internal readonly record struct FactorState(int Level, int Barred, bool IsUnstable)
 {
     /// <summary>The level of the factor 8, the largest that was measured.</summary>
@@ -34,18 +34,27 @@ internal sealed class SlowStart
     private const int MinSteps = 6;
 
     /// <summary>Changes of the loss, in standard errors.</summary>
-    private const double Significant = 2, Certain = 3, Sharp = 5, Steep = 8;
+    private const double Slight = 0.5, Weak = 1.5, Significant = 2, Certain = 3, Sharp = 5, Steep = 8;
 
     /// <summary>Rises of the loss relative to its size. In a long run, harmless changes of the data are significant too.</summary>
     private const double HarmfulRise = 0.02, SharpRise = 0.5;
 
-    private Window _long, _short;
+    /// <summary>The windows in which a short run may raise its factor on trial.</summary>
+    private const int TrialWindows = 4;
+
+    /// <summary>Leaves only the factor for a loss without a trend.</summary>
+    private static readonly FactorState Withdrawn = new(0, FactorState.MaxLevel, false);
+
+    private Window _first, _long, _short;
     private FactorState? _limits;
     private double _origin, _start, _steepest;
-    private int _mostWorkers, _knownLevel;
+    private int _mostWorkers, _knownLevel, _windows;
 
     /// <summary>Whether the first rise waits for a falling loss too. Otherwise, it follows the first window.</summary>
     public bool NeedsEvidence { get; set; }
+
+    /// <summary>Whether a short run, whose windows are too noisy to show a slow fall, may raise its factor on trial.</summary>
+    public bool MayTry { get; set; }
 
     /// <summary>Returns the state for the next step.</summary>
     /// <param name="state">The state in the ledger, which a peer may have changed.</param>
@@ -60,7 +69,7 @@ internal sealed class SlowStart
         if (_mostWorkers == 0 && state != default)
             _mostWorkers = int.MaxValue;
         if (workers > _mostWorkers)
-            (_mostWorkers, _origin) = (workers, progress);
+            (_mostWorkers, _origin, _windows) = (workers, progress, 0);
 
         // After a back-off, the old windows would judge the same rise again. The totals fall if the model is replaced by an older one.
         if (state with { Level = 0 } != _limits || totals.LossSteps < _short.Start.LossSteps)
@@ -80,25 +89,43 @@ internal sealed class SlowStart
             return state;
         (double fall, double rise) = _long.Close(totals);
         _steepest = double.MaxNumber(state.Level == 0 ? 0 : _steepest, fall);
+        _first = ++_windows == 1 ? _long : _first;
         _start = progress;
         if (isJudged)
             return state;
 
+        bool isRising = end - _origin < LastEnd;
+        if (fall < -Certain && rise > HarmfulRise)
+            return BackOff(isCertain: true);
+        if (isRising && _steepest > Certain && fall < Weak)
+            return state.Join(Withdrawn);
         if (fall < -Significant)
-            return BackOff(isCertain: fall < -Certain && rise > HarmfulRise);
+            return BackOff(isCertain: false);
         if (_steepest > Steep && fall < _steepest / 3)
             return state.Join(new(0, FactorState.MaxLevel - Math.Max(level, state.Level), false));
+        if (MayTry && _first.Steps < 2 * MinSteps * workers && _steepest < Certain && _mostWorkers < int.MaxValue)
+            state = state.Join(Trial(ceiling));
         bool mayRise = fall > Significant || (double.IsNaN(fall) && state == default && !NeedsEvidence);
-        return mayRise && factor < ceiling && end - _origin < LastEnd ? state.Join(new(level + 1, 0, false)) : state;
+        return isRising && mayRise && factor < ceiling ? state.Join(new(level + 1, 0, false)) : state;
 
         // Without a factor, a rise of the loss is the recipe's own.
         FactorState BackOff(bool isCertain) =>
-            factor <= 1 ? state : state.Join(new(level, FactorState.MaxLevel - Math.Max(0, level - 2), isCertain && factor <= usual));
+            factor <= 1 ? state : state.Join(new(level, FactorState.MaxLevel - Math.Max(0, level - 2), isCertain));
     }
 
-    /// <summary>The start of the current window, and the mean loss of the one before it.</summary>
-    private record struct Window(Tally Start, double Mean = double.NaN, double Variance = 0)
+    /// <summary>Rises in each window on slight evidence, and withdraws all that if the fall does not become significant.</summary>
+    private FactorState Trial(double ceiling) => (_windows, _long.FallSince(_first)) switch
     {
+        (2, _) or ( <= TrialWindows, > Slight) => new((int)Math.Clamp(Math.Ceiling(2 * Math.Log2(ceiling)), 0, _windows), 0, false),
+        (TrialWindows + 1, < Significant) when ceiling > 1 => Withdrawn,
+        _ => default,
+    };
+
+    /// <summary>The start of the current window, and the mean loss of the one before it.</summary>
+    private record struct Window(Tally Start, double Mean = double.NaN, double Variance = 0, double Steps = 0)
+    {
+        public readonly double FallSince(in Window before) => (before.Mean - Mean) / Math.Sqrt(before.Variance + Variance);
+
         public readonly long StepsUntil(in Tally totals) => totals.LossSteps - Start.LossSteps;
 
         /// <summary>Starts the next window. Returns the fall in standard errors and the relative rise, which are NaN at first.</summary>
@@ -106,8 +133,8 @@ internal sealed class SlowStart
         {
             Window before = this;
             double steps = StepsUntil(totals), variance = Math.Max(0, totals.LossVariance - Start.LossVariance) / (steps * steps);
-            this = new(totals, (totals.LossSum - Start.LossSum) / steps, variance + double.Epsilon);
-            return ((before.Mean - Mean) / Math.Sqrt(before.Variance + Variance), (Mean - before.Mean) / Math.Abs(before.Mean));
+            this = new(totals, (totals.LossSum - Start.LossSum) / steps, variance + double.Epsilon, steps);
+            return (FallSince(before), (Mean - before.Mean) / Math.Abs(before.Mean));
         }
     }
 }

@@ -102,12 +102,13 @@ internal sealed class RecipeScaling(WorkerContext context, Heartbeats heartbeats
 
         // An early rise costs a tuned recipe a little, and only the lower β1 of sparse gossip makes up for that.
         _slowStart.NeedsEvidence = Beta1Phase == 0;
+        _slowStart.MayTry = _optimizer.Kind == OptimizerKind.Adam;
         double before = _state.Factor(usual, ceiling);
         _state = clock.JoinFactor(_slowStart.Next(clock.JoinFactor(_state), progress, totals, workers, usual, ceiling));
         double factor = _state.Factor(usual, ceiling);
         WorkerLog? log = heartbeats.View.IsMain && FinalFactor is not null ? context.Log.Visible : null;
         if (factor != before)
-            log?.FactorChanged(factor, 100 * progress, factor < before ? ", because the loss has risen" : "");
+            log?.FactorChanged(factor, 100 * progress, factor < before ? ", because the loss has not fallen" : "");
         if (totals.LossSteps == 0 && clock.Step > StepsUntilLoss && ceiling > 1.01 * UsualFactor(workers))
             log?.Once("no loss")?.NoLoss(UsualFactor(workers), ceiling);
         return factor;

@@ -21,8 +21,15 @@ public class SlowStartTests
     public void A_steady_fall_reaches_the_ceiling() => Assert.Equal(4, FinalFactor(progress => 4 - 3 * progress));
 
     [Fact]
+    public void In_a_short_run_a_fall_that_hides_in_the_noise_mostly_reaches_the_ceiling_too() =>
+        Assert.InRange(Enumerable.Range(0, 100).Count(seed => FinalFactor(at => 1.4 - 0.3 * at, noise: 0.24, 600, seed) == 4), 75, 100);
+
+    [Fact]
     public void A_steep_fall_that_stalls_ends_the_rise() =>
         Assert.Equal(2, FinalFactor(progress => 4 - 3 * progress + 30 * Math.Max(0, 0.04 - progress)));
+
+    [Fact]
+    public void A_fall_that_stops_early_withdraws_the_rises() => Assert.Equal(2, FinalFactor(progress => 4 - 3 * Math.Min(progress, 0.2)));
 
     [Fact]
     public void A_loss_that_keeps_rising_takes_the_factor_back_to_1() => Assert.Equal(1, FinalFactor(progress => 1 + progress));
@@ -37,7 +44,7 @@ public class SlowStartTests
     private static double FinalFactor(Func<double, double> loss, double noise = 0.1, int steps = 3200, int seed = 1, int repeats = 1)
     {
         var random = new Random(seed);
-        var rule = new SlowStart();
+        var rule = new SlowStart { MayTry = true };
         LossNoise[] workers = [new(), new(), new(), new()];
         double[] losses = new double[workers.Length];
         (FactorState state, Tally totals) = (default, default);
