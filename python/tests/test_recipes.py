@@ -119,7 +119,8 @@ def with_lightning(me, options):
 
 def train(me, options):
     net, seen, training = globals()[f"with_{options.pop('framework')}"](me, options)
-    return {"steps": net.steps, "seen": seen, "summary": training.summary, "metrics": training.metrics, "weight": net.weight.item()}
+    return {"steps": net.steps, "seen": seen, "summary": training.summary, "metrics": training.metrics, "weight": net.weight.item(),
+            "planned": training.steps}
 
 
 class AccumulationCases:
@@ -132,7 +133,8 @@ class AccumulationCases:
         self.assertEqual((batches, 1), max(set(steps), key=steps.count))
         self.assertEqual((batches, 1), tuple(map(max, zip(*steps))))
         for result in results:
-            self.assertEqual((STEPS, WHOLE), result["seen"][-1])
+            self.assertEqual((result["planned"], WHOLE), result["seen"][-1])
+            self.assertIn(result["planned"], (STEPS, STEPS - EPOCHS))  # transformers 4.51 does not count the short steps
             self.assertEqual("completed", result["summary"].outcome)
 
     def test_three_workers_halve_an_accumulation_of_eight_and_the_program_sees_its_own_steps(self):

@@ -70,6 +70,9 @@ internal sealed class StepCoordinator(WorkerParts worker) : IDisposable
         {
             Begin(hasStepped: false);
             Merge.ResetAfterMerge();
+
+            // If the method is known, its streams connect meanwhile, so that they miss fewer messages.
+            worker.Model!.Running?.BeginJoin();
             var survey = new PeerSurvey(worker.Endpoint, transport: worker.Endpoint, worker.Heartbeats, worker.Addresses);
             _survey = worker.RunForTrainer(() => survey.RunAsync(longest), fallback: []);
         }

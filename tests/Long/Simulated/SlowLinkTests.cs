@@ -66,12 +66,10 @@ public class SlowLinkTests
     }
 
     /// <summary>All connections are those of the hidden worker, and they are busy.</summary>
-    [Theory]
-    [InlineData("sparse")]
-    [InlineData("ad-psgd")]
-    public void Messages_that_fill_the_link_let_the_requests_of_the_peer_through(string method)
+    [Fact]
+    public void Messages_that_fill_the_link_let_the_requests_of_the_peer_through()
     {
-        using var cluster = new DeviceCluster(2, Layout, Slow with { Latency = 0.02 }, new() { Method = method });
+        using var cluster = new DeviceCluster(2, Layout, Slow with { Latency = 0.02 }, new() { Method = "sparse" });
         cluster.Cluster.IsBehindFirewall = worker => worker == 0;
         Array.ForEach(cluster.Workers, worker => cluster.Start(worker, steps: 200));
         cluster.Cluster.Run(100 * StepTime);

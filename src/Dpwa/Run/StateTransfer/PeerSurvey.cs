@@ -30,8 +30,18 @@ internal sealed class PeerSurvey(WorkerContext context, ITransport transport, He
         HashSet<ulong> trainers = [.. heartbeats.View.Live.Where(peer => peer.Steps > 0).Select(peer => peer.Id)];
         ulong[] ids = [.. context.Peers.Ids.OrderBy(id => (!trainers.Contains(id), context.Peers.NextRandom(int.MaxValue))).Take(MaxPeers)];
         ulong[] connected = [.. transport.ConnectedPeers];
-        SurveyedPeer[] peers = await Task.WhenAll(timeout > TimeSpan.Zero ? ids.Select(AskAsync) : []).ConfigureAwait(false);
-        peers = [.. peers.OrderByDescending(peer => (peer.Pong.IsSuccess, peer.Pong.Value.Work))];
+        if (timeout <= TimeSpan.Zero)
+            return [];
+
+        // Behind NAT, connection attempts time out. They are worth it only if the connected peers are newcomers too.
+        ulong[] first = transport.Pool.ConnectsAhead && ids.Intersect(connected).Any() ? [.. ids.Intersect(connected)] : ids;
+        SurveyedPeer[] peers = await AskAsync(first, known: []).ConfigureAwait(false);
+        if (peers is not [{ Pong.Value.Work: > 0 }, ..])
+        {
+            IEnumerable<ulong> others = ids.Except(first).Where(id => context.Peers.Relay is not null || trainers.Contains(id));
+            peers = await AskAsync(others, peers).ConfigureAwait(false);
+        }
+
         foreach (ulong id in peers.Select(peer => peer.Id).Except(connected).Skip(KeptConnections))
             transport.Pool.Release(id);
         if (peers is not [{ Pong.Value.Work: > 0 }, ..] && context.Peers.Relay is { Keeps: true } relay)
@@ -39,7 +49,15 @@ internal sealed class PeerSurvey(WorkerContext context, ITransport transport, He
         return peers;
     }
 
-    private async Task<SurveyedPeer> AskAsync(ulong id) => new(id, context.Peers.Record(id) is { } peer
+    private async Task<SurveyedPeer[]> AskAsync(IEnumerable<ulong> ids, SurveyedPeer[] known)
+    {
+        List<SurveyedPeer> peers = [.. known];
+        foreach (Task<SurveyedPeer> ping in ids.Select(PingAsync).ToArray())
+            peers.Add(await ping.ConfigureAwait(false));
+        return [.. peers.OrderByDescending(peer => (peer.Pong.IsSuccess, peer.Pong.Value.Work))];
+    }
+
+    private async Task<SurveyedPeer> PingAsync(ulong id) => new(id, context.Peers.Record(id) is { } peer
         ? await new Ping().SendAsync(transport, peer).ConfigureAwait(false)
         : new(new(FailureKind.Leaving, "the peer has been removed")));
 

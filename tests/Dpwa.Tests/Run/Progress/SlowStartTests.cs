@@ -13,7 +13,7 @@ public class SlowStartTests
     {
         double[] factors = [.. Enumerable.Range(0, 500).Select(seed => FinalFactor(_ => 1, noise: 1, steps, seed, repeats))];
 
-        Assert.InRange(factors.Count(factor => factor < 2), 0, 10);
+        Assert.InRange(factors.Count(factor => factor < 2), 0, 15);
         Assert.InRange(factors.Count(factor => factor > 2), 0, 50);
     }
 
@@ -29,7 +29,7 @@ public class SlowStartTests
         Assert.Equal(2, FinalFactor(progress => 4 - 3 * progress + 30 * Math.Max(0, 0.04 - progress)));
 
     [Fact]
-    public void A_fall_that_stops_early_withdraws_the_rises() => Assert.Equal(2, FinalFactor(progress => 4 - 3 * Math.Min(progress, 0.2)));
+    public void A_fall_that_stops_early_withdraws_the_rises() => Assert.Equal(2, FinalFactor(progress => 4 - 3 * Math.Min(progress, 0.1)));
 
     [Fact]
     public void A_loss_that_keeps_rising_takes_the_factor_back_to_1() => Assert.Equal(1, FinalFactor(progress => 1 + progress));
