@@ -69,7 +69,7 @@ def losses(runs, method, workers, link, slowdown):
         cell["method"] = method.removesuffix(WAITING)
     if method == "all-reduce":      # stored as one worker with all batches; see Recipe.AllReduce
         cell |= {"workers": 1, "link": 0, "slowdown": 1, "batch": 8 * workers, "steps": 1000 // slowdown}
-    if method == DPWA:
+    if method == DPWA and link == 128 and workers > 2:      # the other cells have not been repeated with the slow start
         cell["optimizer"] = "ScaledAdamW"
     by_settings = {}
     for run in sorted(runs, key=lambda run: int(run["seed"])):

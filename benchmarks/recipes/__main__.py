@@ -19,7 +19,7 @@ CAUTIOUS = [Recipe("MiniLM", 5e-5, 320, clips=True), Recipe("LoRA", 3e-4, 960, c
             Recipe("transformer", 3e-4, 2400, warmup=0.05, clips=True), Recipe("CNN", 0.003, 2400, warmup=0.05),
             Recipe("diffusion", 1e-4, 3200, warmup=0.05)]
 
-# The best rates for one process with the first seed, on a grid with the factor 2.
+# The best rates for one process with the first seed, on a grid with the factor 2. For MiniLM, no higher one was tried.
 TUNED = [recipe.but(rate=rate) for recipe, rate in zip(CAUTIOUS, (4e-4, 0.005, 0.005, 0.02, 0.004))]
 
 FAST = {"method": "ad-psgd", "link": 0}

@@ -142,7 +142,7 @@ class AccumulationCases:
 
         self.assert_accumulates(4, results)
         self.assert_read(SAMPLES, EPOCHS)
-        self.assertRegex(str(results[0]["summary"]), f"Recipe: 2[12] steps planned.*accumulation 4 instead of {WHOLE}")
+        self.assertRegex(str(results[0]["summary"]), f"Recipe: 2[12] steps, run as.*accumulation 4 instead of {WHOLE}")
         self.assertAlmostEqual(1, results[0]["metrics"].loss_since(dpwa.Metrics()), delta=0.2)
         self.assertIn("Gradient accumulation: 4 instead of 8", (self.folder / "output0").read_text())
 

@@ -10,7 +10,7 @@ internal static class SizeTable
 
     /// <summary>The widths, with the number of weights, the first guesses of the rate, and the seeds that we can afford.</summary>
     private static readonly (int Width, string Weights, double Alone, double Together, int Seeds)[] Sizes =
-        [(Recipe.UsualWidth, "0.1 M", 0.008, 0.008, 3), (176, "0.8 M", 0.002, 0.002, 3)];
+        [(Recipe.UsualWidth, "0.1 M", 0.008, 0.008, 3), (176, "0.8 M", 0.002, 0.002, 1)];
 
     /// <summary>Trains what the table lacks for some methods of the <see cref="LinkTable"/>, and returns it in Markdown.</summary>
     public static string Run(Study study, string[] methods)
@@ -36,7 +36,7 @@ internal static class SizeTable
                 {
                     LinkTable.Alone => study.Tuned(gossip.Alone, Knob.Rate, Knob.Beta1),
                     Trial.AllReduce => study.Tuned(faster.AllReduce, Knob.Rate),
-                    Recipe.SparseLoCo => study.Tuned(faster with { Method = method, Gain = 2, Interval = 15 }, Knob.Gain, Knob.Rate),
+                    Recipe.SparseLoCo => study.Tuned(faster with { Method = method, Gain = 2, Interval = 4 }, Knob.Gain, Knob.Rate),
                     _ => study.Tuned(faster with { Optimizer = OptimizerKind.ScaledAdamW, Rate = together / 2 }, Knob.Rate),
                 };
                 double[] ratios = [.. study.Results(tuned, seeds).Select(figures => speedUp.Of(figures, gossip.Steps)).Order()];

@@ -300,7 +300,7 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
             Unit = worker.Loop.Unit,
             IsOnlyInSaver = model.End is { IsForAll: false },
             LearningRateFactor = worker.Loop.Scaling.FinalFactor,
-            Recipe = worker.Loop.DescribeRecipe(record.All.Max(entry => entry.Steps)),
+            Recipe = worker.Loop.DescribeRecipe([.. record.All.Select(entry => entry.Steps).Where(steps => steps > 0)]),
         };
 
     /// <summary>Returns the workers that lack the seal. Contributors that a large cluster's record omits are assumed to have it.</summary>

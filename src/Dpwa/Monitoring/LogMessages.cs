@@ -82,7 +82,7 @@ internal static partial class LogMessages
             + "optimizer step.")]
     public static partial void UpdateWaitMissing(this ILogger logger, int count);
 
-    [LoggerMessage(26, LogLevel.Information, "{Description}.")]
+    [LoggerMessage(26, LogLevel.Information, "{Description}. Your logs show your own rate.")]
     public static partial void Identified(this ILogger logger, string description);
 
     [LoggerMessage(
@@ -583,8 +583,8 @@ internal static partial class LogMessages
     [LoggerMessage(
         202,
         LogLevel.Information,
-        "The program reports no loss, so the learning rate is multiplied by at most {Usual:0.#} instead of {Ceiling:0.#}, and a cautious "
-            + "recipe learns less. Set training.loss before optimizer.step(), or in C#, pass the loss to Step.")]
+        "The program reports no loss, so the learning rate is multiplied by at most {Usual:0.#} instead of {Ceiling:0.#}, and the model "
+            + "may learn less. Set loader.training.loss before optimizer.step(), or in C#, pass the loss to Step.")]
     public static partial void NoLoss(this ILogger logger, double usual, double ceiling);
 
     [LoggerMessage(

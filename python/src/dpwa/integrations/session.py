@@ -69,8 +69,8 @@ class Session:
         if why := obstacle or why_loader_keeps(loader) or (not self._divide_accumulation and doubt):
             tell(logging.INFO, "Each worker keeps the gradient accumulation of %d, because %s.", accumulation, why)
             return 1
-        tell(logging.INFO, "Gradient accumulation: %d instead of %d on each worker, which takes %d times the optimizer steps and up to %d "
-             "times the traffic. To keep it, %s.", accumulation // split, accumulation, split, split,
+        tell(logging.INFO, "Gradient accumulation: %d instead of %d on each worker, so the run has %d times the optimizer steps and up to "
+             "%d times the traffic. To keep it, %s.", accumulation // split, accumulation, split, split,
              "set DPWA_DIVIDE_ACCUMULATION=0" if self.stands_by else "pass divide_accumulation=False")
         return split
 

@@ -198,16 +198,16 @@ internal sealed class TrainingLoop(WorkerContext context, Heartbeats heartbeats,
     }
 
     /// <summary>Returns what has become of the recipe, for the summary; null if Dpwa has not changed it.</summary>
-    public string? DescribeRecipe(long mostSteps)
+    public string? DescribeRecipe(long[] stepsOfWorkers)
     {
         (int own, int recipe) = Request?.Accumulation ?? default;
         string?[] parts =
         [
-            Request is not null && PlannedSteps > 0
-                ? Invariant($"{RecipeSteps:N0} steps planned, at most {mostSteps:N0} taken by one worker")
+            Request is not null && PlannedSteps > 0 && stepsOfWorkers.Length > 0
+                ? Invariant($"{RecipeSteps:N0} steps, run as {stepsOfWorkers.Average():N0} per worker")
                 : null,
             own != recipe ? $"accumulation {own} instead of {recipe}" : own > 1 ? $"accumulation {own}" : null,
-            Invariant($"learning rate × {Scaling.FinalFactor ?? 1:0.##}"),
+            Invariant($"learning rate × {Scaling.FinalFactor ?? 1:0.##} at the end"),
         ];
         return IsAlone || (Scaling.FinalFactor is null && own == recipe) ? null : string.Join("; ", parts.OfType<string>());
     }

@@ -113,7 +113,7 @@ public sealed class RecipeScalingTests
 
         run.AssertFactor(3, from: 0, to: 1);
         string summary = run.Training[0].Merged!.Summary.ToString();
-        Assert.Matches(@"Recipe: 1,600 steps planned, at most 80\d taken by one worker; learning rate × 3\n", summary);
+        Assert.Matches(@"Recipe: 1,600 steps, run as 80\d per worker; learning rate × 3 at the end\n", summary);
     }
 
     [Theory]
