@@ -36,6 +36,9 @@ def train(pauses):
     trainer = Trainer(model, args, train_dataset=data, eval_dataset=data[:8], callbacks=[Notes()],
                       compute_metrics=lambda _: {"is_best": int(trainer.state.global_step == BEST_AT)})
     trainer.train()
+    if "--fail" in sys.argv:
+        raise OSError("The test set cannot be read just now.")
+    trainer.save_model()
 
 
 if __name__ == "__main__":

@@ -28,7 +28,7 @@ MEMBERS = {
     "MergeResult": "has_final_model merged missing save summary",
     "RunSummary": "duration loss lr_factor merge_time outcome planned_samples samples_read samples_read_twice samples_unread "
                   "saved_by saved_to stop_reason stopped_by text unit why_coverage_is_unknown workers",
-    "WorkerShare": "bytes_sent contribution host idle_time name samples steps",
+    "WorkerShare": "bytes_sent contribution host idle_time missing_steps name samples steps",
     "OneWayMethod": "name receive requires_common_model reset visit visit_interval",
     "WeightBlock": "add anchor budget index is_outlier length names random rank send_to send_to_all send_to_one set_anchor steps tensor "
                    "update workers",

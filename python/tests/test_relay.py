@@ -71,7 +71,7 @@ class KeepingRelay(InFolder):
         os.kill(worker, signal.SIGKILL)
         first.wait(TIMEOUT)
 
-        self.assertEqual(0, self.start("second", *line).wait(TIMEOUT), Path("second.log").read_text())
+        self.assertEqual(1, self.start("second", *line, "--fail").wait(TIMEOUT), Path("second.log").read_text())
 
         self.await_line("second", "Its optimizer starts anew")
         rates = [float(word) for word in Path("second/rates").read_text().split()]
@@ -80,3 +80,9 @@ class KeepingRelay(InFolder):
         save_adapter(*base_and_config())
         best = load_file(f"second/out/checkpoint-{BEST_AT}/adapter_model.safetensors")
         torch.testing.assert_close(load_file("adapter/adapter_model.safetensors"), best, rtol=0, atol=0)
+
+        # The program has failed before its save, so the same command finishes the job without a step.
+        self.assertEqual(0, self.start("third", *line).wait(TIMEOUT), Path("third.log").read_text())
+        self.await_line("relay", "The run is complete")
+        torch.testing.assert_close(load_file("third/out/adapter_model.safetensors"), best, rtol=0, atol=0)
+        self.assertFalse(Path("third/rates").exists())

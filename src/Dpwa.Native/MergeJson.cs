@@ -42,6 +42,7 @@ internal static class MergeJson
         ["steps"] = share.Steps,
         ["samples"] = share.Samples,
         ["contribution"] = NameOf(share.Contribution),
+        ["missing_steps"] = share.MissingSteps,
         ["bytes_sent"] = share.BytesSent,
         ["host"] = share.Host,
         ["idle_time"] = share.IdleTime.TotalSeconds,

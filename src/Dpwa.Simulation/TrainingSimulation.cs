@@ -196,7 +196,12 @@ public sealed class TrainingSimulation
     public IReadOnlyList<MergeResult> FinalMerge(CancellationToken ct = default)
     {
         if (_cluster is null)
-            return [.. Running.Select(_ => new MergeResult(Running.Count() - 1, []))];
+        {
+            WorkerShare[] shares = [.. Running.Select(worker => new WorkerShare($"w{worker + 1}", _steps[worker], 0, Contribution.Merged))];
+            var summary = new RunSummary { Outcome = RunOutcome.Finished, Workers = shares };
+            return [.. shares.Select(share => new MergeResult(share.Name, saving: null) { Summary = summary })];
+        }
+
         MergeResult?[] results = _merged ??= new MergeResult?[_trainers.Length];
         Run(() => Running.All(worker => results[worker] is not null), ct);
         _merged = null;

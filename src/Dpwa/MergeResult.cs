@@ -4,8 +4,6 @@ using Dpwa.Storage;
 namespace Dpwa;
 
 /// <summary>The result of <c>FinalMerge</c>. Use it to save the final model exactly once and to inspect the run.</summary>
-/// <param name="merged">The number of other workers whose models are in the mean.</param>
-/// <param name="missing">The names of the workers whose models are not in the mean, possibly including this worker.</param>
 /// <example>
 /// Run this on every worker. One worker writes the file, and the others wait for it.
 /// <code>
@@ -14,15 +12,19 @@ namespace Dpwa;
 /// Console.WriteLine(result.Summary.Outcome);
 /// </code>
 /// </example>
-public sealed class MergeResult(int merged, IReadOnlyList<string> missing)
+public sealed class MergeResult
 {
+    private readonly string _worker;
     private RunSummary _summary = new() { Outcome = RunOutcome.Finished };
 
+    internal MergeResult(string worker, Saving? saving) => (_worker, Saving) = (worker, saving);
+
     /// <summary>The number of other workers whose work is in the final model.</summary>
-    public int Merged => merged;
+    public int Merged => _summary.Workers.Count(one => !one.IsMissing && one.Name != _worker);
 
     /// <summary>The names of the workers whose models are not in the mean. <see cref="Summary"/> gives the reasons.</summary>
-    public IReadOnlyList<string> Missing => missing;
+    public IReadOnlyList<string> Missing =>
+        [.. _summary.Workers.Where(one => one.IsMissing && (Saving is not null || one.Name != _worker)).Select(one => one.Name)];
 
     /// <summary>Whether this worker's weights are the final model.</summary>
     /// <remarks>
@@ -40,11 +42,14 @@ public sealed class MergeResult(int merged, IReadOnlyList<string> missing)
         internal set => _summary = value;
     }
 
-    /// <summary>Whether this worker has been elected to save the model: it is the live worker with the lowest rank.</summary>
+    /// <summary>Whether this worker is the main process, which saves the model.</summary>
     internal bool Saves => Saving?.Saves ?? false;
 
+    /// <summary>Whether the run is complete if this worker's program succeeds: the model is saved, or that program saves it.</summary>
+    internal bool CompletesRun => Summary.IsFinal && (Saves || Summary.SavedTo is not null);
+
     /// <summary>This worker's part in the saving; null if the run has ended without it.</summary>
-    internal Saving? Saving { get; init; }
+    internal Saving? Saving { get; }
 
     /// <summary>The file in which this worker keeps the final model until a save is confirmed, or null.</summary>
     internal string? RescueFile { get; set; }

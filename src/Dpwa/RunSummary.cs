@@ -5,7 +5,7 @@ namespace Dpwa;
 /// <summary>Specifies how a run ended, from the point of view of one worker.</summary>
 public enum RunOutcome
 {
-    /// <summary>The final model was trained on all planned samples or steps, except those that the program has skipped.</summary>
+    /// <summary>The workers have trained on all planned samples or steps, except those that the program has skipped.</summary>
     Completed,
 
     /// <summary>
@@ -38,7 +38,7 @@ public enum Contribution
     /// <summary>The worker failed or left before the end. Its earlier exchanges still contributed to the other models.</summary>
     Gone,
 
-    /// <summary>The worker was still training, or the worker that computed the mean could not reach it.</summary>
+    /// <summary>The worker was still training, or the main process could not reach it.</summary>
     NotCollected,
 
     /// <summary>The model was excluded because it was far behind the others.</summary>
@@ -95,11 +95,18 @@ public sealed record WorkerShare(string Name, long Steps, long Samples, Contribu
     /// </summary>
     public TimeSpan IdleTime { get; init; }
 
+    /// <summary>The approximate number of the worker's steps whose updates the final model lacks, in whole or in part.</summary>
+    /// <remarks>
+    /// It counts the steps whose messages have not arrived. With sparse gossip and other one-way methods, it adds 50 steps each time that
+    /// the worker's unsent updates were lost: if it died, was restarted, copied a model, or was left out of the final mean.
+    /// </remarks>
+    public long MissingSteps { get; init; }
+
     internal bool IsMissing => Contribution is not (Contribution.Merged or Contribution.Published);
 }
 
 /// <summary>
-/// A summary of a run: how it ended, how many samples the final model was trained on, and how much work each worker did.
+/// A summary of a run: how it ended, how many samples were read, and what the final model has of each worker.
 /// </summary>
 /// <remarks>
 /// Samples are counted over all epochs.
@@ -121,11 +128,11 @@ public sealed record RunSummary
     /// </summary>
     public long PlannedSamples { get; init; }
 
-    /// <summary>The number of planned samples that the final model was trained on.</summary>
+    /// <summary>The number of planned samples that a worker has trained on; see also <see cref="WorkerShare.MissingSteps"/>.</summary>
     public long SamplesRead { get; init; }
 
     /// <summary>
-    /// The number of planned samples that the final model was not trained on, or null if Dpwa could not check which samples were read.
+    /// The number of planned samples that remain to be trained on, or null if Dpwa could not check which samples were read.
     /// </summary>
     public long? SamplesUnread => WhyCoverageIsUnknown is null && PlannedSamples >= SamplesRead ? PlannedSamples - SamplesRead : null;
 
@@ -202,8 +209,8 @@ public sealed record RunSummary
             ? $"If only the network has failed, {SummaryText.List(names)} may have finished the run too, and saved a different model."
             : null;
 
-    /// <summary>Whether the workers other than the saver keep their own weights.</summary>
-    internal bool IsOnlyInSaver { get; init; }
+    /// <summary>Whether the run needs no more training. An incomplete one can be continued, unless its data are lost.</summary>
+    internal bool IsFinal => Outcome is RunOutcome.Incomplete ? HasLostOwnData : Outcome < RunOutcome.Incomplete;
 
     /// <summary>The steps, the accumulation and the factor in words; null if Dpwa has not changed the recipe.</summary>
     internal string? Recipe { get; init; }

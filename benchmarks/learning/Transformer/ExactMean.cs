@@ -21,7 +21,7 @@ internal sealed class ExactMean
             Heartbeats heartbeats = cluster[rank].Worker.Heartbeats;
             heartbeats.Changed += () =>
             {
-                if (heartbeats.View.Self.Stage >= RunStage.Ready && _added.Add(rank))
+                if (heartbeats.View.All.Any(one => one.Stage == RunStage.Main) && _added.Add(rank))
                     Add(cluster[rank].Worker.Model!.Parts.Replica.Newest!, 1f / cluster.Count);
             };
         }

@@ -28,6 +28,8 @@ class WorkerShare:
             ``"gone"`` (it failed or left), ``"not_collected"`` (it was still training or was unreachable), ``"stale"``
             (it lagged far behind), ``"outlier"``, ``"absent"`` (it never joined), or ``"silent"`` (it stopped responding
             without exiting, and may have finished the run alone).
+        missing_steps: The approximate number of its steps whose updates the final model lacks, in whole or in part: those
+            whose messages have not arrived and, with sparse gossip, 50 for each time that its unsent updates were lost.
         bytes_sent: The number of bytes that it has sent since its last restart, as of its last heartbeat. Transfers
             through shared memory and the overhead of TCP and TLS are not included.
         host: The name of its machine, or ``""`` if that is not known.
@@ -38,6 +40,7 @@ class WorkerShare:
     steps: int
     samples: int
     contribution: str
+    missing_steps: int
     bytes_sent: int
     host: str
     idle_time: float
@@ -49,7 +52,7 @@ class RunSummary:
 
     Sample counts are totals over all epochs. The ``outcome`` is one of:
 
-    - ``"completed"``: The model has trained on all planned samples, except those that the script has skipped.
+    - ``"completed"``: The workers have trained on all planned samples, except those that the script has skipped.
     - ``"finished"``: The run had no planned length, and its workers have finished.
     - ``"stopped"``: A worker stopped the run for all workers.
     - ``"incomplete"``: All remaining workers finished early, or a worker with its own dataset failed.
@@ -63,8 +66,8 @@ class RunSummary:
         unit: The unit of all sample counts: ``"samples"``; ``"batches"`` with a custom sampler or ready-made batches, whose
             sizes Dpwa does not know; or ``"steps"`` if it sees no data.
         planned_samples: The number of samples that the run was planned to train on.
-        samples_read: The number of planned samples that the final model has trained on.
-        samples_unread: The number of planned samples that it has not trained on, or ``None`` if Dpwa could not check which
+        samples_read: The number of planned samples that a worker has trained on; see also :attr:`WorkerShare.missing_steps`.
+        samples_unread: The number of planned samples that remain to be trained on, or ``None`` if Dpwa could not check which
             samples were read.
         why_coverage_is_unknown: The reason why ``samples_read`` is only a count, which may include some samples several
             times and others never. It is ``None`` if Dpwa chose the samples and found no difference between the

@@ -141,12 +141,9 @@ internal sealed class RunCommand : DpwaCommand
 
         group.Raise(new RunPlanned(plan));
         IReadOnlyList<WorkerResult> results = await RunWorkersAsync(group, joined, arguments.GetValue(_json) ? null : plan);
-        if (joined is not null && results.All(result => result.IsSuccess))
-        {
-            joined.Finish();
-            if (results.Max(result => result.RunEnd) is { } end)
-                await joined.ReportEndAsync(end, text => show(Notice.Waiting(text)), group.Stopping);
-        }
+        if (results.All(result => result.IsSuccess)) joined?.Finish();
+        if (joined is not null && results.Max(result => result.RunEnd) is { } end)
+            await joined.ReportEndAsync(end, text => show(Notice.Waiting(text)), group.Stopping);
 
         // A run that was stopped has not done its work: a shell loop must end, and Kubernetes must replace the pod.
         return results.All(result => result.IsSuccess) ? ExitCode.Ok : signals.ExitCode ?? ExitCode.Failed;

@@ -163,6 +163,8 @@ internal sealed class VirtualDuplex : IDuplex, IValueTaskSource<Moved>
         int delivered = _isForgotten ? 0 : (int)Math.Clamp(_fault.SilentFrom - _total, 0, count);
         _filled += count;
         _total += count;
+        if (_total >= Math.Min(_fault.CutAt, Math.Min(_fault.DamagedAt, _fault.SilentFrom)))
+            _fault.Struck?.Invoke();
         for (int packet = Cluster.Network.MaxPacket; delivered > 0; delivered -= packet)
             Arrive(Math.Min(delivered, packet));
         if (_total == _fault.CutAt)
@@ -262,6 +264,9 @@ internal sealed record ConnectionFault
 
     /// <summary>The number of bytes after which nothing arrives any more, without an error, as behind some firewalls.</summary>
     public long SilentFrom { get; init; } = long.MaxValue;
+
+    /// <summary>Called with each write from the first of these bytes on.</summary>
+    public Action? Struck { get; init; }
 
     /// <summary>The time without a byte after which nothing arrives any more.</summary>
     public TimeSpan ForgottenAfter { get; init; } = TimeSpan.MaxValue;

@@ -26,11 +26,9 @@ internal sealed class ModelParts(MethodParts parts)
     public RunEnd NewEnd(RunWatch watch, EndRequest request)
     {
         var own = new OwnContribution(parts.Replica, Method.Residual);
-        var reachability = new Reachability(parts.Context, parts.Transport, parts.Heartbeats);
         var judge = new ProfileJudge(parts.Context, parts.Replica, parts.Comparison, parts.Decisions);
-        var collector = new MergeCollector(parts.Context, parts.Transport, parts.Heartbeats, parts.Replica, parts.Transfer, judge, own);
-        var seals = new SealTransfer(
-            parts.Context, parts.Transport, parts.Heartbeats, parts.Replica, parts.Transfer, parts.Comparison, parts.Server, reachability);
-        return new(parts.Context, parts.Heartbeats, watch, parts.Replica, Method, own, collector, seals, reachability, request);
+        var average = new FinalAverage(parts.Context, parts.Transport, parts.Heartbeats, parts.Replica, parts.Transfer, judge, own);
+        var download = new FinalDownload(parts.Context, parts.Transport, parts.Heartbeats, parts.Transfer, parts.Comparison);
+        return new(parts.Context, parts.Heartbeats, watch, parts.Clock, Method, own, average, download, request);
     }
 }

@@ -13,7 +13,7 @@ internal sealed class ModelSupply(MethodParts parts)
     /// <summary>The time for which the saver waits without progress. A relay may be restarting, or writing a large file.</summary>
     private static readonly TimeSpan MaxStall = TimeSpan.FromMinutes(1);
 
-    private volatile MergeResult? _result;
+    private volatile FinalModel? _final;
     private TimeSpan? _progressedAt;
 
     public ModelOffer Offer
@@ -21,10 +21,10 @@ internal sealed class ModelSupply(MethodParts parts)
         get
         {
             var offer = new ModelOffer(parts.Heartbeats.Id.Number, parts.Clock.Work);
-            if (_result is not { Saves: true, HasFinalModel: true })
-                return parts.Replica.Newest is null || parts.Clock.Version.IsIncomplete ? default : offer;
             WorkerEntry self = parts.Heartbeats.View.Self;
-            return offer with { Seal = self.Seal, Revision = 2 * self.Rank + (parts.Server.Returned is null ? 0 : 1) };
+            if (_final is not { } final || self.Stage is not (RunStage.Main or RunStage.Resigned) || !self.HoldsModel)
+                return parts.Replica.Newest is null || parts.Clock.Version.IsIncomplete ? default : offer;
+            return offer with { Final = final.Id, Revision = 2 * self.Rank + (parts.Server.Returned is null ? 0 : 1) };
         }
     }
 
@@ -32,15 +32,25 @@ internal sealed class ModelSupply(MethodParts parts)
     {
         ModelOffer offer = Offer;
         Snapshot? final = offer.IsFinal ? parts.Server.Returned ?? parts.Replica.Newest : null;
+        RecordMessage counts = parts.Heartbeats.Counts();
+        if (offer.IsFinal && counts.Entries is [var (first, _), ..])
+        {
+            counts = counts with
+            {
+                Entries = [(first with { Announced = _final }, 0), .. counts.Entries.Skip(1)],
+                Stop = parts.Heartbeats.View.Stop,
+            };
+        }
+
         return new(
             offer, parts.Heartbeats.Stamp, final?.Sequence ?? 0, parts.Schedules.State, parts.Live.InfiniteTensor ?? "",
-            parts.Replica.Layout, parts.Heartbeats.Counts());
+            parts.Replica.Layout, counts);
     }
 
     /// <summary>Sets the result of a run that has ended for good, or null when the worker trains again.</summary>
-    public void SetResult(MergeResult? result)
+    public void SetResult(FinalModel? final)
     {
-        _result = result;
+        _final = final;
         _progressedAt = null;
         parts.Server.Returned = null;
     }

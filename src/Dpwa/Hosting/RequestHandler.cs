@@ -25,6 +25,8 @@ internal sealed class RequestHandler(
     private volatile ModelParts? _model;
     private StatusForwarding? _forwarding;
 
+    public Hub Hub { get; } = new(endpoint);
+
     /// <summary>The parts that need the layout of the model; null until it is known.</summary>
     public ModelParts? Model { get => _model; set => _model = value; }
 
@@ -68,7 +70,7 @@ internal sealed class RequestHandler(
             MessageType.Fetch => model!.Parts.Server.AnswerAsync(link, FetchRequest.Read(link)),
             MessageType.MapRequest => MemorySharing.AnswerAsync(endpoint, link),
             MessageType.ScheduleRequest => model!.Parts.Schedules.AnswerAsync(link),
-            MessageType.SealRequest when model!.End is { } end => end.Seals.AnswerAsync(link),
+            MessageType.CircuitRequest or MessageType.CallBackRequest => Hub.AnswerAsync(link),
             MessageType.ProfileRequest or MessageType.BlocksRequest when model!.End is { } end => end.Own.AnswerAsync(link),
             MessageType.LayoutRequest => link.AnswerAsync(new RawMessage(MessageType.Layout), model!.Parts.Replica.Layout.Encode()),
             MessageType.ManifestRequest when model!.Supply.Describe() is { Offer.Run: > 0 } manifest => manifest.SendAsync(link),
@@ -98,7 +100,7 @@ internal sealed class RequestHandler(
             return addresses is null || !isPeer ? RefusalReason.Unsupported : null;
         if (model is null)
             return RefusalReason.NotReady;
-        if (type is MessageType.LayoutRequest or MessageType.ManifestRequest)
+        if (type is MessageType.LayoutRequest or MessageType.ManifestRequest or MessageType.CircuitRequest)
             return null;
         if (heartbeats.Admit(link) is { } otherRun)
             return otherRun;

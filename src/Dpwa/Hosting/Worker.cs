@@ -218,6 +218,8 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
     public MergeResult? Merge(TimeSpan? timeout, TimeSpan limit, bool isLeaving = false)
     {
         using CallGuard.Scope call = _guard.Enter(Merging);
+        if (_guard.Unfinished is null)
+            LeaveEndedRun();
         Loop.Refresh();
         TimeSpan? longest = Bounded(timeout) ?? DefaultMergeTimeout();
 
@@ -230,7 +232,7 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
         var request = new EndRequest(longest, isLeaving) { WantsModel = Loop.Request is null };
         MergeResult? result = ResultOf(Steps.MergeAsync(request, _block, limit));
         _guard.Unfinished = result is null ? Merging : null;
-        if (Steps.Merge.CutOffFrom is [_, ..] peers)
+        if (result is not null && Parts.Model!.End!.CutOffFrom is [_, ..] peers)
             throw Rescue.Save(peers);
         result?.TakeFinalModel = () => TryTakeFinalModel(Timeout.InfiniteTimeSpan);
         _hasLingered = false;

@@ -23,8 +23,8 @@ internal sealed class WorkerParts
         Endpoint = endpoint;
         Start = start;
         Waiter = waiter;
-        int counter = (int)((start.Shard.WorldSize > 1 ? (ulong)start.Shard.Rank : endpoint.Id) % Ledger.Counters);
-        Clock = new(endpoint.Incarnation, counter);
+        bool hasRank = start.Shard.WorldSize > 1 || (endpoint.Peers.Count == 0 && endpoint.Options.Discovery is null);
+        Clock = new(endpoint.Incarnation, Ledger.CounterOf(hasRank ? start.Shard.Rank : null, endpoint.Id));
         Heartbeats = new(endpoint, start.Shard.Rank, start.RunNumber, start.IsReturning, start.Host)
         {
             IsStarting = peer => start.Launcher?.HasMark(peer, WorkerMark.Preparing) is true,
@@ -37,6 +37,7 @@ internal sealed class WorkerParts
         if (endpoint.Options.HasToken)
             endpoint.Dialer.Relays = Seeds = new(endpoint, Addresses!, Heartbeats, () => Model?.Supply.Offer ?? default);
         endpoint.Owner = _handler = new(endpoint, Heartbeats, Clock, Addresses, Rejections);
+        endpoint.Dialer.ThroughHub = _handler.Hub.TryConnectAsync;
     }
 
     public RpcEndpoint Endpoint { get; }
@@ -79,6 +80,7 @@ internal sealed class WorkerParts
         Start.Launcher?.Mark(Endpoint.Name, WorkerMark.Joined);
         Start.Launcher?.Unmark(Endpoint.Name, WorkerMark.Preparing);
         Start.Launcher?.Unmark(Endpoint.Name, WorkerMark.Ended);
+        Start.Launcher?.Unmark(Endpoint.Name, WorkerMark.Saves);
     }
 
     /// <summary>Sets the live model, once, and the memory for its snapshots if other processes should read them.</summary>
@@ -117,6 +119,15 @@ internal sealed class WorkerParts
         return done.Task;
     }
 
+    /// <summary>Starts work without a result that the training thread waits for.</summary>
+    public Task RunForTrainer(Func<Task> work) => RunForTrainer(
+        async () =>
+        {
+            await work().ConfigureAwait(false);
+            return true;
+        },
+        fallback: false);
+
     /// <summary>Shuts down, and ends what is still in progress.</summary>
     public void Close()
     {
@@ -124,7 +135,6 @@ internal sealed class WorkerParts
         if (!Endpoint.TryClose(Heartbeats.Close()))
             Endpoint.Connections.AbortBusy();
         Heartbeats.Wake();
-        Model?.End?.Wake();
         Waiter.Changed();
     }
 }

@@ -14,6 +14,9 @@ internal enum WorkerMark
     /// <summary>The worker has the final model of its program's latest run, which was stopped or has no work left.</summary>
     Ended,
 
+    /// <summary>That model is saved, or this worker is to save it. So the run is complete if this worker's program succeeds.</summary>
+    Saves,
+
     /// <summary>The run has rejected the worker, or the worker has lost its route. A restart would make it finish alone.</summary>
     CannotJoin,
 
@@ -53,17 +56,22 @@ internal static class WorkerReports
     public static bool HasMark(this StateStore reports, string worker, WorkerMark mark) => reports.Has(NameOf(worker, mark));
 
     /// <summary>Writes or replaces a worker's summary. Returns false if that fails.</summary>
-    public static bool TryWriteSummary(this StateStore reports, uint run, string worker, RunSummary summary)
+    public static bool TryWriteSummary(this StateStore reports, uint run, string worker, MergeResult result)
     {
+        RunSummary summary = result.Summary;
         bool hasModel = summary.Outcome is not (RunOutcome.Left or RunOutcome.AlreadyEnded);
         string text = $"{summary}".Replace("This worker", worker, StringComparison.Ordinal);
 
         // The saver's times end with the final model, whereas the others may have waited for their copies.
         int priority = !hasModel ? 0 : (summary.SavedTo is null ? 1 : 3) + (summary.SavedBy == worker ? 1 : 0);
-        if (hasModel && (summary.Outcome is not RunOutcome.Incomplete || summary.HasLostOwnData))
+        if (summary.IsFinal)
             reports.TryWrite(NameOf(worker, WorkerMark.Ended), $"{summary.Outcome}");
         else
             reports.Unmark(worker, WorkerMark.Ended);
+        if (result.CompletesRun)
+            reports.Mark(worker, WorkerMark.Saves);
+        else
+            reports.Unmark(worker, WorkerMark.Saves);
         return reports.Child(Summaries).TryWrite($"{run:x8}.{priority}.{StateStore.Hash(worker)}", text);
     }
 

@@ -141,7 +141,7 @@ internal sealed class Keeper(RpcEndpoint endpoint, Switchboard switchboard, Kept
     private bool NeedsDownload(in ModelOffer offer)
     {
         // A worker that has not continued from this copy must not set it back. Offers are a moment old.
-        if (offer.Run == Held.Run && offer.Work < 0.9 * Held.Work && !offer.Seal.EndsRun)
+        if (offer.Run == Held.Run && offer.Work < 0.9 * Held.Work && !offer.Final.IsComplete)
             return false;
         if (offer.IsFinal || Held == default)
             return offer.Supersedes(Held);

@@ -174,7 +174,15 @@ internal sealed class LiveModel(WorkerContext context, Replica replica, WorkerPo
     public bool IsUnchanged()
     {
         using Snapshot? returned = replica.LeaseNewest();
-        return returned is not null && AllPieces(piece => piece.In(model).SequenceEqual(piece.In(returned)));
+        try
+        {
+            return returned is not null && AllPieces(piece => piece.In(model).SequenceEqual(piece.In(returned)));
+        }
+        catch (InvalidOperationException)
+        {
+            // A flat vector is out of reach between calls, and a program may have converted or freed its tensors.
+            return false;
+        }
     }
 
     /// <summary>Returns the name of the first tensor with a value that is not finite.</summary>

@@ -363,7 +363,7 @@ internal static partial class LogMessages
         141,
         LogLevel.Warning,
         "This worker could not download the final model from any of the workers that have it, so its own model differs from theirs.")]
-    public static partial void SealNotDelivered(this ILogger logger);
+    public static partial void FinalModelNotDelivered(this ILogger logger);
 
     [LoggerMessage(
         142,
@@ -528,6 +528,12 @@ internal static partial class LogMessages
         "This worker has found no live peer, so it continues from the model that the relay has kept, after {Steps:N0} steps. Its "
             + "optimizer {Optimizer}.")]
     public static partial void ResumesFromRelay(this ILogger logger, double steps, string optimizer);
+
+    [LoggerMessage(
+        197,
+        LogLevel.Information,
+        "The training has ended, but its program did not succeed. This worker continues with the final model that the relay has kept.")]
+    public static partial void FinishesFromRelay(this ILogger logger);
 
     [LoggerMessage(184, LogLevel.Information, "This worker has found no live peer, and waits for the model that the relay keeps.")]
     public static partial void WaitsForKeptModel(this ILogger logger);

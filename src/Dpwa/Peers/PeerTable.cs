@@ -266,8 +266,8 @@ internal sealed class PeerTable
     /// <summary>Returns the names of the peers whose models are rejected as outliers.</summary>
     public string[] Rejected() => NamesOf(record => record is { IsRejected: true, HasSaidGoodbye: false });
 
-    /// <summary>Returns the number of peers from which a message has come directly, without those that are gone.</summary>
-    public int CountMet(Func<ulong, bool> isGone) => NamesOf(record => record.Incarnation != 0 && !isGone(record.Id)).Length;
+    /// <summary>Whether a message of any peer has arrived.</summary>
+    public bool HasMetAny => NamesOf(static record => record.Incarnation != 0).Length > 0;
 
     public IReadOnlyList<PeerStatus> Statuses(TimeSpan now)
     {

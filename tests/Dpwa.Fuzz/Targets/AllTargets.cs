@@ -20,7 +20,6 @@ internal static class AllTargets
         new AddressListTarget(),
         new RecordTarget(),
         new LedgerTarget(),
-        new SealTarget(),
         new ManifestTarget(),
         new ResidualTarget(),
         new RunStateTarget(),

@@ -75,7 +75,32 @@ public sealed class KeeperTests
         Assert.Contains("optimizer starts anew", $"{fleet.Logs.Of(Resumes)[0]}");
         Assert.Equal(RunOutcome.Completed, next[0].Result!.Summary.Outcome);
         Assert.Equal(next[0].Weights, fleet.ReadFile().Weights);
-        Assert.Equal(method is "sparse" or "auto", fleet.ReadFile().Ledger.HasLostResiduals);
+        if (method is "sparse")
+            Assert.All(next[0].Result!.Summary.Workers.Take(before), share => Assert.InRange(share.MissingSteps, 50, 100));
+    }
+
+    [Theory]
+    [InlineData("sparse", false)]
+    [InlineData("sparse", true)]
+    [InlineData("ad-psgd", false)]
+    public void A_new_worker_gets_an_unsaved_final_model_with_its_summary_and_takes_no_step(string method, bool isStopped)
+    {
+        using var fleet = new RelayedFleet(workers: 3, method);
+        PollingWorker[] lost = fleet.StartAll();
+        fleet.RunUntil(() => lost[0].Dpwa.Progress > 0.5);
+        if (isStopped)
+            lost[1].Dpwa.Stop("early stopping");
+        fleet.RunUntil(() => fleet.Saved.IsFinal);
+        Assert.Equal([true, false, false], lost.Select(worker => worker.Result!.CompletesRun));
+        fleet.LoseAll();
+
+        PollingWorker next = fleet.Start(1);
+        fleet.RunUntil(() => next.HasEnded);
+
+        RunSummary before = lost[0].Result!.Summary, after = next.Result!.Summary;
+        Assert.Equal((0, true, before.Headline), (next.StepsTaken, next.Result.CompletesRun, after.Headline));
+        Assert.Equal(lost[0].Weights, next.Weights);
+        Assert.Equal(before.Workers.Select(share => share.MissingSteps), after.Workers.Select(share => share.MissingSteps));
     }
 
     [Theory]

@@ -1,11 +1,10 @@
-using System.Numerics.Tensors;
 using Dpwa.Monitoring;
 using Dpwa.Run.StateTransfer;
 using Dpwa.Tests.Support;
 
 namespace Dpwa.Tests.Run;
 
-/// <summary>Checks the promises of docs/run.md against the weights of a <see cref="SimulatedRun"/>.</summary>
+/// <summary>Checks the promises of docs/run.md by what a user gets: the saved weights, the summary, the log and the errors.</summary>
 internal static class RunChecker
 {
     /// <summary>Returns the promises that a run has broken.</summary>
@@ -18,15 +17,11 @@ internal static class RunChecker
             return ["a worker has given up although its route has come back"];
         if (run.Saves.Count == 0)
             return hasGivenUp ? [] : ["nobody has saved"];
-        if (run.Scenario.HasOneModel && run.Saves.DistinctBy(save => save.Seal).Count() > 1)
+        if (run.Scenario.HasOneModel && run.Saves.Any(save => !save.Weights.SequenceEqual(run.Saves[0].Weights)))
             return [$"there are several final models: {string.Join("; ", run.Saves.Select(save => save.Summary))}"];
-        IEnumerable<string> ofSaves = run.Saves.SelectMany(save => OfSamples(run, save).Concat(OfContent(run, save)));
+        IEnumerable<string> ofSaves = run.Saves.SelectMany(save => OfSave(run, save).Take(1).Select(text => $"{text}: {save.Summary}"));
         return [.. ofSaves, .. OfEnd(run), .. OfTraining(run), .. run.Scenario.RelayKeeps ? OfRelay(run) : []];
     }
-
-    /// <summary>Returns the samples that the summary counts as read, but that are not in the weights.</summary>
-    public static long LostIn(Save save) =>
-        Math.Max(0, save.Summary.SamplesRead - save.Worker.Weights.Skip(SimulatedWorker.FirstSample).Count(weight => weight != 0));
 
     public static long LackedBy(float[] weights, long samples) =>
         samples - (weights.Length - SimulatedWorker.FirstSample - weights.AsSpan(SimulatedWorker.FirstSample).Count(0f));
@@ -44,48 +39,29 @@ internal static class RunChecker
                 line.Is(nameof(LogMessages.Downloading), ("Purpose", DownloadRequest.ToCatchUp))
                 || line.Is(nameof(LogMessages.WeightsWereStale)));
 
-    private static IEnumerable<string> OfSamples(SimulatedRun run, Save save)
+    private static IEnumerable<string> OfSave(SimulatedRun run, Save save)
     {
         RunSummary summary = save.Summary;
         bool mayBeShort = (run.WasStopped && summary is { Outcome: RunOutcome.Stopped, StopReason: "early stopping" })
-            || (summary.HasLostFinalModel && (run.WasCutOff || run.Deaths > 0))
+            || (summary.HasLostFinalModel && (run.WasCutOff || run.Workers.Any(worker => worker.WasKilled)))
             || (run.Scenario is { HasOwnData: true, HasFaults: true } && summary.Outcome == RunOutcome.Incomplete);
-        bool hasResumed = run.Workers.Any(worker => worker.Logs.Of(nameof(LogMessages.ResumesFromRelay)).Length > 0);
-        bool isComplete = summary is { Outcome: RunOutcome.Completed, SamplesRead: > 0 }
-            && (summary.SamplesUnread == 0 || (hasResumed && summary.SamplesRead == summary.PlannedSamples));
-        if (run.Scenario.HasPlan && !mayBeShort && !isComplete)
-            yield return $"the run is not complete: {summary}";
-
-        if (run.EverRead.Count < summary.SamplesRead)
-            yield return $"only {run.EverRead.Count} samples were read by anybody: {summary}";
-
-        // With a one-way method, the ledger counts a step before all of its progress is published, and that dies with a dropped model.
-        // With AD-PSGD, a worker in two exchanges at once can give both halves of its last steps away.
-        bool isOneWay = run.Method is not ("ad-psgd" or "dpwa");
-        int dropped = run.Deaths + run.Workers.Sum(CopiesOf) + summary.Workers.Count(share => share.Contribution != Contribution.Merged);
-
-        // A residual is quantized, and lacks the updates that were published but lost. OfContent limits the size of both errors.
-        float[][] sources = [save.Worker.Weights, .. run.Method is "sparse" ? LastModelsIn(run, save) : []];
-        long found = Enumerable.Range(0, sources[0].Length).Skip(SimulatedWorker.FirstSample).Count(i => sources.Any(x => x[i] != 0));
-        if (summary.SamplesRead - found > dropped * (isOneWay ? run.Total / 4 : 8))
-            yield return $"the weights lack {LostIn(save)} samples of the ledger: {summary}";
-    }
-
-    /// <summary>The saved weights must be the mean of the workers that the summary names, as closely as residuals allow.</summary>
-    private static IEnumerable<string> OfContent(SimulatedRun run, Save save)
-    {
+        if (run.Scenario.HasPlan && !mayBeShort && summary is not { Outcome: RunOutcome.Completed, SamplesRead: > 0, SamplesUnread: 0 })
+            yield return "the run is not complete";
         if (!save.Worker.Result!.HasFinalModel)
             yield return "a worker has saved its own weights instead of the final model";
+        if (!save.Weights[1..SimulatedWorker.FirstSample].All(weight => Math.Abs(weight - 100) < 1))
+            yield return "weights that no step changes are no longer what they were";
 
-        // A worker that has returned to a sealed run, or has been restarted, has had several last models.
-        if (run.WasCutOff || run.Workers.DistinctBy(worker => worker.Rank).Count() < run.Workers.Count)
-            yield break;
-        float[][] models = LastModelsIn(run, save);
-        float[] mean = [.. models[0].Select((_, i) => models.Average(model => model[i]))];
-        double spread = run.Workers.Max(worker => worker.LastWeights is { } last ? TensorPrimitives.Distance(last, mean) : 0);
-        double error = TensorPrimitives.Distance(save.Worker.Weights, mean);
-        if (error > 1e-3 + (run.Method is "sparse" ? 1.5 * spread : 0))
-            yield return $"the saved model is {error} from the mean, and the workers at most {spread}: {save.Summary}";
+        var missing = new MissingSamples(run, save);
+        foreach (string broken in missing.Check())
+            yield return broken;
+        if (run.Scenario.IsCalm && run.Workers.Count <= 4 && missing.Share > 0.01)
+            yield return $"{missing.Share:P1} of the samples are missing without a fault";
+
+        // Every run tests the checker too.
+        float[] erased = [.. save.Weights.Select((weight, i) => i < SimulatedWorker.FirstSample ? weight : 0)];
+        if (!erased.SequenceEqual(save.Weights) && !new MissingSamples(run, save with { Weights = erased }).Check().Any())
+            yield return "the checker accepts erased weights";
     }
 
     /// <summary>The relay may lack what a worker's anchor lacks: unsent updates. In the end, it has the weights of a saver.</summary>
@@ -100,42 +76,36 @@ internal static class RunChecker
 
         if (run.Saves is not [{ Worker.WasKilled: false, Summary.Outcome: RunOutcome.Completed } save] || run.WasCutOff)
             yield break;
-        if (run.Kept is not [.., { Offer.IsFinal: true } last] || !last.Weights.SequenceEqual(save.Worker.Weights))
+        if (run.Kept is not [.., { Offer.IsFinal: true } last] || !last.Weights.SequenceEqual(save.Weights))
             yield return "the relay does not have the saved model";
     }
 
-    private static float[][] LastModelsIn(SimulatedRun run, Save save) =>
-    [
-        .. from share in save.Summary.Workers
-           join worker in run.Workers on share.Name equals $"w{worker.Rank + 1}"
-           where share.Contribution == Contribution.Merged && worker.LastWeights is not null
-           select worker.LastWeights,
-    ];
-
     private static IEnumerable<string> OfEnd(SimulatedRun run)
     {
-        foreach (IGrouping<uint, Save> saves in run.Saves.GroupBy(save => save.Run))
-        {
-            // Workers that start again after all of them have ended the run replace its model on purpose.
-            if (saves.LastOrDefault(save => save.IsAtGivenPath) is { } last && saves.Any(save =>
-                save.Seal > last.Seal && (last.Worker.StartedAt < save.At || save.Worker.Result!.Missing.Count > 0)))
-                yield return "the file is not the greatest model that was saved";
-        }
+        // Workers that start again after all of them have ended the run replace its model on purpose.
+        Save file = run.SaveInFile;
+        if (run.Saves.Any(save => save.Run == file.Run && save.Summary.SamplesRead > file.Summary.SamplesRead
+            && (file.Worker.StartedAt < save.At || save.Worker.Result!.Missing.Count > 0)))
+            yield return "the file has less progress than a model that was saved";
 
-        SimulatedWorker[] holders = [.. run.Workers.Where(worker => worker is { Result.Saving: not null, WasKilled: false })
-            .Where(worker => !worker.Result!.Summary.IsOnlyInSaver)];
+        SimulatedWorker[] holders = [.. run.Workers.Where(worker => worker is { Result.HasFinalModel: true, WasKilled: false })];
         if (!run.WasCutOff && holders.Any(worker => !worker.Weights.SequenceEqual(holders[^1].Weights)))
             yield return "connected workers have ended with different models";
-        if (!run.WasCutOff && run.Workers.Any(worker => worker.Logs.Of(nameof(LogMessages.SealNotDelivered)).Length > 0))
-            yield return "a connected worker has waited in vain for a sealed model";
+        if (!run.WasCutOff && run.Workers.Any(worker => worker.Logs.Of(nameof(LogMessages.FinalModelNotDelivered)).Length > 0))
+            yield return "a connected worker has waited in vain for the final model";
         if (run.Scenario.BreaksConnections || run.Scenario.HasFaults)
             yield break;
         if (run.Saves is not [{ Worker.Rank: 0 } only])
             yield return $"the savers are {string.Join(", ", run.Saves.Select(save => $"w{save.Worker.Rank + 1}"))}";
-        else if (only.Summary.Workers.Any(share => share is { IsMissing: true, Contribution: not Contribution.Stale }))
+        else if (only.Summary.Workers.Any(IsLeftOut))
             yield return $"workers were left out: {only.Summary}";
         else if (only.Summary.Workers.Zip(run.Workers.OrderBy(worker => worker.Rank)).Any(IsMiscounted))
             yield return $"the workers have read {run.Workers.Sum(worker => worker.Samples)} samples: {only.Summary}";
+
+        // With shared data, the main process asks three peers for their residuals.
+        bool IsLeftOut(WorkerShare share) => run.Scenario.HasOwnData || (run.Scenario.IsCalm && run.Workers.Count <= 4)
+            ? share.Contribution != Contribution.Merged
+            : share is { IsMissing: true, Contribution: not Contribution.Stale };
 
         // The saver does not wait for the last step of a straggler.
         bool IsMiscounted((WorkerShare Share, SimulatedWorker Worker) one) => one.Share.Samples != one.Worker.Samples

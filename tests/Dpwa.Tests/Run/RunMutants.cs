@@ -1,13 +1,13 @@
 using Dpwa.Cluster.Membership;
 using Dpwa.Hosting;
 using Dpwa.Methods.OneWay;
-using Dpwa.Peers;
 using Dpwa.Run.Ending;
 using Dpwa.Run.Policies;
 using Dpwa.Run.Progress;
 using Dpwa.Run.Replicas;
 using Dpwa.Run.Training;
 using Dpwa.Tests.Faults;
+using Dpwa.Transport.Rpc;
 using Mono.Cecil;
 using Mono.Cecil.Cil;
 using static Dpwa.Tests.Faults.Mutants;
@@ -26,25 +26,49 @@ internal static class RunMutants
         ["a copy has no grace"] = ("slow joiner", module =>
             Returns(Method(module, typeof(ModelHistory), "get_" + nameof(ModelHistory.Grace)), 0)),
         ["the schedule waits for exchanges"] = ("every 16", module => Returns(Method(module, typeof(SchedulePosition), "Remember"), null)),
-        ["the lowest rank collects"] = ("NAT", module => Returns(Method(module, typeof(PeerTable), nameof(PeerTable.CountMet)), 0)),
-        ["the seals of the dead count"] = ("crash at slow end", module =>
-            Redirect(Method(module, typeof(EndRules), nameof(EndRules.Next)), nameof(RecordView.Live), nameof(RecordView.All))),
+        ["a hub connects nobody"] = ("NAT, own data", module => Returns(Method(module, typeof(Dialer), "set_ThroughHub"), null)),
+        ["one peer's messages are dropped in silence"] = ("equal", DropsMessagesOfOnePeer),
+        ["one peer's residual is dropped in silence"] = ("equal", DropsResidualOfOnePeer),
+        ["the summary hides unsent updates"] = ("crash, leave", module =>
+            Returns(Method(module, typeof(OneWayHost), "get_" + nameof(OneWayHost.UnsentSteps)), 0)),
         ["a finished worker does not repeat its ledger"] = ("straggler", module =>
             Returns(Method(module, typeof(OneWayHost), "RepeatLastLedger"), null)),
         ["the relay counts packets without applying them"] = ("keeping relay", module =>
             Returns(Method(module, typeof(AnchorFollower), "TryReceive"), 1)),
         ["the saver does not stay for the relay"] = ("keeping relay", module =>
             Returns(Method(module, typeof(ModelSupply), nameof(ModelSupply.IsAwaited)), 0)),
-        ["the last saver wins"] = ("everything", module => Returns(Method(module, typeof(ResultFile), "WriteSeal"), null)),
+        ["the last saver wins"] = ("everything", module => Returns(Method(module, typeof(ResultFile), "Write"), null)),
     };
 
     /// <summary>Runs the seeds against the library with a bug, and returns the first failure; null if there is none.</summary>
     public static string? FirstFailure(string mutant, int seeds) =>
         Mutants.FirstFailure(All[mutant].Mutate, typeof(RunSweep), nameof(RunSweep.FirstFailure), [All[mutant].Scenario, 1, seeds]);
 
-    /// <summary>Makes a method read another property of the record.</summary>
-    private static void Redirect(MethodDefinition method, string from, string to) =>
-        method.Body.Instructions.First(Calls("get_" + from)).Operand = Method(method.Module, typeof(RecordView), "get_" + to);
+    /// <summary>Inserts <c>if (peer == "w2") return true;</c>.</summary>
+    private static void DropsMessagesOfOnePeer(ModuleDefinition module) => IfSecondWorker(
+        Method(module, typeof(MethodRunner), "TryReceive"), [Instruction.Create(OpCodes.Ldarg_1)]);
+
+    /// <summary>Inserts <c>if (Name == "w2") return Task.FromResult(true);</c>.</summary>
+    private static void DropsResidualOfOnePeer(ModuleDefinition module) => IfSecondWorker(
+        Method(module, typeof(Contributor), nameof(Contributor.TryFetchBlocksAsync)),
+        [Instruction.Create(OpCodes.Ldarg_0), Instruction.Create(OpCodes.Call, Method(module, typeof(Contributor), "get_Name"))],
+        Instruction.Create(OpCodes.Call, module.ImportReference(new Func<bool, Task<bool>>(Task.FromResult).Method)));
+
+    private static void IfSecondWorker(MethodDefinition method, Instruction[] loadName, params Instruction[] wrapTrue)
+    {
+        Instruction first = method.Body.Instructions[0];
+        Instruction[] prefix =
+        [
+            .. loadName,
+            Instruction.Create(OpCodes.Ldstr, "w2"),
+            Instruction.Create(OpCodes.Call, method.Module.ImportReference(typeof(string).GetMethod("op_Equality"))),
+            Instruction.Create(OpCodes.Brfalse, first),
+            Instruction.Create(OpCodes.Ldc_I4_1),
+            .. wrapTrue,
+            Instruction.Create(OpCodes.Ret),
+        ];
+        Array.ForEach(prefix, instruction => method.Body.GetILProcessor().InsertBefore(first, instruction));
+    }
 
     /// <summary>Inserts <c>if (heartbeats.View.Gone.Length != 0) return true;</c>.</summary>
     private static void LeavingEndsTheRun(ModuleDefinition module)

@@ -59,6 +59,8 @@ internal sealed record RunScenario
         ["own data, faults"] = new() { HasOwnData = true, Faults = [RunFault.Crash, RunFault.Restart, RunFault.Sleep], Cost = 2 },
         ["no plan"] = new() { HasPlan = false, IsUnequal = true, Faults = [RunFault.Crash, RunFault.Leave, RunFault.Restart] },
         ["pull and push"] = new() { Methods = ["dpwa", "gosgd"], IsUnequal = true, Faults = [RunFault.Crash, RunFault.Restart] },
+        ["NAT, equal"] = new() { Shapes = [NetworkShape.Star, NetworkShape.Relay], MayCopy = true },
+        ["NAT, own data"] = new() { Shapes = [NetworkShape.Star, NetworkShape.Relay], HasOwnData = true, MayCopy = true, Cost = 2 },
         ["NAT"] = new() { IsUnequal = true, Shapes = [NetworkShape.Star], MayCopy = true },
         ["NAT, slow"] = new() { IsUnequal = true, Shapes = [NetworkShape.Star], TransferSteps = 60, Cost = 10, MayCopy = true },
         ["broken connections"] = new() { IsUnequal = true, BreaksConnections = true },
@@ -177,6 +179,9 @@ internal sealed record RunScenario
     public bool KillsAtStages { get; init; }
 
     public bool HasFaults => Faults.Length + EndFaults.Length > 0 || KillsAtStages;
+
+    /// <summary>Whether the workers are equal, and nothing fails.</summary>
+    public bool IsCalm => !HasFaults && !BreaksConnections && !IsUnequal && !HasStraggler;
 
     /// <summary>Whether a worker may copy a model although nothing fails, as after it has waited for a silent address.</summary>
     public bool MayCopy { get; init; }

@@ -1,4 +1,4 @@
-using System.Runtime.InteropServices;
+using System.Globalization;
 using Dpwa.Cluster.Membership;
 using Dpwa.Cluster.Rendezvous;
 using Dpwa.Keeping;
@@ -14,7 +14,7 @@ using Dpwa.Tests.Support;
 namespace Dpwa.Tests.Run;
 
 /// <summary>A model that a worker has saved.</summary>
-internal sealed record Save(SimulatedWorker Worker, Seal Seal, RunSummary Summary, uint Run, bool IsAtGivenPath, TimeSpan At);
+internal sealed record Save(SimulatedWorker Worker, float[] Weights, RunSummary Summary, uint Run, TimeSpan At);
 
 /// <summary>One whole run of real workers in virtual time, with the faults that a seed draws. <see cref="RunChecker"/> checks it.</summary>
 internal sealed class SimulatedRun : IDisposable
@@ -31,7 +31,8 @@ internal sealed class SimulatedRun : IDisposable
     private readonly List<NetworkPartition> _partitions = [];
     private readonly Dictionary<int, (float[], WorkerState)> _checkpoints = [];
     private readonly (int Batch, double Slowdown, int OwnSamples)[] _machines;
-    private readonly List<RunStage> _fatalStages;
+    private readonly List<(RunStage, bool HoldsModel)> _fatalStages;
+    private readonly Dictionary<SimulatedWorker, int> _copies = [];
     private readonly DpwaOptions _options;
     private readonly NetworkShape _shape;
     private readonly int _hub;
@@ -49,7 +50,7 @@ internal sealed class SimulatedRun : IDisposable
             _machines[_random.Next(_worldSize)].Slowdown = 100;
         (_shape, _hub) = (Choose(scenario.Shapes), _random.Next(_worldSize));
         _fatalStages = !Scenario.KillsAtStages ? []
-            : [.. _random.GetItems([RunStage.Finished, RunStage.Ready, RunStage.Collecting, RunStage.Sealed, RunStage.Returned], 2)];
+            : [.. _random.GetItems([(RunStage.Finished, false), (RunStage.Main, false), (RunStage.Main, true)], 2)];
 
         // A plan in steps is twice as long if the worker with the largest batches founds it.
         int padded = (int)(scenario.TransferSteps * StepTime.TotalSeconds * SlowBytesPerSecond / sizeof(float));
@@ -105,8 +106,13 @@ internal sealed class SimulatedRun : IDisposable
     /// <summary>The faults that have struck, for the message of a failure.</summary>
     public List<string> History { get; } = [];
 
-    /// <summary>The samples that any worker has read, as indices of their weights.</summary>
-    public HashSet<long> EverRead { get; } = [];
+    public List<SampleRead> Reads { get; } = [];
+
+    /// <summary>The periods in which updates could be lost: a connection or a process has failed, or a model was replaced.</summary>
+    public List<(TimeSpan From, TimeSpan To)> Disruptions { get; } = [];
+
+    /// <summary>The model that is at the path that the programs have given.</summary>
+    public Save SaveInFile => Saves[int.Parse(File.ReadAllText(_folder["model.dat"]), CultureInfo.InvariantCulture)];
 
     /// <summary>The time at which the first worker has finished.</summary>
     public TimeSpan? EndBegan { get; private set; }
@@ -120,9 +126,6 @@ internal sealed class SimulatedRun : IDisposable
         : Workers.Any(worker => (worker.WasKilled || worker.Result?.Saving is not null) && Scenario.HasFaults);
 
     public bool WasStopped { get; private set; }
-
-    /// <summary>The number of processes that have ended before they had the final model.</summary>
-    public int Deaths => Workers.Count(worker => worker.Result?.Saving is null);
 
     public IEnumerable<SimulatedWorker> Running => Workers.Where(worker => worker.IsRunning);
 
@@ -147,8 +150,10 @@ internal sealed class SimulatedRun : IDisposable
             Cluster.Run(StepTime);
             if (_relay?.Keeper?.Saved is { Run: > 0 } saved && saved != Kept.LastOrDefault()?.Offer)
                 Kept.Add(KeptModel.Read(KeptPath, _relay));
-            if (!IsConnected())
-                _disturbedAt = Cluster.Now;
+            if (IsConnected())
+                continue;
+            _disturbedAt = Cluster.Now;
+            Disrupt();
         }
     }
 
@@ -159,15 +164,18 @@ internal sealed class SimulatedRun : IDisposable
         : new(DataKind.Divided, LengthUnit.Epochs, 1, Total, batch) { Prefetch = Scenario.Prefetch };
 
     /// <summary>Notes that a worker reads a sample, and returns the index of its weight.</summary>
-    public long Read(int rank, long position, in TrainingPlan plan)
+    public long Read(SimulatedWorker worker, long position, long total)
     {
-        long index = Scenario.HasOwnData ? rank * (Total / _worldSize) + position % _machines[rank].OwnSamples : position % plan.Total;
-        EverRead.Add(index);
+        int rank = worker.Rank;
+        long index = Scenario.HasOwnData ? rank * (Total / _worldSize) + position % _machines[rank].OwnSamples : position % total;
+        Reads.Add(new(index, worker, worker.StepTimes.Count - 1));
         return index;
     }
 
     public void Stepped(SimulatedWorker worker)
     {
+        if (_copies.GetValueOrDefault(worker) < (_copies[worker] = RunChecker.CopiesOf(worker)))
+            Disrupt();
         if (Scenario.RelayKeeps && worker.Dpwa.Worker.Parts.Model!.Parts is { Replica.Newest: { } published, Clock: var clock })
         {
             long lacked = RunChecker.LackedBy(KeptModel.WeightsOf(published), clock.SharedLedger(new()).Samples);
@@ -190,10 +198,9 @@ internal sealed class SimulatedRun : IDisposable
     }
 
     /// <summary>Called whenever the record of a worker has changed.</summary>
-    public void Reached(SimulatedWorker worker, RunStage stage)
+    public void Reached(SimulatedWorker worker, WorkerEntry entry)
     {
-        if (stage > RunStage.Finished && worker.Dpwa.Worker.Parts.Model!.Parts.Replica.Newest is { } last)
-            worker.LastWeights ??= [.. MemoryMarshal.Cast<byte, float>(last.Slice(0, sizeof(float) * Layout.Elements).Span)];
+        (RunStage, bool) stage = (entry.Stage, entry.HoldsModel);
         if (!worker.IsRunning || Running.Any(other => other.Rank < worker.Rank) || !_fatalStages.Remove(stage))
             return;
 
@@ -202,6 +209,7 @@ internal sealed class SimulatedRun : IDisposable
         After(Choose([0, 0, 0.1]) * _random.NextDouble() * Scenario.TransferSteps, () =>
         {
             History.Add($"{Cluster.Now.TotalSeconds:0.###} s: kill of w{victim.Rank + 1} when w{worker.Rank + 1} is {stage}");
+            Disrupt();
             if (Running.Count() > 1)
                 Cluster.Kill(victim.Rank, silently: _random.Next(2) == 0);
         });
@@ -210,11 +218,10 @@ internal sealed class SimulatedRun : IDisposable
     public void Save(SimulatedWorker worker)
     {
         string path = Path.Combine(_folder.Location, "model.dat");
-        (Seal seal, uint id) = (Inside.RecordOf(worker.Dpwa).View.Self.Seal, Inside.RecordOf(worker.Dpwa).Id.Value);
         string temporary = worker.Result!.Saving!.TemporaryFor(path);
-        File.WriteAllText(temporary, "weights");
-        string chosen = worker.Result.Saving.Confirm(path, temporary);
-        Saves.Add(new(worker, seal, worker.Result.Summary, id, chosen == path, Cluster.Now));
+        File.WriteAllText(temporary, $"{Saves.Count}");
+        worker.Result.Saving.Confirm(path, temporary);
+        Saves.Add(new(worker, [.. worker.Weights], worker.Result.Summary, Inside.RecordOf(worker.Dpwa).Id.Value, Cluster.Now));
     }
 
     public void Dispose()
@@ -223,13 +230,21 @@ internal sealed class SimulatedRun : IDisposable
         _folder.Dispose();
     }
 
-    private static ConnectionFault BrokenConnection(Random random) => random.Next(6) switch
+    private ConnectionFault BrokenConnection(Random random) => random.Next(6) switch
     {
-        0 => new() { CutAt = random.Next(50_000) },
-        1 => new() { DamagedAt = random.Next(50_000) },
-        2 when random.Next(3) == 0 => new() { SilentFrom = random.Next(50_000) },
+        0 => new() { CutAt = random.Next(50_000), Struck = Disrupt },
+        1 => new() { DamagedAt = random.Next(50_000), Struck = Disrupt },
+        2 when random.Next(3) == 0 => new() { SilentFrom = random.Next(50_000), Struck = Disrupt },
         _ => ConnectionFault.None,
     };
+
+    private void Disrupt()
+    {
+        if (Disruptions is [.., var last] && last.To >= Cluster.Now)
+            Disruptions[^1] = (last.From, Cluster.Now + Recovery);
+        else
+            Disruptions.Add((Cluster.Now - StepTime, Cluster.Now + Recovery));
+    }
 
     private T Choose<T>(IReadOnlyList<T> options) => options[_random.Next(options.Count)];
 
@@ -254,7 +269,12 @@ internal sealed class SimulatedRun : IDisposable
         if (Cluster.Host(rank) is not null)
             Cluster.Kill(rank);
         if (Cluster.Now > StepTime)
+        {
+            // The process has missed all earlier messages.
             _disturbedAt = EndBegan is null ? _disturbedAt : Cluster.Now;
+            Disruptions.Add((TimeSpan.Zero, Cluster.Now + Recovery));
+        }
+
         Workers.Add(new(this, rank, _machines[rank].Batch, _machines[rank].Slowdown));
         Workers[^1].Start(OptionsOf(rank), _checkpoints.TryGetValue(rank, out (float[], WorkerState) saved) ? saved : null, isRestarted);
     });
@@ -278,15 +298,15 @@ internal sealed class SimulatedRun : IDisposable
 
     private void Strike(RunFault fault)
     {
-        // A worker that collects, spreads its own seal or saves is the most interesting victim.
+        // The main process is the most interesting victim.
         SimulatedWorker[] running = [.. Running];
-        SimulatedWorker[] leaders = [.. running.Where(
-            worker => Inside.RecordOf(worker.Dpwa).View.Self is var self
-                && (self.Stage == RunStage.Collecting || self.Saves || (self.Seal.Exists && self.Seal.MergeCollector == self.Rank)))];
+        SimulatedWorker[] leaders = [.. running.Where(worker => Inside.RecordOf(worker.Dpwa).View.Self.Stage == RunStage.Main)];
         if (running.Length == 0)
             return;
         (SimulatedWorker victim, int later) = (Choose(leaders.Length > 0 ? leaders : running), Choose([5, 30, 100, 400]));
         History.Add($"{Cluster.Now.TotalSeconds:0.###} s: {fault} of w{victim.Rank + 1} ({later})");
+        if (fault != RunFault.Stop)
+            Disrupt();
         switch (fault)
         {
             case RunFault.Crash when running.Count(worker => !worker.IsLeaving) > 1:

@@ -15,6 +15,9 @@ internal sealed class SimulatedWorker(SimulatedRun run, int rank, int batch, dou
     /// <summary>The index of the weight that counts steps, and that of the first sample. Those between give the model its norm.</summary>
     public const int Depth = 0, FirstSample = 64;
 
+    /// <summary>Small, so that the samples in the same block are not rounded away beside it.</summary>
+    private const float DepthPerStep = 1f / 4096;
+
     private VirtualHost _host = null!;
 
     public ParameterLayout Layout => run.Layout;
@@ -23,6 +26,14 @@ internal sealed class SimulatedWorker(SimulatedRun run, int rank, int batch, dou
         [0, .. Enumerable.Repeat(100f, FirstSample - 1), .. new float[run.Layout.Elements - FirstSample]];
 
     public int Rank => rank;
+
+    public string Name => $"w{rank + 1}";
+
+    /// <summary>The samples of a step. Without a plan, each step counts as one.</summary>
+    public int Batch => run.Scenario.HasPlan ? batch : 1;
+
+    /// <summary>The time of each step.</summary>
+    public List<TimeSpan> StepTimes { get; } = [];
 
     public TimeSpan StartedAt { get; } = run.Cluster.Now;
 
@@ -51,7 +62,7 @@ internal sealed class SimulatedWorker(SimulatedRun run, int rank, int batch, dou
     public MergeResult? Result { get; private set; }
 
     /// <summary>The weights with which the worker has entered the final merge; null before that.</summary>
-    public float[]? LastWeights { get; set; }
+    public float[]? LastWeights { get; private set; }
 
     /// <summary>The most steps by which one step has set the model back.</summary>
     public double Setback { get; private set; }
@@ -71,7 +82,7 @@ internal sealed class SimulatedWorker(SimulatedRun run, int rank, int batch, dou
             Dpwa.Worker.ImportState(state);
         }
 
-        Inside.RecordOf(Dpwa).Changed += () => run.Reached(this, Inside.RecordOf(Dpwa).View.Self.Stage);
+        Inside.RecordOf(Dpwa).Changed += () => run.Reached(this, Inside.RecordOf(Dpwa).View.Self);
         run.Cluster.Events.Watch(RunAsync());
     }
 
@@ -92,7 +103,11 @@ internal sealed class SimulatedWorker(SimulatedRun run, int rank, int batch, dou
 
         IsTraining = false;
         if (IsRunning && !IsLeaving)
+        {
+            LastWeights = [.. Weights];
             run.Finished();
+        }
+
         while (await GoesOnAsync(TimeSpan.Zero) && !TryMerge())
             await GoesOnAsync(SimulatedRun.StepTime / 4);
         if (Result?.Saving is { } saving)
@@ -151,20 +166,23 @@ internal sealed class SimulatedWorker(SimulatedRun run, int rank, int batch, dou
 
             Dpwa.Worker.Loop.Refresh();
             Jumps.Add((Dpwa.Progress ?? 0) - position);
-            Setback = Math.Max(Setback, depth - Weights[Depth]);
+            Setback = Math.Max(Setback, (depth - Weights[Depth]) / DepthPerStep);
             run.Stepped(this);
         }
     }
 
     private void Train(DrawnBatch? drawn)
     {
-        Weights[Depth]++;
+        Weights[Depth] += DepthPerStep;
+        StepTimes.Add(run.Cluster.Now);
+        if (drawn is null)
+            Weights[FirstSample + run.Read(this, run.Reads.Count, run.Total)]++;
         Dpwa.Worker.Loop.Consume();
         foreach ((long first, int count) in drawn?.Samples ?? [])
         {
             Samples += count;
             for (long position = first; position < first + count; position++)
-                Weights[FirstSample + run.Read(rank, position, drawn!.Plan)]++;
+                Weights[FirstSample + run.Read(this, position, drawn!.Plan.Total)]++;
         }
     }
 

@@ -69,6 +69,6 @@ internal sealed record WorkerResult(string Name, WorkerOutcome Outcome, int Exit
 {
     public bool IsSuccess => Outcome is WorkerOutcome.Succeeded;
 
-    /// <summary>The report for the relays if the worker's last run needs no more training; otherwise, null.</summary>
+    /// <summary>The report for the relays if the worker's last run has ended and its model is saved; otherwise, null.</summary>
     public RankAction? RunEnd { get; init; }
 }

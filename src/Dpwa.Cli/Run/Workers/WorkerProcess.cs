@@ -85,12 +85,13 @@ internal sealed class WorkerProcess
             _group.Reports?.Unmark(Name, WorkerMark.Preparing);
             if (Stopwatch.GetElapsedTime(started) >= Recovered) inRow = 0;
 
-            // After the end of its run, a restarted worker would train it again, and overwrite the model.
+            // After the end of its run, a restarted worker would train it again, or repeat the same error forever.
             RankAction? end = !Has(WorkerMark.Ended) ? null : _group.Reports!.WasStopped(Name) ? RankAction.Stop : RankAction.Complete;
             string? obstacle = end is not null ? "its run has ended" : Has(WorkerMark.CannotJoin) ? "it cannot join the run" : null;
             if (outcome is WorkerOutcome.Failed && await WaitForRestartAsync(inRow, restarts + 1, obstacle)) continue;
             _group.OnEnd(Name);
             await CloseLogAsync();
+            if (outcome is not WorkerOutcome.Succeeded || !Has(WorkerMark.Saves)) end = null;
             return new(Name, outcome, exitCode, restarts, Stopwatch.GetElapsedTime(began), _spec.LogFile) { RunEnd = end };
         }
     }

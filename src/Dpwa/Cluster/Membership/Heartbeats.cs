@@ -162,7 +162,7 @@ internal sealed class Heartbeats
     {
         lock (_lock)
             _bytesPerSecond = bytesPerSecond;
-        if (View.Live.MinBy(peer => peer.Rank) is { } main && main.Rank < _rank && !_endpoint.IsConnected(main.Id)
+        if (View.Live.MinBy(peer => peer.Rank) is { } main && main.Rank < _rank && _targets.Open().All(link => link.Peer != main.Id)
             && _endpoint.Peers.Record(main.Id) is { IsUnreachable: false } peer)
             _endpoint.RunInBackground(() => _endpoint.Connections.TryOpenAsync(peer).AsTask());
     }
@@ -225,6 +225,17 @@ internal sealed class Heartbeats
         }
     }
 
+    /// <inheritdoc cref="RunRecord.Recount"/>
+    public void Recount(ReadOnlySpan<uint> stepsByRank)
+    {
+        lock (_lock)
+        {
+            for (int rank = 0; rank < stepsByRank.Length; rank++)
+                _record.Recount(rank, stepsByRank[rank]);
+            _view = null;
+        }
+    }
+
     /// <inheritdoc cref="RunRecord.AwaitRestored"/>
     public void AwaitRestored()
     {
@@ -267,7 +278,7 @@ internal sealed class Heartbeats
             return false;
         _mustRedial |= before.Stage == RunStage.Training && after.Stage != RunStage.Training;
         record.Publish(after);
-        _id = after.Seal.Exists ? _id with { Standing = RunStanding.Sealed } : _id;
+        _id = after.Accepted != 0 ? _id with { Standing = RunStanding.Ended } : _id;
         return true;
     });
 
@@ -373,6 +384,8 @@ internal sealed class Heartbeats
             }
         }
 
+        if (record.Saved is not null)
+            Publish(self => self with { KnownSaves = _record.Saved?.Saves.Length ?? 0 });
         if (refusal is not null)
             Report(link, refusal.Value);
         if (link.Message.Type == MessageType.Heartbeat)
@@ -386,12 +399,22 @@ internal sealed class Heartbeats
         Changed?.Invoke();
     }
 
-    /// <summary>Wakes the heartbeat loop, so that it ends when the worker shuts down.</summary>
-    public void Wake() => _alarm.Ring();
+    /// <summary>Waits until the record is no longer the given one, or for a tick. Shutting down ends the wait too.</summary>
+    public async Task WhenChangedAsync(RecordView seen)
+    {
+        var alarm = new Alarm(_endpoint);
+        Changed += alarm.Ring;
+        await alarm.WaitAsync(ReferenceEquals(View, seen) && !_endpoint.IsClosing ? Interval : TimeSpan.Zero).ConfigureAwait(false);
+        Changed -= alarm.Ring;
+    }
+
+    /// <summary>Wakes the heartbeat loop and all who wait for the record, because the worker shuts down.</summary>
+    public void Wake() => (_alarm.Ring + Changed)();
 
     private static WorkerEntry CountsOf(WorkerEntry entry) => new(entry.Name, entry.Rank)
     {
         Ranks = entry.Ranks,
+        Resets = entry.Resets,
         Steps = entry.Steps,
         Samples = entry.Samples,
         TrainingTime = entry.TrainingTime,
@@ -563,9 +586,7 @@ internal sealed class Heartbeats
                 return;
             _hasUrgentChange = true;
             _view = null;
-
-            // The main worker does not wait to hear that its peers are ready.
-            _paced.HasOwnChange |= _bytesPerSecond > 0 && _record.Self is not { Stage: RunStage.Ready, Abstentions: 0 };
+            _paced.HasOwnChange |= _bytesPerSecond > 0;
             ExpectNewPeers();
         }
 

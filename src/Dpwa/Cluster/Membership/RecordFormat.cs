@@ -22,8 +22,8 @@ internal static class RecordFormat
     /// <summary>The maximum number of entries.</summary>
     public const int MaxEntries = 128;
 
-    /// <summary>The maximum size of a <see cref="Seal"/>.</summary>
-    public const int SealBytes = 32;
+    /// <summary>The number of final models that a record passes on, and the maximum size of each.</summary>
+    private const int MaxAnnounced = 3, MaxAnnouncedBytes = 40 + 14 * MaxEntries;
 
     /// <summary>The maximum length of a reason or a path. Longer strings are truncated at the start.</summary>
     private const int MaxText = 190;
@@ -32,10 +32,10 @@ internal static class RecordFormat
     public const int MaxHost = 32;
 
     /// <summary>The maximum sizes of an entry with the longest name, and of all that follows the entries.</summary>
-    private const int MaxEntryBytes = 402 + MaxHost + SealBytes, MaxEndBytes = 2600 + WriterState.MaxLength;
+    private const int MaxEntryBytes = 402 + MaxHost, MaxEndBytes = 2600 + WriterState.MaxLength + MaxAnnounced * MaxAnnouncedBytes;
     private const long MaxCount = 1L << 53, MaxMilliseconds = 1L << 40;
-    private const int StoppedWaitingBit = 1, SavesBit = 2, HasRanksBit = 4, StalledBit = 8, HasHashesBit = 16, HoldsModelBit = 32;
-    private const int HasDetailsBit = 64, Stages = (int)RunStage.Left + 1;
+    private const int StoppedWaitingBit = 1, AnnouncesBit = 2, HasRanksBit = 4, StalledBit = 8, HasHashesBit = 16, HoldsModelBit = 32;
+    private const int HasDetailsBit = 64;
     private const int HasStopBit = 1, HasSavedBit = 2, HasWriterBit = 4;
 
     /// <summary>A full record with the longest names has no room for the details, which no worker needs to end its run.</summary>
@@ -47,9 +47,12 @@ internal static class RecordFormat
         byte[] bytes = ArrayPool<byte>.Shared.Rent(MaxEndBytes + record.Entries.Count * MaxEntryBytes);
         var writer = new WireWriter(bytes);
         writer.Number(record.Entries.Count);
+        List<WorkerEntry> authors = [.. record.Entries.Where(one => one.Entry.Announced is not null)
+            .OrderBy(one => (one.Silence >= FailureDetector.Dead, one.Entry.Stage)).Select(one => one.Entry)
+            .Take(hasDetails ? MaxAnnounced : 1)];
         foreach ((WorkerEntry entry, int silence) in record.Entries)
         {
-            Write(ref writer, entry, hasDetails);
+            Write(ref writer, entry, authors.Remove(entry) ? entry.Announced : null, hasDetails);
             writer.Number(silence);
         }
 
@@ -65,7 +68,7 @@ internal static class RecordFormat
 
         if (record.Saved is { } saved)
         {
-            Write(ref writer, saved.Seal);
+            saved.Model.Write(ref writer);
             writer.Text(saved.Worker);
             writer.Text(Shortened(saved.Path));
             writer.Number(saved.Saves.Length);
@@ -100,28 +103,34 @@ internal static class RecordFormat
         return reader.IsComplete && state is not { IsValid: false } ? new(entries, stop, saved) { Age = age, Writer = state } : null;
     }
 
-    public static void Write(ref WireWriter writer, in Seal seal)
+    private static void Write(ref WireWriter writer, FinalModel final)
     {
-        writer.Number(seal.Contributors);
-        if (!seal.Exists)
-            return;
-        writer.Fixed(seal.Progress);
-        writer.Number(seal.MergeCollector);
-        writer.Fixed(seal.Nonce);
-        writer.Number(seal.EndsRun ? 1 : 0);
+        final.Id.Write(ref writer);
+        writer.Number(Math.Clamp(final.Samples.Planned, 0, MaxCount));
+        writer.Number(Math.Min(final.Samples.Read, MaxCount));
+        writer.Number(Math.Min(final.Shares.Count, MaxEntries));
+        foreach ((ulong worker, FinalShare share) in final.Shares.OrderBy(one => one.Value == default).Take(MaxEntries))
+        {
+            writer.Fixed(worker);
+            writer.Number((long)share.Contribution);
+            writer.Number(Math.Min(share.MissingSteps, uint.MaxValue));
+        }
     }
 
-    public static Seal ReadSeal(ref WireReader reader)
+    private static FinalModel ReadFinal(ref WireReader reader)
     {
-        int workers = (int)reader.Number(int.MaxValue);
-        Seal seal = workers == 0
-            ? default
-            : new(reader.Fixed<double>(), workers, (int)reader.Number(int.MaxValue), reader.Fixed<uint>(), reader.Number(1) == 1);
-        return reader.Require(double.IsFinite(seal.Progress) && seal.Progress >= 0) ? seal : default;
+        var final = new FinalModel(FinalId.Read(ref reader), (reader.Number(MaxCount), reader.Number(MaxCount)), []);
+        for (long left = reader.Number(MaxEntries); left > 0; left--)
+        {
+            ulong worker = reader.Fixed<ulong>();
+            final.Shares[worker] = new((Contribution)reader.Number((long)Contribution.Published), reader.Number(uint.MaxValue));
+        }
+
+        return final;
     }
 
     /// <summary>Reads the name of a worker. Names are short, so a full record fits into an attachment.</summary>
-    public static string ReadName(ref WireReader reader)
+    private static string ReadName(ref WireReader reader)
     {
         string name = reader.Text();
         return reader.Require(Configuration.TextRules.Name(name) is null) ? name : "";
@@ -138,21 +147,23 @@ internal static class RecordFormat
         return reader.Require(host.Length <= MaxHost && host.All(char.IsAscii)) ? host : "";
     }
 
-    private static void Write(ref WireWriter writer, WorkerEntry entry, bool hasDetails)
+    private static void Write(ref WireWriter writer, WorkerEntry entry, FinalModel? final, bool hasDetails)
     {
         writer.Text(entry.Name);
         writer.Number(entry.Rank);
         writer.Number(
-            (entry.HasStoppedWaiting ? StoppedWaitingBit : 0) | (entry.Saves ? SavesBit : 0) | (entry.Ranks > 1 ? HasRanksBit : 0)
+            (entry.HasStoppedWaiting ? StoppedWaitingBit : 0) | (final is null ? 0 : AnnouncesBit) | (entry.Ranks > 1 ? HasRanksBit : 0)
             | (entry.IsStalled ? StalledBit : 0) | (entry.Data != default ? HasHashesBit : 0) | (entry.HoldsModel ? HoldsModelBit : 0)
             | (hasDetails ? HasDetailsBit : 0));
         if (entry.Ranks > 1)
             writer.Number(entry.Ranks);
         writer.Fixed(entry.Incarnation);
         writer.Number(Math.Min(entry.Heartbeat, MaxCount));
-        writer.Number((long)entry.Stage + Stages * entry.Abstentions);
-        writer.Number(entry.Reach);
-        Write(ref writer, entry.Seal);
+        writer.Number((long)entry.Stage);
+        writer.Number(entry.Accepted);
+        writer.Number(entry.KnownSaves);
+        if (final is not null)
+            Write(ref writer, final);
         writer.Number(Math.Min(entry.Steps, MaxCount));
         writer.Number(Math.Min(entry.Samples, MaxCount));
         writer.Number(entry.OwnSamples);
@@ -163,32 +174,28 @@ internal static class RecordFormat
             return;
         writer.Text(entry.Host);
         Write(ref writer, entry.TrainingTime);
-        writer.Number(entry.Recency);
+        writer.Number(Math.Min(entry.Resets, ushort.MaxValue));
     }
 
     private static WorkerEntry ReadEntry(ref WireReader reader)
     {
         string name = ReadName(ref reader);
         int rank = (int)reader.Number(int.MaxValue);
-        long bits = reader.Number(StoppedWaitingBit | SavesBit | HasRanksBit | StalledBit | HasHashesBit | HoldsModelBit | HasDetailsBit);
+        long bits = reader.Number(2 * HasDetailsBit - 1);
         int ranks = (bits & HasRanksBit) == 0 ? 1 : (int)reader.Number(DpwaOptions.MaxRanks);
         reader.Require(ranks > 0);
-        ulong incarnation = reader.Fixed<ulong>();
-        long heartbeat = reader.Number(MaxCount);
-        (long abstentions, long stage) = Math.DivRem(reader.Number(sbyte.MaxValue), Stages);
         var entry = new WorkerEntry(name, rank)
         {
             Ranks = ranks,
             HasStoppedWaiting = (bits & StoppedWaitingBit) != 0,
-            Saves = (bits & SavesBit) != 0,
             IsStalled = (bits & StalledBit) != 0,
             HoldsModel = (bits & HoldsModelBit) != 0,
-            Incarnation = incarnation,
-            Heartbeat = heartbeat,
-            Stage = (RunStage)stage,
-            Abstentions = (int)abstentions,
-            Reach = (int)reader.Number(int.MaxValue),
-            Seal = ReadSeal(ref reader),
+            Incarnation = reader.Fixed<ulong>(),
+            Heartbeat = reader.Number(MaxCount),
+            Stage = (RunStage)reader.Number((long)RunStage.Left),
+            Accepted = (uint)reader.Number(uint.MaxValue),
+            KnownSaves = (int)reader.Number(SavedResult.MaxSaves),
+            Announced = (bits & AnnouncesBit) == 0 ? null : ReadFinal(ref reader),
             Steps = reader.Number(MaxCount),
             Samples = reader.Number(MaxCount),
             OwnSamples = reader.Number(MaxCount),
@@ -199,14 +206,14 @@ internal static class RecordFormat
         {
             Host = ReadHost(ref reader),
             TrainingTime = ReadTime(ref reader),
-            Recency = reader.Number(MaxCount),
+            Resets = (int)reader.Number(ushort.MaxValue),
         };
     }
 
     private static SavedResult ReadSaved(ref WireReader reader)
     {
         var saved = new SavedResult(
-            ReadSeal(ref reader), ReadName(ref reader), reader.Text(), new uint[reader.Number(SavedResult.MaxSaves)]);
+            FinalId.Read(ref reader), ReadName(ref reader), reader.Text(), new uint[reader.Number(SavedResult.MaxSaves)]);
         foreach (ref uint save in saved.Saves.AsSpan())
             save = reader.Fixed<uint>();
         return saved;

@@ -21,7 +21,7 @@ internal enum RunStanding : byte
     Restored,
 
     /// <summary>The run has its final model.</summary>
-    Sealed,
+    Ended,
 }
 
 /// <summary>
@@ -65,12 +65,12 @@ internal readonly record struct RunId(uint Value, byte Number, RunStanding Stand
 
         // A fresh start never joins a run that has ended, and checkpoints of two experiments are never averaged.
         (RunStanding weaker, RunStanding firmer) = Standing < peer.Standing ? (Standing, peer.Standing) : (peer.Standing, Standing);
-        bool hasEnded = firmer == RunStanding.Sealed && weaker != RunStanding.Returning && !isKnown && Value != peer.Value;
+        bool hasEnded = firmer == RunStanding.Ended && weaker != RunStanding.Returning && !isKnown && Value != peer.Value;
         if (hasEnded || HasOtherNumberThan(peer) || HasOtherCheckpointThan(peer))
             return null;
 
         uint value = (Standing, peer.Value).CompareTo((peer.Standing, Value)) >= 0 ? Value : peer.Value;
-        RunStanding standing = Standing == RunStanding.Sealed || firmer == RunStanding.Restored ? firmer : RunStanding.Shared;
+        RunStanding standing = Standing == RunStanding.Ended || firmer == RunStanding.Restored ? firmer : RunStanding.Shared;
         return new(value, Math.Max(Number, peer.Number), standing);
     }
 

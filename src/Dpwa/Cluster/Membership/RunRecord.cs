@@ -1,3 +1,5 @@
+using Dpwa.Configuration;
+
 namespace Dpwa.Cluster.Membership;
 
 /// <summary>The transport's observations of a peer that has timed out.</summary>
@@ -11,7 +13,7 @@ internal readonly record struct Evidence(bool HasHungUp, long? OpenTicks);
 /// </summary>
 /// <remarks>
 /// A large cluster keeps only the <see cref="RecordFormat.MaxEntries"/> entries that matter most for the final merge. All
-/// workers order the entries in the same way, so they keep the same ones and elect the same collector and saver.
+/// workers order the entries in the same way, so they keep the same ones and agree on the main process.
 /// </remarks>
 /// <param name="self">This worker's first entry.</param>
 /// <param name="bytesSent">Returns the bytes that this worker has sent since its start.</param>
@@ -71,7 +73,17 @@ internal sealed class RunRecord(WorkerEntry self, Func<long>? bytesSent = null, 
         if (saved.Id == _self.Id)
             CarryOver(saved);
         else if (_peers.GetValueOrDefault(saved.Id) is null or { Heartbeat: 0 })
-            _peers[saved.Id] = saved with { Heartbeat = 0, Stage = RunStage.Training, Seal = default };
+            _peers[saved.Id] = Restarted(saved) with { Heartbeat = 0 };
+    }
+
+    /// <summary>Takes the steps of a rank from a ledger, if the record has lost them together with all processes that knew them.</summary>
+    public void Recount(int rank, long steps)
+    {
+        WorkerEntry known = _peers.Values.FirstOrDefault(peer => peer.Rank == rank) ?? new(WorkerNames.NameOf(rank), rank);
+        if (rank == _self.Rank)
+            CarryOver(new(_self.Name, rank) { Steps = steps - _own.Steps, Samples = _before.Samples, TrainingTime = _before.Time });
+        else if (steps > known.Steps && known.Id != _self.Id)
+            Restore(known with { Steps = steps });
     }
 
     /// <summary>Counts the workers of a checkpoint as just heard, so that the end of the run waits for them as in an outage.</summary>
@@ -148,7 +160,7 @@ internal sealed class RunRecord(WorkerEntry self, Func<long>? bytesSent = null, 
     {
         if (_peers.GetValueOrDefault(peer) is not { } old || incarnation <= old.Incarnation)
             return false;
-        _peers[peer] = old with { Stage = RunStage.Training, Seal = default, HoldsModel = false, Saves = false, HasStoppedWaiting = false };
+        _peers[peer] = Restarted(old);
         _detector.Heard(peer);
         return true;
     }
@@ -166,11 +178,11 @@ internal sealed class RunRecord(WorkerEntry self, Func<long>? bytesSent = null, 
     /// <summary>Returns true if the record has an entry for this incarnation of a peer; otherwise, false.</summary>
     public bool Knows(ulong peer, ulong incarnation) => _peers.GetValueOrDefault(peer)?.Incarnation == incarnation;
 
-    /// <summary>Returns the peers that need no connection, because their heartbeats arrive through others. A collector needs one.</summary>
+    /// <summary>Returns the peers whose heartbeats arrive through others, so that they need no connection, unless they merge.</summary>
     public HashSet<ulong> RecentlyHeard() =>
     [
         .. _peers.Values
-            .Where(peer => peer is { Heartbeat: > 0, Stage: not RunStage.Collecting })
+            .Where(peer => peer is { Heartbeat: > 0 } and not { Stage: RunStage.Main, HoldsModel: false })
             .Select(peer => peer.Id)
             .Where(peer => _detector.SilenceOf(peer) <= FailureDetector.Usual),
     ];
@@ -239,6 +251,9 @@ internal sealed class RunRecord(WorkerEntry self, Func<long>? bytesSent = null, 
         : _cutOff.Count == 0 ? []
         : [.. _peers.Values.Where(peer => _cutOff.Contains(peer.Id) && IsMissing(peer))];
 
+    private static WorkerEntry Restarted(WorkerEntry old) =>
+        old with { Stage = RunStage.Training, Announced = null, Accepted = 0, HoldsModel = false, HasStoppedWaiting = false };
+
     private bool IsLive(WorkerEntry peer) => peer.Stage != RunStage.Left && _detector.IsAlive(peer.Id);
 
     private bool IsMissing(WorkerEntry peer) =>
@@ -266,8 +281,8 @@ internal sealed class RunRecord(WorkerEntry self, Func<long>? bytesSent = null, 
             ? entry.Stage != RunStage.Training && _peers.Count < RecordFormat.MaxEntries
             : UrgentFieldsOf(known) != UrgentFieldsOf(entry);
 
-        static (RunStage, Seal, int, bool, bool, bool) UrgentFieldsOf(WorkerEntry one) =>
-            (one.Stage, one.Seal, one.Abstentions, one.Saves, one.HasStoppedWaiting, one.IsStalled);
+        static (RunStage, uint, int, bool, bool, bool) UrgentFieldsOf(WorkerEntry one) =>
+            (one.Stage, one.Accepted, one.KnownSaves, one.HoldsModel, one.HasStoppedWaiting, one.IsStalled);
     }
 
     /// <summary>After a restart, continues from the heartbeat number and the counts of the previous process.</summary>
@@ -288,7 +303,10 @@ internal sealed class RunRecord(WorkerEntry self, Func<long>? bytesSent = null, 
     {
         // Newer entries may already include this process's counts, which must not be added twice.
         if ((old.Incarnation < _self.Incarnation || _before == default) && old.Steps > _before.Steps)
+        {
             _before = (old.Steps, old.Samples, old.TrainingTime);
+            _self = _self with { Resets = Math.Max(_self.Resets, old.Resets + 1) };
+        }
     }
 
     private void Trim()
@@ -303,10 +321,8 @@ internal sealed class RunRecord(WorkerEntry self, Func<long>? bytesSent = null, 
         }
     }
 
-    /// <summary>The saver matters most, then the workers that are furthest behind, then those that would be elected.</summary>
-    private (bool, bool, bool, int, int, int, int, ulong) Importance(WorkerEntry peer) =>
-        (IsLive(peer), peer.Heartbeat > 0, peer.Saves || peer.Stage == RunStage.Collecting || IsFirstHolder(peer),
-            -(int)peer.Stage, peer.Stage == RunStage.Ready ? peer.Reach : 0, -peer.Abstentions, -peer.Rank, peer.Id);
-
-    private static bool IsFirstHolder(WorkerEntry peer) => peer.Seal.Exists && peer.Seal.MergeCollector == peer.Rank;
+    /// <summary>The main process matters most, then the workers that are furthest behind, then those that are next in line.</summary>
+    private (bool, bool, bool, int, int, ulong) Importance(WorkerEntry peer) =>
+        (peer.Stage == RunStage.Main || peer.Announced is not null, IsLive(peer), peer.Heartbeat > 0,
+            -(int)peer.Stage, -peer.Rank, peer.Id);
 }

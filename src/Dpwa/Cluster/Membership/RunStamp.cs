@@ -16,7 +16,7 @@ internal readonly record struct RunStamp(RunId Run, RunTerms Terms, ulong Finger
     {
         WireReader reader = call.Message.Stamp;
         RunStamp stamp = Read(ref reader);
-        return reader.IsComplete && stamp.Run.Standing <= RunStanding.Sealed ? stamp : default;
+        return reader.IsComplete && stamp.Run.Standing <= RunStanding.Ended ? stamp : default;
     }
 
     public static RunStamp Read(ref WireReader reader) =>
@@ -50,7 +50,7 @@ internal readonly record struct RunStamp(RunId Run, RunTerms Terms, ulong Finger
                 : new(FailureKind.NotReady, $"{peer} is still training an earlier model in its program");
         }
 
-        if (theirs.Run.Standing == RunStanding.Sealed || Run.Standing == RunStanding.Sealed)
+        if (theirs.Run.Standing == RunStanding.Ended || Run.Standing == RunStanding.Ended)
             return new(FailureKind.NotReady, $"{peer} and this worker belong to different runs, one of which has ended");
         return Terms.ConflictWith(theirs.Terms)
             ? new(FailureKind.OtherRun, $"{peer} {Terms.DifferenceOf(theirs.Terms)}. Use the same settings in every worker")

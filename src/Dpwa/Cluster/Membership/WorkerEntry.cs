@@ -3,60 +3,25 @@ using Dpwa.Run.Ending;
 
 namespace Dpwa.Cluster.Membership;
 
-/// <summary>The stages that a worker goes through in a run. The values are part of the protocol.</summary>
+/// <summary>The stages of a worker in a run; see <see cref="EndRules"/>. The values are part of the protocol.</summary>
 internal enum RunStage : byte
 {
     Training,
 
-    /// <summary>The worker has taken its last step, and keeps averaging with those that still train.</summary>
+    /// <summary>The worker has taken its last step, and waits for a final model.</summary>
     Finished,
 
-    /// <summary>No worker is training any more, and this worker's model no longer changes.</summary>
-    Ready,
+    /// <summary>The worker is the main process: it averages, announces the final model, and returns to its program to save it.</summary>
+    Main,
 
-    /// <summary>The worker downloads the models or residuals of its peers, and averages them.</summary>
-    Collecting,
+    /// <summary>The worker has accepted a final model, and has returned to its program. It can still replace the main process.</summary>
+    Standby,
 
-    /// <summary>The worker downloads a sealed model.</summary>
-    Fetching,
+    /// <summary>The worker has failed to save. It still gives out the final model.</summary>
+    Resigned,
 
-    /// <summary>The worker has accepted a seal, and waits until the others have.</summary>
-    Sealed,
-
-    /// <summary>The worker knows which worker saves the model, and would replace it if it failed.</summary>
-    Agreed,
-
-    /// <summary><c>FinalMerge</c> has returned to the worker's program.</summary>
-    Returned,
-
-    /// <summary>The worker has shut down, or has begun another run.</summary>
+    /// <summary>The worker has given up, has shut down, or has begun another run.</summary>
     Left,
-}
-
-/// <summary>
-/// Identifies a final model. Seals are ordered, and the model with the greater seal wins. <c>default</c> means no model,
-/// and is the least.
-/// </summary>
-/// <param name="Progress">The part of the plan that the model contains; without a plan, its steps.</param>
-/// <param name="Contributors">The number of workers whose models are in it.</param>
-/// <param name="MergeCollector">The rank of the worker that has computed it. The lower one wins.</param>
-/// <param name="Nonce">A number that breaks ties.</param>
-/// <param name="EndsRun">Whether the plan is complete or was stopped, so that training on would add nothing.</param>
-internal readonly record struct Seal(double Progress, int Contributors, int MergeCollector, uint Nonce, bool EndsRun) : IComparable<Seal>
-{
-    public bool Exists => Contributors > 0;
-
-    public static bool operator >(Seal one, Seal other) => one.CompareTo(other) > 0;
-
-    public static bool operator <(Seal one, Seal other) => one.CompareTo(other) < 0;
-
-    public static bool operator >=(Seal one, Seal other) => one.CompareTo(other) >= 0;
-
-    public static bool operator <=(Seal one, Seal other) => one.CompareTo(other) <= 0;
-
-    public int CompareTo(Seal other) =>
-        (Progress, Contributors, -MergeCollector, Nonce).CompareTo(
-            (other.Progress, other.Contributors, -other.MergeCollector, other.Nonce));
 }
 
 /// <summary>A hash of those parts of something that were equal in two local reads. <c>default</c> means that none were.</summary>
@@ -103,22 +68,13 @@ internal sealed record WorkerEntry(string Name, int Rank)
 
     public RunStage Stage { get; init; }
 
-    /// <summary>
-    /// The number of peers that the worker had met directly when it became <see cref="RunStage.Ready"/>. It is lowered if a collection
-    /// reaches fewer, and is 0 if the worker has found no route to the final weights.
-    /// </summary>
-    public int Reach { get; init; }
+    /// <summary>The final model that the worker has computed as the main process, or null.</summary>
+    public FinalModel? Announced { get; init; }
 
-    /// <summary>The number of times that the worker has declined to collect, because its own model was in doubt.</summary>
-    public int Abstentions { get; init; }
+    /// <summary>The <see cref="FinalId.Nonce"/> of the model with which the worker has ended the run, or 0.</summary>
+    public uint Accepted { get; init; }
 
-    /// <inheritdoc cref="Residual.Recency"/>
-    public long Recency { get; init; }
-
-    /// <summary>The seal that the worker has accepted as the end of the run.</summary>
-    public Seal Seal { get; init; }
-
-    /// <summary>Whether the worker has the weights of the sealed model. With sparse gossip, most keep their own.</summary>
+    /// <summary>Whether the worker has the weights of that model. With sparse gossip, most keep their own.</summary>
     public bool HoldsModel { get; init; }
 
     /// <summary>
@@ -129,8 +85,11 @@ internal sealed record WorkerEntry(string Name, int Rank)
     /// <summary>Whether the worker has taken no step for a while, although its peers have. It is then not the main worker.</summary>
     public bool IsStalled { get; init; }
 
-    /// <summary>Whether the worker has taken on the saving of its sealed model.</summary>
-    public bool Saves { get; init; }
+    /// <summary>The number of confirmed saves that the worker has heard of, so that it will not repeat them.</summary>
+    public int KnownSaves { get; init; }
+
+    /// <summary>The number of times that the worker has lost its unsent updates, by a restart or a state transfer.</summary>
+    public int Resets { get; init; }
 
     /// <summary>The steps that the worker has taken in this run, including those before a restart.</summary>
     public long Steps { get; init; }
@@ -177,11 +136,11 @@ internal sealed record WriterState(double Progress, long Revision, string Text)
 }
 
 /// <summary>The confirmed saves of a final model.</summary>
-/// <param name="Seal">The model.</param>
+/// <param name="Model">The model.</param>
 /// <param name="Worker">The worker that has saved it to <paramref name="Path"/>.</param>
 /// <param name="Path">The first file or folder, on that worker's machine; empty if its program has not told it.</param>
 /// <param name="Saves">The keys of the saves whose write has returned, in descending order.</param>
-internal sealed record SavedResult(Seal Seal, string Worker, string Path, uint[] Saves)
+internal sealed record SavedResult(FinalId Model, string Worker, string Path, uint[] Saves)
 {
     /// <summary>The number of saves that are remembered. A save that is forgotten is repeated by the next worker.</summary>
     public const int MaxSaves = 64;
@@ -189,8 +148,8 @@ internal sealed record SavedResult(Seal Seal, string Worker, string Path, uint[]
     /// <summary>Returns the result that includes the saves of another, or this instance if those add nothing.</summary>
     public SavedResult Join(SavedResult other)
     {
-        if (other.Seal.CompareTo(Seal) is not 0 and var order)
-            return order > 0 ? other : this;
+        if (other.Model.Nonce != Model.Nonce)
+            return other.Model.IsBetterThan(Model) || (!Model.IsBetterThan(other.Model) && other.Model.Nonce > Model.Nonce) ? other : this;
         uint[] saves = [.. Saves.Union(other.Saves).OrderDescending().Take(MaxSaves)];
         return saves.SequenceEqual(Saves) ? this : (Path.Length == 0 ? other : this) with { Saves = saves };
     }

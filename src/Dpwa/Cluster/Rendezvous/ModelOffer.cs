@@ -6,25 +6,27 @@ namespace Dpwa.Cluster.Rendezvous;
 /// <summary>The progress of a model that a worker or a relay can give out; <c>default</c> if it has none.</summary>
 /// <param name="Run">See <see cref="RunId.Number"/>.</param>
 /// <param name="Work">The steps of all workers that it contains.</param>
-/// <param name="Seal">The seal of a final model in its saver; otherwise, <c>default</c>.</param>
-/// <param name="Revision">Orders final models with the same seal: another saver may step in, and a trainer may load its best one.</param>
-internal readonly record struct ModelOffer(byte Run, long Work, Seal Seal = default, int Revision = 0)
+/// <param name="Final">The identity of a final model in its saver; otherwise, <c>default</c>.</param>
+/// <param name="Revision">Orders equally good final models: another saver may step in, and a trainer may load its best one.</param>
+internal readonly record struct ModelOffer(byte Run, long Work, FinalId Final = default, int Revision = 0)
 {
-    public bool IsFinal => Seal.Exists;
+    public bool IsFinal => Final != default;
+
+    private (double, int, int, long) Order => (Final.Progress, Final.Workers, Revision, Work);
 
     public static ModelOffer Read(ref WireReader reader) =>
-        new(reader.Fixed<byte>(), reader.Number(long.MaxValue), RecordFormat.ReadSeal(ref reader), (int)reader.Number(int.MaxValue));
+        new(reader.Fixed<byte>(), reader.Number(long.MaxValue), FinalId.Read(ref reader), (int)reader.Number(int.MaxValue));
 
     public void Write(ref WireWriter writer)
     {
         writer.Fixed(Run);
         writer.Number(Work);
-        RecordFormat.Write(ref writer, Seal);
+        Final.Write(ref writer);
         writer.Number(Revision);
     }
 
     /// <summary>Returns true if a relay should replace another model with this one; otherwise, false.</summary>
     public bool Supersedes(in ModelOffer other) => Run == other.Run || Run == 0 || other.Run == 0
-        ? (Seal, Revision, Work).CompareTo((other.Seal, other.Revision, other.Work)) > 0
+        ? Order.CompareTo(other.Order) > 0
         : new RunId { Number = other.Run }.Precedes(new() { Number = Run });
 }

@@ -1,3 +1,4 @@
+using Dpwa.Peers;
 using Dpwa.Transport;
 using Dpwa.Transport.Rpc;
 using Dpwa.Transport.Wire;
@@ -23,13 +24,16 @@ internal sealed class SeedClient(RpcEndpoint endpoint, WorkerAddress address)
             : throw new TransportException(new(FailureKind.OtherCluster, $"{address} belongs to a different cluster"));
     }
 
-    /// <summary>Asks the relay for a connection to a worker or, without a name, to whoever calls this one.</summary>
+    /// <summary>Asks the relay or a <see cref="Hub"/> for a connection to a worker or, without a name, to whoever calls this one.</summary>
     /// <exception cref="TransportException">The relay cannot be reached, or has no connection to the peer.</exception>
-    public async ValueTask<IDuplex> OpenCircuitAsync(string peer = "")
+    public async ValueTask<IDuplex> OpenCircuitAsync(string peer = "", bool isHub = false)
     {
         var request = new CircuitMessage(MessageType.CircuitRequest, peer);
+        Envelope envelope = isHub
+            ? endpoint.NewEnvelope(request.Type, NameHash.Of(address.Name)) with { Incarnation = 0 }
+            : endpoint.NewEnvelope(request.Type, Relay.Id);
         (IDuplex duplex, Envelope answer, byte[] fields) =
-            await CallAsync(AsRelay, endpoint.NewEnvelope(request.Type, Relay.Id), request).ConfigureAwait(false);
+            await CallAsync(isHub ? address : AsRelay, envelope, request).ConfigureAwait(false);
         if (answer.Type == MessageType.Circuit)
             return new RelayedDuplex(duplex, new WireReader(fields).Text(), duplex.Dispose);
         duplex.Dispose();

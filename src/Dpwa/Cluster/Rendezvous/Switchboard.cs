@@ -13,7 +13,8 @@ internal sealed record Supplier(string Name, TimeSpan Timeout, ModelOffer Offer)
 /// Pairs the connections of a relay. A worker opens one and <i>calls</i> a peer. The peer, which always has a request for its calls
 /// pending, hears of it, and opens a connection to <i>accept</i> it. The two then become a <see cref="Circuit"/>.
 /// </summary>
-internal sealed class Switchboard(RpcEndpoint endpoint, Admission admission)
+/// <remarks>A <see cref="Hub"/> has no admission, and tells the peer of the call itself.</remarks>
+internal sealed class Switchboard(RpcEndpoint endpoint, Admission? admission)
 {
     private readonly Lock _lock = new();
     private readonly Dictionary<ulong, Line> _lines = [];
@@ -133,6 +134,8 @@ internal sealed class Switchboard(RpcEndpoint endpoint, Admission admission)
     {
         lock (_lock)
         {
+            if (admission is null)
+                _lines.TryAdd(callee, new() { Timeout = endpoint.Options.Timeout });
             if (!_lines.TryGetValue(callee, out Line? line) || !IsOpen(line))
                 return line is not null && HasHungUp(line) ? RefusalReason.Leaving : RefusalReason.NotReady;
             call.Timer = After(line.Timeout, () => Expire(line, call));
@@ -152,7 +155,7 @@ internal sealed class Switchboard(RpcEndpoint endpoint, Admission admission)
 
     private string NameOf(Link link) => link.Duplex.Identity ?? endpoint.NameOf(link.Peer);
 
-    private bool IsOpen(Line line) => !line.Link!.HasEnded && endpoint.Now < line.AskedAt + line.Timeout;
+    private bool IsOpen(Line line) => admission is null || (!line.Link!.HasEnded && endpoint.Now < line.AskedAt + line.Timeout);
 
     /// <summary>After an outage, a worker's last request arrives together with the end of the connection that it has given up.</summary>
     private static bool HasHungUp(Line line) =>
@@ -175,7 +178,7 @@ internal sealed class Switchboard(RpcEndpoint endpoint, Admission admission)
             line.Request = line.Request == request ? null : line.Request;
         }
 
-        ulong completedBy = admission.End?.Rank is { } rank ? NameHash.Of(WorkerNames.NameOf(rank)) : 0;
+        ulong completedBy = admission!.End?.Rank is { } rank ? NameHash.Of(WorkerNames.NameOf(rank)) : 0;
         request.Link!.Answer(new Calls(calls, completedBy, admission.Saved()));
         request.End();
     }

@@ -85,6 +85,12 @@ internal sealed class MethodRunner
     /// <summary>The steps for which peers are still expected back. At 0, the anchor follows the weights while none is connected.</summary>
     public int OutageSteps { get; set; }
 
+    /// <inheritdoc cref="Publisher.IsConnecting"/>
+    public bool IsConnecting { get => _publisher.IsConnecting; set => _publisher.IsConnecting = value; }
+
+    /// <summary>Whether the anchor follows the weights, so that their updates are never published.</summary>
+    public bool IsAlone => Workers == 1 && OutageSteps == 0 && !IsConnecting;
+
     /// <inheritdoc cref="PendingChanges.NeedsHost"/>
     public bool NeedsHost => _pending.NeedsHost;
 
@@ -418,9 +424,9 @@ internal sealed class MethodRunner
         // Weight decay also moves the rows that no batch uses, so an idle block's residual need not be 0.
         bool isIdle = isPrivate || (_sharesAnchor && block.Norms.Residual.Largest <= _typicalResidual / 10);
         (block.Steps, block.Budget) = (_schedule.StepsSinceVisit(index), _schedule.TakeBudget(index, isIdle));
-        if (isPrivate || (block.Workers == 1 && OutageSteps == 0))
+        if (isPrivate || IsAlone)
             elements.CopyTo(block.Elements);
-        else if (block.Workers > 1)
+        else if (block.Workers > 1 && !IsConnecting)
             CallVisit(block, weights);
     }
 

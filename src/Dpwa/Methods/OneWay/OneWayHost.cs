@@ -52,10 +52,10 @@ internal sealed class OneWayHost : IMethod
     /// <summary>Whether the anchor took the progress of those steps, so that the residual lacks it.</summary>
     private bool _isAnchorPrivate;
 
-    /// <inheritdoc cref="Residual.Recency"/>
-    private double _recency;
+    /// <summary>Whether this worker has taken a step since its anchor was created or replaced.</summary>
+    private bool _hasUnsent;
 
-    private TimeSpan _finishedAt;
+    private TimeSpan _openedAt, _finishedAt;
 
     /// <param name="parts">The parts of the worker.</param>
     /// <param name="method">The method.</param>
@@ -82,6 +82,8 @@ internal sealed class OneWayHost : IMethod
 
     public Residual? Residual => _runner.Residual;
 
+    public int UnsentSteps => StepsToMix * _parts.Context.Options.ExchangeEvery;
+
     private double MissedShare => _streams?.MissedShare ?? 0;
 
     private int AllowedOutageSteps => _sharesAnchor && _parts.Context.Options.OutageTimeout > TimeSpan.Zero ? MaxOutageSteps : 0;
@@ -94,6 +96,8 @@ internal sealed class OneWayHost : IMethod
             return;
         IStreams streams = _parts.CreateStreams(new(Name, Receive, Opened: RepeatLastLedger, _parts.Contacts));
         _runner.Connect(streams.Neighbors);
+        _runner.IsConnecting = _sharesAnchor;
+        _openedAt = _parts.Context.Now;
         (_streams = streams).Start();
     }
 
@@ -148,7 +152,9 @@ internal sealed class OneWayHost : IMethod
         if (!TryOverwriteAnchorWithWeights(isConstrained))
             return LastModel.NotFinite;
 
+        _runner.IsConnecting = false;
         _runner.SendLedger();
+        _hasUnsent = false;
         _finishedAt = _parts.Context.Now;
         if (isConstrained)
             Freeze();
@@ -210,16 +216,26 @@ internal sealed class OneWayHost : IMethod
         _parts.Clock.JoinLedgers(isIncomplete);
         if (_isInStep)
             _parts.Clock.DiscountOwnStep(_runner.Workers);
+        _runner.IsConnecting = _runner.IsConnecting && AwaitsRoutes();
         _stepsAlone = Math.Clamp(_stepsAlone + (_runner.Workers == 1 ? 1 : -1), 0, StepsToMix);
         if (_runner.Workers > 1)
             _runner.OutageSteps = AllowedOutageSteps;
         else if (_runner.OutageSteps > 0 && --_runner.OutageSteps == 0)
             _parts.Context.Log.Visible.TrainsAlone(MaxOutageSteps);
-        _isAnchorPrivate = _stepsAlone > 0 && (_isAnchorPrivate || (_runner.Workers == 1 && _runner.OutageSteps == 0));
-        _recency += (_parts.Clock.Info.Work - _recency) / Staleness.FewSteps;
+        _isAnchorPrivate = _stepsAlone > 0 && (_isAnchorPrivate || _runner.IsAlone);
+        _hasUnsent |= _isInStep;
+
+        // The anchor follows these steps, so no packet will ever stand for them.
+        if (_runner.IsAlone)
+            _parts.Clock.TakeNewSteps();
         if (isIncomplete)
             _parts.Context.Log.Visible.Once("missed messages")?.MissesMessages();
     }
+
+    /// <summary>Only a direct stream is known to be open. Routes through a hub get a few steps, before any peer would copy.</summary>
+    private bool AwaitsRoutes() =>
+        _parts.Clock.Step < Staleness.FewSteps && _parts.Context.Now < _openedAt + 2 * _parts.Context.Options.Timeout
+        && (_runner.Workers <= _parts.Context.Peers.Count || !_parts.Context.Peers.Ids.All(id => _streams?.Neighbors.SendsTo(id) is true));
 
     /// <summary>Restores a model that is not finite from the anchor. Returns false if that is turned off.</summary>
     private bool Recover()
@@ -242,6 +258,7 @@ internal sealed class OneWayHost : IMethod
         _download.IsModelLost = !isFinite && _parts.Live.Recovers && _parts.Context.Options.Bootstrap != BootstrapSource.None;
         if (anchor is null)
             return false;
+        LoseUnsent();
         _runner.Begin(anchor);
         _staging.Update();
         return true;
@@ -268,6 +285,7 @@ internal sealed class OneWayHost : IMethod
         _download.Cancel();
         _stepsAlone = StepsToMix;
         _isAnchorPrivate = true;
+        _hasUnsent = false;
         _parts.Clock.Load();
         _parts.Policies.Loaded(_parts.Clock.Step);
         _runner.Release()?.Dispose();
@@ -286,6 +304,15 @@ internal sealed class OneWayHost : IMethod
         _parts.Clock.Synced(isReplaced: true);
         _streams?.ResetMissedShare();
         _stepsAlone = 0;
+        LoseUnsent();
+    }
+
+    /// <summary>Tells the peers, for the summary, that a new anchor has ended the updates that were still to be sent.</summary>
+    private void LoseUnsent()
+    {
+        if (_hasUnsent)
+            _parts.Heartbeats.Publish(static self => self with { Resets = self.Resets + 1 });
+        _hasUnsent = false;
     }
 
     /// <summary>Ends all that could still replace the anchor: a download and a load. Returns false if there is no anchor then.</summary>
@@ -317,7 +344,6 @@ internal sealed class OneWayHost : IMethod
         {
             IsPrivate = isConstrained || (wasAlone && _isAnchorPrivate),
             HasStaleAnchor = wasAlone,
-            Recency = (long)_recency,
             UsualRate = _streams?.Neighbors.UsualRate() ?? 0,
         };
 
@@ -408,6 +434,9 @@ internal sealed class OneWayHost : IMethod
     {
         if (reception.IsApplied)
         {
+            // A sparse message has only its sender's updates, not those that the sender has received.
+            if (_sharesAnchor)
+                ledger.Received.Clear();
             _parts.Clock.Received(theirs, ledger, _runner.Workers);
             _parts.Policies.Averaged(theirs, peerStep: null);
             _parts.Results.Received(theirs, bytes);

@@ -15,7 +15,7 @@ internal static class PacketFormat
     private const int FromFirstBit = 1, IsolatedBit = 2, JumpedBit = 4, FirstPacketBit = 8;
 
     /// <summary>Returns the maximum size of the part before the messages.</summary>
-    public static int MaxStatusBytes(Ledger ledger) => 24 + LedgerFormat.MaxBytes(ledger);
+    public static int MaxStatusBytes(Ledger ledger) => 32 + LedgerFormat.MaxBytes(ledger);
 
     public static void WriteStatus(ref WireWriter writer, in ModelInfo status, Ledger ledger)
     {
@@ -27,6 +27,8 @@ internal static class PacketFormat
         writer.Fixed(status.Version.InitialWeights);
         writer.Fixed((float)status.Clock);
         writer.Fixed((float)status.Loss);
+        writer.Number(status.NewSteps.Counter);
+        writer.Number(status.NewSteps.Count);
         LedgerFormat.Write(ref writer, ledger);
     }
 
@@ -48,6 +50,7 @@ internal static class PacketFormat
                 Clock = reader.Fixed<float>(),
             },
             Loss = reader.Fixed<float>(),
+            NewSteps = ((int)reader.Number(Ledger.Counters - 1), (uint)reader.Number(uint.MaxValue)),
         };
         reader.Require(double.IsFinite(status.Clock) && status.Clock >= 0);
         LedgerFormat.Read(ref reader, ledger);

@@ -32,6 +32,9 @@ internal sealed class Publisher(MethodParts parts)
     /// <summary>The number of workers whose messages arrive, plus this one.</summary>
     public int Workers => 1 + (Neighbors?.Sources ?? 0);
 
+    /// <summary>Whether the first updates are held back, because some peers have no route to this worker yet.</summary>
+    public bool IsConnecting { get; set; }
+
     /// <summary>The recent bytes per second for each peer.</summary>
     public double Rate { get; private set; }
 
@@ -138,6 +141,7 @@ internal sealed class Publisher(MethodParts parts)
     private void Begin(Packet packet)
     {
         ModelInfo status = parts.Policies.Annotate(parts.Clock.Info, parts.Clock.Step);
+        status = status with { NewSteps = Workers > 1 && !IsConnecting ? parts.Clock.TakeNewSteps() : default };
         var writer = new WireWriter(packet.Reserve(PacketFormat.MaxStatusBytes(parts.Clock.SharedLedger(_ledger))));
         PacketFormat.WriteStatus(ref writer, status with { Loss = parts.Live.Loss, IsFirstPacket = _sentTo != Neighbors }, _ledger);
         _sentTo = Neighbors;

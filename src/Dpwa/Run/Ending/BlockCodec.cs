@@ -63,6 +63,20 @@ internal sealed class BlockCodec(ParameterLayout layout)
         return reader.IsComplete ? messages : null;
     }
 
+    /// <summary>Returns the residual of which all valid blocks are given.</summary>
+    public Residual Decode(ReadOnlyMemory<byte>[] messages)
+    {
+        var residual = new Residual(layout);
+        foreach ((int index, Piece block) in layout.Blocks.Index().Where(one => !IsDense(one.Item, isResidual: true)))
+        {
+            double[] values = new double[block.Count];
+            AddResidual(messages[index].Span, values);
+            residual.Set(index, Array.ConvertAll(values, value => (float)value));
+        }
+
+        return residual;
+    }
+
     /// <summary>Adds a valid block of a residual to a sum. Returns its squared norm.</summary>
     public double AddResidual(ReadOnlySpan<byte> message, Span<double> sum)
     {
@@ -87,8 +101,8 @@ internal sealed class BlockCodec(ParameterLayout layout)
         if (!float.IsNormal(squared))
             return [];
 
-        // Slightly less than twice, so that equal values, which are exactly half a step, are not rounded to 0.
-        float step = 1.999f * MathF.Sqrt(squared / values.Length);
+        // If the values are all about equal, a larger step would round half of them to 0.
+        float step = Math.Min(2 * MathF.Sqrt(squared / values.Length), Math.Abs(TensorPrimitives.MaxMagnitude<float>(values)));
         Span<float> rounded = stackalloc float[values.Length];
         TensorPrimitives.Divide(values, step, rounded);
         TensorPrimitives.Round<float>(rounded, rounded);

@@ -9,14 +9,12 @@ using Dpwa.Transport.Wire;
 
 namespace Dpwa.Run.Ending;
 
-/// <summary>The collector's view of one peer: it fetches the peer's profile, and then its blocks.</summary>
+/// <summary>The main process's view of one peer: it fetches the peer's profile, and then its blocks.</summary>
 internal sealed class Contributor(
     WorkerContext context, ITransport transport, Heartbeats heartbeats, ParameterLayout layout, PeerRecord peer)
 {
     /// <summary>The number of failures in a row before a live peer is left out, and the lower number if connecting times out.</summary>
-    private const int MaxAttempts = 8, MaxSilentAttempts = 2;
-
-    private static readonly TimeSpan ShortPause = TimeSpan.FromMilliseconds(50);
+    private const int MaxAttempts = 8, MaxSilentAttempts = 3;
 
     private readonly FragmentSize _size = new(heartbeats.Interval, peer);
     private readonly ConcurrentQueue<ReadOnlyMemory<byte>> _blocks = [];
@@ -26,7 +24,7 @@ internal sealed class Contributor(
 
     public string Name { get; } = context.NameOf(peer.Id);
 
-    public bool WasAsked { get; private set; }
+    public Contribution Verdict { get; set; }
 
     /// <summary>The description of the peer's model; null until it has arrived.</summary>
     public ModelProfile? Profile { get; private set; }
@@ -53,14 +51,29 @@ internal sealed class Contributor(
 
     public async Task<bool> TryFetchProfileAsync()
     {
-        WasAsked = true;
-        Profile = await RetryAsync(() => transport.GetAsync(
+        Profile ??= await RetryAsync(() => transport.GetAsync(
             peer, new RawMessage(MessageType.ProfileRequest), static (call, _) => ModelProfile.Read(call))).ConfigureAwait(false);
         return Profile is not null;
     }
 
+    /// <summary>Downloads the whole model by the ordinary state transfer. Returns null if that fails.</summary>
+    public ValueTask<DownloadedModel?> TryDownloadAsync(ModelTransfer transfer) => RetryAsync<DownloadedModel>(async () =>
+    {
+        var request = new DownloadRequest(DownloadRequest.ForFinalMerge, FetchPurpose.Read) { Sequence = Profile!.Info.Sequence };
+        DownloadedModel model = await transfer.DownloadAsync(peer, request).ConfigureAwait(false);
+        return new(model.Failure, model);
+    });
+
+    /// <summary>Fetches the whole residual. Returns null if there is none, or that fails.</summary>
+    public async Task<Residual?> TryFetchResidualAsync()
+    {
+        SendsResidual = true;
+        bool hasArrived = Profile!.HasResidual && await TryFetchBlocksAsync(0, layout.Blocks.Length).ConfigureAwait(false);
+        return hasArrived ? new BlockCodec(layout).Decode(TakeBlocks()) : null;
+    }
+
     /// <summary>Fetches a range of blocks. Returns true if all have arrived.</summary>
-    public async Task<bool> TryFetchBlocksAsync(int first, int end, TransferProgress progress)
+    public async Task<bool> TryFetchBlocksAsync(int first, int end, TransferProgress? progress = null)
     {
         var codec = new BlockCodec(layout);
         var request = new BlocksRequest(Profile!.Info.Sequence, SendsResidual, first, end, Bytes: 0);
@@ -75,7 +88,7 @@ internal sealed class Contributor(
 
             blocks.ForEach(_blocks.Enqueue);
             request = request with { First = request.First + blocks.Count };
-            progress.Add(Bytes * blocks.Count / layout.Blocks.Length);
+            progress?.Add(Bytes * blocks.Count / layout.Blocks.Length);
         }
 
         return request.First == end;
@@ -102,18 +115,18 @@ internal sealed class Contributor(
             if (!failure.Exists)
                 return value;
 
-            // The record of a large cluster lacks most workers. A peer in it that is busy is about to become ready.
+            // The record of a large cluster lacks most workers. A peer in it that is busy is about to stop its updates.
             WorkerEntry? entry = Array.Find(heartbeats.View.Live, live => live.Id == peer.Id);
             bool isComing = failure.Kind == FailureKind.Busy && entry?.Stage == RunStage.Finished;
             attempt = isComing || heartbeats.MayBeInOutage(peer.Id) ? 0 : attempt;
 
-            // A peer that has been connected before does so again when it learns that this worker is collecting.
-            int attempts = failure.IsConnectFailure && (entry is null || peer.Incarnation == 0) ? 0
+            // A peer behind NAT connects by itself when it learns that this worker is the main process.
+            int attempts = failure.IsConnectFailure && entry is null ? 0
                 : failure.Kind == FailureKind.ConnectTimedOut ? MaxSilentAttempts
                 : MaxAttempts;
             if (!failure.IsTransient || attempt >= attempts || heartbeats.View.IsGone(peer.Id))
                 break;
-            await context.PauseAsync(isComing ? ShortPause : context.Options.Timeout / 10).ConfigureAwait(false);
+            await context.PauseAsync(isComing ? PeerSurvey.RetryDelay : context.Options.Timeout / 10).ConfigureAwait(false);
         }
 
         return default;

@@ -12,6 +12,9 @@ internal interface IPeerUpdates
     /// <summary>The unpublished progress after the last step; null if the workers share no anchor.</summary>
     Residual? Residual => null;
 
+    /// <summary>The number of a worker's last steps of which some updates have usually reached no peer yet.</summary>
+    int UnsentSteps => 0;
+
     /// <summary>Stops taking the peers' updates. The shared state is final as soon as <see cref="IsExchanging"/> is false.</summary>
     void StopUpdates();
 

@@ -22,9 +22,6 @@ internal sealed class Residual(ParameterLayout layout)
     /// <summary>Whether the anchor missed the peers' updates in an outage, so that their residuals cannot be added to it.</summary>
     public bool HasStaleAnchor { get; init; }
 
-    /// <summary>The mean position of the worker's last steps among those of all workers. It is highest for the most recent work.</summary>
-    public long Recency { get; init; }
-
     /// <summary>The bytes per second that the worker has been able to send during the training.</summary>
     public double UsualRate { get; init; }
 

@@ -1,62 +1,64 @@
 using System.Globalization;
+using System.Text;
 using Dpwa.Cluster.Membership;
 using Dpwa.Storage;
 
 namespace Dpwa.Run.Ending;
 
 /// <summary>
-/// Arbitrates the path of the final model, which two workers may try to save after a partition. A locked, hidden file next
-/// to it records the run and the seal. The model with the greater seal keeps the path, and a worker with a lesser one saves
-/// under another name.
+/// Makes sure that a file is never replaced by a model of the same run with less progress, as after a partition or a resume. A locked,
+/// hidden note beside it describes the model. A worker whose model is no better saves under another name.
 /// </summary>
 /// <param name="worker">The name of this worker.</param>
 /// <param name="run">The ID of its run.</param>
-/// <param name="seal">Its final model.</param>
+/// <param name="hasMetNobody">Whether this worker has met none of its peers, so that a file without a note may be their model.</param>
+/// <param name="needsNote">Returns true if another model of this run may follow.</param>
 /// <param name="pause">Waits a moment.</param>
-internal sealed class ResultFile(string worker, uint run, Seal seal, Action pause)
+internal sealed class ResultFile(string worker, uint run, bool hasMetNobody, Func<bool> needsNote, Action pause)
 {
     private const int MaxLockAttempts = 500;
 
     private readonly List<string> _notes = [];
-
-    /// <summary>
-    /// Returns true if some worker of the run lacks this seal and may save a different one. If not, no hidden file is needed.
-    /// </summary>
-    public required Func<bool> MayHaveRival { get; init; }
-
-    /// <summary>Whether this worker has met none of its peers, so that an existing file may be their model.</summary>
-    public bool HasMetNobody { get; init; }
+    private readonly string _unique = $"{Guid.NewGuid():N}"[..8];
 
     /// <summary>
     /// Returns the path to write to first. It keeps the extension, because libraries choose the format by it. An existing folder may be a
     /// mount point, so the path is inside it.
     /// </summary>
     public string TemporaryFor(string path) => Directory.Exists(path)
-        ? Path.Combine(Whole(path), $".saving-{seal.Nonce:x8}-{worker}")
-        : Sibling(path, $".{Path.GetFileNameWithoutExtension(Whole(path))}.{seal.Nonce:x8}-{worker}");
+        ? Path.Combine(Whole(path), $".saving-{_unique}-{worker}")
+        : Sibling(path, $".{Path.GetFileNameWithoutExtension(Whole(path))}.{_unique}-{worker}");
 
     /// <summary>Moves a model to a path, or beside a model there that may be better. Returns where it is.</summary>
     /// <param name="path">The file or folder of the final model.</param>
     /// <param name="written">The file or folder to move there under the lock.</param>
-    public string Claim(string path, string written)
+    /// <param name="id">The model.</param>
+    public string Claim(string path, string written, FinalId id)
     {
         Flush(written);
         using FileStream? note = TryLock(path);
-        Seal? theirs = note is null ? null : ReadSeal(note);
-        bool isKept = theirs is null ? HasMetNobody && ReplacesModel(written, path) : theirs > seal;
+        bool isKept = Read(note) switch
+        {
+            [var of, var nonce, var progress, var workers] when of == run =>
+                progress > id.Progress || (nonce != id.Nonce && !id.IsBetterThan(new(0, progress, (int)workers, false))),
+
+            // A worker that continues a run alone may not know its ID.
+            [_, _, < 1 and var progress, _] when progress <= id.Progress => false,
+            _ => hasMetNobody && ReplacesModel(written, path),
+        };
         string chosen = !isKept ? path
             : Directory.Exists(path) ? Path.Combine(path, $"model.{worker}")
             : Sibling(path, $"{Path.GetFileNameWithoutExtension(path)}.{worker}");
         Move(written, chosen);
         if (note is not null && !isKept)
-            WriteSeal(note);
+            Write(note, id);
         return chosen;
     }
 
-    /// <summary>Removes the hidden files if all workers have accepted the seal by now, as they usually do soon after the save.</summary>
+    /// <summary>Removes the notes if all workers have accepted the model by now, as they usually do soon after the save.</summary>
     public void Close()
     {
-        if (!MayHaveRival())
+        if (!needsNote())
             _notes.ForEach(BestEffort.Delete);
     }
 
@@ -110,7 +112,7 @@ internal sealed class ResultFile(string worker, uint run, Seal seal, Action paus
     private FileStream? TryLock(string path)
     {
         string folder = FolderOf(path), file = Path.Combine(folder, $".{Path.GetFileName(Whole(path))}.dpwa");
-        for (int attempt = 0; attempt < MaxLockAttempts && (MayHaveRival() || File.Exists(file)); attempt++)
+        for (int attempt = 0; attempt < MaxLockAttempts && (needsNote() || File.Exists(file)); attempt++)
         {
             try
             {
@@ -130,23 +132,16 @@ internal sealed class ResultFile(string worker, uint run, Seal seal, Action paus
         return null;
     }
 
-    /// <summary>Returns the seal of the saved model if that belongs to this run; otherwise, null.</summary>
-    private Seal? ReadSeal(FileStream note)
+    private static double[] Read(FileStream? note)
     {
-        using var reader = new StreamReader(note, leaveOpen: true);
-        double[] numbers =
-            [.. reader.ReadToEnd().Split(' ').Select(word => double.TryParse(word, CultureInfo.InvariantCulture, out double x) ? x : 0)];
-        return numbers is [var id, var progress, var workers, var collector, var nonce] && id == run
-            ? new(progress, (int)workers, (int)collector, (uint)nonce, EndsRun: false)
-            : null;
+        using var reader = new StreamReader(note ?? Stream.Null, leaveOpen: true);
+        return [.. reader.ReadToEnd().Split(' ').Select(word => double.TryParse(word, CultureInfo.InvariantCulture, out double x) ? x : 0)];
     }
 
-    private void WriteSeal(FileStream note)
+    private void Write(FileStream note, FinalId id)
     {
         _notes.Add(note.Name);
         note.SetLength(0);
-        using var writer = new StreamWriter(note, leaveOpen: true);
-        writer.Write(
-            string.Create(CultureInfo.InvariantCulture, $"{run} {seal.Progress:R} {seal.Contributors} {seal.MergeCollector} {seal.Nonce}"));
+        note.Write(Encoding.ASCII.GetBytes(FormattableString.Invariant($"{run} {id.Nonce} {id.Progress} {id.Workers}")));
     }
 }

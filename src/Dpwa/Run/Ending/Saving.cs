@@ -6,8 +6,8 @@ using Dpwa.Peers;
 namespace Dpwa.Run.Ending;
 
 /// <summary>
-/// This worker's part in saving the final model. For each save that the program asks for, the elected worker writes and then confirms
-/// it. The others wait for that confirmation, so the next one steps in if the first fails, dies or exits.
+/// This worker's part in saving the final model. For each save that the program asks for, the main process writes and then confirms
+/// it. The others wait for that confirmation, so the next one takes the role if the first fails, dies or exits.
 /// </summary>
 /// <remarks>
 /// Workers recognize a save by its file name and by how often they have used that name, because their folders may differ and a program
@@ -15,9 +15,11 @@ namespace Dpwa.Run.Ending;
 /// </remarks>
 /// <param name="context">This worker.</param>
 /// <param name="heartbeats">The record.</param>
+/// <param name="end">The end of the run, which has a result.</param>
 /// <param name="file">Chooses the path.</param>
 /// <param name="block">Blocks the caller until a condition holds. Returns false if it does not within a limit.</param>
-internal sealed class Saving(WorkerContext context, Heartbeats heartbeats, ResultFile file, Func<Func<bool>, TimeSpan, bool> block)
+internal sealed class Saving(
+    WorkerContext context, Heartbeats heartbeats, RunEnd end, ResultFile file, Func<Func<bool>, TimeSpan, bool> block)
 {
     /// <summary>The result of <see cref="StandBy"/> in a worker that returns to its program.</summary>
     public const int Returns = -1;
@@ -28,22 +30,19 @@ internal sealed class Saving(WorkerContext context, Heartbeats heartbeats, Resul
     /// <summary>How long a worker waits for the saver, whose program may evaluate or upload the model before it saves.</summary>
     private static readonly TimeSpan MaxWait = TimeSpan.FromMinutes(10);
 
-    private readonly Dictionary<string, int> _uses = new(StringComparer.Ordinal);
-
-    /// <summary>The savers that have kept this worker waiting too long.</summary>
-    private readonly HashSet<string> _late = new(StringComparer.Ordinal);
-    private RecordView _record = heartbeats.View;
-    private (string Saver, TimeSpan Until) _wait;
-    private TimeSpan _stepsInAt;
+    private readonly List<string> _names = [];
+    private (ulong Saver, TimeSpan Since) _wait;
     private uint _save;
     private volatile SavedResult? _own;
-    private volatile bool _isOver;
+
+    /// <summary>The last record of this run, once the worker has shut down or has begun the next.</summary>
+    private volatile RecordView? _last;
 
     /// <summary>Occurs when a save is known to be done.</summary>
     public event Action? Confirmed;
 
-    /// <summary>Whether this worker is the one that saves.</summary>
-    public bool Saves => Record.Self.Saves;
+    /// <summary>Whether this worker is the main process.</summary>
+    public bool Saves => Record.Self.Stage == RunStage.Main;
 
     /// <summary>Whether this worker must write the current save.</summary>
     public bool IsDue => Saves && !Has(_save);
@@ -52,68 +51,34 @@ internal sealed class Saving(WorkerContext context, Heartbeats heartbeats, Resul
     public bool HasStandbys { get; private set; }
 
     /// <summary>Whether the saver has confirmed a save, or has released the others.</summary>
-    public bool IsSettled => Saved is not null;
+    public bool IsSettled => Record.Saved is not null;
 
     /// <summary>Whether the saver begins another run, so that all workers need its weights.</summary>
     public bool GoesOn => Has(TrainsAgain);
 
-    /// <summary>Whether released peers still lack the weights or the news. This worker may be their only route.</summary>
-    public bool IsNeeded => GoesOn
-        ? Record.Self.HoldsModel && Record.Live.Any(peer => peer.Seal.Exists && !peer.HoldsModel)
-        : Saves && Has(Ended) && Record.AnyIs(RunStage.Agreed);
+    /// <summary>Whether peers still lack the result, the news of a save, or the weights for the next run.</summary>
+    public bool IsNeeded => end.IsNeeded || (Record is var record && record.Live.Any(peer => peer.Stage == RunStage.Standby
+        && (peer.KnownSaves < record.Saved?.Saves.Length || (!peer.HoldsModel && record.Self.HoldsModel && GoesOn))));
 
     /// <summary>The worker that has saved and the path, or else the worker that is to save.</summary>
-    public (string Worker, string? Path) Saver => (_own ?? Saved) is { } saved
-        ? (saved.Worker, saved.Path.Length == 0 ? null : saved.Path)
-        : (SaverElection.SaverIn(Record).Name, null);
+    public (string Worker, string? Path) Saver => (_own ?? Record.Saved) is { } saved
+        ? (saved.Worker, saved.Path is "" ? null : saved.Path)
+        : (EndRules.MainIn(Record) is { Stage: RunStage.Main } main ? main.Name : end.Author!.Name, null);
 
-    private SavedResult? Saved => Record is var record && record.Saved?.Seal >= record.Self.Seal ? record.Saved : null;
-
-    private bool IsOver => _isOver || context.IsClosing;
-
-    /// <summary>The record of this run. The worker's may belong to the next one by now.</summary>
-    private RecordView Record => _isOver ? _record : heartbeats.View;
+    private RecordView Record => _last ?? end.Record;
 
     /// <summary>Begins a save.</summary>
     public void Begin(string path)
     {
-        string name = Path.GetFileName(Path.TrimEndingDirectorySeparator(path));
-        _uses[name] = _uses.GetValueOrDefault(name) + 1;
-        _save = (uint)NameHash.Of($"{_uses[name]} {name}");
-
-        // A higher rank has committed only if it has given up on this worker, and it keeps the role.
-        RecordView record = Record;
-        if (Saves && record.Live.Any(peer => peer.Saves && peer.Seal == record.Self.Seal && record.Self.Precedes(peer)))
-            Fail();
-        _wait = (SaverIn(Record).Name, context.Now + MaxWait);
-
-        // Workers reach a save at about the same time, and must hear of each other before one of them steps in.
-        _stepsInAt = context.Now + heartbeats.Interval;
+        _names.Add(Path.GetFileName(Path.TrimEndingDirectorySeparator(path)));
+        _save = (uint)NameHash.Of($"{_names.Count(_names[^1].Equals)} {_names[^1]}");
+        _wait = default;
+        if (Saves && !HasStandbys && _last is null)
+            end.Apply(EndEvent.SaveIsDue);
     }
 
-    /// <summary>
-    /// Waits until the current save is confirmed or <see cref="IsDue"/>. Returns false if <paramref name="limit"/> expires first.
-    /// </summary>
-    public bool TryAwaitTurn(TimeSpan limit)
-    {
-        if (IsOver || Saves || HasStandbys)
-            return true;
-        while (!IsDecided())
-        {
-            heartbeats.Publish(self => self with { Stage = RunStage.Agreed });
-            var left = TimeSpan.FromTicks(Math.Max(0, (_wait.Until - context.Now).Ticks));
-            bool isLast = limit < TimeSpan.Zero || left <= limit;
-            if (block(IsDecided, isLast ? left : limit))
-                break;
-            if (!isLast)
-                return false;
-            GiveUpOnSaver();
-        }
-
-        if (!IsOver)
-            EndWait(Has(_save));
-        return true;
-    }
+    /// <summary>Waits until the current save is confirmed or <see cref="IsDue"/>. Returns false after <paramref name="limit"/>.</summary>
+    public bool TryAwaitTurn(TimeSpan limit) => HasStandbys || TryAwait(() => Has(_save), MaxWait, limit);
 
     /// <summary>
     /// Waits as long as the saver runs the rest of the program. Returns <see cref="Returns"/> if this worker is the saver, replaces it,
@@ -121,19 +86,13 @@ internal sealed class Saving(WorkerContext context, Heartbeats heartbeats, Resul
     /// </summary>
     public int? StandBy(TimeSpan limit)
     {
-        if (!HasStandbys)
-            Begin("");
         HasStandbys = true;
         if (Saves)
             return Returns;
-
-        _save = Ended;
         heartbeats.AwaitSilent(true);
-        heartbeats.Publish(self => self with { Stage = RunStage.Agreed });
         context.Log.Once("stands by")?.StandsBy(Saver.Worker);
-        if (!block(() => GoesOn || IsDecided(), limit))
+        if (!TryAwait(() => GoesOn || Has(Ended) || (IsSettled && !Record.AnyIs(RunStage.Main)), TimeSpan.MaxValue, limit))
             return null;
-        EndWait(IsSettled);
         if (Saves || GoesOn)
             return Returns;
         if (Has(Ended))
@@ -143,8 +102,7 @@ internal sealed class Saving(WorkerContext context, Heartbeats heartbeats, Resul
     }
 
     /// <summary>Ends the wait of the workers that stand by. A saver that shuts down without this call counts as lost.</summary>
-    public void Release(bool trainsAgain) =>
-        heartbeats.Publish(new SavedResult(Record.Self.Seal, context.Name, "", [trainsAgain ? TrainsAgain : Ended]));
+    public void Release(bool trainsAgain) => Publish("", trainsAgain ? TrainsAgain : Ended);
 
     /// <inheritdoc cref="ResultFile.TemporaryFor"/>
     public string TemporaryFor(string path) => file.TemporaryFor(path);
@@ -154,65 +112,78 @@ internal sealed class Saving(WorkerContext context, Heartbeats heartbeats, Resul
     /// <param name="written">The file or folder to move there; null if the model has been written in place.</param>
     public string Confirm(string path, string? written)
     {
-        string chosen = written is null ? path : file.Claim(path, written), shown = written is null ? path : Path.GetFullPath(chosen);
+        string chosen = written is null ? path : file.Claim(path, written, end.Result!.Id);
+        string shown = written is null ? path : Path.GetFullPath(chosen);
         if (chosen != path)
             context.Log.Visible.SavesBeside(path, chosen);
         else if (context.Peers.Count > 0 && written is not null)
             context.Log.Visible.SavesTo(shown);
-
-        WorkerEntry self = Record.Self;
-        if (!self.HoldsModel)
+        if (!Record.Self.HoldsModel)
             context.Log.Visible.SavesOwnWeights();
-        var saved = new SavedResult(self.Seal, self.Name, shown, [_save]);
-        _own = _own?.Join(saved) ?? saved;
-        if (!_isOver)
-            heartbeats.Publish(saved);
+        Publish(shown, _save);
         Confirmed?.Invoke();
         return chosen;
     }
 
-    /// <summary>Lets the next worker step in, because this one has failed to write.</summary>
+    /// <summary>Lets the next worker take the role, because this one has failed to write.</summary>
     /// <remarks>A worker that stands by would repeat the whole rest of the program, so an error there is final.</remarks>
     public void Fail()
     {
-        if (!_isOver && !HasStandbys)
-            heartbeats.Publish(self => self with { Stage = RunStage.Returned, Saves = false });
+        if (_last is null && !HasStandbys)
+            end.Apply(EndEvent.SaveFailed);
     }
 
     /// <summary>Ends this worker's part, because it shuts down or trains on. That confirms nothing.</summary>
     public void End()
     {
-        _record = Record;
-        _isOver = true;
+        _last = Record;
         file.Close();
     }
 
-    private bool Has(uint save) => Saved?.Saves.Contains(save) is true;
+    private bool Has(uint save) => Record.Saved?.Saves.Contains(save) is true;
 
-    private bool IsDecided()
+    private void Publish(string path, uint save)
     {
-        RecordView record = Record;
-        return IsOver || Has(_save) || (SaverIn(record) == record.Self && (record.Live.Length == 0 || context.Now >= _stepsInAt));
+        var saved = new SavedResult(end.Result!.Id, context.Name, path, [save]);
+        _own = _own?.Join(saved) ?? saved;
+        if (_last is null)
+            heartbeats.Publish(saved);
     }
 
-    private WorkerEntry SaverIn(RecordView record) =>
-        SaverElection.SaverIn(record with { Live = [.. record.Live.Where(peer => !_late.Contains(peer.Name))] });
-
-    /// <summary>Ends the wait for a saver. One that has stepped in meanwhile, or is still collecting, gets another.</summary>
-    private void GiveUpOnSaver()
+    /// <summary>Waits until a peer has done the work, or this worker is the main process. Each peer ahead of it has a timeout.</summary>
+    private bool TryAwait(Func<bool> isDone, TimeSpan timeout, TimeSpan limit)
     {
-        if (SaverIn(heartbeats.View) is { Stage: not (RunStage.Collecting or RunStage.Fetching) } saver
-            && saver.Name == _wait.Saver && _late.Add(_wait.Saver))
-            context.Log.Visible.SaverIsLate(_wait.Saver, MaxWait.TotalMinutes);
-        _wait = (SaverIn(heartbeats.View).Name, context.Now + MaxWait);
-    }
+        while (!Saves && !IsOver())
+        {
+            // A goodbye brings the confirmation together with the vacancy, so the record must be read before the condition.
+            RecordView record = Record;
+            if (isDone())
+            {
+                Confirmed?.Invoke();
+                break;
+            }
 
-    private void EndWait(bool isConfirmed)
-    {
-        heartbeats.Publish(self => self with { Stage = RunStage.Returned, Saves = !isConfirmed });
-        if (isConfirmed)
-            Confirmed?.Invoke();
-        else
-            context.Log.Visible.StepsInAsSaver();
+            WorkerEntry main = EndRules.MainIn(record);
+            _wait = _wait.Saver == main.Id ? _wait : (main.Id, context.Now);
+            if (end.Apply(EndEvent.SaveIsDue, record) == RunStage.Main)
+            {
+                context.Log.Visible.StepsInAsSaver();
+            }
+            else if (IsLate())
+            {
+                context.Log.Visible.SaverIsLate(main.Name, timeout.TotalMinutes);
+                end.TimedOut = [.. end.TimedOut, main.Id];
+            }
+            else if (!block(() => IsOver() || isDone() || IsLate() || EndRules.MainIn(Record).Id != main.Id, limit))
+            {
+                return false;
+            }
+        }
+
+        return true;
+
+        bool IsOver() => _last is not null || context.IsClosing;
+
+        bool IsLate() => context.Now - _wait.Since > timeout;
     }
 }

@@ -4,27 +4,51 @@ using Dpwa.Run.Training;
 
 namespace Dpwa.Run.Ending;
 
-/// <summary>Builds the <see cref="RunSummary"/> from the final model's ledger and the record.</summary>
+/// <summary>Describes the final model in the main process, and builds the <see cref="RunSummary"/> from that in every worker.</summary>
 internal static class Summaries
 {
+    /// <summary>Returns the description of a mean, given its ledger and the verdicts on the workers that were asked.</summary>
+    public static FinalModel Describe(
+        FinalId id, RecordView record, Ledger ledger, Dictionary<ulong, Contribution> verdicts, IPeerUpdates method)
+    {
+        var shares = verdicts.ToDictionary(one => one.Key, one => new FinalShare(one.Value));
+        bool hasRanks = record.All.Any(entry => entry.IsHeardOf && entry.Rank > 0) || ledger.Steps[0] > 0;
+        foreach (WorkerEntry entry in record.All)
+        {
+            Contribution verdict = verdicts.GetValueOrDefault(entry.Id, Contribution.NotCollected);
+            if (verdict == Contribution.NotCollected)
+                verdict = WhyMissing(record, entry) ?? (method.Residual is null ? verdict : Contribution.Published);
+
+            // The model lacks the steps whose messages have not arrived, and parts of those before each residual that was lost.
+            int counter = Ledger.CounterOf(hasRanks ? entry.Rank : null, entry.Id);
+            long steps = entry.IsHeardOf ? Math.Max(ledger.Steps[counter], entry.Steps) : 0;
+            long unsent = record.All.Count() == 1 ? 0 : method.UnsentSteps * (entry.Resets + (verdict == Contribution.Merged ? 0L : 1));
+            shares[entry.Id] = new(verdict, Math.Clamp(steps - ledger.Received[counter] + unsent, 0, steps));
+        }
+
+        return new(id, SamplesIn(record, ledger), shares);
+    }
+
     /// <summary>Returns the summary of a run.</summary>
     /// <param name="record">The record at the end.</param>
     /// <param name="names">The workers whose addresses are known.</param>
-    /// <param name="ledger">The ledger of the final model, or else of this worker's.</param>
-    /// <param name="final">The contents of that model; null if it is not sealed.</param>
+    /// <param name="ledger">The ledger of this worker's model.</param>
+    /// <param name="final">The final model; null if this worker has ended without one.</param>
     /// <param name="endedBy">The saver, if the run has ended without this worker.</param>
     /// <param name="duration">The age of the run.</param>
     public static RunSummary Of(
-        RecordView record, IEnumerable<string> names, Ledger ledger, SealedModel? final, string? endedBy, TimeSpan duration)
+        RecordView record, IEnumerable<string> names, Ledger ledger, FinalModel? final, string? endedBy, TimeSpan duration)
     {
-        (long planned, long read) =
-            ledger.Plan.Terms.Data == DataKind.Own ? OwnSamples(record, ledger) : (PlannedIn(ledger), ledger.Samples);
-        read = Math.Max(0, read - ledger.Tally.Skipped);
-        WorkerShare[] workers = [.. Shares(record, names, final, duration)];
+        (long planned, long read) = final?.Samples ?? SamplesIn(record, ledger);
+        WorkerShare[] workers =
+        [
+            .. record.All.UnionBy(names.Select(name => new WorkerEntry(name, int.MaxValue)), entry => entry.Id)
+                .OrderBy(entry => entry.Rank).ThenBy(entry => entry.Name, StringComparer.Ordinal).Select(ShareOf),
+        ];
         return new()
         {
             Outcome = final is null ? endedBy is null ? RunOutcome.Left : RunOutcome.AlreadyEnded
-                : ledger.IsFull ? RunOutcome.Completed
+                : final.Id.IsComplete ? RunOutcome.Completed
                 : record.Stop is not null ? RunOutcome.Stopped
                 : ledger.Plan.Exists ? RunOutcome.Incomplete
                 : RunOutcome.Finished,
@@ -32,44 +56,45 @@ internal static class Summaries
             StopReason = record.Stop?.Reason,
             PlannedSamples = planned,
             SamplesRead = read,
-            WhyCoverageIsUnknown = DataCheck.WhyCoverageIsUnknown(record, ledger.Plan.Terms.Data)
-                ?? (ledger.HasLostResiduals ? "all workers were lost, and the relay's model lacked their last unsent updates" : null),
+            WhyCoverageIsUnknown = DataCheck.WhyCoverageIsUnknown(record, ledger.Plan.Terms.Data),
             SamplesReadTwice = Math.Max(0, workers.Sum(worker => worker.Samples) - read),
             Workers = workers,
             Duration = duration,
             SavedBy = endedBy,
-            HasLostFinalModel = record.Saved is { Seal.EndsRun: true } || record.Gone.Any(peer => peer.Seal.EndsRun),
+            HasLostFinalModel = record.All.Any(peer => peer.Announced is { Id.IsComplete: true }),
             HasLostOwnData = ledger.Plan.Terms.Data == DataKind.Own && workers.Any(worker => worker.IsMissing),
         };
-    }
 
-    /// <summary>A run can end before any worker has reached the end of its stream. Its length then stays unknown.</summary>
-    private static long PlannedIn(Ledger ledger) => ledger.Total == TrainingPlan.MaxSamples ? 0 : ledger.Total;
-
-    private static IEnumerable<WorkerShare> Shares(RecordView record, IEnumerable<string> names, SealedModel? final, TimeSpan duration)
-    {
-        var entries = record.All.ToDictionary(entry => entry.Name, StringComparer.Ordinal);
-        HashSet<string> contributors = [.. final?.Contributors ?? []];
-        foreach (string name in record.All.Select(entry => entry.Name).Union(names).Union(contributors)
-            .OrderBy(name => entries.GetValueOrDefault(name)?.Rank ?? int.MaxValue).ThenBy(name => name, StringComparer.Ordinal))
+        WorkerShare ShareOf(WorkerEntry entry)
         {
-            WorkerEntry? entry = entries.GetValueOrDefault(name);
-            Contribution contribution = contributors.Contains(name) ? Contribution.Merged
-                : final?.Outliers.Contains(name) is true ? Contribution.Outlier
-                : final?.Stale.Contains(name) is true ? Contribution.Stale
-                : entry is not { IsHeardOf: true } ? Contribution.Absent
-                : record.Lost.Concat(record.Silent).Contains(entry) && entry.Seal != final?.Seal ? Contribution.Silent
-                : record.IsGone(entry.Id) && entry.Seal != final?.Seal ? Contribution.Gone
-                : final is { IsSparse: true } ? Contribution.Published
-                : Contribution.NotCollected;
-            yield return new(name, entry?.Steps ?? 0, entry?.Samples ?? 0, contribution)
+            FinalShare unlisted = final?.Shares.Count >= RecordFormat.MaxEntries
+                ? new(Contribution.Merged)
+                : new(WhyMissing(record, entry) ?? Contribution.NotCollected, entry.Steps);
+            FinalShare share = final?.Shares.GetValueOrDefault(entry.Id, unlisted) ?? unlisted;
+            return new(entry.Name, entry.Steps, entry.Samples, share.Contribution)
             {
-                Ranks = entry?.Ranks ?? 1,
-                Host = entry?.Host ?? "",
-                IdleTime = TimeSpan.FromTicks(Math.Max(0, (duration - entry?.TrainingTime ?? duration).Ticks)),
-                BytesSent = entry?.BytesSent ?? 0,
+                MissingSteps = share.MissingSteps,
+                Ranks = entry.Ranks,
+                Host = entry.Host,
+                IdleTime = duration > entry.TrainingTime ? duration - entry.TrainingTime : default,
+                BytesSent = entry.BytesSent,
             };
         }
+    }
+
+    private static Contribution? WhyMissing(RecordView record, WorkerEntry entry) =>
+        !entry.IsHeardOf ? Contribution.Absent
+        : record.Lost.Concat(record.Silent).Contains(entry) ? Contribution.Silent
+        : record.IsGone(entry.Id) ? Contribution.Gone
+        : null;
+
+    private static (long Planned, long Read) SamplesIn(RecordView record, Ledger ledger)
+    {
+        // A run can end before any worker has reached the end of its stream. Its length then stays unknown.
+        (long planned, long read) = ledger.Plan.Terms.Data == DataKind.Own
+            ? OwnSamples(record, ledger)
+            : (ledger.Total == TrainingPlan.MaxSamples ? 0 : ledger.Total, ledger.Samples);
+        return (planned, Math.Max(0, read - ledger.Tally.Skipped));
     }
 
     /// <summary>

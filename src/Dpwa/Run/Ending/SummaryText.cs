@@ -31,6 +31,8 @@ internal static class SummaryText
             yield return Samples(run, knowsRepeats: unattributed <= 0);
         if (unattributed > 0 && joined.Length <= MaxRows)
             yield return Invariant($"The total also includes {unattributed:N0} {unit} from before the run was resumed or a worker exited.");
+        if (joined.Where(one => one.MissingSteps > 0).GroupBy(one => one.MissingSteps).OrderBy(gap => -gap.Key).ToArray() is [_, ..] gaps)
+            yield return $"The model lacks some updates of {List([.. gaps.Select(Gap)])}.";
         if (run.Recipe is not null)
             yield return $"Recipe: {run.Recipe}";
         if (run.Loss is { } loss)
@@ -49,7 +51,14 @@ internal static class SummaryText
             yield return warning;
     }
 
+    public static string Briefly(RunSummary run, string[] missed) =>
+        $"{run.Headline} {run.SavedBy} saves the final model"
+        + (missed is [] ? "." : $", which lacks some or all steps of {List(missed)}.") + $" {run.SilenceWarning}".TrimEnd();
+
     public static string List(string[] names) => Words.List(names, MaxNames);
+
+    private static string Gap(IGrouping<long, WorkerShare> gap) => List([.. gap.Select(worker => worker.Name)])
+        + Invariant($" (about {gap.Key:N0} step{(gap.Key > 1 ? "s" : "")}{(gap.Count() > 1 ? " each" : "")})");
 
     private static string Samples(RunSummary run, bool knowsRepeats)
     {

@@ -1,3 +1,4 @@
+using System.Numerics.Tensors;
 using Dpwa.Cluster.Membership;
 
 namespace Dpwa.Run.Progress;
@@ -17,7 +18,7 @@ internal sealed class Ledger
     /// <summary>The number of steps per worker by which one plan must be ahead of another to win for that reason.</summary>
     private const int ClearLead = 32;
 
-    private readonly uint[] _steps = new uint[Counters];
+    private readonly uint[] _steps = new uint[Counters], _received = new uint[Counters];
     private long[] _cursors = [];
     private Tally[] _tallies = [];
 
@@ -26,15 +27,15 @@ internal sealed class Ledger
     /// <summary>The rank of the worker that created the plan.</summary>
     public int Creator { get; private set; }
 
-    /// <summary>Whether the plan has continued from a relay's anchor, without the updates that nobody had published.</summary>
-    public bool HasLostResiduals { get; set; }
-
     public FactorState Factor { get; set; }
 
     /// <summary>The number of samples of each lane that the model contains. They always form a prefix of the lane.</summary>
     public Span<long> Cursors => _cursors;
 
     public Span<uint> Steps => _steps;
+
+    /// <summary>The steps whose updates have arrived. Sparse gossip never repeats a message, so the model only knows of the rest.</summary>
+    public Span<uint> Received => _received;
 
     /// <summary>The sums that belong to the step counters; none without a plan.</summary>
     public Span<Tally> Tallies => _tallies;
@@ -77,6 +78,12 @@ internal sealed class Ledger
 
     public bool IsFull => Plan.Exists && Samples == Total;
 
+    /// <summary>The measure by which final models are compared.</summary>
+    public double Progress => Plan.Exists ? Coverage : Work;
+
+    /// <summary>Returns the index of a worker's step counter. Workers that were discovered at run time may have no rank.</summary>
+    public static int CounterOf(int? rank, ulong id) => (int)(((ulong?)rank ?? id) % Counters);
+
     /// <summary>Returns the number of samples that the plan has in a lane, as far as that is known.</summary>
     public long LengthOf(int lane) => Stream is null ? Plan.LengthOf(lane) : Plan.CursorAfter(lane, Stream.LimitOf(Plan.ShardOf(lane)));
 
@@ -98,7 +105,6 @@ internal sealed class Ledger
     {
         Plan = plan;
         Creator = creator;
-        HasLostResiduals = false;
         Factor = default;
         if (_cursors.Length != plan.Lanes)
             _cursors = new long[plan.Lanes];
@@ -119,6 +125,7 @@ internal sealed class Ledger
     public void CopyFrom(Ledger other)
     {
         other._steps.CopyTo(Steps);
+        other._received.CopyTo(Received);
         TakePlanOf(other);
         Tallies.Clear();
         if (Plan.Exists)
@@ -128,8 +135,8 @@ internal sealed class Ledger
     /// <summary>Adds the work of a model that has been averaged in.</summary>
     public void Join(Ledger other)
     {
-        for (int i = 0; i < Counters; i++)
-            _steps[i] = Math.Max(_steps[i], other._steps[i]);
+        TensorPrimitives.Max<uint>(_steps, other._steps, _steps);
+        TensorPrimitives.Max<uint>(_received, other._received, _received);
         JoinSamples(other);
         for (int i = 0; i < Math.Min(_tallies.Length, other._tallies.Length); i++)
             _tallies[i] = other._tallies[i].IsLaterThan(_tallies[i]) ? other._tallies[i] : _tallies[i];
@@ -144,7 +151,6 @@ internal sealed class Ledger
         if (Plan == other.Plan)
         {
             Creator = Math.Min(Creator, other.Creator);
-            HasLostResiduals |= other.HasLostResiduals;
             Factor = Factor.Join(other.Factor);
             for (int lane = 0; lane < _cursors.Length; lane++)
                 _cursors[lane] = Math.Max(_cursors[lane], other._cursors[lane]);
@@ -178,7 +184,6 @@ internal sealed class Ledger
     {
         if (Plan.Exists || other.Plan.Exists)
             Begin(other.Plan, other.Creator);
-        HasLostResiduals = other.HasLostResiduals;
         Factor = other.Factor;
         other._cursors.CopyTo(Cursors);
         Stream?.Join(other.Stream!.Lengths);

@@ -7,7 +7,7 @@ namespace Dpwa.Run.Progress;
 internal static class LedgerFormat
 {
     public static int MaxBytes(Ledger ledger) =>
-        128 + 5 * Ledger.Counters + 48 * ledger.Tallies.Length + 8 * (ledger.Cursors.Length + ledger.Plan.Shards);
+        128 + 10 * Ledger.Counters + 48 * ledger.Tallies.Length + 8 * (ledger.Cursors.Length + ledger.Plan.Shards);
 
     public static void Write(ref WireWriter writer, Ledger ledger)
     {
@@ -15,6 +15,8 @@ internal static class LedgerFormat
         writer.Number(steps.Length);
         foreach (uint count in steps)
             writer.Number(count);
+        for (int i = 0; i < steps.Length; i++)
+            writer.Number(steps[i] - ledger.Received[i]);
 
         writer.Number(ledger.Factor.Level + 8 * ledger.Factor.Barred + (ledger.Factor.IsUnstable ? 64 : 0));
         TrainingPlan plan = ledger.Plan;
@@ -28,7 +30,6 @@ internal static class LedgerFormat
         writer.Fixed(plan.Seed);
         writer.Number(plan.IsSharded ? 1 : 0);
         writer.Number(ledger.Creator);
-        writer.Flag(ledger.HasLostResiduals);
         foreach (long cursor in ledger.Cursors)
             writer.Number(cursor);
         foreach (long length in ledger.Stream is { } stream ? stream.Lengths : [])
@@ -41,10 +42,13 @@ internal static class LedgerFormat
     public static void Read(ref WireReader reader, Ledger ledger)
     {
         ledger.Steps.Clear();
+        ledger.Received.Clear();
         ledger.Tallies.Clear();
         int counters = (int)reader.Number(Ledger.Counters);
         foreach (ref uint count in ledger.Steps[..counters])
             count = (uint)reader.Number(uint.MaxValue);
+        for (int i = 0; i < counters; i++)
+            ledger.Received[i] = ledger.Steps[i] - (uint)reader.Number(ledger.Steps[i]);
 
         int factor = (int)reader.Number(sbyte.MaxValue);
         ReadPlan(ref reader, ledger, counters);
@@ -67,7 +71,6 @@ internal static class LedgerFormat
         }
 
         ledger.Begin(plan, creator: (int)reader.Number(int.MaxValue));
-        ledger.HasLostResiduals = reader.Flag();
         for (int lane = 0; lane < plan.Lanes; lane++)
             ledger.Cursors[lane] = reader.Number(plan.LengthOf(lane));
         for (int shard = 0; plan.IsStream && shard < plan.Shards; shard++)

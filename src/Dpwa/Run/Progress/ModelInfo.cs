@@ -46,6 +46,9 @@ internal readonly record struct ModelInfo
     /// <summary>In a packet, whether it is the worker's first of this run.</summary>
     public bool IsFirstPacket { get; init; }
 
+    /// <summary>In a packet, the worker's step counter in a ledger, and its steps since its last packet.</summary>
+    public (int Counter, uint Count) NewSteps { get; init; }
+
     /// <inheritdoc cref="ModelVersion.Clock"/>
     public double Clock => Version.Clock;
 

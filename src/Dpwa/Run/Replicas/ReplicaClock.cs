@@ -1,3 +1,4 @@
+using Dpwa.Cluster.Membership;
 using Dpwa.Run.Policies;
 using Dpwa.Run.Progress;
 
@@ -20,7 +21,11 @@ internal sealed class ReplicaClock(ulong incarnation, int counter)
     private readonly Ledger _live = new(), _shared = new();
     private ModelVersion _version;
     private long _step;
+    private uint _newSteps;
     private double _grace;
+
+    /// <summary>The description of the model if it is a final one from the relay, until the next step; otherwise, null.</summary>
+    public FinalModel? Final { get; set; }
 
     public ModelVersion Version
     {
@@ -112,7 +117,7 @@ internal sealed class ReplicaClock(ulong incarnation, int counter)
             _step = state.Step;
             _live.CopyFrom(ledger ?? new());
             if (ledger is null)
-                _live.Steps[counter] = (uint)Math.Min(state.Clock, int.MaxValue);
+                _live.Received[counter] = _live.Steps[counter] = (uint)Math.Min(state.Clock, int.MaxValue);
             _shared.CopyFrom(_live);
         }
     }
@@ -144,6 +149,8 @@ internal sealed class ReplicaClock(ulong incarnation, int counter)
         {
             double before = _live.Coverage;
             _live.Steps[counter]++;
+            _live.Received[counter] = Math.Min(_live.Received[counter] + 1, _live.Steps[counter]);
+            Final = null;
             if (_live.Plan.Exists)
                 _live.Tallies[counter] += tally;
             foreach (DrawnBatch batch in batches)
@@ -169,12 +176,8 @@ internal sealed class ReplicaClock(ulong incarnation, int counter)
             return _live.Factor = _live.Factor.Join(state);
     }
 
-    /// <summary>Sets <see cref="Ledger.HasLostResiduals"/> in the shared state.</summary>
-    public void LoseResiduals()
-    {
-        lock (_lock)
-            _shared.HasLostResiduals = true;
-    }
+    /// <summary>Returns this worker's steps since the last call, for which the next packet stands.</summary>
+    public (int Counter, uint Count) TakeNewSteps() => (counter, Interlocked.Exchange(ref _newSteps, 0));
 
     /// <summary>Counts weights that the program has loaded.</summary>
     public void Load()
@@ -254,6 +257,8 @@ internal sealed class ReplicaClock(ulong incarnation, int counter)
         {
             double gained = ledger.WorkMissingIn(_shared);
             _shared.Join(ledger);
+            (int sender, uint steps) = theirs.NewSteps;
+            _shared.Received[sender] = Math.Min(_shared.Received[sender] + steps, _shared.Steps[sender]);
             _version = _version with
             {
                 Clock = Math.Max(_version.Clock + gained / workers, theirs.Clock),
@@ -270,6 +275,7 @@ internal sealed class ReplicaClock(ulong incarnation, int counter)
         lock (_lock)
         {
             _live.Join(_shared);
+            Interlocked.Add(ref _newSteps, _live.Steps[counter] - _shared.Steps[counter]);
             _shared.CopyFrom(_live);
             _version = _version with { IsIncomplete = isIncomplete };
         }

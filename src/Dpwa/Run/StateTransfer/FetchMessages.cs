@@ -7,7 +7,7 @@ namespace Dpwa.Run.StateTransfer;
 /// <summary>The use of a model that is fetched. The values are part of the protocol.</summary>
 internal enum FetchPurpose
 {
-    /// <summary>A pull, or the download of a sealed model.</summary>
+    /// <summary>A pull, or the download of the final model.</summary>
     Read,
 
     /// <summary>The sender replaces its model with this one.</summary>

@@ -134,9 +134,13 @@ internal sealed class LateJoin(
     private void Resumed(Manifest kept, bool hasCheckpoint)
     {
         heartbeats.Restore(kept.Stamp.Run.IsResumable ? kept.Stamp.Run.Value : 0, kept.Counts);
-        if (kept is { Stamp.Method.IsSparse: true, Offer.IsFinal: false })
-            clock.LoseResiduals();
-        context.Log.Visible.ResumesFromRelay(clock.Info.Work, hasCheckpoint ? "keeps the state of its older checkpoint" : "starts anew");
+        clock.Final = kept.Counts.Entries.Select(one => one.Entry.Announced).FirstOrDefault();
+        if (kept.Counts.Stop is { } stop)
+            heartbeats.Publish(stop);
+        if (kept.Offer.IsFinal)
+            context.Log.Visible.FinishesFromRelay();
+        else
+            context.Log.Visible.ResumesFromRelay(clock.Work, hasCheckpoint ? "keeps the state of its older checkpoint" : "starts anew");
     }
 
     /// <summary>
@@ -181,7 +185,8 @@ internal sealed class LateJoin(
             pong is { IsSuccess: true } known ? known : await new Ping().SendAsync(transport, peer).ConfigureAwait(false);
         if (failure.Exists)
             return (failure, default);
-        if (!Staleness.IsWorthCopy(own.Clock, own.Work, theirs.Clock, theirs.Work) || (orphan is null && CatchesUpWith(theirs)))
+        bool isWorthCopy = orphan is { Offer.IsFinal: true } || Staleness.IsWorthCopy(own.Clock, own.Work, theirs.Clock, theirs.Work);
+        if (!isWorthCopy || (orphan is null && CatchesUpWith(theirs)))
             return (new(FailureKind.NothingNewer, $"the model of {context.Describe(peer.Id)} is not newer"), default);
         return await CopyFromAsync(peer, orphan).ConfigureAwait(false);
     }

@@ -13,7 +13,7 @@ namespace Dpwa.Run.StateTransfer;
 /// <param name="Schedules">The state of the learning-rate schedules.</param>
 /// <param name="Infinite">The name of a tensor with infinities, which snapshots hide; empty if there is none.</param>
 /// <param name="Layout">Its tensors.</param>
-/// <param name="Counts">The counts of the workers, and the age of the run.</param>
+/// <param name="Counts">The counts of the workers, and the age of the run. For a final model, also its description and the stop.</param>
 internal sealed record Manifest(
     ModelOffer Offer, RunStamp Stamp, ulong Sequence, string Schedules, string Infinite, ParameterLayout Layout, RecordMessage Counts)
 {

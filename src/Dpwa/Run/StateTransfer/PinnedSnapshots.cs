@@ -81,6 +81,9 @@ internal sealed class PinnedSnapshots(WorkerContext context)
 
     private bool IsFull(ulong peer, Snapshot snapshot)
     {
+        // All peers want the final model at once. They would share the uplink until they time out, and each copy adds a source.
+        if (context.HasFinished && IsPeer(peer) && _kept.Exists(one => one.Peer != peer && one.Snapshot == snapshot && IsPeer(one.Peer)))
+            return true;
         Snapshot[] wanted = [snapshot, .. _kept.Where(kept => kept.Peer != peer).Select(kept => kept.Snapshot)];
         return wanted.Length > MaxPeers || wanted.Distinct().Count() > MaxVersions;
     }

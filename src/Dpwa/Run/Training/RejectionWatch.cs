@@ -41,7 +41,7 @@ internal sealed class RejectionWatch(WorkerContext context, Heartbeats heartbeat
             return IsTooLate(own.Run, peer, theirs.Run) ? TooLate(own.Run, peer, theirs.Run) : default;
 
         // Without a plan, a failed exchange is only a result of the step. A run that has ended may be an earlier experiment.
-        if (own.Terms.Data == DataKind.None || theirs.Run.Standing == RunStanding.Sealed)
+        if (own.Terms.Data == DataKind.None || theirs.Run.Standing == RunStanding.Ended)
             return default;
         RefusalReason? conflict = own.ConflictWith(theirs);
         if ((conflict is null && !own.Run.HasOtherCheckpointThan(theirs.Run)) || !DefinesRun(peer))
@@ -57,8 +57,8 @@ internal sealed class RejectionWatch(WorkerContext context, Heartbeats heartbeat
 
     /// <summary>A peer that was in this run has only finished it first, and a fresh start ignores a program that has ended.</summary>
     private bool IsTooLate(RunId own, PeerRecord peer, RunId theirs) =>
-        own.Precedes(theirs) && own.Standing != RunStanding.Sealed
-        && (own.Standing, theirs.Standing) != (RunStanding.Drawn, RunStanding.Sealed)
+        own.Precedes(theirs) && own.Standing != RunStanding.Ended
+        && (own.Standing, theirs.Standing) != (RunStanding.Drawn, RunStanding.Ended)
         && !heartbeats.View.All.Any(entry => entry.Id == peer.Id && entry.Heartbeat > 0);
 
     private Failure TooLate(RunId own, PeerRecord peer, RunId theirs) => new(

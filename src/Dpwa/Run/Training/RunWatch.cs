@@ -15,6 +15,7 @@ internal sealed class RunWatch(WorkerContext context, Heartbeats heartbeats, Sta
 {
     private RecordView? _checked;
     private bool _hasBegun, _isAlone;
+    private string[] _marked = [];
 
     /// <summary>The time at which to warn if no peer has appeared since the start; null if no warning is pending.</summary>
     private TimeSpan? _warnsAt;
@@ -28,8 +29,10 @@ internal sealed class RunWatch(WorkerContext context, Heartbeats heartbeats, Sta
         get
         {
             RecordView record = heartbeats.View;
-            bool isSealed = record.Saved is { Seal.EndsRun: true } || Array.Exists(record.Live, static peer => peer.Seal.EndsRun);
-            return record.Self.Stage < RunStage.Returned && (record.Stop is not null || isSealed || EndedBy is not null);
+            bool isComplete = record.Saved is { Model.IsComplete: true }
+                || Array.Exists(record.Live, static peer => peer.Announced is { Id.IsComplete: true });
+            return record.Self is { Accepted: 0, Stage: not RunStage.Left }
+                && (record.Stop is not null || isComplete || EndedBy is not null);
         }
     }
 
@@ -50,7 +53,7 @@ internal sealed class RunWatch(WorkerContext context, Heartbeats heartbeats, Sta
         string? saver = TakeMarker(id.Standing == RunStanding.Returning ? null : id.Value);
         bool hasPeers = context.Peers.Count > 0 || context.Options.Discovery is not null;
         bool isResuming = id.Standing is RunStanding.Returning or RunStanding.Restored;
-        if (!hasPeers || !isResuming || context.Peers.CountMet(static _ => false) > 0)
+        if (!hasPeers || !isResuming || context.Peers.HasMetAny)
             return;
         if (saver is null && EndedBy is null)
         {
@@ -98,6 +101,7 @@ internal sealed class RunWatch(WorkerContext context, Heartbeats heartbeats, Sta
     public void BeginNextRun()
     {
         EndedBy = null;
+        _marked = [];
         _isAlone = false;
         _warnsAt = null;
     }
@@ -109,8 +113,12 @@ internal sealed class RunWatch(WorkerContext context, Heartbeats heartbeats, Sta
     public void MarkEnded(IEnumerable<string> absent, string saver)
     {
         const int maxMarkers = 128;
-        foreach (string worker in absent.Take(maxMarkers))
+        string[] away = [.. absent.Take(maxMarkers)];
+        foreach (string worker in _marked.Except(away))
+            store?.Delete(MarkerOf(worker));
+        foreach (string worker in away.Except(_marked))
             store?.TryWrite(MarkerOf(worker), $"{heartbeats.Id.Value}\n{saver}");
+        _marked = away;
     }
 
     private static string MarkerOf(string worker) => $"ended-{StateStore.Hash(worker)}";

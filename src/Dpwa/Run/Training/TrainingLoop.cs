@@ -309,6 +309,14 @@ internal sealed class TrainingLoop(WorkerContext context, Heartbeats heartbeats,
         _aheadOf = null;
     }
 
+    /// <summary>Ends the loop, and completes the workers' counts for the summary if the ledger has one for each rank.</summary>
+    public void End()
+    {
+        StepBeganAt = null;
+        if (heartbeats.Id.Number == 1 && !HasNoRank && shard.WorldSize <= Ledger.Counters)
+            heartbeats.Recount(clock.SharedLedger(new()).Steps);
+    }
+
     /// <summary>Updates the progress from the ledger.</summary>
     public void Refresh()
     {

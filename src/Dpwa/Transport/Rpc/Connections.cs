@@ -332,7 +332,9 @@ internal sealed class Connections(RpcEndpoint endpoint) : IConnectionPool
             try
             {
                 endpoint.Dispatcher.WaitUntilDispatched();
-                link = new Link(await endpoint.Dialer.ConnectAsync(peer, addresses).ConfigureAwait(false), endpoint, peer.Id);
+                ValueTask<IDuplex> dialing =
+                    purpose == Purpose.Call ? endpoint.Dialer.CallAsync(peer, addresses) : endpoint.Dialer.ConnectAsync(peer, addresses);
+                link = new Link(await dialing.ConfigureAwait(false), endpoint, peer.Id);
             }
             catch (Exception e)
             {

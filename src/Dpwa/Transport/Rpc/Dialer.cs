@@ -29,6 +29,17 @@ internal sealed class Dialer(WorkerContext context, IHost host)
     /// <summary>Opens all connections of a tool that talks to one peer; null to use the peers' addresses.</summary>
     public Func<ValueTask<IDuplex>>? OnlyRoute { get; set; }
 
+    /// <summary>Connects to a peer through another worker, or returns null.</summary>
+    public Func<PeerRecord, ValueTask<IDuplex?>>? ThroughHub { get; set; }
+
+    /// <summary>Like <see cref="ConnectAsync"/>, but after the last step, a peer behind NAT is called through another worker.</summary>
+    public async ValueTask<IDuplex> CallAsync(PeerRecord peer, WorkerAddress[] addresses)
+    {
+        bool needsHub = context.HasFinished && peer is { IsUnreachable: true, Route: not PeerRoute.Direct } && ThroughHub is not null;
+        return (needsHub ? await ThroughHub!(peer).ConfigureAwait(false) : null)
+            ?? await ConnectAsync(peer, addresses).ConfigureAwait(false);
+    }
+
     /// <summary>Opens a connection. It may block the thread.</summary>
     /// <exception cref="TransportException">The peer cannot be reached. If a relay was tried, the failure is its.</exception>
     public async ValueTask<IDuplex> ConnectAsync(PeerRecord peer, WorkerAddress[] addresses)

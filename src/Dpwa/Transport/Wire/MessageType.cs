@@ -46,9 +46,9 @@ internal enum MessageType : byte
     StatusRequest = 17,
     Status = 18,
 
-    /// <summary>Asks which sealed model the receiver holds.</summary>
-    SealRequest = 19,
-    Seal = 20,
+    /// <summary>Asks the receiver to accept a circuit at the sender, which is a hub.</summary>
+    CallBackRequest = 19,
+    CallBack = 20,
 
     /// <summary>Offers the addresses that the sender knows. After the response, its list follows, and then the receiver's.</summary>
     AddressRequest = 21,
@@ -74,7 +74,7 @@ internal enum MessageType : byte
     ScheduleRequest = 31,
     Schedule = 32,
 
-    /// <summary>Asks for the description of the receiver's last model, by which the collector judges it.</summary>
+    /// <summary>Asks for the description of the receiver's last model, by which the main process judges it.</summary>
     ProfileRequest = 33,
     Profile = 34,
 
@@ -93,7 +93,7 @@ internal static class MessageTypes
     /// <summary>Returns true if a message expects a response.</summary>
     public static bool IsRequest(this MessageType type) =>
         type is MessageType.Fetch or MessageType.LayoutRequest or MessageType.Ping or MessageType.MapRequest or MessageType.Offer
-            or MessageType.StreamRequest or MessageType.StatusRequest or MessageType.SealRequest or MessageType.AddressRequest
+            or MessageType.StreamRequest or MessageType.StatusRequest or MessageType.CallBackRequest or MessageType.AddressRequest
             or MessageType.RankRequest or MessageType.CircuitRequest or MessageType.CallsRequest or MessageType.GreetingRequest
             or MessageType.ScheduleRequest or MessageType.ProfileRequest or MessageType.BlocksRequest or MessageType.ManifestRequest;
 
@@ -106,7 +106,7 @@ internal static class MessageTypes
 
     /// <summary>Returns true if a body follows a message.</summary>
     public static bool HasBody(this MessageType type) =>
-        type is MessageType.Snapshot or MessageType.Layout or MessageType.Status or MessageType.Seal or MessageType.Schedule
+        type is MessageType.Snapshot or MessageType.Layout or MessageType.Status or MessageType.Schedule
             or MessageType.Blocks or MessageType.Manifest;
 
     /// <summary>Returns true if a message is a valid response to a request.</summary>

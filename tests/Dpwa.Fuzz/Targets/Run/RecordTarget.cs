@@ -31,12 +31,12 @@ internal sealed class RecordTarget : FuzzTarget
     {
         if (RecordFormat.TryDecode(input) is not { } theirs)
             return false;
-        var record = new RunRecord(new("w2", 1) { Incarnation = 2, Stage = RunStage.Ready });
+        var record = new RunRecord(new("w2", 1) { Incarnation = 2, Stage = RunStage.Finished });
         record.Merge(theirs);
         record.Tick();
-        EndRules.Next(
-            record.ToView(), new(new(), [], []) { MustBeReplaced = input.Length % 2 == 0 }, input.Length % 3 == 0, input.Length % 5 == 0);
-        RunSummary summary = Summaries.Of(record.ToView(), ["w1", "w2"], new(), final: null, endedBy: null, TimeSpan.FromMinutes(1));
+        EndRules.Next(record.ToView(), (EndEvent)(input.Length % Enum.GetValues<EndEvent>().Length));
+        FinalModel? final = theirs.Entries.Select(one => one.Entry.Announced).FirstOrDefault();
+        RunSummary summary = Summaries.Of(record.ToView(), ["w1", "w2"], new(), final, endedBy: null, TimeSpan.FromMinutes(1));
         ForPeople.Check(summary.ToString(), lines: true, longest: 2000 + 4 * input.Length);
 
         byte[] own = RecordFormat.Encode(record.ToMessage());

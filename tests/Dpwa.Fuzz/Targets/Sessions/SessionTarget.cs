@@ -11,7 +11,7 @@ namespace Dpwa.Fuzz.Targets.Sessions;
 internal sealed class SessionTarget : FuzzTarget
 {
     private static readonly string[] Questions =
-        ["fetch", "heartbeat", "layout-request", "ping", "status-request", "seal-request", "stream-request", "greeting-request"];
+        ["fetch", "heartbeat", "layout-request", "ping", "status-request", "call-back-request", "stream-request", "greeting-request"];
 
     public override string Name => "sessions";
 
@@ -24,7 +24,7 @@ internal sealed class SessionTarget : FuzzTarget
         {
             yield return [first, 0, .. Golden("snapshot", "refusal", "snapshot", "nothing-newer")];
             yield return [first, 9, .. Golden("acceptance"), .. model, .. Golden("refusal", "layout", "acceptance"), .. model];
-            yield return [(byte)(first | SessionSettings.HasEnds), 0, .. Golden("snapshot", "pong", "heartbeat", "seal", "snapshot")];
+            yield return [(byte)(first | SessionSettings.HasEnds), 0, .. Golden("snapshot", "pong", "heartbeat", "call-back", "snapshot")];
             yield return [(byte)(first | SessionSettings.Asks), 0, .. Golden("offer"), .. model, .. Golden("snapshot", "offer"), .. model];
             yield return [first, 0, .. Golden("stream", "stream", "refusal")];
             foreach (string question in Questions)

@@ -108,14 +108,17 @@ public class HeartbeatTests
     {
         int length = Enumerable.Range(1, 1000).Last(count => Dpwa.Configuration.TextRules.Name(new string('w', count)) is null);
         char letter = Dpwa.Configuration.TextRules.Name(new string('語', length)) is null ? '語' : 'w';
-        var seal = new Seal(1, int.MaxValue, int.MaxValue, uint.MaxValue, EndsRun: true);
-        var entry = new WorkerEntry(new(letter, length), int.MaxValue) { Ranks = DpwaOptions.MaxRanks, Reach = int.MaxValue, Seal = seal };
+        var id = new FinalId(uint.MaxValue, 1, int.MaxValue, IsComplete: true);
+        var final = new FinalModel(id, (1L << 53, 1L << 53),
+            Enumerable.Range(0, 200).ToDictionary(i => (ulong)i, _ => new FinalShare(Contribution.Gone, 1L << 53)));
+        var entry = new WorkerEntry(new(letter, length), int.MaxValue) { Ranks = DpwaOptions.MaxRanks };
+        entry = entry with { Accepted = id.Nonce, Announced = final };
         entry = entry with { Heartbeat = 1L << 53, Steps = 1L << 53, Samples = 1L << 53, OwnSamples = 1L << 53 };
         entry = entry with { BytesSent = 1L << 53, Data = new(uint.MaxValue, uint.MaxValue, new(uint.MaxValue, 1), new(uint.MaxValue, 1)) };
-        entry = entry with { Host = new('h', RecordFormat.MaxHost), TrainingTime = TimeSpan.MaxValue, Recency = 1L << 53, Abstentions = 2 };
+        entry = entry with { Host = new('h', RecordFormat.MaxHost), TrainingTime = TimeSpan.MaxValue, Resets = int.MaxValue };
         (string text, uint[] saves) = (new('語', 5000), new uint[SavedResult.MaxSaves]);
         byte[] record = RecordFormat.Encode(
-            new([.. Enumerable.Repeat((entry, 0), RecordFormat.MaxEntries)], new(entry.Name, text), new(seal, entry.Name, text, saves)));
+            new([.. Enumerable.Repeat((entry, 0), RecordFormat.MaxEntries)], new(entry.Name, text), new(id, entry.Name, text, saves)));
         Assert.NotNull(RecordFormat.TryDecode(record));
         Assert.InRange(WireMessage.StampSize + record.Length, 1, Envelope.MaxContent);
     }

@@ -46,7 +46,7 @@ internal sealed class MergeChecker(Evidence evidence)
                 IsMean([.. included.Select(one => before[one])], after[worker], ErrorOfResiduals(worker, included, before));
             else
                 _values.Same(before[worker], after[worker], .., $"w{worker} has neither the final model nor its own");
-            Assert.True(results[worker] is { HasFinalModel: true } or { Saves: false, Summary.IsOnlyInSaver: true });
+            Assert.True(results[worker] is { HasFinalModel: true } or { Saves: false });
             if (mustBeAlike && results[worker]!.HasFinalModel)
                 _values.Same(after[0], after[worker], .., $"w{worker} ends the merge with another model than w0");
 
@@ -64,13 +64,22 @@ internal sealed class MergeChecker(Evidence evidence)
     /// <summary>Returns how far the mean may be off in each value, because residuals are quantized and anchors differ.</summary>
     private double[] ErrorOfResiduals(int worker, int[] included, double[][] models)
     {
-        int collector = evidence.Cluster[worker].Worker.Heartbeats.View.Self.Seal.MergeCollector;
+        int main = evidence.Cluster[worker].Worker.Model!.End!.Author!.Rank;
+
+        // A main process that is left out has copied one of the others.
+        double[][] errors =
+            [.. (included.Contains(main) ? [main] : included).Select(owner => ErrorOfResiduals(main, owner, included, models))];
+        return [.. errors[0].Select((_, i) => errors.Max(error => error[i]))];
+    }
+
+    private double[] ErrorOfResiduals(int main, int owner, int[] included, double[][] models)
+    {
         double[] error = new double[_values.Count];
-        if (ResidualOf(collector) is not { } own)
+        if (ResidualOf(main) is not { } own)
             return error;
         var codec = new BlockCodec(_values.Layout);
         var request = new BlocksRequest(0, IsResidual: true, 0, _values.Layout.Blocks.Length, BlocksRequest.MaxBytes);
-        foreach (int peer in included.Where(peer => peer != collector && ResidualOf(peer) is not null))
+        foreach (int peer in included.Where(peer => peer != owner && ResidualOf(peer) is not null))
         {
             Snapshot model = evidence.Cluster[peer].Worker.Model!.Parts.Replica.Newest!;
             List<ReadOnlyMemory<byte>> sent = codec.TrySplit(request, codec.Encode(request, model, ResidualOf(peer)))!;
@@ -80,13 +89,14 @@ internal sealed class MergeChecker(Evidence evidence)
                 own.CopyTo(index, mine);
                 codec.AddResidual(sent[index].Span, theirs);
                 for (int i = 0, at = _values.FirstOf(index); i < block.Count; i++, at++)
-                    error[at] += Math.Abs(models[collector][at] - mine[i] + theirs[i] - models[peer][at]) / included.Length;
+                    error[at] += Math.Abs(models[owner][at] - mine[i] + theirs[i] - models[peer][at]) / included.Length;
             }
         }
 
         return error;
 
-        Residual? ResidualOf(int one) => evidence.Cluster[one].Worker.Model!.Method.Residual is { IsPrivate: false } found ? found : null;
+        Residual? ResidualOf(int one) =>
+            evidence.Cluster[one].Worker.Model!.End!.Own.Residual is { IsPrivate: false } found ? found : null;
     }
 
     private void IsMean(double[][] models, double[] merged, double[] error)

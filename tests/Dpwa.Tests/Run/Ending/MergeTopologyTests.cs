@@ -56,7 +56,7 @@ public sealed class MergeTopologyTests : IDisposable
         MergeResult?[] results = Merge(cluster, limit: TimeSpan.FromSeconds(49), worker => TimeSpan.FromSeconds(worker == 3 ? 50 : 0));
         Assert.All(results, Assert.Null);
 
-        cluster.Run(TimeSpan.FromSeconds(15));
+        cluster.Run(TimeSpan.FromSeconds(30));
         AssertOneModel(cluster, results);
     }
 
@@ -137,7 +137,7 @@ public sealed class MergeTopologyTests : IDisposable
 
     /// <summary>Each worker knows only the next one and the one before.</summary>
     [Fact]
-    public void Workers_that_know_only_some_peers_end_with_the_mean_of_the_collectors_peers()
+    public void Workers_that_know_only_some_peers_end_with_the_mean_of_the_main_workers_peers()
     {
         const int workers = 6;
         using var mesh = new VirtualMesh(workers);
@@ -148,8 +148,8 @@ public sealed class MergeTopologyTests : IDisposable
 
         MergeResult[] results = mesh.Together([.. Enumerable.Range(0, workers)], i => mesh.Workers[i].FinalMerge(models[i], 1));
 
-        Assert.All(results, result => Assert.Equal(["w4", "w5", "w6"], result.Missing.Order()));
-        Assert.All(models, model => Assert.Equal(1f, model[0], 1e-6f));
+        Assert.All(results, result => Assert.Equal(["w3", "w4", "w5", "w6"], result.Missing.Order()));
+        Assert.All(models, model => Assert.Equal(0.5f, model[0], 1e-6f));
     }
 
     public void Dispose() => _logs.Dispose();

@@ -106,6 +106,7 @@ public sealed class SavingTests : IDisposable
         Assert.Equal(Model, training[1].Merged!.Save(Model, path => File.WriteAllText(path, "w2")));
         Assert.Null(training[2].Merged!.Save(Model, path => File.WriteAllText(path, "w3")));
         Assert.Equal(("w2", Model), (training[2].Merged!.Summary.SavedBy, training[2].Merged!.Summary.SavedTo));
+        training[1].Dpwa.Dispose();
         Assert.Equal([Model], Directory.GetFileSystemEntries(_folder.Location));
     }
 

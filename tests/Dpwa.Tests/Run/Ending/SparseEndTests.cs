@@ -1,6 +1,5 @@
 using Dpwa.Execution;
 using Dpwa.Monitoring;
-using Dpwa.Run.Checkpoints;
 using Dpwa.Run.Ending;
 using Dpwa.Tests.Shared;
 using Dpwa.Transport;
@@ -93,7 +92,7 @@ public sealed class SparseEndTests : IDisposable
     [InlineData(3, 30, false)]
     [InlineData(3, 90, true)]
     [InlineData(0, 30, true)]
-    public void A_residual_is_enough_after_a_short_outage_unless_the_collector_was_cut_off(int rank, int steps, bool needsWeights)
+    public void A_residual_is_enough_after_a_short_outage_unless_the_main_worker_was_cut_off(int rank, int steps, bool needsWeights)
     {
         using SparseFleet fleet = Trained(4);
         fleet.Partitions.Add(new(rank, rank, fleet.Cluster.Now, fleet.Cluster.Now + steps * StepTime));
@@ -159,10 +158,9 @@ public sealed class SparseEndTests : IDisposable
     }
 
     [Fact]
-    public void A_stale_main_worker_downloads_the_result_once_and_the_collector_keeps_a_file_until_it_is_saved()
+    public void A_stale_main_worker_copies_one_peer_and_needs_only_the_residuals_of_the_others()
     {
         using var fleet = new SparseFleet(4);
-        fleet.Cluster.RescueFolder = _folder.Location;
         fleet.Run(worker => worker.TrainAsync(16));
         fleet.Cluster.Freeze(0, frozen: true);
         fleet.Run(worker => worker.TrainAsync(200), fleet.Workers[1..]);
@@ -171,11 +169,8 @@ public sealed class SparseEndTests : IDisposable
         fleet.Run(worker => worker.MergeAsync());
         Assert.InRange(fleet[0].MergeTime, 1, 1.6);
         Assert.Equal(Contribution.Stale, fleet[0].Result.Summary.Workers[0].Contribution);
-        using (var rescue = new CheckpointFile(Assert.Single(new DirectoryInfo(_folder.Location).GetFiles()).FullName))
-            rescue.Load([.. LiveTensor.Of(fleet[3])]);
-        Assert.Equal(fleet[3].Weights, Save(fleet[0]));
+        AssertNear(MeanOf(fleet.Workers[1..]), fleet);
         Assert.Empty(Save(fleet[1]));
-        Assert.Equal(_folder["model"], Assert.Single(Directory.GetFiles(_folder.Location)));
     }
 
     /// <summary>Only the last worker has a route to the main worker, and one of these two has missed 200 steps.</summary>
@@ -191,11 +186,12 @@ public sealed class SparseEndTests : IDisposable
         fleet.Run(worker => worker.TrainAsync(200), [.. fleet.Workers.Where(worker => worker.Rank != stale)]);
         fleet.Cluster.Freeze(stale, frozen: false);
         fleet.Cluster.Run(8 * StepTime);
+        float[] mean = MeanOf(fleet.Workers.Where(worker => worker.Rank != stale));
 
         fleet.Run(worker => worker.MergeAsync());
 
         Assert.Equal(Contribution.Merged, fleet[0].Result.Summary.Workers[merged].Contribution);
-        Assert.Equal(fleet[1].Weights, Save(fleet[0]));
+        AssertNear(mean, fleet);
     }
 
     [Fact]
@@ -207,7 +203,7 @@ public sealed class SparseEndTests : IDisposable
         fleet.Run(async worker =>
         {
             await (worker.Rank < 2 ? worker.TrainByPlanAsync(60) : worker.TrainAsync(1));
-            await worker.UntilAsync(() => worker.Rank < 2 || worker.Dpwa.Worker.Parts.Heartbeats.View.Live.Any(peer => peer.Seal.Exists));
+            await worker.UntilAsync(() => worker.Rank < 2 || worker.Dpwa.Worker.Parts.Heartbeats.View.Live.Any(peer => peer.HoldsModel));
             await worker.MergeAsync();
         });
 
@@ -254,6 +250,9 @@ public sealed class SparseEndTests : IDisposable
         fleet.Run(worker => worker.TrainAsync(60));
         return fleet;
     }
+
+    private void AssertNear(float[] mean, SparseFleet fleet) =>
+        Assert.InRange(Distance(Save(fleet[0]), mean), 0, Distance(fleet[2].Weights, mean));
 
     /// <summary>Returns the weights that a worker writes; none if another has.</summary>
     private float[] Save(Worker worker)

@@ -40,7 +40,7 @@ public class GoldenFrameTests
     public void A_record_is_decoded_from_the_golden_bytes(string name)
     {
         RecordMessage expected = GoldenFrames.RecordOf(name), read = RecordFormat.TryDecode(FrameBytes.Fields(name))!;
-        Assert.Equal(expected.Entries, read.Entries);
+        Assert.Equivalent(expected.Entries, read.Entries, strict: true);
         Assert.Equal(expected.Stop, read.Stop);
         Assert.Equivalent(expected.Saved, read.Saved, strict: true);
     }
@@ -54,7 +54,7 @@ public class GoldenFrameTests
     {
         Assert.Equal(Enumerable.Range(1, 38), Enum.GetValues<MessageType>().Select(v => (int)v));
         Assert.Equal([0, 1, 2, 3, 4], Enum.GetValues<FrameKind>().Select(v => (int)v));
-        Assert.Equal(Enumerable.Range(0, 9), Enum.GetValues<RunStage>().Select(v => (int)v));
+        Assert.Equal(Enumerable.Range(0, 6), Enum.GetValues<RunStage>().Select(v => (int)v));
         Assert.Equal([0, 1, 2, 3, 4], Enum.GetValues<RunStanding>().Select(v => (int)v));
         Assert.Equal([0, 1, 2, 3, 4], Enum.GetValues<DataKind>().Select(v => (int)v));
         Assert.Equal([0, 1, 2], Enum.GetValues<FailureCause>().Select(v => (int)v));

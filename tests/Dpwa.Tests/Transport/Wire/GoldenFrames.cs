@@ -36,7 +36,7 @@ internal static class GoldenFrames
     public static readonly ParameterLayout Layout = FrameBytes.Layout;
 
     private static readonly RunTerms Terms = new(DataKind.Divided, LengthUnit.Epochs, Samples: 50_000, Length: 2);
-    private static readonly Seal Sealed = new(Progress: 0.5, Contributors: 2, MergeCollector: 0, Nonce: 0x61626364, EndsRun: false);
+    private static readonly FinalId Final = new(Nonce: 0x61626364, Progress: 0.5, Workers: 1, IsComplete: false);
 
     private static readonly WireMessage Asking = new()
     {
@@ -69,7 +69,7 @@ internal static class GoldenFrames
     public static ImmutableArray<GoldenFrame> All { get; } =
     [
         new("fetch", Asking, new FetchRequest(FetchPurpose.Copy, 4, new(64, 192)), [1, .. Bytes(4L), .. Bytes(64L), .. Bytes(192L), 0]),
-        new("snapshot", Published, new SnapshotMessage(InfoOf(Published), LedgerOf("snapshot")), [2, 4, 4, 0, 0], SnapshotBody()),
+        new("snapshot", Published, new SnapshotMessage(InfoOf(Published), LedgerOf("snapshot")), [2, 4, 4, 0, 1, 0, 0], SnapshotBody()),
         new("refusal", Answering with { Reason = RefusalReason.NotReady }, new RawMessage(MessageType.Refusal)),
         new("nothing-newer", Answering with { Reason = RefusalReason.NothingNewer }, new RawMessage(MessageType.Refusal)),
         new(
@@ -95,19 +95,14 @@ internal static class GoldenFrames
         new("stream", Answering with { Method = new(255) }, new RawMessage(MessageType.Stream)),
         new("status-request", Asking, new StatusRequest(After: 7, WithSketch: true), [.. Bytes(7L), 1, .. Bytes(0L)]),
         new("status", Answering, new RawMessage(MessageType.Status), Body: StatusBody()),
-        new("seal-request", Asking, new SealRequest(WantsModel: true), [1]),
-        new(
-            "seal",
-            Answering,
-            new SealMessage(4, IsSparse: true, LedgerOf("snapshot")),
-            [.. Bytes(4L), 1, 2, 4, 4, 0, 0],
-            new SealedModel(Sealed, ["w1", "w2"], ["w3"], ["w4"]).Encode()),
+        new("call-back-request", Asking, new RawMessage(MessageType.CallBackRequest)),
+        new("call-back", Answering, new RawMessage(MessageType.CallBack)),
         new("profile-request", Asking, new RawMessage(MessageType.ProfileRequest)),
         new(
             "profile",
             Published,
             new ModelProfile(InfoOf(Published), LedgerOf("snapshot"), HasResidual: true, Size: 4, [2, .. new float[255]]),
-            [2, 4, 4, 0, 0, 1, .. Bytes(4.0), .. Bytes(2f), .. new byte[4 * 255]]),
+            [2, 4, 4, 0, 1, 0, 0, 1, .. Bytes(4.0), .. Bytes(2f), .. new byte[4 * 255]]),
         new("blocks-request", Asking, new BlocksRequest(4, IsResidual: true, First: 0, End: 1, Bytes: 100), [.. Bytes(4L), 1, 0, 1, 100]),
         new("blocks", Answering, new RawMessage(MessageType.Blocks), Body: [0]),
         new("address-request", Asking, new AddressRequest(0x3132333435363738), Bytes(0x3132333435363738)),
@@ -154,9 +149,9 @@ internal static class GoldenFrames
     /// <summary>Encodes the ledger of <see cref="LedgerOf"/> with a plan by hand, for the steps of w1 and w2.</summary>
     private static byte[] LedgerBytes(byte first, byte second)
     {
-        byte[] plan = [2, 1, 1, .. Bytes(50_000L), .. Bytes(2.0), .. Bytes(0L), 0xA0, 0x8D, 0x06, 50, 0x90, 0x03, .. Bytes(7L), 0, 0, 0];
+        byte[] plan = [2, 1, 1, .. Bytes(50_000L), .. Bytes(2.0), .. Bytes(0L), 0xA0, 0x8D, 0x06, 50, 0x90, 0x03, .. Bytes(7L), 0, 0];
         byte[] tallies = [.. Varint(50 * first), 0, 0x80, 0x32, first, .. Bytes(2.25), .. Bytes(0.5), 0, 0, 0, 0];
-        return [2, first, second, 0x53, .. plan, .. Varint(50 * first), .. Varint(50 * second), .. new byte[30], .. tallies];
+        return [2, first, second, 0, 1, 0x53, .. plan, .. Varint(50 * first), .. Varint(50 * second), .. new byte[30], .. tallies];
 
         static byte[] Varint(int value) => value < 0x80 ? [(byte)value] : [(byte)(value | 0x80), (byte)(value >> 7)];
     }
@@ -165,6 +160,7 @@ internal static class GoldenFrames
     {
         var ledger = new Ledger();
         (ledger.Steps[0], ledger.Steps[1]) = name == "offer" ? (3u, 2u) : (4u, 4u);
+        (ledger.Received[0], ledger.Received[1]) = (ledger.Steps[0], ledger.Steps[1] - 1);
         if (name == "snapshot")
             return ledger;
         ledger.Begin(new(Terms, Total: 100_000, WorldSize: 2, Batch: 50, Chunk: 400, Seed: 7), creator: 0);
@@ -179,12 +175,13 @@ internal static class GoldenFrames
     {
         WorkerEntry w1 = new("w1", 0) { Incarnation = Asking.Incarnation, Heartbeat = 200, Steps = 3, Samples = 150 };
         WorkerEntry w2 = new("w2", 1) { Ranks = 4, Incarnation = Answering.Incarnation, Heartbeat = 198, Steps = 4, Samples = 200 };
+        FinalModel final = new(Final, (700, 350), new() { [w1.Id] = default, [w2.Id] = new(Contribution.Gone, MissingSteps: 4) });
         return name switch
         {
             "goodbye" => new(
-                [(w1 with { Stage = RunStage.Left, Reach = 1, Seal = Sealed, Saves = true }, 0)],
+                [(w1 with { Stage = RunStage.Left, Accepted = Final.Nonce, Announced = final }, 0)],
                 new("w2", "converged"),
-                new(Sealed, "w1", "/runs/model.dat", [0x71727374])),
+                new(Final, "w1", "/runs/model.dat", [0x71727374])),
             _ => new([(w1, 0), (w2, 1)], null, null),
         };
     }

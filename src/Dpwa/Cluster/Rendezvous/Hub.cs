@@ -1,0 +1,80 @@
+using Dpwa.Peers;
+using Dpwa.Transport;
+using Dpwa.Transport.Rpc;
+using Dpwa.Transport.Wire;
+
+namespace Dpwa.Cluster.Rendezvous;
+
+/// <summary>
+/// Lets a worker that others can reach connect two of them as a <see cref="Relay"/> does, so that the calls of the final merge take the
+/// routes of the broadcasts. The hub has a connection to the callee, on which it asks that to call back.
+/// </summary>
+internal sealed class Hub(RpcEndpoint endpoint)
+{
+    private const int MaxHubs = 3;
+
+    private readonly Switchboard _switchboard = new(endpoint, admission: null);
+
+    /// <summary>Connects to a peer through one of the workers that this one has dialed. Returns null if none leads to it.</summary>
+    public async ValueTask<IDuplex?> TryConnectAsync(PeerRecord peer)
+    {
+        IEnumerable<PeerRecord> hubs = endpoint.ConnectedPeers.Distinct().Select(endpoint.Peers.Record).OfType<PeerRecord>();
+        foreach (PeerRecord hub in hubs.Where(one => one.Route == PeerRoute.Direct).OrderByDescending(one => one.HeardAt).Take(MaxHubs))
+        {
+            if (await TryOpenAsync(hub, endpoint.NameOf(peer.Id)).ConfigureAwait(false) is { } duplex)
+                return duplex;
+        }
+
+        return null;
+    }
+
+    /// <summary>Answers a request for a circuit as the hub, or a request to call back as the callee.</summary>
+    public ValueTask AnswerAsync(Link link)
+    {
+        if (endpoint.Peers.Record(link.Peer) is not { } sender)
+            return link.RefuseAsync(RefusalReason.NotAPeer);
+        if (link.Message.Type == MessageType.CallBackRequest)
+            return CallBackAsync(link, sender);
+        if (link.CarriesOwnRequests)
+            return link.RefuseAsync(RefusalReason.Unsupported);
+
+        string name = CircuitMessage.Read(link).Peer;
+        if (name is "")
+            return _switchboard.AcceptAsync(link);
+        if (endpoint.Peers.Record(NameHash.Of(name)) is not { } callee || !endpoint.IsConnected(callee.Id))
+            return link.RefuseAsync(RefusalReason.NotReady);
+        ValueTask call = _switchboard.CallAsync(link, callee.Id);
+        endpoint.RunInBackground(() => endpoint.GetAsync(callee, new RawMessage(MessageType.CallBackRequest), maxBody: 0).AsTask());
+        return call;
+    }
+
+    /// <summary>The hub vouches for the caller's name, so a worker takes such calls only when it has finished training.</summary>
+    private ValueTask CallBackAsync(Link link, PeerRecord hub)
+    {
+        if (!endpoint.HasFinished)
+            return link.RefuseAsync(RefusalReason.NotReady);
+        endpoint.Host.Run(async () =>
+        {
+            if (await TryOpenAsync(hub, peer: "").ConfigureAwait(false) is { } duplex)
+                await endpoint.Connections.AcceptedAsync(duplex).ConfigureAwait(false);
+        });
+        return link.AnswerAsync(new RawMessage(MessageType.CallBack));
+    }
+
+    private async ValueTask<IDuplex?> TryOpenAsync(PeerRecord hub, string peer)
+    {
+        foreach (WorkerAddress address in endpoint.Peers.AddressesOf(hub.Id))
+        {
+            try
+            {
+                return await new SeedClient(endpoint, address).OpenCircuitAsync(peer, isHub: true).ConfigureAwait(false);
+            }
+            catch (TransportException)
+            {
+                // The caller reports the failure of the direct route.
+            }
+        }
+
+        return null;
+    }
+}

@@ -1,0 +1,10 @@
+namespace Dpwa.Run.Ending;
+
+/// <summary>How a worker ends its part of a run.</summary>
+/// <param name="Wait">How long it waits for workers that still train; null for no limit.</param>
+/// <param name="IsLeaving">true if it has been told to shut down. It then leaves after the wait, instead of ending the run for all.</param>
+/// <param name="WantsModel">Whether it downloads the final model even if it could keep its own weights.</param>
+/// <param name="IsNonIid">Whether the workers' data differ, so that their models do too.</param>
+/// <param name="Step">The duration of its steps.</param>
+internal sealed record EndRequest(
+    TimeSpan? Wait, bool IsLeaving = false, bool WantsModel = false, bool IsNonIid = false, TimeSpan Step = default);

@@ -1,0 +1,61 @@
+using Dpwa.Cluster.Membership;
+using Dpwa.Execution;
+using Dpwa.Monitoring;
+using Dpwa.Run.Policies;
+using Dpwa.Run.StateTransfer;
+using Dpwa.Transport;
+
+namespace Dpwa.Run.Ending;
+
+/// <summary>Downloads the final model by the ordinary state transfer, from any peer that has it.</summary>
+internal sealed class FinalDownload(
+    WorkerContext context, ITransport transport, Heartbeats heartbeats, ModelTransfer transfer, ModelComparison comparison)
+{
+    /// <summary>The final model that has turned out to be an outlier, if any.</summary>
+    public FinalId Rejected { get; private set; }
+
+    /// <summary>Makes a final model the shared state. Returns false if it is rejected, lost, or out of reach.</summary>
+    public async Task<bool> TryAsync(FinalModel final)
+    {
+        for (TimeSpan answered = context.Now; heartbeats.View is { Self.HoldsModel: false } record;)
+        {
+            WorkerEntry? holder = record.Live.Where(peer => peer.HoldsModel && peer.Accepted == final.Id.Nonce)
+                .MinBy(peer => (!transport.IsConnected(peer.Id), context.Peers.NextRandom()));
+            bool isOverdue = context.Now > answered + context.Deadline + context.Options.OutageTimeout;
+            if (holder is null || isOverdue || final.Id == Rejected || context.IsClosing)
+                return false;
+
+            using DownloadedModel? model = context.Peers.Record(holder.Id) is not { } source ? null
+                : await transfer.DownloadAsync(source, new("to get the final model", FetchPurpose.Read)).ConfigureAwait(false);
+
+            // A holder serves one peer at a time.
+            answered = model?.Failure.Kind == FailureKind.Busy ? context.Now : answered;
+            if (model?.Body is not null && model.Info.Incarnation == holder.Incarnation)
+                Commit(model, final);
+            else
+                await heartbeats.WhenChangedAsync(record).ConfigureAwait(false);
+        }
+
+        return true;
+    }
+
+    /// <summary>A mean that already accounts for this worker's model gets a weaker outlier check, so that all end alike.</summary>
+    private void Commit(DownloadedModel model, FinalModel final)
+    {
+        OutlierEvidence evidence = comparison.EvidenceFor(model.Info, model.Info.Sender) with
+        {
+            IsAgreed = final.Id.Workers > 1
+                || final.Shares.GetValueOrDefault(context.Id).Contribution is Contribution.Outlier or Contribution.Stale,
+            Majority = final.Id.Workers - 1,
+        };
+        CommitResult result = transfer.Commit(model, new(ExchangeAction.AdoptFinal), evidence);
+        if (result.IsApplied)
+        {
+            heartbeats.Publish(self => self with { HoldsModel = true });
+            return;
+        }
+
+        Rejected = final.Id;
+        context.Log.Visible.MergeRejects(context.NameOf(model.Info.Sender), DecisionLog.Times(result.TimesUsual));
+    }
+}
