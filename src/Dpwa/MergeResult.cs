@@ -46,7 +46,9 @@ public sealed class MergeResult
     internal bool Saves => Saving?.Saves ?? false;
 
     /// <summary>Whether the run is complete if this worker's program succeeds: the model is saved, or that program saves it.</summary>
-    internal bool CompletesRun => Summary.IsFinal && (Saves || Summary.SavedTo is not null);
+    /// <remarks>A saver that has not released its standbys was preempted, even if it exits with 0.</remarks>
+    internal bool CompletesRun =>
+        Summary.IsFinal && (Summary.SavedTo is not null || (Saves && Saving is not { HasStandbys: true, IsSettled: false }));
 
     /// <summary>This worker's part in the saving; null if the run has ended without it.</summary>
     internal Saving? Saving { get; }

@@ -243,7 +243,9 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
         var file = new ResultFile(_context.Name, run, hasMetNobody, NeedsNote, () => Block(static () => false, RunEnd.ShortPause));
         return new(_context, _heartbeats, End, file, Block);
 
-        bool NeedsNote() => Saving is not null && _context.Peers.Count > 0 && (Away.Any() || !_result!.Summary.IsFinal);
+        // A peer that has neither left nor heard of a save may still save a model of its own.
+        bool NeedsNote() => Saving is not null && _context.Peers.Count > 0 && (Away.Any() || !_result!.Summary.IsFinal
+            || _heartbeats.View.All.Any(one => one is { Stage: RunStage.Standby, KnownSaves: 0 }));
     }
 
     private void Summarize(string? endedBy)

@@ -33,9 +33,6 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
     /// <summary>How long the final merge waits for peers after a stop signal.</summary>
     private static readonly TimeSpan TimeToLeave = TimeSpan.FromSeconds(2);
 
-    /// <summary>How long the final merge waits for peers once the plan is complete. A peer may be running a long evaluation.</summary>
-    private static readonly TimeSpan TimeToEnd = TimeSpan.FromMinutes(10);
-
     private readonly WorkerAddress _self;
     private readonly TrainingSeries _series;
     private readonly DiscoveryWatch? _discovery;
@@ -290,7 +287,7 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
     {
         TimeSpan deadline = Parts.Endpoint.Deadline;
         if (Parts.Watch.IsEnding || Loop.IsComplete)
-            return TimeToEnd > deadline ? TimeToEnd : deadline;
+            return EndRequest.TimeToEnd > deadline ? EndRequest.TimeToEnd : deadline;
 
         // A worker that finishes early must not end a planned run, so it waits as long as its peers train.
         return Loop.Request is null ? deadline : null;

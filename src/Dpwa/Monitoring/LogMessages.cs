@@ -535,6 +535,13 @@ internal static partial class LogMessages
         "The training has ended, but its program did not succeed. This worker continues with the final model that the relay has kept.")]
     public static partial void FinishesFromRelay(this ILogger logger);
 
+    [LoggerMessage(
+        198,
+        LogLevel.Warning,
+        "This worker's model is stale or an outlier, and that of {Peer} could not be copied. Unless another peer's replaces it, check the "
+            + "final model before you use it.")]
+    public static partial void MergeCannotCopy(this ILogger logger, string peer);
+
     [LoggerMessage(184, LogLevel.Information, "This worker has found no live peer, and waits for the model that the relay keeps.")]
     public static partial void WaitsForKeptModel(this ILogger logger);
 

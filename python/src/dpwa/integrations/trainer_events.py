@@ -62,6 +62,8 @@ class RunEvents(CallbackHandler):
         trainer._writer = TrainerWriter(trainer)
         trainer._session.begin(state.global_step)
         args.ignore_data_skip |= training._feed.draws  # the engine knows which samples remain
+        if training.done and hasattr(trainer, "_run_epoch"):
+            trainer._patches.enter_context(replaced(trainer, "_run_epoch", self._skip_epoch))
 
         # A checkpoint that was written without Dpwa has tokens that the run's totals lack.
         self._tokens_before = max(0, state.num_input_tokens_seen - training.metrics.tokens)
@@ -139,6 +141,12 @@ class RunEvents(CallbackHandler):
             patch(replaced(trainer.accelerator, ACCUMULATION, part))
         if hasattr(trainer, "_run_epoch"):  # older versions compute that number in each epoch
             patch(wrapped(trainer, "_run_epoch", run_epoch))
+
+    def _skip_epoch(self, **_: Any) -> None:
+        """Ends a run that has no steps left. The Trainer would take one, which changes running statistics."""
+        self.trainer.control.should_training_stop = True
+        with self.own_accumulation():
+            self.trainer._writer.end()
 
     def _show(self, state: Any) -> None:
         step, metrics, per_epoch = self.trainer._session.step, self._training.metrics, self._training._feed.steps_per_epoch

@@ -5,7 +5,7 @@ namespace Dpwa.Cluster.Membership;
 /// <summary>Identifies a final model; <c>default</c> means none.</summary>
 /// <param name="Nonce">A number other than 0. A successor keeps it, so that the workers recognize each other's saves.</param>
 /// <param name="Progress">The part of the plan that the model contains; without a plan, its steps.</param>
-/// <param name="Workers">The number of workers in the mean. A successor keeps it too.</param>
+/// <param name="Workers">The number of workers in the mean.</param>
 /// <param name="IsComplete">Whether the plan is complete, so that training on would add nothing.</param>
 internal readonly record struct FinalId(uint Nonce, double Progress, int Workers, bool IsComplete)
 {

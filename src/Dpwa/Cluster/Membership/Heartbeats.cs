@@ -411,14 +411,16 @@ internal sealed class Heartbeats
     /// <summary>Wakes the heartbeat loop and all who wait for the record, because the worker shuts down.</summary>
     public void Wake() => (_alarm.Ring + Changed)();
 
-    private static WorkerEntry CountsOf(WorkerEntry entry) => new(entry.Name, entry.Rank)
+    private WorkerEntry CountsOf(WorkerEntry entry) => new(entry.Name, entry.Rank)
     {
         Ranks = entry.Ranks,
-        Resets = entry.Resets,
         Steps = entry.Steps,
         Samples = entry.Samples,
         TrainingTime = entry.TrainingTime,
         OwnSamples = entry.OwnSamples,
+
+        // Each resume counts a reset, but a process without a step has nothing more to lose.
+        Resets = entry.Resets - (entry.Id == _endpoint.Id && !_record.HasStepped ? 1 : 0),
     };
 
     private void BeginBy(TimeSpan time) => _record.BeganAt = time < _record.BeganAt ? time : _record.BeganAt;

@@ -45,6 +45,8 @@ internal sealed class RunRecord(WorkerEntry self, Func<long>? bytesSent = null, 
     /// <summary>The time at which the first worker of the run was started, by this worker's clock.</summary>
     public TimeSpan BeganAt { get; set; }
 
+    public bool HasStepped => _own.Steps > 0;
+
     public long Ticks => _detector.Ticks;
 
     /// <summary>The number of ticks for which a silent peer may only be unreachable.</summary>

@@ -68,7 +68,7 @@ internal sealed record WorkerEntry(string Name, int Rank)
 
     public RunStage Stage { get; init; }
 
-    /// <summary>The final model that the worker has computed as the main process, or null.</summary>
+    /// <summary>The final model that the worker has computed or taken over as the main process, or null.</summary>
     public FinalModel? Announced { get; init; }
 
     /// <summary>The <see cref="FinalId.Nonce"/> of the model with which the worker has ended the run, or 0.</summary>

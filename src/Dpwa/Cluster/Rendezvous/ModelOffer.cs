@@ -7,12 +7,10 @@ namespace Dpwa.Cluster.Rendezvous;
 /// <param name="Run">See <see cref="RunId.Number"/>.</param>
 /// <param name="Work">The steps of all workers that it contains.</param>
 /// <param name="Final">The identity of a final model in its saver; otherwise, <c>default</c>.</param>
-/// <param name="Revision">Orders equally good final models: another saver may step in, and a trainer may load its best one.</param>
+/// <param name="Revision">Orders final models with the same nonce: another saver may step in, and a trainer may load its best one.</param>
 internal readonly record struct ModelOffer(byte Run, long Work, FinalId Final = default, int Revision = 0)
 {
     public bool IsFinal => Final != default;
-
-    private (double, int, int, long) Order => (Final.Progress, Final.Workers, Revision, Work);
 
     public static ModelOffer Read(ref WireReader reader) =>
         new(reader.Fixed<byte>(), reader.Number(long.MaxValue), FinalId.Read(ref reader), (int)reader.Number(int.MaxValue));
@@ -27,6 +25,8 @@ internal readonly record struct ModelOffer(byte Run, long Work, FinalId Final = 
 
     /// <summary>Returns true if a relay should replace another model with this one; otherwise, false.</summary>
     public bool Supersedes(in ModelOffer other) => Run == other.Run || Run == 0 || other.Run == 0
-        ? Order.CompareTo(other.Order) > 0
+        ? Final.Nonce == other.Final.Nonce
+            ? (Revision, Work).CompareTo((other.Revision, other.Work)) > 0
+            : Final.IsBetterThan(other.Final)
         : new RunId { Number = other.Run }.Precedes(new() { Number = Run });
 }

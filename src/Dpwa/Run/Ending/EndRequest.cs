@@ -7,4 +7,8 @@ namespace Dpwa.Run.Ending;
 /// <param name="IsNonIid">Whether the workers' data differ, so that their models do too.</param>
 /// <param name="Step">The duration of its steps.</param>
 internal sealed record EndRequest(
-    TimeSpan? Wait, bool IsLeaving = false, bool WantsModel = false, bool IsNonIid = false, TimeSpan Step = default);
+    TimeSpan? Wait, bool IsLeaving = false, bool WantsModel = false, bool IsNonIid = false, TimeSpan Step = default)
+{
+    /// <summary>How long a peer may take after the training, for its last step or for a save. It may be evaluating the model.</summary>
+    public static readonly TimeSpan TimeToEnd = TimeSpan.FromMinutes(10);
+}

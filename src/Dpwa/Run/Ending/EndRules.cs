@@ -9,8 +9,11 @@ internal enum EndEvent
     /// <summary>The worker has taken its last step, and has sent its last messages.</summary>
     LoopEnded,
 
-    /// <summary>The wait for the trainers is over, and there is no final model. The main process repeats it before it averages.</summary>
+    /// <summary>The wait for the trainers is over, and there is no final model.</summary>
     MergeIsDue,
+
+    /// <summary>The main process has the contributions, and is about to overwrite its model with their mean.</summary>
+    MeanIsReady,
 
     /// <summary>The worker has accepted a peer's final model, and has the weights if it needs them and can get them.</summary>
     ResultArrived,
@@ -43,7 +46,7 @@ internal static class EndRules
 
         // Workers that are cut off from each other would each save a model. A standby looks at the record only when it has to save.
         (Finished, EndEvent.MergeIsDue) when record.CutOff is [] && FirstOf(record, Finished) == record.Self => Main,
-        (Main, EndEvent.MergeIsDue) when record.CutOff is not [] || HasRival(record) => Finished,
+        (Main, EndEvent.MeanIsReady) when record.CutOff is not [] || HasRival(record) => Finished,
 
         (Finished, EndEvent.ResultArrived) when IsMainLost(record) && MainIn(record) == record.Self => Main,
         (Finished, EndEvent.ResultArrived) => Standby,

@@ -28,7 +28,7 @@ internal sealed class FinalAverage(
 
     private readonly ParameterLayout _layout = replica.Layout;
 
-    /// <summary>The workers whose models have been the shared state. The one that is merged still is.</summary>
+    /// <summary>The workers whose models were to be the shared state. The one that is merged still is.</summary>
     private readonly Dictionary<ulong, Contribution> _owners = new() { [context.Id] = Contribution.Merged };
 
     /// <summary>Makes the mean the shared state. Returns the verdicts on the workers that were judged; null if there is no mean.</summary>
@@ -94,7 +94,12 @@ internal sealed class FinalAverage(
         using DownloadedModel? model = await better.TryDownloadAsync(transfer).ConfigureAwait(false);
         var evidence = new OutlierEvidence(better.Peer.Id, ClockRatio: double.PositiveInfinity) { IsAgreed = true };
         if (model is null || !transfer.Commit(model, new(ExchangeAction.AdoptFinal), evidence).IsApplied)
+        {
+            context.Log.Visible.MergeCannotCopy(better.Name);
+            _owners[better.Peer.Id] = Contribution.Silent;
             return;
+        }
+
         _owners[_owners.Single(one => one.Value == Contribution.Merged).Key] = why;
         _owners[better.Peer.Id] = Contribution.Merged;
         own.Residual = await better.TryFetchResidualAsync().ConfigureAwait(false);

@@ -17,7 +17,9 @@ internal sealed class FinalDownload(
     /// <summary>Makes a final model the shared state. Returns false if it is rejected, lost, or out of reach.</summary>
     public async Task<bool> TryAsync(FinalModel final)
     {
-        for (TimeSpan answered = context.Now; heartbeats.View is { Self.HoldsModel: false } record;)
+        TimeSpan answered = context.Now;
+        var request = new DownloadRequest("to get the final model", FetchPurpose.Read) { Arrived = (_, _, _) => answered = context.Now };
+        while (heartbeats.View is { Self.HoldsModel: false } record)
         {
             WorkerEntry? holder = record.Live.Where(peer => peer.HoldsModel && peer.Accepted == final.Id.Nonce)
                 .MinBy(peer => (!transport.IsConnected(peer.Id), context.Peers.NextRandom()));
@@ -26,7 +28,7 @@ internal sealed class FinalDownload(
                 return false;
 
             using DownloadedModel? model = context.Peers.Record(holder.Id) is not { } source ? null
-                : await transfer.DownloadAsync(source, new("to get the final model", FetchPurpose.Read)).ConfigureAwait(false);
+                : await transfer.DownloadAsync(source, request).ConfigureAwait(false);
 
             // A holder serves one peer at a time.
             answered = model?.Failure.Kind == FailureKind.Busy ? context.Now : answered;

@@ -40,7 +40,7 @@ internal sealed class ResultFile(string worker, uint run, bool hasMetNobody, Fun
         bool isKept = Read(note) switch
         {
             [var of, var nonce, var progress, var workers] when of == run =>
-                progress > id.Progress || (nonce != id.Nonce && !id.IsBetterThan(new(0, progress, (int)workers, false))),
+                (progress, workers).CompareTo((id.Progress, id.Workers)) >= (nonce == id.Nonce ? 1 : 0),
 
             // A worker that continues a run alone may not know its ID.
             [_, _, < 1 and var progress, _] when progress <= id.Progress => false,

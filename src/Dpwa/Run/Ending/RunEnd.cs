@@ -61,15 +61,15 @@ internal sealed class RunEnd(
 
     /// <summary>Whether the peers that still train will stop after their present step, and are still worth waiting for.</summary>
     private bool ExpectsTrainers => (Result!.Id.IsComplete || Record.Stop is not null)
-        && !_wait!.HasExpired && !Record.All.Any(one => one.HasStoppedWaiting);
+        && !_wait!.HasExpired && context.Now < MergeBegan + EndRequest.TimeToEnd && !Record.All.Any(one => one.HasStoppedWaiting);
 
     private Ledger Ledger => clock.SharedLedger(new());
 
-    /// <summary>Moves this worker to its next stage, tells the peers, and returns that stage.</summary>
+    /// <summary>Moves this worker to its next stage, and returns that. A successor announces the model that it has accepted.</summary>
     public RunStage Apply(EndEvent happened, RecordView? record = null)
     {
         RunStage next = EndRules.Next(record ?? Record, happened);
-        heartbeats.Publish(self => self with { Stage = next });
+        heartbeats.Publish(self => self with { Stage = next, Announced = next == RunStage.Main ? Result : self.Announced });
         return next;
     }
 
@@ -101,7 +101,7 @@ internal sealed class RunEnd(
     public async Task ObtainWeightsAsync()
     {
         if (!await download.TryAsync(Result!).ConfigureAwait(false) && Record.Self.Stage == RunStage.Main)
-            await MergeAsync(Result!.Id, mayWrite: static () => true).ConfigureAwait(false);
+            await MergeAsync(Result!.Id.Nonce, mayWrite: static () => true).ConfigureAwait(false);
     }
 
     private bool GivesUp(RecordView record)
@@ -129,8 +129,10 @@ internal sealed class RunEnd(
             return true;
         bool skipsStragglers = own.Residual is not null && !request.IsNonIid && Ledger.IsFull;
         if (_wait!.IsOver(record, skipsStragglers) && Apply(EndEvent.MergeIsDue, record) == RunStage.Main)
-            await MergeAsync(author?.Announced!.Id, mayWrite: () => Apply(EndEvent.MergeIsDue) == RunStage.Main).ConfigureAwait(false);
+            await MergeAsync(author?.Announced!.Id.Nonce, mayWrite: KeepsRole).ConfigureAwait(false);
         return Result is not null;
+
+        bool KeepsRole() => Apply(EndEvent.MeanIsReady) == RunStage.Main;
     }
 
     /// <summary>Returns a peer that has announced a final model, preferably the present main process.</summary>
@@ -143,7 +145,7 @@ internal sealed class RunEnd(
         await FreezeAsync().ConfigureAwait(false);
         FinalModel final = author.Announced!;
         bool needsWeights = request.WantsModel || own.Residual is null || Ledger.Progress < FarBehind * final.Id.Progress
-            || final.Shares.GetValueOrDefault(context.Id).Contribution == Contribution.Outlier;
+            || final.Shares.GetValueOrDefault(context.Id).Contribution is Contribution.Outlier or Contribution.Silent;
         if (needsWeights && !await download.TryAsync(final).ConfigureAwait(false))
         {
             if (!request.IsLeaving && !Record.Live.Any(peer => peer.Id == author.Id && peer.HoldsModel))
@@ -159,19 +161,19 @@ internal sealed class RunEnd(
     }
 
     /// <summary>Averages, and announces the result. A final model that has come from the relay stays as it is.</summary>
-    /// <param name="lost">The final model of the predecessor, if there was one.</param>
+    /// <param name="nonce">That of the predecessor's final model, if there was one.</param>
     /// <param name="mayWrite">Returns false if the shared state must be left as it is after all.</param>
-    private async Task MergeAsync(FinalId? lost, Func<bool> mayWrite)
+    private async Task MergeAsync(uint? nonce, Func<bool> mayWrite)
     {
         await FreezeAsync().ConfigureAwait(false);
 
         // Any peer may have work that the final model must not lack.
         bool needsAll = request.IsNonIid || (!Ledger.IsFull && (own.Residual is null || (Ledger.Plan.Exists && Record.Stop is null)));
-        FinalModel? final = clock.Final;
+        FinalModel? final = clock.Final?.Id.Progress >= Ledger.Progress ? clock.Final : null;
         if (final is null && await average.RunAsync(needsAll, mayWrite).ConfigureAwait(false) is { } verdicts)
         {
-            int workers = lost?.Workers ?? verdicts.Count(one => one.Value == Contribution.Merged);
-            var id = new FinalId(lost?.Nonce ?? context.Nonce((ulong)clock.Step) | 1, Ledger.Progress, workers, Ledger.IsFull);
+            int workers = verdicts.Count(one => one.Value == Contribution.Merged);
+            var id = new FinalId(nonce ?? context.Nonce((ulong)clock.Step) | 1, Ledger.Progress, workers, Ledger.IsFull);
             final = Summaries.Describe(id, heartbeats.ViewWithCounts(), Ledger, verdicts, method);
         }
 

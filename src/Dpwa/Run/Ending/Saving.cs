@@ -27,9 +27,6 @@ internal sealed class Saving(
     /// <summary>The reserved keys of saves by which the saver tells that its program has ended, or begins another run.</summary>
     private const uint Ended = uint.MaxValue, TrainsAgain = Ended - 1;
 
-    /// <summary>How long a worker waits for the saver, whose program may evaluate or upload the model before it saves.</summary>
-    private static readonly TimeSpan MaxWait = TimeSpan.FromMinutes(10);
-
     private readonly List<string> _names = [];
     private (ulong Saver, TimeSpan Since) _wait;
     private uint _save;
@@ -78,7 +75,7 @@ internal sealed class Saving(
     }
 
     /// <summary>Waits until the current save is confirmed or <see cref="IsDue"/>. Returns false after <paramref name="limit"/>.</summary>
-    public bool TryAwaitTurn(TimeSpan limit) => HasStandbys || TryAwait(() => Has(_save), MaxWait, limit);
+    public bool TryAwaitTurn(TimeSpan limit) => HasStandbys || TryAwait(() => Has(_save), EndRequest.TimeToEnd, limit);
 
     /// <summary>
     /// Waits as long as the saver runs the rest of the program. Returns <see cref="Returns"/> if this worker is the saver, replaces it,
@@ -164,7 +161,7 @@ internal sealed class Saving(
             }
 
             WorkerEntry main = EndRules.MainIn(record);
-            _wait = _wait.Saver == main.Id ? _wait : (main.Id, context.Now);
+            _wait = _wait.Saver == main.Id ? _wait : (main.Id, context.Now + (main.HoldsModel ? default : context.Deadline));
             if (end.Apply(EndEvent.SaveIsDue, record) == RunStage.Main)
             {
                 context.Log.Visible.StepsInAsSaver();
