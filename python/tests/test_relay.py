@@ -82,6 +82,7 @@ class KeepingRelay(InFolder):
         torch.testing.assert_close(load_file("adapter/adapter_model.safetensors"), best, rtol=0, atol=0)
 
         # The program has failed before its save, so the same command finishes the job without a step.
+        self.await_line("second", "run the same command again")
         self.assertEqual(0, self.start("third", *line).wait(TIMEOUT), Path("third.log").read_text())
         self.await_line("relay", "The run is complete")
         torch.testing.assert_close(load_file("third/out/adapter_model.safetensors"), best, rtol=0, atol=0)

@@ -15,6 +15,9 @@ internal sealed class RunText
     private const string Us = "dpwa";
     private const int Utf8 = 65001, BarLength = 20;
 
+    private const string FailedAsSaver = "But the program has failed after the training. If no worker has saved the model, run the same "
+        + "command again. With 'dpwa relay --keep', that takes no training step.";
+
     private const string NeverJoined = $"""
         A program that never joins the run trains a model of its own in each worker, and they may have overwritten each other's files.
         Programs that use Hugging Face's Trainer or Lightning's join by themselves, unless a wrapper script resets PYTHONPATH.
@@ -91,6 +94,7 @@ internal sealed class RunText
                 foreach (string line in finished.Summaries.SelectMany(text => text.Split('\n'))) Console.Out.WriteLine(_out.Foreign(line));
                 if (finished.Summaries.Count == 0 && _lastProgress is { Done: < 1 } last)
                     Console.Out.WriteLine($"The workers ended without a final merge. The last progress seen was {last.Percent}.");
+                if (finished.Results.Any(result => result.HasFailedAsSaver)) Console.Out.WriteLine(FailedAsSaver);
                 if (finished.Results.Any(result => result.Outcome is WorkerOutcome.NeverJoined)) Console.Out.WriteLine(NeverJoined);
                 break;
             case Notice notice:

@@ -261,6 +261,8 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
             LearningRateFactor = worker.Loop.Scaling.FinalFactor,
             Recipe = worker.Loop.DescribeRecipe([.. record.All.Select(entry => entry.Steps).Where(steps => steps > 0)]),
         };
+        if (worker.Clock.Final is not null)
+            _result.Summary = _result.Summary with { Loss = null, LearningRateFactor = null, Recipe = null };
         if (_result.Summary.IsFinal && (!_isLeaving || End.Result!.Id.IsComplete))
             model.Supply.SetResult(End.Result);
     }

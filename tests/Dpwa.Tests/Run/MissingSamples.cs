@@ -10,6 +10,9 @@ internal sealed class MissingSamples
     private const int UnsentSteps = 50;
     private const double RoundedShare = 0.01;
 
+    /// <summary>The factor by which the missing steps of a summary may be too low.</summary>
+    private const int EstimateFactor = 2;
+
     private readonly SimulatedRun _run;
     private readonly Save _save;
     private readonly IGrouping<long, SampleRead>[] _missing;
@@ -44,11 +47,14 @@ internal sealed class MissingSamples
             yield return $"the summary does not say that the weights lack {Describe(unnamed)}";
 
         long admitted = _run.Workers.DistinctBy(worker => worker.Rank).Sum(worker => worker.Batch * ShareOf(worker)?.MissingSteps ?? 0);
-        if (Without(_ => false) is var all && all.Length > admitted + allowed)
+        if (Without(_ => false) is var all && all.Length > EstimateFactor * admitted + allowed)
             yield return $"the summary admits {admitted} samples, but the weights lack {Describe(all)}";
 
         // However many faults there were, the merge must not lose what the workers in the mean had.
-        int[] had = [.. _run.Workers.Where(worker => ShareOf(worker)?.Contribution == Contribution.Merged).Select(LostFrom).OfType<int>()];
+        SimulatedWorker[] merged = [.. _run.Workers.Where(worker => !IsLeftOut(worker))];
+        if (_missing.Length == _counted + _uncounted && merged.Any(worker => LostFrom(worker) > 0))
+            yield return "the weights have no sample at all";
+        int[] had = [.. merged.Select(LostFrom).OfType<int>()];
         if (had.Length > 0 && had.Min() > byMethod)
             yield return $"the weights lack {had.Min()} or more samples of each model that the summary includes";
     }

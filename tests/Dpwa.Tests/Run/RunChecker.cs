@@ -88,7 +88,9 @@ internal static class RunChecker
             && (file.Worker.StartedAt < save.At || save.Worker.Result!.Missing.Count > 0)))
             yield return "the file has less progress than a model that was saved";
 
-        SimulatedWorker[] holders = [.. run.Workers.Where(worker => worker is { Result.HasFinalModel: true, WasKilled: false })];
+        // A checkpoint from before all workers have met can count as that of another run. Without a plan, that only warns.
+        SimulatedWorker[] holders = [.. run.Workers.Where(worker => worker is { Result.HasFinalModel: true, WasKilled: false })
+            .Where(worker => run.Scenario.HasPlan || worker.Logs.Of(nameof(LogMessages.PeerIsInOtherRun)) is [])];
         if (!run.WasCutOff && holders.Any(worker => !worker.Weights.SequenceEqual(holders[^1].Weights)))
             yield return "connected workers have ended with different models";
         if (!run.WasCutOff && run.Workers.Any(worker => worker.Logs.Of(nameof(LogMessages.FinalModelNotDelivered)).Length > 0))

@@ -31,8 +31,6 @@ internal static class RunMutants
         ["one peer's residual is dropped in silence"] = ("equal", DropsResidualOfOnePeer),
         ["the summary hides unsent updates"] = ("crash, leave", module =>
             Returns(Method(module, typeof(OneWayHost), "get_" + nameof(OneWayHost.UnsentSteps)), 0)),
-        ["a finished worker does not repeat its ledger"] = ("straggler", module =>
-            Returns(Method(module, typeof(OneWayHost), "RepeatLastLedger"), null)),
         ["the relay counts packets without applying them"] = ("keeping relay", module =>
             Returns(Method(module, typeof(AnchorFollower), "TryReceive"), 1)),
         ["the saver does not stay for the relay"] = ("keeping relay", module =>

@@ -211,7 +211,7 @@ internal sealed class SimulatedRun : IDisposable
             History.Add($"{Cluster.Now.TotalSeconds:0.###} s: kill of w{victim.Rank + 1} when w{worker.Rank + 1} is {stage}");
             Disrupt();
             if (Running.Count() > 1)
-                Cluster.Kill(victim.Rank, silently: _random.Next(2) == 0);
+                victim.Kill(silently: _random.Next(2) == 0);
         });
     }
 
@@ -310,13 +310,13 @@ internal sealed class SimulatedRun : IDisposable
         switch (fault)
         {
             case RunFault.Crash when running.Count(worker => !worker.IsLeaving) > 1:
-                Cluster.Kill(victim.Rank, silently: _random.Next(2) == 0);
+                victim.Kill(silently: _random.Next(2) == 0);
                 break;
             case RunFault.Leave when running.Count(worker => !worker.IsLeaving) > 1:
                 victim.Leave();
                 break;
             case RunFault.Restart:
-                Cluster.Kill(victim.Rank, silently: _random.Next(2) == 0);
+                victim.Kill(silently: _random.Next(2) == 0);
                 StartLater(victim.Rank, later, isRestarted: true);
                 break;
             case RunFault.Sleep when victim.IsAwake:
@@ -328,7 +328,7 @@ internal sealed class SimulatedRun : IDisposable
                 _partitions.Add(new(0, _random.Next(_worldSize), Cluster.Now, Cluster.Now + later * StepTime));
                 break;
             case RunFault.Resume:
-                Array.ForEach(running, worker => Cluster.Kill(worker.Rank));
+                Array.ForEach(running, worker => worker.Kill());
                 _worldSize = _random.Next(1, _machines.Length + 1);
                 for (int rank = 0; rank < _worldSize; rank++)
                     StartLater(rank, 1 + 9 * _random.NextDouble(), isRestarted: false);
@@ -337,7 +337,7 @@ internal sealed class SimulatedRun : IDisposable
                 _checkpoints.Clear();
                 foreach (SimulatedWorker worker in running)
                 {
-                    Cluster.Kill(worker.Rank, silently: true);
+                    worker.Kill(silently: true);
                     StartLater(worker.Rank, Admission.LeaseTime / StepTime + later * _random.NextDouble() / 10, isRestarted: false);
                 }
 

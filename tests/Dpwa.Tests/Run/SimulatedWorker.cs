@@ -89,6 +89,12 @@ internal sealed class SimulatedWorker(SimulatedRun run, int rank, int batch, dou
     /// <summary>Lets the program close its connection and exit, wherever it is.</summary>
     public void Leave() => IsLeaving = true;
 
+    public void Kill(bool silently = false)
+    {
+        WasKilled |= IsRunning;
+        run.Cluster.Kill(rank, silently);
+    }
+
     private async ValueTask RunAsync()
     {
         try

@@ -71,4 +71,7 @@ internal sealed record WorkerResult(string Name, WorkerOutcome Outcome, int Exit
 
     /// <summary>The report for the relays if the worker's last run has ended and its model is saved; otherwise, null.</summary>
     public RankAction? RunEnd { get; init; }
+
+    /// <summary>Whether the program has failed after it had the final model to save.</summary>
+    public bool HasFailedAsSaver { get; init; }
 }

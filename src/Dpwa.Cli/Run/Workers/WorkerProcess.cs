@@ -91,8 +91,11 @@ internal sealed class WorkerProcess
             if (outcome is WorkerOutcome.Failed && await WaitForRestartAsync(inRow, restarts + 1, obstacle)) continue;
             _group.OnEnd(Name);
             await CloseLogAsync();
-            if (outcome is not WorkerOutcome.Succeeded || !Has(WorkerMark.Saves)) end = null;
-            return new(Name, outcome, exitCode, restarts, Stopwatch.GetElapsedTime(began), _spec.LogFile) { RunEnd = end };
+            return new(Name, outcome, exitCode, restarts, Stopwatch.GetElapsedTime(began), _spec.LogFile)
+            {
+                RunEnd = outcome is WorkerOutcome.Succeeded && Has(WorkerMark.Saves) ? end : null,
+                HasFailedAsSaver = outcome is WorkerOutcome.Failed && Has(WorkerMark.Saves),
+            };
         }
     }
 

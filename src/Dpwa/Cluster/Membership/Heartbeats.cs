@@ -226,12 +226,11 @@ internal sealed class Heartbeats
     }
 
     /// <inheritdoc cref="RunRecord.Recount"/>
-    public void Recount(ReadOnlySpan<uint> stepsByRank)
+    public void Recount(int rank, long steps, long samples)
     {
         lock (_lock)
         {
-            for (int rank = 0; rank < stepsByRank.Length; rank++)
-                _record.Recount(rank, stepsByRank[rank]);
+            _record.Recount(rank, steps, samples);
             _view = null;
         }
     }

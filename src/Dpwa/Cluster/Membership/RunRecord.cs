@@ -79,13 +79,14 @@ internal sealed class RunRecord(WorkerEntry self, Func<long>? bytesSent = null, 
     }
 
     /// <summary>Takes the steps of a rank from a ledger, if the record has lost them together with all processes that knew them.</summary>
-    public void Recount(int rank, long steps)
+    public void Recount(int rank, long steps, long samples)
     {
         WorkerEntry known = _peers.Values.FirstOrDefault(peer => peer.Rank == rank) ?? new(WorkerNames.NameOf(rank), rank);
+        long earlier = Math.Max(_before.Samples, samples - _own.Samples);
         if (rank == _self.Rank)
-            CarryOver(new(_self.Name, rank) { Steps = steps - _own.Steps, Samples = _before.Samples, TrainingTime = _before.Time });
+            CarryOver(new(_self.Name, rank) { Steps = steps - _own.Steps, Samples = earlier, TrainingTime = _before.Time });
         else if (steps > known.Steps && known.Id != _self.Id)
-            Restore(known with { Steps = steps });
+            Restore(known with { Steps = steps, Samples = samples });
     }
 
     /// <summary>Counts the workers of a checkpoint as just heard, so that the end of the run waits for them as in an outage.</summary>

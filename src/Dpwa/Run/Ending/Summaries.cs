@@ -71,7 +71,10 @@ internal static class Summaries
                 ? new(Contribution.Merged)
                 : new(WhyMissing(record, entry) ?? Contribution.NotCollected, entry.Steps);
             FinalShare share = final?.Shares.GetValueOrDefault(entry.Id, unlisted) ?? unlisted;
-            return new(entry.Name, entry.Steps, entry.Samples, share.Contribution)
+
+            // A saver that has come only to finish the job has no steps to miss.
+            share = share.Contribution == Contribution.Absent && entry.Announced is not null ? default : share;
+            return new(entry.Name, Math.Max(entry.Steps, share.MissingSteps), entry.Samples, share.Contribution)
             {
                 MissingSteps = share.MissingSteps,
                 Ranks = entry.Ranks,

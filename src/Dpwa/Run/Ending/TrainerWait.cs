@@ -22,6 +22,8 @@ internal sealed class TrainerWait(WorkerContext context, Heartbeats heartbeats, 
 
     private TimeSpan Elapsed => context.Now - _began;
 
+    private bool IsLong => Elapsed > FailureDetector.Dead * heartbeats.Interval;
+
     /// <summary>Returns true if no trainer is worth waiting for. The shortest wait of any worker applies to all.</summary>
     /// <param name="record">The record.</param>
     /// <param name="skipsStragglers">true if the last step of a straggler would add nothing.</param>
@@ -30,7 +32,7 @@ internal sealed class TrainerWait(WorkerContext context, Heartbeats heartbeats, 
         WorkerEntry[] trainers = TrainersIn(record);
         if (HasExpired && trainers is not [] && !(request.IsLeaving && trainers.Any(peer => peer.Heartbeat > 0)))
             heartbeats.Publish(self => self with { HasStoppedWaiting = true });
-        if (Elapsed > FailureDetector.Dead * heartbeats.Interval)
+        if (IsLong)
             Report(record);
 
         // A silent worker may be completing the run on the other side of an outage, and a lower rank is to save.
@@ -41,8 +43,14 @@ internal sealed class TrainerWait(WorkerContext context, Heartbeats heartbeats, 
 
     /// <summary>Returns true if a preempted worker may leave the run to its peers; otherwise, false.</summary>
     /// <remarks>Only a newer entry shows that a peer trains on. If all leave while their heartbeats are held up, one must stay.</remarks>
-    public bool MayLeave(RecordView record) => request.IsLeaving && (record.CutOff is not [] || (HasExpired && TrainersIn(record).Any(
-        peer => peer.Heartbeat > (Array.Find(_known, old => old.Id == peer.Id)?.Heartbeat + BeatsInFlight ?? 0))));
+    public bool MayLeave(RecordView record)
+    {
+        // A relay needs a moment to show that peers which have never joined are not just out of reach.
+        return request.IsLeaving
+            && (record.CutOff.Any(peer => peer.Heartbeat > 0 || IsLong) || (HasExpired && TrainersIn(record).Any(TrainsOn)));
+
+        bool TrainsOn(WorkerEntry peer) => peer.Heartbeat > (Array.Find(_known, old => old.Id == peer.Id)?.Heartbeat + BeatsInFlight ?? 0);
+    }
 
     /// <summary>Returns true if this worker has had no route to some peers for too long, and has nobody else to wait for.</summary>
     public bool IsStranded(RecordView record)

@@ -313,8 +313,11 @@ internal sealed class TrainingLoop(WorkerContext context, Heartbeats heartbeats,
     public void End()
     {
         StepBeganAt = null;
-        if (heartbeats.Id.Number == 1 && !HasNoRank && shard.WorldSize <= Ledger.Counters)
-            heartbeats.Recount(clock.SharedLedger(new()).Steps);
+        if (heartbeats.Id.Number > 1 || HasNoRank || shard.WorldSize > Ledger.Counters)
+            return;
+        Ledger ledger = clock.SharedLedger(new());
+        for (int rank = 0; rank < Ledger.Counters; rank++)
+            heartbeats.Recount(rank, ledger.Steps[rank], ledger.Plan.Exists ? ledger.Tallies[rank].Samples : 0);
     }
 
     /// <summary>Updates the progress from the ledger.</summary>
