@@ -40,7 +40,6 @@ internal sealed class Side : IParameterSet, IDisposable
         var parts = new MethodParts(lent.Context, lent.Transport, lent.Heartbeats, lent.Clock, this, memory: null, isRejoining: false)
         {
             CreateStreams = Streams.For,
-            Addresses = null,
             ExchangeEnded = () => { },
         };
         _host = new(parts, new SparseGossip(), sharesAnchor: true);

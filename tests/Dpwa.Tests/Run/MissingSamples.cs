@@ -52,7 +52,7 @@ internal sealed class MissingSamples
 
         // However many faults there were, the merge must not lose what the workers in the mean had.
         SimulatedWorker[] merged = [.. _run.Workers.Where(worker => !IsLeftOut(worker))];
-        if (_missing.Length == _counted + _uncounted && merged.Any(worker => LostFrom(worker) > 0))
+        if (_missing.Length == _counted + _uncounted && merged.Any(worker => worker.StartedAt < _save.At && LostFrom(worker) > 0))
             yield return "the weights have no sample at all";
         int[] had = [.. merged.Select(LostFrom).OfType<int>()];
         if (had.Length > 0 && had.Min() > byMethod)

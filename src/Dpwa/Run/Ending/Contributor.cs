@@ -24,6 +24,8 @@ internal sealed class Contributor(
 
     public string Name { get; } = context.NameOf(peer.Id);
 
+    public bool WasAsked { get; private set; }
+
     public Contribution Verdict { get; set; }
 
     /// <summary>The description of the peer's model; null until it has arrived.</summary>
@@ -51,6 +53,7 @@ internal sealed class Contributor(
 
     public async Task<bool> TryFetchProfileAsync()
     {
+        WasAsked = true;
         Profile ??= await RetryAsync(() => transport.GetAsync(
             peer, new RawMessage(MessageType.ProfileRequest), static (call, _) => ModelProfile.Read(call))).ConfigureAwait(false);
         return Profile is not null;

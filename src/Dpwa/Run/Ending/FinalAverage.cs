@@ -120,7 +120,7 @@ internal sealed class FinalAverage(
         if (last is null || (own.Residual is null ? spare?.Memory : last) is not { } result)
             return false;
 
-        var mean = new BlockMean(last, own.Residual, result, unasked: candidates.Count(peer => peer.Profile is null));
+        var mean = new BlockMean(last, own.Residual, result, unasked: candidates.Count(peer => !peer.WasAsked));
         double bytes = peers.Sum(peer => peer.Bytes), share = Math.Min(1, Math.Max(MinBufferBytes, _layout.Elements) / bytes);
         var progress = new TransferProgress(context, NamesOf(peers), DownloadRequest.ForFinalMerge, bytes);
         for (int first = 0, end; first < _layout.Blocks.Length; first = end)
