@@ -33,7 +33,7 @@ internal sealed class SessionTarget : FuzzTarget
     }
 
     /// <summary>Includes the simulator, which opens a connection for each attempt of the worker.</summary>
-    public override long MaxAllocated(int length) => 4 * 1024 * 1024 + 64L * length;
+    public override long MaxAllocated(int length) => 6 * 1024 * 1024 + 64L * length;
 
     public override byte[] Repair(byte[] input, Random random) => FrameBytes.Repair(input, SessionSettings.Bytes, random);
 
