@@ -21,6 +21,7 @@
 - name: Deployment guides
 - { name: Several machines, href: several-machines.md }
 - { name: Spot machines, href: spot.md }
+- { name: Replacements, href: replacements.md }
 - { name: Notebooks and rented GPUs, href: notebooks.md }
 - { name: "NAT, proxies and tunnels", href: networks.md }
 - { name: Slurm and MPI, href: slurm.md }

@@ -32,6 +32,10 @@ matrix_on_cpu=(
   test_oracle.py::{Loop,Accelerate}::test_indexed_data_match_one_process
   test_oracle.py::{Trainer,Lightning,Accelerate}::test_streamed_data_match_one_process
   test_oracle.py::{Trainer,Lightning,Loop}::test_with_ddp_ranks_the_steps_match_ddp
+  test_relay.py::KeepingRelay::test_three_experiments_share_a_relay_and_a_corrected_one_needs_a_new_name
+  test_replacement.py::Table::test_{trainer,lightning,loop}_from_{{peer,relay,checkpoint}_after_other,{relay,checkpoint}_after_main}
+  test_replacement.py::Table::test_{{trainer,loop}_from_peer_after_main,{lightning,loop}_from_relay_after_all}
+  test_replacement.py::Table::test_{trainer,lightning}_from_checkpoint_after_all
   test_run.py::Adapter::test_a_function_that_saves_may_append_a_suffix_but_must_write_something
 )
 
@@ -74,7 +78,7 @@ build
 [ "${1-}" != --build ] || exit 0
 if [ "${1-}" = --oldest ]; then
   python=$(bash tests/python-environment.sh requirements-oldest.txt)
-  DPWA_TEST_DEVICE=cpu pytest python/tests/test_{auto,conformance,frameworks,oracle,run,whole_run}.py \
+  DPWA_TEST_DEVICE=cpu pytest python/tests/test_{auto,conformance,frameworks,oracle,replacement,run,whole_run}.py \
     python/tests/test_recipes.py::{Trainer,Lightning} "${@:2}"
   exit
 fi

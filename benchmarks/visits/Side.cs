@@ -39,6 +39,7 @@ internal sealed class Side : IParameterSet, IDisposable
         MethodParts lent = _worker.Worker.Parts.Model!.Parts;
         var parts = new MethodParts(lent.Context, lent.Transport, lent.Heartbeats, lent.Clock, this, memory: null, isRejoining: false)
         {
+            Entry = lent.Entry,
             CreateStreams = Streams.For,
             ExchangeEnded = () => { },
         };

@@ -177,7 +177,7 @@ def _work(pipe, rank, folder, config, barrier, event, function, arguments):
         devices.assert_no_races()
         pipe.send((result, None))
     except Exception:
-        pipe.send((None, traceback.format_exc() + Path(f"output{rank}").read_text()))
+        pipe.send((None, traceback.format_exc() + Path(folder, f"output{rank}").read_text()))
 
 
 class Net(nn.Module):

@@ -1,16 +1,33 @@
 """``dpwa relay --keep`` and ``dpwa pull`` with an unchanged LoRA program. KeeperTests.cs tests the rules."""
 import os
+import re
+import shutil
 import signal
-import socket
 import subprocess
 import sys
 import time
+import unittest
 from pathlib import Path
 
 import lora
 import torch
 from lora import BEST_AT, PAUSE_AT, STEPS, base_and_config
 from teams import TIMEOUT, InFolder, needs
+from test_adapters import free_ports
+
+# It learns its argument. With a negative one, it hangs halfway.
+EXPERIMENT = """
+import sys, time, torch, dpwa
+net = torch.nn.Linear(1, 1)
+optimizer = torch.optim.SGD(net.parameters(), 0.1)
+loader = dpwa.join(net, optimizer, torch.utils.data.DataLoader([float(sys.argv[1])] * 100), epochs=1)
+for target in loader:
+    optimizer.zero_grad()
+    (net.bias - target).square().backward()
+    optimizer.step()
+    time.sleep(3600 if target < 0 and loader.training.progress > 0.5 else 0)
+loader.finish()
+"""
 
 
 def save_adapter(base_model, lora_config):
@@ -42,22 +59,64 @@ class KeepingRelay(InFolder):
             time.sleep(0.05)
         return rest.splitlines()[0]
 
-    def pull(self, token):
+    def pull(self, *source):
         from safetensors import safe_open
 
-        self.assertEqual(0, self.start("home", "pull", token, "../model.safetensors").wait(TIMEOUT), Path("home.log").read_text())
+        self.assertEqual(0, self.start("home", "pull", *source, "../model.safetensors").wait(TIMEOUT), Path("home.log").read_text())
         with safe_open("model.safetensors", "pt") as file:
             return file.metadata()["dpwa.final"], float(file.metadata()["dpwa.progress"])
+
+    def new_token(self):
+        self.addCleanup(os.chdir, os.getcwd())
+        os.chdir(self.folder)
+        self.start("home", "token", "--workers", "2", f"127.0.0.1:{free_ports(1)[0]}").wait(TIMEOUT)
+        return "dpwa1-" + self.await_line("home", "dpwa1-")
+
+    @unittest.skipUnless(shutil.which("systemd-analyze"), "needs systemd")
+    def test_systemd_accepts_the_unit_of_the_guide(self):
+        guide, unit = Path(__file__).parents[2] / "docs/spot.md", self.folder / "dpwa-relay.service"
+        unit.write_text(re.search(r"```ini\n(.*?)```", guide.read_text("utf-8"), re.S)[1].replace("/opt/dpwa/bin/dpwa", sys.executable))
+        verified = subprocess.run(["systemd-analyze", "verify", unit], capture_output=True, text=True)
+        self.assertEqual((0, False), (verified.returncode, unit.name in verified.stderr), verified.stderr)
+
+    @needs("safetensors")
+    def test_three_experiments_share_a_relay_and_a_corrected_one_needs_a_new_name(self):
+        from safetensors.torch import load_file
+
+        def train(name, target):
+            return self.start("machine", "run", "--no-pin", "--join", token, "--run", name, "--", sys.executable, "-c", EXPERIMENT, target)
+
+        def assert_pulled():
+            for name, target in ("one", 1), ("two-fixed", 2), ("three", 3):
+                self.assertEqual(("true", 1), self.pull(token, "--run", name))
+                self.assertAlmostEqual(target, load_file("model.safetensors")["bias"].item(), places=2)
+
+        token = self.new_token()
+        relay = self.start("relay", "relay", token, "--keep", "kept")
+        self.assertEqual(0, train("one", "1").wait(TIMEOUT))
+        wrong = train("two", "-2")
+        self.await_line("relay", "two: Saved the model")
+        self.assertEqual(("true", 1), self.pull(token, "--run", "one"))
+        wrong.terminate()
+        wrong.wait(TIMEOUT)
+        self.assertEqual(1, train("two", "2").wait(TIMEOUT))
+        self.await_line("machine", "differs from that run in its data")
+        self.assertEqual([0, 0], [train(*one).wait(TIMEOUT) for one in [("two-fixed", "2"), ("three", "3")]])
+        assert_pulled()
+
+        relay.terminate()
+        relay.wait(TIMEOUT)
+        self.start("relay", "relay", token, "--keep", "kept")
+        self.await_line("relay", "listens")
+        assert_pulled()
+        self.assertEqual(0, train("one", "1").wait(TIMEOUT))
+        self.await_line("machine", "The run one is already complete")
 
     @needs("transformers", "accelerate", "peft")
     def test_a_new_machine_continues_the_schedule_and_pull_gives_the_best_model_that_train_has_returned(self):
         from safetensors.torch import load_file
 
-        self.addCleanup(os.chdir, os.getcwd())
-        os.chdir(self.folder)
-        with socket.create_server(("", 0)) as free:
-            self.start("home", "token", "--workers", "2", f"127.0.0.1:{free.getsockname()[1]}").wait(TIMEOUT)
-        token = "dpwa1-" + self.await_line("home", "dpwa1-")
+        token = self.new_token()
         # Another rank would write no checkpoints in its first seconds, while it still expects rank 0.
         line = ["run", "--no-pin", "--names", "w1", "--join", token, "--", sys.executable, lora.__file__]
         plain, first = self.start("plain", "relay", token), self.start("first", *line, "--pause")

@@ -52,6 +52,16 @@ internal static class CommonOptions
         },
     };
 
+    public static Option<string?> RunName(string description)
+    {
+        Option<string?> option = Value<string?>("--run", "NAME", description);
+        option.Validators.Add(result =>
+        {
+            if (result.Tokens is [var name] && TextRules.Run(name.Value) is { } fault) result.AddError($"The name of a run {fault}.");
+        });
+        return option;
+    }
+
     public static Option<string> Logs() =>
         Value("--logs", "DIR", "Log directory, which also identifies the run.", RunDirectory.DefaultPath);
 

@@ -1,4 +1,6 @@
 using System.CommandLine;
+using System.CommandLine.Parsing;
+using Dpwa.Cli.Join;
 
 namespace Dpwa.Cli;
 
@@ -10,6 +12,7 @@ internal abstract class DpwaCommand : Command
     {
         Examples = examples;
         SetAction(RunAsync);
+        Validators.Add(RejectMisplacedTokens);
     }
 
     public IReadOnlyList<string> Examples { get; }
@@ -21,4 +24,14 @@ internal abstract class DpwaCommand : Command
 
     /// <returns>The exit code.</returns>
     protected abstract Task<int> RunAsync(ParseResult arguments, CancellationToken ct);
+
+    /// <summary>A token would otherwise become the name of a file, a host or a run, which logs show.</summary>
+    private static void RejectMisplacedTokens(CommandResult result)
+    {
+        foreach (SymbolResult given in result.Children.Where(one => one.Tokens.Any(word => TokenArgument.Redact(word.Value) != word.Value)))
+        {
+            string? name = (given as OptionResult)?.Option.Name ?? (given as ArgumentResult)?.Argument.Name;
+            if (name is not ("TOKEN" or "--join" or "COMMAND")) result.AddError($"A token was given where {name} expects another value.");
+        }
+    }
 }

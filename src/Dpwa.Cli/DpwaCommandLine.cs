@@ -39,7 +39,8 @@ internal static class DpwaCommandLine
             int result = new HelpAction().Invoke(parseResult);
 
             // The generated usage line would put the options after the command, where they belong to the user's program.
-            output.Write(help.ToString().Replace("run <COMMAND>... [options]", "run [options] -- <COMMAND>...", StringComparison.Ordinal));
+            output.Write(help.GetStringBuilder().Replace("run <COMMAND>... [options]", "run [options] -- <COMMAND>...")
+                .Replace("[<TOKEN> [<FILE>]]", "[<TOKEN>] <FILE>"));
             output.WriteLine("Examples:");
             foreach (string example in (parseResult.CommandResult.Command as DpwaCommand)?.Examples ?? General)
                 output.WriteLine($"  {example}");

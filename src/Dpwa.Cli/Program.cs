@@ -4,6 +4,7 @@ using System.Reflection;
 using System.Runtime.InteropServices;
 using System.Text;
 using System.Text.RegularExpressions;
+using Dpwa.Cli.Join;
 using Dpwa.Cli.Output;
 
 namespace Dpwa.Cli;
@@ -37,7 +38,8 @@ internal static partial class Program
             string[] errors = command is null && parsed.UnmatchedTokens is [var word, ..]
                 ? [$"Unknown {(word.StartsWith('-') ? "option" : "command")} '{word}'."]
                 : [.. parsed.Errors.Select(error => NumberType().Replace(error.Message, "a number"))];
-            Screen.PrintErrors([.. errors, command is null ? "See 'dpwa --help'." : $"See 'dpwa {command.Name} --help'."]);
+            Screen.PrintErrors(errors.Select(TokenArgument.Redact));
+            Screen.PrintErrors(command is null ? "See 'dpwa --help'." : $"See 'dpwa {command.Name} --help'.");
             return ExitCode.Usage;
         }
 
@@ -49,7 +51,7 @@ internal static partial class Program
         catch (Exception e) when (e is LaunchException or DpwaException
             or IOException or UnauthorizedAccessException)
         {
-            Screen.PrintErrors(e.Message);
+            Screen.PrintErrors(TokenArgument.Redact(e.Message));
             return ExitCode.Usage;
         }
     }

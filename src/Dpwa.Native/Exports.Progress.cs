@@ -107,27 +107,6 @@ internal static unsafe partial class Exports
         betas[1] = scale->Beta2(betas[1]);
     });
 
-    [UnmanagedCallersOnly(EntryPoint = "dpwa_publish_schedules")]
-    public static Status PublishSchedules(long worker, byte* state) =>
-        Call(() => NativeWorker.Of(worker).Worker.Schedules.Publish(Texts.Read(state) ?? ""));
-
-    [UnmanagedCallersOnly(EntryPoint = "dpwa_take_schedules")]
-    public static Status TakeSchedules(long worker, nint* state) =>
-        Call(() => At(state) = Texts.Return(NativeWorker.Of(worker).Worker.Schedules.Take()));
-
-    [UnmanagedCallersOnly(EntryPoint = "dpwa_publish_writer")]
-    public static Status PublishWriter(long worker, double progress, byte* text) => Call(() =>
-    {
-        var state = new WriterState(progress, 0, Texts.Read(text) ?? "");
-        if (!state.IsValid)
-            throw new ArgumentException($"The progress must be from 0 to 1, and the text up to {WriterState.MaxLength} ASCII characters.");
-        NativeWorker.Of(worker).Worker.Parts.Heartbeats.Publish(state);
-    });
-
-    [UnmanagedCallersOnly(EntryPoint = "dpwa_read_writer")]
-    public static Status ReadWriter(long worker, nint* text) =>
-        Call(() => At(text) = Texts.Return(NativeWorker.Of(worker).Worker.Parts.Heartbeats.View.Writer?.Text));
-
     /// <summary>Calls a function that needs a plan, but not the model.</summary>
     private static Status OnLoop(long worker, Action<TrainingLoop> function) =>
         Poll(() => NativeWorker.Of(worker).Use(mayUseModel: false, own =>

@@ -92,7 +92,7 @@ internal struct NativeStep
     {
         Continues = continues ? 1 : 0;
         IsMain = worker.Parts.Heartbeats.View.IsMain ? 1 : 0;
-        HasSchedules = worker.Schedules.HasCopy ? 1 : 0;
+        HasSchedules = worker.Entry.HasSchedules ? 1 : 0;
         RelativeSize = worker.Parts.Heartbeats.View.RelativeSize;
         Scale = worker.Loop.Scale(Optimizer, FactorSource);
         Position = new(worker);
@@ -127,6 +127,15 @@ internal struct NativeBatch
                 positions[Count++] = first + i;
         }
     }
+}
+
+/// <summary><c>struct dpwa_fingerprint</c></summary>
+internal unsafe struct NativeFingerprint
+{
+    public int Kind;
+    public int Count;
+    public byte* Name;
+    public float* Values;
 }
 
 /// <summary><c>struct dpwa_hashes</c></summary>

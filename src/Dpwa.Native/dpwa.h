@@ -19,7 +19,7 @@
 extern "C" {
 #endif
 
-#define DPWA_ABI 17
+#define DPWA_ABI 18
 
 enum dpwa_status {
   DPWA_OK = 0,
@@ -264,7 +264,7 @@ typedef struct dpwa_step_state {
   int32_t continues;    /* 0 once the run is complete or has been stopped */
   int32_t is_main;      /* 1: this is the lowest rank whose steps advance, so it should write checkpoints */
   int32_t has_messages; /* 1: call dpwa_log */
-  int32_t has_schedules; /* 1: call dpwa_take_schedules */
+  int32_t has_schedules; /* 1: call dpwa_take_state with DPWA_SCHEDULES */
   double loss;          /* set by you */
   int64_t tokens;       /* set by you: the tokens of the step, if you count them; the library resets it to 0 */
   double relative_size; /* this worker's ranks divided by the mean over all workers seen in this run. Multiply Adam's
@@ -297,6 +297,24 @@ typedef struct dpwa_hashes {
   uint32_t frozen_parts;
   uint32_t frozen;        /* the tensors that are neither trained nor averaged */
 } dpwa_hashes;
+
+/* EXACT_DATA: hashes of one field of some samples. FLOAT_DATA: weighted sums of one. FROZEN_WEIGHTS: 64 consecutive elements of a
+ * matrix. These two may differ by 5 %. BATCH may differ, and then excuses another LEARNING_RATE. */
+enum dpwa_fingerprint_kind { DPWA_EXACT_DATA, DPWA_FLOAT_DATA, DPWA_FROZEN_WEIGHTS, DPWA_LEARNING_RATE, DPWA_SETTING, DPWA_BATCH };
+
+/* A sample of something that defines an experiment. Workers compare those with the same kind and name. */
+typedef struct dpwa_fingerprint {
+  int32_t kind;  /* a dpwa_fingerprint_kind */
+  int32_t count; /* of the values, at most 64 */
+  const char *name;
+  const float *values;
+} dpwa_fingerprint;
+
+/* With STALE_AVERAGES, a model has arrived whose moving averages are older than its weights. */
+enum dpwa_received { DPWA_NO_MODEL, DPWA_WHOLE_MODEL, DPWA_STALE_AVERAGES };
+
+/* SCHEDULES: the learning rates that cannot be computed from the progress. HISTORY: the log, and the state of callbacks. */
+enum dpwa_part { DPWA_SCHEDULES, DPWA_HISTORY };
 
 enum dpwa_task { DPWA_CREATE, DPWA_TRAIN, DPWA_EVALUATE };
 
@@ -413,12 +431,21 @@ int32_t dpwa_schedule_pace(int32_t interval, double declared, double steps, doub
 /* Replaces the two betas of Adam with those for the next step. */
 int32_t dpwa_scale_betas(const dpwa_scale *scale, double *betas);
 
-/* Sets the state of your learning rates and schedulers, as text of up to 4,096 bytes in a format of your choice. A peer
- * that copies this worker's model gets it. Call it before the first step, and whenever the state has changed. */
-int32_t dpwa_publish_schedules(int64_t worker, const char *state);
+/* Replaces this worker's fingerprints, of which 64 are used. Call it before the worker enters the run. */
+int32_t dpwa_set_fingerprints(int64_t worker, const dpwa_fingerprint *fingerprints, int32_t count);
 
-/* Returns, once, the state of the peer whose model this worker has copied; otherwise, NULL. */
-int32_t dpwa_take_schedules(int64_t worker, const char **state);
+/* Sets *is_found to 1 if a run is under way that would admit the model and the fingerprints as they are now. It may be pending. */
+int32_t dpwa_find_run(int64_t worker, int32_t *is_found);
+
+/* Copies the model of a run that is under way, as the first step otherwise does, and returns a dpwa_received. It may be pending. */
+int32_t dpwa_enter(int64_t worker, int32_t *received);
+
+/* Sets a dpwa_part of your program's state, as text of up to 2^20 characters in a format of your choice. A worker that
+ * joins the run gets it. Call it before the first step, and whenever the state has changed. */
+int32_t dpwa_publish_state(int64_t worker, int32_t part, const char *state);
+
+/* Returns, once, the part that has arrived with a model; otherwise, NULL. */
+int32_t dpwa_take_state(int64_t worker, int32_t part, const char **state);
 
 /* Gossips what the next main worker must know about the checkpoints, as at most 4096 ASCII characters. progress is the position
  * of the last checkpoint, from 0 to 1. All workers keep the text with the greatest progress, and of those the latest. */

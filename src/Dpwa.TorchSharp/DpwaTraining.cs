@@ -1,5 +1,6 @@
 using Dpwa.Cluster.Membership;
 using Dpwa.Run.Progress;
+using Dpwa.Run.StateTransfer;
 using Dpwa.Run.Training;
 using Dpwa.TorchSharp.Binding;
 using Dpwa.TorchSharp.Loading;
@@ -49,6 +50,7 @@ public abstract class DpwaTraining : IDisposable
 
     private readonly ScaledStep _optimizer;
     private readonly CopiedRates _rates;
+    private readonly Func<IEnumerable<Fingerprint>> _fingerprints;
     private readonly PlanRequest _request;
     private readonly int _accumulation;
     private readonly FactorSource _factorSource;
@@ -77,6 +79,9 @@ public abstract class DpwaTraining : IDisposable
         _optimizer = new(optimizer, isScaled: options.ScaleLearningRate ?? true);
         _factorSource = options.ScaleLearningRate ?? options.DivideData ? FactorSource.SlowStart : FactorSource.None;
         _rates = new(optimizer, options.Scheduler, Connection);
+        Fingerprint[] settings = [.. Fingerprints.Of(optimizer), new(FingerprintKind.Batch, "batch", [_request.Batch, _accumulation])];
+        _fingerprints = () => settings.Concat(
+            Fingerprints.Of(net, Connection.Worker.Parts.Layout!, new(options.Tensors?.Include ?? [], options.Tensors?.Exclude ?? [])));
         if (options.Scheduler is { } scheduler)
             Adapter.Follow(scheduler, options.SchedulerInterval);
         if (Adapter.Schedulers is [var followed] && followed.Fit(RunLengthOf(_request), hasEpochs: true) is { } problem)
@@ -341,7 +346,9 @@ public abstract class DpwaTraining : IDisposable
             return this;
         _hasStarted = true;
         Connection.Worker.BeginPlan(_request);
-        Data.Describe(Connection);
+        IEnumerable<Fingerprint> data = Data.Describe(Connection);
+        if (WorldSize > 1)
+            Connection.Worker.Entry.Experiment.Set(_fingerprints().Concat(data));
         _rates.Publish();
         UpdateProgress();
         (_stepBefore, _epoch) = (_metrics.Step, EpochOfRun);

@@ -162,6 +162,12 @@ public sealed record DpwaOptions
     public string Cluster { get; init; } = "";
 
     /// <summary>
+    /// The name of the run (<c>run</c>), for experiments that share a cluster's key and its relay. Peers with a different name are
+    /// rejected. It has up to 64 ASCII letters, digits, dots, dashes and underscores. The default is empty.
+    /// </summary>
+    public string Run { get; init; } = "";
+
+    /// <summary>
     /// The maximum number of peers that can download this worker's parameters at the same time (<c>max_serves</c>).
     /// Additional requests are rejected as busy, and those peers try another worker. The default is 16.
     /// </summary>
@@ -235,7 +241,10 @@ public sealed record DpwaOptions
     /// <summary><see cref="MaxUpload"/> in bytes per second.</summary>
     internal double? MaxUploadBytesPerSecond => MaxUpload * 1e6 / 8;
 
-    /// <summary>Whether the run has a token. Its cluster name then belongs to no other experiment.</summary>
+    /// <summary>The names of the cluster and of the run, which every message carries as a hash.</summary>
+    internal string Scope => Run is "" ? Cluster : $"{Cluster}-{Run}";
+
+    /// <summary>Whether the run has a token. Its <see cref="Scope"/> then belongs to no other experiment.</summary>
     internal bool HasToken => Discovery is { Seeds.Count: > 0 };
 
     /// <summary>Returns the exchange deadline for a model of a given size.</summary>

@@ -40,6 +40,12 @@ public sealed record PolicyOptions
     public bool StallDetection { get; init; } = true;
 
     /// <summary>
+    /// Whether a run with a token refuses a worker with other data, frozen weights or optimizer settings (<c>experiment_check</c>).
+    /// If it is off, that worker only warns.
+    /// </summary>
+    public bool ExperimentCheck { get; init; } = true;
+
+    /// <summary>
     /// Whether a PyTorch model on a CUDA device is copied to and from the host in the background (<c>async_staging</c>).
     /// This has not been tested on a real GPU.
     /// </summary>

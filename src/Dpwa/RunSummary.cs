@@ -146,7 +146,7 @@ public sealed record RunSummary
     /// <remarks>After a crash or a resume, it is a lower bound, because workers have not reported their last steps.</remarks>
     public long SamplesReadTwice { get; init; }
 
-    /// <summary>The time that this worker has spent in the final merge after all workers had finished training.</summary>
+    /// <summary>The time that the main process has taken to compute the final model after all workers had finished training.</summary>
     public TimeSpan MergeTime { get; init; }
 
     /// <summary>

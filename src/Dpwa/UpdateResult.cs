@@ -107,4 +107,7 @@ public readonly record struct BootstrapResult(string? Peer, double Clock, long S
 
     /// <summary>The reason why the worker must not train at all, or null.</summary>
     internal string? Refusal { get; init; }
+
+    /// <summary>Whether the moving averages in the copy are older than its weights.</summary>
+    internal bool HasStaleAverages { get; init; }
 }

@@ -8,7 +8,8 @@ from typing import Any, Callable
 
 import torch
 
-from ._native.abi import Hashes
+from . import _fingerprints
+from ._native.abi import Fingerprint, Hashes
 from .adapters._changes import Hook
 from .adapters.pytorch import DpwaPyTorchAdapter
 from .data import Feed
@@ -34,8 +35,14 @@ class Comparison:
         self._worker, self._feed, self._steps = worker, feed, 0
         self._hashes = Hashes()
         self._frozen: Fields = {}
+        self._fingerprints: list[Fingerprint] = []
         self._is_active = False
         self.batches = FirstBatches(models, lambda digest: self._publish(first_batches=digest))
+
+    def describe(self, optimizers: Sequence[torch.optim.Optimizer]) -> None:
+        """Samples the experiment as it is now. Call it before the worker enters the run."""
+        weights = _fingerprints.of_weights(self._worker._unaveraged(), self._worker._exchanged.values())
+        self._set_fingerprints([*_fingerprints.of_optimizers(optimizers), *weights, *_fingerprints.of_data(self._feed)])
 
     def begin(self) -> None:
         order, content = self._feed.hashes()
@@ -46,7 +53,10 @@ class Comparison:
         self._steps += 1
         self.batches.stepped()
         if self._steps == FROZEN_STEP:
-            frozen: StableHash = stable_hash([self._frozen], [self._read_frozen()])
+            now = self._read_frozen()
+            changed = {key[0].partition(" (")[0].encode() for key, _ in now.items() - self._frozen.items()}
+            self._set_fingerprints([one for one in self._fingerprints if one.name not in changed])
+            frozen: StableHash = stable_hash([self._frozen], [now])
             self._publish(frozen_parts=frozen.parts, frozen=frozen.values)
         if self._hashes.content_parts and self._feed.has_stream_differed():
             self._publish(content_parts=0, content=0)
@@ -58,6 +68,10 @@ class Comparison:
     def _read_frozen(self) -> Fields:
         # The shape belongs to the name, because the shards of islands and the caches of a model may differ in size.
         return fields_of({f"{name} {tuple(tensor.shape)}": tensor for name, tensor in self._worker._unaveraged().items()})
+
+    def _set_fingerprints(self, fingerprints: list[Fingerprint]) -> None:
+        self._fingerprints = fingerprints
+        self._worker._notify("set_fingerprints", (Fingerprint * len(fingerprints))(*fingerprints), len(fingerprints))
 
     def _publish(self, **hashes: int) -> None:
         for name, value in hashes.items():

@@ -14,7 +14,8 @@ import torch
 
 from . import launch
 from ._checks import Comparison
-from ._native.abi import BY_LOSS, BY_PROGRESS, NO_FACTOR, StepState
+from ._followers import Followers
+from ._native.abi import BY_LOSS, BY_PROGRESS, NO_FACTOR, SCHEDULES, StepState
 from ._native.engine import LOGGER
 from ._native.signals import TerminationWatch
 from ._position import TOLERANCE, Position
@@ -151,6 +152,7 @@ class Training:
         self.tokens = 0
         self._stage = Stage.CREATED
         self._result: MergeResult | None = None
+        self._has_entered = False  #: whether a worker with peers has the weights of the run
         self._on_next: Any = None  #: set by _standby, and called when the script creates another Training
         self._is_main = identity.starts_run(info)
         self._island, self._seed, self._process = current_island(), torch.initial_seed(), os.getpid()
@@ -177,6 +179,7 @@ class Training:
             raise
         self._resumption = Resumption(self.worker, optimizers[-1], feed, self._position, self._schedules, self.world_size, steps_done)
         self._comparison = Comparison(self.worker, feed, self._models if self.world_size > 1 else [])
+        self._followers = Followers(self.worker)
         self._steps = Steps(optimizers, feed, self._end_step)
         self._is_scaled = not feed.is_own if scale_lr is None else scale_lr
         self._rates = StepRates(optimizers, scale_lr is None or scale_lr, self._before_step, self._after_step)
@@ -352,27 +355,45 @@ class Training:
 
     # The rest of the class is the life of a run, in order.
 
+    def _enter_if_under_way(self) -> bool:
+        """Copies the run's model before a framework's start hooks, unless those still have to make this model fit the run."""
+        if not self._has_entered:
+            self._comparison.describe(self._optimizers)
+            if self.worker._ask("find_run"):
+                self._enter(will_train=True, is_described=True)
+        return self._has_entered
+
+    def _enter(self, will_train: bool, is_described: bool = False) -> None:
+        """Continues from the checkpoint, or from a peer or the relay if that is ahead. Further calls do nothing."""
+        # All ranks of an island must agree on this text.
+        data = self._feed.describe() if self._island.size > 1 else ""
+        self._resumption.resume(f"train {self.steps} steps as worker {self.rank} of {self.world_size}{data}", will_train)
+        if self._has_entered or self.world_size == 1:
+            return
+        if not is_described:
+            self._comparison.describe(self._optimizers)
+        self._followers.enter(self._optimizers)
+        self._has_entered = True
+
     def _begin(self, will_train: bool) -> None:
         """Starts the run. This happens as late as possible, because scripts load their checkpoints in any order."""
         if self._stage is Stage.MERGING:
             self._merge()
         if self._stage is not Stage.CREATED:
             return
-        # All ranks of an island must agree on this text.
-        data = self._feed.describe() if self._island.size > 1 else ""
-        self._resumption.resume(f"train {self.steps} steps as worker {self.rank} of {self.world_size}{data}", will_train)
         self.worker._termination = self.worker._termination or TerminationWatch()
         identity.set_training(self)
         notebook.report(is_complete=False)
         machine.end_preparation()
+        self._enter(will_train)
         if self.world_size > 1 or self._feed.draws:
             self._comparison.begin()
 
-        step = self._step(None, 0, 0, 0)  # may copy a peer's model
+        step = self._step(None, 0, 0, 0)
         self._stage = Stage.TRAINING
         self._position.clock_before = self._position.clock
         self._resumption.begin()
-        self._schedules.copy(self.worker._take_schedules() if step.has_schedules else "", catch_up=self._schedules.begin)
+        self._schedules.copy(self.worker._take_state(SCHEDULES) if step.has_schedules else "", catch_up=self._schedules.begin)
         self._publish_schedules()
 
         # Reseed: a checkpoint gives all workers the same RNG state, and a restarted worker must not repeat its numbers.
@@ -401,11 +422,12 @@ class Training:
 
     def _end_step(self) -> None:
         self._comparison.stepped()
+        self._followers.stepped(self.steps_taken)
         self._position.clock_before = self._position.clock
         tokens, self.tokens = self.tokens, 0
         step = self._step(self.loss, *self._feed.end_step(), int(tokens))
         if step.has_schedules:
-            self._schedules.copy(self.worker._take_schedules())
+            self._schedules.copy(self.worker._take_state(SCHEDULES))
         if not step.continues:
             self._merge()
 
@@ -428,7 +450,7 @@ class Training:
 
     def _publish_schedules(self) -> None:
         if self.world_size > 1 and (state := self._schedules.changed_state()):
-            self.worker._notify("publish_schedules", state.encode())
+            self.worker._notify("publish_state", SCHEDULES, state.encode())
 
     def _merge(self, leaving: bool = False) -> MergeResult:
         """Performs the final merge, once. The last step of the run calls it. A ``leaving`` worker lets the others train on."""
@@ -455,6 +477,7 @@ class Training:
     def _leave(self, outcome: str) -> None:
         self._resumption.end(outcome)
         self._steps.discard()
+        self._followers.end(self.steps_taken)
         self._feed.end()
         self._comparison.end()
         if self.worker._termination:

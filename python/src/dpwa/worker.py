@@ -387,8 +387,14 @@ class Worker:
         """Calls ``dpwa_<function>`` of dpwa.h. It must be one that neither waits nor uses the model."""
         check(getattr(self._engine, f"dpwa_{function}")(self._number, *arguments))
 
-    def _take_schedules(self) -> str:
-        return read_text(self._engine.dpwa_take_schedules, self._number).decode()
+    def _ask(self, function: str) -> int:
+        """Calls a ``dpwa_<function>`` that may wait and use the model, and returns its number."""
+        answer = ctypes.c_int32()
+        self._call(getattr(self._engine, f"dpwa_{function}"), answer)
+        return answer.value
+
+    def _take_state(self, part: int) -> str:
+        return read_text(self._engine.dpwa_take_state, self._number, part).decode()
 
     def _read_writer(self) -> bytes:
         return read_text(self._engine.dpwa_read_writer, self._number)

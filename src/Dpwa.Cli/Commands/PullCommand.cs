@@ -19,24 +19,33 @@ internal sealed class PullCommand : DpwaCommand
     /// <summary>The number of downloads that may fail, because their source has left or has replaced its model.</summary>
     private const int MaxAttempts = 3;
 
-    private readonly Argument<string> _token = new("TOKEN") { Description = "The token of the run, or a file that contains it." };
-    private readonly Argument<string> _file = new("FILE") { Description = "The safetensors file to write." };
+    private readonly Argument<string?> _token = TokenArgument.Optional();
+    private readonly Argument<string?> _file =
+        new("FILE") { Description = "The safetensors file to write.", Arity = ArgumentArity.ZeroOrOne };
+    private readonly Option<string?> _run = CommonOptions.RunName("Name of the run, as given to 'dpwa run'.");
 
     public PullCommand()
-        : base("pull", "Download the present or the final weights from the relay or a worker.", "dpwa pull token.txt model.safetensors")
+        : base(
+            "pull",
+            "Download the present or the final weights from the relay or a worker.",
+            "dpwa pull token.txt model.safetensors",
+            "dpwa pull --run lora-r16 model.safetensors")
     {
         Add(_token);
         Add(_file);
+        Add(_run);
     }
 
     protected override async Task<int> RunAsync(ParseResult arguments, CancellationToken ct)
     {
-        string path = arguments.GetRequiredValue(_file), name = $"pull-{Guid.NewGuid():N}";
+        // A single argument is the file.
+        string? first = arguments.GetValue(_token), second = arguments.GetValue(_file);
+        string path = second ?? first ?? "", name = $"pull-{Guid.NewGuid():N}";
         if (Path.GetExtension(path) != ".safetensors")
             throw new LaunchException("The last argument must name a safetensors file, as in 'dpwa pull TOKEN model.safetensors'.");
-        JoinToken token = TokenArgument.Read(arguments.GetValue(_token), "TOKEN");
+        JoinToken token = TokenArgument.Read(second is null ? null : first, "'dpwa pull'");
         Writable.Require(path);
-        var options = new DpwaOptions { Cluster = token.Cluster, Timeout = TimeSpan.FromSeconds(10) };
+        var options = new DpwaOptions { Cluster = token.Cluster, Run = arguments.GetValue(_run) ?? "", Timeout = TimeSpan.FromSeconds(10) };
         await using var host = new SocketHost(options, ClusterKey.Parse(path: null, token.Key).Mint(token.Cluster, name));
         var self = new RpcEndpoint(new(name, "", 0), options, new([]), new(), incarnation: 0, host, WorkerLog.Of(options));
         ModelCopy? copy = null;
@@ -75,7 +84,8 @@ internal sealed class PullCommand : DpwaCommand
             {
                 var seed = new SeedClient(self, address);
                 string name = await seed.GreetAsync();
-                why = "no worker trains, and no relay has a model. A relay gets one after the first steps, if it runs with --keep.";
+                why = "no worker trains, and no relay has a model. A relay gets one after the first steps, if it runs with --keep."
+                    + (self.Options.Run is "" ? " If the run has a name, pass --run." : "");
                 if (await TryAsync(name, () => self.Host.ConnectAsync(address)) || name != Relay.Name)
                     continue;
                 foreach (string worker in Enumerable.Range(0, token.Workers).Select(WorkerNames.NameOf))

@@ -5,6 +5,7 @@ using Dpwa.Cli.Join;
 using Dpwa.Cli.Output;
 using Dpwa.Cli.Watch;
 using Dpwa.Cluster.Rendezvous;
+using Dpwa.Configuration;
 using Dpwa.Keeping;
 using Dpwa.Monitoring;
 using Dpwa.Storage;
@@ -19,16 +20,12 @@ internal sealed class RelayCommand : DpwaCommand
 {
     private static readonly TimeSpan Interval = TimeSpan.FromMilliseconds(500);
 
-    private readonly Argument<string?> _token = new("TOKEN")
-    {
-        Description = $"The token of the run, or a file that contains it. [default: {TokenArgument.Variable}]",
-        Arity = ArgumentArity.ZeroOrOne,
-    };
+    private readonly Argument<string?> _token = TokenArgument.Optional();
     private readonly Option<int?> _port =
         Value<int?>("--port", "PORT", "Port to listen on. [default: the port in the token]").AtLeast(1).AtMost(IPEndPoint.MaxPort);
 
     private readonly Option<string?> _keep = Value<string?>(
-        "--keep", "DIR", "Keep the model in this folder, for 'dpwa pull' and for new workers after all have been lost.");
+        "--keep", "DIR", "Keep the models in this folder, for 'dpwa pull' and for new workers after all have been lost.");
 
     private readonly Option<double> _interval =
         Value("--save-every", "SECONDS", "Time between two saves of the model (with --keep).", 60.0).AtLeast(1).AtMostADay();
@@ -57,24 +54,29 @@ internal sealed class RelayCommand : DpwaCommand
         {
             Cluster = token.Cluster,
             Discovery = new() { Gossip = token.Workers },
-            LoggerFactory = new Logger(),
+            LoggerFactory = new Logger(""),
         };
         using IDisposable housekeeping = Housekeeping.Start();
         using var quit = new Quit(readsKeys: false, ct);
         await using var host = new SocketHost(options, ClusterKey.Parse(path: null, token.Key).Mint(token.Cluster, Relay.Name));
-        var relay = new Relay(options, host);
-        RememberEnd(relay.Admission, token.Cluster);
-        if (arguments.GetValue(_keep) is { } folder)
+        string? folder = arguments.GetValue(_keep);
+        var relay = new RelayHost(options, host, Create, Load);
+        if (folder is not null)
         {
             // With a world size of 1, a program trains as it would without Dpwa, and has no ledger to continue from.
             if (token.Workers == 1)
                 throw new LaunchException("--keep requires a token for at least 2 workers. It is enough to start one of them.");
-            var file = new KeptFile(Path.GetFullPath(Path.Combine(folder, $"{token.Cluster}.safetensors")));
-            Writable.Require(file.Newest);
-            Say($"The relay keeps the model in {file.Newest}.");
-            Keeper.Start(relay, file, TimeSpan.FromSeconds(arguments.GetValue(_interval)));
+            Writable.Require(FileOf("").Newest);
+            Say($"The relay keeps the model in {FileOf("").Newest}. A run with a name gets a subfolder.");
+            IEnumerable<string> names = new DirectoryInfo(folder).GetDirectories().Select(one => one.Name).Order(StringComparer.Ordinal);
+            foreach (string name in names.Where(name => TextRules.Run(name) is null && FileOf(name).Exists))
+            {
+                relay.Add(name);
+                Say($"It has the model of the run {name}.");
+            }
         }
 
+        relay.Open("");
         try
         {
             host.Listen(new(Relay.Name, OwnAddress.AllAddresses, port), relay.Endpoint.Connections.AcceptedAsync);
@@ -89,6 +91,21 @@ internal sealed class RelayCommand : DpwaCommand
         await ReportAsync(relay, token.Workers, quit.Token);
         Say($"The relay has stopped, after forwarding {Numbers.Bytes(relay.BytesForwarded)}.");
         return ExitCode.Ok;
+
+        KeptFile FileOf(string run) => new(Path.GetFullPath(Path.Combine(folder!, run, $"{token.Cluster}.safetensors")));
+
+        Relay Create(string run)
+        {
+            var created = new Relay(options with { Run = run, LoggerFactory = new Logger(run) }, host);
+            RememberEnd(created.Admission, created.Endpoint.Options.Scope);
+            return created;
+        }
+
+        void Load(Relay run)
+        {
+            if (folder is not null)
+                Keeper.Start(run, FileOf(run.Endpoint.Options.Run), TimeSpan.FromSeconds(arguments.GetValue(_interval)));
+        }
     }
 
     /// <summary>
@@ -104,41 +121,46 @@ internal sealed class RelayCommand : DpwaCommand
     }
 
     /// <summary>Prints each change until the user stops the relay. A console that blocks does not hold up the traffic.</summary>
-    private static async Task ReportAsync(Relay relay, int workers, CancellationToken ct)
+    private static async Task ReportAsync(RelayHost host, int workers, CancellationToken ct)
     {
-        HashSet<string> connected = [];
-        for (bool hasEnded = false; !ct.IsCancellationRequested; await Pause())
+        Dictionary<string, HashSet<string>> known = [];
+        for (HashSet<string> ended = []; !ct.IsCancellationRequested; await Pause())
         {
-            string[] now = relay.Switchboard.Connected;
-            string traffic = $"{Numbers.Bytes(relay.BytesForwarded)} forwarded";
-            foreach (string name in connected.Except(now).ToList().Where(connected.Remove))
-                Say($"{name} disconnected ({connected.Count} of {workers} workers, {traffic}).");
-            foreach (string name in now.Where(connected.Add))
-                Say($"{name} connected ({connected.Count} of {workers} workers, {traffic}).");
-            if (hasEnded || relay.Admission.End is not { } end) continue;
-            hasEnded = true;
-            string outcome = end.Action == RankAction.Stop ? "was stopped" : "is complete";
-            Say($"The run {outcome}. Machines that join from now on exit without training.");
+            foreach (Relay relay in host.Relays)
+            {
+                string run = relay.Endpoint.Options.Run, traffic = $"{Numbers.Bytes(relay.BytesForwarded)} forwarded";
+                HashSet<string> connected = known[run] = known.GetValueOrDefault(run) ?? [];
+                string[] now = relay.Switchboard.Connected;
+                foreach (string name in connected.Except(now).ToList().Where(connected.Remove))
+                    Say($"{name} disconnected ({connected.Count} of {workers} workers, {traffic}).", run);
+                foreach (string name in now.Where(connected.Add))
+                    Say($"{name} connected ({connected.Count} of {workers} workers, {traffic}).", run);
+                if (relay.Admission.End is not { } end || !ended.Add(run)) continue;
+                string outcome = end.Action == RankAction.Stop ? "was stopped" : "is complete";
+                Say($"The run {outcome}. Machines that join from now on exit without training.", run);
+            }
+
+            host.CloseIdle();
         }
 
         async Task Pause() => await Task.Delay(Interval, ct).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
     }
 
-    private static void Say(string text)
+    private static void Say(string text, string run = "")
     {
         string time = TimeProvider.System.GetLocalNow().ToString("yyyy-MM-dd HH:mm:ss", CultureInfo.InvariantCulture);
-        Console.Out.WriteLine($"{Ansi.OnOutput.Colour(time, Ansi.Dim)}  {text}");
+        Console.Out.WriteLine($"{Ansi.OnOutput.Colour(time, Ansi.Dim)}  {(run is "" ? "" : $"{run}: ")}{text}");
     }
 
     /// <summary>Prints the messages about the model. Clients without the key are not worth a line on an open port.</summary>
-    private sealed class Logger : SingleLogger
+    private sealed class Logger(string run) : SingleLogger
     {
         public override void Log<TState>(
             LogLevel logLevel, EventId eventId, TState state, Exception? exception, Func<TState, Exception?, string> formatter)
         {
             string text = $"{formatter(state, exception)}{exception}";
             if (eventId.Name is not (nameof(LogMessages.ClientRejected) or nameof(LogMessages.PeerLeft)))
-                Say(logLevel >= LogLevel.Error ? Ansi.OnOutput.Colour(text, Ansi.Red) : text);
+                Say(logLevel >= LogLevel.Error ? Ansi.OnOutput.Colour(text, Ansi.Red) : text, run);
         }
     }
 }

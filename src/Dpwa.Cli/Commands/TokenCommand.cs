@@ -42,7 +42,7 @@ internal sealed class TokenCommand : DpwaCommand
         JoinToken token = workers is { } count
             ? TokenArgument.Create(count, method: null, addresses.Select(address => address.Anyone))
             : OfActiveRun(arguments.GetRequiredValue(_logs), addresses);
-        Console.Out.WriteLine(token.Encode());
+        TokenArgument.Print(token);
         if (workers is null) Console.Error.WriteLine("This token belongs to the active run. For a new run, pass --workers.");
         Console.Error.WriteLine($"Workers will connect to {string.Join(" or ", token.Addresses.Select(address => address.Address))}. "
             + "The token contains the run's secret key, so treat it like a password.");

@@ -15,6 +15,12 @@ namespace Dpwa.Cli.Join;
 /// <param name="Wait">How long to wait for a rank and for the other machines; null for the defaults.</param>
 internal sealed record JoinRequest(JoinToken Token, int? Local, IReadOnlyList<string> Names, TimeSpan? Wait)
 {
+    /// <summary>The name of the run; null for that of the configuration.</summary>
+    public string? Run { get; init; }
+
+    /// <summary>Whether the workers continue the run even if it looks like another experiment.</summary>
+    public bool ContinuesAnyway { get; init; }
+
     /// <summary>Whether this machine has created the token, so that the machines wait for each other while the user copies it.</summary>
     public bool Invites { get; init; }
 
@@ -44,6 +50,9 @@ internal sealed class JoinOptions(Option<int?> workers, Option<string[]> names)
         HelpName = "TOKEN",
         Arity = ArgumentArity.ZeroOrOne,
     };
+    private readonly Option<string?> _run = RunName("Name of the run to start or continue, if several share the token (with --join).");
+    private readonly Option<bool> _anyway =
+        Flag("--continue-anyway", "Continue the run even if its data, frozen weights or optimizer settings differ from the program's.");
     private readonly Option<int?> _local =
         Value<int?>("--local", "N", "Number of workers on this machine (with --invite or --join). [default: 1]").AtLeast(1);
     private readonly Option<HostAndPort?> _address = Address(
@@ -62,7 +71,7 @@ internal sealed class JoinOptions(Option<int?> workers, Option<string[]> names)
             + "--invite, otherwise 0]")
         .AtLeast(0).AtMostADay();
 
-    public Option[] All => [_invite, _join, _local, _address, _port, _via, _wait];
+    public Option[] All => [_invite, _join, _run, _anyway, _local, _address, _port, _via, _wait];
 
     /// <summary>Returns what is wrong with a combination of options, or null.</summary>
     public string? Problem(CommandResult result)
@@ -72,6 +81,7 @@ internal sealed class JoinOptions(Option<int?> workers, Option<string[]> names)
         {
             (true, true) => "--invite and --join cannot be combined. To invite from a machine that has joined, run 'dpwa token' there.",
             (true, _) when !Has(workers) => "--invite requires --workers, the total number of workers on all machines.",
+            (_, false) when Has(_run) => "--run requires --join.",
             (true, _) when Has(_via) => "--via requires --join. To put another address into the token, use --address.",
             (_, true) when Has(workers) => "--workers cannot be combined with --join. To start several workers here, use --local.",
             (_, true) when Has(names) && Has(_local) => "--names and --local cannot be combined.",
@@ -108,6 +118,8 @@ internal sealed class JoinOptions(Option<int?> workers, Option<string[]> names)
         return new(token, local, chosen, arguments.GetValue(_wait) is { } wait ? TimeSpan.FromSeconds(wait) : null)
         {
             Invites = arguments.GetValue(_invite),
+            Run = arguments.GetValue(_run),
+            ContinuesAnyway = arguments.GetValue(_anyway),
             Address = address,
             Port = arguments.GetValue(_port),
             Via = arguments.GetValue(_via),

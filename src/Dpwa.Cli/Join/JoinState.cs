@@ -60,9 +60,8 @@ internal sealed class JoinState(StateStore store, JoinRecord record) : IDisposab
 
     /// <summary>Reserves an unused state of this token, preferably that of the same log directory, or creates one.</summary>
     /// <exception cref="IOException">The state cannot be written.</exception>
-    public static JoinState Open(JoinRequest request, IReadOnlyList<string> command, string logs)
+    public static JoinState Open(JoinRequest request, string cluster, IReadOnlyList<string> command, string logs)
     {
-        string cluster = request.Token.Cluster;
         var created = new JoinState(
             Root.Child($"join-{Guid.NewGuid():N}"), new(cluster, request.Token.Workers, logs, request.Invites) { Command = [.. command] });
         return All().Where(saved => saved.Record.Cluster == cluster && (!saved.Record.HasInvited || saved.Record.Logs == logs))

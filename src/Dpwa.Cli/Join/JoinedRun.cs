@@ -45,7 +45,7 @@ internal sealed class JoinedRun : IAsyncDisposable
         EarlierStarts = saved.Record.Starts;
         _settings = settings with
         {
-            Cluster = saved.Record.Cluster,
+            Policies = request.ContinuesAnyway ? settings.Policies with { ExperimentCheck = false } : settings.Policies,
             ClusterKey = new(saved.KeyFile),
             Tls = null,
             Discovery = new() { Gossip = request.Token.Workers, Seeds = [.. local.Seeds.Select(seed => seed.Address)] },
@@ -100,7 +100,8 @@ internal sealed class JoinedRun : IAsyncDisposable
     {
         string? file = run.Config ?? (File.Exists(RunPlan.DefaultConfig) ? RunPlan.DefaultConfig : null);
         DpwaOptions settings = run.Overrides.ApplyTo(file is null ? new() : ConfigurationReader.Load(file, workers: []));
-        var saved = JoinState.Open(request, run.Command, directory.Record.Logs!);
+        settings = settings with { Cluster = request.Token.Cluster, Run = request.Run ?? settings.Run };
+        var saved = JoinState.Open(request, settings.Scope, run.Command, directory.Record.Logs!);
         JoinedRun? joined = null;
         try
         {
@@ -114,8 +115,9 @@ internal sealed class JoinedRun : IAsyncDisposable
             if (!saved.Record.Command.SequenceEqual(run.Command))
             {
                 // Machines may use different commands, for example for their batch sizes, so this is not an error.
-                joined.Notes.Add($"The command differs from the one used earlier ({Invitation.Format(saved.Record.Command)}), but the "
-                    + "token is the same, so the workers continue from that run's model. For a new experiment, use a new token.");
+                string earlier = TokenArgument.Redact(Invitation.Format(saved.Record.Command));
+                joined.Notes.Add($"The command differs from the one used earlier ({earlier}), but the "
+                    + "run is the same. For a new experiment, choose a new name with --run.");
             }
 
             if (file is not null) joined.Notes.Add($"This run uses the settings in {file}, except for its workers and encryption.");

@@ -11,10 +11,11 @@ internal readonly record struct RankLease(int Rank, ulong Lease)
 }
 
 /// <summary>The exception that ends a launch without an error, because the work that it asks for is done.</summary>
-internal sealed class RunEndedException(RankReply reply) : Exception(reply.Answer!.Verdict == RankVerdict.Completed
-    ? $"The run of this token is already complete, as {reply.From} reports. To train again, create a new token."
-    : $"The run of this token was stopped before it was complete, as {reply.From} reports. If that was not early stopping, continue it: "
-        + "create a new token, and let the program resume from its last checkpoint.");
+internal sealed class RunEndedException(RankReply reply, string name) : Exception(
+    $"The run {(name is "" ? "of this token" : name)} " + (reply.Answer!.Verdict == RankVerdict.Completed
+        ? $"is already complete, as {reply.From} reports. To train again, choose a new name with --run."
+        : $"was stopped before it was complete, as {reply.From} reports. If that was not early stopping, continue it: "
+            + "choose a new name with --run, and let the program resume from its last checkpoint."));
 
 /// <summary>Finds ranks for a machine. It keeps trying while the run cannot be reached or is full: machines start in any order.</summary>
 /// <param name="contacts">The addresses to ask.</param>
@@ -76,7 +77,7 @@ internal sealed class RankSearch(RunContacts contacts, TimeSpan? wait, Action<st
     /// <summary>Returns the addresses that answer. Those that know the running workers come first.</summary>
     private async Task<WorkerAddress[]> ReachAsync(bool mayGoAlone)
     {
-        RankReply[] replies = await contacts.ProbeAsync(contacts.All);
+        RankReply[] replies = await ProbeAsync();
         HadStarted |= replies.Any(reply => reply.Answer is { HasStarted: true });
         RelayHasModel |= replies.Any(reply => reply.Answer is { HasModel: true });
         IsGathering |= replies.Any(reply => reply.Answer is { IsGathering: true, HasStarted: false });
@@ -90,6 +91,20 @@ internal sealed class RankSearch(RunContacts contacts, TimeSpan? wait, Action<st
         if (!_hasSaidSilent) say($"Waiting up to {_limit.TotalSeconds:0} s (--wait) for the run: {RunContacts.Explain(replies[0])}");
         _hasSaidSilent = true;
         return [];
+    }
+
+    /// <summary>Waits for the leases of another run to expire, because its user may just have interrupted it.</summary>
+    private async Task<RankReply[]> ProbeAsync()
+    {
+        for (long start = contacts.Time.GetTimestamp(); ; await Task.Delay(Pause, contacts.Time))
+        {
+            RankReply[] replies = await contacts.ProbeAsync(contacts.All);
+            if (replies.FirstOrDefault(reply => reply.Answer?.Verdict == RankVerdict.Occupied)?.Answer is not { } answer) return replies;
+            if (contacts.Time.GetElapsedTime(start) < 1.5 * Admission.LeaseTime) continue;
+            string other = answer.Occupant is "" ? "the run without a name" : $"the run {answer.Occupant}";
+            throw new LaunchException($"Cannot start this run: {other} has live workers, and the relay serves one run at a time. "
+                + "Wait for its end, or stop it on all its machines.");
+        }
     }
 
     private async Task<RankLease?> TryAcquireAsync(WorkerAddress address, int? wanted, ulong number)

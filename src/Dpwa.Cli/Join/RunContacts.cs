@@ -51,8 +51,8 @@ internal sealed class RunContacts(Operator me, IReadOnlyList<WorkerAddress> seed
     public async Task<RankReply[]> ProbeAsync(IEnumerable<WorkerAddress> addresses)
     {
         RankReply[] replies = await AskAsync(addresses, new(RankAction.Probe));
-        return replies.FirstOrDefault(reply => reply.Answer?.Verdict >= RankVerdict.Completed) is { } ended
-            ? throw new RunEndedException(ended)
+        return replies.FirstOrDefault(reply => reply.Answer?.Verdict is RankVerdict.Completed or RankVerdict.Stopped) is { } ended
+            ? throw new RunEndedException(ended, me.Options.Run)
             : replies;
     }
 
@@ -67,6 +67,7 @@ internal sealed class RunContacts(Operator me, IReadOnlyList<WorkerAddress> seed
             """,
         { Identity: IdentityFault.OtherAuthority or IdentityFault.Encrypted } =>
             $"the token does not belong to the run at {reply.From}. Use the token of the relay or the worker that runs there.",
+        { Kind: FailureKind.OtherCluster } => $"{reply.From} has no run of this name. Check --run.",
         _ => $"{reply.Failure.Sentence}.",
     };
 }

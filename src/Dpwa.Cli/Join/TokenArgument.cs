@@ -1,12 +1,16 @@
+using System.CommandLine;
+using System.Text.RegularExpressions;
 using Dpwa.Cli.Run.Processes;
 using Dpwa.Cluster.Rendezvous;
 using Dpwa.Configuration;
+using Dpwa.Storage;
 using Dpwa.Transport.Security;
+using Microsoft.Win32.SafeHandles;
 
 namespace Dpwa.Cli.Join;
 
 /// <summary>Creates a token, or reads one that is given directly, in a file or in an environment variable.</summary>
-internal static class TokenArgument
+internal static partial class TokenArgument
 {
     public const string Variable = "DPWA_TOKEN";
 
@@ -33,18 +37,50 @@ internal static class TokenArgument
     /// <exception cref="DpwaConfigurationException">The token is invalid.</exception>
     public static JoinToken Read(string? argument, string user)
     {
-        if (argument is null)
-        {
-            return Environment.GetEnvironmentVariable(Variable) is { } text && !string.IsNullOrWhiteSpace(text)
-                ? JoinToken.Parse(text)
-                : throw new LaunchException($"{user} requires a token. Pass it directly, in a file, or in {Variable}.");
-        }
-
-        if (File.Exists(argument)) return JoinToken.Parse(SecretFile.ReadPublic(argument, "a token"));
-        OwnArguments.Hide(argument);
-        return argument.TrimStart().StartsWith(JoinToken.Prefix, StringComparison.Ordinal)
-            ? JoinToken.Parse(argument)
-            : throw new LaunchException($"The value of {user} is neither a file nor a token (tokens start with '{JoinToken.Prefix}'). "
-                + "Get one from 'dpwa token'.");
+        string? text = argument ?? Environment.GetEnvironmentVariable(Variable);
+        if (string.IsNullOrWhiteSpace(text))
+            throw new LaunchException($"{user} requires a token. Pass it directly, in a file, or in {Variable}.");
+        if (File.Exists(text)) return ReadFile(text);
+        if (argument is not null) OwnArguments.Hide(argument);
+        return text.TrimStart().StartsWith(JoinToken.Prefix, StringComparison.Ordinal)
+            ? JoinToken.Parse(text)
+            : throw new LaunchException($"The value of {(argument is null ? Variable : user)} is neither a file nor a token (tokens start "
+                + $"with '{JoinToken.Prefix}'). Get one from 'dpwa token'.");
     }
+
+    /// <summary>Creates the argument of a command.</summary>
+    public static Argument<string?> Optional() => new("TOKEN")
+    {
+        Description = $"The token, or a file that contains it. [default: {Variable}]",
+        Arity = ArgumentArity.ZeroOrOne,
+    };
+
+    /// <summary>Prints a token. If the output goes to a file, only its owner can read that.</summary>
+    public static void Print(JoinToken token)
+    {
+        // After this, a regular file has a length, unlike a device such as /dev/null.
+        Console.Out.Write(JoinToken.Prefix);
+        BestEffort.Run(() =>
+        {
+            if (OperatingSystem.IsWindows()) return;
+            using var output = new FileStream(new SafeFileHandle(1, ownsHandle: false), FileAccess.Write);
+            if (output is { CanSeek: true, Length: > 0 }) File.SetUnixFileMode(output.SafeFileHandle, DurableFile.OwnerOnly);
+        });
+        Console.Out.WriteLine(token.Encode()[JoinToken.Prefix.Length..]);
+    }
+
+    /// <summary>Returns a text without the tokens in it.</summary>
+    public static string Redact(string text) => Tokens().Replace(text, "<token>");
+
+    /// <summary>It only warns of wide permissions, because containers mount their secrets with those.</summary>
+    private static JoinToken ReadFile(string path)
+    {
+        var token = JoinToken.Parse(SecretFile.ReadPublic(path, "a token"));
+        if (!OperatingSystem.IsWindows() && File.GetUnixFileMode(path).HasFlag(UnixFileMode.OtherRead))
+            Console.Error.WriteLine($"Other users can read the token in {path}. Run 'chmod 600 {path}'.");
+        return token;
+    }
+
+    [GeneratedRegex(JoinToken.Prefix + @"[\w-]{8,}")]
+    private static partial Regex Tokens();
 }

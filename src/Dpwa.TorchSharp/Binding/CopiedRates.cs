@@ -1,5 +1,6 @@
 using System.Globalization;
 using System.Reflection;
+using Dpwa.Run.StateTransfer;
 using TorchSharp.Modules;
 using static TorchSharp.torch.optim;
 using static TorchSharp.torch.optim.lr_scheduler;
@@ -32,14 +33,14 @@ internal sealed class CopiedRates(OptimizerHelper optimizer, LRScheduler? schedu
             .. optimizer.ParamGroups.Select(group => group.LearningRate / BaseOf(group)),
         ];
         if (!state.SequenceEqual(_published))
-            connection.Worker.Schedules.Publish(
-                string.Join(' ', (_published = state).Select(one => one.ToString(CultureInfo.InvariantCulture))));
+            connection.Worker.Entry.Publish(
+                ProgramPart.Schedules, string.Join(' ', (_published = state).Select(one => one.ToString(CultureInfo.InvariantCulture))));
     }
 
     /// <summary>Takes the state of the peer whose model was copied, if one has arrived. That of another program is ignored.</summary>
     public void TakeCopy()
     {
-        if (connection.Worker.Schedules.Take() is not { } text)
+        if (connection.Worker.Entry.Take(ProgramPart.Schedules) is not { } text)
             return;
         double[] state =
             [.. text.Split(' ').Select(word => double.TryParse(word, CultureInfo.InvariantCulture, out double x) ? x : double.NaN)];

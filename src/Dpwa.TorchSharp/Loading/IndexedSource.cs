@@ -1,5 +1,6 @@
 using Dpwa.Cluster.Membership;
 using Dpwa.Run.Progress;
+using Dpwa.Run.StateTransfer;
 using Dpwa.Run.Training;
 using static TorchSharp.torch;
 
@@ -8,6 +9,9 @@ namespace Dpwa.TorchSharp.Loading;
 /// <summary>Data whose items can be read in any order.</summary>
 internal abstract class IndexedSource(long count, int batchSize, bool shuffles) : IBatchSource
 {
+    /// <summary>The number of samples that are compared. It finds a change in a tenth of them 97 times in 100.</summary>
+    private const int Compared = 32;
+
     private bool _isDivided;
 
     public virtual PlanRequest RequestFor(int? epochs, long? steps, DpwaTrainingOptions options)
@@ -17,12 +21,14 @@ internal abstract class IndexedSource(long count, int batchSize, bool shuffles) 
             _isDivided ? DataKind.Divided : DataKind.Own, count, batchSize * options.Accumulation, epochs, steps, options.Seed);
     }
 
-    public void Describe(DpwaConnection connection)
+    public IEnumerable<Fingerprint> Describe(DpwaConnection connection)
     {
         if (!_isDivided || connection.WorldSize == 1)
-            return;
-        StableHash content = SampleHashes.OfTwoReads(() => Enumerable.Range(0, IBatchSource.Probed).Select(Read), mustVary: false);
+            return [];
+        (StableHash content, Fingerprint[] fields) =
+            SampleHashes.OfTwoReads(() => Enumerable.Range(0, Compared).Select(Read), mustVary: false);
         connection.Worker.DescribeData(own => own with { Order = shuffles ? 1u : 2u, Content = content });
+        return fields;
     }
 
     public void Dispose()
@@ -41,7 +47,7 @@ internal abstract class IndexedSource(long count, int batchSize, bool shuffles) 
 
     protected abstract object? ItemAt(long index);
 
-    private Dictionary<string, uint> Read(int position)
+    private Dictionary<string, Field> Read(int position)
     {
         using IDisposable scope = NewDisposeScope();
         return SampleHashes.FieldsOf(ItemAt(Shuffled(position, seed: 0)));

@@ -14,7 +14,7 @@ internal static class OptionsValidator
         [
             (nameof(options.Workers), options.Workers), (nameof(options.Interpolation), options.Interpolation),
             (nameof(options.Cluster), options.Cluster), (nameof(options.Method), options.Method),
-            (nameof(options.Policies), options.Policies),
+            (nameof(options.Policies), options.Policies), (nameof(options.Run), options.Run),
             (nameof(options.LoggerFactory), options.LoggerFactory), (nameof(options.TimeProvider), options.TimeProvider),
             .. (options.Workers ?? []).Select(worker => ("a worker", (object?)worker)),
         ];

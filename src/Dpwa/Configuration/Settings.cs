@@ -76,6 +76,7 @@ internal static class Settings
                 Switch("load_isolation", o => o.LoadIsolation, (o, v) => o with { LoadIsolation = v }),
                 Switch("nan_recovery", o => o.NanRecovery, (o, v) => o with { NanRecovery = v }),
                 Switch("stall_detection", o => o.StallDetection, (o, v) => o with { StallDetection = v }),
+                Switch("experiment_check", o => o.ExperimentCheck, (o, v) => o with { ExperimentCheck = v }),
                 Switch("async_staging", o => o.AsyncStaging, (o, v) => o with { AsyncStaging = v }),
                 Switch("parallel_visits", o => o.ParallelVisits, (o, v) => o with { ParallelVisits = v })),
             new(), o => o.Policies, (o, v) => o with { Policies = v },
@@ -107,6 +108,9 @@ internal static class Settings
             "cluster", o => o.Cluster, (o, v) => o with { Cluster = v }, text => text.Length == 0 ? null : TextRules.Name(text),
             "A name for this group of workers. Connections from workers with a different name are rejected.")
         { Default = "empty" },
+        new TextSetting<DpwaOptions>("run", o => o.Run, (o, v) => o with { Run = v }, TextRules.Run,
+            "A name for this experiment, if several share a token. `dpwa run --run` sets it.")
+        { Default = "empty", More = "spot.md#several-experiments" },
         new NumberSetting<DpwaOptions>("seed", int.MinValue, int.MaxValue, o => o.Seed, (o, v) => o with { Seed = (int)v },
             "The seed for random choices such as peer selection.")
         { IsWhole = true, Default = "random" },

@@ -24,6 +24,12 @@ internal static class TextRules
         return Encoding.UTF8.GetByteCount(value) > MaxBytes ? $"{Words.Quote(value)} is longer than {MaxBytes} bytes" : null;
     }
 
+    /// <summary>The name of a run is also that of a folder. It may be empty.</summary>
+    public static string? Run(string value) =>
+        value.Length <= 64 && value.Trim('.', '-') == value && value.All(c => char.IsAsciiLetterOrDigit(c) || c is '.' or '-' or '_')
+            ? null
+            : "must have up to 64 letters, digits and underscores, with any dots or dashes between them, as in lora-3e-4";
+
     public static string? Host(string value)
     {
         if (Name(value) is { } fault)

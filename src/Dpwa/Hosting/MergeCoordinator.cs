@@ -180,7 +180,9 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
         bool wantsModel = _context.Options.FinalModel == FinalModelScope.Auto
             ? request.WantsModel || isNonIid || _live.Parameters is FlatVector || _context.PayloadBytes <= SmallModel
             : _context.Options.FinalModel == FinalModelScope.All;
-        model.End = model.NewEnd(worker.Watch, new(request.Wait, request.IsLeaving, wantsModel, isNonIid, model.Parts.Policies.StepTime));
+        model.End = model.NewEnd(
+            worker.Watch,
+            new(request.Wait, request.IsLeaving, wantsModel, isNonIid, model.Parts.Policies.StepTime, worker.Loop.RecentLoss));
         _context.HasFinished = true;
         _isLeaving = request.IsLeaving;
         _clockAtFinish = worker.Clock.Version.Clock;
@@ -237,7 +239,7 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
     private Saving NewSaving()
     {
         // A token belongs to one run, even if all its workers are replaced. A keeping relay admits nobody once that is saved.
-        uint run = _context.Options.HasToken ? (uint)NameHash.Of(_context.Options.Cluster) + _heartbeats.Id.Number : _heartbeats.Id.Value;
+        uint run = _context.Options.HasToken ? (uint)NameHash.Of(_context.Options.Scope) + _heartbeats.Id.Number : _heartbeats.Id.Value;
         bool hasMetNobody = (_context.Peers.Count > 0 || worker.Start.Shard.WorldSize > 1) && worker.Seeds?.Saved is null
             && _heartbeats.View.All.Count(one => one.Heartbeat > 0) == 1;
         var file = new ResultFile(_context.Name, run, hasMetNobody, NeedsNote, () => Block(static () => false, RunEnd.ShortPause));
@@ -252,17 +254,18 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
     {
         RecordView record = _heartbeats.ViewWithCounts();
         _result!.HasFinalModel = record.Self.HoldsModel;
+        FinalTotals totals = End.Result?.Totals ?? new(_heartbeats.Age, TimeSpan.Zero, worker.Loop.RecentLoss ?? double.NaN);
         _result.Summary = Summaries.Of(
-            record, _context.Peers.Names, worker.Clock.LiveLedger(new()), End.Result, endedBy, _heartbeats.Age) with
+            record, _context.Peers.Names, worker.Clock.LiveLedger(new()), End.Result, endedBy, totals.Duration) with
         {
-            MergeTime = _endedAt - End.MergeBegan ?? TimeSpan.Zero,
-            Loss = worker.Loop.RecentLoss,
+            MergeTime = totals.MergeTime,
+            Loss = double.IsFinite(totals.Loss) ? totals.Loss : null,
             Unit = worker.Loop.Unit,
             LearningRateFactor = worker.Loop.Scaling.FinalFactor,
             Recipe = worker.Loop.DescribeRecipe([.. record.All.Select(entry => entry.Steps).Where(steps => steps > 0)]),
         };
         if (worker.Clock.Final is not null)
-            _result.Summary = _result.Summary with { Loss = null, LearningRateFactor = null, Recipe = null };
+            _result.Summary = _result.Summary with { LearningRateFactor = null, Recipe = null };
         if (_result.Summary.IsFinal && (!_isLeaving || End.Result!.Id.IsComplete))
             model.Supply.SetResult(End.Result);
     }

@@ -4,6 +4,8 @@ using Dpwa.Methods;
 using Dpwa.Monitoring;
 using Dpwa.Run.Replicas;
 using Dpwa.Run.StateTransfer;
+using Dpwa.Transport;
+using Dpwa.Transport.Wire;
 
 namespace Dpwa.Hosting;
 
@@ -32,7 +34,8 @@ internal sealed class ModelSupply(MethodParts parts)
     {
         ModelOffer offer = Offer;
         Snapshot? final = offer.IsFinal ? parts.Server.Returned ?? parts.Replica.Newest : null;
-        RecordMessage counts = parts.Heartbeats.Counts();
+        RunDescription run = parts.Entry.Describe();
+        RecordMessage counts = run.Record;
         if (offer.IsFinal && counts.Entries is [var (first, _), ..])
         {
             counts = counts with
@@ -42,9 +45,17 @@ internal sealed class ModelSupply(MethodParts parts)
             };
         }
 
-        return new(
-            offer, parts.Heartbeats.Stamp, final?.Sequence ?? 0, parts.Schedules.State, parts.Live.InfiniteTensor ?? "",
-            parts.Replica.Layout, counts);
+        return new(offer, final?.Sequence ?? 0, parts.Live.InfiniteTensor ?? "", parts.Replica.Layout, run with { Record = counts });
+    }
+
+    /// <summary>Tells the relay of a checkpoint now, because it reads a manifest only once in each of its intervals.</summary>
+    public void SendWriter()
+    {
+        if (parts.Context.Peers.Relay is not { Keeps: true } relay)
+            return;
+        byte[] record = RecordFormat.Encode(new([], null, null) { Writer = parts.Heartbeats.View.Writer });
+        parts.Context.RunInBackground(
+            () => parts.Transport.GetAsync(relay.Record, new RawMessage(MessageType.WriterRequest, record), maxBody: 0).AsTask());
     }
 
     /// <summary>Sets the result of a run that has ended for good, or null when the worker trains again.</summary>

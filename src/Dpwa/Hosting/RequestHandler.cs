@@ -69,11 +69,11 @@ internal sealed class RequestHandler(
             MessageType.Offer or MessageType.StreamRequest => model!.Running?.AnswerAsync(link) ?? link.RefuseAsync(RefusalReason.Busy),
             MessageType.Fetch => model!.Parts.Server.AnswerAsync(link, FetchRequest.Read(link)),
             MessageType.MapRequest => MemorySharing.AnswerAsync(endpoint, link),
-            MessageType.ScheduleRequest => model!.Parts.Schedules.AnswerAsync(link),
             MessageType.CircuitRequest or MessageType.CallBackRequest => Hub.AnswerAsync(link),
             MessageType.ProfileRequest or MessageType.BlocksRequest when model!.End is { } end => end.Own.AnswerAsync(link),
             MessageType.LayoutRequest => link.AnswerAsync(new RawMessage(MessageType.Layout), model!.Parts.Replica.Layout.Encode()),
-            MessageType.ManifestRequest when model!.Supply.Describe() is { Offer.Run: > 0 } manifest => manifest.SendAsync(link),
+            MessageType.ManifestRequest when model!.Supply.Describe() is var manifest && (manifest.Offer.Run > 0 || link.Record is not null)
+                => manifest.SendAsync(link),
             MessageType.Ping => AnswerPingAsync(link, model),
             MessageType.GreetingRequest => link.AnswerAsync(new Greeting(endpoint.Name, clock.Version.Clock)),
             MessageType.AddressRequest => addresses!.AnswerAsync(link),

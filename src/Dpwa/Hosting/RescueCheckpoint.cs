@@ -1,6 +1,7 @@
 using Dpwa.Monitoring;
 using Dpwa.Run.Checkpoints;
 using Dpwa.Run.Replicas;
+using Dpwa.Storage;
 
 namespace Dpwa.Hosting;
 
@@ -17,7 +18,7 @@ internal sealed class RescueCheckpoint(WorkerParts worker, IParameterSet model)
     {
         get
         {
-            string cluster = _options.HasToken ? _options.Cluster : "dpwa", name = Uri.EscapeDataString(worker.Endpoint.Name);
+            string cluster = _options.HasToken ? _options.Scope : "dpwa", name = Uri.EscapeDataString(worker.Endpoint.Name);
             string number = worker.Heartbeats.Id.Number > 1 ? $"-{worker.Heartbeats.Id.Number}" : "";
             return worker.Start.RescueFolder is { } folder ? Path.Combine(folder, $"{cluster}-{name}{number}.safetensors") : null;
         }
@@ -42,7 +43,7 @@ internal sealed class RescueCheckpoint(WorkerParts worker, IParameterSet model)
         try
         {
             string path = Path.GetFullPath(Path.ChangeExtension(File, ".final.safetensors"));
-            CheckpointFile.Write(path, tensors, []);
+            CheckpointFile.Write(path, tensors, [], mode: DurableFile.OwnerOnly);
             worker.Endpoint.Log.Visible.KeepsRescueFile(path);
             return path;
         }
@@ -65,7 +66,7 @@ internal sealed class RescueCheckpoint(WorkerParts worker, IParameterSet model)
             model.Load();
             file.Load([.. LiveTensor.Of(model)]);
             model.Store();
-            RunCheckpoint.Import(state, worker.Clock, worker.Heartbeats);
+            RunCheckpoint.Import(state, worker.Clock, worker.Entry);
             worker.Heartbeats.AwaitRestored();
             worker.Endpoint.Log.Visible.ResumesAfterCutOff(Path.GetFullPath(File));
         }
@@ -81,7 +82,8 @@ internal sealed class RescueCheckpoint(WorkerParts worker, IParameterSet model)
             return "Its model was not saved.";
         try
         {
-            CheckpointFile.Write(path, LiveTensor.Staged(model), WorkerMetadata.Of(RunCheckpoint.Export(worker.Clock, worker.Heartbeats)));
+            WorkerState state = RunCheckpoint.Export(worker.Clock, worker.Entry);
+            CheckpointFile.Write(path, LiveTensor.Staged(model), WorkerMetadata.Of(state), mode: DurableFile.OwnerOnly);
             return $"Its model is saved in {Path.GetFullPath(path)}.";
         }
         catch (DpwaCheckpointException e)

@@ -15,7 +15,7 @@ namespace Dpwa.Hosting;
 internal sealed class StepCoordinator(WorkerParts worker) : IDisposable
 {
     private readonly MethodParts _parts = worker.Model!.Parts;
-    private Task<SurveyedPeer[]>? _survey;
+    private Task<Survey>? _probe, _survey;
     private Task<BootstrapResult>? _join;
     private bool _isWaiting;
 
@@ -63,6 +63,16 @@ internal sealed class StepCoordinator(WorkerParts worker) : IDisposable
         return result;
     }
 
+    /// <summary>Returns true if a run is under way that would admit the model and the fingerprints as they are now.</summary>
+    public async ValueTask<bool?> FindRunAsync(WaitUntil wait, TimeSpan limit)
+    {
+        Task<Survey> probe = _probe ??= StartSurvey(worker.Endpoint.Options.Timeout);
+        if (!await wait(() => probe.IsCompleted, limit).ConfigureAwait(false))
+            return null;
+        _probe = null;
+        return (await probe.ConfigureAwait(false)).Found is { } found && worker.Entry.Experiment.Admits(found.Run.Fingerprints);
+    }
+
     /// <summary>Copies the model of a peer that is already training; see <see cref="LateJoin.RunAsync"/>.</summary>
     public async ValueTask<BootstrapResult?> JoinAsync(TimeSpan longest, bool isOptional, WaitUntil wait, TimeSpan limit)
     {
@@ -73,20 +83,19 @@ internal sealed class StepCoordinator(WorkerParts worker) : IDisposable
 
             // If the method is known, its streams connect meanwhile, so that they miss fewer messages.
             worker.Model!.Running?.BeginJoin();
-            var survey = new PeerSurvey(worker.Endpoint, transport: worker.Endpoint, worker.Heartbeats, worker.Addresses);
-            _survey = worker.RunForTrainer(() => survey.RunAsync(longest), fallback: []);
+            _survey = StartSurvey(longest);
         }
 
         if (!await wait(() => _survey.IsCompleted, limit).ConfigureAwait(false))
             return null;
         if (_join is null)
         {
-            SurveyedPeer[] peers = await _survey.ConfigureAwait(false);
+            Survey survey = await _survey.ConfigureAwait(false);
             LateJoin join = Method.BeginJoin();
             if (worker.Endpoint.Peers.Count > 0)
                 _parts.Live.PrepareDownload();
             _join = worker.RunForTrainer(
-                () => join.RunAsync(peers, longest, isOptional),
+                () => join.RunAsync(survey, longest, isOptional),
                 fallback: new(null, 0, 0, 0, default, "an internal error ended the transfer"));
         }
 
@@ -124,6 +133,12 @@ internal sealed class StepCoordinator(WorkerParts worker) : IDisposable
         _parts.Server.Returned = null;
         _parts.Server.Pinned.Release(static _ => true);
         _parts.Replica.Dispose();
+    }
+
+    private Task<Survey> StartSurvey(TimeSpan timeout)
+    {
+        var survey = new PeerSurvey(worker.Endpoint, transport: worker.Endpoint, worker.Heartbeats, worker.Addresses);
+        return worker.RunForTrainer(() => survey.RunAsync(timeout, worker.Entry.Experiment.Published.Length > 0), fallback: new([]));
     }
 
     /// <summary>

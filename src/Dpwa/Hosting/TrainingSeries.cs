@@ -58,7 +58,7 @@ internal sealed class TrainingSeries(bool isRestarted = false, Func<DpwaOptions,
 
     public static TrainingSeries OfThisProcess { get; } = new(
         IsRestarted,
-        options => StateStore.OfRun(StateStore.Hash($"{options.Cluster}\n{WorkingDirectory.OrEmpty}")))
+        options => StateStore.OfRun(StateStore.Hash($"{options.Scope}\n{WorkingDirectory.OrEmpty}")))
     {
         RescueFolder = ".",
     };
@@ -98,5 +98,5 @@ internal sealed class TrainingSeries(bool isRestarted = false, Func<DpwaOptions,
             ? TimeSpan.FromMilliseconds(Math.Clamp(now.ToUnixTimeMilliseconds() - started, 0, int.MaxValue))
             : TimeSpan.Zero;
 
-    private static (string, string) Key(DpwaOptions options, WorkerAddress self) => (options.Cluster, $"{self} {options.Discovery}");
+    private static (string, string) Key(DpwaOptions options, WorkerAddress self) => (options.Scope, $"{self} {options.Discovery}");
 }

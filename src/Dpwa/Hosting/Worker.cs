@@ -79,8 +79,7 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
     /// <summary>The steps of the method. The model must be known.</summary>
     public StepCoordinator Steps => Runtime.Steps!;
 
-    /// <summary>Passes learning rates to and from peers along with a copy of the model.</summary>
-    public ScheduleTransfer Schedules => Parts.Model!.Parts.Schedules;
+    public RunEntry Entry => Parts.Entry;
 
     /// <summary>The log for important messages.</summary>
     public ILogger Log => Runtime.Log.Visible;
@@ -106,7 +105,7 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
     public WorkerState ExportState()
     {
         using CallGuard.Scope call = _guard.Enter();
-        return RunCheckpoint.Export(Parts.Clock, Parts.Heartbeats);
+        return RunCheckpoint.Export(Parts.Clock, Parts.Entry);
     }
 
     /// <summary>Continues from an exported state. Without peers, training goes on bit for bit as if it had not been interrupted.</summary>
@@ -118,7 +117,7 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
             throw new ArgumentException($"The worker state is invalid: {problem}.", nameof(state));
         using CallGuard.Scope call = _guard.Enter();
         Runtime.ThrowIfBegun();
-        RunCheckpoint.Import(state, Parts.Clock, Parts.Heartbeats);
+        RunCheckpoint.Import(state, Parts.Clock, Parts.Entry);
     }
 
     /// <summary>Changes the hashes of this worker's data that the peers compare; see <see cref="DataCheck"/>.</summary>
@@ -133,6 +132,21 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
         Runtime.Steps?.Merge.ResetAfterMerge();
         Loop.Begin(request);
         Parts.Rejections.Begin();
+        Entry.Experiment.HasCheckpoint |= request.StepsDone > 0;
+    }
+
+    /// <inheritdoc cref="StepCoordinator.FindRunAsync"/>
+    public bool? FindRun(TimeSpan limit)
+    {
+        using CallGuard.Scope call = _guard.Enter();
+        return NeedsModel && WaitForDiscovery(Options.Timeout, Options.Timeout) ? ResultOf(Steps.FindRunAsync(_block, limit)) : false;
+    }
+
+    /// <summary>Tells the peers and the relay about the checkpoints, for the next main worker.</summary>
+    public void PublishWriter(WriterState state)
+    {
+        Parts.Heartbeats.Publish(state);
+        Parts.Model!.Supply.SendWriter();
     }
 
     /// <summary>Copies the model of a peer that is already training; see <see cref="DpwaConnection.Bootstrap(TimeSpan?)"/>.</summary>

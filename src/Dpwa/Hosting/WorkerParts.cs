@@ -3,6 +3,7 @@ using Dpwa.Cluster.Membership;
 using Dpwa.Cluster.Rendezvous;
 using Dpwa.Run.Progress;
 using Dpwa.Run.Replicas;
+using Dpwa.Run.StateTransfer;
 using Dpwa.Run.Training;
 using Dpwa.Transport;
 using Dpwa.Transport.Rpc;
@@ -32,6 +33,7 @@ internal sealed class WorkerParts
         Heartbeats.Backdate(start.Uptime);
         Addresses = endpoint.Options.Discovery?.Gossip is null ? null : new(endpoint, transport: endpoint);
         Watch = new(endpoint, Heartbeats, start.Store);
+        Entry = new(endpoint, transport: endpoint, Heartbeats, Clock);
         Rejections = new(endpoint, Heartbeats);
         Loop = new(endpoint, Heartbeats, Clock, Watch, start.Shard);
         if (endpoint.Options.HasToken)
@@ -56,6 +58,8 @@ internal sealed class WorkerParts
 
     /// <summary>The addresses of the token; null without one.</summary>
     public Seeds? Seeds { get; }
+
+    public RunEntry Entry { get; }
 
     public RunWatch Watch { get; }
 
@@ -90,6 +94,7 @@ internal sealed class WorkerParts
         Heartbeats.Fingerprint = model.Layout.Fingerprint;
         return _handler.Model = new(new(Endpoint, transport: Endpoint, Heartbeats, Clock, model, memory, Start.IsRejoining)
         {
+            Entry = Entry,
             RelayHasModel = () => Seeds?.Saved is { Run: > 0 } || Start.Launcher?.HasMark(Endpoint.Name, WorkerMark.RelayHasModel) is true,
             PlannedWork = () => Loop.Request?.StepsOfAll(Endpoint.Peers.WorkerCount),
             Beta1Phase = () => Loop.Scaling.Beta1Phase,

@@ -88,8 +88,8 @@ internal sealed class WorkerQuery : IWorkerQuery
     public async Task<RankAnswer> AskAsync(RankRequest request, CancellationToken ct = default)
     {
         (RankAnswer? answer, ulong sender) = await AskAsync(
-            request, static (link, _) => (RankAnswer.TryRead(link.Message.Fields), link.Message.Sender), maxBody: 0,
-            ct).ConfigureAwait(false);
+            request with { Run = _self.Options.Run }, static (link, _) => (RankAnswer.TryRead(link.Message.Fields), link.Message.Sender),
+            maxBody: 0, ct).ConfigureAwait(false);
         return answer is not null
             ? answer with { IsFromRelay = sender == Relay.Id }
             : throw new TransportException(new(FailureKind.Protocol, $"{_address} sent an invalid answer"));

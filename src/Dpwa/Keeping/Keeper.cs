@@ -31,11 +31,13 @@ internal sealed class Keeper(RpcEndpoint endpoint, Switchboard switchboard, Kept
 
     private readonly Lock _lock = new();
     private readonly AnchorFollower _follower = MethodFactory.CreateFollower(endpoint);
-    private readonly ScheduleTransfer _schedules = new(endpoint, endpoint);
     private volatile ModelCopy? _copy;
 
     /// <summary>The model whose broadcasts are heard.</summary>
     private volatile Manifest? _followed;
+
+    /// <summary>The last report of a checkpoint, and the one that is in the file.</summary>
+    private volatile RunDescription? _reported, _savedReport;
 
     private bool _wasFollowing;
     private ModelOffer _saved;
@@ -57,11 +59,13 @@ internal sealed class Keeper(RpcEndpoint endpoint, Switchboard switchboard, Kept
         }
     }
 
+    public bool HasUnsaved => Held != Saved || (Held != default && !ReferenceEquals(_reported, _savedReport));
+
     private ModelOffer Held => _copy?.Offer ?? default;
 
     private WorkerLog Log => endpoint.Log.Visible;
 
-    /// <summary>Loads the checkpoint, if there is one, and starts. Call it before the relay accepts connections.</summary>
+    /// <summary>Loads the checkpoint, if there is one, and starts. Call it before the relay answers a worker.</summary>
     public static void Start(Relay relay, KeptFile file, TimeSpan interval)
     {
         var keeper = new Keeper(relay.Endpoint, relay.Switchboard, file, interval);
@@ -81,24 +85,33 @@ internal sealed class Keeper(RpcEndpoint endpoint, Switchboard switchboard, Kept
 
     public ValueTask AnswerAsync(Link link)
     {
+        if (link.Message.Type == MessageType.WriterRequest && RecordFormat.TryDecode(link.Message.Fields.Rest) is { } record)
+        {
+            _reported = new(RunStamp.Of(link), record, []);
+            return link.AnswerAsync(new RawMessage(MessageType.Writer));
+        }
+
         bool isOrphaned = switchboard.Furthest?.Offer.Run != _copy?.Manifest.Offer.Run;
         if (_copy is not { IsComplete: true } copy)
             return link.RefuseAsync(Saved != default ? RefusalReason.Busy : RefusalReason.NotReady);
         if (link.Message.Type == MessageType.Ping && Ping.Read(link).EndsDownload)
             copy.Server.Pinned.Release(link.Peer);
-        _schedules.Publish(copy.Manifest.Schedules);
         return link.Message.Type switch
         {
-            MessageType.ManifestRequest => (copy.Manifest with { Sequence = 0, IsOrphaned = isOrphaned }).SendAsync(link),
+            MessageType.ManifestRequest => (WithReport(copy.Manifest) with { Sequence = 0, IsOrphaned = isOrphaned }).SendAsync(link),
             MessageType.Ping => link.AnswerAsync(new Pong(copy.Clock.Info)),
             MessageType.Fetch => copy.Server.AnswerAsync(link, FetchRequest.Read(link)),
-            MessageType.ScheduleRequest => _schedules.AnswerAsync(link),
             _ => link.RefuseAsync(RefusalReason.Unsupported),
         };
     }
 
     private static bool IsOf(Manifest model, in RunStamp stamp) =>
         stamp.Run.Number == model.Offer.Run && stamp.ConflictWith(model.Stamp) is null;
+
+    private Manifest WithReport(Manifest model) =>
+        _reported is { Record.Writer: { } writer } report && IsOf(model, report.Stamp) && writer.Supersedes(model.Run.Record.Writer)
+            ? model with { Run = model.Run with { Record = model.Run.Record with { Writer = writer } } }
+            : model;
 
     private async Task RunAsync()
     {
@@ -134,7 +147,7 @@ internal sealed class Keeper(RpcEndpoint endpoint, Switchboard switchboard, Kept
             Log.HasGap(_pause.TotalSeconds);
         _wasFollowing &= _follower.IsIntact;
         bool needsDownload = furthest is not null && NeedsDownload(furthest.Offer);
-        bool needsSave = Held != Saved && (endpoint.Now >= _savesAt || furthest is null || Held.IsFinal);
+        bool needsSave = HasUnsaved && (endpoint.Now >= _savesAt || furthest is null || Held.IsFinal);
         return needsDownload || needsSave ? UpdateAsync(furthest, needsDownload) : default;
     }
 
@@ -152,13 +165,13 @@ internal sealed class Keeper(RpcEndpoint endpoint, Switchboard switchboard, Kept
             : endpoint.Now >= _downloadedAt + _pause && offer.Supersedes(Held);
     }
 
-    /// <summary>Saves the copy with the present state of the schedules, and then replaces it if that is wanted.</summary>
+    /// <summary>Saves the copy with the present description of the run, and then replaces it if that is wanted.</summary>
     private async ValueTask UpdateAsync(Supplier? worker, bool downloads)
     {
         using ModelReader? reader = worker is null ? null : new(endpoint, worker.Name, worker.Timeout, () => switchboard.DialAsync(worker));
         Manifest? manifest = reader is null ? null : (await reader.DescribeAsync().ConfigureAwait(false)).Value;
-        if (manifest is not null && _follower.IsIntact && IsOf(_copy!.Manifest, manifest.Stamp))
-            _copy.Manifest = manifest with { Offer = Held, Layout = _copy.Manifest.Layout };
+        if (manifest is not null && _follower.IsIntact && !manifest.Offer.IsFinal && IsOf(_copy!.Manifest, manifest.Stamp))
+            _copy.Manifest = _copy.Manifest with { Run = manifest.Run };
         Save();
         if (!downloads)
             return;
@@ -219,12 +232,15 @@ internal sealed class Keeper(RpcEndpoint endpoint, Switchboard switchboard, Kept
     private void Save()
     {
         ModelOffer held = Held;
-        if (held == Saved)
+        RunDescription? reported = _reported;
+        if (!HasUnsaved)
             return;
         try
         {
             string description = _copy!.Description;
+            _copy.Manifest = WithReport(_copy.Manifest);
             file.Save(_copy);
+            _savedReport = reported;
             Saved = held;
             Log.SavedModel(description);
         }

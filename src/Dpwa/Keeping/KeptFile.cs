@@ -16,6 +16,8 @@ internal sealed class KeptFile(string path)
 
     public string Previous { get; } = Path.ChangeExtension(path, ".previous.safetensors");
 
+    public bool Exists => File.Exists(Newest) || File.Exists(Previous);
+
     /// <summary>Loads a file into the memory that a function provides. A damaged one is renamed, so that it replaces no good one.</summary>
     /// <exception cref="DpwaCheckpointException">The file is damaged, or cannot be read.</exception>
     public static void Load(string path, Func<Manifest, ModelCopy> memoryFor)
@@ -43,7 +45,7 @@ internal sealed class KeptFile(string path)
 
         // Moving first frees the space of the oldest file.
         BestEffort.Run(() => File.Move(path, Previous, overwrite: true));
-        CheckpointFile.Write(path, LiveTensor.Of(copy.Memory), [new(StateKey, state)]);
+        CheckpointFile.Write(path, LiveTensor.Of(copy.Memory), [new(StateKey, state)], mode: DurableFile.OwnerOnly);
     }
 
     private static CheckpointFile Open(string path)

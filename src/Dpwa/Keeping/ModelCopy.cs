@@ -17,8 +17,8 @@ internal sealed class ModelCopy
     {
         // The kernel would end the process, and with it the forwarding.
         double needed = 1.25 * manifest.Layout.PayloadLength, available = GC.GetGCMemoryInfo().TotalAvailableMemoryBytes;
-        if (needed > available)
-            throw new DpwaCheckpointException(Invariant($"The model needs {needed / 1e9:0.0} GB of memory, more than this machine has."));
+        if (needed + GC.GetTotalMemory(forceFullCollection: false) > available && needed + GC.GetTotalMemory(true) > available)
+            throw new DpwaCheckpointException(Invariant($"The model needs {needed / 1e9:0.0} GB of memory, more than is available."));
         Manifest = manifest;
         Clock = new(context.Incarnation, counter: 0);
         Replica = new(new(manifest.Layout), Clock, new(context.Options, manifest.Layout), () => context.Now);

@@ -74,7 +74,7 @@ internal sealed class ModelReader : IEndpointOwner, IDisposable
             arrived(start, source);
         }
 
-        copy.Publish(manifest, first, ledger);
+        copy.Publish(manifest with { Offer = manifest.Offer with { Work = ledger.Work } }, first, ledger);
         await source.EndAsync().ConfigureAwait(false);
         await _client.PauseAsync(TimeSpan.Zero).ConfigureAwait(false);
         return default;

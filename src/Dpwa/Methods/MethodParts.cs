@@ -30,7 +30,6 @@ internal sealed class MethodParts
         Hashes = new(clock);
         Transfer = new(context, transport, heartbeats, Replica, clock, Comparison, Hashes);
         Server = new(context, Replica, clock, Hashes);
-        Schedules = new(context, transport);
     }
 
     public WorkerContext Context { get; }
@@ -66,7 +65,7 @@ internal sealed class MethodParts
 
     public SnapshotServer Server { get; }
 
-    public ScheduleTransfer Schedules { get; }
+    public required RunEntry Entry { get; init; }
 
     /// <inheritdoc cref="LateJoin.Saver"/>
     public string? LastSaver { get; set; }
@@ -85,7 +84,7 @@ internal sealed class MethodParts
 
     /// <summary>Creates a late join that copies a model with a function, or as an immutable snapshot.</summary>
     public LateJoin NewLateJoin(CopyModel? copy = null, Func<ModelInfo, bool>? catchesUpWith = null) =>
-        new(Context, Transport, Heartbeats, Clock, Decisions, Schedules, copy ?? Transfer.CopyAsync)
+        new(Context, Transport, Heartbeats, Clock, Decisions, Entry, copy ?? Transfer.CopyAsync)
         {
             Saver = LastSaver,
             RelayHasModel = RelayHasModel,

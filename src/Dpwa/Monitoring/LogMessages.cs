@@ -606,4 +606,10 @@ internal static partial class LogMessages
         "This recipe is short for {Workers} workers: each takes {Each:N0} of its {Steps:N0} steps, so expect a worse model than from one "
             + "process. Train longer, or use fewer workers.")]
     public static partial void RecipeIsShort(this ILogger logger, int workers, double each, double steps);
+
+    [LoggerMessage(
+        204,
+        LogLevel.Warning,
+        "This worker continues a run from which it differs in {Differences}. If this is a new experiment, start it as a new run.")]
+    public static partial void ContinuesOtherExperiment(this ILogger logger, string differences);
 }

@@ -14,6 +14,8 @@ internal sealed partial class DurableFile : IDisposable
     /// <summary>The extension of a file that is still being written, or whose writer was killed.</summary>
     public const string Unfinished = ".saving";
 
+    public const UnixFileMode OwnerOnly = UnixFileMode.UserRead | UnixFileMode.UserWrite;
+
     private readonly string _path, _folder, _temporary;
     private readonly FileStream _file;
 

@@ -14,8 +14,6 @@ namespace Dpwa.Storage;
 /// <param name="folder">The path of the folder, which the first write creates.</param>
 internal sealed class StateStore(string folder)
 {
-    private const UnixFileMode OwnerOnly = UnixFileMode.UserRead | UnixFileMode.UserWrite;
-
     /// <summary>The state of this user's launchers on this machine; null without a home folder, which machines may share.</summary>
     public static StateStore? OfMachine => OfUser?.Child("machines").Child(Environment.MachineName);
 
@@ -60,7 +58,7 @@ internal sealed class StateStore(string folder)
     {
         try
         {
-            Replace(name, text, isSecret ? OwnerOnly : null, flush: true);
+            Replace(name, text, isSecret ? DurableFile.OwnerOnly : null, flush: true);
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {
@@ -91,7 +89,7 @@ internal sealed class StateStore(string folder)
             if (OperatingSystem.IsWindows())
                 Directory.CreateDirectory(folder);
             else
-                Directory.CreateDirectory(folder, OwnerOnly | UnixFileMode.UserExecute);
+                Directory.CreateDirectory(folder, DurableFile.OwnerOnly | UnixFileMode.UserExecute);
             held = new(
                 PathOf("run.lock"), FileMode.OpenOrCreate, FileAccess.Write, FileShare.None, bufferSize: 1, FileOptions.DeleteOnClose);
 

@@ -12,6 +12,8 @@ public sealed class InviteTests : TokenTest
     [InlineData("--invite --workers 2 --join", "run 'dpwa token' there")]
     [InlineData("--invite --workers 2 --local 2 --port 65535", "The port is too high")]
     [InlineData("--port 23700", "--port requires --invite or --join")]
+    [InlineData("--run a", "--run requires --join")]
+    [InlineData("--join --run ..", "The name of a run must have")]
     [InlineData("--join", "DPWA_TOKEN")]
     [InlineData("--join --no-pin dpwa1-secret", "The token must come directly after --join.")]
     [InlineData("--join token.txt", "neither a file nor a token")]

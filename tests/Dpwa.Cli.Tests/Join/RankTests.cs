@@ -69,7 +69,7 @@ public sealed class RankTests
 
     [Theory]
     [InlineData(true, "is already complete")]
-    [InlineData(false, "was stopped before it was complete.*new token")]
+    [InlineData(false, "was stopped before it was complete.*new name")]
     public void A_relay_learns_that_the_run_ended_during_its_outage_and_tells_a_later_machine(bool isComplete, string message)
     {
         StartRelay();
@@ -102,9 +102,48 @@ public sealed class RankTests
         Assert.Equal(!isGathering, joining.IsCompleted);
     }
 
-    private VirtualMachine Machine(int index) => new(_cluster.StartHost(index), Options, seed: Addresses[Server] with { Name = "" });
+    [Fact]
+    public void A_live_run_refuses_another_by_name_but_an_interrupted_one_blocks_nothing_and_leaves_the_memory()
+    {
+        RelayHost relay = StartRelay();
+        Assert.Equal(0, RankOf(Join(Machine(1, "a"))));
+        Assert.Contains("the run a has live workers", Assert.Throws<LaunchException>(() => RankOf(Join(Machine(2, "b")))).Message);
 
-    private void StartRelay() => _cluster.StartRelay(Server, Options);
+        _cluster.Kill(1);
+        Assert.Equal(0, RankOf(Join(Machine(3, "b"))));
+
+        relay.CloseIdle();
+        Assert.Equal(["b"], relay.Relays.Select(run => run.Endpoint.Options.Run));
+    }
+
+    [Fact]
+    public void A_machine_without_a_relay_admits_no_run_of_another_name()
+    {
+        StartLobby(isGathering: false);
+
+        Assert.Contains("has no run of this name", Assert.Throws<LaunchException>(() => RankOf(Join(Machine(1, "a")))).Message);
+    }
+
+    [Fact]
+    public void A_relay_opens_no_run_whose_name_is_a_path()
+    {
+        RelayHost relay = StartRelay();
+
+        Assert.Throws<LaunchException>(() => RankOf(Join(Machine(1, "../a"))));
+
+        Assert.Empty(relay.Relays);
+    }
+
+    private VirtualMachine Machine(int index, string run = "") =>
+        new(_cluster.Host(index) ?? _cluster.StartHost(index), Options with { Run = run }, seed: Addresses[Server] with { Name = "" });
+
+    private RelayHost StartRelay()
+    {
+        VirtualHost host = _cluster.StartHost(Server);
+        var relay = new RelayHost(Options, host, run => new(Options with { Run = run }, host), load: static _ => { });
+        host.Accept = relay.Endpoint.Connections.AcceptedAsync;
+        return relay;
+    }
 
     private void StartLobby(bool isGathering)
     {

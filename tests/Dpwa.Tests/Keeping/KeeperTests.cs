@@ -136,7 +136,7 @@ public sealed class KeeperTests
         PollingWorker other = fleet.Start(0);
         fleet.RunUntil(() => other.HasEnded);
 
-        Assert.Contains($"the run that the relay keeps {reason}. For a new experiment, create a new token.", other.Error);
+        Assert.Contains($"the run that the relay keeps {reason}. To start anew, choose another name", other.Error);
         Assert.Equal(0, other.StepsTaken);
     }
 
@@ -178,6 +178,14 @@ public sealed class KeeperTests
         fleet.RunUntil(() => saver.Dpwa.Worker.TryLinger(TimeSpan.Zero));
 
         Assert.Equal([7], fleet.ReadFile().Weights.Distinct());
+    }
+
+    [Fact]
+    public void Only_the_owner_can_read_the_kept_files()
+    {
+        using RelayedFleet fleet = Halfway();
+        foreach (string path in new[] { fleet.File.Newest, fleet.File.Previous })
+            Assert.True(OperatingSystem.IsWindows() || File.GetUnixFileMode(path) == (UnixFileMode.UserRead | UnixFileMode.UserWrite));
     }
 
     [Fact]

@@ -39,6 +39,8 @@ internal sealed class PollingWorker : IParameterSet
     /// <summary>The weights before the first step.</summary>
     public float[]? FirstWeights { get; private set; }
 
+    public BootstrapResult? Joined { get; private set; }
+
     public int StepsTaken { get; private set; }
 
     public bool HasTrained { get; private set; }
@@ -56,6 +58,9 @@ internal sealed class PollingWorker : IParameterSet
         Dpwa.Worker.BeginPlan(new(DataKind.Counted, LengthUnit.Steps, steps, Samples: 0, Batch: 1));
         try
         {
+            while (await PauseAsync(TimeSpan.FromTicks(1)) && Dpwa.Worker.NeedsModel
+                && (Joined = Dpwa.Worker.Join(timeout: null, TimeSpan.Zero, isOptional: true)) is null)
+                await PauseAsync(StepTime);
             while (await PauseAsync(TimeSpan.FromTicks(1)) && Dpwa.Worker.Continues(TimeSpan.Zero) is not false and var continues)
                 await (continues is null || IsPaused ? PauseAsync(StepTime) : StepAsync());
             HasTrained = true;

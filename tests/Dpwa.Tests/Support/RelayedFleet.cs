@@ -18,7 +18,7 @@ internal sealed class RelayedFleet : IDisposable
 
     public RelayedFleet(int workers, string method = "sparse", bool keeps = true, bool isBehindNat = true)
     {
-        _options = new DpwaOptions { Method = method, Policies = new() { OutlierFilter = false } }.Workers(workers + 1);
+        _options = new DpwaOptions { Method = method }.Workers(workers + 1);
         _keeps = keeps;
         RelayIndex = workers;
         File = new(Path.Combine(_folder.Location, "run.safetensors"));
@@ -47,6 +47,8 @@ internal sealed class RelayedFleet : IDisposable
 
     public int Steps { get; set; } = 600;
 
+    public PolicyOptions Policies { get; set; } = new() { OutlierFilter = false };
+
     public ModelOffer Saved => Relay.Keeper!.Saved;
 
     public void StartRelay()
@@ -63,6 +65,7 @@ internal sealed class RelayedFleet : IDisposable
             Workers = [_options.Workers[rank]],
             Discovery = new() { Gossip = RelayIndex, Seeds = [_options.Workers[RelayIndex].Address] },
             LoggerFactory = Logs,
+            Policies = Policies,
         };
         Workers.Add(new(Cluster, rank, Length, Steps, options)
         {

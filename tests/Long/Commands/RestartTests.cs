@@ -58,7 +58,7 @@ public sealed class RestartTests : TokenTest
         await using DpwaProcess late = await RunAsync("late", "--join", token);
 
         Assert.Equal((0, false), (late.ExitCode, File.Exists(Folder["started"])));
-        Assert.Matches("was stopped before it was complete.*new token", late.OutputText);
+        Assert.Matches("was stopped before it was complete.*new name", late.OutputText);
     }
 
     [Fact]

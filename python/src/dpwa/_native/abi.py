@@ -4,7 +4,7 @@ from typing import Any
 
 Callback = CFUNCTYPE(None, c_void_p)
 
-ABI = 17
+ABI = 18
 BUFFERS = 16
 OK = 0
 PENDING = 1
@@ -58,6 +58,17 @@ ADAPTIVE = 3
 BY_LOSS = 0
 BY_PROGRESS = 1
 NO_FACTOR = 2
+EXACT_DATA = 0
+FLOAT_DATA = 1
+FROZEN_WEIGHTS = 2
+LEARNING_RATE = 3
+SETTING = 4
+BATCH = 5
+NO_MODEL = 0
+WHOLE_MODEL = 1
+STALE_AVERAGES = 2
+SCHEDULES = 0
+HISTORY = 1
 CREATE = 0
 TRAIN = 1
 EVALUATE = 2
@@ -140,6 +151,10 @@ class Hashes(Structure):
                 ("frozen_parts", c_uint32), ("frozen", c_uint32)]
 
 
+class Fingerprint(Structure):
+    _fields_ = [("kind", c_int32), ("count", c_int32), ("name", c_char_p), ("values", POINTER(c_float))]
+
+
 class Outage(Structure):
     _fields_ = [("rank", c_int32), ("is_pause", c_int32), ("start", c_double), ("end", c_double)]
 
@@ -176,8 +191,11 @@ FUNCTIONS: Any = {
     "dpwa_describe_data": (c_int32, [c_int64, POINTER(Hashes)]),
     "dpwa_schedule_pace": (c_int32, [c_int32, c_double, c_double, c_double, c_double, c_int32, POINTER(c_int32), POINTER(c_double)]),
     "dpwa_scale_betas": (c_int32, [POINTER(Scale), POINTER(c_double)]),
-    "dpwa_publish_schedules": (c_int32, [c_int64, c_char_p]),
-    "dpwa_take_schedules": (c_int32, [c_int64, POINTER(c_char_p)]),
+    "dpwa_set_fingerprints": (c_int32, [c_int64, POINTER(Fingerprint), c_int32]),
+    "dpwa_find_run": (c_int32, [c_int64, POINTER(c_int32)]),
+    "dpwa_enter": (c_int32, [c_int64, POINTER(c_int32)]),
+    "dpwa_publish_state": (c_int32, [c_int64, c_int32, c_char_p]),
+    "dpwa_take_state": (c_int32, [c_int64, c_int32, POINTER(c_char_p)]),
     "dpwa_publish_writer": (c_int32, [c_int64, c_double, c_char_p]),
     "dpwa_read_writer": (c_int32, [c_int64, POINTER(c_char_p)]),
     "dpwa_progress": (c_int32, [c_int64, POINTER(Position)]),

@@ -28,18 +28,25 @@ class MovingAverages:
         self.outside: dict[str, Getter] = {}
         #: the names of all EMA tensors, including those inside the model
         self.names: set[str] = set()
+        #: the name of the weight that each of them follows, unless several trained submodules have its shapes
+        self.sources: dict[str, str] = {}
         own = {id(parameter): name for name, parameter in named_parameters(net)}
         for number, average in enumerate(averages):
             getters, suffix = _parameters_of(average), f".ema{number or ''}"
+            matches = list(_matches(getters, net))
+            trained = {id(found[0]): found for _, found in matches if any(one.requires_grad for one in found)}
             if getters and all(id(get()) in own for get in getters):
                 self.names.update(own[id(get())] for get in getters)
+                for followed in trained.values() if len(trained) == 1 else ():
+                    self.sources.update((own[id(get())], own[id(one)]) for get, one in zip(getters, followed))
                 continue
-            if (match := _match(getters, net)) is None:
+            if not matches:
                 raise TypeError(f"The {type(average).__name__} passed as ema does not match the model or any of its submodules. Pass a "
                                 "module with the same parameter shapes, or an object that lists the parameters in shadow_params.")
-            prefix, parameters = match
+            prefix, parameters = matches[0]
             self.outside.update((own[id(one)] + suffix, get) for one, get in zip(parameters, getters) if one.requires_grad)
             self.outside.update((f"{prefix}.{name}{suffix}".lstrip("."), get) for name, get in _statistics_of(average))
+            self.sources.update((name, name.removesuffix(suffix)) for name in self.outside if name.endswith(suffix) and len(trained) == 1)
         self.names.update(self.outside)
 
 
@@ -66,12 +73,11 @@ def _statistics_of(average: Any) -> Iterator[tuple[str, Getter]]:
                 yield plain_name(module, name), functools.partial(module.get_buffer, name)
 
 
-def _match(getters: list[Getter], net: torch.nn.Module) -> tuple[str, list[torch.nn.Parameter]] | None:
-    """Returns the name and parameters of the outermost module whose parameters, or trainable parameters, have the same shapes."""
+def _matches(getters: list[Getter], net: torch.nn.Module) -> Iterator[tuple[str, list[torch.nn.Parameter]]]:
+    """Yields the name and parameters of each module whose parameters, or trainable parameters, have the same shapes, outermost first."""
     shapes = [get().shape for get in getters]
     for prefix, module in net.named_modules() if shapes else ():
         every = list(module.parameters())
         for parameters in (every, [one for one in every if one.requires_grad]):
-            if [one.shape for one in parameters] == shapes:
-                return plain_name(net, prefix), parameters
-    return None
+            if [one.shape for one in parameters] == shapes and parameters[0] is not getters[0]():
+                yield plain_name(net, prefix), parameters

@@ -17,10 +17,13 @@ from .._process.identity import WorkerInfo
 from .._process.randomness import Generators
 from ..islands._group import current_island
 from ..worker import Drawn, Worker
-from ._hashes import StableHash, fields_of, stable_hash
+from ._hashes import SPREAD, StableHash, probe, stable_hash
 from ._loaders import divide, innermost, install, length_of, processes_of, share_of
-from ._orders import INSPECTED, ComputedOrder
-from ._streams import PROBED, StreamOrder
+from ._orders import INSPECTED, ComputedOrder, layers_of
+from ._streams import StreamOrder
+
+# The number of samples that the workers compare. It finds a change in a tenth of the dataset 97 times in 100.
+COMPARED = 32
 
 
 class Feed:
@@ -62,6 +65,7 @@ class Feed:
         self._steps_after_pass, self._island = steps_after_pass, current_island()
         self._worker: Worker | None = None
         self._plan = create_plan(COUNTED, STEPS, 0, 0, 0)
+        self._probes: list[list[Any]] = [[], []]
         self._consumed = self._batches = self._in_step = 0
         self._has_drawn = self._is_exhausted = False
 
@@ -133,7 +137,7 @@ class Feed:
         needs_ledger = saved_data == DIVIDED or (self._stream is not None and (is_resumed or steps is None))
         is_common = world_size > 1 or self._island.size > 1 or self.workers_per_step > 1 or needs_ledger
         self.draws = share is not None and (world_size > 1 and epochs is not None if self._has_own_data else is_common)
-        size = share.samples_per_batch if share else 1 if inner is None else (_batch_size(inner) or 1) * self._island.size
+        size = self.batch_size()
         data = OWN_DATA if self._has_own_data and epochs is not None else COUNTED if not self.draws else STREAM if self._stream else DIVIDED
         unit, length = (STEPS, steps or 0) if epochs is None else (EPOCHS, epochs)
         plan = create_plan(data, unit, length, 0, size * self.accumulation)
@@ -170,11 +174,26 @@ class Feed:
     def stream_state(self) -> Any:
         return self._stream.state() if self._stream and self._plan.data == STREAM and self._reads else None
 
+    def batch_size(self) -> int:
+        """Returns the samples in one batch of this worker, or 1 if they are not known."""
+        share, inner = self._share, innermost(self.loader)
+        return share.samples_per_batch if share else 1 if inner is None else (_batch_size(inner) or 1) * self._island.size
+
+    def sample(self) -> dict[str, list[float]]:
+        """Reads some of the common data twice. Returns the digests of each field that is not augmented at random."""
+        if self._share and not self._has_own_data and self._reads:
+            # The items of a stream without a batch size are batches, whose size may differ.
+            self._probes = self._read_twice() if not self._stream else self._stream.probes if self._share.batching.size else [[], []]
+        first, second = ({name: [digests.get(name, 0) for _, digests in read] for name in (read[0][1] if read else ())}
+                         for read in self._probes)
+        return {name: column for name, column in first.items() if column == second.get(name)}
+
     def hashes(self) -> tuple[int, StableHash]:
         """Returns hashes of the order and of some samples that the workers shard. They are 0 if the workers shard none."""
         if self._stream and self._plan.data == STREAM and self._reads:
             return 0, self._stream.content
-        return (self._order_hash(), self._content_hash()) if self._plan.data == DIVIDED else (0, StableHash())
+        first, second = ([fields for fields, _ in read] for read in self._probes)
+        return (self._order_hash(), stable_hash(first, second)) if self._plan.data == DIVIDED else (0, StableHash())
 
     def has_stream_differed(self) -> bool:
         return self._stream is not None and self._plan.data == STREAM and self._reads and not self._stream.content.parts
@@ -189,17 +208,21 @@ class Feed:
         indices = [int(index) for index in subset[:INSPECTED]] if hasattr(subset, "__getitem__") else []
         return zlib.crc32(repr(indices).encode(), self._share.order.hash())
 
-    def _content_hash(self) -> StableHash:
+    def _read_twice(self) -> list[list[Any]]:
         """Reads a few samples twice. A loader process does so if the loader has any, because a dataset may open files on first use."""
         assert self._share
-        loader, entries = innermost(self.loader), list(itertools.islice(self._share.order.one_pass(0, 0), PROBED))
+        loader, entries = innermost(self.loader), list(itertools.islice(self._share.order.one_pass(0, 0), COMPARED))
         if loader.batch_sampler is not None and self._share.batching.size is None:
-            entries = list(itertools.islice(itertools.chain.from_iterable(entries), PROBED))
+            entries = list(itertools.islice(itertools.chain.from_iterable(entries), COMPARED))
+        # The order of these samplers may depend on the batch size, or begin with only one class.
+        is_grouped = any(type(one).__name__ == "LengthGroupedSampler" for one in layers_of(self._share.whole))
+        if (is_grouped or isinstance(self._share.order, ComputedOrder)) and (size := length_of(loader.dataset)):
+            entries = [number * SPREAD % size for number in range(min(size, COMPARED))]
         processes = {**(options := processes_of(loader) or {}), "num_workers": 1 if options else 0}
         with contextlib.suppress(Exception), Generators(0).active():  # the training reports a broken sample where the script expects it
-            reads = list(DataLoader(loader.dataset, None, sampler=entries * 2, collate_fn=fields_of, **processes))
-            return stable_hash(reads[:len(entries)], reads[len(entries):])
-        return StableHash()
+            reads = list(DataLoader(loader.dataset, None, sampler=entries * 2, collate_fn=probe, **processes))
+            return [reads[:len(entries)], reads[len(entries):]]
+        return [[], []]
 
     def end_step(self) -> tuple[int, int]:
         """Returns the number of drawn batches in this step, and the number of samples that the script chose itself."""

@@ -15,7 +15,7 @@ from torch.utils.data import DataLoader
 
 from .._process.randomness import Generators
 from ..worker import Drawn
-from ._hashes import StableHash, fields_of, stable_hash
+from ._hashes import StableHash, fields_of, probe, stable_hash
 from ._orders import Order, generators_of
 from ._reader import Reader
 
@@ -126,8 +126,13 @@ class StreamOrder(Order):
         self._whole.rewind()
 
     @functools.cached_property
+    def probes(self) -> list[list[Any]]:
+        """Two reads of the first items."""
+        return [[probe(item) for item in itertools.islice(self.one_pass(0, 0), PROBED)] for _ in range(2)]
+
+    @functools.cached_property
     def _probed(self) -> StableHash:
-        first, second = ([fields_of(item) for item in itertools.islice(self.one_pass(0, 0), PROBED)] for _ in range(2))
+        first, second = ([fields for fields, _ in read] for read in self.probes)
         if not first:
             raise ValueError("The stream has no items.")
         return stable_hash(first, second, must_vary=True)

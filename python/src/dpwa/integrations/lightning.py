@@ -15,7 +15,7 @@ from torch.utils.data import SequentialSampler
 from .. import launch
 from .._native.engine import LOGGER
 from .._patches import ranks, versions
-from .._patches.members import wrapped
+from .._patches.members import replaced, wrapped
 from .._process import identity
 from ..data import length_of, share_of
 from ..schedules._follow import Pace
@@ -23,7 +23,7 @@ from .accumulation import why_code_keeps
 from .counters import make_plain
 from .lightning_loops import USED, RunLoops, averages_of
 from .lightning_ranks import AllRanks, OneProcess
-from .lightning_writer import LightningWriter
+from .lightning_writer import LightningWriter, move_records
 from .session import Session
 
 # Callbacks that would make each worker train something different, with advice for the error message.
@@ -134,33 +134,12 @@ class DpwaStrategy:
 
     def on_train_start(self) -> None:
         trainer, session = self.lightning_module.trainer, self._session
-        feed = self._describe_feed(trainer)
-        # A checkpoint written without Dpwa may have had another world size, and so another number of steps per epoch.
-        per_epoch = feed["epochs"] and feed["steps_per_epoch"]
-        done = trainer.global_step if self.lightning_module.automatic_optimization else trainer.fit_loop.epoch_loop._batches_that_stepped
-        if per_epoch and not 0 <= done - trainer.current_epoch * per_epoch <= per_epoch:
-            done = max(min(1, done), trainer.current_epoch * per_epoch)
-        if self._state:
-            self.optimizers[-1].param_groups[0]["dpwa"] = self._state
-        is_planned = self._is_regular and feed["is_read_fully"] and (feed["epochs"] or math.isfinite(self._steps))
-        feed["split"] = session.split(
-            feed["accumulation"], feed["loader"], (trainer.ckpt_path or self._state) and self.optimizers[-1],
-            obstacle=None if is_planned else "it counts its own steps",
-            doubt=why_code_keeps([self.lightning_module, *trainer.callbacks], "accumulate_grad_batches", True, harmless=["__init__"]))
-        training = self.training = session.create_training(
-            self.lightning_module, self.optimizers, self._steps, feed=feed, steps_done=done if trainer.ckpt_path else 0,
-            ema=averages_of(trainer), include_frozen="BaseFinetuning" in _callbacks_of(trainer))  # that callback will unfreeze layers
-        training._steps.is_manual = self._is_regular and not self.lightning_module.automatic_optimization
-        has_epochs = feed["steps_per_epoch"] or (training._feed.is_common_stream and session.has_peers)
-        for config in self.lr_scheduler_configs if training._position.has_plan else []:
-            if config.interval == "step" or has_epochs:
-                training._schedules.add(config.scheduler, pace=Pace(config.interval == "epoch", 1 / config.frequency))
+        training = self.training = session.prepare(self._create_training, self._settings())
         if training._position.has_plan and session.has_peers and not self.lr_scheduler_configs:
             training._schedules.watch([self.lightning_module, *trainer.callbacks])
         self._writer = LightningWriter(trainer, session)
         session.begin(trainer.global_step - self._steps_before)
-        if self._writer.check():
-            self._writer.publish()  # the folders of the logs
+        self._writer.begin()
         self._loops = RunLoops(trainer, session, self._steps_before, self._epochs_before)
         trainer.fit_loop.max_epochs, trainer.fit_loop.epoch_loop.max_steps = self._limits
         self._follow_training()
@@ -213,6 +192,12 @@ class DpwaStrategy:
                 self._writer.publish(str(filepath))
         self._has_saved = True
 
+    def load_checkpoint(self, *args: Any, **kwargs: Any) -> Any:
+        checkpoint = self._base.load_checkpoint(*args, **kwargs)
+        for callback in self.lightning_module.trainer.checkpoint_callbacks if self.lightning_module else ():
+            move_records((checkpoint.get("callbacks") or {}).get(callback.state_key, {}), getattr(callback, "dirpath", None))
+        return checkpoint
+
     def on_exception(self, exception: BaseException) -> None:
         if not self._has_ended:
             self._session.abort(exception)
@@ -226,12 +211,14 @@ class DpwaStrategy:
 
     def _call_hooks(self, call: Callable[..., Any], trainer: Any, name: str, *args: Any, **kwargs: Any) -> Any:
         """Calls a hook of the callbacks or of the module. Those that may write a checkpoint first check the role."""
+        if name in ("on_fit_start", "on_train_start"):
+            return self._call_start_hooks(call, trainer, name, *args, **kwargs)
         if not (self._loops and name.startswith("on_")):
             return call(trainer, name, *args, **kwargs)
         if name == "on_train_end":
             self._loops.remove()
             self._session.end(self._writer.save_last, trainer.should_stop)  # one that has only reached its own limits waits for the others
-            self._writer.has_best()
+            self._writer.end()
             self._loops = None
         elif name in ("on_train_batch_end", "on_validation_end", "on_train_epoch_end"):
             self._writer.check()
@@ -239,9 +226,49 @@ class DpwaStrategy:
             args = (*args[:-1], self._loops.index_in_hook(args[-1]))
         with ranks.guard(self.training.is_main_worker):
             output = call(trainer, name, *args, **kwargs)
+        if name in ("on_validation_end", "on_train_epoch_start", "on_train_batch_start"):
+            self._writer.publish_history(is_due=name != "on_train_batch_start")
         if name == "on_train_batch_end":
             self._session.is_leaving = trainer.should_stop and self._has_saved
         return output
+
+    def _call_start_hooks(self, call: Callable[..., Any], trainer: Any, name: str, *args: Any, **kwargs: Any) -> Any:
+        """Calls them with the run's weights and step. Lightning restores a checkpoint's optimizer only after ``on_fit_start``."""
+        loop = trainer.fit_loop
+        is_ready = loop._combined_loader is not None and self._steps > 0 and (name == "on_train_start" or not trainer.ckpt_path)
+        owners = trainer.callbacks if "callback" in call.__name__ else [self.lightning_module]
+        step = self._steps_before + self._session.enter_before(name, owners if is_ready else [], self._create_training, self._settings())
+        total = loop.epoch_loop.automatic_optimization.optim_progress.optimizer.step.total
+        with replaced(total, "completed", step) if step > trainer.global_step else contextlib.nullcontext():
+            return call(trainer, name, *args, **kwargs)
+
+    def _settings(self) -> Any:
+        trainer = self.lightning_module.trainer
+        return [*self.optimizers, *self.lr_scheduler_configs, trainer.accumulate_grad_batches]
+
+    def _create_training(self) -> None:
+        trainer, session = self.lightning_module.trainer, self._session
+        feed = self._describe_feed(trainer)
+        # A checkpoint written without Dpwa may have had another world size, and so another number of steps per epoch.
+        per_epoch = feed["epochs"] and feed["steps_per_epoch"]
+        done = trainer.global_step if self.lightning_module.automatic_optimization else trainer.fit_loop.epoch_loop._batches_that_stepped
+        if per_epoch and not 0 <= done - trainer.current_epoch * per_epoch <= per_epoch:
+            done = max(min(1, done), trainer.current_epoch * per_epoch)
+        if self._state:
+            self.optimizers[-1].param_groups[0]["dpwa"] = self._state
+        is_planned = self._is_regular and feed["is_read_fully"] and (feed["epochs"] or math.isfinite(self._steps))
+        feed["split"] = session.split(
+            feed["accumulation"], feed["loader"], (trainer.ckpt_path or self._state) and self.optimizers[-1],
+            obstacle=None if is_planned else "it counts its own steps",
+            doubt=why_code_keeps([self.lightning_module, *trainer.callbacks], "accumulate_grad_batches", True, harmless=["__init__"]))
+        training = session.create_training(
+            self.lightning_module, self.optimizers, self._steps, feed=feed, steps_done=done if trainer.ckpt_path else 0,
+            ema=averages_of(trainer), include_frozen="BaseFinetuning" in _callbacks_of(trainer))  # that callback will unfreeze layers
+        training._steps.is_manual = self._is_regular and not self.lightning_module.automatic_optimization
+        has_epochs = feed["steps_per_epoch"] or (training._feed.is_common_stream and session.has_peers)
+        for config in self.lr_scheduler_configs if training._position.has_plan else []:
+            if config.interval == "step" or has_epochs:
+                training._schedules.add(config.scheduler, pace=Pace(config.interval == "epoch", 1 / config.frequency))
 
     def _set_up_shards(self, trainer: Any) -> None:
         """Sets up the optimizers. They may ask for the loader's length, but only they show whether the shards must be fixed."""

@@ -3,15 +3,17 @@ from __future__ import annotations
 
 import logging
 import signal
+from collections.abc import Iterable
 from typing import Any, Callable
 
 from .. import _standby, launch
 from .._native.engine import ConfigurationError, tell
 from .._process import identity
 from .._resumption import saved_split
+from ..adapters._changes import sample_of
 from ..data import Feed, divide, workers_per_step
 from ..islands._group import current_island
-from ..training import Training
+from ..training import Stage, Training
 from .accumulation import why_loader_keeps
 from .counters import moved
 
@@ -19,11 +21,14 @@ from .counters import moved
 OPTIONS = {"ddp_ranks", "divide_data", "divide_accumulation", "scale_lr", "ema", "include", "exclude", "include_frozen", "method", "name",
            "config_file"}
 
+FRAMEWORKS = ("transformers.", "lightning.", "pytorch_lightning.")
+
 
 class Session:
     """The options of a framework's trainer, its current training, and the global step that it shows."""
 
     training: Any = None
+    _prepared: Any = None  #: what a training that has not begun was created for
     stands_by = False  #: whether the program is unchanged, so that only the saver runs its rest
     #: whether a callback has saved and stopped. It then expects a resume, as after a preemption notice, so the others train on.
     is_leaving = False
@@ -78,6 +83,32 @@ class Session:
         self.training = Training(*arguments, _feed=Feed(**feed, is_own=self._divide_data is False), ddp_ranks=self.ddp_ranks,
                                  **defaults | self._options)
         return self.training
+
+    def prepare(self, create: Callable[[], None], settings: Any) -> Any:
+        """Creates the training, and again if a start hook has changed its settings or its model, or has overwritten the run's weights."""
+        is_current = self.training and self.training._stage is Stage.CREATED and self._prepared == self._signature(settings)
+        if not all(current_island().gather("begin the training", bool(is_current))):
+            copies = self.training._followers.copies if self.training else []
+            create()
+            self.training._followers.copies = copies
+            self._prepared = self._signature(settings)
+        return self.training
+
+    def enter_before(self, hook: str, owners: Iterable[Any], create: Callable[[], None], settings: Any) -> int:
+        """Gives a start hook of the program the weights of a run that is under way, as a resume does. Returns the run's step, or 0."""
+        modules = (getattr(getattr(one, hook, None), "__module__", None) or "" for one in owners)
+        has_own_hook = any(current_island().gather("begin the training", not all(one.startswith(FRAMEWORKS) for one in modules)))
+        if not (self.has_peers and has_own_hook and self.prepare(create, settings)._enter_if_under_way()):
+            return 0
+        self._prepared, training = self._signature(settings), self.training
+        position = current_island().lead("read the position of the run", training.worker._position)
+        return int(position.progress * training.steps + 1e-6 if training._position.known_steps else position.step)
+
+    def _signature(self, settings: Any) -> Any:
+        training = self.training
+        return settings, [len(one.param_groups) for one in training._optimizers], [
+            (name, one.shape, one.dtype, one.requires_grad, training._has_entered and one.requires_grad and sample_of(one))
+            for name, one in training.worker._tensors().items()]
 
     def begin(self, resumed_step: int) -> None:
         """Joins the run. The step of a checkpoint may be a little ahead of its ledger."""

@@ -12,15 +12,13 @@ from typing import Any, Callable
 from .. import _standby
 from .._native.engine import LOGGER
 from .._patches.members import replaced
-from .writer import Writer
+from .writer import Writer, locate, stamp_of
 
 # The Trainer writes this file last.
 STATE = "trainer_state.json"
 
 # The state of the run needs its own file, because loading a sharded optimizer drops unknown keys.
 RUN = "dpwa_state.json"
-
-BEST = ("best_metric", "best_global_step", "best_model_checkpoint")
 
 
 def list_checkpoints(folder: str | Path) -> list[Path]:
@@ -92,13 +90,19 @@ class TrainerWriter(Writer):
     def end(self) -> None:
         """Makes the final model the last checkpoint, and keeps the Trainer from loading a wrong best one."""
         trainer, session = self._trainer, self._session
-        session.end(lambda: trainer.args.save_strategy in ("steps", "epoch") and trainer._save_checkpoint(trainer.model, None))
-        if not self.has_best():
+        saves = trainer.args.save_strategy in ("steps", "epoch") and not self._lead("find the last checkpoint", self._was_saved)
+        session.end(lambda: saves and trainer._save_checkpoint(trainer.model, None))
+        if self.absent_best():
             trainer.state.best_model_checkpoint = None
             if session.is_main:
                 self.publish()
             elif session.stands_by and trainer.args.load_best_model_at_end:
                 _standby.fail(self._training, "Without that checkpoint, this worker cannot follow the others into the next training.")
+
+    def _was_saved(self) -> bool:
+        """Returns whether the program only runs again, and the last checkpoint exists. This worker has no optimizer state for it."""
+        is_last = not self._training.steps_taken and self._number >= self._session.step
+        return is_last and stamp_of(str(self._folder / f"checkpoint-{self._number}")) == self._inherited["last"]
 
     def _rotate(self) -> None:
         """Keeps the newest and the best, like the Trainer, but by their numbers instead of their times."""
@@ -127,17 +131,23 @@ class TrainerWriter(Writer):
 
     @property
     def state(self) -> Any:
-        return [self._folder.name, self._number, {name: getattr(self._trainer.state, name) for name in BEST}]
+        own = self._trainer.state
+        return [self._folder.name, self._number, own.best_metric, own.best_global_step, *os.path.split(own.best_model_checkpoint or "")]
 
     @state.setter
     def state(self, state: Any) -> None:
-        own, (folder, self._number, best) = self._trainer.state, state
+        own = self._trainer.state
+        folder, self._number, own.best_metric, own.best_global_step, earlier, best = state
         if folder != self._folder.name and self._has_role:
             LOGGER.warning("The checkpoints up to step %d are in a folder named %s, but this worker's output_dir is %s. To keep them in "
                            "one place, give all workers the same name, without the time.", self._number, folder, self._folder)
-        vars(own).update(best)
+        # The writer may have been lost after a checkpoint, but before it could tell. The Trainer also forgets a path that has moved.
+        if own.best_global_step and (own.best_global_step == self._number or not best):
+            found = read_state(self._folder / (name := f"checkpoint-{own.best_global_step}"))
+            best = name if found and found.get("best_metric") == own.best_metric else best
+        own.best_model_checkpoint = locate(best, self._trainer.args.output_dir, earlier) or None
         if last := read_state(self._folder / f"checkpoint-{self._number}"):
             own.log_history = last["log_history"] + [entry for entry in own.log_history if entry["step"] > self._number]
 
     def best_paths(self) -> list[str]:
-        return [self._trainer.state.best_model_checkpoint]
+        return [self._trainer.state.best_model_checkpoint or ""]

@@ -2,19 +2,24 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import math
 from typing import Any
 
-from transformers.trainer_callback import CallbackHandler, TrainerCallback
+from transformers.trainer_callback import CallbackHandler, ExportableState, TrainerCallback
 
 from .._patches import ranks
 from .._patches.members import replaced, wrapped
 from ..data import length_of
 from ..schedules._follow import Pace
 from .accumulation import why_code_keeps
+from .history import History
 from .trainer_checkpoints import TrainerWriter
 
 ACCUMULATION = "gradient_accumulation_steps"
+
+# A worker that joins late gets this many of the last log entries, or all if it can read the last checkpoint.
+MAX_LOG = 10_000
 
 
 class Passes(int):
@@ -30,6 +35,7 @@ class RunEvents(CallbackHandler):
     """Takes the place of the Trainer's callback handler. The Trainer's own loop makes passes, and this class finds the epochs in them."""
 
     trainer: Any
+    _published: int  #: the length of the log when it was last published
     _whole = 0  #: the program's accumulation, while the Trainer's loop uses a part of it
 
     def own_accumulation(self) -> Any:
@@ -54,13 +60,16 @@ class RunEvents(CallbackHandler):
     def on_train_begin(self, args: Any, state: Any, control: Any, **options: Any) -> Any:
         trainer = self.trainer
         state.num_train_epochs = trainer._passes.epochs or int(trainer._passes)
-        control = super().on_train_begin(args, state, control, **options)
-        training = self._training = trainer.dpwa = self._create_training(args, state)
+        step = trainer._session.enter_before("on_train_begin", self.callbacks, self._create_training, self._settings())
+        with replaced(state, "global_step", step) if step > state.global_step else contextlib.nullcontext():
+            control = super().on_train_begin(args, state, control, **options)
+        training = self._training = trainer.dpwa = trainer._session.prepare(self._create_training, self._settings())
         if training._feed.split > 1:
             self._divide_accumulation(args, training._feed.accumulation)
-        training._schedules.add(trainer.lr_scheduler, pace=Pace(False, 1))
         trainer._writer = TrainerWriter(trainer)
         trainer._session.begin(state.global_step)
+        self._begin_history(state)
+        trainer._writer.begin()
         args.ignore_data_skip |= training._feed.draws  # the engine knows which samples remain
         if training.done and hasattr(trainer, "_run_epoch"):
             trainer._patches.enter_context(replaced(trainer, "_run_epoch", self._skip_epoch))
@@ -115,8 +124,28 @@ class RunEvents(CallbackHandler):
         earlier, self._logged = self._logged, self._training.metrics
         return self._logged.loss_since(earlier)
 
-    def _create_training(self, args: Any, state: Any) -> Any:
+    def publish_history(self) -> None:
+        """Publishes the log whenever it has grown by 1 %, so that a long one costs no more for each entry."""
+        if (entries := len(self.trainer.state.log_history)) > 1.01 * self._published:
+            self._published = entries
+            self._history.publish()
+
+    def _begin_history(self, state: Any) -> None:
+        def extend(log: list[Any]) -> None:
+            last = max((entry["step"] for entry in state.log_history), default=-1)
+            state.log_history += [entry for entry in log if last < entry["step"] <= self.trainer._session.step]
+
+        callbacks = [(type(one).__name__, functools.partial(lambda own: own.state()["attributes"], one), vars(one).update)
+                     for one in self.callbacks if isinstance(one, ExportableState)]
+        self._history, self._published = History(self._training, [("The log", lambda: state.log_history[-MAX_LOG:], extend), *callbacks]), 0
+        self._history.load()
+
+    def _settings(self) -> Any:
         trainer = self.trainer
+        return trainer.model, trainer.optimizer, trainer.lr_scheduler, trainer.state.max_steps, trainer.args.gradient_accumulation_steps
+
+    def _create_training(self) -> None:
+        trainer, args, state = self.trainer, self.trainer.args, self.trainer.state
         feed = dict(loader=trainer._loader, epochs=None if args.max_steps > 0 else args.num_train_epochs,
                     steps_per_epoch=length_of(trainer._loader) and trainer._steps_per_epoch, accumulation=args.gradient_accumulation_steps)
         # A checkpoint written without Dpwa may have had another world size, and so another number of steps per epoch.
@@ -127,7 +156,8 @@ class RunEvents(CallbackHandler):
         doubt = (why_code_keeps([trainer], ACCUMULATION, harmless=("training_step", "compute_loss"))
                  or why_code_keeps(self.callbacks, ACCUMULATION, only_if_set=True, harmless=["__init__"]))
         feed["split"] = trainer._session.split(feed["accumulation"], trainer._loader, done and trainer.optimizer, obstacle, doubt)
-        return trainer._session.create_training(trainer.model, trainer.optimizer, state.max_steps, feed=feed, steps_done=done)
+        training = trainer._session.create_training(trainer.model, trainer.optimizer, state.max_steps, feed=feed, steps_done=done)
+        training._schedules.add(trainer.lr_scheduler, pace=Pace(False, 1))
 
     def _divide_accumulation(self, args: Any, part: int) -> None:
         """Changes only the Trainer's loop, which has already computed the steps of the run and of the schedule."""

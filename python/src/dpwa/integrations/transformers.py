@@ -179,6 +179,7 @@ class _Worker(Trainer):
                 tr_loss.fill_(loss * steps)
         with self.callback_handler.own_accumulation():
             super()._maybe_log_save_evaluate(tr_loss, *args, **kwargs)
+            self.callback_handler.publish_history()
             is_after_epoch, self._is_after_epoch = self._is_after_epoch, False
             if is_after_epoch and self.control.should_training_stop:
                 self._writer.end()

@@ -1,16 +1,17 @@
 """The role of the worker that logs and writes checkpoints, and the state that moves with it."""
 from __future__ import annotations
 
-import base64
 import contextlib
-import json
+import itertools
 import os
 import socket
 import zlib
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 from .._native.engine import LOGGER
+from .history import pack, unpack
 
 # A checkpoint is recognized by this many bytes at its end, where an archive has its checksums and a Trainer's state its last log.
 STAMPED = 4096
@@ -25,10 +26,16 @@ class Writer:
 
     def __init__(self, trainer: Any, session: Any) -> None:
         self._trainer, self._session, self._training, self._lead = trainer, session, session.training, session.training._island.lead
-        self._initial: Any = {"progress": -1, "state": self.state, "best": {}}
+        self._initial: Any = {"progress": -1, "state": self._lead("list the checkpoints", lambda: self.state), "best": [], "last": 0}
         self._record = self._initial
         self._progress, self._has_role = 0.0, False
         self._last_file = ""
+
+    def begin(self) -> None:
+        """Takes the run's records, as a resume does. Even a worker that does not write needs the best metric, to stop early."""
+        self._inherited = self._read()
+        if self._session.has_peers:
+            self.state = self._inherited["state"]
 
     def check(self) -> bool:
         """Returns whether this worker writes now. It loses the role if another has written this step or a later one meanwhile."""
@@ -54,17 +61,16 @@ class Writer:
         self._last_file = written if os.path.exists(written) else self._last_file
         self._record = self._lead("publish a checkpoint", lambda: self._send(written))
 
-    def has_best(self) -> bool:
-        """Returns whether the best checkpoints are on this machine's disk, and names the host of each that is not."""
+    def absent_best(self) -> list[str]:
+        """Returns the best checkpoints that are not on this machine's disk, and names their hosts."""
         if not self._has_role:
             self._adopt()
-        best = self._record["best"]
-        absent = self._lead("find the best checkpoints", lambda: [path for path in best if best[path][1] not in (None, _stamp(path))])
-        for path in absent:
-            LOGGER.warning("The best checkpoint, %s, was written on the host %s, and is not on this disk. This worker keeps the final "
-                           "weights. To use the best ones, copy that checkpoint, or give all machines a shared folder.",
-                           path, best[path][0])
-        return not absent
+        absent = self._lead("find the best checkpoints", lambda: [
+            (path, host) for path, (_, host, stamp) in zip(self.best_paths(), self._origins()) if stamp not in (None, stamp_of(path))])
+        for path, host in absent:
+            LOGGER.warning("The best checkpoint, %s, was written on %s, and is not on this disk. This worker keeps the final weights. To "
+                           "use the best ones, copy that checkpoint, or give all machines a shared folder.", path, host)
+        return [path for path, _ in absent]
 
     def _check_last_file(self) -> None:
         if self._last_file and not os.path.exists(self._last_file):
@@ -76,20 +82,40 @@ class Writer:
         self._record, self._last_file = self._read(), ""
         self.state = self._record["state"]
 
+    def _origins(self, written: str = "") -> Iterator[list[Any]]:
+        """Yields the name, the host and the stamp of each best checkpoint. The stamp is ``None`` if it cannot be checked."""
+        for path, known in zip(self.best_paths(), itertools.chain(self._record["best"], itertools.repeat([None]))):
+            name = os.path.basename(path)
+            if path == written or not path or "://" in path:
+                yield [name, f"the host {socket.gethostname()}", stamp_of(path) if path else None]
+            else:
+                yield known if known[0] == name else [name, "another machine", stamp_of(path) or 0]
+
     def _send(self, written: str) -> Any:
-        known = {**self._record["best"], written: [socket.gethostname(), written and _stamp(written)]}
         progress = max(self._progress, self._record["progress"])
-        text = json.dumps({"progress": progress, "state": self.state,
-                           "best": {path: known[path] for path in self.best_paths() if path and path in known}}, default=float)
-        self._training.worker._notify("publish_writer", progress, base64.b64encode(zlib.compress(text.encode())))
-        return json.loads(text)
+        text = pack({"progress": progress, "state": self.state, "best": list(self._origins(written)),
+                     "last": (written and stamp_of(written)) or self._record["last"]})
+        self._training.worker._notify("publish_writer", progress, text)
+        return unpack(text)
 
     def _read(self) -> Any:
         text = self._lead("read the writer's state", self._training.worker._read_writer)
-        return json.loads(zlib.decompress(base64.b64decode(text))) if text else self._initial
+        return unpack(text) if text else self._initial
 
 
-def _stamp(checkpoint: str) -> int | None:
+def relative(path: str, folder: Any) -> str:
+    """Returns the name of a checkpoint within an output folder. One that is elsewhere keeps its whole path."""
+    prefix = os.path.join(folder, "")
+    return path.removeprefix(prefix) if path.startswith(prefix) or not path or "://" in path else os.path.abspath(path)
+
+
+def locate(name: str, own: Any, earlier: Any) -> str:
+    """Returns the path of a checkpoint in this worker's folder, unless it can only be read in that of the earlier writer."""
+    paths = [os.path.join(folder, name) if name and "://" not in name else name for folder in (own, earlier)]
+    return next(filter(os.path.exists, paths), paths[0])
+
+
+def stamp_of(checkpoint: str) -> int | None:
     for path in Path(checkpoint), Path(checkpoint, "trainer_state.json"), Path(checkpoint, "meta.pt"):
         with contextlib.suppress(OSError), path.open("rb") as file:
             file.seek(max(0, path.stat().st_size - STAMPED))

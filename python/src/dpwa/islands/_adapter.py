@@ -129,8 +129,11 @@ class IslandWorker(Worker):
         if self._island.rank == 0:
             super()._notify(function, *arguments)
 
-    def _take_schedules(self) -> str:
-        return self._island.lead("copy the learning rates", lambda: Worker._take_schedules(self))
+    def _ask(self, function: str) -> int:
+        return self._exchange("join the run", lambda: Worker._ask(self, function))
+
+    def _take_state(self, part: int) -> str:
+        return self._island.lead("copy the state of the program", lambda: Worker._take_state(self, part))
 
 
 class IslandAdapter(DpwaPyTorchAdapter, IslandWorker):
@@ -159,6 +162,10 @@ class IslandAdapter(DpwaPyTorchAdapter, IslandWorker):
         if self._steps == COMPARED_STEP:
             self._compare_replicas()
         return super()._step(loss, consumed, counted, tokens)
+
+    def _ask(self, function: str) -> int:
+        self._reshard()
+        return super()._ask(function)
 
     def _after_merge(self, function: str) -> None:
         with torch.inference_mode(False):

@@ -26,6 +26,9 @@ WATCHED_STEPS = 3
 # The counters of PyTorch's and ema-pytorch's moving averages. While they are 0, an update overwrites the average with the model.
 COUNTERS = ("n_averaged", "initted", "step")
 
+# The step sizes that Prodigy and D-Adaptation have found. Their other scalars belong to the state of each weight, which starts anew.
+STEP_SIZES = ("d", "d_max")
+
 
 class Schedules:
     """The schedulers and schedule functions of a training, and the learning rates that go with a copy of the model."""
@@ -143,7 +146,7 @@ class Schedules:
         rates = [rate / base for rate, base in self._rates()] if has_own_rates else []
         states = [{key: value for key, value in vars(one).items() if isinstance(value, (int, float))} for one in by_metric]
         state = {"rates": rates[:1] if len(set(rates)) == 1 else rates, "states": states, "idle": [one.idle for one in self.all],
-                 "counts": [int(getattr(*counter)) for counter in self._counters]}
+                 "counts": [int(getattr(*counter)) for counter in self._counters], "sizes": [one[key] for one, key in self._sizes()]}
         if state == self._published:
             return None
         self._published = state
@@ -159,6 +162,8 @@ class Schedules:
                 state = {"idle": idle, "rates": rates, "states": [dict(one) for one in read["states"]]}
             for counter, count in zip(self._counters, read["counts"]):
                 getattr(*counter).fill_(count)
+            for (group, key), size in zip(self._sizes(), read["sizes"]):
+                group[key] = float(size)
         for schedule, idle in zip(self.all, state.get("idle", ())):
             schedule.idle = idle
         catch_up()
@@ -192,6 +197,9 @@ class Schedules:
 
     def _groups(self) -> list[dict[str, Any]]:
         return [group for optimizer in self._optimizers for group in optimizer.param_groups]
+
+    def _sizes(self) -> list[tuple[dict[str, Any], str]]:
+        return [(group, key) for group in self._groups() for key in STEP_SIZES if isinstance(group.get(key), float)]
 
     def _rates(self) -> list[tuple[float, float]]:
         """Returns each group's rate and its initial one, because workers may start from different rates."""

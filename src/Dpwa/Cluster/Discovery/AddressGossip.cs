@@ -61,6 +61,9 @@ internal sealed class AddressGossip(WorkerContext context, ITransport transport)
         }
     }
 
+    /// <summary>Whether an address of the token has not been tried yet.</summary>
+    public bool AwaitsSeed => Volatile.Read(ref _seedsStarting) > 0;
+
     /// <summary>The last failure to reach a peer; null once this worker has met one.</summary>
     private Failure? FailureToMeet
     {

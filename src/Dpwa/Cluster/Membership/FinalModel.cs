@@ -34,7 +34,13 @@ internal readonly record struct FinalId(uint Nonce, double Progress, int Workers
 /// <param name="Id">Its identity.</param>
 /// <param name="Samples">The samples that were planned, and those that were read.</param>
 /// <param name="Shares">What it has of each worker, by ID. In a large cluster, those that are included in full are omitted.</param>
-internal sealed record FinalModel(FinalId Id, (long Planned, long Read) Samples, Dictionary<ulong, FinalShare> Shares);
+internal sealed record FinalModel(FinalId Id, (long Planned, long Read) Samples, Dictionary<ulong, FinalShare> Shares)
+{
+    public FinalTotals Totals { get; init; }
+}
+
+/// <summary>The numbers of the summary that each worker would measure a little differently. A loss that is not known is NaN.</summary>
+internal readonly record struct FinalTotals(TimeSpan Duration, TimeSpan MergeTime, double Loss);
 
 /// <summary>See <see cref="WorkerShare.Contribution"/> and <see cref="WorkerShare.MissingSteps"/>.</summary>
 internal readonly record struct FinalShare(Contribution Contribution, long MissingSteps = 0);

@@ -211,39 +211,30 @@ internal sealed class Heartbeats
     }
 
     /// <summary>Continues the run of a checkpoint, also in place of an older one.</summary>
-    public void Restore(uint id, RecordMessage counts)
+    public void Resume(uint id, TimeSpan age)
     {
-        Backdate(counts.Age - AgeAtLastStep);
-        AgeAtLastStep = counts.Age;
+        Backdate(age - AgeAtLastStep);
+        AgeAtLastStep = age;
         lock (_lock)
-        {
-            if (id != 0)
-                _id = _id with { Value = id, Standing = RunStanding.Restored };
-            foreach ((WorkerEntry entry, _) in counts.Entries)
-                _record.Restore(entry);
-            _view = null;
-        }
+            _id = id == 0 ? _id : _id with { Value = id, Standing = RunStanding.Restored };
     }
+
+    /// <summary>Adds what the description of a run knows about its workers and its checkpoints.</summary>
+    public void Restore(RecordMessage saved) => Edit(record =>
+    {
+        foreach ((WorkerEntry entry, _) in saved.Entries)
+            record.Restore(entry);
+        record.Merge(saved.Writer);
+    });
 
     /// <inheritdoc cref="RunRecord.Recount"/>
-    public void Recount(int rank, long steps, long samples)
-    {
-        lock (_lock)
-        {
-            _record.Recount(rank, steps, samples);
-            _view = null;
-        }
-    }
+    public void Recount(int rank, long steps, long samples) => Edit(record => record.Recount(rank, steps, samples));
 
     /// <inheritdoc cref="RunRecord.AwaitRestored"/>
-    public void AwaitRestored()
-    {
-        lock (_lock)
-        {
-            _record.AwaitRestored();
-            _view = null;
-        }
-    }
+    public void AwaitRestored() => Edit(record => record.AwaitRestored());
+
+    /// <inheritdoc cref="RunRecord.ForgetRestored"/>
+    public void ForgetRestored() => Edit(record => record.ForgetRestored(_endpoint.IsConnected));
 
     /// <summary>Counts a step of this worker.</summary>
     public void CountStep(long samples, TimeSpan duration)
@@ -413,6 +404,7 @@ internal sealed class Heartbeats
     private WorkerEntry CountsOf(WorkerEntry entry) => new(entry.Name, entry.Rank)
     {
         Ranks = entry.Ranks,
+        Host = entry.Host,
         Steps = entry.Steps,
         Samples = entry.Samples,
         TrainingTime = entry.TrainingTime,
@@ -577,6 +569,15 @@ internal sealed class Heartbeats
         Failure failure = MessageChecks.OfRefusal(link, refusal);
         if (refusal != RefusalReason.OtherModel && !failure.IsNormal)
             _endpoint.Log.Visible.Once("other run", failure.Text)?.PeerIsInOtherRun(failure.Sentence);
+    }
+
+    private void Edit(Action<RunRecord> change)
+    {
+        lock (_lock)
+        {
+            change(_record);
+            _view = null;
+        }
     }
 
     private void Update(Func<RunRecord, bool> change)

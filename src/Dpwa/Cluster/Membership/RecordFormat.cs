@@ -23,10 +23,10 @@ internal static class RecordFormat
     public const int MaxEntries = 128;
 
     /// <summary>The number of final models that a record passes on, and the maximum size of each.</summary>
-    private const int MaxAnnounced = 3, MaxAnnouncedBytes = 40 + 14 * MaxEntries;
+    private const int MaxAnnounced = 3, MaxAnnouncedBytes = 60 + 14 * MaxEntries;
 
     /// <summary>The maximum length of a reason or a path. Longer strings are truncated at the start.</summary>
-    private const int MaxText = 190;
+    private const int MaxText = 186;
 
     /// <summary>The maximum length of a host name, in ASCII characters.</summary>
     public const int MaxHost = 32;
@@ -115,6 +115,10 @@ internal static class RecordFormat
             writer.Number((long)share.Contribution);
             writer.Number(Math.Min(share.MissingSteps, uint.MaxValue));
         }
+
+        Write(ref writer, final.Totals.Duration);
+        Write(ref writer, final.Totals.MergeTime);
+        writer.Fixed(final.Totals.Loss);
     }
 
     private static FinalModel ReadFinal(ref WireReader reader)
@@ -126,7 +130,7 @@ internal static class RecordFormat
             final.Shares[worker] = new((Contribution)reader.Number((long)Contribution.Published), reader.Number(uint.MaxValue));
         }
 
-        return final;
+        return final with { Totals = new(ReadTime(ref reader), ReadTime(ref reader), reader.Fixed<double>()) };
     }
 
     /// <summary>Reads the name of a worker. Names are short, so a full record fits into an attachment.</summary>

@@ -99,6 +99,13 @@ internal sealed class RunRecord(WorkerEntry self, Func<long>? bytesSent = null, 
         }
     }
 
+    /// <summary>Stops expecting the workers of a run that the relay has kept, unless a new process has connected.</summary>
+    public void ForgetRestored(Func<ulong, bool> isConnected)
+    {
+        foreach (WorkerEntry peer in _peers.Values.Where(peer => peer is { Heartbeat: 0, Steps: > 0 } && !isConnected(peer.Id)))
+            Exclude(peer.Id);
+    }
+
     public void Tick()
     {
         _detector.Tick();

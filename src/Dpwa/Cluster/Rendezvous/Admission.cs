@@ -25,6 +25,19 @@ internal sealed class Admission(WorkerContext context, bool isNew = false)
     /// <summary>Returns <see cref="Calls.Saved"/>.</summary>
     public Func<ModelOffer?> Saved { get; set; } = static () => null;
 
+    /// <summary>Returns the name of another run that is live on the same relay, or null.</summary>
+    public Func<string?> Occupant { get; set; } = static () => null;
+
+    /// <inheritdoc cref="RankLeases.IsLive"/>
+    public bool IsLive
+    {
+        get
+        {
+            lock (_lock)
+                return _leases.IsLive(context.Now);
+        }
+    }
+
     /// <inheritdoc cref="RankLeases.End"/>
     public RankRequest? End
     {
@@ -48,6 +61,10 @@ internal sealed class Admission(WorkerContext context, bool isNew = false)
     {
         if (RankRequest.TryRead(call, context.Peers.WorkerCount) is not { } request)
             return call.RefuseAsync(RefusalReason.Unsupported);
+
+        // Renewals pass, so a run that returns from an outage is never ended for another.
+        if (request.Action <= RankAction.Acquire && End is null && !IsLive && Occupant() is { } other)
+            return call.AnswerAsync(new RankAnswer(RankVerdict.Occupied) { Occupant = other });
         HashSet<int?> running = [.. Running().Select(name => WorkerNames.IndexOf(name, context.Peers.WorkerCount))];
         RankAnswer answer;
         bool hadEnded;

@@ -8,6 +8,9 @@ internal interface IKeeper : IEndpointOwner
     /// <summary>The model that is on the disk.</summary>
     ModelOffer Saved { get; }
 
+    /// <summary>Whether the disk lacks something that is in memory.</summary>
+    bool HasUnsaved { get; }
+
     /// <summary>Receives the content of a worker's broadcast, on the thread of its stream.</summary>
     void Hear(Link stream, ReadOnlySpan<byte> broadcast);
 }

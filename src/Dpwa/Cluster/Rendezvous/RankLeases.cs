@@ -51,6 +51,9 @@ internal sealed class RankLeases(int workers, TimeSpan lifetime, bool isNew)
         return answer with { HasStarted = HasStarted, Held = [.. Enumerable.Range(0, workers).Select(rank => IsHeld(rank, now))] };
     }
 
+    /// <summary>Returns true if a machine holds a lease, and the run has not ended; otherwise, false.</summary>
+    public bool IsLive(TimeSpan now) => End is null && Enumerable.Range(0, workers).Any(rank => IsHeld(rank, now));
+
     private bool IsHeld(int rank, TimeSpan now) => _ranks[rank].Lease != 0 && now < _ranks[rank].RenewedAt + lifetime;
 
     private RankAnswer Renew(int rank, ulong lease, TimeSpan now)

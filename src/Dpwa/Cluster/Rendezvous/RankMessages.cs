@@ -42,13 +42,17 @@ internal enum RankVerdict : byte
 
     /// <summary>The run was stopped before it was complete.</summary>
     Stopped,
+
+    /// <summary>The relay serves another run, whose machines hold leases.</summary>
+    Occupied,
 }
 
 /// <summary>A request for the lease of a rank.</summary>
 /// <param name="Action">The operation.</param>
 /// <param name="Rank">The rank; null for any.</param>
 /// <param name="Lease">The lease to renew. To acquire one, a random 32-bit number that stays the same in retries.</param>
-internal readonly record struct RankRequest(RankAction Action, int? Rank = null, ulong Lease = 0) : IMessage
+/// <param name="Run">The name of the run, from which a relay learns it.</param>
+internal readonly record struct RankRequest(RankAction Action, int? Rank = null, ulong Lease = 0, string Run = "") : IMessage
 {
     public MessageType Type => MessageType.RankRequest;
 
@@ -58,7 +62,8 @@ internal readonly record struct RankRequest(RankAction Action, int? Rank = null,
         WireReader fields = call.Message.Fields;
         var action = (RankAction)fields.Number((long)RankAction.Stop);
         int rank = (int)fields.Number(workers) - 1;
-        var request = new RankRequest(action, rank < 0 ? null : rank, fields.Fixed<ulong>());
+        var request = new RankRequest(action, rank < 0 ? null : rank, fields.Fixed<ulong>(), fields.Text());
+        fields.Require(TextRules.Run(request.Run) is null);
         return fields.IsComplete && (rank >= 0 || action <= RankAction.Acquire) ? request : null;
     }
 
@@ -67,6 +72,7 @@ internal readonly record struct RankRequest(RankAction Action, int? Rank = null,
         writer.Number((long)Action);
         writer.Number(Rank + 1 ?? 0);
         writer.Fixed(Lease);
+        writer.Text(Run);
     }
 }
 
@@ -90,18 +96,22 @@ internal sealed record RankAnswer(RankVerdict Verdict, int Rank = 0, ulong Lease
     /// <summary>Whether the sender is a relay that keeps a model, so that a worker must not start from scratch.</summary>
     public bool HasModel { get; init; }
 
+    /// <summary>With <see cref="RankVerdict.Occupied"/>, the name of the other run.</summary>
+    public string Occupant { get; init; } = "";
+
     /// <summary>Whether a relay has sent the answer. It comes from the envelope.</summary>
     public bool IsFromRelay { get; init; }
 
     /// <summary>Reads untrusted fields. Returns null if they are invalid.</summary>
     public static RankAnswer? TryRead(WireReader reader)
     {
-        var verdict = (RankVerdict)reader.Number((long)RankVerdict.Stopped);
+        var verdict = (RankVerdict)reader.Number((long)RankVerdict.Occupied);
         var answer = new RankAnswer(verdict, (int)reader.Number(WorkerNames.MaxWorkers - 1), reader.Fixed<ulong>())
         {
             HasStarted = reader.Flag(),
             IsGathering = reader.Flag(),
             HasModel = reader.Flag(),
+            Occupant = reader.Text(),
             Held = new bool[reader.Number(WorkerNames.MaxWorkers)],
         };
         ReadOnlySpan<byte> bits = reader.Take((answer.Held.Length + 7) / 8);
@@ -118,6 +128,7 @@ internal sealed record RankAnswer(RankVerdict Verdict, int Rank = 0, ulong Lease
         writer.Flag(HasStarted);
         writer.Flag(IsGathering);
         writer.Flag(HasModel);
+        writer.Text(Occupant);
         writer.Number(Held.Length);
         foreach (bool[] eight in Held.Chunk(8))
             writer.Fixed((byte)eight.Select((isHeld, bit) => isHeld ? 1 << bit : 0).Sum());

@@ -19,7 +19,7 @@ namespace Dpwa.Methods.AdPsgd;
 /// </summary>
 internal sealed class ModelSwap(
     WorkerContext context, ITransport transport, Replica replica, ReplicaClock clock, WorkerPolicies policies, ModelComparison comparison,
-    DecisionLog decisions, StepResults results, ScheduleTransfer schedules) : IExchange
+    DecisionLog decisions, StepResults results, RunEntry entry) : IExchange
 {
     /// <summary>A swap is slow if it takes longer than both of these.</summary>
     private const double SlowSteps = 4, SlowSeconds = 0.5;
@@ -181,7 +181,7 @@ internal sealed class ModelSwap(
             if (plan.Action == ExchangeAction.Adopt)
             {
                 clock.Grace = WorkSince(began, call);
-                schedules.BeginFetch(call.Message.Sender);
+                entry.BeginFetch(call.Message.Sender);
             }
 
             call.Record?.Received(replica.Layout.PayloadLength, context.Now - (isOwn ? call.Record.AnsweredAt : began));

@@ -97,7 +97,7 @@ internal sealed class AnchorDownload(MethodParts parts, MethodRunner runner, boo
             {
                 parts.Results.Add(parts.Results.Of(copied.Value, factor: 1, began, parts.Replica.Layout.PayloadLength));
                 parts.Decisions.Met(ExchangeAction.Adopt, own, copied.Value);
-                parts.Schedules.BeginFetch(peer.Id);
+                parts.Entry.BeginFetch(peer.Id);
             }
             else if (!copied.Failure.IsNormal)
             {

@@ -86,6 +86,7 @@ internal sealed class CheckpointFile : IDisposable
     /// <param name="texts">The library's metadata.</param>
     /// <param name="notes">The user's metadata.</param>
     /// <param name="hasDigest">false to leave the checksum out, which other programs would take for a tensor of the model.</param>
+    /// <param name="mode">The permissions; null for those of an earlier file, or the usual ones.</param>
     /// <exception cref="ArgumentException">A name is reserved or used twice, or the file could not be read back.</exception>
     /// <exception cref="DpwaCheckpointException">The file cannot be written. An earlier one is unchanged.</exception>
     public static void Write(
@@ -93,7 +94,8 @@ internal sealed class CheckpointFile : IDisposable
         IEnumerable<LiveTensor> tensors,
         IEnumerable<KeyValuePair<string, string>> texts,
         IReadOnlyDictionary<string, string>? notes = null,
-        bool hasDigest = true)
+        bool hasDigest = true,
+        UnixFileMode? mode = null)
     {
         ArgumentException.ThrowIfNullOrEmpty(path);
         if (notes?.Keys.FirstOrDefault(name => name.StartsWith(Reserved, StringComparison.Ordinal)) is { } reserved)
@@ -112,7 +114,7 @@ internal sealed class CheckpointFile : IDisposable
         try
         {
             using var hash = IncrementalHash.CreateHash(HashAlgorithmName.SHA256);
-            using (file = new DurableFile(path))
+            using (file = new DurableFile(path, mode))
             {
                 long written = 0;
                 Put(BitConverter.GetBytes((long)json.Length));

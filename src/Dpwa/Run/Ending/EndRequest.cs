@@ -6,8 +6,9 @@ namespace Dpwa.Run.Ending;
 /// <param name="WantsModel">Whether it downloads the final model even if it could keep its own weights.</param>
 /// <param name="IsNonIid">Whether the workers' data differ, so that their models do too.</param>
 /// <param name="Step">The duration of its steps.</param>
+/// <param name="Loss">The mean loss of the last steps, for the summary.</param>
 internal sealed record EndRequest(
-    TimeSpan? Wait, bool IsLeaving = false, bool WantsModel = false, bool IsNonIid = false, TimeSpan Step = default)
+    TimeSpan? Wait, bool IsLeaving = false, bool WantsModel = false, bool IsNonIid = false, TimeSpan Step = default, double? Loss = null)
 {
     /// <summary>How long a peer may take after the training, for its last step or for a save. It may be evaluating the model.</summary>
     public static readonly TimeSpan TimeToEnd = TimeSpan.FromMinutes(10);

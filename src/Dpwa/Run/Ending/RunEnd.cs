@@ -174,7 +174,10 @@ internal sealed class RunEnd(
         {
             int workers = verdicts.Count(one => one.Value == Contribution.Merged);
             var id = new FinalId(nonce ?? context.Nonce((ulong)clock.Step) | 1, Ledger.Progress, workers, Ledger.IsFull);
-            final = Summaries.Describe(id, heartbeats.ViewWithCounts(), Ledger, verdicts, method);
+            final = Summaries.Describe(id, heartbeats.ViewWithCounts(), Ledger, verdicts, method) with
+            {
+                Totals = new(heartbeats.Age, context.Now - MergeBegan!.Value, request.Loss ?? double.NaN),
+            };
         }
 
         if (final is null)

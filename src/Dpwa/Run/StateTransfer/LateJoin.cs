@@ -16,7 +16,7 @@ internal delegate ValueTask<Response<ModelInfo>> CopyModel(PeerRecord peer, Down
 /// <summary>Copies the model of the most advanced peer, or else of the relay, to a worker before its first step.</summary>
 internal sealed class LateJoin(
     WorkerContext context, ITransport transport, Heartbeats heartbeats, ReplicaClock clock, DecisionLog decisions,
-    ScheduleTransfer schedules, CopyModel copy)
+    RunEntry entry, CopyModel copy)
 {
     private const int MaxFailures = 3;
 
@@ -24,6 +24,7 @@ internal sealed class LateJoin(
     private static readonly TimeSpan MaxWaitForSaver = TimeSpan.FromMinutes(10);
 
     private TimeSpan _progressedAt;
+    private Manifest? _found;
 
     /// <summary>The worker that has the final model of this program's last run; null if this one has it too, or there was none.</summary>
     public string? Saver { get; init; }
@@ -38,16 +39,22 @@ internal sealed class LateJoin(
     /// Makes a peer's model the shared state, with its clock, step and ledger. Ends when it has arrived, when no peer has one that has
     /// been trained longer, or after a timeout without progress.
     /// </summary>
-    /// <param name="peers">The result of the <see cref="PeerSurvey"/>.</param>
+    /// <param name="survey">The result of the <see cref="PeerSurvey"/>.</param>
     /// <param name="timeout">The timeout.</param>
     /// <param name="isOptional">true to ask each peer only once, and to copy only a model that has been trained much longer: when
     /// all workers start together, none of them waits.</param>
-    public async Task<BootstrapResult> RunAsync(SurveyedPeer[] peers, TimeSpan timeout, bool isOptional)
+    public async Task<BootstrapResult> RunAsync(Survey survey, TimeSpan timeout, bool isOptional)
     {
+        entry.Experiment.Judge(entry.Restored, isLive: false);
+        _found = survey.Found;
+        if (Judge(_found) is { } refusal)
+            return new() { Refusal = refusal };
+        if (survey.Found is { IsOrphaned: false } live)
+            entry.Apply(live.Run, isLive: true, hasWeights: false);
         if (Saver is not null && await FollowSaverAsync(Saver).ConfigureAwait(false) is { } followed)
             return followed;
-        BootstrapResult result = await AskPeersAsync(peers, timeout, isOptional).ConfigureAwait(false);
-        return result.HasModel ? result : await AskRelayAsync().ConfigureAwait(false) ?? result;
+        BootstrapResult result = await AskPeersAsync(survey.Peers, timeout, isOptional).ConfigureAwait(false);
+        return result.HasModel || result.Refusal is not null ? result : await AskRelayAsync().ConfigureAwait(false) ?? result;
     }
 
     private async ValueTask<BootstrapResult> AskPeersAsync(SurveyedPeer[] peers, TimeSpan timeout, bool isOptional)
@@ -93,10 +100,10 @@ internal sealed class LateJoin(
             (Failure failure, BootstrapResult copied) = context.Peers.Relay is { Keeps: true } relay
                 ? await ResumeAsync(relay.Record).ConfigureAwait(false)
                 : (new(FailureKind.Unreachable, "that does not respond"), default);
-            if (copied.HasModel)
+            if (copied.HasModel || copied.Refusal is not null)
                 return copied;
             if (failure.Kind is FailureKind.OtherRun or FailureKind.OtherModel)
-                return copied with { Refusal = $"{failure.Text}. For a new experiment, create a new token" };
+                return copied with { Refusal = $"{failure.Text}. {ExperimentCheck.StartAnew}" };
 
             // Starting from scratch would lose the run, unless a peer trains.
             if (!failure.IsTransient || !RelayHasModel() || heartbeats.View.Trainers > 1 || heartbeats.Id.Number > 1)
@@ -126,21 +133,25 @@ internal sealed class LateJoin(
             return kept.IsOrphaned ? (new(FailureKind.OtherRun, $"the run that the relay keeps {how}"), default) : default;
         }
 
+        if (kept.IsOrphaned && Judge(kept) is { } refusal)
+            return (default, new() { Refusal = refusal });
         heartbeats.SkipTo(kept.Offer.Run);
         return await CopyIfNewerAsync(relay, pong: null, kept.IsOrphaned ? kept : null).ConfigureAwait(false);
     }
 
-    /// <summary>Continues a run whose workers are all gone, as from a checkpoint.</summary>
-    private void Resumed(Manifest kept, bool hasCheckpoint)
+    private string? Judge(Manifest? found) => found is null ? null : entry.Experiment.Judge(found.Run.Fingerprints, !found.IsOrphaned);
+
+    /// <summary>Takes over a run whose workers are all gone. Waiting for the lower ranks would cost checkpoints.</summary>
+    private void TakeOver(Manifest kept, bool hasCheckpoint)
     {
-        heartbeats.Restore(kept.Stamp.Run.IsResumable ? kept.Stamp.Run.Value : 0, kept.Counts);
-        clock.Final = kept.Counts.Entries.Select(one => one.Entry.Announced).FirstOrDefault();
-        if (kept.Counts.Stop is { } stop)
-            heartbeats.Publish(stop);
         if (kept.Offer.IsFinal)
+        {
             context.Log.Visible.FinishesFromRelay();
-        else
-            context.Log.Visible.ResumesFromRelay(clock.Work, hasCheckpoint ? "keeps the state of its older checkpoint" : "starts anew");
+            return;
+        }
+
+        heartbeats.ForgetRestored();
+        context.Log.Visible.ResumesFromRelay(clock.Work, hasCheckpoint ? "keeps the state of its older checkpoint" : "starts anew");
     }
 
     /// <summary>
@@ -200,13 +211,22 @@ internal sealed class LateJoin(
             return (copied.Failure, default);
         ModelInfo source = copied.Value;
         clock.JoinedLate((long)source.Step);
+
+        // A live run has moved on during the download.
+        Manifest? manifest = orphan ?? (await Manifest.FetchAsync(transport, peer).ConfigureAwait(false)).Value ?? _found;
+        if (Judge(manifest) is { } refusal)
+            return (default, new() { Refusal = refusal });
+        if (manifest is not null)
+            entry.Apply(manifest.Run, isLive: orphan is null);
         if (orphan is not null)
-            Resumed(orphan, hasCheckpoint: own.Step > 0);
+            TakeOver(orphan, hasCheckpoint: own.Step > 0);
         else if (Saver is null)
             decisions.Met(ExchangeAction.Adopt, own, source);
         else
             context.Log.Visible.StartsFromPeer(Saver);
-        await schedules.FetchAsync(peer.Id).ConfigureAwait(false);
-        return (default, new(context.NameOf(peer.Id), source.Clock, (long)source.Step, context.PayloadBytes, default, null));
+        return (default, new(context.NameOf(peer.Id), source.Clock, (long)source.Step, context.PayloadBytes, default, null)
+        {
+            HasStaleAverages = context.Peers.IsRelay(peer.Id) && source.Work > manifest?.Offer.Work + Staleness.FewSteps,
+        });
     }
 }

@@ -6,21 +6,20 @@ using Dpwa.Transport.Wire;
 
 namespace Dpwa.Run.StateTransfer;
 
-/// <summary>Describes a model to a side that has none of its own: a relay that keeps the run, or <c>dpwa pull</c>.</summary>
-/// <param name="Offer">Its progress.</param>
-/// <param name="Stamp">The stamp of its run.</param>
+/// <summary>Describes a model and its run to a joining worker, a relay that keeps the run, or <c>dpwa pull</c>.</summary>
+/// <param name="Offer">Its progress. In a relay, that of the last whole copy, which alone refreshes moving averages.</param>
 /// <param name="Sequence">The number of the snapshot to fetch; 0 for the newest.</param>
-/// <param name="Schedules">The state of the learning-rate schedules.</param>
 /// <param name="Infinite">The name of a tensor with infinities, which snapshots hide; empty if there is none.</param>
 /// <param name="Layout">Its tensors.</param>
-/// <param name="Counts">The counts of the workers, and the age of the run. For a final model, also its description and the stop.</param>
-internal sealed record Manifest(
-    ModelOffer Offer, RunStamp Stamp, ulong Sequence, string Schedules, string Infinite, ParameterLayout Layout, RecordMessage Counts)
+/// <param name="Run">Its run.</param>
+internal sealed record Manifest(ModelOffer Offer, ulong Sequence, string Infinite, ParameterLayout Layout, RunDescription Run)
 {
     private const int MaxBytes = 16 << 20, MaxDimensions = 64;
 
     /// <summary>Whether the model is a relay's, and no connected worker of its run has a model.</summary>
     public bool IsOrphaned { get; init; }
+
+    public RunStamp Stamp => Run.Stamp;
 
     public static ValueTask<Response<Manifest>> FetchAsync(ITransport transport, PeerRecord peer) => transport.GetAsync(
         peer, new RawMessage(MessageType.ManifestRequest),
@@ -34,9 +33,8 @@ internal sealed record Manifest(
         try
         {
             var manifest = new Manifest(
-                ModelOffer.Read(ref reader), RunStamp.Read(ref reader), reader.Fixed<ulong>(), reader.RawText(), reader.Text(),
-                ReadLayout(ref reader), RecordFormat.TryDecode(reader.Rest)!);
-            return manifest.Counts is null ? null : manifest with { IsOrphaned = isOrphaned };
+                ModelOffer.Read(ref reader), reader.Fixed<ulong>(), reader.Text(), ReadLayout(ref reader), RunDescription.TryRead(reader)!);
+            return manifest.Run is null ? null : manifest with { IsOrphaned = isOrphaned };
         }
         catch (Exception e) when (e is ArgumentException or OverflowException)
         {
@@ -48,13 +46,11 @@ internal sealed record Manifest(
 
     public byte[] Encode()
     {
-        byte[] bytes = new byte[1024 + WireWriter.MaxBytes(Schedules + Infinite) + 2 * Layout.EncodedLength];
+        byte[] bytes = new byte[1024 + WireWriter.MaxBytes(Infinite) + 2 * Layout.EncodedLength];
         var writer = new WireWriter(bytes);
         writer.Flag(IsOrphaned);
         Offer.Write(ref writer);
-        Stamp.Write(ref writer);
         writer.Fixed(Sequence);
-        writer.Text(Schedules);
         writer.Text(Infinite);
         writer.Number(Layout.PieceSize / ParameterLayout.Alignment - 1);
         TensorInfo[] tensors = [.. Layout.Tensors.Select(tensor => tensor.Whole).Distinct()];
@@ -69,7 +65,7 @@ internal sealed record Manifest(
             writer.Fixed(tensor.Role);
         }
 
-        return [.. bytes.AsSpan(0, writer.Length), .. RecordFormat.Encode(Counts)];
+        return [.. bytes.AsSpan(0, writer.Length), .. Run.Encode()];
     }
 
     private static ParameterLayout ReadLayout(ref WireReader reader)

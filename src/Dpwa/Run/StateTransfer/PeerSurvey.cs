@@ -10,6 +10,11 @@ namespace Dpwa.Run.StateTransfer;
 /// <summary>A peer's response to the ping of a joining worker.</summary>
 internal readonly record struct SurveyedPeer(ulong Id, Response<ModelInfo> Pong);
 
+/// <summary>The result of a <see cref="PeerSurvey"/>.</summary>
+/// <param name="Peers">The peers, the most advanced first. A single random peer may be another newcomer.</param>
+/// <param name="Found">The manifest of the first, or else of the relay; null unless it has trained this model with these terms.</param>
+internal sealed record Survey(SurveyedPeer[] Peers, Manifest? Found = null);
+
 /// <summary>Asks the peers for their progress before the first step. Their responses also carry the method of the run.</summary>
 internal sealed class PeerSurvey(WorkerContext context, ITransport transport, Heartbeats heartbeats, AddressGossip? addresses)
 {
@@ -20,8 +25,9 @@ internal sealed class PeerSurvey(WorkerContext context, ITransport transport, He
 
     public static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(50);
 
-    /// <summary>Returns the peers, the most advanced first. A single random peer may be another newcomer.</summary>
-    public async Task<SurveyedPeer[]> RunAsync(TimeSpan timeout)
+    /// <param name="timeout">The time to wait for the first addresses.</param>
+    /// <param name="hasFingerprints">false if there is nothing to compare, so that a peer's manifest can wait for its model.</param>
+    public async Task<Survey> RunAsync(TimeSpan timeout, bool hasFingerprints)
     {
         TimeSpan began = context.Now;
         while (addresses is { IsStarting: true } && context.Now < began + timeout)
@@ -31,7 +37,7 @@ internal sealed class PeerSurvey(WorkerContext context, ITransport transport, He
         ulong[] ids = [.. context.Peers.Ids.OrderBy(id => (!trainers.Contains(id), context.Peers.NextRandom(int.MaxValue))).Take(MaxPeers)];
         ulong[] connected = [.. transport.ConnectedPeers];
         if (timeout <= TimeSpan.Zero)
-            return [];
+            return new([]);
 
         // Behind NAT, connection attempts time out. They are worth it only if the connected peers are newcomers too.
         ulong[] first = transport.Pool.ConnectsAhead && ids.Intersect(connected).Any() ? [.. ids.Intersect(connected)] : ids;
@@ -44,9 +50,13 @@ internal sealed class PeerSurvey(WorkerContext context, ITransport transport, He
 
         foreach (ulong id in peers.Select(peer => peer.Id).Except(connected).Skip(KeptConnections))
             transport.Pool.Release(id);
-        if (peers is not [{ Pong.Value.Work: > 0 }, ..] && context.Peers.Relay is { Keeps: true } relay)
-            await AskRelayAsync(relay.Record).ConfigureAwait(false);
-        return peers;
+        if (peers is [{ Pong.Value.Work: > 0 } best, ..])
+            return new(peers, hasFingerprints ? await DescribeAsync(context.Peers.Record(best.Id)).ConfigureAwait(false) : null);
+
+        // Another newcomer may have answered before the relay.
+        while (addresses is { AwaitsSeed: true } && context.Peers.Relay is not { Keeps: true } && context.Now < began + timeout)
+            await context.PauseAsync(RetryDelay).ConfigureAwait(false);
+        return new(peers, context.Peers.Relay is { Keeps: true } relay ? await DescribeAsync(relay.Record).ConfigureAwait(false) : null);
     }
 
     private async Task<SurveyedPeer[]> AskAsync(IEnumerable<ulong> ids, SurveyedPeer[] known)
@@ -61,11 +71,15 @@ internal sealed class PeerSurvey(WorkerContext context, ITransport transport, He
         ? await new Ping().SendAsync(transport, peer).ConfigureAwait(false)
         : new(new(FailureKind.Leaving, "the peer has been removed")));
 
-    /// <summary>A run that continues from the relay keeps its method, as from a checkpoint.</summary>
-    private async Task AskRelayAsync(PeerRecord relay)
+    private async Task<Manifest?> DescribeAsync(PeerRecord? source)
     {
-        (_, Manifest? kept) = await Manifest.FetchAsync(transport, relay).ConfigureAwait(false);
-        if (kept is not null && heartbeats.Stamp.TrainsLike(kept.Stamp))
-            heartbeats.Count(kept.Stamp.Method.Saved);
+        Manifest? found = source is null ? null : (await Manifest.FetchAsync(transport, source).ConfigureAwait(false)).Value;
+        RunStamp own = heartbeats.Stamp;
+        if (found is null || !own.TrainsLike(found.Stamp) || own.ConflictWith(found.Stamp) is not null)
+            return null;
+
+        // The method copies the model, so it cannot wait for the rest of the description.
+        heartbeats.Count(found.Stamp.Method.Saved);
+        return found.IsOrphaned || own.Run.Meet(found.Stamp.Run, isKnown: false) is not null ? found : null;
     }
 }

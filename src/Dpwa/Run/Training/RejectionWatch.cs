@@ -43,6 +43,10 @@ internal sealed class RejectionWatch(WorkerContext context, Heartbeats heartbeat
         // Without a plan, a failed exchange is only a result of the step. A run that has ended may be an earlier experiment.
         if (own.Terms.Data == DataKind.None || theirs.Run.Standing == RunStanding.Ended)
             return default;
+
+        // A peer that has not begun may still change its model.
+        if (theirs is { Terms.Data: DataKind.None, Step: 0 })
+            return default;
         RefusalReason? conflict = own.ConflictWith(theirs);
         if ((conflict is null && !own.Run.HasOtherCheckpointThan(theirs.Run)) || !DefinesRun(peer))
             return default;

@@ -18,8 +18,6 @@ internal sealed class Connections(RpcEndpoint endpoint) : IConnectionPool
 
     // For each peer, the outgoing connection, and the incoming connection on which it last sent a request.
     private readonly Dictionary<ulong, Link> _mine = [], _theirs = [];
-    private Func<Link, ValueTask>? _answer;
-    private Action<Link>? _notified;
     private Action<ulong>? _endTurn;
 
     private enum Purpose
@@ -205,13 +203,30 @@ internal sealed class Connections(RpcEndpoint endpoint) : IConnectionPool
             evicted = _limits.Accepted(link);
         evicted?.Abort();
         if (evicted != link)
-            await link.ServeAsync(_answer ??= AnswerAsync, _notified ??= Notified).ConfigureAwait(false);
-        Ended(link);
+            await ServeAsync(link).ConfigureAwait(false);
+        link.Endpoint.Connections.Ended(link);
+    }
+
+    private static ValueTask ServeAsync(Link link) =>
+        link.ServeAsync(static own => own.Endpoint.Connections.AnswerAsync(own), static own => own.Endpoint.Connections.Notified(own));
+
+    /// <summary>Takes over a connection that another endpoint on the same port has accepted, and answers its request.</summary>
+    private ValueTask AdoptAsync(Link link)
+    {
+        link.Endpoint.Connections.Detach(link);
+        link.Endpoint = endpoint;
+        Link? evicted;
+        lock (_lock)
+            evicted = _limits.Accepted(link);
+        evicted?.Abort();
+        return AnswerAsync(link);
     }
 
     /// <summary>Answers a request. From now on, this worker can ask the peer on the same connection, too.</summary>
     private ValueTask AnswerAsync(Link link)
     {
+        if (endpoint.Route?.Invoke(link) is { } other)
+            return other.Connections.AdoptAsync(link);
         if (endpoint.Misdirected(link.Message.Envelope) is { } reason)
             return link.RefuseAsync(reason);
         Register(link);
@@ -349,7 +364,7 @@ internal sealed class Connections(RpcEndpoint endpoint) : IConnectionPool
                 Keep(link, isSpare: purpose == Purpose.Spare);
             using (endpoint.Dispatcher.Continue())
                 opened.SetResult(link);
-            await link.ServeAsync(_answer ??= AnswerAsync, _notified ??= Notified).ConfigureAwait(false);
+            await ServeAsync(link).ConfigureAwait(false);
             Ended(link);
         });
         return new(opened.Task);

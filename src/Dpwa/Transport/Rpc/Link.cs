@@ -63,7 +63,8 @@ internal sealed class Link : ICall, IDisposable
 
     public IDuplex Duplex { get; }
 
-    public RpcEndpoint Endpoint { get; }
+    /// <summary>This side. Only <see cref="RpcEndpoint.Route"/> changes it, before the first request is answered.</summary>
+    public RpcEndpoint Endpoint { get; set; }
 
     public Watchdog Watchdog { get; }
 

@@ -21,7 +21,7 @@ internal sealed class RpcEndpoint : WorkerContext, ITransport
         WorkerAddress self, DpwaOptions options, PeerList workers, Random random, ulong incarnation, IHost host, WorkerLog log)
         : base(self.Name, options, workers, random, incarnation, host.Time, log)
     {
-        Cluster = NameHash.Of(options.Cluster);
+        Cluster = NameHash.Of(options.Scope);
         Host = host;
         Connections = new(this);
         Dialer = new(this, host);
@@ -30,6 +30,9 @@ internal sealed class RpcEndpoint : WorkerContext, ITransport
 
     /// <summary>The worker that answers requests; null for a tool, which refuses all.</summary>
     public IEndpointOwner? Owner { get; set; }
+
+    /// <summary>If several endpoints share a port, returns the one that serves a connection, given its first request; or null.</summary>
+    public Func<Link, RpcEndpoint?>? Route { get; set; }
 
     public ulong Cluster { get; }
 

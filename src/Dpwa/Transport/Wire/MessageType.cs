@@ -70,9 +70,9 @@ internal enum MessageType : byte
     GreetingRequest = 29,
     Greeting = 30,
 
-    /// <summary>Requests the state of the receiver's learning-rate schedules, which is the body of the response.</summary>
-    ScheduleRequest = 31,
-    Schedule = 32,
+    /// <summary>Gives a relay a record with the state of the main worker's checkpoints.</summary>
+    WriterRequest = 31,
+    Writer = 32,
 
     /// <summary>Asks for the description of the receiver's last model, by which the main process judges it.</summary>
     ProfileRequest = 33,
@@ -95,7 +95,7 @@ internal static class MessageTypes
         type is MessageType.Fetch or MessageType.LayoutRequest or MessageType.Ping or MessageType.MapRequest or MessageType.Offer
             or MessageType.StreamRequest or MessageType.StatusRequest or MessageType.CallBackRequest or MessageType.AddressRequest
             or MessageType.RankRequest or MessageType.CircuitRequest or MessageType.CallsRequest or MessageType.GreetingRequest
-            or MessageType.ScheduleRequest or MessageType.ProfileRequest or MessageType.BlocksRequest or MessageType.ManifestRequest;
+            or MessageType.WriterRequest or MessageType.ProfileRequest or MessageType.BlocksRequest or MessageType.ManifestRequest;
 
     /// <summary>Returns true if a message is neither a request nor a response.</summary>
     public static bool IsNotice(this MessageType type) =>
@@ -106,8 +106,7 @@ internal static class MessageTypes
 
     /// <summary>Returns true if a body follows a message.</summary>
     public static bool HasBody(this MessageType type) =>
-        type is MessageType.Snapshot or MessageType.Layout or MessageType.Status or MessageType.Schedule
-            or MessageType.Blocks or MessageType.Manifest;
+        type is MessageType.Snapshot or MessageType.Layout or MessageType.Status or MessageType.Blocks or MessageType.Manifest;
 
     /// <summary>Returns true if a message is a valid response to a request.</summary>
     public static bool Answers(this MessageType type, MessageType request) => type == MessageType.Refusal || type == request + 1;

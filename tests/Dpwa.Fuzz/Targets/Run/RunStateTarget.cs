@@ -1,7 +1,9 @@
+using Dpwa.Cluster.Membership;
 using Dpwa.Fuzz.Targets.Frames;
 using Dpwa.Hosting;
 using Dpwa.Run.Checkpoints;
 using Dpwa.Run.Replicas;
+using Dpwa.Run.StateTransfer;
 using Dpwa.Simulation.Machines;
 
 namespace Dpwa.Fuzz.Targets.Run;
@@ -14,13 +16,16 @@ internal sealed class RunStateTarget : FuzzTarget
 {
     private static readonly DpwaOptions Options = new() { Workers = [new("w1", "virtual", 1), new("w2", "virtual", 2)] };
 
+    private static RunDescription Described =>
+        Manifest.TryDecode(FrameBytes.Body("manifest"))!.Run with { Record = RecordFormat.TryDecode(FrameBytes.Fields("heartbeat"))! };
+
     public override string Name => "run-states";
 
     public override IReadOnlyList<byte[]> Words { get; } = [.. Texts("\u0002w1", "\u0002w2"), .. RecordTarget.Numbers];
 
-    /// <summary>The run's id and the lineage, a ledger, and a record.</summary>
+    /// <summary>The lineage, a ledger, and a description.</summary>
     public override IEnumerable<byte[]> Seeds() => new LedgerTarget().Seeds()
-        .Select(ledger => (byte[])[1, 2, 3, 4, 5, 6, .. ledger, .. FrameBytes.Fields("heartbeat")]);
+        .Select(ledger => (byte[])[5, 6, .. ledger, .. Described.Encode()]);
 
     public override bool Check(byte[] input)
     {
@@ -33,10 +38,10 @@ internal sealed class RunStateTarget : FuzzTarget
 
         var cluster = new VirtualCluster(Options, FrameBytes.Layout, seed: 1);
         WorkerParts worker = cluster[0].Worker;
-        RunCheckpoint.Import(state, worker.Clock, worker.Heartbeats);
+        RunCheckpoint.Import(state, worker.Clock, worker.Entry);
         cluster.UpdateSend(0, loss: 1);
         cluster.UpdateWait(0, loss: 1);
-        Require(RunCheckpoint.ProblemOf(RunCheckpoint.Export(worker.Clock, worker.Heartbeats)) is null, "the next checkpoint is damaged");
+        Require(RunCheckpoint.ProblemOf(RunCheckpoint.Export(worker.Clock, worker.Entry)) is null, "the next checkpoint is damaged");
         return true;
     }
 

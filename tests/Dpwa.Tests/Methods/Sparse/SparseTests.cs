@@ -100,9 +100,9 @@ public class SparseTests
 
         Assert.Equal(0, run.Spread);
         Assert.All(results, result => Assert.Equal(2, result.Merged));
-        RunSummary slowest = results.Select(result => result.Summary).MaxBy(summary => summary.MergeTime)!;
-        Assert.InRange(slowest.MergeTime, 3 * 64 * NoisyQuadratic.StepTime, run.Cluster.Now - began);
-        Assert.Contains($"the final merge took {slowest.MergeTime.TotalSeconds:0.0} s", slowest.ToString(), StringComparison.Ordinal);
+        RunSummary main = results[0].Summary;
+        Assert.InRange(main.MergeTime, NoisyQuadratic.StepTime, run.Cluster.Now - began - 3 * 64 * NoisyQuadratic.StepTime);
+        Assert.All(results, one => Assert.Contains($"the final merge took {main.MergeTime.TotalSeconds:0.0} s", $"{one.Summary}"));
     }
 
     [Fact]

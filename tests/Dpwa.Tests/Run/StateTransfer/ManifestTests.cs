@@ -10,7 +10,7 @@ public sealed class ManifestTests
     public void A_tensor_above_one_gibibyte_gets_its_name_and_shape_back_in_a_file()
     {
         var layout = new ParameterLayout(ParameterLayout.Split(new("embed", [152_064, 4096], ElementType.BFloat16, TensorRole.Parameter)));
-        var manifest = new Manifest(default, default, Sequence: 0, "", "", layout, new([], null, null));
+        var manifest = new Manifest(default, Sequence: 0, "", layout, new(default, new([], null, null), []));
 
         ParameterLayout received = Manifest.TryDecode(manifest.Encode())!.Layout;
 

@@ -1,4 +1,5 @@
 using Dpwa.Monitoring;
+using Dpwa.Run.StateTransfer;
 using Dpwa.Tests.Support;
 
 namespace Dpwa.Tests.Run.Training;
@@ -99,7 +100,8 @@ public sealed class WholeRunTests
         string? copied = null;
         training.StartLoop(training[0], dpwa => Publishing(dpwa, "decayed"));
         training.StartLoop(
-            training[1], dpwa => Publishing(dpwa, "initial"), _ => copied ??= training[1].Dpwa.Worker.Schedules.Take() ?? "", after: 500);
+            training[1], dpwa => Publishing(dpwa, "initial"),
+            _ => copied ??= training[1].Dpwa.Worker.Entry.Take(ProgramPart.Schedules) ?? "", after: 500);
         training.RunLoops();
 
         Assert.Equal("decayed", copied);
@@ -118,14 +120,14 @@ public sealed class WholeRunTests
         training.StartLoop(training[1], dpwa => Publishing(dpwa, "initial"), _ => training[1].Slowdown = training[1].Step == 20 ? 480 : 1);
         training.RunLoops();
 
-        Assert.Equal("decayed", training[1].Dpwa.Worker.Schedules.Take());
+        Assert.Equal("decayed", training[1].Dpwa.Worker.Entry.Take(ProgramPart.Schedules));
     }
 
     private static DpwaOptions With(string method) => DpwaOptions.Parse($"method: {method}\nworkers: [{{name: w1, host: w1, port: 1}}]");
 
     private static IEnumerable<long> Publishing(DpwaConnection dpwa, string state)
     {
-        dpwa.Worker.Schedules.Publish(state);
+        dpwa.Worker.Entry.Publish(ProgramPart.Schedules, state);
         return dpwa.Steps(500);
     }
 }

@@ -107,20 +107,20 @@ internal static class GoldenFrames
         new("blocks", Answering, new RawMessage(MessageType.Blocks), Body: [0]),
         new("address-request", Asking, new AddressRequest(0x3132333435363738), Bytes(0x3132333435363738)),
         new("addresses", Answering, new RawMessage(MessageType.Addresses)),
-        new("rank-request", Asking, new RankRequest(RankAction.Run, Rank: 2, Lease), [3, 3, .. Bytes(Lease)]),
+        new("rank-request", Asking, new RankRequest(RankAction.Run, Rank: 2, Lease, "a"), [3, 3, .. Bytes(Lease), 1, .. "a"u8]),
         new(
             "rank",
             Answering,
             new RankAnswer(RankVerdict.Granted, Rank: 2, Lease) { HasStarted = true, Held = [true, false, true] },
-            [0, 2, .. Bytes(Lease), 1, 0, 0, 3, 0b101]),
+            [0, 2, .. Bytes(Lease), 1, 0, 0, 0, 3, 0b101]),
         new("circuit-request", Asking, new CircuitMessage(MessageType.CircuitRequest, "w3"), [2, .. "w3"u8]),
         new("circuit", Answering, new CircuitMessage(MessageType.Circuit, "w3"), [2, .. "w3"u8]),
         new("calls-request", Asking, new CallsRequest(TimeSpan.FromMilliseconds(2500), new(Run: 1, Work: 5)), [0xC4, 0x13, 1, 5, 0, 0]),
         new("calls", Answering, new Calls(Count: 2, EndedBy: 0, Saved: new(Run: 1, Work: 4)), [2, .. Bytes(0L), 1, 1, 4, 0, 0]),
         new("greeting-request", Asking with { Receiver = 0, Fingerprint = 0 }, Greeting.Request),
         new("greeting", Answering, new Greeting("w2", Clock: 4), [2, .. "w2"u8, .. Bytes(4.0)]),
-        new("schedule-request", Asking, new RawMessage(MessageType.ScheduleRequest)),
-        new("schedule", Answering, new RawMessage(MessageType.Schedule), Body: [.. "{}"u8]),
+        new("writer-request", Asking, new RawMessage(MessageType.WriterRequest, Written), [0, 0, 4, .. Bytes(0.5), 3, 2, .. "{}"u8]),
+        new("writer", Answering, new RawMessage(MessageType.Writer)),
         new("manifest-request", Asking, new RawMessage(MessageType.ManifestRequest)),
         new("manifest", Answering, new RawMessage(MessageType.Manifest), Body: Described.Encode()),
     ];
@@ -129,9 +129,11 @@ internal static class GoldenFrames
 
     private static WireMessage Offered => Asking with { Sequence = 7, Terms = Terms };
 
-    private static Manifest Described =>
-        new(new(Run: 1, Work: 8), new(Asking.Run, Terms, Layout.Fingerprint, new(255)), Sequence: 0,
-            "{}", "", Layout, new([], null, null));
+    private static byte[] Written => RecordFormat.Encode(new([], null, null) { Writer = new(Progress: 0.5, Revision: 3, "{}") });
+
+    private static Manifest Described => new(
+        new(Run: 1, Work: 8), Sequence: 0, "", Layout,
+        new(new(Asking.Run, Terms, Layout.Fingerprint, new(255)), new([], null, null), [new(FingerprintKind.Batch, "batch", [8])], "{}"));
 
     private static GoldenFrame Notice(string name, MessageType type, WireMessage sender) =>
         new(name, sender, new RawMessage(type, RecordFormat.Encode(RecordOf(name))), RecordFormat.Encode(RecordOf(name)));

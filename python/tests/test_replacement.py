@@ -1,0 +1,286 @@
+"""A replacement is a resume: whatever its source, the user gets what an undisturbed run gives. tests/python.sh runs a sample."""
+import base64
+import copy
+import hashlib
+import itertools
+import json
+import os
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+import replaced
+import torch
+from replaced import BEST, EVERY, LOST_AT, RATE, STEPS, TURN
+from teams import TIMEOUT, InFolder, Team, needs
+from test_adapters import free_ports
+from test_scripts import heard
+from test_writer import callback, until
+from torch import nn
+from torch.utils.data import DataLoader
+
+import dpwa
+
+# The source and who is lost; the ranks that start, those that are lost, and their replacements. If all are lost, there is no peer.
+ROWS = {
+    ("peer", "main"): ([0, 1], [0], [0]),
+    ("peer", "other"): ([0, 1], [1], [1]),
+    ("relay", "main"): ([0], [0], [1]),
+    ("relay", "other"): ([0, 1], [1], [1]),
+    ("relay", "all"): ([0, 1], [0, 1], [0, 1]),
+    ("checkpoint", "main"): ([0, 1], [0], [0]),
+    ("checkpoint", "other"): ([0, 1], [1], [1]),
+    ("checkpoint", "all"): ([0, 1], [0, 1], [0, 1]),
+}
+
+
+class Replacing(InFolder):
+    def relay(self, folder, keeps=True):
+        """Starts a relay. Returns a team with the configuration that ``dpwa run --join`` would write."""
+        command, (port, *ports) = [sys.executable, "-m", "dpwa"], free_ports(3)
+        token = subprocess.run([*command, "token", "--workers", "2", f"127.0.0.1:{port}"], capture_output=True, text=True).stdout.strip()
+        key = base64.urlsafe_b64decode(token[6:30])[:16]
+        (folder / "key").touch(0o600)
+        (folder / "key").write_text(key.hex())
+        (folder / "dpwa.yaml").write_text(json.dumps(dict(
+            cluster=f"training-{hashlib.sha256(key).hexdigest()[:12]}", cluster_key={"file": "key"}, outage_timeout_ms=0,
+            discovery={"gossip": 2, "seeds": [f"127.0.0.1:{port}"]}, policies={"stall_detection": "off", "outlier_filter": "off"},
+            workers=[dict(name=f"w{rank + 1}", host="127.0.0.1", port=own) for rank, own in enumerate(ports)])))
+        self.log = folder / "relay.log"
+        with self.log.open("w") as log:
+            relay = subprocess.Popen([*command, "relay", token, *["--keep", "kept", "--save-every", "1"] * keeps], cwd=folder, stdout=log)
+        self.addCleanup(relay.wait)
+        self.addCleanup(relay.terminate)
+        until(lambda: "listens" in self.log.read_text())
+        return Team(self, folder, folder / "dpwa.yaml", 2)
+
+    def await_workers(self, team, condition):
+        until(lambda: condition() or not all(one.is_alive() for one in team.processes.values()))
+        for rank, process in team.processes.items():
+            if not process.is_alive():
+                self.fail((process.exitcode, team.result(rank), [path.read_text() for path in self.folder.rglob("output?")]))
+
+    def lose(self, team, ranks, kept=0):
+        until(lambda: max(map(int, re.findall(r"Saved .*\((\d+) steps", self.log.read_text())), default=0) >= kept)
+        for rank in ranks:
+            until(lambda: f"w{rank + 1} connected" in self.log.read_text())
+            team.processes[rank].kill()
+        until(lambda: all(f"w{rank + 1} disconnected" in self.log.read_text() for rank in ranks))
+
+
+@needs("transformers", "accelerate", "lightning")
+class Table(Replacing):
+    oracles = {}
+
+    def play(self, framework, source, first, lost, replacements):
+        """Returns the results of the workers that reach the end, by rank, and the names of the files."""
+        def start(rank, machine, resumes):
+            (folder / machine).mkdir()
+            (folder / machine / "out").symlink_to(bucket)
+            team.start(rank, replaced.train, framework, machine, resumes, len(first) == 1)
+
+        bucket = (folder := self.folder / source) / "bucket"
+        bucket.mkdir(parents=True)
+        (folder / "turns").touch()
+        team = self.relay(folder, keeps=source == "relay")
+        for rank in first:
+            start(rank, f"first-{rank}", resumes=False)
+        self.await_workers(team, lambda: replaced.turns(folder) >= LOST_AT)
+        self.lose(team, lost, kept=3 * EVERY * (source == "relay"))
+        for rank in lost:
+            (folder / f"first-{rank}" / "out").unlink()
+        if lost == first:
+            bucket = bucket.rename(folder / "mounted-elsewhere")
+        (folder / "replaced").touch()
+        for rank in replacements:
+            start(rank, f"new-{rank}", resumes=source == "checkpoint")
+        results = {rank: team.result(rank) for rank in sorted({*first} - {*lost} | {*replacements})}
+        for process in team.processes.values():
+            process.join(TIMEOUT)
+        return results, {str(path.relative_to(bucket)) for path in bucket.rglob("[!.]*")}
+
+    def check(self, framework, source, lost):
+        if framework not in self.oracles:
+            self.oracles[framework] = self.play(framework, "undisturbed", [0, 1], [], [])
+        (undisturbed, expected_files), (results, files) = self.oracles[framework], self.play(framework, source, *ROWS[source, lost])
+        oracle, main = undisturbed[0], results[min(results)]
+
+        # Lightning itself begins a new version of its log when it resumes.
+        self.assertEqual(expected_files, {name for name in files if source != "checkpoint" or "version_1" not in name})
+        self.assertEqual((oracle["best"], True), (main["best"], str(BEST) in oracle["best"]))
+        self.assertEqual([[*range(EVERY, STEPS + 1, EVERY)]] * 2, [[step for step, _ in one["rates"]] for one in (oracle, main)])
+        for (_, expected), (_, rate) in zip(oracle["rates"][:-1], main["rates"]):
+            self.assertAlmostEqual(expected, rate, delta=RATE / TURN)  # the steps of w2 may be on their way
+        self.assertLess(main["average"], oracle["average"] + 0.08)  # one that began with the initial weights would have 0.25
+        self.assertLess(max(results[rank]["start"] for rank in ROWS[source, lost][2]), 0.9 * oracle["start"])  # the anchor lacks a residual
+        self.assertEqual([main["summary"]] * len(results), [one["summary"] for one in results.values()])
+        self.assertEqual(oracle["summary"][:2], main["summary"][:2])
+
+
+for framework, (source, lost) in itertools.product(("trainer", "lightning", "loop"), ROWS):
+    setattr(Table, f"test_{framework}_from_{source}_after_{lost}", lambda self, row=(framework, source, lost): self.check(*row))
+
+
+@needs()
+class Experiments(Replacing):
+    def test_a_newcomer_is_refused_by_name_unless_only_its_machine_differs(self):
+        team = self.relay(self.folder)
+        team.start(0, enter, {"stays": True})
+        self.await_workers(team, (self.folder / "trained").exists)
+        for change, verdict in [
+            ({"shift": 1}, "refused.*its data or their order \\(sample\\['label'.*--run NAME.*--continue-anyway"),
+            ({"scale": 2}, "refused.*sample\\['input'"),
+            ({"seed": 2}, "refused.*its frozen weights \\(base.weight"),
+            ({"lr": 0.02}, "refused.*its learning rate \\(0.02 instead of 0.01"),
+            ({"weight_decay": 0.1, "batch": 4}, "refused.*its weight decay"),
+            ({"lr": 0.02, "batch": 16}, "^ContinuesOtherExperiment.*its learning rate"),
+            ({"shift": 1, "resumes": True}, "^ContinuesOtherExperiment.*its data"),
+            ({"batch": 4, "dtype": torch.bfloat16, "folder": "/mnt/b"}, "^$"),
+            ({"levels": 127}, "^$"),
+            ({"levels": 7}, "^$"),
+        ]:
+            with self.subTest(str(change)):
+                team.start(1, enter, change)
+                error, warnings = team.result(1)
+                team.processes[1].join(TIMEOUT)
+                self.assertRegex(error or "".join(re.findall("ContinuesOtherExperiment.*", warnings)), verdict)
+        self.assertTrue(team.processes[0].is_alive())
+
+
+@heard
+def enter(me, change):
+    class Augmented(list):
+        def __getitem__(self, number):
+            return dict(input=(torch.arange(64.0) * number).sin().to(dtype) * change.get("scale", 1), noise=os.urandom(4),
+                        label=(number + change.get("shift", 0)) % 4, path=f"{change.get('folder', 'data')}/{number}.png")
+
+    torch.manual_seed(change.get("seed", 1))
+    dtype = change.get("dtype", torch.float32)
+    net = nn.ModuleDict(dict(base=nn.Linear(64, 64).requires_grad_(False).to(dtype), head=nn.Linear(64, 4)))
+    if levels := change.get("levels"):
+        net.base.weight.copy_((net.base.weight * 8 * levels).round() / 8 / levels)
+    optimizer = torch.optim.AdamW(net.head.parameters(), change.get("lr", 0.01), weight_decay=change.get("weight_decay", 0))
+    if change.get("resumes"):
+        optimizer.load_state_dict(torch.load("trained"))
+    loader = dpwa.join(net, optimizer, DataLoader(Augmented(range(800)), change.get("batch", 8), shuffle=True), epochs=1)
+    try:
+        loader.training.begin()
+    except dpwa.ConfigurationError as error:
+        return f"refused: {error}"
+    if change.get("stays"):
+        for batch in itertools.islice(loader, 30):
+            net.head(batch["input"]).sum().backward()
+            optimizer.step()
+        torch.save(optimizer.state_dict(), "trained")
+        me.event.wait(TIMEOUT)
+    return None
+
+
+class Joiners(Replacing):
+    """w1 trains a while and waits. Then w2 joins, takes two steps and reports."""
+
+    def join(self, program, *arguments):
+        team = self.team(2)
+        team.start(0, program, *arguments)
+        self.await_workers(team, (self.folder / "trained").exists)
+        team.start(1, program, *arguments)
+        return team.result(1)
+
+    @needs()
+    def test_averages_begin_again_and_the_step_size_is_handed_over_but_a_reference_model_stays(self):
+        averages, reference, step_size = self.join(with_copies)
+        self.assertLess(max(averages), 0.1)
+        self.assertEqual((True, 7.0), (reference > 0.9, step_size))
+        self.assertIn("A moving average of the program begins again", (self.folder / "output1").read_text())
+
+    @needs("transformers", "accelerate")
+    def test_a_start_hook_that_initializes_the_weights_does_not_erase_those_of_the_run(self):
+        seen = self.join(with_start_hook, "reset_parameters")
+        self.assertEqual((True, True, True), (seen["start"] < 0.1, seen["step"] >= 40, seen["error"] < 0.1))
+        self.assertEqual(([10, 20, 30, 40], 3), (seen["log"][:4], seen["patience"]))
+
+    @needs("transformers", "accelerate")
+    def test_a_start_hook_that_selects_the_trained_weights_runs_before_the_worker_joins(self):
+        seen = self.join(with_start_hook, "freeze")
+        self.assertEqual((True, True), (seen["start"] > 0.9, seen["error"] < 0.1))
+
+    @needs("lightning")
+    def test_the_state_of_a_lightning_callback_keeps_its_types(self):
+        self.assertEqual(repr(STATE), self.join(with_callback_state))
+
+
+STATE = {"best": torch.tensor(0.5), 3: (1, [None, float("inf")]), "name": "a"}
+
+
+class Reported(Exception):
+    pass
+
+
+class Plain(nn.Linear):
+    def __init__(self, me):
+        super().__init__(8, 8)
+        self.steps, self.has_joined = 0, me.rank > 0
+
+    def forward(self, labels):
+        self.steps += 1
+        if self.has_joined and self.steps > 2:
+            raise Reported
+        if self.steps > 48:
+            Path("trained").touch()
+            until(lambda: False)
+        return {"loss": sum((one - 1).square().sum() for one in self.parameters()) / 2}
+
+
+def with_copies(me):
+    net = Plain(me)
+    nn.init.zeros_(net.bias)
+    average, reference, shadow = copy.deepcopy(net), copy.deepcopy(net), {name: one.clone() for name, one in net.state_dict().items()}
+    optimizer = torch.optim.SGD([{"params": net.parameters(), "d": 1.0 if me.rank else 7.0}], RATE)
+    for batch in itertools.islice(dpwa.join(net, optimizer, DataLoader(replaced.DATA, 8), epochs=9), 2 if me.rank else None):
+        optimizer.zero_grad()
+        net(**batch)["loss"].backward()
+        optimizer.step()
+        for name, weight in net.state_dict().items():
+            average.state_dict()[name].lerp_(weight, 0.001)
+            shadow[name] = 0.999 * shadow[name] + 0.001 * weight
+    errors = [float((one - 1).abs().mean()) for one in (*average.state_dict().values(), *shadow.values())]
+    return errors, replaced.error_of(reference), optimizer.param_groups[0]["d"]
+
+
+def with_start_hook(me, action):
+    from transformers import EarlyStoppingCallback, Trainer, TrainingArguments
+
+    from dpwa.transformers import prepare_trainer
+
+    def began(_, state, __):
+        seen.update(start=replaced.error_of(net), step=state.global_step)
+        net.bias.requires_grad_(False) if action == "freeze" else net.reset_parameters()
+
+    dpwa.init()
+    net, seen, stopping = Plain(me), {}, EarlyStoppingCallback(9)
+    stopping.early_stopping_patience_counter = 0 if me.rank else 3
+    args = TrainingArguments(f"out{me.rank}", use_cpu=True, report_to="none", optim="sgd", learning_rate=RATE, max_grad_norm=0,
+                             logging_steps=10, eval_strategy="epoch", metric_for_best_model="loss")
+    trainer = Trainer(net, args, train_dataset=replaced.DATA, eval_dataset=replaced.DATA, callbacks=[callback(on_train_begin=began), stopping])
+    try:
+        prepare_trainer(trainer).train()
+    except Reported:
+        log = [int(entry["step"]) for entry in trainer.state.log_history]
+        return seen | dict(error=replaced.error_of(net), log=log, patience=stopping.early_stopping_patience_counter)
+
+
+def with_callback_state(me):
+    import lightning as L
+
+    from dpwa.lightning import DpwaStrategy
+
+    state, net = {} if me.rank else STATE, Plain(me)
+    stateful = type("Stateful", (L.Callback,), dict(state_dict=lambda _: state, load_state_dict=lambda _, saved: state.update(saved)))
+    module = type("Module", (L.LightningModule,), dict(training_step=lambda _, batch: net(**batch),
+                                                       configure_optimizers=lambda _: torch.optim.SGD(net.parameters(), RATE)))()
+    module.net = net
+    try:
+        L.Trainer(strategy=DpwaStrategy(), accelerator="cpu", max_epochs=1, callbacks=[stateful()]).fit(module, DataLoader(replaced.DATA, 8))
+    except Reported:
+        return repr(state)

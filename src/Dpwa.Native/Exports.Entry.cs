@@ -1,0 +1,64 @@
+using System.Runtime.InteropServices;
+using Dpwa.Cluster.Membership;
+using Dpwa.Run.StateTransfer;
+
+namespace Dpwa.Native;
+
+// The functions for entering a run, and for the state that the next worker needs to enter it.
+internal static unsafe partial class Exports
+{
+    /// <summary><c>enum dpwa_received</c></summary>
+    internal enum Received
+    {
+        Nothing,
+        Model,
+        StaleAverages,
+    }
+
+    [UnmanagedCallersOnly(EntryPoint = "dpwa_set_fingerprints")]
+    public static Status SetFingerprints(long worker, NativeFingerprint* fingerprints, int count) =>
+        Call(() => NativeWorker.Of(worker).Worker.Entry.Experiment.Set(SpanOf(fingerprints, count).ToArray().Select(
+            one => new Fingerprint(Defined<FingerprintKind>(one.Kind), Texts.Read(one.Name) ?? "", [.. SpanOf(one.Values, one.Count)]))));
+
+    [UnmanagedCallersOnly(EntryPoint = "dpwa_find_run")]
+    public static Status FindRun(long worker, int* isFound) => OnModel(worker, own =>
+    {
+        bool? found = own.Worker.FindRun(MaxWait);
+        At(isFound) = found is true ? 1 : 0;
+        return found is not null;
+    });
+
+    [UnmanagedCallersOnly(EntryPoint = "dpwa_enter")]
+    public static Status Enter(long worker, Received* received) => OnModel(worker, own =>
+    {
+        if ((own.Worker.NeedsModel ? own.Worker.Join(timeout: null, MaxWait, isOptional: true) : new()) is not { } joined)
+            return false;
+        own.Worker.Loop.Refresh();
+        At(received) = joined.HasStaleAverages ? Received.StaleAverages : joined.HasModel ? Received.Model : Received.Nothing;
+        return true;
+    });
+
+    [UnmanagedCallersOnly(EntryPoint = "dpwa_publish_state")]
+    public static Status PublishState(long worker, int part, byte* state) =>
+        Call(() => NativeWorker.Of(worker).Worker.Entry.Publish(Defined<ProgramPart>(part), Texts.Read(state) ?? ""));
+
+    [UnmanagedCallersOnly(EntryPoint = "dpwa_take_state")]
+    public static Status TakeState(long worker, int part, nint* state) =>
+        Call(() => At(state) = Texts.Return(NativeWorker.Of(worker).Worker.Entry.Take(Defined<ProgramPart>(part))));
+
+    [UnmanagedCallersOnly(EntryPoint = "dpwa_publish_writer")]
+    public static Status PublishWriter(long worker, double progress, byte* text) => Call(() =>
+    {
+        var state = new WriterState(progress, 0, Texts.Read(text) ?? "");
+        if (!state.IsValid)
+            throw new ArgumentException($"The progress must be from 0 to 1, and the text up to {WriterState.MaxLength} ASCII characters.");
+        NativeWorker.Of(worker).Worker.PublishWriter(state);
+    });
+
+    [UnmanagedCallersOnly(EntryPoint = "dpwa_read_writer")]
+    public static Status ReadWriter(long worker, nint* text) =>
+        Call(() => At(text) = Texts.Return(NativeWorker.Of(worker).Worker.Parts.Heartbeats.View.Writer?.Text));
+
+    private static T Defined<T>(int value)
+        where T : unmanaged, Enum => Enum.IsDefined(*(T*)&value) ? *(T*)&value : throw new ArgumentException($"Unknown constant {value}.");
+}

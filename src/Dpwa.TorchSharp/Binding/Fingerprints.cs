@@ -1,0 +1,46 @@
+using Dpwa.Run.StateTransfer;
+using Dpwa.Tensors.Selection;
+using TorchSharp;
+using TorchSharp.Modules;
+using static TorchSharp.torch;
+
+namespace Dpwa.TorchSharp.Binding;
+
+/// <summary>Samples the optimizer and the frozen weights, so that the engine can tell one experiment from another.</summary>
+internal static class Fingerprints
+{
+    private const int Matrices = 8;
+
+    public static IEnumerable<Fingerprint> Of(OptimizerHelper optimizer)
+    {
+        ParamGroup[] groups = [.. optimizer.ParamGroups.Cast<ParamGroup>()];
+        yield return new(FingerprintKind.LearningRate, "initial learning rate", [.. groups.Select(one => (float)one.InitialLearningRate)]);
+
+        // Each optimizer has its own class of options. Schedulers may have cycled the momentum and the first beta.
+        foreach (string name in new[] { "weight_decay", "beta2" })
+        {
+            IEnumerable<object?> values = groups.Select(one => one.Options.GetType().GetField(name)?.GetValue(one.Options));
+            yield return new(FingerprintKind.Setting, $"optimizer's {name}", [.. values.OfType<double>().Select(one => (float)one)]);
+        }
+    }
+
+    /// <summary>Leaves out copies of the averaged weights, such as a moving average, which each worker may initialize at random.</summary>
+    public static Fingerprint[] Of(nn.Module net, ParameterLayout averaged, NameFilter filter)
+    {
+        HashSet<string> names = [.. averaged.Tensors.Select(tensor => tensor.Whole.Name)];
+        ILookup<bool, Fingerprint> all = net.named_parameters()
+            .Where(one => filter.Accepts(one.name) && one.parameter is { Dimensions: > 1, is_sparse: false } matrix
+                && matrix.is_floating_point() && matrix.device_type != DeviceType.META)
+            .ToLookup(one => names.Contains(one.name), one => Of(one.name, one.parameter));
+        Fingerprint[] frozen = [.. all[false].Where(one => !all[true].Any(trained => trained.Values.SequenceEqual(one.Values)))];
+        return [.. frozen.Chunk(1 + frozen.Length / Matrices).Select(chunk => chunk[0])];
+    }
+
+    private static Fingerprint Of(string name, Tensor matrix)
+    {
+        using DisposeScope scope = NewDisposeScope();
+        long start = matrix.numel() / (2 * Fingerprint.MaxCount) * Fingerprint.MaxCount;
+        Tensor block = matrix.detach().reshape(-1).slice(0, start, start + Fingerprint.MaxCount, 1);
+        return new(FingerprintKind.FrozenWeights, name, [.. block.cpu().to(ScalarType.Float32).data<float>()]);
+    }
+}

@@ -1,0 +1,142 @@
+using System.Collections.Concurrent;
+using Dpwa.Monitoring;
+using Dpwa.Peers;
+using Dpwa.Transport;
+using Dpwa.Transport.Rpc;
+using Dpwa.Transport.Wire;
+
+namespace Dpwa.Cluster.Rendezvous;
+
+/// <summary>
+/// Serves all runs of a token on one port. Each has a <see cref="Relay"/> of its own while it is in use, so they share no state.
+/// The first request of a connection selects the run, as with virtual hosts in HTTP.
+/// </summary>
+internal sealed class RelayHost
+{
+    private readonly Lock _lock = new();
+    private readonly ConcurrentDictionary<ulong, string> _names = [];
+    private readonly ConcurrentDictionary<string, OpenRun> _open = [];
+    private readonly Func<string, Relay> _create;
+    private readonly Action<Relay> _load;
+    private long _forwarded;
+
+    /// <summary>Creates the host. The caller then lets the endpoint accept connections.</summary>
+    /// <param name="options">The options of the token.</param>
+    /// <param name="host">The network.</param>
+    /// <param name="create">Creates the relay for the name of a run.</param>
+    /// <param name="load">Gives a relay its <see cref="Relay.Keeper"/>, if models are kept.</param>
+    public RelayHost(DpwaOptions options, IHost host, Func<string, Relay> create, Action<Relay> load)
+    {
+        _create = create;
+        _load = load;
+        Endpoint = new Relay(options, host).Endpoint;
+        Endpoint.Route = Route;
+        Add("");
+    }
+
+    /// <summary>Accepts the connections, and refuses those of unknown runs.</summary>
+    public RpcEndpoint Endpoint { get; }
+
+    public IEnumerable<Relay> Relays => _open.Values.Select(run => run.Relay);
+
+    public long BytesForwarded => _forwarded + Relays.Sum(relay => relay.BytesForwarded);
+
+    /// <summary>Makes the name of a run known. Only requests for ranks carry it; other messages have its hash.</summary>
+    public void Add(string name) => _names[NameHash.Of((Endpoint.Options with { Run = name }).Scope)] = name;
+
+    /// <summary>Returns the relay of a run.</summary>
+    /// <param name="name">The name of the run.</param>
+    /// <param name="mayBeRefused">true to leave its model on the disk while another run is live.</param>
+    /// <exception cref="DpwaCheckpointException">Its model cannot be loaded.</exception>
+    public Relay Open(string name, bool mayBeRefused = false)
+    {
+        OpenRun run;
+        lock (_lock)
+        {
+            run = _open.GetOrAdd(name, Create);
+            run.UsedAt = Endpoint.Now;
+        }
+
+        if (!mayBeRefused || run.Relay.Admission.Occupant() is null)
+            run.Load(_load);
+        return run.Relay;
+    }
+
+    /// <summary>Frees the memory of the runs that nobody uses, except for the last one. Call it regularly.</summary>
+    public void CloseIdle()
+    {
+        lock (_lock)
+        {
+            foreach ((string name, OpenRun run) in _open)
+            {
+                Relay relay = run.Relay;
+                if (run.IsPinned || relay.Endpoint.Connections.All().Length > 0 || relay.Keeper is { HasUnsaved: true })
+                    run.UsedAt = Endpoint.Now;
+                if (Endpoint.Now > run.UsedAt + Admission.LeaseTime && _open.Count > 1 && _open.TryRemove(name, out _))
+                {
+                    relay.Endpoint.IsClosing = true;
+                    _forwarded += relay.BytesForwarded;
+                }
+            }
+        }
+    }
+
+    private OpenRun Create(string name)
+    {
+        Relay relay = _create(name);
+        relay.Admission.Occupant = () => Relays.FirstOrDefault(other => other != relay && other.Admission.IsLive)?.Endpoint.Options.Run;
+        return new(relay);
+    }
+
+    private RpcEndpoint? Route(Link link)
+    {
+        RankRequest? request = link.Message.Type == MessageType.RankRequest ? RankRequest.TryRead(link, Endpoint.Peers.WorkerCount) : null;
+        if (request is { Run: var named })
+            Add(named);
+        try
+        {
+            return _names.TryGetValue(link.Message.Envelope.Cluster, out string? name)
+                ? Open(name, mayBeRefused: request?.Action <= RankAction.Acquire).Endpoint
+                : null;
+        }
+        catch (DpwaCheckpointException e)
+        {
+            // Without its model, the run would start again and overwrite that.
+            Endpoint.Log.Visible.Sometimes("load", e.Message)?.CannotKeepModel(e.Message);
+            throw new TransportException(new(FailureKind.Closed, "the model of the run cannot be loaded"));
+        }
+    }
+
+    private sealed class OpenRun(Relay relay)
+    {
+        private readonly Lock _lock = new();
+        private long _keptUntil;
+
+        public Relay Relay => relay;
+
+        public TimeSpan UsedAt { get; set; }
+
+        /// <summary>Whether its model is being loaded, or waits for the retry of a client that a slow load has made give up.</summary>
+        public bool IsPinned => relay.Endpoint.Now.Ticks < Volatile.Read(ref _keptUntil);
+
+        /// <summary>Loads the model once. Only the requests for this run wait meanwhile.</summary>
+        public void Load(Action<Relay> load)
+        {
+            lock (_lock)
+            {
+                if (relay.Keeper is not null)
+                    return;
+                TimeSpan began = relay.Endpoint.Now;
+                Volatile.Write(ref _keptUntil, long.MaxValue);
+                try
+                {
+                    load(relay);
+                }
+                finally
+                {
+                    Volatile.Write(ref _keptUntil, (began + 10 * (relay.Endpoint.Now - began)).Ticks);
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,52 @@
+using Dpwa.Cluster.Membership;
+using Dpwa.Transport.Wire;
+
+namespace Dpwa.Run.StateTransfer;
+
+/// <summary>
+/// What a worker needs to continue a run, besides the weights and their ledger, which has the progress and the learning-rate factor.
+/// A peer, a relay and a checkpoint all provide it, and <see cref="RunEntry"/> applies it.
+/// </summary>
+/// <param name="Stamp">The run's ID, terms and method.</param>
+/// <param name="Record">The workers' counts, and the best and last checkpoints. For a final model, also its description.</param>
+/// <param name="Fingerprints">The samples that define the experiment.</param>
+/// <param name="Schedules">See <see cref="ProgramPart.Schedules"/>.</param>
+/// <param name="History">See <see cref="ProgramPart.History"/>.</param>
+internal sealed record RunDescription(
+    RunStamp Stamp, RecordMessage Record, Fingerprint[] Fingerprints, string Schedules = "", string History = "")
+{
+    /// <summary>Reads the rest of some untrusted bytes. Returns null if they are invalid.</summary>
+    public static RunDescription? TryRead(WireReader reader)
+    {
+        var stamp = RunStamp.Read(ref reader);
+        var fingerprints = new Fingerprint[reader.Number(Fingerprint.MaxCount)];
+        foreach (ref Fingerprint fingerprint in fingerprints.AsSpan())
+            fingerprint = Fingerprint.Read(ref reader);
+        string schedules = reader.RawText(), history = reader.RawText();
+        return RecordFormat.TryDecode(reader.Rest) is { } record ? new(stamp, record, fingerprints, schedules, history) : null;
+    }
+
+    public byte[] Encode()
+    {
+        int sampled = Fingerprints.Sum(one => WireWriter.MaxBytes(one.Name) + sizeof(float) * (1 + one.Values.Length));
+        byte[] bytes = new byte[byte.MaxValue + sampled + WireWriter.MaxBytes(Schedules) + WireWriter.MaxBytes(History)];
+        var writer = new WireWriter(bytes);
+        Stamp.Write(ref writer);
+        writer.Number(Fingerprints.Length);
+        foreach (Fingerprint fingerprint in Fingerprints)
+            fingerprint.Write(ref writer);
+        writer.Text(Schedules);
+        writer.Text(History);
+        return [.. bytes.AsSpan(0, writer.Length), .. RecordFormat.Encode(Record)];
+    }
+}
+
+/// <summary>The state of the program that goes with a model, as text of the adapter. The values are part of the C interface.</summary>
+internal enum ProgramPart
+{
+    /// <summary>The learning rates and step sizes that cannot be computed from the progress.</summary>
+    Schedules,
+
+    /// <summary>The framework's log, and the state of its callbacks.</summary>
+    History,
+}

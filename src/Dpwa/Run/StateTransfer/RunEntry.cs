@@ -1,0 +1,77 @@
+using Dpwa.Cluster.Membership;
+using Dpwa.Execution;
+using Dpwa.Run.Replicas;
+using Dpwa.Transport;
+
+namespace Dpwa.Run.StateTransfer;
+
+/// <summary>The one way into a run: it describes this worker's run, and applies the description from any source.</summary>
+internal sealed class RunEntry(WorkerContext context, ITransport transport, Heartbeats heartbeats, ReplicaClock clock)
+{
+    /// <summary>The maximum length of a <see cref="ProgramPart"/>.</summary>
+    private const int MaxLength = 1 << 20;
+
+    private readonly string[] _own = ["", ""];
+    private readonly string?[] _received = [null, null];
+
+    public ExperimentCheck Experiment { get; } = new(context, heartbeats);
+
+    /// <summary>The fingerprints in the checkpoint. The program may load that before its own are known.</summary>
+    public Fingerprint[] Restored { get; set; } = [];
+
+    public bool HasSchedules => Volatile.Read(ref _received[(int)ProgramPart.Schedules]) is not null;
+
+    /// <summary>Sets a part of the program's state. One that is too large is not passed on.</summary>
+    public void Publish(ProgramPart part, string text) => Volatile.Write(ref _own[(int)part], text.Length <= MaxLength ? text : "");
+
+    /// <summary>Returns the part that has arrived since the last call, which is untrusted; null if none has.</summary>
+    public string? Take(ProgramPart part) => Interlocked.Exchange(ref _received[(int)part], null);
+
+    /// <param name="isForCheckpoint">true to leave out what the program saves itself, and the identity of a run that cannot resume.</param>
+    public RunDescription Describe(bool isForCheckpoint = false)
+    {
+        var run = new RunDescription(heartbeats.Stamp, heartbeats.Counts(), Experiment.Published);
+        return isForCheckpoint ? run with { Stamp = run.Stamp.Run.IsResumable ? run.Stamp : default } : run with
+        {
+            Record = run.Record with { Writer = heartbeats.View.Writer },
+            Schedules = _own[(int)ProgramPart.Schedules],
+            History = _own[(int)ProgramPart.History],
+        };
+    }
+
+    /// <summary>Continues a run.</summary>
+    /// <param name="run">Its description.</param>
+    /// <param name="isLive">true if it has workers, whose heartbeats tell its ID, its age and its end.</param>
+    /// <param name="hasWeights">false if this worker keeps its own weights, and so its own schedules.</param>
+    public void Apply(RunDescription run, bool isLive, bool hasWeights = true)
+    {
+        heartbeats.Restore(run.Record);
+        heartbeats.Count(run.Stamp.Method.Saved);
+        Receive(ProgramPart.History, run.History);
+        if (hasWeights)
+            Receive(ProgramPart.Schedules, run.Schedules);
+        if (isLive)
+            return;
+        heartbeats.Resume(run.Stamp.Run.IsResumable ? run.Stamp.Run.Value : 0, run.Record.Age);
+        clock.Final = run.Record.Entries.Select(one => one.Entry.Announced).FirstOrDefault();
+        if (run.Record.Stop is { } stop)
+            heartbeats.Publish(stop);
+    }
+
+    /// <summary>Fetches the schedules of a peer whose model has replaced a stale one, while the training continues.</summary>
+    public void BeginFetch(ulong id)
+    {
+        if (_own[(int)ProgramPart.Schedules] is "" || context.Peers.Record(id) is not { } peer)
+            return;
+        context.RunInBackground(async () =>
+            Receive(ProgramPart.Schedules, (await Manifest.FetchAsync(transport, peer).ConfigureAwait(false)).Value?.Run.Schedules));
+    }
+
+    private void Receive(ProgramPart part, string? text)
+    {
+        if (string.IsNullOrEmpty(text))
+            return;
+        Publish(part, text);
+        Volatile.Write(ref _received[(int)part], text);
+    }
+}

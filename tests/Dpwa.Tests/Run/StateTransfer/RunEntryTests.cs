@@ -1,0 +1,106 @@
+using Dpwa.Cluster.Membership;
+using Dpwa.Monitoring;
+using Dpwa.Run.StateTransfer;
+using Dpwa.Tests.Support;
+
+namespace Dpwa.Tests.Run.StateTransfer;
+
+/// <summary>Tests what a worker gets, and must match, when it enters a run from a peer or from the relay's file.</summary>
+public sealed class RunEntryTests
+{
+    [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
+    public void Another_experiment_is_refused_without_harm_to_the_run_and_can_continue_anyway(bool isLive)
+    {
+        using RelayedFleet fleet = Begun(isLive);
+
+        PollingWorker other = Enter(fleet, label: 2, rate: 0.2f);
+        Assert.Contains("in its data or their order (labels) and in its rate (0.2 instead of 0.1). To start anew", other.Error);
+        Assert.Equal((0, 0), (other.StepsTaken, other.Weights.Sum()));
+        fleet.Cluster.Kill(other.Rank);
+
+        fleet.Policies = fleet.Policies with { ExperimentCheck = false };
+        Assert.True(Enter(fleet, label: 2).FirstWeights![1] > 200);
+        Assert.Single(fleet.Logs.Of(nameof(LogMessages.ContinuesOtherExperiment)));
+        Assert.Null(fleet.Workers[0].Error);
+    }
+
+    [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
+    public void A_replacement_gets_the_log_and_a_checkpoint_that_was_written_just_before_the_loss(bool isLive)
+    {
+        using RelayedFleet fleet = Begun(isLive);
+
+        PollingWorker next = Enter(fleet);
+
+        RecordView record = next.Dpwa.Worker.Parts.Heartbeats.View;
+        Assert.Equal(("log", "best"), (next.Dpwa.Worker.Entry.Take(ProgramPart.History), record.Writer?.Text));
+        Assert.Empty(fleet.Logs.Of(nameof(LogMessages.ContinuesOtherExperiment)));
+    }
+
+    [Fact]
+    public void All_workers_have_the_same_summary_although_only_one_has_resumed_from_the_relay()
+    {
+        using var fleet = new RelayedFleet(workers: 4) { Steps = 300 };
+        PollingWorker lost = fleet.StartAll()[0];
+        fleet.RunUntil(() => lost.Dpwa.Progress > 0.6);
+        fleet.LoseAll();
+
+        PollingWorker first = fleet.Start(2);
+        fleet.RunUntil(() => first.StepsTaken > 0);
+        Assert.True(first.Dpwa.IsMain);
+        fleet.Cluster.Run(RelayedFleet.Interval);
+        PollingWorker second = fleet.Start(3);
+        fleet.RunUntil(() => first.HasEnded && second.HasEnded);
+
+        Assert.Equal(TextOf(first.Result!.Summary), TextOf(second.Result!.Summary));
+        Assert.DoesNotContain("never joined", TextOf(second.Result.Summary));
+
+        static string TextOf(RunSummary run) => $"{run with { Workers = [.. run.Workers.Select(one => one with { BytesSent = 0 })] }}";
+    }
+
+    [Theory]
+    [InlineData("sparse", true)]
+    [InlineData("ad-psgd", false)]
+    public void Moving_averages_are_stale_if_the_relay_has_only_followed_the_broadcasts(string method, bool areStale)
+    {
+        using var fleet = new RelayedFleet(workers: 2, method);
+        PollingWorker lost = fleet.StartAll()[0];
+        fleet.RunUntil(() => lost.Dpwa.Progress > 0.5);
+        fleet.LoseAll();
+        fleet.Cluster.Kill(fleet.RelayIndex);
+        fleet.StartRelay();
+
+        PollingWorker next = fleet.Start(0);
+        fleet.RunUntil(() => next.StepsTaken > 0);
+
+        Assert.Equal((true, areStale), (next.Joined!.Value.HasModel, next.Joined.Value.HasStaleAverages));
+    }
+
+    private static RelayedFleet Begun(bool isLive)
+    {
+        var fleet = new RelayedFleet(workers: 2);
+        PollingWorker first = Enter(fleet, rank: 1);
+        first.Dpwa.Worker.Entry.Publish(ProgramPart.History, "log");
+        fleet.RunUntil(() => fleet.Saved.Work > 300);
+        first.Dpwa.Worker.PublishWriter(new(Progress: 0.25, Revision: 0, "best"));
+        fleet.Cluster.Run(PollingWorker.StepTime);
+        if (isLive)
+            return fleet;
+        fleet.LoseAll();
+        fleet.Cluster.Kill(fleet.RelayIndex);
+        fleet.StartRelay();
+        return fleet;
+    }
+
+    private static PollingWorker Enter(RelayedFleet fleet, int rank = 0, float label = 1, float rate = 0.1f)
+    {
+        PollingWorker worker = fleet.Start(rank);
+        worker.Dpwa.Worker.Entry.Experiment.Set(
+            [new(FingerprintKind.ExactData, "labels", [label]), new(FingerprintKind.LearningRate, "rate", [rate])]);
+        fleet.RunUntil(() => worker.StepsTaken > 0 || worker.HasEnded);
+        return worker;
+    }
+}
