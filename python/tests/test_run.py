@@ -236,9 +236,10 @@ class Adapter(InFolder):
 
     def test_a_worker_with_another_model_fails_and_nobody_waits_for_it(self):
         first, second = self.workers(4, 5)
+        next(begun := first.steps(50))  # until then, w1 could still change its model
         with self.assertRaisesRegex(dpwa.ConfigurationError, r"w1 .* another model: .*\[5\] here .*\[4\] there"):
             next(second.steps(50))
-        _, (result,) = self.run_loops([first], first.steps(50))
+        _, (result,) = self.run_loops([first], begun)
 
         self.assertEqual(((0, ["w2"]), "w1"), (result, result.summary.saved_by))
 
