@@ -110,7 +110,7 @@ class KeepingRelay(InFolder):
         self.await_line("relay", "listens")
         assert_pulled()
         self.assertEqual(0, train("one", "1").wait(TIMEOUT))
-        self.await_line("machine", "The run one is already complete")
+        self.await_line("machine", "The run 'one' is already complete")
 
     @needs("transformers", "accelerate", "peft")
     def test_a_new_machine_continues_the_schedule_and_pull_gives_the_best_model_that_train_has_returned(self):

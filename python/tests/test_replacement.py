@@ -36,7 +36,7 @@ ROWS = {
 
 
 class Replacing(InFolder):
-    def relay(self, folder, keeps=True):
+    def relay(self, folder, keeps=True, every=1):
         """Starts a relay. Returns a team with the configuration that ``dpwa run --join`` would write."""
         command, (port, *ports) = [sys.executable, "-m", "dpwa"], free_ports(3)
         token = subprocess.run([*command, "token", "--workers", "2", f"127.0.0.1:{port}"], capture_output=True, text=True).stdout.strip()
@@ -49,7 +49,8 @@ class Replacing(InFolder):
             workers=[dict(name=f"w{rank + 1}", host="127.0.0.1", port=own) for rank, own in enumerate(ports)])))
         self.log = folder / "relay.log"
         with self.log.open("w") as log:
-            relay = subprocess.Popen([*command, "relay", token, *["--keep", "kept", "--save-every", "1"] * keeps], cwd=folder, stdout=log)
+            options = ["--keep", "kept", "--save-every", str(every)] if keeps else []
+            relay = subprocess.Popen([*command, "relay", token, *options], cwd=folder, stdout=log)
         self.addCleanup(relay.wait)
         self.addCleanup(relay.terminate)
         until(lambda: "listens" in self.log.read_text())
@@ -148,6 +149,50 @@ class Experiments(Replacing):
         self.assertTrue(team.processes[0].is_alive())
 
 
+@needs("transformers", "accelerate")
+class FromTheRelay(Replacing):
+    def test_records_that_are_newer_than_the_weights_neither_stop_the_run_early_nor_count_as_an_earlier_run(self):
+        team = self.relay(self.folder, every=3600)
+        team.start(0, improve, 100)
+        self.await_workers(team, (self.folder / "trained").exists)
+        self.lose(team, [0])
+        team.start(1, improve, None)
+        self.assertEqual("completed", team.result(1)[0])
+        self.assertEqual({f"checkpoint-{step}" for step in range(10, STEPS + 1, 10)}, set(os.listdir(self.folder / "out")))
+
+    def test_a_rerun_has_no_untrained_average_and_leaves_the_last_checkpoint_alone(self):
+        team, last = self.relay(self.folder), self.folder / f"out/checkpoint-{STEPS}/optimizer.pt"
+        team.run(improve, None)
+        written = last.stat().st_mtime_ns
+        self.lose(team, [0])
+        (outcome, error), = team.run(improve, None)
+        self.assertEqual(("completed", True, written), (outcome, error < 0.1, last.stat().st_mtime_ns))
+
+
+def improve(me, lost_at):
+    """Its metric improves in every step. It waits at step 20 until the relay has a copy."""
+    from transformers import EarlyStoppingCallback, Trainer, TrainingArguments
+
+    from dpwa.transformers import prepare_trainer
+
+    def began(_, state, __):
+        until(lambda: state.global_step < 20 or "Saved the" in Path("relay.log").read_text())
+        if state.global_step == lost_at:
+            Path("trained").touch()
+            until(lambda: False)
+
+    dpwa.init()
+    net = Plain(me)
+    net.steps, average = -STEPS * 3, copy.deepcopy(net)
+    args = TrainingArguments("out", use_cpu=True, report_to="none", optim="sgd", learning_rate=RATE, max_grad_norm=0, max_steps=STEPS,
+                             eval_strategy="steps", eval_steps=10, save_steps=10, metric_for_best_model="score")
+    trainer = Trainer(net, args, train_dataset=replaced.DATA, eval_dataset=replaced.DATA[:8],
+                      callbacks=[callback(on_step_begin=began), EarlyStoppingCallback(3)],
+                      compute_metrics=lambda _: {"score": int(trainer.state.global_step)})
+    prepare_trainer(trainer).train()
+    return trainer.dpwa.summary.outcome, replaced.error_of(average)
+
+
 @heard
 def enter(me, change):
     class Augmented(list):
@@ -229,7 +274,7 @@ class Plain(nn.Linear):
         if self.steps > 48:
             Path("trained").touch()
             until(lambda: False)
-        return {"loss": sum((one - 1).square().sum() for one in self.parameters()) / 2}
+        return {"loss": sum((one - 1).square().sum() for one in self.parameters()) / 2, "logits": labels}
 
 
 def with_copies(me):

@@ -42,7 +42,8 @@ class Comparison:
     def describe(self, optimizers: Sequence[torch.optim.Optimizer]) -> None:
         """Samples the experiment as it is now. Call it before the worker enters the run."""
         weights = _fingerprints.of_weights(self._worker._unaveraged(), self._worker._exchanged.values())
-        self._set_fingerprints([*_fingerprints.of_optimizers(optimizers), *weights, *_fingerprints.of_data(self._feed)])
+        settings = [*_fingerprints.of_optimizers(optimizers), *_fingerprints.of_adapters(self._worker._net)]
+        self._set_fingerprints([*settings, *weights, *_fingerprints.of_data(self._feed)])
 
     def begin(self) -> None:
         order, content = self._feed.hashes()

@@ -39,8 +39,15 @@ def of_weights(frozen: Mapping[str, torch.Tensor], trained: Iterable[torch.Tenso
             yield _create(abi.FROZEN_WEIGHTS, name, matrix.detach().reshape(-1)[start:start + ELEMENTS].tolist())
 
 
+def of_adapters(net: torch.nn.Module) -> Iterator[abi.Fingerprint]:
+    """The scale of PEFT's LoRA layers changes what their weights mean."""
+    alphas = (own.values() for one in net.modules() if isinstance(own := vars(one).get("lora_alpha"), dict))
+    yield _create(abi.SETTING, "lora_alpha", _numbers(map(list, alphas)))
+
+
 def of_data(feed: Feed) -> Iterator[abi.Fingerprint]:
-    yield _create(abi.BATCH, "batch", [feed.batch_size() * feed.accumulation * feed.split, feed.accumulation * feed.split])
+    accumulation = feed.accumulation * feed.split
+    yield _create(abi.BATCH, "batch", [sum(one.batch_size() for one in feed.parts or [feed]) * accumulation, accumulation])
     for name, column in feed.sample().items():
         yield _create(abi.FLOAT_DATA if isinstance(column[0], float) else abi.EXACT_DATA, name, column)
 

@@ -36,6 +36,10 @@ class Copy(NamedTuple):
     sample: Any  #: exact elements of the first of them
     key: Any  #: its rounded elements
 
+    def pairs(self) -> list[tuple[torch.Tensor, torch.Tensor]]:
+        tensors = _tensors_of(self.owner)
+        return [(tensors[place], weight) for place, weight in self.places]
+
 
 class Followers:
     """Restarts moving averages from the received weights.
@@ -72,11 +76,13 @@ class Followers:
         if steps & (steps - 1) == 0 or steps % SEARCH_EVERY == 0:
             self.copies = [one for one in self.copies if _watch(one)]
 
-    def end(self, steps: int) -> None:
+    def end(self, is_rerun: bool) -> None:
+        """In a rerun, no step shows which copy is an average. One that stayed untrained could overwrite the saved model."""
         self.stepped(0)
-        if self.copies and not steps:
-            LOGGER.warning("The program has a copy of its initial weights, and this worker has taken no step. If that copy is a moving "
-                           "average, it is untrained. Pass it as ema=, so that the run keeps it.")
+        if self.copies and is_rerun:
+            _restart([pair for copy in self.copies for pair in copy.pairs()], "Each copy of the initial weights")
+            LOGGER.warning("This worker has taken no step, so it cannot tell a moving average from a reference model. Both now have the "
+                           "final weights, so ignore any comparison with such a reference. The run's own average is in its checkpoints.")
         self.copies = []
 
 
@@ -106,7 +112,7 @@ def _watch(copy: Copy) -> bool:
         return now == copy.sample
     # A copy that has jumped to the present weights, as for the best model so far, needs no help.
     if first.grad is None and _distance(first, copy.key) < _distance(first, _key(weight)):
-        _restart([(tensors[own], one) for own, one in copy.places], "A moving average of the program")
+        _restart(copy.pairs(), "A moving average of the program")
     return False
 
 

@@ -84,8 +84,7 @@ internal sealed class PullCommand : DpwaCommand
             {
                 var seed = new SeedClient(self, address);
                 string name = await seed.GreetAsync();
-                why = "no worker trains, and no relay has a model. A relay gets one after the first steps, if it runs with --keep."
-                    + (self.Options.Run is "" ? " If the run has a name, pass --run." : "");
+                why = $"{Screen.Run(self.Options.Run)} has none. Check --run. A relay with --keep gets a model after the first steps.";
                 if (await TryAsync(name, () => self.Host.ConnectAsync(address)) || name != Relay.Name)
                     continue;
                 foreach (string worker in Enumerable.Range(0, token.Workers).Select(WorkerNames.NameOf))

@@ -72,7 +72,7 @@ internal sealed class RelayCommand : DpwaCommand
             foreach (string name in names.Where(name => TextRules.Run(name) is null && FileOf(name).Exists))
             {
                 relay.Add(name);
-                Say($"It has the model of the run {name}.");
+                Say($"It has the model of {Screen.Run(name)}.");
             }
         }
 

@@ -144,6 +144,8 @@ internal sealed class RunCommand : DpwaCommand
         if (results.All(result => result.IsSuccess)) joined?.Finish();
         if (joined is not null && results.Max(result => result.RunEnd) is { } end)
             await joined.ReportEndAsync(end, text => show(Notice.Waiting(text)), group.Stopping);
+        else if (joined is { RelayHasModel: true } && signals.ExitCode is not null)
+            show(Notice.Waiting("Run the same command to continue from a live worker, or from the relay's copy, which may be older."));
 
         // A run that was stopped has not done its work: a shell loop must end, and Kubernetes must replace the pod.
         return results.All(result => result.IsSuccess) ? ExitCode.Ok : signals.ExitCode ?? ExitCode.Failed;

@@ -65,6 +65,8 @@ internal sealed class JoinedRun : IAsyncDisposable
     /// <inheritdoc cref="RankSearch.HadStarted"/>
     public bool HadStarted { get; private set; }
 
+    public bool RelayHasModel => _keeper.Replies.Any(reply => reply.Answer is { HasModel: true });
+
     public IReadOnlyList<string> Names => [.. _saved.Record.Leases.Select(lease => lease.Name)];
 
     /// <summary>Messages for the user about what was decided.</summary>
@@ -157,7 +159,7 @@ internal sealed class JoinedRun : IAsyncDisposable
         while (!ct.IsCancellationRequested)
         {
             await Task.Delay(RememberEvery, ct).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-            if (_keeper.Replies.Any(reply => reply.Answer is { HasModel: true })) MarkKeptModel();
+            if (RelayHasModel) MarkKeptModel();
             try
             {
                 WorkerStatus status = await query.AskAsync(withSketch: false, ct);
@@ -234,6 +236,7 @@ internal sealed class JoinedRun : IAsyncDisposable
         _saved.Save(saved => saved with { Leases = [.. _keeper.Leases], Port = _local.First.ListenPort!.Value });
         _directory.WriteConfig(Options);
         if (search.RelayHasModel) MarkKeptModel();
+        if (_settings.Run is not "") Notes.Add($"This {(HadStarted ? "continues" : "starts")} {Screen.Run(_settings.Run)}.");
         string share = $"{string.Join(", ", Names)} ({count} of {Screen.Plural(_request.Token.Workers, "worker")})";
         Notes.Add(earlier.Length == 0 ? $"This machine runs {share}." : $"This machine rejoins as {share}.");
     }

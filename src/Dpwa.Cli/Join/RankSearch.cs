@@ -1,4 +1,5 @@
 using System.Security.Cryptography;
+using Dpwa.Cli.Output;
 using Dpwa.Cluster.Rendezvous;
 using Dpwa.Configuration;
 
@@ -12,7 +13,7 @@ internal readonly record struct RankLease(int Rank, ulong Lease)
 
 /// <summary>The exception that ends a launch without an error, because the work that it asks for is done.</summary>
 internal sealed class RunEndedException(RankReply reply, string name) : Exception(
-    $"The run {(name is "" ? "of this token" : name)} " + (reply.Answer!.Verdict == RankVerdict.Completed
+    $"The run {(name is "" ? "of this token" : $"'{name}'")} " + (reply.Answer!.Verdict == RankVerdict.Completed
         ? $"is already complete, as {reply.From} reports. To train again, choose a new name with --run."
         : $"was stopped before it was complete, as {reply.From} reports. If that was not early stopping, continue it: "
             + "choose a new name with --run, and let the program resume from its last checkpoint."));
@@ -101,7 +102,7 @@ internal sealed class RankSearch(RunContacts contacts, TimeSpan? wait, Action<st
             RankReply[] replies = await contacts.ProbeAsync(contacts.All);
             if (replies.FirstOrDefault(reply => reply.Answer?.Verdict == RankVerdict.Occupied)?.Answer is not { } answer) return replies;
             if (contacts.Time.GetElapsedTime(start) < 1.5 * Admission.LeaseTime) continue;
-            string other = answer.Occupant is "" ? "the run without a name" : $"the run {answer.Occupant}";
+            string other = Screen.Run(answer.Occupant);
             throw new LaunchException($"Cannot start this run: {other} has live workers, and the relay serves one run at a time. "
                 + "Wait for its end, or stop it on all its machines.");
         }

@@ -44,8 +44,8 @@ internal static partial class TokenArgument
         if (argument is not null) OwnArguments.Hide(argument);
         return text.TrimStart().StartsWith(JoinToken.Prefix, StringComparison.Ordinal)
             ? JoinToken.Parse(text)
-            : throw new LaunchException($"The value of {(argument is null ? Variable : user)} is neither a file nor a token (tokens start "
-                + $"with '{JoinToken.Prefix}'). Get one from 'dpwa token'.");
+            : throw new LaunchException($"{(argument is null ? Variable : $"The argument of {user}")} is neither a file nor a token "
+                + $"(tokens start with '{JoinToken.Prefix}'). Get one from 'dpwa token'.");
     }
 
     /// <summary>Creates the argument of a command.</summary>

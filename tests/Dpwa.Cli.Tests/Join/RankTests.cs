@@ -107,7 +107,7 @@ public sealed class RankTests
     {
         RelayHost relay = StartRelay();
         Assert.Equal(0, RankOf(Join(Machine(1, "a"))));
-        Assert.Contains("the run a has live workers", Assert.Throws<LaunchException>(() => RankOf(Join(Machine(2, "b")))).Message);
+        Assert.Contains("the run 'a' has live workers", Assert.Throws<LaunchException>(() => RankOf(Join(Machine(2, "b")))).Message);
 
         _cluster.Kill(1);
         Assert.Equal(0, RankOf(Join(Machine(3, "b"))));

@@ -6,6 +6,7 @@ import contextlib
 import itertools
 import math
 import zlib
+from collections.abc import Sequence
 from typing import Any
 
 from torch.utils.data import DataLoader
@@ -46,11 +47,12 @@ class Feed:
         whole: The script's loader over the whole dataset, if it has called :func:`dpwa.join`.
         split: The number of steps, of any workers, into which a framework divides the ``accumulation``.
         is_on_policy: Whether the model generates its own data, so that its loss has no trend to follow.
+        parts: The loaders of a framework, for the fingerprints of data whose samples the engine does not choose.
     """
 
     def __init__(self, loader: Any = None, *, epochs: float | None = None, accumulation: int = 1, is_own: bool = False,
                  is_read_fully: bool = True, steps_after_pass: bool = True, steps_per_epoch: int | None = None, whole: Any = None,
-                 split: int = 1, is_on_policy: bool = False) -> None:
+                 split: int = 1, is_on_policy: bool = False, parts: Sequence[Any] = ()) -> None:
         self.whole, self.is_own, self.split, self.is_on_policy = whole, is_own, split, is_on_policy
         self.loader, self.epochs, self.accumulation, self.steps_per_epoch = loader, epochs, accumulation // split, steps_per_epoch
         self.workers_per_step = 0.0  #: the steps of any workers that count as one global step, or 0 for the world size
@@ -65,6 +67,7 @@ class Feed:
         self._steps_after_pass, self._island = steps_after_pass, current_island()
         self._worker: Worker | None = None
         self._plan = create_plan(COUNTED, STEPS, 0, 0, 0)
+        self.parts = [] if self._share else [Feed(one, is_own=is_own) for one in parts]
         self._probes: list[list[Any]] = [[], []]
         self._consumed = self._batches = self._in_step = 0
         self._has_drawn = self._is_exhausted = False
@@ -181,6 +184,8 @@ class Feed:
 
     def sample(self) -> dict[str, list[float]]:
         """Reads some of the common data twice. Returns the digests of each field that is not augmented at random."""
+        if self.parts:
+            return {f"{name} of loader {i}": column for i, part in enumerate(self.parts) for name, column in part.sample().items()}
         if self._share and not self._has_own_data and self._reads:
             # The items of a stream without a batch size are batches, whose size may differ.
             self._probes = self._read_twice() if not self._stream else self._stream.probes if self._share.batching.size else [[], []]

@@ -51,7 +51,8 @@ def fields_of(sample: Any) -> Fields:
 
 def digests_of(value: Any, name: str = "sample") -> dict[str, float]:
     """Returns a number for each field of a sample, whatever its dtype: a weighted sum of its floats, or else a hash, as an ``int``."""
-    value = _unpacked(value)
+    is_object = name == "sample" and not isinstance(value, (Mapping, Sequence)) and hasattr(value, "__dict__") and _summary(value) is None
+    value = vars(value) if is_object else _unpacked(value)
     if isinstance(value, Mapping) or (isinstance(value, (list, tuple)) and name == "sample" and len(value) <= MAX_FIELDS):
         parts = value.items() if isinstance(value, Mapping) else enumerate(value)
         return {path: one for key, part in parts for path, one in digests_of(part, f"{name}[{key!r}]").items()}
@@ -89,7 +90,7 @@ def _summary(value: Any) -> Any:
     """Returns some content of a value, without the last bits of floats and the folders of paths, in which machines may differ."""
     if isinstance(value, (str, os.PathLike)):
         text = os.fspath(value)
-        is_path = re.fullmatch(r"\S*\.[a-zA-Z]\w{1,7}", text) or os.path.exists(text[:4096])
+        is_path = re.fullmatch(r"(\w+:)?/\S*|\S*\.[a-zA-Z]\w{1,7}", text) or os.path.exists(text[:4096])
         return text.replace("\\", "/").rpartition("/")[2] if is_path else text
     if isinstance(value, (bytes, int)):
         return value

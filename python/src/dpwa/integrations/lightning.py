@@ -295,7 +295,7 @@ class DpwaStrategy:
             share.limit(batches)
         # If a stream has no length, only the engine can find the ends of its epochs.
         is_in_epochs = epochs * per_epoch == self._steps and (batches < math.inf or (share and self._is_regular))
-        return dict(loader=None if others else loader, epochs=epochs if is_in_epochs else None,
+        return dict(loader=None if others else loader, parts=[loader, *others], epochs=epochs if is_in_epochs else None,
                     accumulation=trainer.accumulate_grad_batches, is_read_fully=batches == (length_of(loader) or math.inf),
                     steps_per_epoch=per_epoch if batches < math.inf else None)
 

@@ -30,11 +30,13 @@ class Writer:
         self._record = self._initial
         self._progress, self._has_role = 0.0, False
         self._last_file = ""
+        self._written: set[str] = set()  #: they need no stamp, which an asynchronous write or a callback may outdate
 
     def begin(self) -> None:
         """Takes the run's records, as a resume does. Even a worker that does not write needs the best metric, to stop early."""
         self._inherited = self._read()
-        if self._session.has_peers:
+        # The relay's weights may be older than its records. Their metrics would then use up the patience.
+        if self._session.has_peers and self._inherited["progress"] <= self._session.step / self._training.steps:
             self.state = self._inherited["state"]
 
     def check(self) -> bool:
@@ -57,6 +59,7 @@ class Writer:
     def publish(self, written: str = "") -> None:
         """Tells the other workers the state, and which file has just been written."""
         if written:
+            self._written.add(written)
             self._check_last_file()
         self._last_file = written if os.path.exists(written) else self._last_file
         self._record = self._lead("publish a checkpoint", lambda: self._send(written))
@@ -66,7 +69,8 @@ class Writer:
         if not self._has_role:
             self._adopt()
         absent = self._lead("find the best checkpoints", lambda: [
-            (path, host) for path, (_, host, stamp) in zip(self.best_paths(), self._origins()) if stamp not in (None, stamp_of(path))])
+            (path, host) for path, (_, host, stamp) in zip(self.best_paths(), self._origins())
+            if stamp not in (None, stamp_of(path)) and not (path in self._written and os.path.exists(path))])
         for path, host in absent:
             LOGGER.warning("The best checkpoint, %s, was written on %s, and is not on this disk. This worker keeps the final weights. To "
                            "use the best ones, copy that checkpoint, or give all machines a shared folder.", path, host)
@@ -79,7 +83,7 @@ class Writer:
 
     def _adopt(self) -> None:
         """Takes the state of the worker that has written last."""
-        self._record, self._last_file = self._read(), ""
+        self._record, self._last_file, self._written = self._read(), "", set()
         self.state = self._record["state"]
 
     def _origins(self, written: str = "") -> Iterator[list[Any]]:

@@ -136,23 +136,15 @@ internal sealed class LateJoin(
         if (kept.IsOrphaned && Judge(kept) is { } refusal)
             return (default, new() { Refusal = refusal });
         heartbeats.SkipTo(kept.Offer.Run);
-        return await CopyIfNewerAsync(relay, pong: null, kept.IsOrphaned ? kept : null).ConfigureAwait(false);
+        (failure, BootstrapResult copied) = await CopyIfNewerAsync(relay, pong: null, kept.IsOrphaned ? kept : null).ConfigureAwait(false);
+
+        // Waiting for the lower ranks, which are known to be gone, would cost checkpoints.
+        if (kept is { IsOrphaned: true, Offer.IsFinal: false })
+            heartbeats.ForgetRestored();
+        return (failure, copied);
     }
 
     private string? Judge(Manifest? found) => found is null ? null : entry.Experiment.Judge(found.Run.Fingerprints, !found.IsOrphaned);
-
-    /// <summary>Takes over a run whose workers are all gone. Waiting for the lower ranks would cost checkpoints.</summary>
-    private void TakeOver(Manifest kept, bool hasCheckpoint)
-    {
-        if (kept.Offer.IsFinal)
-        {
-            context.Log.Visible.FinishesFromRelay();
-            return;
-        }
-
-        heartbeats.ForgetRestored();
-        context.Log.Visible.ResumesFromRelay(clock.Work, hasCheckpoint ? "keeps the state of its older checkpoint" : "starts anew");
-    }
 
     /// <summary>
     /// Waits until the saver begins this run too, and copies its model, so that the training continues from the saved weights. Returns
@@ -218,8 +210,10 @@ internal sealed class LateJoin(
             return (default, new() { Refusal = refusal });
         if (manifest is not null)
             entry.Apply(manifest.Run, isLive: orphan is null);
-        if (orphan is not null)
-            TakeOver(orphan, hasCheckpoint: own.Step > 0);
+        if (orphan is { Offer.IsFinal: true })
+            context.Log.Visible.FinishesFromRelay();
+        else if (orphan is not null)
+            context.Log.Visible.ResumesFromRelay(clock.Work, own.Step > 0 ? "keeps the state of its older checkpoint" : "starts anew");
         else if (Saver is null)
             decisions.Met(ExchangeAction.Adopt, own, source);
         else
