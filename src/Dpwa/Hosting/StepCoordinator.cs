@@ -138,7 +138,7 @@ internal sealed class StepCoordinator(WorkerParts worker) : IDisposable
     private Task<Survey> StartSurvey(TimeSpan timeout)
     {
         var survey = new PeerSurvey(worker.Endpoint, transport: worker.Endpoint, worker.Heartbeats, worker.Addresses);
-        return worker.RunForTrainer(() => survey.RunAsync(timeout, worker.Entry.Experiment.Published.Length > 0), fallback: new([]));
+        return worker.RunForTrainer(() => survey.RunAsync(timeout, worker.Entry.NeedsDescription), fallback: new([]));
     }
 
     /// <summary>

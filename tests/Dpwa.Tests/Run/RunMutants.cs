@@ -35,7 +35,7 @@ internal static class RunMutants
             Returns(Method(module, typeof(AnchorFollower), "TryReceive"), 1)),
         ["the saver does not stay for the relay"] = ("keeping relay", module =>
             Returns(Method(module, typeof(ModelSupply), nameof(ModelSupply.IsAwaited)), 0)),
-        ["the last saver wins"] = ("everything", module => Returns(Method(module, typeof(ResultFile), "Write"), null)),
+        ["the last saver wins"] = ("late saver", module => Returns(Method(module, typeof(ResultFile), "Write"), null)),
     };
 
     /// <summary>Runs the seeds against the library with a bug, and returns the first failure; null if there is none.</summary>

@@ -22,6 +22,9 @@ internal enum RunFault
 
     /// <summary>All workers disappear with their checkpoints, and new ones start later.</summary>
     TotalLoss,
+
+    /// <summary>A worker is cut off for good, stops the run, and sleeps, so that it saves a worse model after the others.</summary>
+    StopApart,
 }
 
 internal enum NetworkShape
@@ -82,6 +85,7 @@ internal sealed record RunScenario
             new() { WorldSize = 4, Steps = 300, Faults = [RunFault.Sleep, RunFault.Sleep, RunFault.Stop], MaxSetback = 48, Cost = 3 },
         ["resume"] = new() { IsUnequal = true, Faults = [RunFault.Resume] },
         ["partition"] = new() { IsUnequal = true, Faults = [RunFault.Partition] },
+        ["late saver"] = new() { WorldSize = 3, Faults = [RunFault.StopApart], Cost = 10 },
         ["crash at end"] = new() { Shapes = [NetworkShape.Mesh, NetworkShape.Mesh, NetworkShape.Star], EndFaults = [RunFault.Crash] },
         ["crash at slow end"] = new() { WorldSize = 3, Steps = 40, TransferSteps = 4, EndFaults = [RunFault.Crash] },
         ["kills at each stage"] =

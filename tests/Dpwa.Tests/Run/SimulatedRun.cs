@@ -346,6 +346,13 @@ internal sealed class SimulatedRun : IDisposable
                 victim.Dpwa.Stop("early stopping");
                 WasStopped = true;
                 break;
+            case RunFault.StopApart when !WasStopped && victim is { IsAwake: true, IsTraining: true }:
+                _partitions.Add(new(victim.Rank, victim.Rank, Cluster.Now, Cluster.Now + 2000 * StepTime));
+                victim.Dpwa.Stop("early stopping");
+                WasStopped = true;
+                Cluster.Host(victim.Rank)!.Freeze(true);
+                After(3 * Scenario.Steps, () => Cluster.Host(victim.Rank)!.Freeze(false));
+                break;
             case RunFault.Outage:
                 _partitions.AddRange(Enumerable.Range(0, _worldSize).Select(rank =>
                     new NetworkPartition(rank, rank, Cluster.Now, Cluster.Now + later * StepTime)));

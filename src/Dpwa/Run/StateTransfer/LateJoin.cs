@@ -205,7 +205,8 @@ internal sealed class LateJoin(
         clock.JoinedLate((long)source.Step);
 
         // A live run has moved on during the download.
-        Manifest? manifest = orphan ?? (await Manifest.FetchAsync(transport, peer).ConfigureAwait(false)).Value ?? _found;
+        Manifest? manifest =
+            orphan ?? (entry.NeedsDescription ? (await Manifest.FetchAsync(transport, peer).ConfigureAwait(false)).Value : null) ?? _found;
         if (Judge(manifest) is { } refusal)
             return (default, new() { Refusal = refusal });
         if (manifest is not null)

@@ -26,8 +26,8 @@ internal sealed class PeerSurvey(WorkerContext context, ITransport transport, He
     public static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(50);
 
     /// <param name="timeout">The time to wait for the first addresses.</param>
-    /// <param name="hasFingerprints">false if there is nothing to compare, so that a peer's manifest can wait for its model.</param>
-    public async Task<Survey> RunAsync(TimeSpan timeout, bool hasFingerprints)
+    /// <param name="needsDescription">See <see cref="RunEntry.NeedsDescription"/>.</param>
+    public async Task<Survey> RunAsync(TimeSpan timeout, bool needsDescription)
     {
         TimeSpan began = context.Now;
         while (addresses is { IsStarting: true } && context.Now < began + timeout)
@@ -51,7 +51,7 @@ internal sealed class PeerSurvey(WorkerContext context, ITransport transport, He
         foreach (ulong id in peers.Select(peer => peer.Id).Except(connected).Skip(KeptConnections))
             transport.Pool.Release(id);
         if (peers is [{ Pong.Value.Work: > 0 } best, ..])
-            return new(peers, hasFingerprints ? await DescribeAsync(context.Peers.Record(best.Id)).ConfigureAwait(false) : null);
+            return new(peers, needsDescription ? await DescribeAsync(context.Peers.Record(best.Id)).ConfigureAwait(false) : null);
 
         // Another newcomer may have answered before the relay.
         while (addresses is { AwaitsSeed: true } && context.Peers.Relay is not { Keeps: true } && context.Now < began + timeout)

@@ -19,6 +19,9 @@ internal sealed class RunEntry(WorkerContext context, ITransport transport, Hear
     /// <summary>The fingerprints in the checkpoint. The program may load that before its own are known.</summary>
     public Fingerprint[] Restored { get; set; } = [];
 
+    /// <summary>Whether a live peer's description is worth a round trip. A bare loop without a token has no use for it.</summary>
+    public bool NeedsDescription => context.Options.HasToken || Experiment.Published.Length > 0 || _own[(int)ProgramPart.Schedules] is not "";
+
     public bool HasSchedules => Volatile.Read(ref _received[(int)ProgramPart.Schedules]) is not null;
 
     /// <summary>Sets a part of the program's state. One that is too large is not passed on.</summary>
