@@ -48,7 +48,7 @@ class FrameworkCases:
 
     def test_all_resume_after_a_kill_and_the_survivor_of_a_second_kill_saves(self):
         options = "--epochs", 3, "--save-every", 10, *self.harder
-        self.train(DPWA_RUN, *options, "--in-step", 70, "--kill", "0:70", "1:70", survivors=[])
+        self.train(DPWA_RUN, *options, "--in-step", 66, "--kill", "0:66", "1:66", survivors=[])  # halfway between two checkpoints
         (report,), _ = self.train(DPWA_RUN, *options, "--in-step", 20, "--kill", "0:20", survivors=[1])
 
         # Both had saved after 60 of 180 batches, so the schedule continues at two thirds of the rate.

@@ -66,7 +66,7 @@ class RunSummary:
         unit: The unit of all sample counts: ``"samples"``; ``"batches"`` with a custom sampler or ready-made batches, whose
             sizes Dpwa does not know; or ``"steps"`` if it sees no data.
         planned_samples: The number of samples that the run was planned to train on.
-        samples_read: The number of planned samples that a worker has trained on; see also :attr:`WorkerShare.missing_steps`.
+        samples_read: The number of planned samples that a worker has trained on; see also ``WorkerShare.missing_steps``.
         samples_unread: The number of planned samples that remain to be trained on, or ``None`` if Dpwa could not check which
             samples were read.
         why_coverage_is_unknown: The reason why ``samples_read`` is only a count, which may include some samples several
