@@ -82,7 +82,7 @@ class Followers:
         if self.copies and is_rerun:
             _restart([pair for copy in self.copies for pair in copy.pairs()], "Each copy of the initial weights")
             LOGGER.warning("This worker has taken no step, so it cannot tell a moving average from a reference model. Both now have the "
-                           "final weights, so ignore any comparison with such a reference. The run's own average is in its checkpoints.")
+                           "final weights, so do not compare with such a copy, or reset the model from it.")
         self.copies = []
 
 

@@ -477,7 +477,7 @@ class Training:
     def _leave(self, outcome: str) -> None:
         self._resumption.end(outcome)
         self._steps.discard()
-        self._followers.end(is_rerun=not self.steps_taken and outcome != "left")
+        self._followers.end(is_rerun=not self.steps_taken and outcome != "left" and self.is_main_worker)
         self._feed.end()
         self._comparison.end()
         if self.worker._termination:

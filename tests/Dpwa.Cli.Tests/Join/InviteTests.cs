@@ -94,7 +94,7 @@ public sealed class InviteTests : TokenTest
         Assert.Contains("Check that 'dpwa relay' or a worker runs there", (await DpwaAsync("pull", token, file)).ErrorText);
         await using DpwaProcess relay = StartOn("relay", "relay", token, "--keep", "kept");
         await relay.Output.FirstAsync(line => line.Contains("listens"));
-        Assert.Contains("no relay has a model", (await DpwaAsync("pull", token, file)).ErrorText);
+        Assert.Contains("has none. Check --run", (await DpwaAsync("pull", token, file)).ErrorText);
         Folder.Write("end", "");
         await using DpwaProcess both = Start("both", "--join", token, "--local", "2");
         Assert.Equal(0, await both.ExitCodeAsync());

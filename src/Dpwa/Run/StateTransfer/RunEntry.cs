@@ -20,7 +20,8 @@ internal sealed class RunEntry(WorkerContext context, ITransport transport, Hear
     public Fingerprint[] Restored { get; set; } = [];
 
     /// <summary>Whether a live peer's description is worth a round trip. A bare loop without a token has no use for it.</summary>
-    public bool NeedsDescription => context.Options.HasToken || Experiment.Published.Length > 0 || _own[(int)ProgramPart.Schedules] is not "";
+    public bool NeedsDescription =>
+        context.Options.HasToken || Experiment.Published.Length > 0 || _own[(int)ProgramPart.Schedules] is not "";
 
     public bool HasSchedules => Volatile.Read(ref _received[(int)ProgramPart.Schedules]) is not null;
 
