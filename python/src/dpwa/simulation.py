@@ -115,7 +115,7 @@ def simulate(create_worker: Callable[[SimulatedWorker], tuple[Any, Callable[[], 
     method and restored afterwards, so the same arguments give the same curves.
 
     Unlike :func:`dpwa.join`, it does not shard your data or repair your optimizer after a NaN, and it scales your learning rate
-    only with :meth:`SimulatedWorker.scale_lr`. It averages the parameters that are trainable from the start, and the running statistics.
+    only with ``SimulatedWorker.scale_lr``. It averages the parameters that are trainable from the start, and the running statistics.
 
     Args:
         create_worker: A function that takes a :class:`dpwa.SimulatedWorker`, and returns a new model and a function that

@@ -200,6 +200,11 @@ internal sealed class Keeper(RpcEndpoint endpoint, Switchboard switchboard, Kept
             _followed = manifest;
             _follower.Hold(maxBytes: (32 << 20) + manifest.Layout.PayloadLength / 8);
             await endpoint.PauseAsync(worker.Timeout / 2).ConfigureAwait(false);
+
+            // The state of the callbacks should be as new as the weights.
+            if (manifest.Run.History is not "" && (await reader.DescribeAsync().ConfigureAwait(false)).Value is { Offer.IsFinal: false } now
+                && IsOf(manifest, now.Stamp))
+                _followed = manifest = manifest with { Run = now.Run };
         }
 
         while (_copy?.TryWithdraw() == false)
