@@ -4,7 +4,7 @@ using static System.FormattableString;
 
 namespace Dpwa.Run.StateTransfer;
 
-/// <summary>What a <see cref="Fingerprint"/> describes. The values are part of the protocol and of the C interface.</summary>
+/// <summary>The kind of a <see cref="Fingerprint"/>. The values are part of the protocol and of the C interface.</summary>
 internal enum FingerprintKind
 {
     /// <summary>A field of the data with integers or text: a hash for each of some samples.</summary>
