@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Measures how worker failures affect training. Eight workers train examples/Digits for a minute, and a random one is killed with
+# Measures how worker failures affect training. Eight workers train tests/Digits for a minute, and a random one is killed with
 # SIGKILL every 5 seconds. `dpwa run` restarts it, and it copies the current model from a peer. A control run without kills comes first.
 #
 # Plots each worker's loss over time and prints a Markdown table. Fails if a worker does not finish, or if the mean loss at the time
@@ -59,9 +59,9 @@ kill_one() {
 
 mkdir -p "$out"
 dotnet build -c Release -v quiet --nologo src/Dpwa.Cli >&2
-dotnet build -c Release -v quiet --nologo examples/Digits >&2
+dotnet build -c Release -v quiet --nologo tests/Digits >&2
 { echo "workers:"; for i in $(seq 8); do echo "  - {name: w$i, host: 127.0.0.1, port: $((port + i))}"; done; echo "method: ad-psgd"; } > "$out/dpwa.yaml"
-worker=(dotnet examples/Digits/bin/Release/net10.0/Digits.dll --steps "$steps" --pause 50 --lr "$lr" --seed "$seed" --test-every 10 --json)
+worker=(dotnet tests/Digits/bin/Release/net10.0/Digits.dll --steps "$steps" --pause 50 --lr "$lr" --seed "$seed" --test-every 10 --json)
 
 start control "${worker[@]}"
 finish

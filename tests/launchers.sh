@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Trains examples/Digits under real launchers (Slurm, MPI, containers and Kubernetes) while workers start late, fail, are preempted
+# Trains tests/Digits under real launchers (Slurm, MPI, containers and Kubernetes) while workers start late, fail, are preempted
 # and restart. Each worker sees only three or four of the ten digits, so high accuracy proves that the workers have averaged.
 #
 #   bash tests/launchers.sh
@@ -17,7 +17,7 @@ packages=(slurmctld slurmd slurm-client munge openmpi-bin iproute2 procps
   podman podman-compose runc netavark aardvark-dns catatonit iptables dnsmasq-base
   containerd containernetworking-plugins busybox-static)
 dpkg -s "${packages[@]}" > /dev/null 2>&1 || bash tests/install.sh "${packages[@]}" > /dev/null
-for project in examples/Digits src/Dpwa.Cli; do
+for project in tests/Digits src/Dpwa.Cli; do
   [ -z "${CI-}" ] || break        # CI has already built everything
   log=$(dotnet build -c Release -v quiet --nologo "$project") || { echo "$log"; exit 1; }
 done

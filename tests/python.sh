@@ -22,6 +22,7 @@ export PYTHONPATH=$site OMP_NUM_THREADS=1 DPWA_TEST_FRAMEWORKS=required
 # The gate runs every test on the CPU, except these. It keeps at least one test of each kind, and one for each framework.
 matrix_on_cpu=(
   test_auto.py::Unchanged::test_a_{program_that_also_calls_dpwa_joins_once,worker_that_starts_after_a_short_first_stage_follows_into_the_second}
+  test_auto.py::Unchanged::test_a_lightning_script_keeps_its_backend
   test_conformance.py::{Trainer,Lightning,Accelerate,SparseLightning}
   test_frameworks.py::{Lightning,Accelerate}
   test_frameworks.py::Loop::test_equal_workers_divide_an_epoch_and_save_one_merged_model_without_a_process_group

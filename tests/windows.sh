@@ -43,7 +43,7 @@ publish() {
       > "$work/publish.log" 2>&1 || fail "publish $project" "$work/publish.log"
   done
 }
-publish dpwa src/Dpwa.Cli examples/Digits
+publish dpwa src/Dpwa.Cli tests/Digits
 publish torch examples/GettingStarted examples/Cifar10
 publish tests tests/Dpwa.Tests
 

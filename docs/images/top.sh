@@ -7,8 +7,8 @@
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 dotnet build -c Release -v quiet --nologo src/Dpwa.Cli
-dotnet build -c Release -v quiet --nologo examples/Digits
-dpwa=(dotnet "$PWD/src/Dpwa.Cli/bin/Release/net10.0/Dpwa.Cli.dll") digits=$PWD/examples/Digits/bin/Release/net10.0/Digits.dll images=$PWD/docs/images picture=$PWD/docs/images/top.svg
+dotnet build -c Release -v quiet --nologo tests/Digits
+dpwa=(dotnet "$PWD/src/Dpwa.Cli/bin/Release/net10.0/Dpwa.Cli.dll") digits=$PWD/tests/Digits/bin/Release/net10.0/Digits.dll images=$PWD/docs/images picture=$PWD/docs/images/top.svg
 work=$(mktemp -d)
 terminal=(tmux -L "dpwa-picture-$$" -f /dev/null)
 finish() { "${terminal[@]}" kill-server 2> /dev/null || true; (cd "$work" && "${dpwa[@]}" stop > /dev/null 2>&1) || true; rm -rf "$work"; }

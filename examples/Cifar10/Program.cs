@@ -54,7 +54,7 @@ static int Train(Settings settings, Display display)
     display.Say($"{settings.Name}: {settings.Model} on {data.Description}, worker {joined.Rank + 1} of {joined.WorldSize}");
 
     // Report a moving average of the loss to the peers, starting from the loss of random guessing.
-    var loss = new MovingAverage(initial: resumed?.Loss ?? Math.Log(data.ClassNames.Count));
+    var loss = new RecentMean(initial: resumed?.Loss ?? Math.Log(data.ClassNames.Count));
     var summary = new Summary(settings.Name, resumed);
     var steps = new StepTrace(settings);
     int stepsPerEpoch = train.Batches(data.Train.Count / joined.WorldSize);

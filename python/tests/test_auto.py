@@ -79,6 +79,16 @@ class Unchanged(InFolder):
         first_batch = [int(word) for word in (self.folder / "samples-w1").read_text().split()[:8]]
         self.assertGreater(max(first_batch) - min(first_batch), 64, "DDP would have shuffled")
 
+    @needs("lightning")
+    def test_a_lightning_script_keeps_its_backend(self):
+        program = """if True:
+            import lightning, torch
+            torch.distributed.is_nccl_available = lambda: True
+            lightning.Trainer(devices=1, strategy=lightning.pytorch.strategies.DDPStrategy(process_group_backend="cpu:gloo"))
+            print("backend", torch.distributed.get_backend())
+            """
+        self.assertIn("backend cpu:gloo", self.launch("-c", program).stdout)
+
     def test_the_hooks_preserve_sitecustomize_import_lazily_and_can_be_disabled(self):
         (self.folder / "own/transformers").mkdir(parents=True)
         (self.folder / "own/sitecustomize.py").write_text("MARK = 'own'")

@@ -38,7 +38,8 @@ MEMBERS = {
 }
 
 PARAMETERS = {
-    "init": "token invite address wait island",
+    "init": "token invite address run wait island",
+    "load_weights": "path model ema strict",
     "join": "model optimizer loader epochs steps accumulation divide_data seed options",
     "Training": "model optimizer steps scheduler scheduler_interval steps_done ddp_ranks scale_lr ema name config_file options",
     "transformers.prepare_trainer": "trainer options",

@@ -15,6 +15,8 @@ from lora import BEST_AT, PAUSE_AT, STEPS, base_and_config
 from teams import TIMEOUT, InFolder, needs
 from test_adapters import free_ports
 
+import dpwa
+
 # It learns its argument. With a negative one, it hangs halfway.
 EXPERIMENT = """
 import sys, time, torch, dpwa
@@ -30,14 +32,29 @@ loader.finish()
 """
 
 
+# It joins with the token in its argument, and has tied and frozen weights, a counter and a moving average.
+NETWORK = """
+import copy, sys, torch, dpwa
+net = torch.nn.Sequential(torch.nn.Embedding(3, 2), torch.nn.Linear(2, 3), torch.nn.BatchNorm1d(3))
+net[1].weight = net[0].weight
+net[2].bias.requires_grad_(False)
+if __name__ == "__main__":
+    dpwa.init(sys.argv[1], run="own", wait=0)
+    optimizer, average = torch.optim.SGD(net.parameters(), 0.1), copy.deepcopy(net)
+    loader = dpwa.join(net, optimizer, torch.utils.data.DataLoader([0, 1, 2] * 20, 3), epochs=1, ema=[average])
+    for batch in loader:
+        torch.nn.functional.cross_entropy(net(batch), batch).backward()
+        optimizer.step()
+    loader.finish().save("saved.pt", lambda path: torch.save([net.state_dict(), average.state_dict()], path))
+"""
+
+
 def save_adapter(base_model, lora_config):
     """The code of docs/spot.md."""
     from peft import get_peft_model
-    from safetensors.torch import load_file
 
     model = get_peft_model(base_model, lora_config)
-    keys = model.load_state_dict(load_file("model.safetensors"), strict=False)
-    assert not keys.unexpected_keys
+    dpwa.load_weights("model.safetensors", model)
     model.save_pretrained("adapter")
 
 
@@ -71,6 +88,25 @@ class KeepingRelay(InFolder):
         os.chdir(self.folder)
         self.start("home", "token", "--workers", "2", f"127.0.0.1:{free_ports(1)[0]}").wait(TIMEOUT)
         return "dpwa1-" + self.await_line("home", "dpwa1-")
+
+    def test_a_program_joins_with_its_own_token_and_the_pulled_and_kept_files_have_its_weights(self):
+        token = self.new_token()
+        self.start("relay", "relay", token, "--keep", "runs")
+        self.await_line("relay", "listens")
+
+        first, late = (subprocess.run([sys.executable, "-c", NETWORK, token], capture_output=True, text=True, timeout=TIMEOUT,
+                                      env={**os.environ, "XDG_DATA_HOME": str(self.folder)}) for _ in range(2))
+
+        self.assertEqual(0, first.returncode, first.stderr)
+        self.assertIn("The run 'own' is already complete", late.stderr)
+        self.assertEqual(0, self.start("home", "pull", token, "--run", "own", "../pulled.safetensors").wait(TIMEOUT))
+        for file in "pulled.safetensors", min(Path("relay").rglob("*.safetensors"), key=lambda path: len(path.name)):
+            for ema, saved in enumerate(torch.load("saved.pt")):
+                exec(NETWORK, program := {})
+                dpwa.load_weights(file, program["net"], ema=bool(ema))
+                torch.testing.assert_close(program["net"].state_dict(), {**saved, "2.num_batches_tracked": torch.tensor(0)}, rtol=0, atol=0)
+        with self.assertRaisesRegex(ValueError, "lacks 2.bias"):
+            dpwa.load_weights("pulled.safetensors", program["net"].requires_grad_())
 
     @unittest.skipUnless(shutil.which("systemd-analyze"), "needs systemd")
     def test_systemd_accepts_the_unit_of_the_guide(self):

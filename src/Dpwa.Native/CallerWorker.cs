@@ -29,6 +29,7 @@ internal static unsafe class CallerWorker
     {
         Method = Texts.Read(options.Method) ?? configured.Method,
         CustomMethod = method is null ? null : () => method,
+        HeldRank = configured.HasToken ? CallerRendezvous.Current?.Rank : null,
         LoggerFactory = CallerLog.Instance,
         Ranks = options.Ranks == 0 ? 1 : options.Ranks,
         Bootstrap = options.StartsFromFirst != 0 && configured.Bootstrap == BootstrapSource.Peer
@@ -66,7 +67,7 @@ internal static unsafe class CallerWorker
     /// Replaces the variables that .NET sees. On Unix, it keeps a private copy from the first change on. Its threads then no longer call
     /// getenv, which can crash the process while the program calls setenv.
     /// </summary>
-    private static void UseEnvironment(byte** entries)
+    public static void UseEnvironment(byte** entries)
     {
         if (entries is null)
             return;

@@ -15,6 +15,23 @@ internal static unsafe partial class Exports
         StaleAverages,
     }
 
+    [UnmanagedCallersOnly(EntryPoint = "dpwa_take_rank")]
+    public static Status TakeRank(
+        NativeOptions* options, byte* token, int workers, byte* address, byte* run, double wait, nint* invitation, nint* variables) =>
+        Poll(() =>
+        {
+            CallerWorker.UseEnvironment(At(options).Environment);
+            var wish = new RankWish(Texts.Read(token), workers, Texts.Read(address), Texts.Read(run));
+            var own = CallerRendezvous.For(wish, TimeSpan.FromSeconds(wait));
+            string? found = own.TryGetVariables(MaxWait);
+            At(invitation) = Texts.Return(own.Invitation);
+            At(variables) = Texts.Return(found);
+            return found is not null;
+        });
+
+    [UnmanagedCallersOnly(EntryPoint = "dpwa_release_rank")]
+    public static Status ReleaseRank() => Call(() => CallerRendezvous.Current?.Dispose());
+
     [UnmanagedCallersOnly(EntryPoint = "dpwa_set_fingerprints")]
     public static Status SetFingerprints(long worker, NativeFingerprint* fingerprints, int count) =>
         Call(() => NativeWorker.Of(worker).Worker.Entry.Experiment.Set(SpanOf(fingerprints, count).ToArray().Select(
@@ -31,7 +48,7 @@ internal static unsafe partial class Exports
     [UnmanagedCallersOnly(EntryPoint = "dpwa_enter")]
     public static Status Enter(long worker, Received* received) => OnModel(worker, own =>
     {
-        if ((own.Worker.NeedsModel ? own.Worker.Join(timeout: null, MaxWait, isOptional: true) : new()) is not { } joined)
+        if (own.Worker.Enter(MaxWait) is not { } joined)
             return false;
         own.Worker.Loop.Refresh();
         At(received) = joined.HasStaleAverages ? Received.StaleAverages : joined.HasModel ? Received.Model : Received.Nothing;

@@ -1,8 +1,10 @@
 using System.Runtime.CompilerServices;
 using System.Runtime.InteropServices;
 using System.Text;
+using Dpwa.Run.Checkpoints;
 using Dpwa.Run.Replicas;
 using Dpwa.Simulation;
+using Dpwa.Tensors.Selection;
 using Dpwa.Transport.Sockets;
 
 namespace Dpwa.Native;
@@ -10,7 +12,7 @@ namespace Dpwa.Native;
 /// <summary>Implements the functions of <c>dpwa.h</c>. Exceptions never reach the caller.</summary>
 internal static unsafe partial class Exports
 {
-    private const int Version = 18;
+    private const int Version = 19;
 
     /// <summary>How long a call blocks before it returns <see cref="Status.Pending"/>. Python handles Ctrl-C only between calls.</summary>
     private static readonly TimeSpan MaxWait = TimeSpan.FromMilliseconds(200);
@@ -65,6 +67,25 @@ internal static unsafe partial class Exports
         return true;
     });
 
+    [UnmanagedCallersOnly(EntryPoint = "dpwa_load_weights")]
+    public static Status LoadWeights(
+        byte* path, NativeTensor* tensors, int count, int takesAverage, int isStrict, TensorMemory* memory) => Call(() =>
+    {
+        ArgumentNullException.ThrowIfNull(memory);
+        ModelTensor[] model = NativeTensor.ReadAll(tensors, count);
+        using var file = new CheckpointFile(Texts.Read(path)!);
+        WeightsFile.Load(file, model, Target, takesAverage != 0, isStrict != 0);
+
+        LiveTensor Target(int index)
+        {
+            var stored = StoredTensor.Of(model[index]);
+            memory[index].Bytes = stored.ByteLength;
+            return new(stored, Fill, Fill);
+
+            void Fill(CopyElements copy) => LiveTensor.Copy((nint)memory[index].Data, stored.ByteLength, copy);
+        }
+    });
+
     [UnmanagedCallersOnly(EntryPoint = "dpwa_status")]
     public static Status GetStatus(long worker, nint* json) =>
         Call(() => At(json) = Texts.Return(Encoding.UTF8.GetString(NativeWorker.Of(worker).Connection.Status.Encode())));
@@ -115,9 +136,9 @@ internal static unsafe partial class Exports
         {
             Status status = e switch
             {
-                DpwaConfigurationException => Status.Configuration,
+                DpwaConfigurationException or DpwaJoinException => Status.Configuration,
                 DpwaBindException => Status.Address,
-                ArgumentException or OverflowException => Status.Argument,
+                ArgumentException or OverflowException or DpwaCheckpointException => Status.Argument,
                 InvalidOperationException or DpwaCutOffException => Status.State,
                 _ => Status.Internal,
             };

@@ -19,7 +19,7 @@
 extern "C" {
 #endif
 
-#define DPWA_ABI 18
+#define DPWA_ABI 19
 
 enum dpwa_status {
   DPWA_OK = 0,
@@ -382,6 +382,23 @@ int32_t dpwa_sockets(uint8_t **table, int32_t *count);
 /* Returns the rank, world size and local rank of this worker, without connecting to other workers. Only the name,
  * config and environment options are read. */
 int32_t dpwa_worker_info(const dpwa_options *options, int32_t *rank, int32_t *world_size, int32_t *local_rank);
+
+/* Takes a rank in the run of a token, for a process without a launcher. If token is NULL, it starts a run of that many workers, and
+ * sets invitation to its token as soon as that is known. The address and the name of the run may be NULL. It returns DPWA_PENDING
+ * while it waits: up to that many seconds for a rank, and again for the other workers. Then variables has the lines NAME=VALUE that
+ * dpwa_open needs in its environment. Only the environment option is read.
+ * A process has one rank, which a call with other arguments replaces. Call this function and the next from one thread at a time. */
+int32_t dpwa_take_rank(const dpwa_options *options, const char *token, int32_t workers, const char *address, const char *run,
+                       double wait, const char **invitation, const char **variables);
+
+/* Gives up that rank, if there is one. Call it after dpwa_close. */
+int32_t dpwa_release_rank(void);
+
+/* Reads a model from a checkpoint, or from a pulled, kept or rescued file. memory[i].data must have room for tensor i in row-major order.
+ * For each tensor that the file has, it fills that memory and sets memory[i].bytes. With takes_average, it reads the moving average.
+ * With is_strict, a trainable parameter or a running statistic must not be missing. */
+int32_t dpwa_load_weights(const char *path, const dpwa_tensor *tensors, int32_t count, int32_t takes_average, int32_t is_strict,
+                          dpwa_memory *memory);
 
 /* Creates a worker and connects it to its peers. Sets uses[i] to the dpwa_use of each tensor. */
 int32_t dpwa_open(const dpwa_options *options, const dpwa_tensor *tensors, int32_t count, uint8_t *uses, int64_t *worker);

@@ -1,5 +1,8 @@
+using System.Diagnostics;
+using System.Reflection;
 using Dpwa.Configuration;
 using Dpwa.Monitoring;
+using Dpwa.Tensors.Selection;
 using Dpwa.TorchSharp.Binding;
 using TorchSharp.Modules;
 using static TorchSharp.torch;
@@ -116,14 +119,17 @@ public sealed class DpwaTorchAdapter : IDisposable
 
     /// <summary>Joins the cluster with the connection that <paramref name="join"/> returns, such as a simulated one.</summary>
     internal DpwaTorchAdapter(
-        nn.Module net, IEnumerable<OptimizerHelper> optimizers, DpwaTorchOptions? torchOptions, Func<IParameterSet, DpwaConnection> join)
+        nn.Module net, IEnumerable<OptimizerHelper> optimizers, DpwaTorchOptions? torchOptions, Func<IParameterSet, DpwaConnection> join,
+        IReadOnlyList<MovingAverage>? averages = null)
     {
-        _parameters = new ModuleParameterSet(net, torchOptions, optimizers: optimizers);
+        _parameters = new ModuleParameterSet(net, torchOptions, optimizers: optimizers, averages: averages);
         _frozen = new(net, _parameters.Frozen);
         try
         {
             Connection = join(_parameters);
             _parameters.Log = Connection.Worker.Log;
+            if (WorldSize > 1 && typeof(Tensor).Assembly.GetCustomAttribute<DebuggableAttribute>() is not { IsJITOptimizerDisabled: true })
+                Connection.Worker.Log.TorchSharpIsUnprotected();
             _comparison = new(net, new(torchOptions?.Include ?? [], torchOptions?.Exclude ?? []), Connection);
             WeightsLoaded();
         }
@@ -138,6 +144,10 @@ public sealed class DpwaTorchAdapter : IDisposable
     /// <summary>The underlying connection. It has the progress of the run, the state of the peers, and early stopping.</summary>
     public DpwaConnection Connection { get; }
 
+    /// <summary>The tensors of the moving averages.</summary>
+    internal IEnumerable<(string Name, Tensor Tensor)> Averages =>
+        _parameters.Tensors.Where(one => one.Kind == TensorKind.MovingAverage).Select(one => (one.Name, one.Tensor));
+
     /// <summary>The schedulers that were passed to <see cref="Follow"/>.</summary>
     internal List<FollowedScheduler> Schedulers { get; } = [];
 
@@ -149,8 +159,9 @@ public sealed class DpwaTorchAdapter : IDisposable
 
     /// <inheritdoc cref="DpwaConnection.Batches"/>
     public IEnumerable<int[]> Batches(
-        int samples, int batchSize, int? epochs = null, long? steps = null, long seed = 0, bool divideData = true) =>
-        Connection.Batches(samples, batchSize, epochs, steps, seed, divideData);
+        int samples, int batchSize, int? epochs = null, long? steps = null, long seed = 0, bool divideData = true,
+        CancellationToken cancellationToken = default) =>
+        Connection.Batches(samples, batchSize, epochs, steps, seed, divideData, cancellationToken);
 
     /// <summary>
     /// Drives a learning-rate scheduler by the progress of the whole run, so that fast and slow workers use the same
@@ -162,7 +173,7 @@ public sealed class DpwaTorchAdapter : IDisposable
     /// <see cref="DpwaConnection.Progress"/> in a loop over <see cref="Batches"/>, and <see cref="DpwaConnection.Clock"/> otherwise.
     /// </para>
     /// <para>
-    /// To resume, call this method before <see cref="TorchCheckpoint.Load"/>. The first step advances the scheduler from its start to the
+    /// To resume, call this method before <c>TorchCheckpoint.Load</c>. The first step advances the scheduler from its start to the
     /// progress of the run.
     /// </para>
     /// </remarks>
@@ -188,7 +199,7 @@ public sealed class DpwaTorchAdapter : IDisposable
     /// <summary>Notifies the worker that you have overwritten the weights, for example with <c>net.load</c> to roll back.</summary>
     /// <remarks>
     /// Without this call, the change counts as a training step, and pending updates from peers are added to the loaded
-    /// weights. <see cref="TorchCheckpoint.Load"/> calls it for you if you pass the adapter.
+    /// weights. <c>TorchCheckpoint.Load</c> calls it for you if you pass the adapter.
     /// </remarks>
     public void WeightsLoaded()
     {
@@ -260,17 +271,20 @@ public sealed class DpwaTorchAdapter : IDisposable
     /// <see cref="Batches"/> is complete or the run was stopped, unlimited if that loop is not
     /// complete, and the exchange deadline (<see cref="DpwaOptions.DeadlineFor"/>) without such a loop.
     /// </param>
+    /// <param name="cancellationToken">
+    /// Makes the worker leave. It then merges only if its peers also arrive within two seconds. Nothing is thrown.
+    /// </param>
     /// <returns>The result, with which you save the final model exactly once.</returns>
     /// <example>
     /// <code>
     /// dpwa.FinalMerge().Save("model.dat", path =&gt; net.save(path));
     /// </code>
     /// </example>
-    public MergeResult FinalMerge(double loss = 0, TimeSpan? wait = null)
+    public MergeResult FinalMerge(double loss = 0, TimeSpan? wait = null, CancellationToken cancellationToken = default)
     {
         WarnOfFrozen(_frozen.Changed());
         _parameters.SearchNext();
-        return Connection.FinalMerge(loss, wait);
+        return Connection.FinalMerge(loss, wait, cancellationToken);
     }
 
     /// <summary>Notifies the peers that this worker is leaving, and closes its connections. The model remains usable.</summary>

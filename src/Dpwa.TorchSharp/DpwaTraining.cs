@@ -1,7 +1,10 @@
 using Dpwa.Cluster.Membership;
+using Dpwa.Hosting;
+using Dpwa.Monitoring;
 using Dpwa.Run.Progress;
 using Dpwa.Run.StateTransfer;
 using Dpwa.Run.Training;
+using Dpwa.Tensors.Selection;
 using Dpwa.TorchSharp.Binding;
 using Dpwa.TorchSharp.Loading;
 using TorchSharp;
@@ -19,8 +22,8 @@ namespace Dpwa.TorchSharp;
 /// </para>
 /// <para>
 /// As with <c>DistributedDataParallel</c>, all workers start from the weights of rank 0. Dpwa then reseeds each worker, so that dropout
-/// differs between them. To resume, load the checkpoint with <see cref="Adapter"/> before you read the epoch. This class is not
-/// thread-safe.
+/// differs between them. To resume, load the checkpoint with <see cref="TorchCheckpoint"/> before you read the epoch. This class is
+/// not thread-safe.
 /// </para>
 /// </remarks>
 /// <example>
@@ -40,7 +43,7 @@ namespace Dpwa.TorchSharp;
 /// training.Finish().Save("model.dat", path =&gt; net.save(path));
 /// </code>
 /// </example>
-public abstract class DpwaTraining : IDisposable
+public abstract partial class DpwaTraining : IDisposable
 {
     /// <summary>Too many batches in a step count as undeclared accumulation only after this many steps in a row.</summary>
     private const int SteadySteps = 8;
@@ -48,50 +51,67 @@ public abstract class DpwaTraining : IDisposable
     /// <summary>A loop that has taken the batches of this many steps without one does not call <see cref="Step(double, long)"/>.</summary>
     private const int MaxMissedSteps = 32;
 
-    private readonly ScaledStep _optimizer;
-    private readonly CopiedRates _rates;
-    private readonly Func<IEnumerable<Fingerprint>> _fingerprints;
+    private readonly DpwaTrainingOptions _options;
+    private readonly CancellationToken _cancellation;
+    private readonly ScaledStep _step;
+    private readonly Schedules _schedules;
+    private readonly Fingerprint[] _settings;
     private readonly PlanRequest _request;
     private readonly int _accumulation;
     private readonly FactorSource _factorSource;
+    private DpwaRendezvous? _rendezvous;
     private OptimizerScale _scale;
     private MergeResult? _result;
     private RunMetrics _metrics;
     private double _stepBefore, _loss;
+
+    /// <summary>The global step at which the moving averages were last updated.</summary>
+    private double _averagedAt;
     private bool _hasStarted, _isInStep, _isMain;
     private int _epoch, _batches;
     private (int Batches, int Steps) _excess;
 
     private protected DpwaTraining(
-        nn.Module net, OptimizerHelper optimizer, IBatchSource data, int? epochs, long? steps, DpwaTrainingOptions options)
+        IReadOnlyList<nn.Module> nets, IReadOnlyList<OptimizerHelper> optimizers, IBatchSource data, int? epochs, long? steps,
+        DpwaTrainingOptions options, CancellationToken ct)
     {
-        ArgumentNullException.ThrowIfNull(optimizer);
-        ArgumentOutOfRangeException.ThrowIfLessThan(options.Accumulation, 1);
-        ArgumentOutOfRangeException.ThrowIfLessThan(options.DdpRanks ?? 1, 1);
+        options.Validate();
+        if (optimizers is null or [] || optimizers.Contains(null))
+            throw new ArgumentException("A training needs at least one optimizer, and none may be null.", nameof(optimizers));
+        Net = ModuleTensors.Combine(nets);
+        Optimizers = [.. optimizers];
         Data = data;
+        _options = options;
+        _cancellation = ct;
         _accumulation = options.Accumulation;
         _request = data.RequestFor(epochs, steps, options) with
         {
             WorkersPerStep = options.DdpRanks,
             Accumulation = (_accumulation, _accumulation),
+            StepsDone = options.StepsDone,
         };
-        Adapter = new(net, [optimizer], options.Tensors, options.Connect ?? (parameters => Launch(parameters, options)));
-        _optimizer = new(optimizer, isScaled: options.ScaleLearningRate ?? true);
-        _factorSource = options.ScaleLearningRate ?? options.DivideData ? FactorSource.SlowStart : FactorSource.None;
-        _rates = new(optimizer, options.Scheduler, Connection);
-        Fingerprint[] settings = [.. Fingerprints.Of(optimizer), new(FingerprintKind.Batch, "batch", [_request.Batch, _accumulation])];
-        _fingerprints = () => settings.Concat(
-            Fingerprints.Of(net, Connection.Worker.Parts.Layout!, new(options.Tensors?.Include ?? [], options.Tensors?.Exclude ?? [])));
-        if (options.Scheduler is { } scheduler)
-            Adapter.Follow(scheduler, options.SchedulerInterval);
-        if (Adapter.Schedulers is [var followed] && followed.Fit(RunLengthOf(_request), hasEpochs: true) is { } problem)
+        if (options.Schedule is not null && _request is { Unit: LengthUnit.Epochs, Samples: 0 })
+            throw new ArgumentException("A Schedule needs the length of the run, but a stream has none. Pass steps instead of epochs.");
+        _step = new(Optimizers, isScaled: options.ScaleLearningRate ?? true);
+        _factorSource = !(options.ScaleLearningRate ?? options.DivideData) ? FactorSource.None
+            : Optimizers.Length > 1 ? FactorSource.Progress
+            : FactorSource.SlowStart;
+        _settings = [.. Fingerprints.Of(Optimizers), new(FingerprintKind.Batch, "batch", [_request.Batch, _accumulation])];
+        try
         {
-            Adapter.Dispose();
-            throw new ArgumentException(problem, nameof(options));
+            Adapter = new(Net, Optimizers, options.Tensors, options.Connect ?? Connect, options.MovingAverages);
+            _schedules = new(Adapter, [.. Optimizers], options.Schedule, RunLengthOf(_request));
+            if (options.Scheduler is { } scheduler)
+                Follow(scheduler, options.SchedulerInterval);
+        }
+        catch
+        {
+            Dispose();
+            throw;
         }
     }
 
-    /// <summary>The underlying adapter. Pass it to <see cref="TorchCheckpoint"/>, but do not call its methods for steps.</summary>
+    /// <summary>The underlying adapter, which has the connection. Do not call its methods for steps.</summary>
     public DpwaTorchAdapter Adapter { get; }
 
     /// <summary>The rank of this worker, from 0 to <see cref="WorldSize"/> - 1.</summary>
@@ -109,6 +129,12 @@ public abstract class DpwaTraining : IDisposable
     /// <summary>true once the run has ended and the model is the merged one; otherwise, false.</summary>
     public bool IsDone => _result is not null;
 
+    /// <summary>true if the token of <c>Join</c> or a <see cref="StopSignal"/> has told this worker to leave; otherwise, false.</summary>
+    public bool IsCanceled => StopSignal.Cancels(_cancellation);
+
+    /// <summary>The fraction of the run that the workers have completed together, from 0 to 1.</summary>
+    public double Progress => Started().Connection.Progress!.Value;
+
     /// <summary>The global step and epoch, and the loss, samples and tokens of all workers, as of this worker's last step.</summary>
     public RunMetrics Metrics => Started()._metrics;
 
@@ -119,19 +145,20 @@ public abstract class DpwaTraining : IDisposable
 
     /// <summary>
     /// The epochs of the run, from the current one until the run has ended. Epochs that the other workers have completed in the meantime
-    /// are skipped. Leaving the loop over the loader ends this worker's epoch.
+    /// are skipped. Leaving the loop over the loader ends this worker's epoch. Both loops end when <see cref="IsCanceled"/>.
     /// </summary>
     /// <exception cref="InvalidOperationException">An iteration has taken no step, so the loop would never end.</exception>
     public IEnumerable<int> Epochs
     {
         get
         {
-            while (!Started().IsDone && _epoch <= LastEpoch)
+            while (!Started().IsDone && !IsCanceled && _epoch <= LastEpoch)
             {
                 int epoch = _epoch;
                 long before = StepsTaken;
                 yield return epoch;
-                if (StepsTaken == before && !IsDone)
+                EndPartialStep();
+                if (StepsTaken == before && !IsDone && !IsCanceled)
                     throw NoSteps();
             }
         }
@@ -140,64 +167,22 @@ public abstract class DpwaTraining : IDisposable
     /// <summary>The number of steps that this worker has taken since it joined.</summary>
     public long StepsTaken { get; private set; }
 
+    /// <summary>The model, or a container of several.</summary>
+    internal nn.Module Net { get; }
+
+    internal OptimizerHelper[] Optimizers { get; }
+
     private protected IBatchSource Data { get; }
 
     private protected DpwaConnection Connection => Adapter.Connection;
 
-    private TrainingLoop Loop => Connection.Worker.Loop;
+    private Worker Worker => Connection.Worker;
+
+    private TrainingLoop Loop => Worker.Loop;
 
     private int LastEpoch => _request.Unit == LengthUnit.Epochs ? (int)_request.Length - 1 : int.MaxValue;
 
     private int EpochOfRun => Math.Min((int)(_metrics.Epoch + 1e-9), IsDone ? int.MaxValue : LastEpoch);
-
-    /// <summary>Joins the run that the launcher describes, to train on a <c>DataLoader</c>. Without a launcher, it trains alone.</summary>
-    /// <param name="net">The model, with its final shapes, element types and device.</param>
-    /// <param name="optimizer">The model's optimizer.</param>
-    /// <param name="loader">A loader over the whole data set, with this worker's batch size. Workers may use different batch sizes.</param>
-    /// <param name="epochs">The passes over the data by all workers together. Pass either this or <paramref name="steps"/>.</param>
-    /// <param name="steps">The average number of optimizer steps per worker.</param>
-    /// <param name="options">The scheduler and further settings; null for the defaults.</param>
-    /// <exception cref="ArgumentException">
-    /// The length of the run is missing or given twice, the scheduler's interval is unclear, or a tensor cannot be averaged.
-    /// </exception>
-    /// <exception cref="DpwaConfigurationException">The configuration is invalid.</exception>
-    /// <exception cref="DpwaBindException">The worker cannot listen on its address.</exception>
-    public static DpwaTraining<TBatch> Join<TSample, TBatch>(
-        nn.Module net, OptimizerHelper optimizer, DataLoader<TSample, TBatch> loader, int? epochs = null, long? steps = null,
-        DpwaTrainingOptions? options = null)
-    {
-        ArgumentNullException.ThrowIfNull(loader);
-        return new(net, optimizer, LoaderSource.Of(loader), epochs, steps, options ?? new());
-    }
-
-    /// <summary>Joins the run that the launcher describes, to train on ready-made batches, which are not shuffled or disposed.</summary>
-    /// <param name="batches">The batches of an epoch, the same on every worker. In a loop, no other follows the last one.</param>
-    /// <inheritdoc cref="Join{TSample, TBatch}" path="/*[not(self::summary or @name='loader')]"/>
-    public static DpwaTraining<TBatch> Join<TBatch>(
-        nn.Module net, OptimizerHelper optimizer, IReadOnlyList<TBatch> batches, int? epochs = null, long? steps = null,
-        DpwaTrainingOptions? options = null)
-    {
-        ArgumentNullException.ThrowIfNull(batches);
-        return new(net, optimizer, new ListSource<TBatch>(batches), epochs, steps, options ?? new());
-    }
-
-    /// <summary>Joins the run that the launcher describes, to train on a stream. Each batch is a list of its items.</summary>
-    /// <remarks>
-    /// Each enumeration of the stream is an epoch, and must yield the same items on every worker. With at least as many shards as
-    /// workers, each worker reads only its own, until it has to help another one. Otherwise, every worker reads the whole stream, and
-    /// keeps some dozen batches per worker in memory. Prefer items that are plain data, and create tensors from the batch.
-    /// </remarks>
-    /// <param name="shards">The parts of the stream, such as files, in the same order on every worker. There may be just one.</param>
-    /// <param name="batchSize">This worker's batch size.</param>
-    /// <inheritdoc cref="Join{TSample, TBatch}" path="/*[not(self::summary or @name='loader')]"/>
-    public static DpwaTraining<IReadOnlyList<TItem>> JoinStream<TItem>(
-        nn.Module net, OptimizerHelper optimizer, IReadOnlyList<IEnumerable<TItem>> shards, int batchSize, int? epochs = null,
-        long? steps = null, DpwaTrainingOptions? options = null)
-    {
-        ArgumentNullException.ThrowIfNull(shards);
-        var source = new StreamSource<TItem, IReadOnlyList<TItem>>(shards, batchSize, items => [items]);
-        return new(net, optimizer, source, epochs, steps, options ?? new());
-    }
 
     /// <summary>Returns the multiple of <paramref name="steps"/> that the run has passed in this worker's last step, or null.</summary>
     /// <remarks>
@@ -219,8 +204,27 @@ public abstract class DpwaTraining : IDisposable
         return Step(loss.ToDouble(), tokens);
     }
 
+    /// <summary>Steps one of several optimizers. Call it in place of its <c>step()</c>.</summary>
+    /// <remarks>
+    /// <see cref="Step(double, long)"/> then steps the others. Without that call, the step ends with this iteration of your loop, and the
+    /// others stay idle. Either way, the models are never averaged between a forward and a backward pass.
+    /// </remarks>
+    /// <exception cref="ArgumentException">The optimizer was not passed to <c>Join</c>.</exception>
+    /// <exception cref="InvalidOperationException">See <see cref="Step(double, long)"/>.</exception>
+    public void Step(OptimizerHelper optimizer)
+    {
+        if (Array.IndexOf(Optimizers, optimizer) < 0)
+            throw new ArgumentException("This optimizer was not passed to Join.", nameof(optimizer));
+        if (IsDone)
+            return;
+        if (!_step.HasBegun)
+            CheckBatches();
+        BeginStep();
+        _step.Step(optimizer, _scale);
+    }
+
     /// <summary>Steps the optimizer, and averages the model with peers. Call it in place of <c>optimizer.step()</c>.</summary>
-    /// <remarks>After the final merge, it does nothing.</remarks>
+    /// <remarks>Of several optimizers, it steps those that have not stepped yet. After the final merge, it does nothing.</remarks>
     /// <param name="loss">The mean loss of the step, which the learning-rate factor follows, and <see cref="Metrics"/> shows.</param>
     /// <param name="tokens">The number of tokens in the step's batches, for <see cref="Metrics"/>.</param>
     /// <returns>The outcome of the exchange. A failure of a peer is reported here and never thrown.</returns>
@@ -232,39 +236,47 @@ public abstract class DpwaTraining : IDisposable
         ArgumentOutOfRangeException.ThrowIfNegative(tokens);
         if (IsDone)
             return new() { Outcome = UpdateOutcome.Skipped };
-        CheckBatches();
-        BeginStep();
-        _optimizer.Step(_scale);
+        foreach (OptimizerHelper optimizer in _step.Remaining)
+            Step(optimizer);
         Loop.AddTokens(tokens);
+        return EndStep(loss);
+    }
 
-        // A step without a new batch trains on those that the loop has read ahead, which have counted as skipped.
-        if (_batches == 0 || _batches > _accumulation)
-            Loop.Skip((_batches - _accumulation) * (_request.Batch / _accumulation));
-        UpdateResult result = Adapter.UpdateWait(_loss = loss);
-        _isInStep = false;
-        _batches = 0;
-        _stepBefore = _metrics.Step;
-        StepsTaken++;
-        UpdateProgress();
-        return result;
+    /// <summary>Adds a scheduler like <see cref="DpwaTrainingOptions.Scheduler"/>, for example for a second optimizer.</summary>
+    /// <param name="scheduler">The scheduler, created as for a single process.</param>
+    /// <param name="interval">See <see cref="DpwaTrainingOptions.SchedulerInterval"/>.</param>
+    /// <exception cref="ArgumentException">The interval is unclear, or the options have a schedule function.</exception>
+    /// <exception cref="InvalidOperationException">The run has started, or a checkpoint has been loaded.</exception>
+    public void Follow(optim.lr_scheduler.LRScheduler scheduler, SchedulerInterval? interval = null)
+    {
+        if (_hasStarted)
+            throw new InvalidOperationException("The run has started. Call Follow before you read the epoch, the metrics or a batch.");
+        _schedules.Add(scheduler, interval);
     }
 
     /// <summary>Ends the loops of all workers, for example for early stopping. Each then calls <see cref="Finish"/> as usual.</summary>
+    /// <remarks>A worker that <see cref="IsCanceled"/> only leaves, and the others continue.</remarks>
     /// <param name="reason">The reason, which appears in every worker's summary.</param>
     public void Stop(string? reason = null)
     {
-        if (!Started().IsDone)
+        if (!Started().IsDone && !IsCanceled)
             Connection.Stop(reason);
-        Finish();
+        Finish(_cancellation);
     }
 
     /// <summary>Completes the run. If this worker has left its loop early, it waits while the others train on.</summary>
+    /// <remarks>
+    /// A canceled worker waits only two seconds, and throws nothing. If all workers arrive in that time, they merge, and one of them can
+    /// save the unfinished model. Otherwise, the outcome is <see cref="RunOutcome.Left"/>, and <c>Save</c> does nothing.
+    /// </remarks>
+    /// <param name="cancellationToken">Makes this worker leave. The default is the token of <c>Join</c>.</param>
     /// <returns>The result of the final merge, with which you save the model. Further calls return the same result.</returns>
-    public MergeResult Finish()
+    public MergeResult Finish(CancellationToken cancellationToken = default)
     {
-        if (Started()._result is { } known)
+        Started().EndPartialStep();
+        if (_result is { } known)
             return known;
-        _result = Adapter.FinalMerge();
+        _result = Adapter.FinalMerge(cancellationToken: cancellationToken.CanBeCanceled && !IsCanceled ? cancellationToken : _cancellation);
         _metrics = Connection.Metrics;
         return _result;
     }
@@ -273,26 +285,30 @@ public abstract class DpwaTraining : IDisposable
     public void Dispose()
     {
         Data.Dispose();
-        Adapter.Dispose();
+        Adapter?.Dispose();
+        _rendezvous?.Dispose();
         GC.SuppressFinalize(this);
     }
 
     /// <summary>Yields once for each batch of an epoch, before it is drawn: true if it is the one that has been held back.</summary>
     private protected IEnumerable<bool> Iterations()
     {
+        Started().EndPartialStep();
+
         // The batches of an earlier loop that took no step were only looked at.
-        Started().Loop.Discard(includingConsumed: true);
+        Loop.Discard(includingConsumed: true);
         int epoch = _epoch;
         long before = StepsTaken;
         _batches = 0;
         try
         {
-            while (!IsDone && !Loop.IsComplete && (StepsTaken == before || EpochOfRun <= epoch))
+            while (!IsDone && !IsCanceled && !Loop.IsComplete && (StepsTaken == before || EpochOfRun <= epoch))
             {
                 if (++_batches > MaxMissedSteps * _accumulation)
                     throw NoSteps();
                 BeginStep();
                 yield return false;
+                EndPartialStep();
             }
 
             // Each held batch fills a whole step, so that the pass ends with one.
@@ -304,30 +320,36 @@ public abstract class DpwaTraining : IDisposable
                 {
                     _batches++;
                     yield return true;
+                    EndPartialStep();
                 }
             }
 
             // The program may have skipped the held batch, whose step would have ended the run.
             if (Loop.IsComplete)
-                Finish();
+                Finish(_cancellation);
         }
         finally
         {
-            _epoch = Math.Max(StepsTaken > before ? epoch + 1 : epoch, EpochOfRun);
+            _epoch = Math.Max(StepsTaken > before || _step.HasBegun ? epoch + 1 : epoch, EpochOfRun);
         }
-    }
-
-    private static DpwaConnection Launch(IParameterSet parameters, DpwaTrainingOptions options)
-    {
-        return new(WorkerInfo.Find(found => FromFirst(options.Configure?.Invoke(found) ?? found)), parameters);
-
-        static DpwaOptions FromFirst(DpwaOptions own) =>
-            own.Bootstrap == BootstrapSource.Peer ? own with { Bootstrap = BootstrapSource.First } : own;
     }
 
     private static InvalidOperationException NoSteps() => new(
         "The loop takes batches from Dpwa's loader, but no steps. Call training.Step(loss) in place of optimizer.step(). To evaluate on "
-            + "the training data, use your own loader.");
+            + "the training data, use your own loader. To leave the loops early, pass a CancellationToken to Join.");
+
+    private DpwaConnection Connect(IParameterSet parameters)
+    {
+        if (_options.Token is not { } token)
+        {
+            WorkerInfo found = _options.Worker ?? WorkerInfo.Find();
+            return new(found.With(_options.ApplyTo(found.Options)), parameters);
+        }
+
+        Task<DpwaRendezvous> joining = DpwaRendezvous.JoinAsync(token, configure: _options.ApplyTo, cancellationToken: _cancellation);
+        _rendezvous = joining.GetAwaiter().GetResult();
+        return new(_rendezvous.Worker, parameters);
+    }
 
     private RunLength RunLengthOf(PlanRequest request)
     {
@@ -345,16 +367,40 @@ public abstract class DpwaTraining : IDisposable
         if (_hasStarted)
             return this;
         _hasStarted = true;
-        Connection.Worker.BeginPlan(_request);
+        Worker.BeginPlan(_request);
         IEnumerable<Fingerprint> data = Data.Describe(Connection);
+        var filter = new NameFilter(_options.Tensors?.Include ?? [], _options.Tensors?.Exclude ?? []);
         if (WorldSize > 1)
-            Connection.Worker.Entry.Experiment.Set(_fingerprints().Concat(data));
-        _rates.Publish();
+            Worker.Entry.Experiment.Set([.. _settings, .. Fingerprints.Of(Net, Worker.Parts.Layout!, filter), .. data]);
+        _schedules.Begin(isRestored: _request.StepsDone > 0);
+        if (!TryEnter())
+            return this;
         UpdateProgress();
-        (_stepBefore, _epoch) = (_metrics.Step, EpochOfRun);
+        _stepBefore = _metrics.Step;
+        _averagedAt = _metrics.Step - 1;
+        _epoch = EpochOfRun;
         if (WorldSize > 1)
             Reseed();
         return this;
+    }
+
+    /// <summary>Takes the weights of the run if they are ahead. Returns false if this worker is canceled first.</summary>
+    private bool TryEnter()
+    {
+        // The program may have loaded pretrained weights since it created the averages.
+        List<MovingAverage> averages = [.. _options.MovingAverages];
+        if (!Worker.Entry.Experiment.HasCheckpoint)
+            averages.ForEach(average => average.Restart());
+        if (Worker.Repeat(Worker.Enter, _cancellation) is not { } entered)
+            return false;
+        if (entered.HasStaleAverages && averages is not [])
+        {
+            Worker.Log.RestartsAverage();
+            averages.ForEach(average => average.Restart());
+        }
+
+        averages.ForEach(average => average.Complete());
+        return true;
     }
 
     /// <summary>Gives each worker its own random numbers, also after all have loaded one checkpoint or one has restarted.</summary>
@@ -366,14 +412,14 @@ public abstract class DpwaTraining : IDisposable
 
     private void UpdateProgress()
     {
-        bool continues = Connection.Worker.Continues(Timeout.InfiniteTimeSpan)!.Value;
+        bool continues = Worker.Continues(Timeout.InfiniteTimeSpan)!.Value;
         RunMetrics now = Connection.Metrics;
         long steps = Loop.PlannedSteps;
         _metrics = steps > 0 ? now with { Step = Math.Min(now.Step, steps - 1) } : now;
-        _scale = Loop.Scale(_optimizer.Kind, _factorSource);
+        _scale = Loop.Scale(_step.Kind, _factorSource);
         _isMain = Connection.IsMain;
         if (!continues)
-            Finish();
+            Finish(_cancellation);
     }
 
     private void BeginStep()
@@ -382,8 +428,41 @@ public abstract class DpwaTraining : IDisposable
             return;
         _isInStep = true;
         Adapter.UpdateSend(_loss);
-        _rates.TakeCopy();
-        _rates.Publish();
+        _schedules.BeginStep();
+    }
+
+    /// <summary>Ends a step in which the program has stepped only single optimizers. No backward pass is pending now.</summary>
+    private void EndPartialStep()
+    {
+        if (_step.HasBegun)
+            EndStep(loss: double.NaN);
+    }
+
+    private UpdateResult EndStep(double loss)
+    {
+        _step.End();
+
+        // A step without a new batch trains on those that the loop has read ahead, which have counted as skipped.
+        if (_batches == 0 || _batches > _accumulation)
+            Loop.Skip((_batches - _accumulation) * (_request.Batch / _accumulation));
+        UpdateAverages();
+        UpdateResult result = Adapter.UpdateWait(_loss = loss);
+        _isInStep = false;
+        _batches = 0;
+        _stepBefore = _metrics.Step;
+        StepsTaken++;
+        UpdateProgress();
+        return result;
+    }
+
+    /// <summary>This step's progress is known only after the exchange, so the previous step's stands for it.</summary>
+    private void UpdateAverages()
+    {
+        bool isAlone = WorldSize == 1 && _request.WorkersPerStep is null;
+        double steps = isAlone ? 1 : (_metrics.Step - _averagedAt) * RunLengthOf(_request).Stretch;
+        _averagedAt = _metrics.Step;
+        foreach (MovingAverage average in _options.MovingAverages)
+            average.Update(steps);
     }
 
     private void CheckBatches()
@@ -410,8 +489,9 @@ public abstract class DpwaTraining : IDisposable
 public sealed class DpwaTraining<TBatch> : DpwaTraining
 {
     internal DpwaTraining(
-        nn.Module net, OptimizerHelper optimizer, IBatchSource<TBatch> data, int? epochs, long? steps, DpwaTrainingOptions options)
-        : base(net, optimizer, data, epochs, steps, options)
+        IReadOnlyList<nn.Module> nets, IReadOnlyList<OptimizerHelper> optimizers, IBatchSource<TBatch> data, int? epochs, long? steps,
+        DpwaTrainingOptions options, CancellationToken ct)
+        : base(nets, optimizers, data, epochs, steps, options, ct)
     {
     }
 

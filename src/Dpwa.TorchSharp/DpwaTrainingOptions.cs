@@ -1,3 +1,4 @@
+using Microsoft.Extensions.Logging;
 using static TorchSharp.torch;
 
 namespace Dpwa.TorchSharp;
@@ -16,6 +17,21 @@ public sealed class DpwaTrainingOptions
     /// run, such as <c>T_max</c>, and for a <c>ReduceLROnPlateau</c>.
     /// </summary>
     public SchedulerInterval? SchedulerInterval { get; init; }
+
+    /// <summary>
+    /// A function that maps the progress of the run, from 0 to 1, to a multiplier of each parameter group's
+    /// <c>InitialLearningRate</c>; or null. Use it in place of a <see cref="Scheduler"/>.
+    /// </summary>
+    public Func<double, double>? Schedule { get; init; }
+
+    /// <summary>Moving averages of the weights, which each step updates. Pass the same ones on all workers.</summary>
+    public IReadOnlyList<MovingAverage> MovingAverages { get; init; } = [];
+
+    /// <summary>
+    /// The global step at which the run continues, if the program has loaded a checkpoint in its own format. Like <c>steps</c>, it counts
+    /// steps per worker, unless you set <see cref="DdpRanks"/>. The default is 0.
+    /// </summary>
+    public long StepsDone { get; init; }
 
     /// <summary>The number of batches per optimizer step, for gradient accumulation. The default is 1.</summary>
     public int Accumulation { get; init; } = 1;
@@ -43,9 +59,41 @@ public sealed class DpwaTrainingOptions
     /// <summary>Selects the tensors to average; null for the defaults.</summary>
     public DpwaTorchOptions? Tensors { get; init; }
 
+    /// <summary>
+    /// The token of a run to join without a launcher, or null. <c>Join</c> then waits for a rank. For several trainings in one run, or
+    /// for more control, use a <see cref="DpwaRendezvous"/>.
+    /// </summary>
+    public string? Token { get; init; }
+
+    /// <summary>The worker's rank and configuration, such as <see cref="DpwaRendezvous.Worker"/>; null to ask the launcher.</summary>
+    public WorkerInfo? Worker { get; init; }
+
+    /// <summary>The factory for Dpwa's loggers, such as the host's. With null, important messages go to standard error.</summary>
+    public ILoggerFactory? LoggerFactory { get; init; }
+
     /// <summary>Changes the configuration that the launcher has provided, as in <see cref="WorkerInfo.Find"/>; null to keep it.</summary>
     public Func<DpwaOptions, DpwaOptions>? Configure { get; init; }
 
     /// <summary>Returns the connection in place of the launcher's, such as a simulated one.</summary>
     internal Func<IParameterSet, DpwaConnection>? Connect { get; init; }
+
+    /// <summary>Returns the worker's configuration. As with DistributedDataParallel, all start from the weights of rank 0.</summary>
+    internal DpwaOptions ApplyTo(DpwaOptions found)
+    {
+        DpwaOptions own = Configure?.Invoke(found) ?? found;
+        return own with
+        {
+            LoggerFactory = LoggerFactory ?? own.LoggerFactory,
+            Bootstrap = own.Bootstrap == BootstrapSource.Peer ? BootstrapSource.First : own.Bootstrap,
+        };
+    }
+
+    internal void Validate()
+    {
+        ArgumentOutOfRangeException.ThrowIfLessThan(Accumulation, 1);
+        ArgumentOutOfRangeException.ThrowIfLessThan(DdpRanks ?? 1, 1, nameof(DdpRanks));
+        ArgumentOutOfRangeException.ThrowIfNegative(StepsDone);
+        if (Token is not null && Worker is not null)
+            throw new ArgumentException("Set either Token or Worker in the options, not both.");
+    }
 }

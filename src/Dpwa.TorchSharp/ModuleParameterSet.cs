@@ -33,6 +33,7 @@ public sealed class ModuleParameterSet : IParameterSet, IDisposable
     private const int LoadsUntilSearch = 20;
 
     private readonly nn.Module _net;
+    private readonly IReadOnlyList<MovingAverage> _averages;
     private readonly TensorSelector _selector;
     private readonly TensorSelection _selection;
     private readonly SplitLayout _segments;
@@ -58,17 +59,21 @@ public sealed class ModuleParameterSet : IParameterSet, IDisposable
     }
 
     internal ModuleParameterSet(
-        nn.Module net, DpwaTorchOptions? options, bool stageAll = false, IEnumerable<OptimizerHelper>? optimizers = null)
+        nn.Module net, DpwaTorchOptions? options, bool stageAll = false, IEnumerable<OptimizerHelper>? optimizers = null,
+        IReadOnlyList<MovingAverage>? averages = null)
     {
         ArgumentNullException.ThrowIfNull(net);
         options ??= new();
         _net = net;
+        _averages = averages ?? [];
+        foreach (MovingAverage average in _averages)
+            average.Bind();
         Staging = new(stageAll);
         _includesFrozen = options.FrozenParameters == FrozenParameters.Include;
         _selector = new(new(options.Include, options.Exclude), _includesFrozen);
         _optimizers = [.. (optimizers ?? []).Append(options.Optimizer).OfType<OptimizerHelper>().Select(one => new BoundOptimizer(one))];
         HashSet<nint> trained = TrainedHandles();
-        (string Name, Tensor Tensor, TensorKind Kind)[] listed = [.. ModuleTensors.Of(net)];
+        (string Name, Tensor Tensor, TensorKind Kind)[] listed = [.. Tensors];
         _selection = _selector.Select(
         [
             .. from t in listed
@@ -90,6 +95,9 @@ public sealed class ModuleParameterSet : IParameterSet, IDisposable
 
     /// <summary>The names of the parameters that are not averaged only because they were frozen.</summary>
     internal IEnumerable<string> Frozen => _selection.Frozen.Select(tensor => tensor.Name);
+
+    /// <summary>The current tensors of the model and of its moving averages.</summary>
+    internal IEnumerable<(string Name, Tensor Tensor, TensorKind Kind)> Tensors => ModuleTensors.Of(_net, _averages);
 
     internal Staging Staging { get; }
 
@@ -218,11 +226,11 @@ public sealed class ModuleParameterSet : IParameterSet, IDisposable
     /// <summary>Binds the tensors that the module holds now, and reports those that cannot be averaged.</summary>
     private void FollowModel(bool isBound)
     {
-        int fingerprint = ModuleTensors.Fingerprint(_net);
+        int fingerprint = ModuleTensors.Fingerprint(Tensors);
         if (isBound && fingerprint == _fingerprint)
             return;
         _fingerprint = fingerprint;
-        (string Name, Tensor Tensor, TensorKind Kind)[] listed = [.. ModuleTensors.Of(_net)];
+        (string Name, Tensor Tensor, TensorKind Kind)[] listed = [.. Tensors];
         Dictionary<string, Tensor> byName = ByName(listed);
         HashSet<string> frozen = [.. Frozen];
         var present = _selector

@@ -1,5 +1,7 @@
 using Dpwa.Run.Checkpoints;
 using Dpwa.Run.Replicas;
+using Dpwa.Tensors.Selection;
+using Dpwa.TorchSharp.Binding;
 using Dpwa.TorchSharp.Checkpoints;
 using TorchSharp.Modules;
 using static TorchSharp.torch;
@@ -24,12 +26,12 @@ namespace Dpwa.TorchSharp;
 /// </remarks>
 /// <example>
 /// <code>
-/// string path = $"checkpoints/w{dpwa.Rank + 1}.safetensors";
-/// if (File.Exists(path))
-///     TorchCheckpoint.Load(path, net, optimizer, dpwa);
+/// if (File.Exists("checkpoint.safetensors"))
+///     TorchCheckpoint.Load("checkpoint.safetensors", training);
 ///
 /// // Later, between two steps:
-/// TorchCheckpoint.Save(path, net, optimizer, dpwa);
+/// if (training.IsMain)
+///     TorchCheckpoint.Save("checkpoint.safetensors", training);
 /// </code>
 /// </example>
 public static class TorchCheckpoint
@@ -46,18 +48,33 @@ public static class TorchCheckpoint
     /// <exception cref="DpwaCheckpointException">The file cannot be written. An existing file is unchanged.</exception>
     public static void Save(
         string path, nn.Module net, OptimizerHelper? optimizer = null, DpwaTorchAdapter? adapter = null,
-        IReadOnlyDictionary<string, string>? notes = null)
+        IReadOnlyDictionary<string, string>? notes = null) => Write(path, net, optimizer is null ? [] : [optimizer], adapter, notes);
+
+    /// <summary>Saves the models, optimizers and moving averages of a training, and the progress of its run.</summary>
+    /// <remarks>A worker that is canceled before its first step has nothing new, and leaves the file as it is.</remarks>
+    /// <param name="training">The training.</param>
+    /// <inheritdoc cref="Save(string, nn.Module, OptimizerHelper, DpwaTorchAdapter, IReadOnlyDictionary{string, string})"
+    /// path="/*[self::exception or @name='path' or @name='notes']"/>
+    public static void Save(string path, DpwaTraining training, IReadOnlyDictionary<string, string>? notes = null)
     {
-        ArgumentNullException.ThrowIfNull(net);
-        Dictionary<string, string> worker = adapter is null ? [] : WorkerMetadata.Of(adapter.Connection.Worker.ExportState());
-        SavedOptimizer? saved = optimizer is null ? null : new(optimizer, net);
-        LiveTensor[] tensors = [.. TorchTensors.Of(net), .. saved?.Tensors ?? [], TorchTensors.Random()];
-        CheckpointFile.Write(path, tensors, [.. worker, .. saved?.Texts ?? []], notes);
+        ArgumentNullException.ThrowIfNull(training);
+        if (training is not { IsCanceled: true, StepsTaken: 0 })
+            Write(path, training.Net, training.Optimizers, training.Adapter, notes);
+    }
+
+    /// <summary>Resumes a training. Call it before you read the epoch or a batch; a later call only rolls the weights back.</summary>
+    /// <param name="training">The training.</param>
+    /// <inheritdoc cref="Load(string, nn.Module, OptimizerHelper, DpwaTorchAdapter)"
+    /// path="/*[self::exception or self::returns or @name='path']"/>
+    public static IReadOnlyDictionary<string, string> Load(string path, DpwaTraining training)
+    {
+        ArgumentNullException.ThrowIfNull(training);
+        return Read(path, training.Net, training.Optimizers, training.Adapter);
     }
 
     /// <summary>
     /// Loads a checkpoint into a model and an optimizer of the same kind as the saved ones. The model's tensors are
-    /// overwritten in place. Without an optimizer and an adapter, it loads only the model, for example for inference.
+    /// overwritten in place. Without an optimizer and an adapter, it is the same as <c>LoadWeights</c>.
     /// </summary>
     /// <param name="path">The path of the checkpoint.</param>
     /// <param name="net">The model to load into.</param>
@@ -72,26 +89,68 @@ public static class TorchCheckpoint
     /// The file is missing, is damaged or does not match the model. The message lists the differences. Nothing was changed.
     /// </exception>
     public static IReadOnlyDictionary<string, string> Load(
-        string path, nn.Module net, OptimizerHelper? optimizer = null, DpwaTorchAdapter? adapter = null)
+        string path, nn.Module net, OptimizerHelper? optimizer = null, DpwaTorchAdapter? adapter = null) =>
+        optimizer is null && adapter is null ? LoadWeights(path, net) : Read(path, net, optimizer is null ? [] : [optimizer], adapter);
+
+    /// <summary>Loads only a model, from a checkpoint or from the file of <c>dpwa pull</c>, of a relay or of a rescue.</summary>
+    /// <remarks>
+    /// Except for checkpoints, these files lack frozen parameters and the buffers that workers do not exchange, which keep their values.
+    /// So create the model as the training did, with the same element types. The file may come from PyTorch.
+    /// </remarks>
+    /// <param name="path">The safetensors file. Its checksum is verified.</param>
+    /// <param name="net">The model to load into.</param>
+    /// <param name="movingAverage">true to load the <see cref="MovingAverage"/> of the weights instead of the weights.</param>
+    /// <param name="strict">false to accept a file that lacks trainable parameters or running statistics of the model.</param>
+    /// <returns>The file's metadata, without Dpwa's own.</returns>
+    /// <exception cref="DpwaCheckpointException">The file is missing, is damaged or does not fit. Nothing was changed.</exception>
+    public static IReadOnlyDictionary<string, string> LoadWeights(
+        string path, nn.Module net, bool movingAverage = false, bool strict = true)
     {
         ArgumentNullException.ThrowIfNull(net);
         using var file = new CheckpointFile(path);
-        if (optimizer is null && adapter is null)
-        {
-            file.Load([.. TorchTensors.Of(net)], skipsReserved: true);
-            return file.Notes;
-        }
+        (string Name, Tensor Tensor, TensorKind Kind)[] all = [.. ModuleTensors.Of(net).DistinctBy(one => one.Name)];
+        ModelTensor[] model = [.. all.Select(one => ModuleTensors.Describe(one.Name, one.Tensor, one.Kind))];
+        WeightsFile.Load(file, model, index => TorchTensors.Named(all[index].Name, all[index].Tensor), movingAverage, strict);
+        return file.Notes;
+    }
+
+    /// <summary>Loads only the models of a training that had several.</summary>
+    /// <param name="nets">The models, in the same order as in the training.</param>
+    /// <inheritdoc cref="LoadWeights(string, nn.Module, bool, bool)" path="/*[not(self::summary or @name='net')]"/>
+    public static IReadOnlyDictionary<string, string> LoadWeights(
+        string path, IReadOnlyList<nn.Module> nets, bool movingAverage = false, bool strict = true) =>
+        LoadWeights(path, ModuleTensors.Combine(nets), movingAverage, strict);
+
+    private static void Write(
+        string path, nn.Module net, OptimizerHelper[] optimizers, DpwaTorchAdapter? adapter, IReadOnlyDictionary<string, string>? notes)
+    {
+        ArgumentNullException.ThrowIfNull(net);
+        Dictionary<string, string> worker = adapter is null ? [] : WorkerMetadata.Of(adapter.Connection.Worker.ExportState());
+        SavedOptimizer[] saved = [.. optimizers.Select((optimizer, index) => new SavedOptimizer(optimizer, net, index))];
+        LiveTensor[] tensors = [.. WeightsOf(net, adapter), .. saved.SelectMany(one => one.Tensors), TorchTensors.Random()];
+        CheckpointFile.Write(path, tensors, [.. worker, .. saved.SelectMany(one => one.Texts)], notes);
+    }
+
+    private static IReadOnlyDictionary<string, string> Read(
+        string path, nn.Module net, OptimizerHelper[] optimizers, DpwaTorchAdapter? adapter)
+    {
+        ArgumentNullException.ThrowIfNull(net);
+        using var file = new CheckpointFile(path);
 
         // A worker that rolls back keeps its clock. Otherwise, it would look stale and copy the discarded model back from a
         // peer.
         WorkerState? worker = adapter is { Connection.Worker.Runtime.HasBegun: false } ? WorkerMetadata.Read(file) : null;
-        SavedOptimizer? saved = optimizer is null ? null : new(optimizer, net);
+        SavedOptimizer[] saved = [.. optimizers.Select((optimizer, index) => new SavedOptimizer(optimizer, net, index))];
         TorchTensors.CheckRandom(file);
-        file.Load([.. TorchTensors.Of(net), .. saved?.Check(file) ?? [], TorchTensors.Random()]);
-        saved?.FinishLoading(loadsRates: adapter?.AcceptLoadedRates(optimizer!) ?? true);
+        file.Load([.. WeightsOf(net, adapter), .. saved.SelectMany(one => one.Check(file)), TorchTensors.Random()]);
+        foreach ((SavedOptimizer one, OptimizerHelper optimizer) in saved.Zip(optimizers))
+            one.FinishLoading(loadsRates: adapter?.AcceptLoadedRates(optimizer) ?? true);
         if (worker is not null)
             adapter!.Connection.Worker.ImportState(worker);
         adapter?.WeightsLoaded();
         return file.Notes;
     }
+
+    private static IEnumerable<LiveTensor> WeightsOf(nn.Module net, DpwaTorchAdapter? adapter) => TorchTensors.Of(net)
+        .UnionBy(adapter?.Averages.Select(one => TorchTensors.Named(one.Name, one.Tensor)) ?? [], tensor => tensor.Stored.Name);
 }

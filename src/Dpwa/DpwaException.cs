@@ -85,3 +85,15 @@ public sealed class DpwaCutOffException : DpwaException
     {
     }
 }
+
+/// <summary>
+/// The exception that is thrown when a process gets no rank in the run of a token: the run is unreachable, is full or has ended.
+/// </summary>
+public sealed class DpwaJoinException : DpwaException
+{
+    internal DpwaJoinException(string message, bool hasRunEnded = false)
+        : base(message, isTransient: !hasRunEnded) => HasRunEnded = hasRunEnded;
+
+    /// <summary>true if the run is complete or was stopped, so that there is nothing to do; otherwise, false.</summary>
+    public bool HasRunEnded { get; }
+}

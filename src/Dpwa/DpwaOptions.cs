@@ -244,6 +244,9 @@ public sealed record DpwaOptions
     /// <summary>The names of the cluster and of the run, which every message carries as a hash.</summary>
     internal string Scope => Run is "" ? Cluster : $"{Cluster}-{Run}";
 
+    /// <summary>The rank of a process that has joined with a token and without a launcher; otherwise, null.</summary>
+    internal HeldRank? HeldRank { get; init; }
+
     /// <summary>Whether the run has a token. Its <see cref="Scope"/> then belongs to no other experiment.</summary>
     internal bool HasToken => Discovery is { Seeds.Count: > 0 };
 

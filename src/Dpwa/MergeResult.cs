@@ -59,6 +59,9 @@ public sealed class MergeResult
     /// <summary>Without a final model: 0 if this worker has chosen to leave or has come too late, and 1 if it has failed.</summary>
     internal int ExitCode { get; init; }
 
+    /// <summary>The token of the final merge, which also shortens the waits after it.</summary>
+    internal CancellationToken Cancellation { get; set; }
+
     /// <summary>Gives this worker the final model before it saves in place of another.</summary>
     internal Action? TakeFinalModel { get; set; }
 
@@ -70,18 +73,22 @@ public sealed class MergeResult
     /// </remarks>
     /// <param name="path">The file or folder of the final model. Missing parent folders are created.</param>
     /// <param name="write">A callback that writes the model to the temporary path that it receives.</param>
+    /// <param name="cancellationToken">
+    /// Ends the wait for another worker's save, but never this worker's own. The default is the token of the final merge.
+    /// </param>
     /// <returns>
     /// The path of the saved model if this worker saved it; otherwise, null. If <paramref name="path"/> holds a better model of this run,
     /// or may hold the model of peers that this worker never reached, it is a name such as <c>model.w2.dat</c>, with a warning.
     /// </returns>
-    public string? Save(string path, Action<string> write)
+    public string? Save(string path, Action<string> write, CancellationToken cancellationToken = default)
     {
         ArgumentException.ThrowIfNullOrEmpty(path);
         ArgumentNullException.ThrowIfNull(write);
         if (Saving is not { } saving)
             return null;
         saving.Begin(path);
-        if (!saving.TryAwaitTurn(Timeout.InfiniteTimeSpan) || !saving.IsDue)
+        Cancellation = cancellationToken.CanBeCanceled ? cancellationToken : Cancellation;
+        if (!TryAwaitTurn(saving) || !saving.IsDue)
             return null;
         try
         {
@@ -107,6 +114,18 @@ public sealed class MergeResult
         if (RescueFile is not null)
             BestEffort.Delete(RescueFile);
         RescueFile = null;
+    }
+
+    /// <summary>The limit is long enough for a canceled worker to replace a saver that is canceled too, and exits without saving.</summary>
+    private bool TryAwaitTurn(Saving saving)
+    {
+        while (!saving.TryAwaitTurn(TimeSpan.FromSeconds(2)))
+        {
+            if (StopSignal.Cancels(Cancellation))
+                return false;
+        }
+
+        return true;
     }
 
     /// <summary>Returns a description of the result.</summary>

@@ -7,15 +7,18 @@ namespace Dpwa;
 
 /// <summary>Exposes Ctrl-C, SIGTERM and SIGHUP (a closed terminal) as a cancellation token, for a graceful shutdown.</summary>
 /// <remarks>
-/// Use it to handle preemption: end the training loop, save a checkpoint and dispose the connection, which notifies the
-/// peers. Schedulers send SIGTERM first and kill the process later, usually after 30 seconds.
+/// Use it to handle preemption. After a signal, Dpwa's loops end, and the final merge leaves the run to the workers that still train.
+/// Schedulers send SIGTERM first and kill the process later, usually after 30 seconds. In a hosted service, use the host's token instead.
 /// </remarks>
-/// <example><code>foreach (var batch in training.Loader)
+/// <example><code>using var training = DpwaTraining.Join(net, optimizer, loader, epochs: 10, cancellationToken: StopSignal.Token);
+/// foreach (int epoch in training.Epochs)
 /// {
-///     if (StopSignal.Token.IsCancellationRequested)
-///         break;
-///     training.Step(Backward(batch));
-/// }</code></example>
+///     foreach (var batch in training.Loader)
+///         training.Step(Backward(batch));
+///     if (training.IsMain || training.IsCanceled)
+///         TorchCheckpoint.Save("checkpoint.safetensors", training);
+/// }
+/// training.Finish().Save("model.dat", path =&gt; net.save(path));</code></example>
 public static class StopSignal
 {
     /// <summary>
@@ -45,7 +48,12 @@ public static class StopSignal
         }
     }
 
-    internal static bool IsRequested => Source.IsCancellationRequested;
+    /// <summary>Returns true if a worker with this token must leave its run; otherwise, false.</summary>
+    internal static bool Cancels(CancellationToken token) => token.IsCancellationRequested || Source.IsCancellationRequested;
+
+    /// <summary>Returns how long a call with this token may block before it checks <see cref="Cancels"/> again.</summary>
+    internal static TimeSpan LimitFor(CancellationToken token) =>
+        token.CanBeCanceled || Handlers.IsValueCreated ? TimeSpan.FromMilliseconds(100) : Timeout.InfiniteTimeSpan;
 
     /// <summary>
     /// Adds signal handlers if this is the first process of a container. Without a handler, Linux ignores the signals

@@ -94,11 +94,12 @@ public sealed class WorkerInfo
         return configure is null ? info : info.With(configure(info.Options));
     }
 
-    /// <summary>Replaces the options and returns this object.</summary>
+    /// <summary>Returns a copy with other options.</summary>
     internal WorkerInfo With(DpwaOptions options)
     {
-        Options = options;
-        return this;
+        var copy = (WorkerInfo)MemberwiseClone();
+        copy.Options = options;
+        return copy;
     }
 
     internal static WorkerInfo FindIn(LaunchEnvironment here)
@@ -149,7 +150,7 @@ public sealed class WorkerInfo
     }
 
     /// <summary>Returns the path of the configuration, which stays valid if the program moves to another folder.</summary>
-    private static string? FindFile(LaunchEnvironment here)
+    internal static string? FindFile(LaunchEnvironment here)
     {
         string? given = here.Text(FileVariable);
         string[] folders = [here.Directory, given is null ? here.StartFolder : here.Text("PWD") ?? here.Directory];
@@ -262,7 +263,7 @@ public sealed class WorkerInfo
         return new(own.Name, options, shard ?? new(0, 1), description);
     }
 
-    private static WorkerInfo InFile(string name, DpwaOptions options, string file)
+    internal static WorkerInfo InFile(string name, DpwaOptions options, string file)
     {
         var shard = DataShard.Of(options, name);
         return new(name, options, shard, Introduce(name, shard.Rank, shard.WorldSize, file));

@@ -1,7 +1,7 @@
 using System.Net;
-using Dpwa.Cli.Run.Machine;
 using Dpwa.Tests.Shared;
 using Dpwa.TorchSharp.Tests.Support;
+using Dpwa.Transport.Sockets;
 using TorchSharp;
 using TorchSharp.Modules;
 using static TorchSharp.torch;

@@ -178,7 +178,7 @@ public sealed class ChecksTests
         net.weight.sum().backward();
 
         var scale = new OptimizerScale { LearningRate = 2, WeightDecay = 0.25, Workers = 2, Beta1Phase = 1, Beta2Power = 2 };
-        new ScaledStep(optimizer, isScaled: true).Step(scale);
+        new ScaledStep([optimizer], isScaled: true).Step(optimizer, scale);
 
         var state = (AdamW.State)optimizer.state_dict().State[0];
         Assert.Equal(1 - 0.9 * 0.9, state.exp_avg.item<double>(), 1e-9);

@@ -1,8 +1,8 @@
 using System.Diagnostics;
 using System.Net;
 using System.Security.Cryptography;
-using Dpwa.Cli.Run.Machine;
 using Dpwa.Tests.Shared;
+using Dpwa.Transport.Sockets;
 using TorchSharp;
 using TorchSharp.Modules;
 using static TorchSharp.torch;

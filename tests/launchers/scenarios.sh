@@ -18,7 +18,7 @@ folder() {
   mkdir -p "$ISOLATED/work/$1"
   cd "$ISOLATED/work/$1"
   cp "$project/examples/$1"/* .
-  cp -r "$project/examples/Digits/bin/Release/net10.0" out
+  cp -r "$project/tests/Digits/bin/Release/net10.0" out
 }
 
 # accuracies LOG...: prints the final test accuracy of each worker in percent.

@@ -14,16 +14,17 @@ from .worker import UpdateResult, Worker
 if TYPE_CHECKING:
     from .loop import join
     from .training import Training
+    from .weights import load_weights
 
 __all__ = ["ConfigurationError", "CurvePoint", "LearningCurve", "MergeResult", "Metrics", "OneWayMethod", "RunSummary", "SimulatedWorker",
            "Training", "UpdateResult", "WeightBlock", "Worker", "WorkerInfo", "WorkerShare", "init", "is_main_process", "join",
-           "main_process_first", "simulate", "worker_info"]
+           "load_weights", "main_process_first", "simulate", "worker_info"]
 
 
 def __getattr__(name: str) -> Any:
-    # Imported lazily, because these two need PyTorch and the rest of the package does not.
-    if name in ("Training", "join"):
-        return getattr(import_module(".loop", __name__), name)
+    # Imported lazily, because these need PyTorch and the rest of the package does not.
+    if name in ("Training", "join", "load_weights"):
+        return getattr(import_module(".weights" if name == "load_weights" else ".loop", __name__), name)
     if name == "__version__":
         return metadata.version(__name__)
     raise AttributeError(f"module 'dpwa' has no attribute '{name}'")

@@ -18,7 +18,7 @@ LAUNCHER = ("RANK", "LOCAL_RANK", "WORLD_SIZE", "LOCAL_WORLD_SIZE", "TORCHELASTI
 LARGEST_CHOSEN_SEED = 2 ** 32
 
 
-def init(token: str | None = None, *, invite: int | None = None, address: str | None = None, wait: float = 300,
+def init(token: str | None = None, *, invite: int | None = None, address: str | None = None, run: str | None = None, wait: float = 300,
          island: bool | None = None) -> WorkerInfo:
     """Sets up this process as a worker. Use it in place of ``torch.distributed.init_process_group()``.
 
@@ -42,6 +42,7 @@ def init(token: str | None = None, *, invite: int | None = None, address: str | 
         invite: The world size of a new run. Starts that run and prints its token, as with ``dpwa run --invite``.
         address: The ``host`` or ``host:port`` at which other workers can reach this machine. Used only with ``token``
             or ``invite``. Default: the address of this machine's network interface.
+        run: The name of the run, if several share the ``token``, as with ``dpwa run --run``.
         wait: How long to wait for the other workers, in seconds. Workers that miss this timeout can still join later.
             Used only with ``token`` or ``invite``.
         island: Whether all ranks of this ``torchrun`` form one worker. Default: ``True`` if ``dpwa run`` started the
@@ -70,7 +71,8 @@ def init(token: str | None = None, *, invite: int | None = None, address: str | 
         if island:
             raise TypeError("An island cannot use the arguments token and invite. Start it with: dpwa run --join TOKEN -- torchrun ...")
         choose_island(False)
-        notebook.enter(token, invite, address, wait)
+        notebook.enter(token, invite, address, run, wait)
+        _choose_gpu(0)
     elif island is not None:
         choose_island(island)
     found = worker_info()

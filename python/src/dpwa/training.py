@@ -19,7 +19,7 @@ from ._native.abi import BY_LOSS, BY_PROGRESS, NO_FACTOR, SCHEDULES, StepState
 from ._native.engine import LOGGER
 from ._native.signals import TerminationWatch
 from ._position import TOLERANCE, Position
-from ._process import common_seed, identity, machine, notebook
+from ._process import common_seed, identity, machine
 from ._process.randomness import seed_all
 from ._resumption import Resumption
 from ._steps import Steps
@@ -383,7 +383,6 @@ class Training:
             return
         self.worker._termination = self.worker._termination or TerminationWatch()
         identity.set_training(self)
-        notebook.report(is_complete=False)
         machine.end_preparation()
         self._enter(will_train)
         if self.world_size > 1 or self._feed.draws:
@@ -471,7 +470,6 @@ class Training:
         self._leave(summary.outcome)
         self._rates.freeze(self._models)
         self.worker._linger()
-        notebook.report(is_complete=summary.outcome != "left")
         return self._result
 
     def _leave(self, outcome: str) -> None:

@@ -3,9 +3,10 @@ using System.Text.Json.Nodes;
 using Dpwa.Cli.Check;
 using Dpwa.Cli.Output;
 using Dpwa.Cli.Run;
-using Dpwa.Cli.Run.Machine;
 using Dpwa.Cli.Watch;
+using Dpwa.Hosting;
 using Dpwa.Transport.Security;
+using Dpwa.Transport.Sockets;
 using Spectre.Console;
 using static Dpwa.Cli.CommonOptions;
 

@@ -5,6 +5,7 @@ using Dpwa.Cli.Dashboard;
 using Dpwa.Cli.Output;
 using Dpwa.Cli.Watch;
 using Dpwa.Configuration;
+using Dpwa.Hosting;
 using static Dpwa.Cli.CommonOptions;
 
 namespace Dpwa.Cli.Commands;

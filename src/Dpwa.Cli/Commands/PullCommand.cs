@@ -3,6 +3,7 @@ using Dpwa.Cli.Join;
 using Dpwa.Cli.Output;
 using Dpwa.Cluster.Rendezvous;
 using Dpwa.Configuration;
+using Dpwa.Joining;
 using Dpwa.Keeping;
 using Dpwa.Monitoring;
 using Dpwa.Run.StateTransfer;
@@ -84,7 +85,7 @@ internal sealed class PullCommand : DpwaCommand
             {
                 var seed = new SeedClient(self, address);
                 string name = await seed.GreetAsync();
-                why = $"{Screen.Run(self.Options.Run)} has none. Check --run. A relay with --keep gets a model after the first steps.";
+                why = $"{Words.Run(self.Options.Run)} has none. Check --run. A relay with --keep gets a model after the first steps.";
                 if (await TryAsync(name, () => self.Host.ConnectAsync(address)) || name != Relay.Name)
                     continue;
                 foreach (string worker in Enumerable.Range(0, token.Workers).Select(WorkerNames.NameOf))

@@ -6,6 +6,7 @@ using Dpwa.Cli.Output;
 using Dpwa.Cli.Watch;
 using Dpwa.Cluster.Rendezvous;
 using Dpwa.Configuration;
+using Dpwa.Joining;
 using Dpwa.Keeping;
 using Dpwa.Monitoring;
 using Dpwa.Storage;
@@ -72,7 +73,7 @@ internal sealed class RelayCommand : DpwaCommand
             foreach (string name in names.Where(name => TextRules.Run(name) is null && FileOf(name).Exists))
             {
                 relay.Add(name);
-                Say($"It has the model of {Screen.Run(name)}.");
+                Say($"It has the model of {Words.Run(name)}.");
             }
         }
 

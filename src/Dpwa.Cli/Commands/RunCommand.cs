@@ -5,7 +5,9 @@ using Dpwa.Cli.Run.Machine;
 using Dpwa.Cli.Run.Workers;
 using Dpwa.Cluster.Launchers;
 using Dpwa.Cluster.Rendezvous;
+using Dpwa.Configuration;
 using Dpwa.Hosting;
+using Dpwa.Joining;
 using static Dpwa.Cli.CommonOptions;
 
 namespace Dpwa.Cli.Commands;
@@ -103,10 +105,11 @@ internal sealed class RunCommand : DpwaCommand
         using PublishedConfig? published =
             request.Launched is { } launched ? PublishedConfig.TryWrite(launched.RunFile, launched.Options) : null;
         Action<LaunchEvent> show = Output(arguments);
-        if (joining is { Invites: true }) joining = Invitation.Resume(joining, request.Command, directory.Record.Logs!);
+        if (joining is not null) joining = joining with { Command = request.Command, Logs = directory.Record.Logs! };
+        if (joining is { Invites: true }) joining = JoinState.Resume(joining);
         await using JoinedRun? joined = joining is null ? null : await JoinAsync(joining, request, directory, show);
         if (joining is not null && joined is null) return ExitCode.Ok;
-        request = joined is null ? request : request with { Config = joined.Config, Names = joined.Names, ArePortsChecked = true };
+        if (joined is not null) request = request with { Config = directory.TemporaryConfig, Names = joined.Names, ArePortsChecked = true };
         RunPlan plan = await RunPlan.MakeAsync(request, directory, ct);
         plan = plan with { Notes = [.. plan.Notes, .. joined?.Notes ?? []] };
         using var claims = new WorkerClaims(plan);
@@ -158,11 +161,23 @@ internal sealed class RunCommand : DpwaCommand
         // Validate first, so that a typo does not use up a rank.
         RunPlan.FindProgram(request.Command[0]);
         request.Gpus.Check(joining.Local ?? 1, request.GpusPerWorker, request.Command);
+        string? file = request.Config ?? (File.Exists(RunPlan.DefaultConfig) ? RunPlan.DefaultConfig : null);
+        DpwaOptions settings = request.Overrides.ApplyTo(file is null ? new() : ConfigurationReader.Load(file, workers: []));
         try
         {
-            return await JoinedRun.EnterAsync(joining, request, directory, text => show(Notice.Waiting(text)));
+            JoinedRun joined = await JoinedRun.EnterAsync(
+                joining, settings, options => directory.WriteConfig(options), text => show(Notice.Waiting(text)), CancellationToken.None);
+            if (!joined.Saved.Record.Command.SequenceEqual(request.Command))
+            {
+                // Machines may use different commands, for example for their batch sizes, so this is not an error.
+                string earlier = TokenArgument.Redact(Invitation.Format(joined.Saved.Record.Command));
+                joined.Notes.Add($"The command differs from the one used earlier ({earlier}), but the "
+                    + "run is the same. For a new experiment, choose a new name with --run.");
+            }
+
+            return joined;
         }
-        catch (RunEndedException e)
+        catch (DpwaJoinException e) when (e.HasRunEnded)
         {
             show(Notice.Waiting(e.Message));
             return null;
@@ -176,7 +191,7 @@ internal sealed class RunCommand : DpwaCommand
         using IDisposable housekeeping = Housekeeping.Start();
         using var ended = new CancellationTokenSource();
         var helpers = Task.WhenAll(
-            joined?.WatchAsync(ended.Token) ?? Task.CompletedTask,
+            joined?.WatchAsync(MarkKeptModel, ended.Token) ?? Task.CompletedTask,
             watched is null ? Task.CompletedTask : ProgressWatch.RunAsync(watched, what => group.Raise(what), ended.Token));
         Task<IReadOnlyList<WorkerResult>> running = group.RunAsync();
         if (joined is not null && await Task.WhenAny(running, joined.Lost) != running)
@@ -190,6 +205,12 @@ internal sealed class RunCommand : DpwaCommand
         await ended.CancelAsync();
         await helpers;
         return results;
+
+        void MarkKeptModel()
+        {
+            foreach (string name in joined.Names.Where(name => group.Reports?.HasMark(name, WorkerMark.RelayHasModel) is false))
+                group.Reports!.Mark(name, WorkerMark.RelayHasModel);
+        }
     }
 
     // Without the dashes, a misspelled option of this tool would be taken for the command, and options of the command

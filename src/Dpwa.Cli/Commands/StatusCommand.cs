@@ -3,6 +3,7 @@ using Dpwa.Cli.Check;
 using Dpwa.Cli.Output;
 using Dpwa.Cli.Run;
 using Dpwa.Cli.Watch;
+using Dpwa.Hosting;
 using Spectre.Console;
 using static Dpwa.Cli.CommonOptions;
 

@@ -40,7 +40,7 @@ internal sealed class TokenCommand : DpwaCommand
         if (workers is not null && addresses is [])
             throw new LaunchException("Name a relay or a machine with an open port, as in 'dpwa token --workers 8 relay.example.com'.");
         JoinToken token = workers is { } count
-            ? TokenArgument.Create(count, method: null, addresses.Select(address => address.Anyone))
+            ? JoinToken.Create(count, method: null, addresses.Select(address => address.Anyone))
             : OfActiveRun(arguments.GetRequiredValue(_logs), addresses);
         TokenArgument.Print(token);
         if (workers is null) Console.Error.WriteLine("This token belongs to the active run. For a new run, pass --workers.");

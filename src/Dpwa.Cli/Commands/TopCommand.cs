@@ -1,6 +1,7 @@
 using System.CommandLine;
 using Dpwa.Cli.Output;
 using Dpwa.Cli.Watch;
+using Dpwa.Hosting;
 using Microsoft.Win32.SafeHandles;
 using static Dpwa.Cli.CommonOptions;
 

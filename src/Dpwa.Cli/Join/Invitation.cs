@@ -40,38 +40,6 @@ internal sealed record Invitation(
         }
     }
 
-    /// <summary>
-    /// Gives the request of <c>--invite</c> the key of an unfinished run with the same log directory, world size and command, if there is
-    /// one. So a restart keeps its token, and two experiments never share one.
-    /// </summary>
-    public static JoinRequest Resume(JoinRequest request, IReadOnlyList<string> command, string logs)
-    {
-        JoinToken token = request.Token;
-        JoinState[] earlier = [.. JoinState.All().Where(saved => saved.Record.HasInvited && saved.Record.Logs == logs)];
-        if (earlier.FirstOrDefault(saved => Difference(saved.Record) is null) is { } same
-            && JoinToken.Of(same.ReadKey(), token.Workers, token.Addresses) is { } resumed)
-        {
-            return request with
-            {
-                Token = resumed,
-                Note = "Rejoining the unfinished run that was started with the same command. Its token is still valid, and running "
-                    + $"peers will provide the model. To start a new run instead, delete {same.Folder}.",
-            };
-        }
-
-        return earlier is [] ? request : request with
-        {
-            Note = $"Starting a new run with a new token, because the previous one {Difference(earlier[0].Record) ?? "has lost its key"}. "
-                + "The other machines must join with the new token.",
-        };
-
-        string? Difference(JoinRecord saved) =>
-            saved.IsFinished ? "has completed"
-            : saved.Workers != token.Workers ? $"had --workers {saved.Workers}"
-            : !saved.Command.SequenceEqual(command) ? $"used a different command ({Format(saved.Command)})"
-            : null;
-    }
-
     /// <summary>Returns a command as a user would type it.</summary>
     public static string Format(IEnumerable<string> command) => string.Join(' ', command.Select(Quote));
 

@@ -3,39 +3,11 @@ using System.CommandLine.Parsing;
 using System.Net;
 using Dpwa.Cluster.Rendezvous;
 using Dpwa.Configuration;
+using Dpwa.Joining;
 using Dpwa.Transport.Sockets;
 using static Dpwa.Cli.CommonOptions;
 
 namespace Dpwa.Cli.Join;
-
-/// <summary>The request to join a run.</summary>
-/// <param name="Token">The token of the run.</param>
-/// <param name="Local">The number of workers on this machine.</param>
-/// <param name="Names">The workers to run; empty to use this machine's earlier ranks, or free ones.</param>
-/// <param name="Wait">How long to wait for a rank and for the other machines; null for the defaults.</param>
-internal sealed record JoinRequest(JoinToken Token, int? Local, IReadOnlyList<string> Names, TimeSpan? Wait)
-{
-    /// <summary>The name of the run; null for that of the configuration.</summary>
-    public string? Run { get; init; }
-
-    /// <summary>Whether the workers continue the run even if it looks like another experiment.</summary>
-    public bool ContinuesAnyway { get; init; }
-
-    /// <summary>Whether this machine has created the token, so that the machines wait for each other while the user copies it.</summary>
-    public bool Invites { get; init; }
-
-    /// <summary>A message for the user about the choice of the token, or null.</summary>
-    public string? Note { get; init; }
-
-    /// <summary>The address at which others reach this machine; null for that of its network card.</summary>
-    public HostAndPort? Address { get; init; }
-
-    /// <summary>The port to listen on, if the user has named one.</summary>
-    public int? Port { get; init; }
-
-    /// <summary>The address at which this machine reaches the first address of the token, if that differs.</summary>
-    public HostAndPort? Via { get; init; }
-}
 
 /// <summary>The options of <c>dpwa run</c> for a run whose machines join with a token.</summary>
 /// <param name="workers">The option for the number of workers.</param>
@@ -106,7 +78,7 @@ internal sealed class JoinOptions(Option<int?> workers, Option<string[]> names)
         {
             // --invite is 'dpwa token' with the address of this machine, followed by --join.
             address = new(address?.Host ?? OwnAddress.Find(), address?.Port ?? arguments.GetValue(_port) ?? HostAndPort.DefaultPort);
-            token = TokenArgument.Create(arguments.GetValue(workers)!.Value, method, address.Anyone);
+            token = JoinToken.Create(arguments.GetValue(workers)!.Value, method, address.Anyone);
         }
 
         int count = token.Workers;

@@ -2,33 +2,16 @@ using System.CommandLine;
 using System.Text.RegularExpressions;
 using Dpwa.Cli.Run.Processes;
 using Dpwa.Cluster.Rendezvous;
-using Dpwa.Configuration;
 using Dpwa.Storage;
 using Dpwa.Transport.Security;
 using Microsoft.Win32.SafeHandles;
 
 namespace Dpwa.Cli.Join;
 
-/// <summary>Creates a token, or reads one that is given directly, in a file or in an environment variable.</summary>
+/// <summary>Reads a token that is given directly, in a file or in an environment variable.</summary>
 internal static partial class TokenArgument
 {
     public const string Variable = "DPWA_TOKEN";
-
-    /// <summary>Returns the token of a new run, with a method or the default one.</summary>
-    /// <exception cref="LaunchException">There are too many workers.</exception>
-    public static JoinToken Create(int workers, string? method, params IEnumerable<WorkerAddress> addresses)
-    {
-        if (workers > WorkerNames.MaxWorkers)
-            throw new LaunchException($"--workers must be at most {WorkerNames.MaxWorkers} for a run with a token.");
-        if (workers > GossipMethods.MaxOneWayWorkers && method is not (GossipMethods.AdPsgd or GossipMethods.Pull))
-        {
-            throw new LaunchException(
-                $"--workers must be at most {GossipMethods.MaxOneWayWorkers}, because each worker sends to all others. "
-                + "For more workers on a fast network, use 'dpwa run --invite --method ad-psgd'.");
-        }
-
-        return JoinToken.Of(JoinToken.NewKey(), workers, addresses)!;
-    }
 
     /// <summary>Returns the token of an argument, or that of the variable if there is no argument.</summary>
     /// <param name="argument">The argument, or null.</param>

@@ -3,7 +3,6 @@ using System.Text.Json.Nodes;
 using System.Text.Json.Serialization;
 using Dpwa.Cli.Check;
 using Dpwa.Cli.Dashboard;
-using Dpwa.Cli.Join;
 using Dpwa.Cli.Run;
 using Dpwa.Cli.Watch;
 
@@ -24,7 +23,6 @@ namespace Dpwa.Cli.Output;
 [JsonSerializable(typeof(IReadOnlyList<Finding>), TypeInfoPropertyName = "Findings")]
 [JsonSerializable(typeof(IReadOnlyList<StoredRun>), TypeInfoPropertyName = "Runs")]
 [JsonSerializable(typeof(JsonObject))]
-[JsonSerializable(typeof(JoinRecord))]
 [JsonSerializable(typeof(RunHistory))]
 [JsonSerializable(typeof(LaunchRecord))]
 [JsonSerializable(typeof(string[]))]

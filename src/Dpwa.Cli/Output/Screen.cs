@@ -32,8 +32,6 @@ internal static class Screen
         foreach (string error in errors) Console.Error.WriteLine(Ansi.OnError.Colour(error, Ansi.Red));
     }
 
-    public static string Run(string name) => name is "" ? "the run without a name" : $"the run '{name}'";
-
     public static string Plural(int count, string what) => count == 1 ? $"1 {what}" : $"{count} {what}s";
 
     /// <summary><c>w1</c>, <c>w1 and w2</c>, <c>w1, w2, w3 and 5 more</c>.</summary>

@@ -1,5 +1,6 @@
 using Dpwa.Cli.Run.Workers;
 using Dpwa.Cli.Watch;
+using Dpwa.Hosting;
 
 namespace Dpwa.Cli.Run;
 

@@ -1,7 +1,6 @@
 using System.Globalization;
 using System.Reflection;
 using Dpwa.Run.StateTransfer;
-using TorchSharp.Modules;
 using static TorchSharp.torch.optim;
 using static TorchSharp.torch.optim.lr_scheduler;
 
@@ -11,26 +10,29 @@ namespace Dpwa.TorchSharp.Binding;
 /// Sends the learning rates along with a copy of the model, if they cannot be computed from the progress: the program sets them, or a
 /// <c>ReduceLROnPlateau</c> does, whose state goes with them. Rates are relative to the initial ones, which may differ between workers.
 /// </summary>
-internal sealed class CopiedRates(OptimizerHelper optimizer, LRScheduler? scheduler, DpwaConnection connection)
+internal sealed class CopiedRates(IEnumerable<Optimizer> optimizers, IEnumerable<LRScheduler> schedulers, DpwaConnection connection)
 {
     /// <summary>TorchSharp does not expose a scheduler's state.</summary>
-    private readonly FieldInfo[] _fields = scheduler is not impl.ReduceLROnPlateau ? [] :
+    private readonly (LRScheduler Owner, FieldInfo Info)[] _fields =
     [
-        .. new[] { "best", "num_bad_epochs", "cooldown_counter" }
-            .Select(name => typeof(impl.ReduceLROnPlateau).GetField(name, BindingFlags.Instance | BindingFlags.NonPublic))
-            .OfType<FieldInfo>(),
+        .. from scheduler in schedulers.OfType<impl.ReduceLROnPlateau>()
+           from name in new[] { "best", "num_bad_epochs", "cooldown_counter" }
+           let info = typeof(impl.ReduceLROnPlateau).GetField(name, BindingFlags.Instance | BindingFlags.NonPublic)
+           where info is not null
+           select (scheduler, info),
     ];
 
+    private readonly IEnumerable<ILearningRateController> _groups = optimizers.SelectMany(optimizer => optimizer.ParamGroups);
     private double[] _published = [];
 
     public void Publish()
     {
-        if (connection.WorldSize == 1 || scheduler is not (null or impl.ReduceLROnPlateau))
+        if (connection.WorldSize == 1)
             return;
         double[] state =
         [
-            .. _fields.Select(field => Convert.ToDouble(field.GetValue(scheduler), CultureInfo.InvariantCulture)),
-            .. optimizer.ParamGroups.Select(group => group.LearningRate / BaseOf(group)),
+            .. _fields.Select(field => Convert.ToDouble(field.Info.GetValue(field.Owner), CultureInfo.InvariantCulture)),
+            .. _groups.Select(group => group.LearningRate / BaseOf(group)),
         ];
         if (!state.SequenceEqual(_published))
             connection.Worker.Entry.Publish(
@@ -46,9 +48,9 @@ internal sealed class CopiedRates(OptimizerHelper optimizer, LRScheduler? schedu
             [.. text.Split(' ').Select(word => double.TryParse(word, CultureInfo.InvariantCulture, out double x) ? x : double.NaN)];
         if (state.Length != _published.Length || !state.Skip(_fields.Length).All(rate => double.IsFinite(rate) && rate >= 0))
             return;
-        foreach ((FieldInfo field, double value) in _fields.Zip(state))
+        foreach (((LRScheduler scheduler, FieldInfo field), double value) in _fields.Zip(state))
             field.SetValue(scheduler, field.FieldType == typeof(int) ? (int)value : (object)value);
-        foreach ((ILearningRateController group, double rate) in optimizer.ParamGroups.Zip(state.Skip(_fields.Length)))
+        foreach ((ILearningRateController group, double rate) in _groups.Zip(state.Skip(_fields.Length)))
             group.LearningRate = rate * BaseOf(group);
     }
 

@@ -11,9 +11,9 @@ internal static class Fingerprints
 {
     private const int Matrices = 8;
 
-    public static IEnumerable<Fingerprint> Of(OptimizerHelper optimizer)
+    public static IEnumerable<Fingerprint> Of(params OptimizerHelper[] optimizers)
     {
-        ParamGroup[] groups = [.. optimizer.ParamGroups.Cast<ParamGroup>()];
+        ParamGroup[] groups = [.. optimizers.SelectMany(optimizer => optimizer.ParamGroups).Cast<ParamGroup>()];
         yield return new(FingerprintKind.LearningRate, "initial learning rate", [.. groups.Select(one => (float)one.InitialLearningRate)]);
 
         // Each optimizer has its own class of options. Schedulers may have cycled the momentum and the first beta.

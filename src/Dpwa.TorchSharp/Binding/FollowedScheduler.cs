@@ -67,10 +67,35 @@ internal sealed class FollowedScheduler(LRScheduler scheduler, SchedulerInterval
         _calls = NumberIn(scheduler, "_step_count");
     }
 
+    /// <summary>Continues after the program has restored its optimizer, and perhaps also the scheduler's position.</summary>
+    public void Resume(IEnumerable<Optimizer> optimizers)
+    {
+        _taken = (long)PartsOf(scheduler).Append(scheduler).Max(one => NumberIn(one, "_last_epoch"));
+        if (_taken <= 0)
+        {
+            // Most schedulers multiply the current rate, so catching up would decay a loaded one twice.
+            foreach (ILearningRateController group in optimizers.Where(Drives).SelectMany(optimizer => optimizer.ParamGroups))
+                group.LearningRate = group.InitialLearningRate;
+            RepeatFirstStep(scheduler);
+        }
+
+        _calls = NumberIn(scheduler, "_step_count");
+    }
+
     public bool Drives(Optimizer optimizer) => Drives(scheduler, optimizer);
 
     private static bool Drives(LRScheduler scheduler, Optimizer optimizer) =>
         ReferenceEquals(FieldOf(scheduler, "_optimizer"), optimizer) || PartsOf(scheduler).Any(part => Drives(part, optimizer));
+
+    private static void RepeatFirstStep(LRScheduler scheduler)
+    {
+        List<LRScheduler> parts = [.. scheduler is impl.SequentialLR ? PartsOf(scheduler).Take(1) : PartsOf(scheduler)];
+        parts.ForEach(RepeatFirstStep);
+        if (parts is not [])
+            return;
+        scheduler.GetType().GetField("_last_epoch", Hidden)!.SetValue(scheduler, -1);
+        scheduler.step();
+    }
 
     /// <summary>Returns the step at which a schedule's decay ends, or 0 if its settings have none.</summary>
     private static double LengthOf(LRScheduler scheduler) => scheduler switch

@@ -18,12 +18,51 @@ internal static class ModuleTensors
     }
 
     /// <summary>
+    /// Also returns the tensors of moving averages. Those outside the module are named after their weights, so that the same patterns
+    /// select both.
+    /// </summary>
+    /// <exception cref="ArgumentException">An average follows weights that are not in the module.</exception>
+    public static IEnumerable<(string Name, Tensor Tensor, TensorKind Kind)> Of(nn.Module module, IReadOnlyList<MovingAverage> averages)
+    {
+        if (averages.Count == 0)
+            return Of(module);
+        List<(string Name, Tensor Tensor, TensorKind Kind)> all = [.. Of(module)];
+        ILookup<nint, int> places = all.Index().ToLookup(one => one.Item.Tensor.Handle, one => one.Index);
+        foreach ((int number, MovingAverage average) in averages.Index())
+        {
+            foreach ((Tensor mean, Tensor weight, _) in average.Averaged)
+            {
+                if (!places.Contains(weight.Handle))
+                    throw new ArgumentException("A moving average must follow the model that is trained, or one of its submodules.");
+                if (places[mean.Handle].FirstOrDefault(-1) is >= 0 and var inside)
+                    all[inside] = all[inside] with { Kind = TensorKind.MovingAverage };
+                else
+                    all.Add(($"{all[places[weight.Handle].First()].Name}.ema{number:#}", mean, TensorKind.MovingAverage));
+            }
+        }
+
+        return all;
+    }
+
+    /// <summary>Returns several models as one, whose tensor names start with their indices. Disposing it would dispose them.</summary>
+    public static nn.Module Combine(IReadOnlyList<nn.Module> nets)
+    {
+        ArgumentNullException.ThrowIfNull(nets);
+        if (nets is [var only])
+            return only;
+        ModuleList<nn.Module> combined = nn.ModuleList();
+        foreach ((int index, nn.Module net) in nets.Index())
+            combined.register_module($"{index}", net ?? throw new ArgumentException($"Model {index} is null.", nameof(nets)));
+        return combined;
+    }
+
+    /// <summary>
     /// Identifies the tensor objects that the module holds now. It changes if one is added, removed, replaced, frozen or unfrozen.
     /// </summary>
-    public static int Fingerprint(nn.Module module)
+    public static int Fingerprint(IEnumerable<(string, Tensor, TensorKind)> tensors)
     {
         var hash = default(HashCode);
-        foreach ((string name, Tensor tensor, TensorKind kind) in Of(module))
+        foreach ((string name, Tensor tensor, TensorKind kind) in tensors)
             hash.Add((name, tensor.Handle, kind));
         return hash.ToHashCode();
     }

@@ -3,20 +3,27 @@ using IBetas = TorchSharp.torch.optim.IBetas;
 
 namespace Dpwa.TorchSharp.Binding;
 
-/// <summary>Steps an optimizer, with its settings scaled for the duration of the step.</summary>
-internal sealed class ScaledStep(OptimizerHelper optimizer, bool isScaled)
+/// <summary>Steps the optimizers of a training, each with its settings scaled for the duration of its step.</summary>
+internal sealed class ScaledStep(OptimizerHelper[] optimizers, bool isScaled)
 {
-    public OptimizerKind Kind { get; } = !isScaled ? OptimizerKind.None : optimizer switch
-    {
-        Adam or AdamW => OptimizerKind.Adam,
-        SGD or ASGD => OptimizerKind.Sgd,
-        RMSProp or Adagrad or Adamax or NAdam or RAdam => OptimizerKind.Adaptive,
-        _ => OptimizerKind.None,
-    };
+    private readonly HashSet<OptimizerHelper> _stepped = [];
 
-    public void Step(OptimizerScale scale)
+    /// <summary>The kind that the engine's scale is for. Optimizers of another kind keep their settings.</summary>
+    public OptimizerKind Kind { get; } =
+        isScaled ? KindOf(Array.Find(optimizers, one => one is Adam or AdamW) ?? optimizers[^1]) : OptimizerKind.None;
+
+    /// <summary>Whether an optimizer has stepped since the last <see cref="End"/>.</summary>
+    public bool HasBegun => _stepped.Count > 0;
+
+    public IEnumerable<OptimizerHelper> Remaining => optimizers.Where(one => !_stepped.Contains(one));
+
+    public void End() => _stepped.Clear();
+
+    public void Step(OptimizerHelper optimizer, OptimizerScale scale)
     {
-        Settings[] own = scale == OptimizerScale.None ? [] : [.. optimizer.ParamGroups.Cast<ParamGroup>().Select(Read)];
+        _stepped.Add(optimizer);
+        Settings[] own =
+            scale == OptimizerScale.None || KindOf(optimizer) != Kind ? [] : [.. optimizer.ParamGroups.Cast<ParamGroup>().Select(Read)];
         try
         {
             Set(own, scale);
@@ -27,6 +34,14 @@ internal sealed class ScaledStep(OptimizerHelper optimizer, bool isScaled)
             Set(own, OptimizerScale.None);
         }
     }
+
+    private static OptimizerKind KindOf(OptimizerHelper optimizer) => optimizer switch
+    {
+        Adam or AdamW => OptimizerKind.Adam,
+        SGD or ASGD => OptimizerKind.Sgd,
+        RMSProp or Adagrad or Adamax or NAdam or RAdam => OptimizerKind.Adaptive,
+        _ => OptimizerKind.None,
+    };
 
     private static void Set(Settings[] own, OptimizerScale scale)
     {

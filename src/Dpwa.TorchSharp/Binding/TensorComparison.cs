@@ -34,6 +34,13 @@ internal sealed class TensorComparison(nn.Module net, NameFilter filter, DpwaCon
         _before = null;
     }
 
+    /// <summary>A float32 sum would hide a small step, and some devices have no float64.</summary>
+    private static double NormOf(Tensor tensor)
+    {
+        using DisposeScope scope = NewDisposeScope();
+        return tensor.abs().cpu().sum(ScalarType.Float64).item<double>();
+    }
+
     private (uint Trained, Dictionary<string, Field> Frozen) Read()
     {
         using DisposeScope scope = NewDisposeScope();
@@ -42,7 +49,7 @@ internal sealed class TensorComparison(nn.Module net, NameFilter filter, DpwaCon
         (string Name, Tensor Tensor, TensorKind Kind)[] all =
             [.. ModuleTensors.Of(net).Where(one => one.Tensor.is_floating_point() && !one.Tensor.is_sparse && filter.Accepts(one.Name))];
         IEnumerable<double> norms = all.Where(one => one.Kind == TensorKind.Parameter && averaged.Contains(one.Name))
-            .Select(one => one.Tensor.abs().sum(ScalarType.Float64).item<double>());
+            .Select(one => NormOf(one.Tensor));
         Dictionary<string, Field> frozen = [];
         foreach ((string name, Tensor tensor, _) in all.Where(one => one.Kind != TensorKind.Parameter && !averaged.Contains(one.Name)))
             frozen[$"{name} {tensor.dtype}"] = SampleHashes.FieldsOf(tensor).Values.FirstOrDefault();

@@ -9,6 +9,7 @@ namespace Dpwa.TorchSharp.Checkpoints;
 /// <summary>
 /// The state of an optimizer. Each public field of a parameter's state (<c>momentum_buffer</c>, <c>exp_avg</c>,
 /// <c>step</c>, …) is a tensor named <c>dpwa.optimizer.PARAMETER.FIELD</c>, and the options of each group are texts.
+/// Further optimizers have a number, as in <c>dpwa.optimizer1</c>.
 /// </summary>
 /// <remarks>
 /// TorchSharp's own format for optimizers is not used: Python cannot read it, it loses element types and devices, and
@@ -16,9 +17,7 @@ namespace Dpwa.TorchSharp.Checkpoints;
 /// </remarks>
 internal sealed class SavedOptimizer
 {
-    private const string Prefix = "dpwa.optimizer";
-
-    private readonly string _kind;
+    private readonly string _prefix, _kind;
     private readonly Dictionary<string, string> _parameters = new(StringComparer.Ordinal);
     private readonly List<Option> _options = [];
     private readonly List<Field> _fields = [];
@@ -27,8 +26,9 @@ internal sealed class SavedOptimizer
 
     /// <exception cref="ArgumentException">The optimizer's state has a field that is neither a tensor nor a
     /// number.</exception>
-    public SavedOptimizer(OptimizerHelper optimizer, nn.Module net)
+    public SavedOptimizer(OptimizerHelper optimizer, nn.Module net, int index)
     {
+        _prefix = $"dpwa.optimizer{index:#}";
         _kind = optimizer.GetType().Name;
         ILookup<nint, string> names = net.named_parameters().ToLookup(named => named.parameter.Handle, named => named.name);
         using IEnumerator<OptimizerState> states = optimizer.state_dict().State.GetEnumerator();
@@ -45,17 +45,17 @@ internal sealed class SavedOptimizer
                     if (field.FieldType != typeof(Tensor) && field.FieldType != typeof(long) && field.FieldType != typeof(double))
                         throw new ArgumentException($"The optimizer {_kind} cannot be saved: its field '{field.Name}' is a "
                             + $"{field.FieldType.Name}, and checkpoints store only tensors and numbers.");
-                    _fields.Add(new($"{Prefix}.{name}.{field.Name}", states.Current, field, parameter));
+                    _fields.Add(new($"{_prefix}.{name}.{field.Name}", states.Current, field, parameter));
                 }
             }
 
-            _parameters.Add($"{Prefix}.group{group}.parameters", string.Join('\n', called));
-            _options.AddRange(Option.Of(parameters.Options, $"{Prefix}.group{group}"));
+            _parameters.Add($"{_prefix}.group{group}.parameters", string.Join('\n', called));
+            _options.AddRange(Option.Of(parameters.Options, $"{_prefix}.group{group}"));
         }
     }
 
     public IEnumerable<KeyValuePair<string, string>> Texts =>
-        [new(Prefix, _kind), .. _parameters, .. _options.Select(option => KeyValuePair.Create(option.Name, option.Text))];
+        [new(_prefix, _kind), .. _parameters, .. _options.Select(option => KeyValuePair.Create(option.Name, option.Text))];
 
     /// <summary>The tensors to save. Some do not exist yet, such as a momentum before the first step.</summary>
     public IEnumerable<LiveTensor> Tensors => _fields.Where(present => present.Value is not null).Select(present => present.AsTensor());
@@ -66,13 +66,13 @@ internal sealed class SavedOptimizer
     /// </summary>
     public IEnumerable<LiveTensor> Check(CheckpointFile file)
     {
-        if (file.Texts.GetValueOrDefault(Prefix) is var kind && kind != _kind)
+        if (file.Texts.GetValueOrDefault(_prefix) is var kind && kind != _kind)
         {
             file.Refuse(kind is null ? "it was saved without an optimizer" : $"its optimizer is {kind}, not {_kind}");
             return [];
         }
 
-        int groups = file.Texts.Keys.Count(name => name.StartsWith($"{Prefix}.group", StringComparison.Ordinal)
+        int groups = file.Texts.Keys.Count(name => name.StartsWith($"{_prefix}.group", StringComparison.Ordinal)
             && name.EndsWith(".parameters", StringComparison.Ordinal));
         if (groups != _parameters.Count || _parameters.Any(group => file.Texts.GetValueOrDefault(group.Key) != group.Value))
         {

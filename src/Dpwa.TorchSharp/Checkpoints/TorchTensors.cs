@@ -1,5 +1,6 @@
 using System.Buffers.Binary;
 using Dpwa.Run.Checkpoints;
+using Dpwa.Tensors.Selection;
 using Dpwa.TorchSharp.Binding;
 using TorchSharp;
 using static TorchSharp.torch;
@@ -9,8 +10,6 @@ namespace Dpwa.TorchSharp.Checkpoints;
 /// <summary>Tensors of torch in a checkpoint.</summary>
 internal static class TorchTensors
 {
-    private const string RandomState = "dpwa.random.cpu";
-
     /// <summary>
     /// Returns a tensor under a name. It is loaded in place: the tensor object and its memory stay the same, so existing
     /// bindings stay valid.
@@ -29,7 +28,7 @@ internal static class TorchTensors
             using DisposeScope scope = NewDisposeScope();
             using IDisposable noGradients = no_grad();
             bool isDirect = tensor.device_type == DeviceType.CPU && tensor.is_contiguous();
-            Tensor host = isDirect ? tensor : empty(tensor.shape, tensor.dtype);
+            Tensor host = isDirect ? tensor : empty(tensor.shape, tensor.dtype, CPU);
             CopyHost(host, copy);
             if (!isDirect)
                 tensor.detach().copy_(host);
@@ -54,7 +53,7 @@ internal static class TorchTensors
     {
         using Tensor present = random.get_rng_state();
         return new(
-            Describe(RandomState, present),
+            Describe(WeightsFile.RandomState, present),
             copy =>
             {
                 using Tensor state = random.get_rng_state();
@@ -78,7 +77,8 @@ internal static class TorchTensors
         // next number).
         const int numbers = 624;
         Span<byte> start = stackalloc byte[24];
-        if (file.Tensors.FirstOrDefault(tensor => tensor.Name == RandomState) is not { } stored || stored.ByteLength < start.Length)
+        if (file.Tensors.FirstOrDefault(tensor => tensor.Name == WeightsFile.RandomState) is not { } stored
+            || stored.ByteLength < start.Length)
             return;
         file.ReadStart(stored, start);
         int left = BinaryPrimitives.ReadInt32LittleEndian(start[8..]);
@@ -88,36 +88,14 @@ internal static class TorchTensors
             file.Refuse("its random state is invalid");
     }
 
-    private static StoredTensor Describe(string name, Tensor tensor)
-    {
-        if (tensor.is_sparse || tensor.device_type == DeviceType.META)
-            throw new ArgumentException($"Tensor '{name}' cannot be saved: it is "
-                + $"{(tensor.is_sparse ? "sparse" : "on the meta device, without values")}.");
-        StoredType type = tensor.dtype switch
-        {
-            ScalarType.Bool => StoredType.BOOL,
-            ScalarType.Byte => StoredType.U8,
-            ScalarType.Int8 => StoredType.I8,
-            ScalarType.Int16 => StoredType.I16,
-            ScalarType.Int32 => StoredType.I32,
-            ScalarType.Int64 => StoredType.I64,
-            ScalarType.Float16 => StoredType.F16,
-            ScalarType.BFloat16 => StoredType.BF16,
-            ScalarType.Float32 => StoredType.F32,
-            ScalarType.Float64 => StoredType.F64,
-            _ => throw new ArgumentException($"Tensor '{name}' cannot be saved: its elements are of type {tensor.dtype}."),
-        };
-        return new(name, type, [.. tensor.shape]);
-    }
+    private static StoredTensor Describe(string name, Tensor tensor) =>
+        StoredTensor.Of(ModuleTensors.Describe(name, tensor, TensorKind.Buffer));
 
-    /// <summary>Passes the elements of a contiguous tensor in host memory, in pieces that a span can hold.</summary>
-    private static unsafe void CopyHost(Tensor host, CopyElements copy)
+    /// <summary>Passes the elements of a contiguous tensor in host memory.</summary>
+    private static void CopyHost(Tensor host, CopyElements copy)
     {
-        const int piece = 1 << 30;
         long length = host.NumberOfElements * host.ElementSize;
-        byte* address = length == 0 ? null : (byte*)HostMemory.AddressOf(host);
-        for (long at = 0; at < length; at += piece)
-            copy(new Span<byte>(address + at, (int)Math.Min(piece, length - at)));
+        LiveTensor.Copy(length == 0 ? 0 : HostMemory.AddressOf(host), length, copy);
         GC.KeepAlive(host);
     }
 }

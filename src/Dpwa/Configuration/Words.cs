@@ -8,6 +8,8 @@ namespace Dpwa.Configuration;
 /// <summary>Formats text for error messages and configuration files.</summary>
 internal static partial class Words
 {
+    public static string Run(string name) => name is "" ? "the run without a name" : $"the run '{name}'";
+
     /// <summary>
     /// Returns the text in quotes, shortened if it is long. Control characters are escaped, so that a file cannot
     /// manipulate the terminal.

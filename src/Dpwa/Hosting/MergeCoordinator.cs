@@ -22,7 +22,6 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
     private readonly LiveModel _live = model.Parts.Live;
     private double _clockAtFinish;
     private TimeSpan _endedAt;
-    private bool _isLeaving;
     private MergeResult? _result;
 
     /// <summary>The background work of the merge, until the training thread has taken its result; otherwise, null.</summary>
@@ -65,9 +64,11 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
             }
         }
 
+        if (request.IsLeaving && !End.Request.IsLeaving)
+            End.Request = End.Request with { IsLeaving = true, Wait = request.Wait };
         if (!await TryTakeResultAsync(wait, limit).ConfigureAwait(false))
             return null;
-        return Conclude(endsRun: End.Result is not null || (!_isLeaving && End.CutOffFrom is []));
+        return Conclude(endsRun: End.Result is not null || (!End.Request.IsLeaving && End.CutOffFrom is []));
     }
 
     /// <summary>
@@ -139,8 +140,13 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
 
         bool IsSlow() => _context.Now > _endedAt + _context.Options.Timeout;
 
-        bool IsFree() => Saving is null || (StopSignal.IsRequested && IsSlow())
-            || !((Saving.IsNeeded && !(_isLeaving && IsSlow())) || model.Supply.IsAwaited(worker.Seeds?.Saved));
+        bool IsFree()
+        {
+            if (Saving is null)
+                return true;
+            bool isLeaving = End.Request.IsLeaving || StopSignal.Cancels(_result!.Cancellation);
+            return (!Saving.IsNeeded || (isLeaving && IsSlow())) && !model.Supply.IsAwaited(worker.Seeds?.Saved, isLeaving);
+        }
     }
 
     /// <summary>If the worker trains again after a final merge, starts a new run, or rejoins the one that it left.</summary>
@@ -184,7 +190,6 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
             worker.Watch,
             new(request.Wait, request.IsLeaving, wantsModel, isNonIid, model.Parts.Policies.StepTime, worker.Loop.RecentLoss));
         _context.HasFinished = true;
-        _isLeaving = request.IsLeaving;
         _clockAtFinish = worker.Clock.Version.Clock;
         worker.Loop.End();
         if (last == LastModel.StopsGossiping)
@@ -266,8 +271,7 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
         };
         if (worker.Clock.Final is not null)
             _result.Summary = _result.Summary with { LearningRateFactor = null, Recipe = null };
-        if (_result.Summary.IsFinal && (!_isLeaving || End.Result!.Id.IsComplete))
-            model.Supply.SetResult(End.Result);
+        model.Supply.SetResult(End.Result, isFinal: _result.Summary.IsFinal && (!End.Request.IsLeaving || End.Result!.Id.IsComplete));
     }
 
     private void Keep(IEnumerable<LiveTensor> tensors)
@@ -286,8 +290,13 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
             worker.Watch.MarkEnded(Away, Saving!.Saver.Worker);
     }
 
-    private bool TryReport() =>
-        _result is not null && worker.Start.Launcher?.TryWriteSummary(_heartbeats.Id.Value, _context.Name, _result) is true;
+    private bool TryReport()
+    {
+        if (_result is null)
+            return false;
+        _context.Options.HeldRank?.Summary = _result.Summary;
+        return worker.Start.Launcher?.TryWriteSummary(_heartbeats.Id.Value, _context.Name, _result) is true;
+    }
 
     /// <summary>Workers often share a terminal, so only the saver or the launcher prints the whole summary.</summary>
     private void Log(RunSummary summary, bool isWhole)

@@ -13,9 +13,10 @@ namespace Dpwa.Hosting;
 internal sealed class ModelSupply(MethodParts parts)
 {
     /// <summary>The time for which the saver waits without progress. A relay may be restarting, or writing a large file.</summary>
-    private static readonly TimeSpan MaxStall = TimeSpan.FromMinutes(1);
+    private static readonly TimeSpan MaxStall = TimeSpan.FromMinutes(1), MaxStallWhenLeaving = TimeSpan.FromSeconds(10);
 
     private volatile FinalModel? _final;
+    private volatile bool _isInterrupted;
     private TimeSpan? _progressedAt;
 
     public ModelOffer Offer
@@ -26,6 +27,8 @@ internal sealed class ModelSupply(MethodParts parts)
             WorkerEntry self = parts.Heartbeats.View.Self;
             if (_final is not { } final || self.Stage is not (RunStage.Main or RunStage.Resigned) || !self.HoldsModel)
                 return parts.Replica.Newest is null || parts.Clock.Version.IsIncomplete ? default : offer;
+            if (_isInterrupted)
+                return offer with { Revision = 1 };
             return offer with { Final = final.Id, Revision = 2 * self.Rank + (parts.Server.Returned is null ? 0 : 1) };
         }
     }
@@ -33,7 +36,7 @@ internal sealed class ModelSupply(MethodParts parts)
     public Manifest Describe()
     {
         ModelOffer offer = Offer;
-        Snapshot? final = offer.IsFinal ? parts.Server.Returned ?? parts.Replica.Newest : null;
+        Snapshot? final = offer.IsMerged ? parts.Server.Returned ?? parts.Replica.Newest : null;
         RunDescription run = parts.Entry.Describe();
         RecordMessage counts = run.Record;
         if (offer.IsFinal && counts.Entries is [var (first, _), ..])
@@ -58,9 +61,10 @@ internal sealed class ModelSupply(MethodParts parts)
             () => parts.Transport.GetAsync(relay.Record, new RawMessage(MessageType.WriterRequest, record), maxBody: 0).AsTask());
     }
 
-    /// <summary>Sets the result of a run that has ended for good, or null when the worker trains again.</summary>
-    public void SetResult(FinalModel? final)
+    /// <summary>Sets the result of a merge, or null when the worker trains again. Unless it is final, others may continue.</summary>
+    public void SetResult(FinalModel? final, bool isFinal = false)
     {
+        _isInterrupted = !isFinal;
         _final = final;
         _progressedAt = null;
         parts.Server.Returned = null;
@@ -85,14 +89,14 @@ internal sealed class ModelSupply(MethodParts parts)
     }
 
     /// <summary>Returns true while a saver must stay for a relay whose saved model is given; otherwise, false.</summary>
-    public bool IsAwaited(ModelOffer? saved)
+    public bool IsAwaited(ModelOffer? saved, bool isLeaving)
     {
-        if (Offer is not { IsFinal: true } final || saved is not { } kept || !final.Supersedes(kept))
+        if (Offer is not { IsMerged: true } final || saved is not { } kept || !final.Supersedes(kept))
             return false;
         if (_progressedAt is null || parts.Server.Pinned.IsDownloading(Relay.Id))
             _progressedAt = parts.Context.Now;
         parts.Context.Log.Visible.Once("uploads")?.StaysForRelay();
-        if (parts.Context.Now < _progressedAt + MaxStall)
+        if (parts.Context.Now < _progressedAt + (isLeaving ? MaxStallWhenLeaving : MaxStall))
             return true;
         parts.Context.Log.Visible.Once("not kept")?.RelayLacksFinalModel();
         return false;

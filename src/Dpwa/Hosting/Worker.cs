@@ -149,7 +149,7 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
         Parts.Model!.Supply.SendWriter();
     }
 
-    /// <summary>Copies the model of a peer that is already training; see <see cref="DpwaConnection.Bootstrap(TimeSpan?)"/>.</summary>
+    /// <summary>Copies the model of a peer that is already training.</summary>
     /// <param name="timeout">How long to wait without any progress.</param>
     /// <param name="limit">The limit of this call.</param>
     /// <param name="isOptional">true to copy only a model that is far ahead, and not to wait for peers that have not started.</param>
@@ -184,10 +184,23 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
         return joined with { Waited = Time.GetElapsedTime(start) };
     }
 
+    /// <summary>Copies the run's model if this worker still <see cref="NeedsModel"/> and a peer is far ahead.</summary>
+    public BootstrapResult? Enter(TimeSpan limit) => NeedsModel ? Join(timeout: null, limit, isOptional: true) : default(BootstrapResult);
+
+    /// <summary>Repeats a call with a limit until it has a result. Returns null if it is canceled first.</summary>
+    public static T? Repeat<T>(Func<TimeSpan, T?> call, CancellationToken ct)
+        where T : struct
+    {
+        T? result = null;
+        while (result is null && !StopSignal.Cancels(ct))
+            result = call(StopSignal.LimitFor(ct));
+        return result;
+    }
+
     /// <summary>Returns true if the loop should take another step. Before the first, a late joiner copies a peer's model.</summary>
     public bool? Continues(TimeSpan limit)
     {
-        if (!TryJoin(limit))
+        if (Enter(limit) is null)
             return null;
         ThrowIfRejected();
         Parts.Watch.Begin();
@@ -197,7 +210,7 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
     /// <summary>Starts a step. Before the first, a late joiner copies a peer's model.</summary>
     public bool TrySend(double loss, TimeSpan limit)
     {
-        bool hasJoined = TryJoin(limit);
+        bool hasJoined = Enter(limit) is not null;
         if (hasJoined)
             Send(loss);
         return hasJoined;
@@ -224,8 +237,20 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
         Steps.WeightsLoaded();
     }
 
-    /// <summary>Ends the run on this worker; see <see cref="DpwaConnection.FinalMerge(double, TimeSpan?)"/>.</summary>
-    /// <remarks><paramref name="isLeaving"/> stands for a <see cref="StopSignal"/> in programs that handle signals themselves.</remarks>
+    /// <summary>Ends the run on this worker; see <see cref="DpwaConnection.FinalMerge(double, TimeSpan?, CancellationToken)"/>.</summary>
+    public MergeResult Merge(TimeSpan? timeout, CancellationToken ct)
+    {
+        // Without a step, this worker has no work to hand over, and its weights must not replace a saved model.
+        if (StopSignal.Cancels(ct) && !Steps.HasTrained)
+            return new(_self.Name, saving: null) { HasFinalModel = false, Summary = new() { Outcome = RunOutcome.Left } };
+        MergeResult? result = null;
+        while (result is null)
+            result = Merge(timeout, StopSignal.LimitFor(ct), isLeaving: StopSignal.Cancels(ct));
+        result.Cancellation = ct;
+        return result;
+    }
+
+    /// <summary>Continues the final merge. <paramref name="isLeaving"/> may become true in any of the repeated calls.</summary>
     public MergeResult? Merge(TimeSpan? timeout, TimeSpan limit, bool isLeaving = false)
     {
         using CallGuard.Scope call = _guard.Enter(Merging);
@@ -235,7 +260,6 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
         TimeSpan? longest = Bounded(timeout) ?? DefaultMergeTimeout();
 
         // A worker that was told to stop has little time left. If all workers were told, they all arrive within moments.
-        isLeaving |= StopSignal.IsRequested;
         if (isLeaving && (longest is null || longest > TimeToLeave))
             longest = TimeToLeave;
 
@@ -319,6 +343,8 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
     {
         if (Parts.Rejections.Take() is var (peer, reason))
             throw Rejected(peer, reason);
+        if (Options.HeldRank is { Lost.IsCompleted: true })
+            throw new DpwaJoinException($"Another machine has taken over {_self.Name} while this one was unreachable. Join the run again.");
     }
 
     private DpwaConfigurationException Rejected(PeerRecord peer, Failure reason)
@@ -333,8 +359,6 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
         Parts.Start.Launcher?.Mark(_self.Name, WorkerMark.CannotJoin);
         return new([new(null, 0, 0, $"This worker cannot join the run: {why}.")]);
     }
-
-    private bool TryJoin(TimeSpan limit) => !NeedsModel || Join(timeout: null, limit, isOptional: true) is not null;
 
     /// <summary>Waits until the peers have been discovered. Returns false if <paramref name="limit"/> expires first.</summary>
     private bool WaitForDiscovery(TimeSpan left, TimeSpan limit)

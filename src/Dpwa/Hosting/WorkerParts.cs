@@ -85,6 +85,7 @@ internal sealed class WorkerParts
         Start.Launcher?.Unmark(Endpoint.Name, WorkerMark.Preparing);
         Start.Launcher?.Unmark(Endpoint.Name, WorkerMark.Ended);
         Start.Launcher?.Unmark(Endpoint.Name, WorkerMark.Saves);
+        Endpoint.Options.HeldRank?.Summary = null;
     }
 
     /// <summary>Sets the live model, once, and the memory for its snapshots if other processes should read them.</summary>
@@ -95,7 +96,8 @@ internal sealed class WorkerParts
         return _handler.Model = new(new(Endpoint, transport: Endpoint, Heartbeats, Clock, model, memory, Start.IsRejoining)
         {
             Entry = Entry,
-            RelayHasModel = () => Seeds?.Saved is { Run: > 0 } || Start.Launcher?.HasMark(Endpoint.Name, WorkerMark.RelayHasModel) is true,
+            RelayHasModel = () => Seeds?.Saved is { Run: > 0 } || Endpoint.Options.HeldRank is { RelayHasModel: true }
+                || Start.Launcher?.HasMark(Endpoint.Name, WorkerMark.RelayHasModel) is true,
             PlannedWork = () => Loop.Request?.StepsOfAll(Endpoint.Peers.WorkerCount),
             Beta1Phase = () => Loop.Scaling.Beta1Phase,
             ExchangeEnded = Waiter.Changed,

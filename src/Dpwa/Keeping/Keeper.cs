@@ -156,7 +156,7 @@ internal sealed class Keeper(RpcEndpoint endpoint, Switchboard switchboard, Kept
         // A worker that has not continued from this copy must not set it back. Offers are a moment old.
         if (offer.Run == Held.Run && offer.Work < 0.9 * Held.Work && !offer.Final.IsComplete)
             return false;
-        if (offer.IsFinal || Held == default)
+        if (offer.IsMerged || Held == default)
             return offer.Supersedes(Held);
         if (_copy!.Server.Pinned.IsDownloading())
             return false;
@@ -194,7 +194,7 @@ internal sealed class Keeper(RpcEndpoint endpoint, Switchboard switchboard, Kept
     private async ValueTask DownloadAsync(Supplier worker, ModelReader reader, Manifest manifest)
     {
         _follower.Stop();
-        if (manifest is { Stamp.Method.IsSparse: true, Offer.IsFinal: false })
+        if (manifest is { Stamp.Method.IsSparse: true, Offer.IsMerged: false })
         {
             // The source needs time to receive the packets from before those that are held.
             _followed = manifest;
@@ -202,7 +202,8 @@ internal sealed class Keeper(RpcEndpoint endpoint, Switchboard switchboard, Kept
             await endpoint.PauseAsync(worker.Timeout / 2).ConfigureAwait(false);
 
             // The state of the callbacks should be as new as the weights.
-            if (manifest.Run.History is not "" && (await reader.DescribeAsync().ConfigureAwait(false)).Value is { Offer.IsFinal: false } now
+            if (manifest.Run.History is not ""
+                && (await reader.DescribeAsync().ConfigureAwait(false)).Value is { Offer.IsMerged: false } now
                 && IsOf(manifest, now.Stamp))
                 _followed = manifest = manifest with { Run = now.Run };
         }
@@ -222,7 +223,7 @@ internal sealed class Keeper(RpcEndpoint endpoint, Switchboard switchboard, Kept
 
         void Arrived(long bytes, DownloadSource source) => _follower.Arrived(copy.Memory, source.Info!.Value, source.Ledger);
 
-        bool IsWanted() => switchboard.Furthest?.Offer is { } best && !(best.IsFinal && best.Supersedes(manifest.Offer));
+        bool IsWanted() => switchboard.Furthest?.Offer is { } best && !(best.IsMerged && best.Supersedes(manifest.Offer));
     }
 
     private ModelCopy MemoryFor(Manifest manifest)

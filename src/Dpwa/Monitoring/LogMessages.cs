@@ -82,7 +82,7 @@ internal static partial class LogMessages
             + "optimizer step.")]
     public static partial void UpdateWaitMissing(this ILogger logger, int count);
 
-    [LoggerMessage(26, LogLevel.Information, "{Description}. Your logs show your own rate.")]
+    [LoggerMessage(26, LogLevel.Information, "{Description}.")]
     public static partial void Identified(this ILogger logger, string description);
 
     [LoggerMessage(
@@ -551,13 +551,13 @@ internal static partial class LogMessages
         "The relay keeps training {Number} of the program, but this worker is in an earlier one. That is not kept, and starts anew.")]
     public static partial void RelayKeepsLaterRun(this ILogger logger, int number);
 
-    [LoggerMessage(186, LogLevel.Information, "This worker stays until the relay has saved the final model.")]
+    [LoggerMessage(186, LogLevel.Information, "This worker stays until the relay has saved the merged model.")]
     public static partial void StaysForRelay(this ILogger logger);
 
     [LoggerMessage(
         187,
         LogLevel.Warning,
-        "The relay has not saved the final model, so it may exist only on this machine. See the relay's log.")]
+        "The relay has not saved the merged model, so it may exist only on this machine. See the relay's log.")]
     public static partial void RelayLacksFinalModel(this ILogger logger);
 
     [LoggerMessage(188, LogLevel.Information, "Copied {Model} from {Worker}.")]
@@ -587,7 +587,7 @@ internal static partial class LogMessages
     [LoggerMessage(196, LogLevel.Information, "The relay's copy has missed updates, so it will be refreshed within {Seconds:0} s.")]
     public static partial void HasGap(this ILogger logger, double seconds);
 
-    [LoggerMessage(200, LogLevel.Information, "{Description}.")]
+    [LoggerMessage(200, LogLevel.Information, "{Description}. Your logs show your own rate.")]
     public static partial void FactorPlan(this ILogger logger, string description);
 
     [LoggerMessage(201, LogLevel.Information, "Learning rate × {Factor:0.#} from {Percent:0} % of the run{Reason}.")]
@@ -612,4 +612,17 @@ internal static partial class LogMessages
         LogLevel.Warning,
         "This worker continues a run from which it differs in {Differences}. If this is a new experiment, start it as a new run.")]
     public static partial void ContinuesOtherExperiment(this ILogger logger, string differences);
+
+    [LoggerMessage(205, LogLevel.Information, "{Text}")]
+    public static partial void Rendezvous(this ILogger logger, string text);
+
+    [LoggerMessage(
+        206,
+        LogLevel.Warning,
+        "This program's TorchSharp.dll is not protected from garbage collections, so it may crash in a native call. Build the program "
+            + "with the package Dpwa.TorchSharp and without DpwaKeepAlive=false.")]
+    public static partial void TorchSharpIsUnprotected(this ILogger logger);
+
+    [LoggerMessage(207, LogLevel.Information, "The relay's moving average is out of date, so it begins again from the received weights.")]
+    public static partial void RestartsAverage(this ILogger logger);
 }

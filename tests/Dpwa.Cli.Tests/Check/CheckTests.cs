@@ -1,12 +1,12 @@
 using System.Net;
 using System.Net.Sockets;
 using System.Text.Json;
-using Dpwa.Cli.Run.Machine;
 using Dpwa.Cli.Tests.Docs;
 using Dpwa.Cli.Tests.Support;
 using Dpwa.Cluster.Rendezvous;
 using Dpwa.Peers;
 using Dpwa.Transport.Rpc;
+using Dpwa.Transport.Sockets;
 using Dpwa.Transport.Wire;
 
 namespace Dpwa.Cli.Tests.Check;

@@ -1,7 +1,6 @@
 using System.Net;
 using System.Net.Sockets;
 using Dpwa.Cli.Check;
-using Dpwa.Cli.Run.Machine;
 using Dpwa.Transport.Sockets;
 using Microsoft.Extensions.Time.Testing;
 

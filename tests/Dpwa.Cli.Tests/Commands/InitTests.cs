@@ -1,6 +1,6 @@
 using System.Net;
-using Dpwa.Cli.Run.Machine;
 using Dpwa.Cli.Tests.Support;
+using Dpwa.Transport.Sockets;
 
 namespace Dpwa.Cli.Tests.Commands;
 

@@ -1,12 +1,12 @@
 using System.Net;
 using System.Text.Json;
-using Dpwa.Cli.Run.Machine;
 using Dpwa.Cli.Tests.Support;
+using Dpwa.Transport.Sockets;
 
 namespace Dpwa.Cli.Tests.EndToEnd;
 
 /// <summary>
-/// Four workers of examples/Digits, started with <c>dpwa run</c>, each of which has images of two to four digits.
+/// Four workers of tests/Digits, started with <c>dpwa run</c>, each of which has images of two to four digits.
 /// </summary>
 internal static class DigitsRun
 {

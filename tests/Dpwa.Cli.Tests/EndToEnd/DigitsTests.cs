@@ -4,7 +4,7 @@ using Dpwa.Cli.Tests.Support;
 
 namespace Dpwa.Cli.Tests.EndToEnd;
 
-/// <summary>Runs examples/Digits as its users do. Does not check times.</summary>
+/// <summary>Runs tests/Digits as its users do. Does not check times.</summary>
 public sealed class DigitsTests : CommandTest
 {
     /// <summary>How much they learn depends on how many exchanges fit into the run, so <c>tests/Long</c> checks that.</summary>

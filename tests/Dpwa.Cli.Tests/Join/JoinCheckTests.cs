@@ -1,7 +1,7 @@
 using System.Net;
-using Dpwa.Cli.Run.Machine;
 using Dpwa.Cli.Run.Workers;
 using Dpwa.Cli.Tests.Support;
+using Dpwa.Transport.Sockets;
 
 namespace Dpwa.Cli.Tests.Join;
 

@@ -1,5 +1,5 @@
-using Dpwa.Cli.Join;
 using Dpwa.Cluster.Rendezvous;
+using Dpwa.Joining;
 using Dpwa.Simulation.Machines;
 
 namespace Dpwa.Cli.Tests.Join;
@@ -33,7 +33,7 @@ public sealed class RankTests
     [Fact]
     public void A_machine_gives_up_on_a_relay_that_never_starts()
     {
-        Assert.Throws<LaunchException>(() => RankOf(Join(_first)));
+        Assert.Throws<DpwaJoinException>(() => RankOf(Join(_first)));
 
         Assert.Equal(RankSearch.DefaultWait.TotalSeconds, _cluster.Now.TotalSeconds, tolerance: 1);
     }
@@ -84,7 +84,7 @@ public sealed class RankTests
         _cluster.Run(AWhile);
 
         Assert.True(report.IsCompletedSuccessfully);
-        Assert.Matches(message, Assert.Throws<RunEndedException>(() => RankOf(Join(_second))).Message);
+        Assert.Matches(message, Assert.Throws<DpwaJoinException>(() => RankOf(Join(_second))).Message);
     }
 
     [Theory]
@@ -107,7 +107,7 @@ public sealed class RankTests
     {
         RelayHost relay = StartRelay();
         Assert.Equal(0, RankOf(Join(Machine(1, "a"))));
-        Assert.Contains("the run 'a' has live workers", Assert.Throws<LaunchException>(() => RankOf(Join(Machine(2, "b")))).Message);
+        Assert.Contains("the run 'a' has live workers", Assert.Throws<DpwaJoinException>(() => RankOf(Join(Machine(2, "b")))).Message);
 
         _cluster.Kill(1);
         Assert.Equal(0, RankOf(Join(Machine(3, "b"))));
@@ -121,7 +121,7 @@ public sealed class RankTests
     {
         StartLobby(isGathering: false);
 
-        Assert.Contains("has no run of this name", Assert.Throws<LaunchException>(() => RankOf(Join(Machine(1, "a")))).Message);
+        Assert.Contains("has no run of this name", Assert.Throws<DpwaJoinException>(() => RankOf(Join(Machine(1, "a")))).Message);
     }
 
     [Fact]
@@ -129,7 +129,7 @@ public sealed class RankTests
     {
         RelayHost relay = StartRelay();
 
-        Assert.Throws<LaunchException>(() => RankOf(Join(Machine(1, "../a"))));
+        Assert.Throws<DpwaJoinException>(() => RankOf(Join(Machine(1, "../a"))));
 
         Assert.Empty(relay.Relays);
     }

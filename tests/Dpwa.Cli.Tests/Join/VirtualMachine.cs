@@ -1,4 +1,4 @@
-using Dpwa.Cli.Join;
+using Dpwa.Joining;
 using Dpwa.Simulation.Machines;
 
 namespace Dpwa.Cli.Tests.Join;

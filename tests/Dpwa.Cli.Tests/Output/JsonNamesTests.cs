@@ -1,8 +1,8 @@
 using System.Net;
 using System.Text.Json;
-using Dpwa.Cli.Run.Machine;
 using Dpwa.Cli.Tests.Support;
 using Dpwa.Tests.Shared;
+using Dpwa.Transport.Sockets;
 
 namespace Dpwa.Cli.Tests.Output;
 

@@ -1,8 +1,8 @@
 using System.Net;
 using System.Net.Sockets;
 using System.Text.RegularExpressions;
-using Dpwa.Cli.Run.Machine;
 using Dpwa.Cli.Tests.Support;
+using Dpwa.Transport.Sockets;
 
 namespace Dpwa.Cli.Tests.Output;
 

@@ -1,8 +1,8 @@
 using System.Globalization;
 using System.Net;
-using Dpwa.Cli.Run.Machine;
 using Dpwa.Cli.Run.Processes;
 using Dpwa.Cli.Tests.Support;
+using Dpwa.Transport.Sockets;
 
 namespace Dpwa.Cli.Tests.Run;
 

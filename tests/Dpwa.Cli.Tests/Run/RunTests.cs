@@ -4,6 +4,7 @@ using System.Text.Json;
 using Dpwa.Cli.Commands;
 using Dpwa.Cli.Run.Machine;
 using Dpwa.Cli.Tests.Support;
+using Dpwa.Transport.Sockets;
 
 namespace Dpwa.Cli.Tests.Run;
 

@@ -1,6 +1,6 @@
 using System.Net;
-using Dpwa.Cli.Run.Machine;
 using Dpwa.Cluster.Rendezvous;
+using Dpwa.Transport.Sockets;
 
 namespace Dpwa.Cli.Tests.Support;
 

@@ -2,10 +2,10 @@ using System.Diagnostics;
 using System.Net;
 using System.Text.Json;
 using Dpwa.Cli.Dashboard;
-using Dpwa.Cli.Run.Machine;
 using Dpwa.Cli.Watch;
 using Dpwa.Monitoring.Tests.Support;
 using Dpwa.Tests.Shared;
+using Dpwa.Transport.Sockets;
 
 namespace Dpwa.Monitoring.Tests.Dashboard;
 

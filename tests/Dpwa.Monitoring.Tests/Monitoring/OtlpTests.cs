@@ -1,9 +1,9 @@
 using System.Collections.Concurrent;
 using System.Net;
 using System.Text;
-using Dpwa.Cli.Run.Machine;
 using Dpwa.Monitoring.Tests.Docs;
 using Dpwa.Monitoring.Tests.Support;
+using Dpwa.Transport.Sockets;
 
 namespace Dpwa.Monitoring.Tests.Monitoring;
 

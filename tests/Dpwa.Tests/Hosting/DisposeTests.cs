@@ -1,7 +1,7 @@
 using System.Net;
 using System.Net.Sockets;
-using Dpwa.Cli.Run.Machine;
 using Dpwa.Tests.Support;
+using Dpwa.Transport.Sockets;
 using Dpwa.Transport.Wire;
 
 namespace Dpwa.Tests.Hosting;

@@ -80,6 +80,53 @@ public sealed class KeeperTests
     }
 
     [Theory]
+    [InlineData("sparse", 3)]
+    [InlineData("sparse", 1)]
+    [InlineData("auto", 3)]
+    [InlineData("ad-psgd", 3)]
+    public void Preempted_workers_leave_the_relay_their_mean_with_every_step(string method, int workers)
+    {
+        using var fleet = new RelayedFleet(workers: 3, method);
+        float[] mean = new float[fleet.Length];
+        foreach (double progress in new[] { 0.3, 0.6 })
+        {
+            PollingWorker[] group = [.. Enumerable.Range(0, workers).Select(fleet.Start)];
+            fleet.RunUntil(() => group[0].StepsTaken > 0 && group[0].Dpwa.Progress > progress);
+            Assert.Contains(group, worker => worker.FirstWeights!.SequenceEqual(mean));
+
+            Array.ForEach(group, worker => worker.Exit = (Breaks: true, IsPreempted: true));
+            fleet.RunUntil(() => group.All(worker => worker.HasEnded) && group[0].Dpwa.Worker.TryLinger(TimeSpan.Zero));
+            fleet.LoseAll();
+
+            Assert.Equal(mean = group[0].Weights, fleet.ReadFile().Weights);
+            Assert.Equal(fleet.Workers.Sum(worker => worker.StepsTaken), fleet.ReadFile().Ledger.Work);
+            Assert.All(group[0].Result!.Summary.Workers, share => Assert.Equal(0, share.MissingSteps));
+        }
+
+        PollingWorker[] last = fleet.StartAll();
+        fleet.RunUntil(() => fleet.Saved.IsFinal);
+        Assert.Equal(RunOutcome.Completed, last[0].Result!.Summary.Outcome);
+    }
+
+    [Fact]
+    public void A_worker_that_is_preempted_while_it_waits_for_the_merge_leaves_and_the_run_goes_on()
+    {
+        using var fleet = new RelayedFleet(workers: 2);
+        PollingWorker[] workers = fleet.StartAll();
+        fleet.Cluster.Run(Interval);
+        workers[0].Exit = (Breaks: true, IsPreempted: false);
+        fleet.Cluster.Run(2 * Interval);
+        Assert.False(workers[0].HasEnded);
+
+        workers[0].Exit = (Breaks: true, IsPreempted: true);
+        fleet.Cluster.Run(Interval);
+
+        Assert.Equal(RunOutcome.Left, workers[0].Result?.Summary.Outcome);
+        fleet.RunUntil(() => workers[1].HasEnded);
+        Assert.Equal(RunOutcome.Completed, workers[1].Result!.Summary.Outcome);
+    }
+
+    [Theory]
     [InlineData("sparse", false)]
     [InlineData("sparse", true)]
     [InlineData("ad-psgd", false)]

@@ -1,6 +1,5 @@
 using System.Net;
 using System.Text;
-using Dpwa.Cli.Run.Machine;
 using Dpwa.Cli.Watch;
 using Dpwa.Hosting;
 using Dpwa.Tests.Faults.Hostile;

@@ -36,6 +36,9 @@ internal sealed class PollingWorker : IParameterSet
     /// <summary>Whether the program takes no steps for now, as in an evaluation.</summary>
     public bool IsPaused { get; set; }
 
+    /// <summary>Whether the program leaves its loop, and whether it must also shut down.</summary>
+    public (bool Breaks, bool IsPreempted) Exit { get; set; }
+
     /// <summary>The weights before the first step.</summary>
     public float[]? FirstWeights { get; private set; }
 
@@ -61,10 +64,11 @@ internal sealed class PollingWorker : IParameterSet
             while (await PauseAsync(TimeSpan.FromTicks(1)) && Dpwa.Worker.NeedsModel
                 && (Joined = Dpwa.Worker.Join(timeout: null, TimeSpan.Zero, isOptional: true)) is null)
                 await PauseAsync(StepTime);
-            while (await PauseAsync(TimeSpan.FromTicks(1)) && Dpwa.Worker.Continues(TimeSpan.Zero) is not false and var continues)
+            while (await PauseAsync(TimeSpan.FromTicks(1)) && !Exit.Breaks
+                && Dpwa.Worker.Continues(TimeSpan.Zero) is not false and var continues)
                 await (continues is null || IsPaused ? PauseAsync(StepTime) : StepAsync());
             HasTrained = true;
-            while (await PauseAsync(StepTime) && (Result = Dpwa.Worker.Merge(timeout: null, TimeSpan.Zero)) is null)
+            while (await PauseAsync(StepTime) && (Result = Dpwa.Worker.Merge(timeout: null, TimeSpan.Zero, Exit.IsPreempted)) is null)
             {
             }
         }

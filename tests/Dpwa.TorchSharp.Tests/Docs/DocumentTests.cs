@@ -15,6 +15,7 @@ public class DocumentTests
             .. Directory
                 .EnumerateFiles(Root, "*.md")
                 .Concat(Directory.EnumerateFiles(Path.Combine(Root, "docs"), "*.md"))
+                .Append(Path.Combine(Root, "src", "README.md"))
                 .Select(path => Path.GetRelativePath(Root, path)),
         ];
 

@@ -1,3 +1,5 @@
+using Microsoft.Extensions.Configuration;
+using Microsoft.Extensions.Hosting;
 using Microsoft.Extensions.Logging;
 using TorchSharp;
 using TorchSharp.Modules;
@@ -9,6 +11,10 @@ namespace Dpwa.TorchSharp.Tests.Docs;
 internal static class Snippets
 {
     private static double TrainStep(int[] batch) => batch.Length;
+
+    private static Tensor Backward(IList<Tensor> batch) => batch[0];
+
+    private static (nn.Module, OptimizerHelper, IterableDataLoader) CreateModel() => default;
 
     private static void Readme(nn.Module<Tensor, Tensor> net, OptimizerHelper optimizer, IterableDataLoader loader)
     {
@@ -55,33 +61,77 @@ internal static class Snippets
         return logged;
     }
 
-    private static void TorchSharpCheckpoint(
-        nn.Module net, OptimizerHelper optimizer, IterableDataLoader loader, DpwaTrainingOptions options,
-        Func<IList<Tensor>, Tensor> Backward)
+    private static void TorchSharpSchedule()
     {
-        using var training = DpwaTraining.Join(net, optimizer, loader, epochs: 10, options: options);
+        var options = new DpwaTrainingOptions { Schedule = progress => Math.Min(progress / 0.05, 1 - progress) };
+    }
+
+    private static void TorchSharpAverage(nn.Module net, nn.Module average)
+    {
+        var options = new DpwaTrainingOptions { MovingAverages = [new(net, average, decay: 0.999)] };
+    }
+
+    private static void TorchSharpCheckpoint(nn.Module net, OptimizerHelper optimizer, IterableDataLoader loader)
+    {
+        using var training = DpwaTraining.Join(net, optimizer, loader, epochs: 10, cancellationToken: StopSignal.Token);
         if (File.Exists("checkpoint.safetensors"))
-            TorchCheckpoint.Load("checkpoint.safetensors", net, optimizer, training.Adapter);
+            TorchCheckpoint.Load("checkpoint.safetensors", training);
         foreach (int epoch in training.Epochs)
         {
             foreach (var batch in training.Loader)
                 training.Step(Backward(batch));
-            if (training.IsMain)
-                TorchCheckpoint.Save("checkpoint.safetensors", net, optimizer, training.Adapter);
+            if (training.IsMain || training.IsCanceled)
+                TorchCheckpoint.Save("checkpoint.safetensors", training);
+        }
+        training.Finish().Save("model.dat", path => net.save(path));
+    }
+
+    private static void TorchSharpGan(
+        nn.Module generator, nn.Module critic, Adam generatorOptimizer, Adam criticOptimizer, IterableDataLoader loader,
+        Action<IList<Tensor>> CriticBackward, Func<IList<Tensor>, Tensor> GeneratorBackward)
+    {
+        using var training = DpwaTraining.Join([generator, critic], [generatorOptimizer, criticOptimizer], loader, epochs: 10);
+        foreach (int epoch in training.Epochs)
+        {
+            foreach (var batch in training.Loader)
+            {
+                CriticBackward(batch);
+                training.Step(criticOptimizer);             // only this optimizer
+                training.Step(GeneratorBackward(batch));    // the remaining one, and the exchange
+            }
         }
     }
 
-    private static void TorchSharpStop(
-        DpwaTraining<IList<Tensor>> training, nn.Module net, OptimizerHelper optimizer, Func<IList<Tensor>, Tensor> Backward)
+    private static async Task TorchSharpToken(string token, nn.Module net, OptimizerHelper optimizer, IterableDataLoader loader)
     {
-        foreach (var batch in training.Loader)
+        await using var run = await DpwaRendezvous.JoinAsync(token, configure: settings => settings with { Run = "wide" });
+        using var training = DpwaTraining.Join(net, optimizer, loader, epochs: 10, options: new() { Worker = run.Worker });
+    }
+
+    private static void SpotPull(nn.Module net)
+    {
+        TorchCheckpoint.LoadWeights("model.safetensors", net);
+    }
+
+    sealed class Trainer(ILoggerFactory loggers, IConfiguration settings, IHostApplicationLifetime host) : BackgroundService
+    {
+        protected override async Task ExecuteAsync(CancellationToken stoppingToken)
         {
-            training.Step(Backward(batch));
-            if (StopSignal.Token.IsCancellationRequested)
+            await Task.Factory.StartNew(() => Train(stoppingToken), TaskCreationOptions.LongRunning);
+            host.StopApplication();
+        }
+
+        private void Train(CancellationToken stoppingToken)
+        {
+            var (net, optimizer, loader) = CreateModel();
+            var options = new DpwaTrainingOptions { LoggerFactory = loggers, Token = settings["Dpwa:Token"] };
+            using var training = DpwaTraining.Join(net, optimizer, loader, epochs: 10, options: options, cancellationToken: stoppingToken);
+            foreach (int epoch in training.Epochs)
             {
-                TorchCheckpoint.Save("checkpoint.safetensors", net, optimizer, training.Adapter);
-                return;     // leaves the run; the other workers continue
+                foreach (var batch in training.Loader)
+                    training.Step(Backward(batch));
             }
+            training.Finish(stoppingToken).Save("model.dat", path => net.save(path), stoppingToken);
         }
     }
 

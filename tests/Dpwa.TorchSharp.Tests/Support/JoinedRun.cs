@@ -53,6 +53,13 @@ internal sealed class JoinedRun(int workers) : IDisposable
 
     public SchedulerInterval? Interval { get; init; } = SchedulerInterval.Epoch;
 
+    public Func<double, double>? Schedule { get; init; }
+
+    /// <summary>The decay of a moving average, or null for none.</summary>
+    public double? Decay { get; init; }
+
+    public List<Sequential> Averages { get; } = [];
+
     public int? DdpRanks { get; init; }
 
     /// <summary>Changes the model of a rank before it joins.</summary>
@@ -120,8 +127,11 @@ internal sealed class JoinedRun(int workers) : IDisposable
         int rank, int accumulation = 1)
     {
         (Sequential net, SGD optimizer, optim.lr_scheduler.LRScheduler? scheduler) = Create(rank);
+        Averages.Add(Own(nn.Sequential(nn.Linear(4, 1))));
         var options = new DpwaTrainingOptions
         {
+            Schedule = Schedule,
+            MovingAverages = Decay is { } decay ? [new(net, Averages[^1], decay)] : [],
             Scheduler = scheduler,
             SchedulerInterval = Interval,
             Accumulation = accumulation,

@@ -2,9 +2,10 @@ using System.Diagnostics;
 using System.Globalization;
 using System.Net;
 using Dpwa.Cli.Dashboard;
-using Dpwa.Cli.Run.Machine;
 using Dpwa.Cli.Watch;
+using Dpwa.Hosting;
 using Dpwa.Tests.Shared;
+using Dpwa.Transport.Sockets;
 
 namespace Dpwa.Long.Tests.Browser;
 

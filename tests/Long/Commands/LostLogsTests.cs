@@ -1,7 +1,7 @@
 using Dpwa.Cli;
 using Dpwa.Cli.Run;
-using Dpwa.Cli.Run.Machine;
 using Dpwa.Cli.Tests.Support;
+using Dpwa.Transport.Sockets;
 
 namespace Dpwa.Long.Tests.Commands;
 

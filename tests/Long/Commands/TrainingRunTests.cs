@@ -5,7 +5,7 @@ using Dpwa.Tests.Shared;
 
 namespace Dpwa.Long.Tests.Commands;
 
-/// <summary>Trains examples/Digits with <c>dpwa run</c> until workers know digits that only others have seen.</summary>
+/// <summary>Trains tests/Digits with <c>dpwa run</c> until workers know digits that only others have seen.</summary>
 public sealed class TrainingRunTests : IDisposable
 {
     private readonly TemporaryFolder _folder = new();

@@ -1,10 +1,10 @@
 using System.Diagnostics;
 using System.Net;
 using System.Text.Json;
-using Dpwa.Cli.Run.Machine;
 using Dpwa.Cli.Run.Workers;
 using Dpwa.Cli.Tests.Support;
 using Dpwa.Tests.Shared;
+using Dpwa.Transport.Sockets;
 
 namespace Dpwa.Long.Tests.Network;
 

@@ -1,9 +1,9 @@
 using System.Globalization;
 using System.Net;
 using System.Text.Json;
-using Dpwa.Cli.Run.Machine;
 using Dpwa.Cli.Tests.Support;
 using Dpwa.Tests.Shared;
+using Dpwa.Transport.Sockets;
 
 namespace Dpwa.Long.Tests.Network;
 

@@ -4,7 +4,7 @@ from typing import Any
 
 Callback = CFUNCTYPE(None, c_void_p)
 
-ABI = 18
+ABI = 19
 BUFFERS = 16
 OK = 0
 PENDING = 1
@@ -179,6 +179,9 @@ FUNCTIONS: Any = {
     "dpwa_error": (c_char_p, []),
     "dpwa_sockets": (c_int32, [POINTER(POINTER(c_uint8)), POINTER(c_int32)]),
     "dpwa_worker_info": (c_int32, [POINTER(Options), POINTER(c_int32), POINTER(c_int32), POINTER(c_int32)]),
+    "dpwa_take_rank": (c_int32, [POINTER(Options), c_char_p, c_int32, c_char_p, c_char_p, c_double, POINTER(c_char_p), POINTER(c_char_p)]),
+    "dpwa_release_rank": (c_int32, []),
+    "dpwa_load_weights": (c_int32, [c_char_p, POINTER(Tensor), c_int32, c_int32, c_int32, POINTER(Memory)]),
     "dpwa_open": (c_int32, [POINTER(Options), POINTER(Tensor), c_int32, POINTER(c_uint8), POINTER(c_int64)]),
     "dpwa_accepts": (c_int32, [c_int64, c_char_p, POINTER(c_int32)]),
     "dpwa_arrived": (c_int32, [c_int64, c_int64]),

@@ -25,6 +25,21 @@ def named_parameters(net: torch.nn.Module) -> Iterator[tuple[str, torch.nn.Param
     return ((plain_name(net, name), parameter) for name, parameter in net.named_parameters())
 
 
+def as_module(net: Any) -> torch.nn.Module:
+    """Returns a model, or a list of models, as one module without wrappers."""
+    return torch.nn.ModuleList(map(unwrap, net)) if isinstance(net, (list, tuple)) else unwrap(net)
+
+
+def named_tensors(net: torch.nn.Module, with_tied: bool = False) -> dict[str, torch.Tensor]:
+    """Returns the parameters and the persistent buffers. A tied parameter has only its first name, unless ``with_tied`` is set."""
+    tensors: dict[str, torch.Tensor] = dict(named_parameters(net))
+    for prefix, module in net.named_modules():
+        for name, tensor in ({**module._parameters, **module._buffers} if with_tied else module._buffers).items():
+            if tensor is not None and name not in module._non_persistent_buffers_set:
+                tensors[plain_name(net, f"{prefix}.{name}" if prefix else name)] = tensor
+    return tensors
+
+
 def plain_name(net: Any, name: str) -> str:
     """Returns the name of a tensor or a module without the parts that wrappers have added."""
     if "_mod" not in name and "module" not in name:

@@ -20,7 +20,7 @@ from ..worker import Worker
 from ._async_staging import AsyncStaging
 from ._averages import MovingAverages
 from ._changes import FrozenWatch, LoadHooks
-from ._names import find, named_parameters, plain_name, unwrap
+from ._names import as_module, find, named_parameters, named_tensors, plain_name
 from ._optimizers import Optimizers
 from ._shards import shard_of
 from ._staging import Staging
@@ -87,7 +87,7 @@ class DpwaPyTorchAdapter(Worker):
                  include_frozen: bool = False, same_start: bool = False, ema: Sequence[Any] = (),
                  optimizer: torch.optim.Optimizer | Sequence[torch.optim.Optimizer] | None = None,
                  method: str | OneWayMethod | None = None) -> None:
-        self._net = torch.nn.ModuleList(map(unwrap, net)) if isinstance(net, (list, tuple)) else unwrap(net)
+        self._net = as_module(net)
         self._steps = 0
         self._seen: list[tuple[str, int, bool, torch.Size]] = []
         #: the exchanged tensors that were in the model at the last scan
@@ -191,12 +191,7 @@ class DpwaPyTorchAdapter(Worker):
 
     def _tensors(self) -> dict[str, torch.Tensor]:
         """Returns all current tensors of the model, including any that were replaced since the last call."""
-        tensors: dict[str, torch.Tensor] = dict(named_parameters(self._net))
-        for prefix, module in self._net.named_modules():
-            for name, buffer in module._buffers.items():
-                if buffer is not None and name not in module._non_persistent_buffers_set:
-                    tensors[plain_name(self._net, f"{prefix}.{name}" if prefix else name)] = buffer
-        return {**tensors, **{name: get() for name, get in self._averages.outside.items()}}
+        return {**named_tensors(self._net), **{name: get() for name, get in self._averages.outside.items()}}
 
     def _report_load(self) -> None:
         if self._hooks.take():
@@ -317,6 +312,12 @@ class DpwaPyTorchAdapter(Worker):
 
     def _has_parameter(self, name: str) -> bool:
         return isinstance(find(self._net, name.split(".")), torch.nn.Parameter)
+
+
+def describe_tensors(tensors: dict[str, torch.Tensor]) -> list[ModelTensor]:
+    """Describes the tensors of a model that is not training."""
+    return _with_metal_addresses([_describe(n, t, False, False, "is sharded" if _is_sharded(t) else None) for n, t in tensors.items()],
+                                 tensors)
 
 
 def _report_arrival(engine: ctypes.CDLL, worker: int, ticket: int) -> None:

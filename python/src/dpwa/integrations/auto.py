@@ -95,7 +95,9 @@ def _lightning_arguments(package: str, given: dict[str, Any]) -> dict[str, Any]:
     if (is_ddp or ranks > 1) and not identity.has_process_group():
         # A script for DDP may call torch.distributed. A group of one process gives it the right answers.
         identity.choose_island(False)
-        torch.distributed.init_process_group(store=torch.distributed.HashStore(), rank=0, world_size=1)
+        needs_gloo = given.get("accelerator") == "cpu" or not torch.distributed.is_nccl_available()
+        backend = getattr(strategy, "process_group_backend", None) or ("gloo" if needs_gloo else None)
+        torch.distributed.init_process_group(backend, store=torch.distributed.HashStore(), rank=0, world_size=1)
     return {"devices": 1, "strategy": lightning.DpwaStrategy(**options())}
 
 

@@ -1,6 +1,7 @@
 using System.Net;
 using Dpwa.Cli.Output;
 using Dpwa.Hosting;
+using Dpwa.Transport.Sockets;
 
 namespace Dpwa.Cli.Run.Machine;
 

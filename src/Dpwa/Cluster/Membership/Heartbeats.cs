@@ -410,9 +410,12 @@ internal sealed class Heartbeats
         TrainingTime = entry.TrainingTime,
         OwnSamples = entry.OwnSamples,
 
-        // Each resume counts a reset, but a process without a step has nothing more to lose.
-        Resets = entry.Resets - (entry.Id == _endpoint.Id && !_record.HasStepped ? 1 : 0),
+        // Each resume counts a reset, but a process without a step has nothing more to lose, nor has one that is in this model.
+        Resets = entry.Resets - ((entry.Id == _endpoint.Id && !_record.HasStepped) || IsMerged(entry) ? 1 : 0),
     };
+
+    private bool IsMerged(WorkerEntry entry) => View.Self is { HoldsModel: true, Announced.Shares: var shares }
+        && shares.TryGetValue(entry.Id, out FinalShare share) && share.Contribution == Contribution.Merged;
 
     private void BeginBy(TimeSpan time) => _record.BeganAt = time < _record.BeganAt ? time : _record.BeganAt;
 

@@ -178,7 +178,7 @@ internal static class RecordFormat
             return;
         writer.Text(entry.Host);
         Write(ref writer, entry.TrainingTime);
-        writer.Number(Math.Min(entry.Resets, ushort.MaxValue));
+        writer.Number(Math.Clamp(entry.Resets + 1, 0, ushort.MaxValue));
     }
 
     private static WorkerEntry ReadEntry(ref WireReader reader)
@@ -210,7 +210,7 @@ internal static class RecordFormat
         {
             Host = ReadHost(ref reader),
             TrainingTime = ReadTime(ref reader),
-            Resets = (int)reader.Number(ushort.MaxValue),
+            Resets = (int)reader.Number(ushort.MaxValue) - 1,
         };
     }
 

@@ -89,6 +89,7 @@ internal sealed record WorkerEntry(string Name, int Rank)
     public int KnownSaves { get; init; }
 
     /// <summary>The number of times that the worker has lost its unsent updates, by a restart or a state transfer.</summary>
+    /// <remarks>A resume adds one, so a checkpoint that has those updates stores one less, down to -1.</remarks>
     public int Resets { get; init; }
 
     /// <summary>The steps that the worker has taken in this run, including those before a restart.</summary>

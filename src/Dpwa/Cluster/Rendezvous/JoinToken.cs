@@ -35,6 +35,22 @@ internal sealed class JoinToken(byte[] key, int workers, IReadOnlyList<WorkerAdd
     /// <summary>The name of the cluster. It does not reveal the key.</summary>
     public string Cluster => $"training-{Convert.ToHexStringLower(SHA256.HashData(key), 0, 6)}";
 
+    /// <summary>Returns the token of a new run, with a method or the default one.</summary>
+    /// <exception cref="DpwaJoinException">There are too many workers.</exception>
+    public static JoinToken Create(int workers, string? method, params IEnumerable<WorkerAddress> addresses)
+    {
+        if (workers > WorkerNames.MaxWorkers)
+            throw new DpwaJoinException($"--workers must be at most {WorkerNames.MaxWorkers} for a run with a token.");
+        if (workers > GossipMethods.MaxOneWayWorkers && method is not (GossipMethods.AdPsgd or GossipMethods.Pull))
+        {
+            throw new DpwaJoinException(
+                $"--workers must be at most {GossipMethods.MaxOneWayWorkers}, because each worker sends to all others. "
+                + "For more workers on a fast network, use 'dpwa run --invite --method ad-psgd'.");
+        }
+
+        return Of(NewKey(), workers, addresses)!;
+    }
+
     /// <summary>Returns a random key, in hexadecimal.</summary>
     public static string NewKey() => RandomNumberGenerator.GetHexString(2 * KeyBytes, lowercase: true);
 

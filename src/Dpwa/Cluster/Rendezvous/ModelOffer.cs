@@ -7,10 +7,18 @@ namespace Dpwa.Cluster.Rendezvous;
 /// <param name="Run">See <see cref="RunId.Number"/>.</param>
 /// <param name="Work">The steps of all workers that it contains.</param>
 /// <param name="Final">The identity of a final model in its saver; otherwise, <c>default</c>.</param>
-/// <param name="Revision">Orders final models with the same nonce: another saver may step in, and a trainer may load its best one.</param>
+/// <param name="Revision">
+/// Orders final models with the same nonce: another saver may step in, and a trainer may load its best one. Other models have 0, or 1 if
+/// they are the last mean of an interrupted run.
+/// </param>
 internal readonly record struct ModelOffer(byte Run, long Work, FinalId Final = default, int Revision = 0)
 {
     public bool IsFinal => Final != default;
+
+    /// <summary>Whether the model no longer changes, and its worker stays only until the relay has it.</summary>
+    public bool IsMerged => IsFinal || Revision > 0;
+
+    private (long, long) Order => IsFinal ? (Revision, Work) : (Work, Revision);
 
     public static ModelOffer Read(ref WireReader reader) =>
         new(reader.Fixed<byte>(), reader.Number(long.MaxValue), FinalId.Read(ref reader), (int)reader.Number(int.MaxValue));
@@ -26,7 +34,7 @@ internal readonly record struct ModelOffer(byte Run, long Work, FinalId Final = 
     /// <summary>Returns true if a relay should replace another model with this one; otherwise, false.</summary>
     public bool Supersedes(in ModelOffer other) => Run == other.Run || Run == 0 || other.Run == 0
         ? Final.Nonce == other.Final.Nonce
-            ? (Revision, Work).CompareTo((other.Revision, other.Work)) > 0
+            ? Order.CompareTo(other.Order) > 0
             : Final.IsBetterThan(other.Final)
         : new RunId { Number = other.Run }.Precedes(new() { Number = Run });
 }

@@ -34,7 +34,7 @@ internal sealed class CheckpointFile : IDisposable
         _path = path;
         try
         {
-            _file = new FileStream(path, FileMode.Open, FileAccess.Read, FileShare.Read, bufferSize: 0, FileOptions.SequentialScan);
+            _file = new(path, FileMode.Open, FileAccess.Read, FileShare.Read | FileShare.Delete, bufferSize: 0, FileOptions.SequentialScan);
         }
         catch (Exception e) when (e is FileNotFoundException or DirectoryNotFoundException)
         {
@@ -56,7 +56,7 @@ internal sealed class CheckpointFile : IDisposable
                 offset += tensor.ByteLength;
             }
 
-            Tensors = header.Tensors[..^1];
+            Tensors = header.Tensors.Remove(CheckpointHeader.Digest);
         }
         catch (Exception e)
         {
@@ -85,7 +85,9 @@ internal sealed class CheckpointFile : IDisposable
     /// <param name="tensors">The tensors.</param>
     /// <param name="texts">The library's metadata.</param>
     /// <param name="notes">The user's metadata.</param>
-    /// <param name="hasDigest">false to leave the checksum out, which other programs would take for a tensor of the model.</param>
+    /// <param name="hasDigest">
+    /// false to put the checksum into the metadata, because other programs would take it for a weight. The tensors are then read twice.
+    /// </param>
     /// <param name="mode">The permissions; null for those of an earlier file, or the usual ones.</param>
     /// <exception cref="ArgumentException">A name is reserved or used twice, or the file could not be read back.</exception>
     /// <exception cref="DpwaCheckpointException">The file cannot be written. An earlier one is unchanged.</exception>
@@ -103,17 +105,23 @@ internal sealed class CheckpointFile : IDisposable
 
         // Larger elements first, so that all are aligned, as some readers that map the file require.
         LiveTensor[] ordered = [.. tensors.OrderByDescending(tensor => tensor.Stored.ElementSize)];
+        ImmutableArray<StoredTensor> stored = [.. ordered.Select(tensor => tensor.Stored)];
+        using var hash = IncrementalHash.CreateHash(HashAlgorithmName.SHA256);
+        if (!hasDigest)
+        {
+            Array.ForEach(ordered, tensor => tensor.Save(bytes => hash.AppendData(bytes)));
+            texts = texts.Append(new(CheckpointHeader.Digest.Name, Convert.ToHexStringLower(hash.GetHashAndReset())));
+        }
+
         var header = new CheckpointHeader(
-            [.. ordered.Select(tensor => tensor.Stored), CheckpointHeader.Digest],
+            hasDigest ? stored.Add(CheckpointHeader.Digest) : stored,
             texts.Concat(notes ?? new Dictionary<string, string>()).ToDictionary(StringComparer.Ordinal));
         byte[] json = header.Encode();
         ThrowIfUnreadable(path, header, json);
-        json = hasDigest ? json : (header with { Tensors = header.Tensors[..^1] }).Encode();
 
         DurableFile? file = null;
         try
         {
-            using var hash = IncrementalHash.CreateHash(HashAlgorithmName.SHA256);
             using (file = new DurableFile(path, mode))
             {
                 long written = 0;
@@ -160,10 +168,10 @@ internal sealed class CheckpointFile : IDisposable
     /// Loads all of these tensors, or changes nothing if there is any reason to reject the file.
     /// </summary>
     /// <param name="tensors">The tensors.</param>
-    /// <param name="skipsReserved">true to ignore other tensors if they are the library's.</param>
+    /// <param name="ignores">Returns true for the names of other tensors that the file may have; null if it may have none.</param>
     /// <exception cref="DpwaCheckpointException">The file does not fit; the message lists the reasons. Or the disk has
     /// failed since the file was verified.</exception>
-    public void Load(IReadOnlyCollection<LiveTensor> tensors, bool skipsReserved = false)
+    public void Load(IReadOnlyCollection<LiveTensor> tensors, Predicate<string>? ignores = null)
     {
         var left = Tensors.ToDictionary(tensor => tensor.Name, StringComparer.Ordinal);
         foreach (StoredTensor expected in tensors.Select(tensor => tensor.Stored))
@@ -176,7 +184,7 @@ internal sealed class CheckpointFile : IDisposable
 
         foreach (StoredTensor tensor in left.Values)
         {
-            if (!skipsReserved || !tensor.Name.StartsWith(Reserved, StringComparison.Ordinal))
+            if (ignores?.Invoke(tensor.Name) is not true)
                 Refuse($"unexpected tensor {tensor}");
         }
 
@@ -239,19 +247,24 @@ internal sealed class CheckpointFile : IDisposable
         var header = CheckpointHeader.Parse(json, dataLength);
 
         using var hash = IncrementalHash.CreateHash(HashAlgorithmName.SHA256);
-        hash.AppendData(start);
-        hash.AppendData(json);
+        string? inMetadata = header.Texts.GetValueOrDefault(CheckpointHeader.Digest.Name);
+        Span<byte> stored = stackalloc byte[inMetadata is null ? SHA256.HashSizeInBytes : 0];
+        if (inMetadata is null)
+        {
+            hash.AppendData(start);
+            hash.AppendData(json);
+        }
+
         byte[] chunk = new byte[(int)Math.Min(1 << 20, dataLength)];
-        for (long left = dataLength - SHA256.HashSizeInBytes; left > 0; left -= chunk.Length)
+        for (long left = dataLength - stored.Length; left > 0; left -= chunk.Length)
         {
             Span<byte> next = chunk.AsSpan(0, (int)Math.Min(chunk.Length, left));
             _file.ReadExactly(next);
             hash.AppendData(next);
         }
 
-        Span<byte> stored = stackalloc byte[SHA256.HashSizeInBytes];
         _file.ReadExactly(stored);
-        return hash.GetHashAndReset().AsSpan().SequenceEqual(stored)
+        return Convert.ToHexStringLower(hash.GetHashAndReset()) == (inMetadata ?? Convert.ToHexStringLower(stored))
             ? header
             : throw new FormatException("is corrupted: its SHA-256 checksum does not match its content");
     }

@@ -8,7 +8,8 @@ namespace Dpwa.Run.Checkpoints;
 /// <summary>
 /// The header of a safetensors file:
 /// <c>{"__metadata__": {text: text}, name: {"dtype": text, "shape": [integers], "data_offsets": [begin, end]}}</c>.
-/// The tensors cover the data after it without gaps. In our files, the last one is <see cref="Digest"/>.
+/// The tensors cover the data after it without gaps. In our files, the last one is <see cref="Digest"/>, or else a metadata
+/// entry of that name has the SHA-256 of the data.
 /// </summary>
 internal sealed record CheckpointHeader(ImmutableArray<StoredTensor> Tensors, IReadOnlyDictionary<string, string> Texts)
 {
@@ -88,7 +89,7 @@ internal sealed record CheckpointHeader(ImmutableArray<StoredTensor> Tensors, IR
         string problem = end > dataLength ? "incomplete" : "too long";
         if (end != dataLength)
             throw new FormatException($"is {problem}: its tensors have {end} bytes, but the file contains {dataLength}");
-        if (tensors.LastOrDefault().Tensor != Digest)
+        if (tensors.LastOrDefault().Tensor != Digest && !texts.ContainsKey(Digest.Name))
             throw new FormatException($"does not end with its checksum, {Digest}");
         return new([.. tensors.Select(tensor => tensor.Tensor)], texts);
     }

@@ -1,5 +1,6 @@
 using System.Collections.Immutable;
 using Dpwa.Tensors;
+using Dpwa.Tensors.Selection;
 
 namespace Dpwa.Run.Checkpoints;
 
@@ -24,6 +25,10 @@ internal enum StoredType
 /// <summary>The description of a tensor in a checkpoint. The elements are stored row-major.</summary>
 internal sealed record StoredTensor(string Name, StoredType Type, ImmutableArray<long> Shape)
 {
+    /// <summary>PyTorch's name of each <see cref="StoredType"/>.</summary>
+    private static readonly string[] TorchTypes =
+        ["bool", "uint8", "int8", "uint16", "int16", "uint32", "int32", "uint64", "int64", "float16", "bfloat16", "float32", "float64"];
+
     public int ElementSize => Type switch
     {
         StoredType.BOOL or StoredType.U8 or StoredType.I8 => 1,
@@ -34,6 +39,15 @@ internal sealed record StoredTensor(string Name, StoredType Type, ImmutableArray
 
     /// <exception cref="OverflowException">The size exceeds the range of a 64-bit number.</exception>
     public long ByteLength => Shape.Aggregate((long)ElementSize, (product, dimension) => checked(product * dimension));
+
+    /// <exception cref="ArgumentException">The tensor cannot be stored.</exception>
+    public static StoredTensor Of(ModelTensor tensor)
+    {
+        int type = Array.IndexOf(TorchTypes, tensor.Type);
+        return (tensor.FrameworkProblem ?? (type < 0 ? $"has elements of type {tensor.Type}" : null)) is { } problem
+            ? throw new ArgumentException($"Tensor '{tensor.Name}' cannot be saved or loaded: it {problem}.")
+            : new(tensor.Name, (StoredType)type, [.. tensor.Shape]);
+    }
 
     public bool Equals(StoredTensor? other) => other is not null && ToString() == other.ToString();
 
@@ -55,6 +69,14 @@ internal delegate void CopyElements(Span<byte> elements);
 /// <param name="Load">Passes buffers for all elements to the function to fill, in the same way.</param>
 internal sealed record LiveTensor(StoredTensor Stored, Action<CopyElements> Save, Action<CopyElements> Load)
 {
+    /// <summary>Passes native memory in pieces that a span can hold.</summary>
+    public static unsafe void Copy(nint address, long length, CopyElements copy)
+    {
+        const int piece = 1 << 30;
+        for (long at = 0; at < length; at += piece)
+            copy(new((byte*)address + at, (int)Math.Min(piece, length - at)));
+    }
+
     /// <summary>Returns the tensors of a parameter set, after its <see cref="IParameterSet.Load"/>.</summary>
     public static IEnumerable<LiveTensor> Of(IParameterSet parameters) => Of(parameters.Layout, (i, copy) => copy(parameters.Segment(i)));
 

@@ -23,6 +23,9 @@ internal sealed class RunEnd(
 
     private TrainerWait? _wait;
 
+    /// <summary>The training thread replaces the request if the worker is preempted while it waits.</summary>
+    public EndRequest Request { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); } = request;
+
     public OwnContribution Own => own;
 
     /// <summary>The entry with the final model that this worker has accepted or made; null if there is none.</summary>
@@ -37,7 +40,7 @@ internal sealed class RunEnd(
     public string[] CutOffFrom { get; private set; } = [];
 
     /// <summary>The time at which this worker's model has stopped changing; null before that.</summary>
-    public TimeSpan? MergeBegan { get; private set; }
+    private TimeSpan? MergeBegan { get; set; }
 
     /// <summary>The record without the final models that this worker rejects, and without the savers that have timed out.</summary>
     public RecordView Record
@@ -78,17 +81,18 @@ internal sealed class RunEnd(
     {
         if (own.Residual is { } residual)
             heartbeats.Pace(residual.UsualRate);
-        while (method.IsSending && !request.IsLeaving)
+
+        // Preempted peers wait only two seconds for each other.
+        for (TimeSpan limit = context.Now + TimeToSpread; method.IsSending && (!Request.IsLeaving || context.Now < limit);)
             await context.PauseAsync(ShortPause).ConfigureAwait(false);
         Apply(EndEvent.LoopEnded);
-        heartbeats.AwaitSilent(!request.IsLeaving);
+        heartbeats.AwaitSilent(!Request.IsLeaving);
 
         // Finishing triggers another connection attempt to dead peers. Give it time, because the network may have recovered.
         if (heartbeats.View.Gone.Any(peer => peer.Stage != RunStage.Left))
             await context.PauseAsync(heartbeats.Interval).ConfigureAwait(false);
 
-        _wait = new(context, heartbeats, request);
-        while (heartbeats.View is var seen && !context.IsClosing && !GivesUp(Record) && !await TryEndAsync().ConfigureAwait(false))
+        while (heartbeats.View is var seen && !context.IsClosing && !GivesUp() && !await TryEndAsync().ConfigureAwait(false))
             await heartbeats.WhenChangedAsync(seen).ConfigureAwait(false);
 
         // All peers need a dense mean, and a program may exit without closing its worker.
@@ -104,9 +108,17 @@ internal sealed class RunEnd(
             await MergeAsync(Result!.Id.Nonce, mayWrite: static () => true).ConfigureAwait(false);
     }
 
-    private bool GivesUp(RecordView record)
+    private bool GivesUp()
     {
-        if (_wait!.IsStranded(record))
+        // Peers that are preempted at the same moment need their time to arrive, so the wait begins again.
+        if (!ReferenceEquals(_wait?.Request, Request))
+        {
+            _wait = new(context, heartbeats, Request);
+            heartbeats.AwaitSilent(!_wait.Request.IsLeaving);
+        }
+
+        RecordView record = Record;
+        if (_wait.IsStranded(record))
             CutOffFrom = [.. record.CutOff.OrderBy(peer => peer.Rank).Select(peer => peer.Name)];
         return CutOffFrom is not [] || watch.EndedBy is not null || _wait.MayLeave(record);
     }
@@ -127,7 +139,7 @@ internal sealed class RunEnd(
         // The model is saved, but out of reach.
         if (record.Saved is not null)
             return true;
-        bool skipsStragglers = own.Residual is not null && !request.IsNonIid && Ledger.IsFull;
+        bool skipsStragglers = own.Residual is not null && !Request.IsNonIid && Ledger.IsFull;
         if (_wait!.IsOver(record, skipsStragglers) && Apply(EndEvent.MergeIsDue, record) == RunStage.Main)
             await MergeAsync(author?.Announced!.Id.Nonce, mayWrite: KeepsRole).ConfigureAwait(false);
         return Result is not null;
@@ -144,11 +156,11 @@ internal sealed class RunEnd(
     {
         await FreezeAsync().ConfigureAwait(false);
         FinalModel final = author.Announced!;
-        bool needsWeights = request.WantsModel || own.Residual is null || Ledger.Progress < FarBehind * final.Id.Progress
+        bool needsWeights = Request.WantsModel || own.Residual is null || Ledger.Progress < FarBehind * final.Id.Progress
             || final.Shares.GetValueOrDefault(context.Id).Contribution is Contribution.Outlier or Contribution.Silent;
         if (needsWeights && !await download.TryAsync(final).ConfigureAwait(false))
         {
-            if (!request.IsLeaving && !Record.Live.Any(peer => peer.Id == author.Id && peer.HoldsModel))
+            if (!Request.IsLeaving && !Record.Live.Any(peer => peer.Id == author.Id && peer.HoldsModel))
                 return false;
             context.Log.Visible.FinalModelNotDelivered();
         }
@@ -168,7 +180,7 @@ internal sealed class RunEnd(
         await FreezeAsync().ConfigureAwait(false);
 
         // Any peer may have work that the final model must not lack.
-        bool needsAll = request.IsNonIid || (!Ledger.IsFull && (own.Residual is null || (Ledger.Plan.Exists && Record.Stop is null)));
+        bool needsAll = Request.IsNonIid || (!Ledger.IsFull && (own.Residual is null || (Ledger.Plan.Exists && Record.Stop is null)));
         FinalModel? final = clock.Final?.Id.Progress >= Ledger.Progress ? clock.Final : null;
         if (final is null && await average.RunAsync(needsAll, mayWrite).ConfigureAwait(false) is { } verdicts)
         {
@@ -176,7 +188,7 @@ internal sealed class RunEnd(
             var id = new FinalId(nonce ?? context.Nonce((ulong)clock.Step) | 1, Ledger.Progress, workers, Ledger.IsFull);
             final = Summaries.Describe(id, heartbeats.ViewWithCounts(), Ledger, verdicts, method) with
             {
-                Totals = new(heartbeats.Age, context.Now - MergeBegan!.Value, request.Loss ?? double.NaN),
+                Totals = new(heartbeats.Age, context.Now - MergeBegan!.Value, Request.Loss ?? double.NaN),
             };
         }
 

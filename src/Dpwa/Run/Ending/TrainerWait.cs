@@ -17,6 +17,8 @@ internal sealed class TrainerWait(WorkerContext context, Heartbeats heartbeats, 
     private readonly WorkerEntry[] _known = heartbeats.View.Live;
     private TimeSpan? _strandedAt;
 
+    public EndRequest Request => request;
+
     /// <summary>Whether the wait has timed out. Peers that finish at the same moment get a heartbeat interval to announce it.</summary>
     public bool HasExpired => Elapsed >= request.Wait && Elapsed >= heartbeats.Interval;
 

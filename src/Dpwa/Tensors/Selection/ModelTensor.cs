@@ -53,9 +53,7 @@ internal sealed record ModelTensor(string Name, TensorKind Kind, string Type, lo
     /// and some models register them as frozen parameters.
     /// </summary>
     public bool IsStatistic =>
-        Kind == TensorKind.Statistic
-        || (Kind is TensorKind.Buffer or TensorKind.FrozenParameter
-            && Name[(Name.LastIndexOf('.') + 1)..] is "running_mean" or "running_var");
+        Kind == TensorKind.Statistic || (Kind is TensorKind.Buffer or TensorKind.FrozenParameter && IsStatisticName(Name));
 
     public bool IsFrozen => Kind == TensorKind.FrozenParameter && !IsStatistic;
 
@@ -71,6 +69,8 @@ internal sealed record ModelTensor(string Name, TensorKind Kind, string Type, lo
         : Element is null ? $"has elements of type {Type}, which Dpwa cannot exchange"
         : Shape.Zip(Strides).Any(d => d.First > 1 && d.Second == 0) ? "is expanded: several of its elements share the same memory location"
         : null;
+
+    public static bool IsStatisticName(string name) => name[(name.LastIndexOf('.') + 1)..] is "running_mean" or "running_var";
 
     /// <summary>Returns the description for the layout, before large tensors are split.</summary>
     public TensorInfo Describe(TensorRole role) => new(Name, [.. Shape], Element!.Value, role);

@@ -1,6 +1,7 @@
 using System.Net;
 using Dpwa.Cli.Run.Machine;
 using Dpwa.Cli.Tests.Support;
+using Dpwa.Transport.Sockets;
 using Microsoft.Extensions.Time.Testing;
 
 namespace Dpwa.Cli.Tests.Run.Machine;

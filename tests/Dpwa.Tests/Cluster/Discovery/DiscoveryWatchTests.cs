@@ -4,6 +4,7 @@ using Dpwa.Cluster.Discovery;
 using Dpwa.Simulation.Machines;
 using Dpwa.Tests.Shared;
 using Dpwa.Tests.Support;
+using Dpwa.Transport.Sockets;
 using Microsoft.Extensions.Time.Testing;
 
 namespace Dpwa.Tests.Cluster.Discovery;
@@ -179,7 +180,7 @@ public sealed class DiscoveryWatchTests : IDisposable
     public async Task A_restarted_worker_waits_for_the_first_worker_list()
     {
         // A folder in the place of the worker's own file makes its discovery fail.
-        int port = Cli.Run.Machine.FreePorts.FindRange(IPAddress.Loopback, 1);
+        int port = FreePorts.FindRange(IPAddress.Loopback, 1);
         DirectoryInfo obstacle = Directory.CreateDirectory(_directory[$"back@127.0.0.1@{port}"]);
         DpwaOptions options = new() { Discovery = new() { Folder = _directory.Location }, TimeProvider = _time };
         await using DpwaConnection other = new("other", options with { Workers = [new("other", "127.0.0.1", 0)] });

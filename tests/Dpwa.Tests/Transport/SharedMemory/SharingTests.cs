@@ -2,10 +2,10 @@ using System.Diagnostics;
 using System.Globalization;
 using System.Net;
 using System.Runtime.Versioning;
-using Dpwa.Cli.Run.Machine;
 using Dpwa.Tests.Shared;
 using Dpwa.Tests.Support;
 using Dpwa.Transport.SharedMemory;
+using Dpwa.Transport.Sockets;
 
 namespace Dpwa.Tests.Transport.SharedMemory;
 

@@ -1,5 +1,4 @@
 using System.Net;
-using Dpwa.Cli.Run.Machine;
 using Dpwa.Transport.Sockets;
 
 namespace Dpwa.Tests.Transport.Sockets;

@@ -1,0 +1,14 @@
+namespace Dpwa;
+
+/// <summary>The news between a worker and its <see cref="DpwaRendezvous"/>. With a launcher, files and signals carry them.</summary>
+internal sealed class HeldRank
+{
+    /// <summary>Completes when another machine has taken over the rank.</summary>
+    public required Task Lost { get; init; }
+
+    /// <summary>Whether the relay keeps a model of the run.</summary>
+    public bool RelayHasModel { get; set; }
+
+    /// <summary>The summary of the worker's latest run; null until its final merge.</summary>
+    public RunSummary? Summary { get; set; }
+}

@@ -1,0 +1,51 @@
+using Dpwa.Cluster.Rendezvous;
+using Dpwa.Configuration;
+
+namespace Dpwa.Joining;
+
+/// <summary>Waits for the other machines. Without that, a short run could end before the user has pasted the token.</summary>
+internal static class Gathering
+{
+    public static readonly TimeSpan DefaultWait = TimeSpan.FromMinutes(5);
+
+    private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(50), ReportAfter = TimeSpan.FromSeconds(1.5);
+
+    /// <summary>Waits until all ranks are held or a machine has started its workers, and reports each worker that joins.</summary>
+    /// <param name="keeper">Has the answers of the run.</param>
+    /// <param name="workers">The world size.</param>
+    /// <param name="wait">The time after which the training begins without the others; null to let the run decide.</param>
+    /// <param name="isGathering">See <see cref="RankSearch.IsGathering"/>.</param>
+    /// <param name="say">Receives the messages for the user.</param>
+    /// <param name="ct">Ends the wait.</param>
+    /// <exception cref="DpwaJoinException">The run has stopped answering before it began.</exception>
+    public static async Task WaitAsync(
+        LeaseKeeper keeper, int workers, TimeSpan? wait, bool isGathering, Action<string> say, CancellationToken ct)
+    {
+        TimeSpan limit = wait ?? (isGathering ? DefaultWait : TimeSpan.Zero);
+        HashSet<int> present = [.. keeper.Leases.Select(lease => lease.Rank)];
+        long start = keeper.Time.GetTimestamp();
+        bool hasSaidWait = false;
+        for (; !ct.IsCancellationRequested && !keeper.Lost.IsCompleted; await Task.Delay(Pause, keeper.Time, CancellationToken.None))
+        {
+            RankAnswer[] answers = [.. keeper.Replies.Select(reply => reply.Answer).OfType<RankAnswer>()];
+            IEnumerable<int> held = answers.SelectMany(answer => answer.Held.Index()).Where(rank => rank.Item).Select(rank => rank.Index);
+            bool hasStarted = answers.Any(answer => answer.HasStarted);
+            foreach (int rank in held.Where(rank => (hasSaidWait || !hasStarted) && present.Add(rank)))
+                say($"{WorkerNames.NameOf(rank)} joined ({present.Count} of {workers} workers).");
+            if (hasStarted || present.Count >= workers) return;
+
+            if (keeper.Replies.Count == 0 && wait != TimeSpan.Zero) continue;
+            TimeSpan waited = keeper.Time.GetElapsedTime(start);
+            if (waited >= limit && limit > TimeSpan.Zero && answers is [])
+                throw new DpwaJoinException($"Cannot join the run: {RunContacts.Explain(keeper.Replies.First())}");
+            if (waited >= limit)
+            {
+                say($"The run starts with {present.Count} of {workers} workers. The others can still join later.");
+                return;
+            }
+
+            if (!hasSaidWait && (hasSaidWait = waited > ReportAfter))
+                say($"Waiting up to {limit.TotalSeconds:0} s for the other workers to join. Pass --wait 0 to start immediately.");
+        }
+    }
+}

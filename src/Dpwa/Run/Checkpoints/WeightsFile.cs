@@ -1,0 +1,55 @@
+using System.Text.RegularExpressions;
+using Dpwa.Configuration;
+using Dpwa.Tensors.Selection;
+
+namespace Dpwa.Run.Checkpoints;
+
+/// <summary>
+/// Loads a model from any file that Dpwa writes. A pulled, kept or rescued one has only the exchanged tensors: no frozen parameters, few
+/// buffers, and tied weights only once.
+/// </summary>
+internal static partial class WeightsFile
+{
+    /// <summary>The name of torch's random state. A file that has it is a TorchSharp checkpoint, with all tensors of its model.</summary>
+    public const string RandomState = "dpwa.random.cpu";
+
+    /// <summary>Loads the tensors that the file has, or changes nothing if it does not fit.</summary>
+    /// <param name="file">The file.</param>
+    /// <param name="model">All parameters and persistent buffers of the model.</param>
+    /// <param name="open">Returns the memory for the tensor with an index.</param>
+    /// <param name="takesAverage">true to load the first moving average of each tensor that has one.</param>
+    /// <param name="isStrict">true to require the tensors that workers exchange by default.</param>
+    /// <exception cref="DpwaCheckpointException">The file does not fit.</exception>
+    public static void Load(CheckpointFile file, ModelTensor[] model, Func<int, LiveTensor> open, bool takesAverage, bool isStrict)
+    {
+        HashSet<string> names = [.. file.Tensors.Select(tensor => tensor.Name)], own = [.. model.Select(tensor => tensor.Name)];
+        ILookup<string, string> averages = names.Except(own).Where(name => AverageSuffix().IsMatch(name)).Order(StringComparer.Ordinal)
+            .ToLookup(name => AverageSuffix().Replace(name, ""));
+        if (takesAverage && averages.Count == 0)
+            file.Refuse("it has no moving average");
+
+        // Of tied weights, the one in the file stands for all.
+        IEnumerable<ModelTensor> trained = model.Where(tensor => !tensor.IsFrozen).OrderBy(tensor => !names.Contains(tensor.Name));
+        string[] missing = [.. new TensorSelector(new([], []), includesFrozen: false).Usable(trained).Select(t => t.Name).Except(names)];
+        bool needsAll = isStrict && names.Contains(RandomState);
+        if (isStrict && !needsAll && missing is not [])
+            file.Refuse($"it lacks {Words.List(missing, most: 3)} (if the run froze or excluded these, load with 'strict' off)");
+
+        // Averages come last, because a tied weight has one under only one of its names.
+        IEnumerable<LiveTensor> targets =
+            from index in Enumerable.Range(0, model.Length)
+            let name = model[index].Name
+            where needsAll || names.Contains(name)
+            let source = takesAverage ? averages[name].FirstOrDefault(name) : name
+            orderby source != name
+            let target = open(index)
+            select target with { Stored = target.Stored with { Name = source } };
+        file.Load([.. targets], IsKnown);
+
+        bool IsKnown(string name) =>
+            own.Contains(name) || AverageSuffix().IsMatch(name) || name.StartsWith(CheckpointFile.Reserved, StringComparison.Ordinal);
+    }
+
+    [GeneratedRegex(@"\.ema\d*$")]
+    private static partial Regex AverageSuffix();
+}

@@ -1,0 +1,73 @@
+using System.Text.RegularExpressions;
+using Dpwa.Cli.Tests.Support;
+using Dpwa.Run.Checkpoints;
+
+namespace Dpwa.Cli.Tests.EndToEnd;
+
+/// <summary>Runs examples/Gpt as docs/spot.md does. Each machine has its own folder, so only the relay carries the model over.</summary>
+public sealed class GptTests : TokenTest
+{
+    /// <summary>The first workers would train for an hour, so that the test never kills them too late.</summary>
+    private const int ManyEpochs = 5000;
+
+    private static readonly string Program = Path.Combine(
+        AppContext.BaseDirectory.Replace(Path.Combine("tests", "Dpwa.Cli.Tests"), Path.Combine("examples", "Gpt")), "Gpt.dll");
+
+    [Fact]
+    public async Task New_workers_continue_after_all_were_killed_and_the_pulled_model_writes_the_savers_text()
+    {
+        File.WriteAllText(Folder["text"], string.Concat(Enumerable.Repeat("workers gossip with peers. ", 1500)));
+        string token = NewToken(workers: 2);
+        await using DpwaProcess relay = StartOn("relay", "relay", token, "--keep", "runs", "--save-every", "1");
+        await using (DpwaProcess lost = Train("lost", token, ManyEpochs))
+        {
+            Task saved = relay.Output.FirstAsync(line => Regex.IsMatch(line, @"Saved the model.*\([\d,]{2,} steps"));
+            Assert.Same(saved, await Task.WhenAny(saved, lost.ExitCodeAsync()));
+        }
+
+        int done = (int)(ManyEpochs * double.Parse(await PullAsync(token, "dpwa.progress")));
+
+        await using DpwaProcess next = Train("next", token, done + 6);
+
+        Assert.Equal(0, await next.ExitCodeAsync());
+        Assert.Matches("continues.* relay", next.OutputText + next.ErrorText);
+        Assert.Equal("true", await PullAsync(token, "dpwa.final"));
+        string kept = Directory.GetFiles(Folder["runs"], "*.safetensors", SearchOption.AllDirectories).MinBy(path => path.Length)!;
+        string[] texts = await Task.WhenAll(new[] { "next/gpt.safetensors", "pulled.safetensors", kept }.Select(SampleAsync));
+        Assert.Contains("gossip with peers", Assert.Single(texts.Distinct()));
+        Assert.Equal(WeightsIn(Folder["next/gpt.safetensors"]), WeightsIn(Folder["pulled.safetensors"]));
+    }
+
+    private static Dictionary<string, byte[]> WeightsIn(string path)
+    {
+        using var file = new CheckpointFile(path);
+        return file.Tensors.Where(one => !one.Name.StartsWith("dpwa.", StringComparison.Ordinal)).ToDictionary(one => one.Name, one =>
+        {
+            byte[] bytes = new byte[one.ByteLength];
+            file.ReadStart(one, bytes);
+            return bytes;
+        });
+    }
+
+    private DpwaProcess Train(string machine, string token, int epochs) => DpwaProcess.StartCommand(
+        Directory.CreateDirectory(Folder[machine]).FullName, new(Home(machine)) { ["OMP_NUM_THREADS"] = "1" },
+        "dotnet", DpwaProcess.PathOf("Dpwa.Cli.dll"), "run", "--join", token, "--local", "2", "--no-pin", "--",
+        "dotnet", Program, "train", Folder["text"], $"{epochs}");
+
+    /// <summary>Returns an entry of the pulled file's metadata.</summary>
+    private async Task<string> PullAsync(string token, string key)
+    {
+        await using DpwaProcess pull = StartOn("home", "pull", token, "pulled.safetensors");
+        Assert.Equal(0, await pull.ExitCodeAsync());
+        using var file = new CheckpointFile(Folder["pulled.safetensors"]);
+        return file.Texts[key];
+    }
+
+    private async Task<string> SampleAsync(string model)
+    {
+        await using var sample =
+            DpwaProcess.StartCommand(Folder.Location, new() { ["OMP_NUM_THREADS"] = "1" }, "dotnet", Program, "sample", model, "work");
+        Assert.Equal(0, await sample.ExitCodeAsync());
+        return sample.OutputText;
+    }
+}
