@@ -7,9 +7,6 @@ namespace Dpwa.Cli.Tests.EndToEnd;
 /// <summary>Runs examples/Gpt as docs/spot.md does. Each machine has its own folder, so only the relay carries the model over.</summary>
 public sealed class GptTests : TokenTest
 {
-    /// <summary>The first workers would train for an hour, so that the test never kills them too late.</summary>
-    private const int ManyEpochs = 5000;
-
     private static readonly string Program = Path.Combine(
         AppContext.BaseDirectory.Replace(Path.Combine("tests", "Dpwa.Cli.Tests"), Path.Combine("examples", "Gpt")), "Gpt.dll");
 
@@ -19,15 +16,15 @@ public sealed class GptTests : TokenTest
         File.WriteAllText(Folder["text"], string.Concat(Enumerable.Repeat("workers gossip with peers. ", 1500)));
         string token = NewToken(workers: 2);
         await using DpwaProcess relay = StartOn("relay", "relay", token, "--keep", "runs", "--save-every", "1");
-        await using (DpwaProcess lost = Train("lost", token, ManyEpochs))
+        await using (DpwaProcess lost = Train("lost", token, hook: DpwaProcess.Worker))
         {
             Task saved = relay.Output.FirstAsync(line => Regex.IsMatch(line, @"Saved the model.*\([\d,]{2,} steps"));
             Assert.Same(saved, await Task.WhenAny(saved, lost.ExitCodeAsync()));
         }
 
-        int done = (int)(ManyEpochs * double.Parse(await PullAsync(token, "dpwa.progress")));
+        Assert.InRange(double.Parse(await PullAsync(token, "dpwa.progress")), 0.04, 0.5);
 
-        await using DpwaProcess next = Train("next", token, done + 6);
+        await using DpwaProcess next = Train("next", token, hook: "");
 
         Assert.Equal(0, await next.ExitCodeAsync());
         Assert.Matches("continues.* relay", next.OutputText + next.ErrorText);
@@ -49,10 +46,10 @@ public sealed class GptTests : TokenTest
         });
     }
 
-    private DpwaProcess Train(string machine, string token, int epochs) => DpwaProcess.StartCommand(
-        Directory.CreateDirectory(Folder[machine]).FullName, new(Home(machine)) { ["OMP_NUM_THREADS"] = "1" },
+    private DpwaProcess Train(string machine, string token, string hook) => DpwaProcess.StartCommand(
+        Directory.CreateDirectory(Folder[machine]).FullName, Home(machine),
         "dotnet", DpwaProcess.PathOf("Dpwa.Cli.dll"), "run", "--join", token, "--local", "2", "--no-pin", "--",
-        "dotnet", Program, "train", Folder["text"], $"{epochs}");
+        "env", "OMP_NUM_THREADS=1", $"DOTNET_STARTUP_HOOKS={hook}", "dotnet", Program, "train", Folder["text"]);
 
     /// <summary>Returns an entry of the pulled file's metadata.</summary>
     private async Task<string> PullAsync(string token, string key)
