@@ -94,11 +94,9 @@ class KeepingRelay(InFolder):
         self.start("relay", "relay", token, "--keep", "runs")
         self.await_line("relay", "listens")
 
-        first, late = (subprocess.run([sys.executable, "-c", NETWORK, token], capture_output=True, text=True, timeout=TIMEOUT,
-                                      env={**os.environ, "XDG_DATA_HOME": str(self.folder)}) for _ in range(2))
+        subprocess.run([sys.executable, "-c", NETWORK, token], check=True, timeout=TIMEOUT,
+                       env={**os.environ, "XDG_DATA_HOME": str(self.folder)})
 
-        self.assertEqual(0, first.returncode, first.stderr)
-        self.assertIn("The run 'own' is already complete", late.stderr)
         self.assertEqual(0, self.start("home", "pull", token, "--run", "own", "../pulled.safetensors").wait(TIMEOUT))
         for file in "pulled.safetensors", min(Path("relay").rglob("*.safetensors"), key=lambda path: len(path.name)):
             for ema, saved in enumerate(torch.load("saved.pt")):

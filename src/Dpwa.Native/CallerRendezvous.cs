@@ -1,6 +1,3 @@
-using Dpwa.Cluster.Launchers;
-using Dpwa.Storage;
-
 namespace Dpwa.Native;
 
 /// <summary>The arguments of <c>dpwa_take_rank</c> that identify a run. Without a token, it invites that many workers.</summary>
@@ -46,11 +43,9 @@ internal sealed class CallerRendezvous : IDisposable
         if (!_joining.IsCompletedSuccessfully)
             Dispose();
         DpwaRendezvous run = _joining.GetAwaiter().GetResult();
-        var store = new StateStore(run.Folder);
-        store.Write("dpwa.yaml", PublishedConfig.Format(run.Worker.Options));
         Rank = run.Worker.Options.HeldRank;
         return $"DPWA_NAME={run.Worker.Name}\nDPWA_RANK={run.Worker.Rank}\nDPWA_WORLD_SIZE={run.Worker.WorldSize}\n"
-            + $"DPWA_CONFIG={store.PathOf("dpwa.yaml")}";
+            + $"DPWA_CONFIG={run.ConfigFile}";
     }
 
     public void Dispose()

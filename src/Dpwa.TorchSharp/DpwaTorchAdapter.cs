@@ -4,6 +4,7 @@ using Dpwa.Configuration;
 using Dpwa.Monitoring;
 using Dpwa.Tensors.Selection;
 using Dpwa.TorchSharp.Binding;
+using Dpwa.TorchSharp.Checkpoints;
 using TorchSharp.Modules;
 using static TorchSharp.torch;
 
@@ -127,6 +128,7 @@ public sealed class DpwaTorchAdapter : IDisposable
         try
         {
             Connection = join(_parameters);
+            Order = WorldSize > 1 ? new(Connection.Worker) : null;
             _parameters.Log = Connection.Worker.Log;
             if (WorldSize > 1 && typeof(Tensor).Assembly.GetCustomAttribute<DebuggableAttribute>() is not { IsJITOptimizerDisabled: true })
                 Connection.Worker.Log.TorchSharpIsUnprotected();
@@ -143,6 +145,9 @@ public sealed class DpwaTorchAdapter : IDisposable
 
     /// <summary>The underlying connection. It has the progress of the run, the state of the peers, and early stopping.</summary>
     public DpwaConnection Connection { get; }
+
+    /// <summary>The order of the checkpoints; null without peers.</summary>
+    internal CheckpointOrder? Order { get; }
 
     /// <summary>The tensors of the moving averages.</summary>
     internal IEnumerable<(string Name, Tensor Tensor)> Averages =>

@@ -55,6 +55,7 @@ public abstract partial class DpwaTraining : IDisposable
     private readonly CancellationToken _cancellation;
     private readonly ScaledStep _step;
     private readonly Schedules _schedules;
+    private readonly Averages _averages;
     private readonly Fingerprint[] _settings;
     private readonly PlanRequest _request;
     private readonly int _accumulation;
@@ -63,10 +64,10 @@ public abstract partial class DpwaTraining : IDisposable
     private OptimizerScale _scale;
     private MergeResult? _result;
     private RunMetrics _metrics;
-    private double _stepBefore, _loss;
+    private double _loss;
 
-    /// <summary>The global step at which the moving averages were last updated.</summary>
-    private double _averagedAt;
+    /// <summary>The global steps that <see cref="Every"/> reports. A step that ends after its iteration comes with the next.</summary>
+    private (double From, double To) _every;
     private bool _hasStarted, _isInStep, _isMain;
     private int _epoch, _batches;
     private (int Batches, int Steps) _excess;
@@ -100,7 +101,9 @@ public abstract partial class DpwaTraining : IDisposable
         try
         {
             Adapter = new(Net, Optimizers, options.Tensors, options.Connect ?? Connect, options.MovingAverages);
-            _schedules = new(Adapter, [.. Optimizers], options.Schedule, RunLengthOf(_request));
+            RunLength length = RunLengthOf(_request);
+            _schedules = new(Adapter, [.. Optimizers], options.Schedule, length);
+            _averages = new([.. options.MovingAverages], Worker, WorldSize == 1 && options.DdpRanks is null ? null : length.Stretch);
             if (options.Scheduler is { } scheduler)
                 Follow(scheduler, options.SchedulerInterval);
         }
@@ -193,8 +196,8 @@ public abstract partial class DpwaTraining : IDisposable
     public long? Every(long steps)
     {
         ArgumentOutOfRangeException.ThrowIfLessThan(steps, 1);
-        long multiple = (long)(_metrics.Step + 1e-6) / steps * steps;
-        return multiple > _stepBefore + 1e-6 ? multiple : null;
+        long multiple = (long)(_every.To + 1e-6) / steps * steps;
+        return multiple > _every.From + 1e-6 ? multiple : null;
     }
 
     /// <inheritdoc cref="Step(double, long)"/>
@@ -206,7 +209,7 @@ public abstract partial class DpwaTraining : IDisposable
 
     /// <summary>Steps one of several optimizers. Call it in place of its <c>step()</c>.</summary>
     /// <remarks>
-    /// <see cref="Step(double, long)"/> then steps the others. Without that call, the step ends with this iteration of your loop, and the
+    /// <see cref="Step(double, long)"/> then steps the others. Without that call, the step ends after its last batch, and the
     /// others stay idle. Either way, the models are never averaged between a forward and a backward pass.
     /// </remarks>
     /// <exception cref="ArgumentException">The optimizer was not passed to <c>Join</c>.</exception>
@@ -218,7 +221,11 @@ public abstract partial class DpwaTraining : IDisposable
         if (IsDone)
             return;
         if (!_step.HasBegun)
+        {
             CheckBatches();
+            _every = (_every.To, _metrics.Step);
+        }
+
         BeginStep();
         _step.Step(optimizer, _scale);
     }
@@ -239,7 +246,9 @@ public abstract partial class DpwaTraining : IDisposable
         foreach (OptimizerHelper optimizer in _step.Remaining)
             Step(optimizer);
         Loop.AddTokens(tokens);
-        return EndStep(loss);
+        UpdateResult result = EndStep(loss);
+        _every.To = _metrics.Step;
+        return result;
     }
 
     /// <summary>Adds a scheduler like <see cref="DpwaTrainingOptions.Scheduler"/>, for example for a second optimizer.</summary>
@@ -277,6 +286,7 @@ public abstract partial class DpwaTraining : IDisposable
         if (_result is { } known)
             return known;
         _result = Adapter.FinalMerge(cancellationToken: cancellationToken.CanBeCanceled && !IsCanceled ? cancellationToken : _cancellation);
+        _averages.AfterMerge(_result);
         _metrics = Connection.Metrics;
         return _result;
     }
@@ -286,6 +296,7 @@ public abstract partial class DpwaTraining : IDisposable
     {
         Data.Dispose();
         Adapter?.Dispose();
+        _rendezvous?.ReportEnd(_cancellation);
         _rendezvous?.Dispose();
         GC.SuppressFinalize(this);
     }
@@ -308,8 +319,11 @@ public abstract partial class DpwaTraining : IDisposable
                     throw NoSteps();
                 BeginStep();
                 yield return false;
-                EndPartialStep();
+                if (_batches >= _accumulation)
+                    EndPartialStep();
             }
+
+            EndPartialStep();
 
             // Each held batch fills a whole step, so that the pass ends with one.
             while (!IsDone && Loop.Held > 0)
@@ -320,8 +334,9 @@ public abstract partial class DpwaTraining : IDisposable
                 {
                     _batches++;
                     yield return true;
-                    EndPartialStep();
                 }
+
+                EndPartialStep();
             }
 
             // The program may have skipped the held batch, whose step would have ended the run.
@@ -373,34 +388,20 @@ public abstract partial class DpwaTraining : IDisposable
         if (WorldSize > 1)
             Worker.Entry.Experiment.Set([.. _settings, .. Fingerprints.Of(Net, Worker.Parts.Layout!, filter), .. data]);
         _schedules.Begin(isRestored: _request.StepsDone > 0);
-        if (!TryEnter())
+        _averages.BeforeEntry();
+        if (Worker.Repeat(Worker.Enter, _cancellation) is not { } entered)
             return this;
-        UpdateProgress();
-        _stepBefore = _metrics.Step;
-        _averagedAt = _metrics.Step - 1;
+        bool continues = UpdateProgress();
+        _averages.AfterEntry(entered.HasStaleAverages);
+        if (Worker.Entry.Experiment.HasCheckpoint && !entered.HasModel)
+            Worker.Log.ResumesFromCheckpoint(Math.Floor(100 * Progress), continues ? "" : " Nothing is left to train.");
+        if (!continues)
+            Finish(_cancellation);
+        _every = (_metrics.Step, _metrics.Step);
         _epoch = EpochOfRun;
         if (WorldSize > 1)
             Reseed();
         return this;
-    }
-
-    /// <summary>Takes the weights of the run if they are ahead. Returns false if this worker is canceled first.</summary>
-    private bool TryEnter()
-    {
-        // The program may have loaded pretrained weights since it created the averages.
-        List<MovingAverage> averages = [.. _options.MovingAverages];
-        if (!Worker.Entry.Experiment.HasCheckpoint)
-            averages.ForEach(average => average.Restart());
-        if (Worker.Repeat(Worker.Enter, _cancellation) is not { } entered)
-            return false;
-        if (entered.HasStaleAverages && averages is not [])
-        {
-            Worker.Log.RestartsAverage();
-            averages.ForEach(average => average.Restart());
-        }
-
-        averages.ForEach(average => average.Complete());
-        return true;
     }
 
     /// <summary>Gives each worker its own random numbers, also after all have loaded one checkpoint or one has restarted.</summary>
@@ -410,7 +411,8 @@ public abstract partial class DpwaTraining : IDisposable
         random.manual_seed((drawn.item<long>() + 10_007L * Rank + 1_000_003 * (long)_metrics.Step) & uint.MaxValue);
     }
 
-    private void UpdateProgress()
+    /// <summary>Returns false if the run needs no more steps.</summary>
+    private bool UpdateProgress()
     {
         bool continues = Worker.Continues(Timeout.InfiniteTimeSpan)!.Value;
         RunMetrics now = Connection.Metrics;
@@ -418,8 +420,7 @@ public abstract partial class DpwaTraining : IDisposable
         _metrics = steps > 0 ? now with { Step = Math.Min(now.Step, steps - 1) } : now;
         _scale = Loop.Scale(_step.Kind, _factorSource);
         _isMain = Connection.IsMain;
-        if (!continues)
-            Finish(_cancellation);
+        return continues;
     }
 
     private void BeginStep()
@@ -440,29 +441,19 @@ public abstract partial class DpwaTraining : IDisposable
 
     private UpdateResult EndStep(double loss)
     {
-        _step.End();
-
         // A step without a new batch trains on those that the loop has read ahead, which have counted as skipped.
         if (_batches == 0 || _batches > _accumulation)
             Loop.Skip((_batches - _accumulation) * (_request.Batch / _accumulation));
-        UpdateAverages();
         UpdateResult result = Adapter.UpdateWait(_loss = loss);
         _isInStep = false;
         _batches = 0;
-        _stepBefore = _metrics.Step;
         StepsTaken++;
-        UpdateProgress();
+        bool continues = UpdateProgress();
+        _averages.AfterStep(_step);
+        _step.End();
+        if (!continues)
+            Finish(_cancellation);
         return result;
-    }
-
-    /// <summary>This step's progress is known only after the exchange, so the previous step's stands for it.</summary>
-    private void UpdateAverages()
-    {
-        bool isAlone = WorldSize == 1 && _request.WorkersPerStep is null;
-        double steps = isAlone ? 1 : (_metrics.Step - _averagedAt) * RunLengthOf(_request).Stretch;
-        _averagedAt = _metrics.Step;
-        foreach (MovingAverage average in _options.MovingAverages)
-            average.Update(steps);
     }
 
     private void CheckBatches()

@@ -66,10 +66,14 @@ public sealed class ModuleParameterSet : IParameterSet, IDisposable
         options ??= new();
         _net = net;
         _averages = averages ?? [];
-        foreach (MovingAverage average in _averages)
-            average.Bind();
         Staging = new(stageAll);
         _includesFrozen = options.FrozenParameters == FrozenParameters.Include;
+        foreach (MovingAverage average in _averages)
+        {
+            average.IncludesFrozen = _includesFrozen;
+            average.Bind();
+        }
+
         _selector = new(new(options.Include, options.Exclude), _includesFrozen);
         _optimizers = [.. (optimizers ?? []).Append(options.Optimizer).OfType<OptimizerHelper>().Select(one => new BoundOptimizer(one))];
         HashSet<nint> trained = TrainedHandles();

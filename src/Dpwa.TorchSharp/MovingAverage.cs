@@ -9,7 +9,7 @@ namespace Dpwa.TorchSharp;
 /// <remarks>
 /// A step sets <c>average ← decayⁿ · average + (1 − decayⁿ) · weights</c>, where n is the number of the recipe's steps that the run has
 /// advanced. So the average spans the same part of the run on any number of workers. Running statistics are averaged too, and other
-/// buffers are copied. The final merge averages it together with the model, and checkpoints and the relay keep it.
+/// buffers are copied. Checkpoints and the relay keep it. The final one is the workers' mean, or with sparse gossip the saver's own.
 /// </remarks>
 /// <example>
 /// <code>
@@ -23,7 +23,8 @@ public sealed class MovingAverage
     private readonly double _decay;
     private Pair[]? _pairs;
 
-    /// <summary>Freezes <paramref name="average"/>, and sets it to the model's weights. Load a saved average after this.</summary>
+    /// <summary>Freezes <paramref name="average"/>, and sets it to the model's weights.</summary>
+    /// <remarks>A new run sets it again when it starts. To resume with <c>StepsDone</c>, load a saved average after this call.</remarks>
     /// <param name="net">The model that is trained, or one of its submodules.</param>
     /// <param name="average">Another instance of that model, on any device. Keep it in float32 even if the model has 16 bits.</param>
     /// <param name="decay">The share of the average that one step of a single process keeps, from 0 to 1.</param>
@@ -47,6 +48,9 @@ public sealed class MovingAverage
             ModuleTensors.Of(module).Select(one => $"{one.Name} {string.Join(',', one.Tensor.shape)}");
     }
 
+    /// <summary>Whether frozen parameters are exchanged, so that they may be trained later.</summary>
+    internal bool IncludesFrozen { get; set; }
+
     /// <summary>The averages of the trained parameters and of the running statistics.</summary>
     internal IEnumerable<Pair> Averaged => Pairs.Where(pair => pair.IsAveraged);
 
@@ -57,8 +61,7 @@ public sealed class MovingAverage
     internal Pair[] Bind() => _pairs =
     [
         .. ModuleTensors.Of(_average)
-            .Zip(ModuleTensors.Of(_net), (own, theirs) => new Pair(
-                own.Tensor, theirs.Tensor, ModelTensor.IsStatisticName(theirs.Name) ? TensorKind.Statistic : theirs.Kind))
+            .Zip(ModuleTensors.Of(_net), (own, theirs) => new Pair(own.Tensor, theirs.Tensor, KindOf(theirs.Name, theirs.Kind)))
             .DistinctBy(pair => PlaceOf(pair.Mean)),
     ];
 
@@ -73,7 +76,7 @@ public sealed class MovingAverage
     {
         using IDisposable noGradients = no_grad();
         using Scalar share = 1 - Math.Pow(_decay, steps);
-        foreach ((Tensor mean, Tensor weight, _) in Pairs.Where(pair => pair.IsAveraged || pair.Weight.requires_grad))
+        foreach ((Tensor mean, Tensor weight, _) in Averaged)
         {
             using DisposeScope scope = NewDisposeScope();
             mean.add_(weight.detach().to(mean.device) - mean, share);
@@ -81,6 +84,11 @@ public sealed class MovingAverage
 
         Copy(Pairs.Where(pair => pair.Kind == TensorKind.Buffer));
     }
+
+    private TensorKind KindOf(string name, TensorKind kind) =>
+        ModelTensor.IsStatisticName(name) ? TensorKind.Statistic
+        : kind == TensorKind.FrozenParameter && IncludesFrozen ? TensorKind.Parameter
+        : kind;
 
     /// <summary>Tied tensors have different handles, so only their memory identifies them.</summary>
     private static (nint, long) PlaceOf(Tensor tensor)
@@ -103,6 +111,6 @@ public sealed class MovingAverage
 
     internal sealed record Pair(Tensor Mean, Tensor Weight, TensorKind Kind)
     {
-        public bool IsAveraged => Kind is TensorKind.Parameter or TensorKind.Statistic;
+        public bool IsAveraged => Kind is TensorKind.Parameter or TensorKind.Statistic || Weight.requires_grad;
     }
 }

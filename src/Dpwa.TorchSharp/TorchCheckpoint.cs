@@ -1,3 +1,4 @@
+using Dpwa.Monitoring;
 using Dpwa.Run.Checkpoints;
 using Dpwa.Run.Replicas;
 using Dpwa.Tensors.Selection;
@@ -51,7 +52,7 @@ public static class TorchCheckpoint
         IReadOnlyDictionary<string, string>? notes = null) => Write(path, net, optimizer is null ? [] : [optimizer], adapter, notes);
 
     /// <summary>Saves the models, optimizers and moving averages of a training, and the progress of its run.</summary>
-    /// <remarks>A worker that is canceled before its first step has nothing new, and leaves the file as it is.</remarks>
+    /// <remarks>The file stays as it is if a peer has saved more steps there, or this worker is canceled before its first.</remarks>
     /// <param name="training">The training.</param>
     /// <inheritdoc cref="Save(string, nn.Module, OptimizerHelper, DpwaTorchAdapter, IReadOnlyDictionary{string, string})"
     /// path="/*[self::exception or @name='path' or @name='notes']"/>
@@ -126,6 +127,17 @@ public static class TorchCheckpoint
     {
         ArgumentNullException.ThrowIfNull(net);
         Dictionary<string, string> worker = adapter is null ? [] : WorkerMetadata.Of(adapter.Connection.Worker.ExportState());
+        if (adapter?.Order is { } order)
+        {
+            if (order.IsBehind(path))
+            {
+                adapter.Connection.Worker.Log.KeepsLaterCheckpoint(path);
+                return;
+            }
+
+            worker.Add(order.Entry.Key, order.Entry.Value);
+        }
+
         SavedOptimizer[] saved = [.. optimizers.Select((optimizer, index) => new SavedOptimizer(optimizer, net, index))];
         LiveTensor[] tensors = [.. WeightsOf(net, adapter), .. saved.SelectMany(one => one.Tensors), TorchTensors.Random()];
         CheckpointFile.Write(path, tensors, [.. worker, .. saved.SelectMany(one => one.Texts)], notes);

@@ -12,6 +12,7 @@ namespace Dpwa;
 /// <summary>Holds a rank in the run of a token, for a process without a launcher. It does what <c>dpwa run --join</c> would.</summary>
 /// <remarks>
 /// Keep it until the last training of the program has saved its model. After a restart, the process gets its rank back if that is free.
+/// Another training may always follow, so the run stays open: a later start gets the final model from a relay that keeps it.
 /// </remarks>
 /// <example>
 /// <code>
@@ -25,25 +26,27 @@ public sealed class DpwaRendezvous : IAsyncDisposable, IDisposable
     private readonly CancellationTokenSource _released = new();
     private readonly JoinedRun _joined;
     private readonly PublishedConfig? _runFile;
+    private readonly HeldRank _rank;
+    private readonly Action<string> _say;
     private readonly Lazy<Task> _release;
+    private RunSummary? _ended;
 
-    private DpwaRendezvous(JoinedRun joined, Action<string> say, CancellationToken ct)
+    private DpwaRendezvous(JoinedRun joined, Action<string> say)
     {
-        var rank = new HeldRank { Lost = joined.Lost };
-        string name = joined.Names[0];
         _joined = joined;
-        Worker = WorkerInfo.InFile(name, joined.Options with { HeldRank = rank }, "a token");
-        _runFile = PublishedConfig.TryWrite(
-            Path.Combine(WorkingDirectory.OrEmpty, PublishedConfig.Folder, $"{Worker.Options.Scope}-{name}.yaml"), Worker.Options);
-        Task watch = joined.WatchAsync(() => rank.RelayHasModel = true, _released.Token);
-        _release = new(() => Task.Run(() => ReleaseAsync(watch, rank.Summary, say, ct), CancellationToken.None));
+        _say = say;
+        _rank = new() { Lost = joined.Lost, Report = Record };
+        string name = $"{joined.Options.Scope}-{joined.Names[0]}.yaml";
+        _runFile = PublishedConfig.TryWrite(Path.Combine(WorkingDirectory.OrEmpty, PublishedConfig.Folder, name), joined.Options);
+        Task watch = joined.WatchAsync(() => _rank.RelayHasModel = true, _released.Token);
+        _release = new(() => Task.Run(() => ReleaseAsync(watch), CancellationToken.None));
     }
 
     /// <summary>The name, rank and configuration of this process's worker. Pass it to the training, adapter or connection.</summary>
-    public WorkerInfo Worker { get; }
+    public WorkerInfo Worker => WorkerInfo.InFile(_joined.Names[0], _joined.Options with { HeldRank = _rank }, "a token");
 
-    /// <summary>The private folder with this machine's state of the run.</summary>
-    internal string Folder => _joined.Saved.Folder;
+    /// <summary>The path of the same configuration, which follows the addresses that the worker learns.</summary>
+    internal string ConfigFile => _joined.Saved.ConfigFile;
 
     /// <summary>Takes a rank in the run of a token. It keeps trying while the run is unreachable or full.</summary>
     /// <param name="token">The token, from <c>dpwa token</c> or an invitation.</param>
@@ -57,7 +60,7 @@ public sealed class DpwaRendezvous : IAsyncDisposable, IDisposable
     /// Changes the settings of <c>dpwa.yaml</c> or the defaults, such as <see cref="DpwaOptions.Run"/> or
     /// <see cref="DpwaOptions.LoggerFactory"/>; null to keep them.
     /// </param>
-    /// <param name="cancellationToken">Cancels the wait, and later the attempts to tell an absent relay of the run's end.</param>
+    /// <param name="cancellationToken">Cancels the wait.</param>
     /// <exception cref="DpwaJoinException">The run is unreachable, is full or has ended.</exception>
     /// <exception cref="DpwaConfigurationException">
     /// The token, the address or the configuration is invalid, or <c>dpwa run</c> has started this process.
@@ -89,11 +92,19 @@ public sealed class DpwaRendezvous : IAsyncDisposable, IDisposable
         return Task.Run(() => EnterAsync(request, settings, show, cancellationToken), cancellationToken);
     }
 
-    /// <summary>Gives up the rank. If the final model is saved, it tells the relay, so that late machines do not train again.</summary>
+    /// <summary>Gives up the rank. Dispose the training first.</summary>
     public ValueTask DisposeAsync() => new(_release.Value);
 
     /// <inheritdoc cref="DisposeAsync"/>
     public void Dispose() => _release.Value.GetAwaiter().GetResult();
+
+    /// <summary>Tells the relay to admit no more machines, if the final model is saved. No further training may follow.</summary>
+    internal void ReportEnd(CancellationToken ct)
+    {
+        RankAction end = _ended?.Outcome == RunOutcome.Stopped ? RankAction.Stop : RankAction.Complete;
+        if (_ended is { SavedTo: not null } && !_release.IsValueCreated)
+            Task.Run(() => _joined.ReportEndAsync(end, _say, ct), CancellationToken.None).GetAwaiter().GetResult();
+    }
 
     private static JoinRequest RequestFor(JoinToken token, HostAndPort? address, TimeSpan? wait) => WorkerReports.OfThisProcess is null
         ? new(token, Local: 1, [], wait) { Address = address, Logs = WorkingDirectory.OrEmpty }
@@ -116,14 +127,14 @@ public sealed class DpwaRendezvous : IAsyncDisposable, IDisposable
         JoinRequest request, DpwaOptions settings, Action<string>? show, CancellationToken ct)
     {
         Action<string> say = WorkerLog.Of(settings).Visible.Rendezvous;
-        JoinedRun joined = await JoinedRun.EnterAsync(request, settings, writeConfig: static _ => { }, say, ct).ConfigureAwait(false);
+        JoinedRun joined = await JoinedRun.EnterAsync(request, settings, writeConfig: null, say, ct).ConfigureAwait(false);
         try
         {
             joined.Notes.ForEach(say);
             show?.Invoke(request.Token.Encode());
             await joined.MeetAsync(say, ct).ConfigureAwait(false);
             ct.ThrowIfCancellationRequested();
-            return new(joined, say, ct);
+            return new(joined, say);
         }
         catch
         {
@@ -132,18 +143,16 @@ public sealed class DpwaRendezvous : IAsyncDisposable, IDisposable
         }
     }
 
-    private async Task ReleaseAsync(Task watch, RunSummary? summary, Action<string> say, CancellationToken ct)
+    private void Record(RunSummary? ended)
+    {
+        _ended = ended;
+        _joined.Finish(ended is not null);
+    }
+
+    private async Task ReleaseAsync(Task watch)
     {
         await _released.CancelAsync().ConfigureAwait(false);
         await watch.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-        if (summary is { IsFinal: true })
-            _joined.Finish();
-        if (summary is { IsFinal: true, SavedTo: not null })
-        {
-            RankAction end = summary.Outcome == RunOutcome.Stopped ? RankAction.Stop : RankAction.Complete;
-            await _joined.ReportEndAsync(end, say, ct).ConfigureAwait(false);
-        }
-
         _runFile?.Dispose();
         await _joined.DisposeAsync().ConfigureAwait(false);
     }

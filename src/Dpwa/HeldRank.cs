@@ -9,6 +9,6 @@ internal sealed class HeldRank
     /// <summary>Whether the relay keeps a model of the run.</summary>
     public bool RelayHasModel { get; set; }
 
-    /// <summary>The summary of the worker's latest run; null until its final merge.</summary>
-    public RunSummary? Summary { get; set; }
+    /// <summary>Receives the summary of a run that needs no more training, and null while the worker's latest run does.</summary>
+    public required Action<RunSummary?> Report { get; init; }
 }

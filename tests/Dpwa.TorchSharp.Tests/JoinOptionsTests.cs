@@ -36,13 +36,16 @@ public sealed class JoinOptionsTests
             Array.ForEach(gan.Schedulers, scheduler => training.Follow(scheduler, SchedulerInterval.Step));
             if (File.Exists(folder["checkpoint"]))
                 TorchCheckpoint.Load(folder["checkpoint"], training);
+            List<long?> multiples = [];
             foreach (int batch in training.Loader)
             {
                 gan.Train(batch, criticSteps, () => training.Step(gan.Optimizers[0]), () => training.Step());
+                multiples.Add(training.Every(2));
                 if (batch == resumesAt)
                     TorchCheckpoint.Save(folder["checkpoint"], training);
             }
 
+            Assert.Equal([8, 10, 12], multiples.OfType<long>().Where(step => step > 6));
             Assert.Equal(RunOutcome.Completed, training.Finish().Summary.Outcome);
         }
     }

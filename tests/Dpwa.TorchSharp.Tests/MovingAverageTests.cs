@@ -26,6 +26,55 @@ public sealed class MovingAverageTests
         Assert.Equal(1 - 2 * Math.Pow(decay, steps), first, 0.08);
     }
 
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    public void A_saver_that_has_paused_catches_up_and_replaces_no_later_checkpoint(bool stops)
+    {
+        using var folder = new TemporaryFolder();
+        using var run = new JoinedRun(2) { Decay = 0.995, Method = "sparse" };
+        run.AfterEpoch = async training =>
+        {
+            bool pauses = training is { Rank: 0, Epoch: 1 };
+            if (pauses)
+                await run.Cluster.Events.Until(run.Cluster.Now + TimeSpan.FromSeconds(stops ? 65 : 100));
+            TorchCheckpoint.Save(folder["checkpoint"], training);
+            if (pauses)
+                Assert.Single(run.Logs.Of("KeepsLaterCheckpoint"), line => line == run.Logs.Lines[^1]);
+            if (pauses && stops)
+                await run.OnItsOwnAsync(() => training.Stop());
+        };
+        run.Start(0);
+        run.Start(1);
+
+        run.Run();
+
+        // It is about 0.3 at the pause.
+        Assert.InRange(run.Averages[0].parameters().First()[0, 0].item<float>(), 0.95, 1);
+    }
+
+    [Fact]
+    public void An_average_waits_for_its_own_optimizer_and_includes_layers_that_are_unfrozen_later()
+    {
+        using Linear critic = nn.Linear(1, 1), net = nn.Linear(1, 1).Filled(0), average = nn.Linear(1, 1);
+        using SGD first = optim.SGD(critic.parameters(), 0), second = optim.SGD(net.parameters(), 0);
+        net.bias!.requires_grad = false;
+        using var training = DpwaTraining.Join<int>([critic, net], [first, second], [1, 2, 3, 4, 5, 6], epochs: 1, options: new()
+        {
+            MovingAverages = [new(net, average, 0.5)],
+            Tensors = new() { FrozenParameters = FrozenParameters.Include },
+        });
+
+        foreach (int batch in training.Loader)
+        {
+            net.Filled(1);
+            training.Step(batch % 3 == 0 ? second : first);
+        }
+
+        Assert.Equal(
+            [("1.bias.ema", 0.75), ("1.weight.ema", 0.75)], training.Adapter.Averages.Select(t => (t.Name, t.Tensor.ToDouble())).Order());
+    }
+
     [Fact]
     public void Tied_weights_and_statistics_are_averaged_once_and_the_rest_is_copied()
     {

@@ -8,6 +8,7 @@ from ._native import engine
 from ._patches import patch_frameworks
 from ._process import notebook
 from ._process.identity import WorkerInfo, begin_preparation, choose_island, has_process_group, is_island, worker_info
+from .worker import close_finished
 
 MPIRUN = ("OMPI_COMM_WORLD_SIZE", "PMI_SIZE", "MV2_COMM_WORLD_SIZE")
 
@@ -71,6 +72,7 @@ def init(token: str | None = None, *, invite: int | None = None, address: str | 
         if island:
             raise TypeError("An island cannot use the arguments token and invite. Start it with: dpwa run --join TOKEN -- torchrun ...")
         choose_island(False)
+        close_finished()
         notebook.enter(token, invite, address, run, wait)
         _choose_gpu(0)
     elif island is not None:

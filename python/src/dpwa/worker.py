@@ -95,8 +95,7 @@ class Worker:
         self._loaded = engine.load()
         signals.reinstall()
         common_seed.diverge()
-        for finished in list(_lingering):
-            finished.close()
+        close_finished()
         self._process, self._is_closing = os.getpid(), False
         options = library.options(name, config_file, engine.environment())
         options.include, options.exclude = _lines(include).encode(), _lines(exclude).encode()
@@ -283,10 +282,12 @@ class Worker:
 
         # The merge may have completed just before an interrupt, or in a signal handler. Calling the engine again would
         # then start a new run.
-        def merge(*arguments: Any) -> int:
-            return self._engine.dpwa_final_merge(*arguments) if self._last_merge.value == before else abi.OK
+        def merge(worker: int) -> int:
+            if self._last_merge.value != before:
+                return abi.OK
+            return self._engine.dpwa_final_merge(worker, seconds, leaving or self._is_terminated, self._last_merge)
 
-        self._call(merge, seconds, leaving or self._is_terminated, self._last_merge)
+        self._call(merge)
         self._merge_before = None
         if self._method:
             self._method.log_error()
@@ -479,6 +480,11 @@ def _number(loss: Any) -> float:
         return math.nan
     # PyTorch warns if a loss that still belongs to the graph is converted.
     return float(loss.detach() if hasattr(loss, "detach") else loss)
+
+
+def close_finished() -> None:
+    for finished in list(_lingering):
+        finished.close()
 
 
 def _lines(patterns: str | Iterable[str]) -> str:

@@ -74,7 +74,7 @@ internal sealed class InitCommand : DpwaCommand
             # On a shared network, create a key with '(umask 077; openssl rand -hex 32 > cluster.key)' and uncomment:
             # cluster_key: {file: cluster.key}
 
-            # The gossip method. With auto, workers average whole models (ad-psgd), unless the model is above 50 MB or
+            # The gossip method. With auto, workers average whole models (ad-psgd), unless the model is above 50 MB, the run has a token, or
             # the upload is limited. On a slow link, choose sparse, with which they send only their largest changes.
             # See docs/methods.md for the alternatives.
             method: auto

@@ -15,6 +15,8 @@ internal sealed class ScaledStep(OptimizerHelper[] optimizers, bool isScaled)
     /// <summary>Whether an optimizer has stepped since the last <see cref="End"/>.</summary>
     public bool HasBegun => _stepped.Count > 0;
 
+    public IEnumerable<OptimizerHelper> Stepped => _stepped;
+
     public IEnumerable<OptimizerHelper> Remaining => optimizers.Where(one => !_stepped.Contains(one));
 
     public void End() => _stepped.Clear();

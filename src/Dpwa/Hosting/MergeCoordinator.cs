@@ -38,6 +38,9 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
 
     private RunEnd End => model.End!;
 
+    /// <summary>Whether the run needs no more training. A preempted loop without a plan only looks finished.</summary>
+    private bool IsFinal => _result!.Summary.IsFinal && (!End.Request.IsLeaving || End.Result!.Id.IsComplete);
+
     private Saving? Saving => _result?.Saving;
 
     /// <summary>The workers that have not accepted this worker's final model. A large cluster's record omits those that have.</summary>
@@ -145,7 +148,8 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
             if (Saving is null)
                 return true;
             bool isLeaving = End.Request.IsLeaving || StopSignal.Cancels(_result!.Cancellation);
-            return (!Saving.IsNeeded || (isLeaving && IsSlow())) && !model.Supply.IsAwaited(worker.Seeds?.Saved, isLeaving);
+            return (!Saving.IsNeeded || (isLeaving && IsSlow()))
+                && !model.Supply.IsAwaited(worker.Seeds?.Saved, givesUp: isLeaving && IsSlow() && worker.Seeds?.ReachableSince is null);
         }
     }
 
@@ -155,6 +159,7 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
         if (!_context.HasFinished)
             return;
         Close();
+        _context.Options.HeldRank?.Report(null);
         model.Parts.LastSaver = OtherSaver;
         model.Parts.Hashes.Initial = [];
         model.Supply.SetResult(null);
@@ -271,7 +276,7 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
         };
         if (worker.Clock.Final is not null)
             _result.Summary = _result.Summary with { LearningRateFactor = null, Recipe = null };
-        model.Supply.SetResult(End.Result, isFinal: _result.Summary.IsFinal && (!End.Request.IsLeaving || End.Result!.Id.IsComplete));
+        model.Supply.SetResult(End.Result, IsFinal);
     }
 
     private void Keep(IEnumerable<LiveTensor> tensors)
@@ -294,7 +299,7 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
     {
         if (_result is null)
             return false;
-        _context.Options.HeldRank?.Summary = _result.Summary;
+        _context.Options.HeldRank?.Report(IsFinal ? _result.Summary : null);
         return worker.Start.Launcher?.TryWriteSummary(_heartbeats.Id.Value, _context.Name, _result) is true;
     }
 

@@ -13,7 +13,7 @@ namespace Dpwa.Hosting;
 internal sealed class ModelSupply(MethodParts parts)
 {
     /// <summary>The time for which the saver waits without progress. A relay may be restarting, or writing a large file.</summary>
-    private static readonly TimeSpan MaxStall = TimeSpan.FromMinutes(1), MaxStallWhenLeaving = TimeSpan.FromSeconds(10);
+    private static readonly TimeSpan MaxStall = TimeSpan.FromMinutes(1);
 
     private volatile FinalModel? _final;
     private volatile bool _isInterrupted;
@@ -89,14 +89,14 @@ internal sealed class ModelSupply(MethodParts parts)
     }
 
     /// <summary>Returns true while a saver must stay for a relay whose saved model is given; otherwise, false.</summary>
-    public bool IsAwaited(ModelOffer? saved, bool isLeaving)
+    public bool IsAwaited(ModelOffer? saved, bool givesUp)
     {
         if (Offer is not { IsMerged: true } final || saved is not { } kept || !final.Supersedes(kept))
             return false;
         if (_progressedAt is null || parts.Server.Pinned.IsDownloading(Relay.Id))
             _progressedAt = parts.Context.Now;
         parts.Context.Log.Visible.Once("uploads")?.StaysForRelay();
-        if (parts.Context.Now < _progressedAt + (isLeaving ? MaxStallWhenLeaving : MaxStall))
+        if (parts.Context.Now < _progressedAt + MaxStall && !givesUp)
             return true;
         parts.Context.Log.Visible.Once("not kept")?.RelayLacksFinalModel();
         return false;

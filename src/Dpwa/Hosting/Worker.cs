@@ -241,7 +241,7 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
     public MergeResult Merge(TimeSpan? timeout, CancellationToken ct)
     {
         // Without a step, this worker has no work to hand over, and its weights must not replace a saved model.
-        if (StopSignal.Cancels(ct) && !Steps.HasTrained)
+        if (StopSignal.Cancels(ct) && (!Steps.HasTrained || _guard.Unfinished == Joining))
             return new(_self.Name, saving: null) { HasFinalModel = false, Summary = new() { Outcome = RunOutcome.Left } };
         MergeResult? result = null;
         while (result is null)

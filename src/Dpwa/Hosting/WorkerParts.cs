@@ -85,7 +85,7 @@ internal sealed class WorkerParts
         Start.Launcher?.Unmark(Endpoint.Name, WorkerMark.Preparing);
         Start.Launcher?.Unmark(Endpoint.Name, WorkerMark.Ended);
         Start.Launcher?.Unmark(Endpoint.Name, WorkerMark.Saves);
-        Endpoint.Options.HeldRank?.Summary = null;
+        Endpoint.Options.HeldRank?.Report(null);
     }
 
     /// <summary>Sets the live model, once, and the memory for its snapshots if other processes should read them.</summary>

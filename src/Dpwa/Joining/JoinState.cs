@@ -1,5 +1,6 @@
 using System.Text.Json;
 using System.Text.Json.Serialization;
+using Dpwa.Cluster.Launchers;
 using Dpwa.Cluster.Rendezvous;
 using Dpwa.Storage;
 
@@ -37,7 +38,7 @@ internal sealed record JoinRecord(string Cluster, int Workers, string Logs, bool
 /// </summary>
 internal sealed class JoinState(StateStore store, JoinRecord record) : IDisposable
 {
-    private const string RecordEntry = "join.json", KeyEntry = "key";
+    private const string RecordEntry = "join.json", KeyEntry = "key", ConfigEntry = "dpwa.yaml";
 
     private readonly Lock _gate = new();
     private IDisposable? _lock;
@@ -47,6 +48,8 @@ internal sealed class JoinState(StateStore store, JoinRecord record) : IDisposab
     public JoinRecord Record { get; private set; } = record;
 
     public string KeyFile => store.PathOf(KeyEntry);
+
+    public string ConfigFile => store.PathOf(ConfigEntry);
 
     private static StateStore Root => StateStore.OfMachine
         ?? throw new DpwaJoinException(
@@ -109,6 +112,8 @@ internal sealed class JoinState(StateStore store, JoinRecord record) : IDisposab
     public string ReadKey() => store.Read(KeyEntry) ?? "";
 
     public void WriteKey(string key) => store.Write(KeyEntry, key, isSecret: true);
+
+    public void WriteConfig(DpwaOptions options) => store.Write(ConfigEntry, PublishedConfig.Format(options));
 
     /// <summary>Changes the record and stores it. This method is thread-safe.</summary>
     /// <exception cref="IOException">The record cannot be written.</exception>

@@ -33,12 +33,12 @@ internal sealed class JoinedRun : IAsyncDisposable
     private SocketHost? _lobby;
     private bool _goesAlone, _isGathering, _relayHadModel;
 
-    private JoinedRun(JoinRequest request, JoinState saved, LocalAddresses local, DpwaOptions settings, Action<DpwaOptions> writeConfig)
+    private JoinedRun(JoinRequest request, JoinState saved, LocalAddresses local, DpwaOptions settings, Action<DpwaOptions>? writeConfig)
     {
         _request = request;
         _saved = saved;
         _local = local;
-        _writeConfig = writeConfig;
+        _writeConfig = writeConfig ?? saved.WriteConfig;
         EarlierStarts = saved.Record.Starts;
         _settings = settings with
         {
@@ -91,11 +91,11 @@ internal sealed class JoinedRun : IAsyncDisposable
     /// <summary>Gets ranks for this machine, which may mean waiting for the run, and writes the configuration.</summary>
     /// <param name="request">The request.</param>
     /// <param name="settings">The user's configuration. Its workers and its encryption are replaced.</param>
-    /// <param name="writeConfig">Receives the <see cref="Options"/>, and again whenever an address changes.</param>
+    /// <param name="writeConfig">Receives the <see cref="Options"/> whenever they change; null to keep them with the state.</param>
     /// <param name="say">Receives the messages for the user while this machine waits.</param>
     /// <exception cref="DpwaJoinException">This machine cannot take part, or the run has ended.</exception>
     public static async Task<JoinedRun> EnterAsync(
-        JoinRequest request, DpwaOptions settings, Action<DpwaOptions> writeConfig, Action<string> say, CancellationToken ct)
+        JoinRequest request, DpwaOptions settings, Action<DpwaOptions>? writeConfig, Action<string> say, CancellationToken ct)
     {
         settings = settings with { Cluster = request.Token.Cluster, Run = request.Run ?? settings.Run };
         var saved = JoinState.Open(request, settings.Scope);
@@ -172,7 +172,10 @@ internal sealed class JoinedRun : IAsyncDisposable
     }
 
     /// <summary>Stores that this machine's workers have succeeded, so that it does not train again by mistake.</summary>
-    public void Finish() => BestEffort.Run(() => _saved.Save(saved => saved with { IsFinished = true }));
+    public void Finish(bool isFinished = true)
+    {
+        if (isFinished != _saved.Record.IsFinished) BestEffort.Run(() => _saved.Save(saved => saved with { IsFinished = isFinished }));
+    }
 
     /// <inheritdoc cref="LeaseKeeper.ReportEndAsync"/>
     public Task ReportEndAsync(RankAction end, Action<string> say, CancellationToken ct) => _keeper.ReportEndAsync(end, say, ct);

@@ -170,7 +170,7 @@ internal sealed class Keeper(RpcEndpoint endpoint, Switchboard switchboard, Kept
     {
         using ModelReader? reader = worker is null ? null : new(endpoint, worker.Name, worker.Timeout, () => switchboard.DialAsync(worker));
         Manifest? manifest = reader is null ? null : (await reader.DescribeAsync().ConfigureAwait(false)).Value;
-        if (manifest is not null && _follower.IsIntact && !manifest.Offer.IsFinal && IsOf(_copy!.Manifest, manifest.Stamp))
+        if (manifest is not null && _follower.IsIntact && !manifest.Offer.IsMerged && IsOf(_copy!.Manifest, manifest.Stamp))
             _copy.Manifest = _copy.Manifest with { Run = manifest.Run };
         Save();
         if (!downloads)

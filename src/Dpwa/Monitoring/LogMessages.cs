@@ -625,4 +625,10 @@ internal static partial class LogMessages
 
     [LoggerMessage(207, LogLevel.Information, "The relay's moving average is out of date, so it begins again from the received weights.")]
     public static partial void RestartsAverage(this ILogger logger);
+
+    [LoggerMessage(208, LogLevel.Information, "This worker resumes the run from its checkpoint, at {Percent} %.{Remark}")]
+    public static partial void ResumesFromCheckpoint(this ILogger logger, double percent, string remark);
+
+    [LoggerMessage(209, LogLevel.Information, "This worker does not replace {Path}, where a peer has saved a later checkpoint.")]
+    public static partial void KeepsLaterCheckpoint(this ILogger logger, string path);
 }

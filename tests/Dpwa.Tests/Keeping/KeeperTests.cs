@@ -84,23 +84,32 @@ public sealed class KeeperTests
     [InlineData("sparse", 1)]
     [InlineData("auto", 3)]
     [InlineData("ad-psgd", 3)]
-    public void Preempted_workers_leave_the_relay_their_mean_with_every_step(string method, int workers)
+    [InlineData("sparse", 3, true)]
+    public void Preempted_workers_leave_the_relay_their_mean_with_every_step(string method, int workers, bool hasCheckpoint = false)
     {
         using var fleet = new RelayedFleet(workers: 3, method);
         float[] mean = new float[fleet.Length];
+        WorkerState? checkpoint = null;
         foreach (double progress in new[] { 0.3, 0.6 })
         {
             PollingWorker[] group = [.. Enumerable.Range(0, workers).Select(fleet.Start)];
+            if (checkpoint is not null)
+                group[0].Dpwa.Worker.ImportState(checkpoint);
             fleet.RunUntil(() => group[0].StepsTaken > 0 && group[0].Dpwa.Progress > progress);
-            Assert.Contains(group, worker => worker.FirstWeights!.SequenceEqual(mean));
+            Assert.Equal(mean, group[0].FirstWeights);
 
             Array.ForEach(group, worker => worker.Exit = (Breaks: true, IsPreempted: true));
+            fleet.RunUntil(() => group[0].HasTrained);
+            checkpoint = hasCheckpoint ? group[0].Dpwa.Worker.ExportState() : null;
             fleet.RunUntil(() => group.All(worker => worker.HasEnded) && group[0].Dpwa.Worker.TryLinger(TimeSpan.Zero));
             fleet.LoseAll();
 
             Assert.Equal(mean = group[0].Weights, fleet.ReadFile().Weights);
             Assert.Equal(fleet.Workers.Sum(worker => worker.StepsTaken), fleet.ReadFile().Ledger.Work);
-            Assert.All(group[0].Result!.Summary.Workers, share => Assert.Equal(0, share.MissingSteps));
+
+            // The summary counts the residuals that a loaded checkpoint lacked, even if the mean has replaced it.
+            if (!hasCheckpoint)
+                Assert.All(group[0].Result!.Summary.Workers, share => Assert.Equal(0, share.MissingSteps));
         }
 
         PollingWorker[] last = fleet.StartAll();

@@ -117,7 +117,14 @@ internal static class Snippets
     {
         protected override async Task ExecuteAsync(CancellationToken stoppingToken)
         {
-            await Task.Factory.StartNew(() => Train(stoppingToken), TaskCreationOptions.LongRunning);
+            try
+            {
+                await Task.Factory.StartNew(() => Train(stoppingToken), TaskCreationOptions.LongRunning);
+            }
+            catch (DpwaJoinException e) when (e.HasRunEnded)
+            {
+                Console.WriteLine(e.Message);
+            }
             host.StopApplication();
         }
 

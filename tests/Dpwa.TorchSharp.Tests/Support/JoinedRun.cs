@@ -60,6 +60,11 @@ internal sealed class JoinedRun(int workers) : IDisposable
 
     public List<Sequential> Averages { get; } = [];
 
+    public string Method { get; init; } = "auto";
+
+    /// <summary>Runs after each epoch of a worker. It may call <see cref="OnItsOwnAsync"/>.</summary>
+    public Func<DpwaTraining, Task> AfterEpoch { get; set; } = static _ => Task.CompletedTask;
+
     public int? DdpRanks { get; init; }
 
     /// <summary>Changes the model of a rank before it joins.</summary>
@@ -136,7 +141,8 @@ internal sealed class JoinedRun(int workers) : IDisposable
             SchedulerInterval = Interval,
             Accumulation = accumulation,
             DdpRanks = DdpRanks,
-            Connect = set => Cluster.Connect(rank, set, _options with { LoggerFactory = Logs, Bootstrap = BootstrapSource.First }),
+            Connect = set => Cluster.Connect(
+                rank, set, _options with { Method = Method, LoggerFactory = Logs, Bootstrap = BootstrapSource.First }),
         };
         if (Data == "indexed")
         {
@@ -206,6 +212,7 @@ internal sealed class JoinedRun(int workers) : IDisposable
 
             if (training.IsMain)
                 Seen.Checkpoints.Add(epoch);
+            await AfterEpoch(training);
         }
 
         _finished.Add((training, net));
@@ -213,7 +220,7 @@ internal sealed class JoinedRun(int workers) : IDisposable
     }
 
     /// <summary>The last step merges, which runs the simulation while it waits, so a step needs an event of its own.</summary>
-    private Task OnItsOwnAsync(Action step)
+    public Task OnItsOwnAsync(Action step)
     {
         var done = new TaskCompletionSource();
         After(TimeSpan.Zero, () =>

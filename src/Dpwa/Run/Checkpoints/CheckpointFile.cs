@@ -25,10 +25,10 @@ internal sealed class CheckpointFile : IDisposable
     private readonly Dictionary<string, long> _offsets = new(StringComparer.Ordinal);
     private readonly List<string> _problems = [];
 
-    /// <summary>Opens a file and verifies its whole content.</summary>
+    /// <summary>Opens a file and verifies its whole content, or only its header.</summary>
     /// <exception cref="DpwaCheckpointException">The file does not exist, cannot be read, is damaged or incomplete, or
     /// is not a checkpoint of this library.</exception>
-    public CheckpointFile(string path)
+    public CheckpointFile(string path, bool verifiesData = true)
     {
         ArgumentException.ThrowIfNullOrEmpty(path);
         _path = path;
@@ -47,7 +47,7 @@ internal sealed class CheckpointFile : IDisposable
 
         try
         {
-            CheckpointHeader header = Verify();
+            CheckpointHeader header = Verify(verifiesData);
             Texts = header.Texts;
             long offset = _file.Length - header.Tensors.Sum(tensor => tensor.ByteLength);
             foreach (StoredTensor tensor in header.Tensors)
@@ -229,7 +229,7 @@ internal sealed class CheckpointFile : IDisposable
         }
     }
 
-    private CheckpointHeader Verify()
+    private CheckpointHeader Verify(bool verifiesData)
     {
         Span<byte> start = stackalloc byte[sizeof(ulong)];
         if (_file.Length < start.Length)
@@ -238,13 +238,16 @@ internal sealed class CheckpointFile : IDisposable
         ulong length = BinaryPrimitives.ReadUInt64LittleEndian(start);
         if (length > MaxHeader)
             throw new FormatException(
-                $"has a header of {length} bytes, more than the maximum of {MaxHeader}: it is corrupted, or not a safetensors file");
+                $"has a header of {length} bytes, more than the maximum of {MaxHeader}: it is corrupted, or not a safetensors file. "
+                    + "If net.save or torch.save has written it, use their load");
         long dataLength = _file.Length - start.Length - (long)length;
         if (dataLength < 0)
             throw new FormatException($"is incomplete: its header has {length} bytes, but the file contains {_file.Length - start.Length}");
         byte[] json = new byte[length];
         _file.ReadExactly(json);
         var header = CheckpointHeader.Parse(json, dataLength);
+        if (!verifiesData)
+            return header;
 
         using var hash = IncrementalHash.CreateHash(HashAlgorithmName.SHA256);
         string? inMetadata = header.Texts.GetValueOrDefault(CheckpointHeader.Digest.Name);

@@ -42,7 +42,7 @@ internal static class SummaryText
         // Most programs save with their framework's functions, of which Dpwa learns nothing.
         string host = Array.Find(joined, worker => worker.Name == run.SavedBy)?.Host is [_, ..] name ? $" on {name}" : "";
         if (run.SavedTo is not null)
-            yield return $"{run.SavedBy} has saved the final model to {run.SavedTo}";
+            yield return $"{run.SavedBy} has saved the {(run.IsFinal ? "final" : "unfinished")} model to {run.SavedTo}";
         else if (run.SavedBy is not null)
             yield return $"{run.SavedBy}{host} has passed the final model to its program.";
         if (run.RescueFile is not null)

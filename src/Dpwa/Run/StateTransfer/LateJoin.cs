@@ -188,7 +188,10 @@ internal sealed class LateJoin(
             pong is { IsSuccess: true } known ? known : await new Ping().SendAsync(transport, peer).ConfigureAwait(false);
         if (failure.Exists)
             return (failure, default);
-        bool isWorthCopy = orphan is { Offer.IsFinal: true } || Staleness.IsWorthCopy(own.Clock, own.Work, theirs.Clock, theirs.Work);
+
+        // A checkpoint from just before a merge is only a few steps behind the mean, but lacks the peers' unsent updates.
+        bool isWorthCopy = orphan is { Offer.IsFinal: true } || (orphan is { Offer.IsMerged: true } && theirs.Work > own.Work)
+            || Staleness.IsWorthCopy(own.Clock, own.Work, theirs.Clock, theirs.Work);
         if (!isWorthCopy || (orphan is null && CatchesUpWith(theirs)))
             return (new(FailureKind.NothingNewer, $"the model of {context.Describe(peer.Id)} is not newer"), default);
         return await CopyFromAsync(peer, orphan).ConfigureAwait(false);

@@ -1,0 +1,39 @@
+using Dpwa.Hosting;
+using Dpwa.Run.Checkpoints;
+
+namespace Dpwa.TorchSharp.Checkpoints;
+
+/// <summary>
+/// Keeps a shared checkpoint from going back in time. A worker that comes out of a long evaluation has the oldest model, and saves last.
+/// </summary>
+internal sealed class CheckpointOrder(Worker worker)
+{
+    private const string Key = "dpwa.work";
+
+    /// <summary>An older file may be from a later point of the run, which the user has abandoned.</summary>
+    private readonly DateTime _began = TimeProvider.System.GetUtcNow().UtcDateTime;
+
+    /// <summary>The metadata with the run, and the steps of all workers in the live model.</summary>
+    public KeyValuePair<string, string> Entry => new(Key, $"{Run} {Work}");
+
+    private string Run => $"{worker.Parts.Heartbeats.Id.Value:x8}";
+
+    private long Work => worker.Parts.Clock.LiveLedger(new()).Work;
+
+    /// <summary>Returns true if a peer has saved more steps of this run at a path. The final model is never behind.</summary>
+    public bool IsBehind(string path)
+    {
+        if (worker.Parts.Heartbeats.View.Self.HoldsModel || !File.Exists(path) || File.GetLastWriteTimeUtc(path) < _began)
+            return false;
+        try
+        {
+            using var file = new CheckpointFile(path, verifiesData: false);
+            return file.Texts.GetValueOrDefault(Key)?.Split(' ') is [var run, var steps] && run == Run
+                && long.TryParse(steps, out long work) && work > Work;
+        }
+        catch (DpwaCheckpointException)
+        {
+            return false;
+        }
+    }
+}
