@@ -129,7 +129,7 @@ public abstract partial class DpwaTraining : IDisposable
     /// </summary>
     public bool IsMain => _result?.Saves ?? (_hasStarted ? _isMain : Rank == 0);
 
-    /// <summary>true once the run has ended and the model is the merged one; otherwise, false.</summary>
+    /// <summary>true once this worker has taken part in the final merge, or has left the run; otherwise, false.</summary>
     public bool IsDone => _result is not null;
 
     /// <summary>true if the token of <c>Join</c> or a <see cref="StopSignal"/> has told this worker to leave; otherwise, false.</summary>

@@ -23,13 +23,13 @@ internal sealed class ScaledStep(OptimizerHelper[] optimizers, bool isScaled)
 
     public void Step(OptimizerHelper optimizer, OptimizerScale scale)
     {
-        _stepped.Add(optimizer);
         Settings[] own =
             scale == OptimizerScale.None || KindOf(optimizer) != Kind ? [] : [.. optimizer.ParamGroups.Cast<ParamGroup>().Select(Read)];
         try
         {
             Set(own, scale);
             optimizer.step();
+            _stepped.Add(optimizer);
         }
         finally
         {

@@ -136,7 +136,7 @@ internal readonly record struct WireMessage
         byte[] content = [.. stamp, .. Type == MessageType.Acceptance ? Bytes(Action) : [], .. model, .. Rest ?? DefaultRest];
         byte[] envelope =
         [
-            .. "DPWA"u8, 22, (byte)Type, (byte)Reason, (byte)Fault, .. Bytes(HasDuplicateName),
+            .. "DPWA"u8, 23, (byte)Type, (byte)Reason, (byte)Fault, .. Bytes(HasDuplicateName),
             (byte)stamp.Length, .. Bytes((ushort)content.Length),
             .. Bytes(Cluster), .. Bytes(Sender), .. Bytes(Receiver), .. Bytes(Incarnation), .. Bytes(Request), .. Bytes(BodyLength),
         ];
