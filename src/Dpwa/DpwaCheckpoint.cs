@@ -77,6 +77,25 @@ public static class DpwaCheckpoint
         return notes;
     }
 
+    /// <summary>Loads only a flat vector, from a checkpoint or from the file of <c>dpwa pull</c>, of a relay or of a rescue.</summary>
+    /// <exception cref="DpwaCheckpointException">The file is missing, is damaged or belongs to a different model.</exception>
+    public static void LoadWeights(string path, Memory<float> parameters)
+    {
+        using var file = new CheckpointFile(path);
+        file.Load([Flat(parameters)]);
+    }
+
+    /// <summary>Loads only a parameter set, from a checkpoint or from the file of <c>dpwa pull</c>, of a relay or of a rescue.</summary>
+    /// <exception cref="DpwaCheckpointException">The file is missing, is damaged or belongs to a different model.</exception>
+    public static void LoadWeights(string path, IParameterSet parameters)
+    {
+        ArgumentNullException.ThrowIfNull(parameters);
+        using var file = new CheckpointFile(path);
+        parameters.Load();
+        file.Load([.. LiveTensor.Of(parameters)]);
+        parameters.Store();
+    }
+
     private static IReadOnlyDictionary<string, string> Load(string path, DpwaConnection connection, LiveTensor[] tensors)
     {
         using var file = new CheckpointFile(path);

@@ -104,7 +104,8 @@ public sealed class KeeperTests
             fleet.RunUntil(() => group.All(worker => worker.HasEnded) && group[0].Dpwa.Worker.TryLinger(TimeSpan.Zero));
             fleet.LoseAll();
 
-            Assert.Equal(mean = group[0].Weights, fleet.ReadFile().Weights);
+            DpwaCheckpoint.LoadWeights(fleet.File.Newest, mean);
+            Assert.Equal(group[0].Weights, mean);
             Assert.Equal(fleet.Workers.Sum(worker => worker.StepsTaken), fleet.ReadFile().Ledger.Work);
 
             // The summary counts the residuals that a loaded checkpoint lacked, even if the mean has replaced it.

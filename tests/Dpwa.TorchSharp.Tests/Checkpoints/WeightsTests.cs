@@ -41,6 +41,17 @@ public sealed class WeightsTests : IDisposable
     }
 
     [Fact]
+    public void A_parameter_set_loads_a_pulled_file()
+    {
+        using Sequential net = Create().Filled(0), average = Create();
+        using var set = new ModuleParameterSet(net, options: null, stageAll: true, averages: [new(net, average, 0.9)]);
+
+        DpwaCheckpoint.LoadWeights(Write(isPulled: true), set);
+
+        Assert.Equal(1, net.parameters().First().mean().ToDouble());
+    }
+
+    [Fact]
     public void A_damaged_pulled_file_and_another_model_are_refused()
     {
         using Sequential net = Create(), other = Nets.Convolutional();
