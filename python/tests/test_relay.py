@@ -89,6 +89,7 @@ class KeepingRelay(InFolder):
         self.start("home", "token", "--workers", "2", f"127.0.0.1:{free_ports(1)[0]}").wait(TIMEOUT)
         return "dpwa1-" + self.await_line("home", "dpwa1-")
 
+    @needs()
     def test_a_program_joins_with_its_own_token_and_the_pulled_and_kept_files_have_its_weights(self):
         token = self.new_token()
         self.start("relay", "relay", token, "--keep", "runs")

@@ -70,7 +70,8 @@ internal sealed record Manifest(ModelOffer Offer, ulong Sequence, string Infinit
 
     private static ParameterLayout ReadLayout(ref WireReader reader)
     {
-        const long maxElements = 1L << 40;
+        // Each GiB becomes a tensor of the layout, so a short manifest must not describe a huge model.
+        long maxElements = Math.Min(1L << 40, (1L << 33) + ((long)reader.Rest.Length << 25));
         int pieceSize = ParameterLayout.Alignment * (1 + (int)reader.Number(ushort.MaxValue));
         List<TensorInfo> tensors = [];
         for (long left = reader.Number(MaxBytes), elements = 0; left > 0 && !reader.HasFailed; left--)
