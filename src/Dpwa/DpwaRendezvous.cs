@@ -87,7 +87,7 @@ public sealed class DpwaRendezvous : IAsyncDisposable, IDisposable
         ArgumentNullException.ThrowIfNull(show);
         DpwaOptions settings = Settings(configure);
         WorkerAddress own = (address is null ? new(OwnAddress.Find(), null) : Parse(address)).Anyone;
-        JoinRequest request = RequestFor(JoinToken.Create(workers, settings.Method, own), new(own.Host, own.Port), wait);
+        JoinRequest request = RequestFor(JoinToken.Create(workers, method: null, own), new(own.Host, own.Port), wait);
         request = JoinState.Resume(request with { Invites = true });
         return Task.Run(() => EnterAsync(request, settings, show, cancellationToken), cancellationToken);
     }

@@ -23,10 +23,10 @@ public class NoDeserializationTests
     ];
 
     /// <summary>
-    /// They read a status, which is JSON. The deserializer is source-generated for these records only, so the data
-    /// cannot name a type.
+    /// They read a status and a machine's own state, which are JSON. The deserializer is source-generated for these records only, so
+    /// the data cannot name a type.
     /// </summary>
-    private static readonly string[] ReadsOneKnownType = ["Dpwa.WorkerStatus", "Dpwa.StatusJson"];
+    private static readonly string[] ReadsOneKnownType = ["Dpwa.WorkerStatus", "Dpwa.StatusJson", "Dpwa.Joining.JoinState"];
 
     [Fact]
     public void Received_data_cannot_name_a_type()
