@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
 # Trains with what release/build.sh has built, as a new user would: two workers, in an empty folder.
 #
-#   bash release/check.sh wheel       installs the wheel, and runs the program of docs/quickstart-pytorch.md without .NET on the PATH.
+#   bash release/check.sh wheel       installs the wheel, and runs the program of docs/tutorials/quickstart-pytorch.md without .NET on the PATH.
 #                                     PYTHON must have PyTorch and pip.
-#   bash release/check.sh packages    builds the program of docs/quickstart-dotnet.md in a new project, from the packages
+#   bash release/check.sh packages    builds the program of docs/tutorials/quickstart-dotnet.md in a new project, from the packages
 set -euo pipefail
 root=$(cd "$(dirname "$0")/.." && pwd)
 out=$root/artifacts/release
@@ -15,7 +15,7 @@ cd "$work/project"
 wheel() {
   local python; python=$(command -v "${PYTHON:-python3}")
   "$python" -m pip install --quiet --no-index --no-deps --target site "$out"/python/*.whl
-  bash "$root/tests/block.sh" docs/quickstart-pytorch.md python dpwa.join > train.py
+  bash "$root/tests/block.sh" docs/tutorials/quickstart-pytorch.md python dpwa.join > train.py
   env -u DOTNET_ROOT PATH="$(dirname "$python")" PYTHONPATH=site "$python" -m dpwa run --workers 2 -- "$python" train.py 2>&1 |
     tee train.log
   test -s model.pt
@@ -26,7 +26,7 @@ wheel() {
 
 packages() {
   export NUGET_PACKAGES=$work/cache
-  local libtorch; libtorch=$(grep -m1 -oE 'libtorch-cpu-linux-x64 --version [0-9.]+' "$root/docs/quickstart-dotnet.md")
+  local libtorch; libtorch=$(grep -m1 -oE 'libtorch-cpu-linux-x64 --version [0-9.]+' "$root/docs/tutorials/quickstart-dotnet.md")
   dotnet new console --name MyTraining --output .
   dotnet new nugetconfig
   dotnet nuget add source "$out/nuget" --name dpwa --configfile nuget.config
@@ -34,7 +34,7 @@ packages() {
   # shellcheck disable=SC2086
   dotnet add package $libtorch
   dotnet tool install Dpwa.Cli --prerelease --tool-path tools
-  bash "$root/tests/block.sh" docs/quickstart-dotnet.md csharp DpwaTraining > Program.cs
+  bash "$root/tests/block.sh" docs/tutorials/quickstart-dotnet.md csharp DpwaTraining > Program.cs
   dotnet build -c Release -o out -v quiet
   tools/dpwa run --workers 2 -- dotnet out/MyTraining.dll
   test -s model.dat

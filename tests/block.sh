@@ -3,7 +3,7 @@
 # Tests use it to run the same commands that readers do.
 #
 #   tests/block.sh PAGE LANGUAGE TEXT
-#   tests/block.sh docs/kubernetes.md sh 'kubectl apply'
+#   tests/block.sh docs/guides/kubernetes.md sh 'kubectl apply'
 awk -v start='```'"$2" -v text="$3" '
   $0 == start { inside = 1; code = ""; next }
   /^```$/ && inside { inside = 0; if (index(code, text)) { printf "%s", code; found = 1; exit } }

@@ -1,6 +1,7 @@
 """Generates the Python API reference as Markdown pages for docfx: python docs/site/python_api.py OUTPUT
 
-The tables in docs/python-api.md decide which names get a page, and how the navigation groups them. Griffe reads the signatures and the
+The tables in docs/reference/python-api.md decide which names get a page, and how the navigation groups them.
+Griffe reads the signatures and the
 Google-style docstrings without importing the package, so this needs neither PyTorch nor the compiled engine. It fails on a public name
 that the tables omit, on a reference to an undocumented name, and on a documented argument that does not exist.
 """
@@ -14,7 +15,7 @@ from pathlib import Path
 import griffe
 
 REPOSITORY = Path(__file__).resolve().parents[2]
-INDEX = (REPOSITORY / "docs" / "python-api.md").read_text("utf-8")
+INDEX = (REPOSITORY / "docs" / "reference/python-api.md").read_text("utf-8")
 ROW = re.compile(r"^\| `(dpwa[\w.]+)`", re.MULTILINE)
 ROLE = re.compile(r":(\w+):`(~?)([\w.]+)`")
 NAMES = ROW.findall(INDEX)
@@ -34,7 +35,7 @@ def link(reference, page):
     name = target if target.startswith("dpwa.") else f"{page}.{target}"
     parent, _, member = name.rpartition(".")
     if name not in NAMES and parent not in NAMES:
-        sys.exit(f"The documentation of {page} refers to {target}, which is not listed in docs/python-api.md.")
+        sys.exit(f"The documentation of {page} refers to {target}, which is not listed in docs/reference/python-api.md.")
     label = (member if is_short else target) + ("()" if role in ("func", "meth") else "")
     return f"[`{label}`]({name}.md)" if name in NAMES else f"[`{label}`]({parent}.md#{member})"
 
@@ -129,7 +130,7 @@ def main(output):
     logging.getLogger("griffe").addHandler(FailOnWarning(logging.WARNING))
     package = griffe.load("dpwa", search_paths=[REPOSITORY / "python" / "src"], allow_inspection=False)
     if missing := {f"dpwa.{name}" for name in package.exports} - set(NAMES):
-        sys.exit(f"Add these public names to docs/python-api.md: {', '.join(sorted(missing))}")
+        sys.exit(f"Add these public names to docs/reference/python-api.md: {', '.join(sorted(missing))}")
 
     output.mkdir(parents=True)
     for name in NAMES:
@@ -138,7 +139,7 @@ def main(output):
         (output / f"{name}.md").write_text(text + "\n", "utf-8")
 
     # The committed index cannot link to pages that exist only on the site, so the site redirects it to this copy.
-    index = re.sub(r"\]\((?=[\w-]+\.md)", "](~/docs/", INDEX)
+    index = re.sub(r"\]\((?=[\w-]+\.md)", "](~/docs/reference/", INDEX).replace("](../", "](~/docs/")
     (output / "index.md").write_text(ROW.sub(r"| [`\1`](\1.md)", index), "utf-8")
     (output / "toc.yml").write_text(navigation(), "utf-8")
 

@@ -1,6 +1,6 @@
 - name: Documentation
   href: ../
-  topicHref: ../quickstart-pytorch.md
+  topicHref: ../tutorials/quickstart-pytorch.md
 - name: Python API
   href: ../../artifacts/python-api/
 - name: .NET API

@@ -59,7 +59,7 @@ internal sealed class DemoScreen(bool quiet)
         _console.MarkupLine("The workers exchanged models, but never their training images.");
         _console.MarkupLine(
             $"[grey]{together.Values.Sum(w => w.Exchanges):N0} exchanges, {elapsed.TotalSeconds:0} s in total. "
-                + "Next: docs/quickstart-dotnet.md[/]");
+                + "Next: docs/tutorials/quickstart-dotnet.md[/]");
     }
 
     private static string Classes(string name) => string.Join(' ', Shares.Of(name));

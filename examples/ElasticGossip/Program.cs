@@ -1,4 +1,4 @@
-// A gossip method of your own, in the simulator and on real workers. This is the program of docs/your-own-method.md.
+// A gossip method of your own, in the simulator and on real workers. This is the program of docs/tutorials/your-own-method.md.
 //
 //   dotnet run -c Release --project examples/ElasticGossip -- simulate
 //   dpwa run --workers 2 -- dotnet run -c Release --no-build --project examples/ElasticGossip -- train

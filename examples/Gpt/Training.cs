@@ -66,7 +66,8 @@ internal static class Training
     private static (Tensor Train, Tensor Validation) ReadWindows(string path)
     {
         IEnumerable<string> files = Directory.Exists(path)
-            ? Directory.GetFiles(path).Where(file => Path.GetExtension(file) is ".md" or ".txt").Order(StringComparer.Ordinal)
+            ? Directory.GetFiles(path, "*", SearchOption.AllDirectories)
+                .Where(file => Path.GetExtension(file) is ".md" or ".txt").Order(StringComparer.Ordinal)
             : [path];
         byte[] characters = Encoding.ASCII.GetBytes(string.Concat(files.Select(File.ReadAllText)).ReplaceLineEndings("\n"));
         if (characters.Length < 2 * BatchSize * Gpt.Context)

@@ -1,4 +1,4 @@
-# Runs four workers on this machine. dpwa.yaml lists them, and docs/kubernetes.md shows how to build the image.
+# Runs four workers on this machine. dpwa.yaml lists them, and docs/guides/kubernetes.md shows how to build the image.
 #
 #   docker compose up
 x-worker: &worker

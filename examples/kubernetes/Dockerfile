@@ -1,4 +1,4 @@
-# The image for a .NET program. docs/kubernetes.md shows how to fill the directory out.
+# The image for a .NET program. docs/guides/kubernetes.md shows how to fill the directory out.
 FROM mcr.microsoft.com/dotnet/aspnet:10.0
 WORKDIR /app
 COPY out dpwa.yaml ./

@@ -1,4 +1,4 @@
-"""A gossip method of your own, in the simulator and on real workers. This is the program of docs/your-own-method.md.
+"""A gossip method of your own, in the simulator and on real workers. This is the program of docs/tutorials/your-own-method.md.
 
     python elastic_gossip.py simulate
     dpwa run --workers 2 -- python elastic_gossip.py train

@@ -1,4 +1,4 @@
-"""Trains a small classifier in a plain loop, with a scheduler and checkpoints. docs/coming-from-ddp.md compares it with its DDP version.
+"""Trains a small classifier in a plain loop, with a scheduler and checkpoints. docs/guides/coming-from-ddp.md has its DDP version.
 
     dpwa run --workers 2 -- python loop.py
 

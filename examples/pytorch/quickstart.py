@@ -1,4 +1,4 @@
-"""Trains a small classifier on generated data. This is the program of docs/quickstart-pytorch.md.
+"""Trains a small classifier on generated data. This is the program of docs/tutorials/quickstart-pytorch.md.
 
     dpwa run --workers 2 -- python quickstart.py
 

@@ -1,4 +1,4 @@
-"""One training in four frameworks, with the lines of docs/frameworks.md: a tiny Llama learns the characters of a text.
+"""One training in four frameworks, with the lines of docs/guides/frameworks.md: a tiny Llama learns the characters of a text.
 
 test_frameworks.py and the benchmarks start it with a launcher. Each worker writes a report into the current folder.
 """
@@ -235,7 +235,7 @@ def digest(tensors):
 if __name__ == "__main__":
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("framework", choices=["trainer", "lightning", "accelerate", "loop"])
-    parser.add_argument("--text", default=Path(__file__).resolve().parents[2] / "docs" / "protocol.md")
+    parser.add_argument("--text", default=Path(__file__).resolve().parents[2] / "docs" / "reference/protocol.md")
     for name, default in {"samples": 480, "epochs": 1, "steps": 0, "batch": 4, "accumulation": 1, "rate": 1e-3, "save-every": 500,
                           "loader-workers": 0, "pause": 0.0, "slowdown": 1.0, "seed": 0, "in-step": 0, "warmup": 0}.items():
         parser.add_argument(f"--{name}", type=type(default), default=default)

@@ -53,7 +53,7 @@ class Scripts(InFolder):
 
     @needs()
     def test_the_quick_start_runs(self):
-        self.assertEqual(code_of("quickstart.py"), first_block("quickstart-pytorch.md", "python"))
+        self.assertEqual(code_of("quickstart.py"), first_block("tutorials/quickstart-pytorch.md", "python"))
         self.assertGreater(float(self.run_example("quickstart.py", ACCURACY, "model.pt")), 90)
 
     @needs()
@@ -62,7 +62,7 @@ class Scripts(InFolder):
 
     @needs()
     def test_the_diff_for_ddp_users_turns_a_working_script_into_the_plain_loop(self):
-        before, after = sides_of_diff("coming-from-ddp.md")
+        before, after = sides_of_diff("guides/coming-from-ddp.md")
         self.assertEqual(code_of("loop.py"), after)
 
         (self.folder / "train.py").write_text(before)
@@ -71,7 +71,7 @@ class Scripts(InFolder):
 
     @needs("matplotlib")
     def test_the_custom_method_tutorial_runs(self):
-        page = (REPOSITORY / "docs" / "your-own-method.md").read_text("utf-8")
+        page = (REPOSITORY / "docs" / "tutorials/your-own-method.md").read_text("utf-8")
         blocks = re.findall(r"```python\n(.*?)```", page, re.DOTALL)
         self.assertEqual(code_of("elastic_gossip.py").split(), "".join(blocks).split())
 
@@ -90,7 +90,7 @@ class Scripts(InFolder):
 
     @needs("accelerate")
     def test_the_diff_for_accelerate_keeps_the_checkpoints_and_resumes_from_those_that_it_wrote(self):
-        before, after = sides_of_diff("frameworks.md")
+        before, after = sides_of_diff("guides/frameworks.md")
         self.assertEqual(code_of("with_accelerate.py"), after)
         self.assertGreater(float(re.search(ACCURACY, self.run_python("-c", before))[1]), 90)
         checkpoints = self.folder / "checkpoints"
@@ -121,7 +121,7 @@ class Scripts(InFolder):
     def test_the_lora_example_runs(self):
         # A folder with the name of a model takes the place of the Hub.
         save_tiny_model(self.folder / "HuggingFaceTB" / "SmolLM2-135M")
-        shutil.copy(REPOSITORY / "docs" / "protocol.md", self.folder / "book.txt")
+        shutil.copy(REPOSITORY / "docs" / "reference/protocol.md", self.folder / "book.txt")
         before, after = self.run_example("lora.py", r"Test loss: ([\d.]+) before, ([\d.]+) after", "adapter/adapter_model.safetensors")
 
         self.assertLess(float(after), float(before))

@@ -178,7 +178,8 @@ class Join(unittest.TestCase):
 
 
 class Documents(unittest.TestCase):
-    PAGES = ("quickstart-pytorch", "coming-from-ddp", "python", "frameworks", "notebooks", "checkpoints", "gpus", "islands", "spot")
+    PAGES = ("tutorials/quickstart-pytorch", *(f"guides/{name}" for name in (
+        "coming-from-ddp", "pytorch-loop", "frameworks", "notebooks", "checkpoints", "gpus", "islands", "spot")))
 
     def test_every_documented_python_line_is_in_a_tested_program(self):
         examples = REPOSITORY / "examples/pytorch"
@@ -190,7 +191,7 @@ class Documents(unittest.TestCase):
             with self.subTest(page):
                 blocks = [text.split("```")[0] for text in (REPOSITORY / page).read_text("utf-8").split("```python\n")[1:]]
                 self.assertEqual(set(), {code(line) for block in blocks for line in block.splitlines()} - known)
-                self.assertTrue(blocks or page == "docs/coming-from-ddp.md")  # test_examples.py runs both sides of its diff
+                self.assertTrue(blocks or page == "docs/guides/coming-from-ddp.md")  # test_examples.py runs both sides of its diff
 
 
 def code(line):

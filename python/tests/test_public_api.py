@@ -11,7 +11,7 @@ from teams import needs
 
 import dpwa
 
-INDEX = Path(__file__).resolve().parents[2] / "docs" / "python-api.md"
+INDEX = Path(__file__).resolve().parents[2] / "docs" / "reference/python-api.md"
 
 # The members that each class adds to its base class.
 MEMBERS = {

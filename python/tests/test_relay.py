@@ -50,7 +50,7 @@ if __name__ == "__main__":
 
 
 def save_adapter(base_model, lora_config):
-    """The code of docs/spot.md."""
+    """The code of docs/guides/spot.md."""
     from peft import get_peft_model
 
     model = get_peft_model(base_model, lora_config)
@@ -109,7 +109,7 @@ class KeepingRelay(InFolder):
 
     @unittest.skipUnless(shutil.which("systemd-analyze"), "needs systemd")
     def test_systemd_accepts_the_unit_of_the_guide(self):
-        guide, unit = Path(__file__).parents[2] / "docs/spot.md", self.folder / "dpwa-relay.service"
+        guide, unit = Path(__file__).parents[2] / "docs/guides/spot.md", self.folder / "dpwa-relay.service"
         unit.write_text(re.search(r"```ini\n(.*?)```", guide.read_text("utf-8"), re.S)[1].replace("/opt/dpwa/bin/dpwa", sys.executable))
         verified = subprocess.run(["systemd-analyze", "verify", unit], capture_output=True, text=True)
         self.assertEqual((0, False), (verified.returncode, unit.name in verified.stderr), verified.stderr)

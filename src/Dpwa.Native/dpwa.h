@@ -232,7 +232,7 @@ enum dpwa_optimizer { DPWA_UNSCALED, DPWA_SGD, DPWA_ADAM, DPWA_ADAPTIVE };
 /* What the learning-rate factor follows, unless lr_factor fixes it. */
 enum dpwa_factor_source { DPWA_BY_LOSS, DPWA_BY_PROGRESS, DPWA_NO_FACTOR };
 
-/* The changes to the optimizer's settings for the duration of the next step; see docs/recipes.md. */
+/* The changes to the optimizer's settings for the duration of the next step; see docs/concepts/recipes.md. */
 typedef struct dpwa_scale {
   double learning_rate; /* a factor */
   double weight_decay;  /* a factor for decoupled weight decay */

@@ -5,7 +5,7 @@ namespace Dpwa;
 /// </summary>
 /// <remarks>
 /// State transfer is controlled by <see cref="DpwaOptions.Bootstrap"/>, and the choice of the method by
-/// <see cref="DpwaOptions.Method"/>. <c>docs/decisions.md</c> describes each decision.
+/// <see cref="DpwaOptions.Method"/>. <c>docs/concepts/decisions.md</c> describes each decision.
 /// </remarks>
 public sealed record PolicyOptions
 {

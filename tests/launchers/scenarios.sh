@@ -147,7 +147,7 @@ spec: { capacity: { storage: 1Gi }, accessModes: [ReadWriteMany], hostPath: { pa
 VOLUME
 
   # The commands of the page, word by word.
-  page() { "$project/tests/block.sh" docs/kubernetes.md sh "$1"; }
+  page() { "$project/tests/block.sh" docs/guides/kubernetes.md sh "$1"; }
   image --steps 15000 --save '/models/{name}'
   eval "$(page 'kubectl apply -f job.yaml')" > job.log
   all_run() { eval "$(page 'kubectl exec' | grep exec) --timeout 60" | grep "4 of 4 workers running"; }

@@ -96,7 +96,7 @@ class Training:
             as one in ``steps``, ``steps_done``, :attr:`clock`, :meth:`every` and the length of the loader. Pass 1 for the counts
             of a single process. Default: the number of ranks in the run.
         scale_lr: Whether to adapt the learning rate, Adam's betas and the weight decay to the number of workers. The factor of
-            the learning rate rises from 1 while :attr:`loss` falls, unless ``dpwa run --lr-factor`` fixes it; see docs/recipes.md.
+            the learning rate rises from 1 while :attr:`loss` falls, unless ``dpwa run --lr-factor`` fixes it; see docs/concepts/recipes.md.
             Schedulers, logs and checkpoints still see your values. Default: ``True``, unless you pass ``divide_data=False``.
         ema (list | None): Moving averages of the weights, which the final merge averages together with the model. Each
             is a module or an object with a ``shadow_params`` list. Pass the same ones in all workers. An average that

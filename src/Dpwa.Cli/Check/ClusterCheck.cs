@@ -9,7 +9,7 @@ using Dpwa.Transport.Sockets;
 
 namespace Dpwa.Cli.Check;
 
-/// <summary>The state of a worker, as docs/cli.md describes it.</summary>
+/// <summary>The state of a worker, as docs/reference/cli.md describes it.</summary>
 internal enum CheckState
 {
     Running,
@@ -143,7 +143,7 @@ internal sealed class ClusterCheck(
             (_, FailureKind.WrongWorker) => "The workers' configurations disagree on names or addresses. Use the same file for all "
                 + $"workers, and check which worker was started at {address}.",
             (_, FailureKind.NotAuthenticated) => $"This machine and the worker at {address} need matching certificates "
-                + "or the same cluster key. See docs/encryption.md.",
+                + "or the same cluster key. See docs/guides/encryption.md.",
             // A worker closes connections that use another protocol version, and those beyond its maximum.
             (_, FailureKind.Closed) => $"Either another program is listening at {address}, or the worker runs a different version of Dpwa "
                 + "or has reached its connection limit.",

@@ -76,13 +76,13 @@ internal sealed class InitCommand : DpwaCommand
 
             # The gossip method. With auto, workers average whole models (ad-psgd), unless the model is above 50 MB, the run has a token, or
             # the upload is limited. On a slow link, choose sparse, with which they send only their largest changes.
-            # See docs/methods.md for the alternatives.
+            # See docs/concepts/methods.md for the alternatives.
             method: auto
 
             # The maximum rate at which each worker sends, in Mbit/s. By default, there is no limit.
             # max_upload: 100
 
-            # See docs/configuration.md for all other keys.
+            # See docs/reference/configuration.md for all other keys.
 
             """.ReplaceLineEndings("\n");
     }

@@ -2,7 +2,7 @@ namespace Dpwa.Configuration;
 
 /// <summary>
 /// All keys of the configuration, in the order of the documentation. A new key needs its line here and its property in
-/// <see cref="DpwaOptions"/>; the reader, the validation, error messages and docs/configuration.md follow.
+/// <see cref="DpwaOptions"/>; the reader, the validation, error messages and docs/reference/configuration.md follow.
 /// </summary>
 internal static class Settings
 {
@@ -30,10 +30,10 @@ internal static class Settings
         { Default = "none", More = "#discovery" },
         new WordSetting("method", GossipMethods.Names, o => o.Method, (o, v) => o with { Method = v },
             "The averaging algorithm. `auto` means `sparse` above 50 MB, with a token or with `max_upload`, and otherwise `ad-psgd`.")
-        { Default = "`auto`", More = "methods.md#methods" },
+        { Default = "`auto`", More = "../concepts/methods.md#methods" },
         new NumberSetting<DpwaOptions>("lr_factor", 0.01, 100, o => o.LearningRateFactor, (o, v) => o with { LearningRateFactor = v },
             "A fixed factor for the learning rate.")
-        { Default = "a slow start", More = "recipes.md#the-learning-rate" },
+        { Default = "a slow start", More = "../concepts/recipes.md#the-learning-rate" },
         new NumberSetting<DpwaOptions>("fetch_probability", 0, 1, o => o.FetchProbability, (o, v) => o with { FetchProbability = v },
             "The probability that a step starts an exchange."),
         new NumberSetting<DpwaOptions>("exchange_every", 1, int.MaxValue, o => o.ExchangeEvery, (o, v) => o with { ExchangeEvery = (int)v },
@@ -53,7 +53,7 @@ internal static class Settings
         new NumberSetting<DpwaOptions>(
             "outage_timeout_ms", 0, DayInMs, o => o.OutageTimeout.TotalMilliseconds, (o, v) => o with { OutageTimeout = Time(v) },
             "How long the final merge and model transfers wait for a peer that has fallen silent, in milliseconds.")
-        { More = "reliability.md#network-outages" },
+        { More = "../concepts/reliability.md#network-outages" },
         new EnumSetting<TransportChoice>(
             "transport", ["auto", "tcp", "shared_memory"], o => o.Transport, (o, v) => o with { Transport = v },
             "How parameters are transferred. `auto` uses shared memory within a machine and TCP otherwise.")
@@ -63,10 +63,10 @@ internal static class Settings
         { Default = "no limit", More = "#limit-the-traffic" },
         new EnumSetting<BootstrapSource>("bootstrap", ["none", "peer", "first"], o => o.Bootstrap, (o, v) => o with { Bootstrap = v },
             "With `peer`, a worker that joins late copies a peer's model. With `first`, all workers also start from the weights of rank 0.")
-        { Default = "`peer`; with `dpwa.Training`, `first`", More = "decisions.md#state-transfer" },
+        { Default = "`peer`; with `dpwa.Training`, `first`", More = "../concepts/decisions.md#state-transfer" },
         new EnumSetting<FinalModelScope>("final_model", ["auto", "saver", "all"], o => o.FinalModel, (o, v) => o with { FinalModel = v },
             "Which workers get the final model with sparse gossip. `auto` means `saver` with shared data, and `all` otherwise.")
-        { More = "run.md#which-workers-get-the-final-model" },
+        { More = "../concepts/run.md#which-workers-get-the-final-model" },
         new MapSetting<DpwaOptions, PolicyOptions>(
             "policies", "a map such as {outlier_filter: off}",
             new(
@@ -81,7 +81,7 @@ internal static class Settings
                 Switch("parallel_visits", o => o.ParallelVisits, (o, v) => o with { ParallelVisits = v })),
             new(), o => o.Policies, (o, v) => o with { Policies = v },
             "Turns individual automatic decisions on or off.")
-        { Default = "all on", More = "decisions.md" },
+        { Default = "all on", More = "../concepts/decisions.md" },
         new MapSetting<DpwaOptions, ClusterKeySource>(
             "cluster_key", "{file: PATH} or {environment: VARIABLE}",
             new(
@@ -90,7 +90,7 @@ internal static class Settings
                     "environment", o => o.Environment, (o, v) => o with { Environment = v }, TextRules.NotEmpty)),
             new(), o => o.ClusterKey, (o, v) => o with { ClusterKey = v },
             "Encrypts all connections, using one secret key that all workers share.")
-        { IsSecret = true, Default = "none", More = "encryption.md" },
+        { IsSecret = true, Default = "none", More = "../guides/encryption.md" },
         new MapSetting<DpwaOptions, TlsOptions>(
             "tls", "a folder of certificates, or {authority: PATH, certificate: PATH, key: PATH}",
             new(
@@ -101,7 +101,7 @@ internal static class Settings
             "Encrypts all connections, using a certificate for each worker.")
         {
             Default = "none",
-            More = "encryption.md",
+            More = "../guides/encryption.md",
             Short = (o, folder) => string.IsNullOrEmpty(folder) ? null : o with { Tls = TlsOptions.Folder(folder) },
         },
         new TextSetting<DpwaOptions>(
@@ -110,13 +110,13 @@ internal static class Settings
         { Default = "empty" },
         new TextSetting<DpwaOptions>("run", o => o.Run, (o, v) => o with { Run = v }, TextRules.Run,
             "A name for this experiment, if several share a token. `dpwa run --run` sets it.")
-        { Default = "empty", More = "spot.md#several-experiments" },
+        { Default = "empty", More = "../guides/spot.md#several-experiments" },
         new NumberSetting<DpwaOptions>("seed", int.MinValue, int.MaxValue, o => o.Seed, (o, v) => o with { Seed = (int)v },
             "The seed for random choices such as peer selection.")
         { IsWhole = true, Default = "random" },
         new EnumSetting<Topology>("topology", ["random", "hosts"], o => o.Topology, (o, v) => o with { Topology = v },
             "How a worker chooses its peers. `hosts` prefers peers on the same machine.")
-        { More = "methods.md#peer-selection" },
+        { More = "../concepts/methods.md#peer-selection" },
         new NumberSetting<DpwaOptions>("max_serves", 1, int.MaxValue, o => o.MaxServes, (o, v) => o with { MaxServes = (int)v },
             "The maximum number of concurrent downloads from one worker. Clients that are not its peers can use only half of them.")
         { IsWhole = true },
@@ -126,7 +126,7 @@ internal static class Settings
         { IsWhole = true },
         new WordSetting("interpolation", ["constant", "clock", "loss"], o => o.Interpolation, (o, v) => o with { Interpolation = v },
             "How the method `dpwa` computes the mixing factor.")
-        { More = "methods.md#dpwa" },
+        { More = "../concepts/methods.md#dpwa" },
         new MapSetting<DpwaOptions, DpwaOptions>(
             "constant", "a map such as {value: 0.5}",
             new(new NumberSetting<DpwaOptions>("value", 0, 1, o => o.ConstantValue, (o, v) => o with { ConstantValue = v })),

@@ -21,7 +21,7 @@ internal readonly record struct StatusReading(double Value, string? Attribute = 
 /// <summary>
 /// A metric that is read from the status of a worker (<see cref="WorkerStatus"/>): by the meter <c>Dpwa</c> in the
 /// worker's process, and by tools that query workers over the network. Names, units and attributes follow the
-/// OpenTelemetry conventions. All metrics have the attribute <c>dpwa.worker</c>. docs/monitoring.md lists them.
+/// OpenTelemetry conventions. All metrics have the attribute <c>dpwa.worker</c>. docs/guides/monitoring.md lists them.
 /// </summary>
 /// <param name="Name">The name, for example <c>dpwa.steps</c>.</param>
 /// <param name="Kind">The kind.</param>

@@ -5,7 +5,7 @@ using Dpwa.Tests.Shared;
 
 namespace Dpwa.Cli.Tests.Docs;
 
-/// <summary>Tests the key and the certificates that docs/encryption.md creates.</summary>
+/// <summary>Tests the key and the certificates that docs/guides/encryption.md creates.</summary>
 public sealed class EncryptionGuideTests : CommandTest
 {
     [Fact]

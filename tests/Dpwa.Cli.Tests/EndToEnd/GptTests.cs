@@ -4,7 +4,9 @@ using Dpwa.Run.Checkpoints;
 
 namespace Dpwa.Cli.Tests.EndToEnd;
 
-/// <summary>Runs examples/Gpt as docs/spot.md does. Each machine has its own folder, so only the relay carries the model over.</summary>
+/// <summary>
+/// Runs examples/Gpt as docs/guides/spot.md does. Each machine has its own folder, so only the relay carries the model over.
+/// </summary>
 public sealed class GptTests : TokenTest
 {
     private static readonly string Program = Path.Combine(

@@ -4,7 +4,7 @@ using OpenTelemetry.Metrics;
 namespace Dpwa.Monitoring.Tests.Docs;
 
 /// <summary>
-/// The code of docs/monitoring.md, so that it is compiled. DocumentTests in Dpwa.TorchSharp.Tests looks for it here.
+/// The code of docs/guides/monitoring.md, so that it is compiled. DocumentTests in Dpwa.TorchSharp.Tests looks for it here.
 /// </summary>
 internal static class Snippets
 {

@@ -8,7 +8,7 @@ using Dpwa.Tests.Shared;
 
 namespace Dpwa.Monitoring.Tests.Monitoring;
 
-/// <summary>Compares the instruments of the meter <c>Dpwa</c> with the table in docs/monitoring.md.</summary>
+/// <summary>Compares the instruments of the meter <c>Dpwa</c> with the table in docs/guides/monitoring.md.</summary>
 public sealed partial class InstrumentTests
 {
     /// <summary>
@@ -65,7 +65,7 @@ public sealed partial class InstrumentTests
 
     private static List<(string Name, string Prometheus, string Kind, string Unit, string Attributes)> Rows() =>
     [
-        .. from Match row in Row().Matches(Repository.Read("docs/monitoring.md"))
+        .. from Match row in Row().Matches(Repository.Read("docs/guides/monitoring.md"))
            let cells = row.Value.Trim('|').Split('|').Select(cell => cell.Replace("`", "", StringComparison.Ordinal).Trim()).ToArray()
            select (cells[0], cells[1], cells[2], cells[3], cells[4]),
     ];

@@ -8,7 +8,7 @@ using Dpwa.Transport.Sockets;
 namespace Dpwa.Monitoring.Tests.Monitoring;
 
 /// <summary>
-/// Runs the code of docs/monitoring.md, which uses OpenTelemetry's own exporter, against a collector in this test.
+/// Runs the code of docs/guides/monitoring.md, which uses OpenTelemetry's own exporter, against a collector in this test.
 /// </summary>
 public sealed class OtlpTests : IDisposable
 {

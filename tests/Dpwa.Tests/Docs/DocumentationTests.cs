@@ -4,16 +4,16 @@ using Dpwa.Tests.Configuration;
 
 namespace Dpwa.Tests.Docs;
 
-/// <summary>Tests the table of keys in docs/configuration.md, and the YAML files in the documentation.</summary>
+/// <summary>Tests the table of keys in docs/reference/configuration.md, and the YAML files in the documentation.</summary>
 public sealed partial class DocumentationTests
 {
     private const string Head = "| Key | Value | Default | Description |\n|---|---|---|---|\n";
 
-    private static readonly string Page = Configs.RepositoryFile("docs", "configuration.md");
+    private static readonly string Page = Configs.RepositoryFile("docs", "reference/configuration.md");
 
     [Theory]
-    [InlineData("configuration.md", 3)]
-    [InlineData("encryption.md", 2)]
+    [InlineData("reference/configuration.md", 3)]
+    [InlineData("guides/encryption.md", 2)]
     [InlineData("../README.md", 1)]
     public void Documented_configurations_load(string page, int count)
     {

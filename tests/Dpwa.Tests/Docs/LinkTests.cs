@@ -36,8 +36,10 @@ public sealed partial class LinkTests
     {
         string[] entries = [.. NavigationEntry().Matches(Repository.Read("docs/toc.yml")).Select(m => m.Groups["target"].Value)];
         Assert.All(entries, entry => Assert.True(Leads("docs/toc.yml", entry), entry));
-        Assert.Empty(
-            Directory.EnumerateFiles(Path.Combine(Repository.Root, "docs"), "*.md").Select(f => Path.GetFileName(f)!).Except(entries));
+        string docs = Path.Combine(Repository.Root, "docs");
+        IEnumerable<string> pages = Directory.EnumerateFiles(docs, "*.md", SearchOption.AllDirectories)
+            .Select(file => Path.GetRelativePath(docs, file).Replace('\\', '/'));
+        Assert.Empty(pages.Except([.. entries, "site/index.md"]));
     }
 
     /// <summary>

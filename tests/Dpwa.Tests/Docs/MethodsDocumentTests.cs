@@ -3,12 +3,12 @@ using Dpwa.Tests.Configuration;
 
 namespace Dpwa.Tests.Docs;
 
-/// <summary>Tests the presets and the table of combinations in docs/methods.md.</summary>
+/// <summary>Tests the presets and the table of combinations in docs/concepts/methods.md.</summary>
 public sealed partial class MethodsDocumentTests
 {
     private const string Workers = "workers: [{name: w1, host: localhost, port: 1}, {name: w2, host: localhost, port: 2}]\n";
 
-    private static readonly string Page = File.ReadAllText(Configs.RepositoryFile("docs", "methods.md")).ReplaceLineEndings("\n");
+    private static readonly string Page = File.ReadAllText(Configs.RepositoryFile("docs", "concepts/methods.md")).ReplaceLineEndings("\n");
 
     private static readonly string[][] Columns = [["dpwa"], ["gosgd"], ["ad-psgd", "sparse", "auto"]];
 

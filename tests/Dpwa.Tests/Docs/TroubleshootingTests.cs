@@ -3,7 +3,7 @@ using Dpwa.Tests.Shared;
 
 namespace Dpwa.Tests.Docs;
 
-/// <summary>Tests that the messages in docs/troubleshooting.md still exist, because users search the page for them.</summary>
+/// <summary>Tests that the messages in docs/guides/troubleshooting.md still exist, because users search the page for them.</summary>
 public sealed partial class TroubleshootingTests
 {
     private static readonly string Sources = Normalize(string.Join("\n", [.. Read("src", "*.cs"), .. Read("python/src", "*.py")]));
@@ -11,10 +11,10 @@ public sealed partial class TroubleshootingTests
     [Fact]
     public void Every_message_of_the_page_exists_in_the_sources()
     {
-        string[] messages = [.. Block().Matches(Repository.Read("docs/troubleshooting.md")).SelectMany(m => m.Value.Split("\n\n"))];
+        string[] messages = [.. Block().Matches(Repository.Read("docs/guides/troubleshooting.md")).SelectMany(m => m.Value.Split("\n\n"))];
         Assert.NotEmpty(messages);
         string[] missing = [.. messages.SelectMany(MissingPhrases)];
-        Assert.True(missing.Length == 0, $"Update these phrases in docs/troubleshooting.md:\n{string.Join("\n", missing)}");
+        Assert.True(missing.Length == 0, $"Update these phrases in docs/guides/troubleshooting.md:\n{string.Join("\n", missing)}");
     }
 
     [Fact]

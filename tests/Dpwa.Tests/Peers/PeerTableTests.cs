@@ -61,7 +61,7 @@ public class PeerTableTests
         Assert.InRange(GC.GetAllocatedBytesForCurrentThread() - before, 1, 208);
     }
 
-    /// <summary>docs/cli.md names these limits.</summary>
+    /// <summary>docs/reference/cli.md names these limits.</summary>
     [Fact]
     public void A_score_falls_with_failures_from_1000_to_10_and_recovers_with_time()
     {

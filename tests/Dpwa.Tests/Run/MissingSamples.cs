@@ -6,7 +6,9 @@ internal readonly record struct SampleRead(long Sample, SimulatedWorker Worker, 
 /// <summary>The samples that saved weights lack. Each needs a cause that the simulator has recorded, and a line in the summary.</summary>
 internal sealed class MissingSamples
 {
-    /// <summary>The limits that docs/run.md states: the steps per worker until an update has been sent, and the loss by rounding.</summary>
+    /// <summary>
+    /// The limits that docs/concepts/run.md states: the steps per worker until an update has been sent, and the loss by rounding.
+    /// </summary>
     private const int UnsentSteps = 50;
     private const double RoundedShare = 0.01;
 

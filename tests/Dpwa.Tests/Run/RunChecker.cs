@@ -4,7 +4,9 @@ using Dpwa.Tests.Support;
 
 namespace Dpwa.Tests.Run;
 
-/// <summary>Checks the promises of docs/run.md by what a user gets: the saved weights, the summary, the log and the errors.</summary>
+/// <summary>
+/// Checks the promises of docs/concepts/run.md by what a user gets: the saved weights, the summary, the log and the errors.
+/// </summary>
 internal static class RunChecker
 {
     /// <summary>Returns the promises that a run has broken.</summary>

@@ -3,7 +3,7 @@ using Dpwa.Simulation.Machines;
 
 namespace Dpwa.TorchSharp.Tests.Docs;
 
-/// <summary>Tests the ring of docs/methods.md with connections and in a simulated training.</summary>
+/// <summary>Tests the ring of docs/concepts/methods.md with connections and in a simulated training.</summary>
 public class CustomRuleTests
 {
     private static readonly string[] Names = ["w1", "w2", "w3"];

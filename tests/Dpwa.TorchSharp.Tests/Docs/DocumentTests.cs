@@ -4,7 +4,7 @@ namespace Dpwa.TorchSharp.Tests.Docs;
 
 /// <summary>
 /// Checks that the code in the documentation compiles: each C# block must appear, line by line, in the Snippets.cs of a
-/// test project. The program in docs/quickstart-dotnet.md is an example project.
+/// test project. The program in docs/tutorials/quickstart-dotnet.md is an example project.
 /// </summary>
 public class DocumentTests
 {
@@ -14,7 +14,7 @@ public class DocumentTests
         [
             .. Directory
                 .EnumerateFiles(Root, "*.md")
-                .Concat(Directory.EnumerateFiles(Path.Combine(Root, "docs"), "*.md"))
+                .Concat(Directory.EnumerateFiles(Path.Combine(Root, "docs"), "*.md", SearchOption.AllDirectories))
                 .Append(Path.Combine(Root, "src", "README.md"))
                 .Select(path => Path.GetRelativePath(Root, path)),
         ];

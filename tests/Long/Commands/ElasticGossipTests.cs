@@ -5,7 +5,7 @@ using Dpwa.Tests.Shared;
 
 namespace Dpwa.Long.Tests.Commands;
 
-/// <summary>Tests the C# part of docs/your-own-method.md.</summary>
+/// <summary>Tests the C# part of docs/tutorials/your-own-method.md.</summary>
 public sealed partial class ElasticGossipTests : IDisposable
 {
     private static readonly string Project = Path.Combine(Repository.Root, "examples", "ElasticGossip");
@@ -15,7 +15,7 @@ public sealed partial class ElasticGossipTests : IDisposable
     [Fact]
     public void The_page_shows_parts_of_the_example()
     {
-        string page = File.ReadAllText(Path.Combine(Repository.Root, "docs", "your-own-method.md"));
+        string page = File.ReadAllText(Path.Combine(Repository.Root, "docs", "tutorials/your-own-method.md"));
         string program = Whitespace().Replace(string.Concat(Directory.GetFiles(Project, "*.cs").Select(File.ReadAllText)), " ");
 
         Assert.NotEmpty(Block().Matches(page));

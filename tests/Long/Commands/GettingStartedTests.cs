@@ -6,7 +6,7 @@ using Dpwa.Tests.Shared;
 
 namespace Dpwa.Long.Tests.Commands;
 
-/// <summary>Runs the program in docs/quickstart-dotnet.md without changes.</summary>
+/// <summary>Runs the program in docs/tutorials/quickstart-dotnet.md without changes.</summary>
 public sealed partial class GettingStartedTests : IDisposable
 {
     private readonly TemporaryFolder _directory = new();

@@ -4,7 +4,9 @@ using static Dpwa.Long.Tests.Network.Users;
 
 namespace Dpwa.Long.Tests.Network;
 
-/// <summary>Follows docs/several-machines.md and docs/networks.md, on machines behind routers that translate addresses.</summary>
+/// <summary>
+/// Follows docs/guides/several-machines.md and docs/guides/networks.md, on machines behind routers that translate addresses.
+/// </summary>
 public class JoinTests
 {
     /// <summary>The address of the reachable machine in the documentation.</summary>
@@ -19,7 +21,7 @@ public class JoinTests
         await using Machines machines = await Machines.CreateAsync(1);
         await machines.AddBehindRouterAsync("w2");
         await machines.AddBehindRouterAsync("w3");
-        await using var users = new Users(machines, "several-machines.md");
+        await using var users = new Users(machines, "guides/several-machines.md");
 
         DpwaProcess first = users.Type("w1", users.Command("--invite"));
         string line = await SeeAsync(first, "--join"), token = line.Split(' ')[3];
@@ -46,7 +48,7 @@ public class JoinTests
         await machines.AddBehindRouterAsync("w1", mapped: (40_123, 23_700));
         await machines.AddBehindRouterAsync("w2");
         await machines.AddBehindRouterAsync("w3");
-        await using var users = new Users(machines, "networks.md");
+        await using var users = new Users(machines, "guides/networks.md");
 
         DpwaProcess first = users.Type("w1", At("w1", users.Command("--invite", ":40123")));
         string line = await SeeAsync(first, "--join");
@@ -61,7 +63,7 @@ public class JoinTests
         await machines.AddBehindRouterAsync("w1", mapped: (22, 22));
         await machines.AddBehindRouterAsync("w2");
         await machines.AddBehindRouterAsync("w3");
-        await using var users = new Users(machines, "networks.md");
+        await using var users = new Users(machines, "guides/networks.md");
         await users.AllowSshAsync("w1");
         string tunnel = At("w1", users.Command("ssh", "-L"));
 
@@ -84,7 +86,7 @@ public class JoinTests
         await machines.AddBehindRouterAsync("w1");
         await machines.AddBehindRouterAsync("w2", mapped: (22, 22));
         await machines.AddBehindRouterAsync("w3", mapped: (22, 22));
-        await using var users = new Users(machines, "networks.md");
+        await using var users = new Users(machines, "guides/networks.md");
         await users.AllowSshAsync("w2", "w3");
         string tunnel = users.Command("ssh", "-R");
 
@@ -108,7 +110,7 @@ public class JoinTests
         await using Machines machines = await Machines.CreateAsync(2);
         await machines.AddBehindRouterAsync("w3");
         await machines.AddBehindRouterAsync("w4");
-        await using var users = new Users(machines, "several-machines.md");
+        await using var users = new Users(machines, "guides/several-machines.md");
         DpwaProcess first = users.Type("w1", users.Command("--invite"));
         string line = await SeeAsync(first, "--join");
         DpwaProcess[] runs = await JoinAsync(users, first, line);

@@ -26,7 +26,7 @@ Only the Trainers of Hugging Face and Lightning join by themselves. Add these li
     loader = dpwa.join(model, optimizer, loader, epochs=EPOCHS, scheduler=scheduler, ddp_ranks=1)  # before the loop
     loader.finish()                                                                                # after it
 
-Without a DataLoader, use dpwa.Training. For accumulation, a step counter and resume, see docs/frameworks.md#accelerate.
+Without a DataLoader, use dpwa.Training. For accumulation, a step counter and resume, see docs/guides/frameworks.md#accelerate.
 If these steps only prepare the training, set DPWA_REQUIRE_JOIN=0."""
 
 

@@ -31,7 +31,7 @@ internal static class IdentityFailures
                     $"{remote} has the certificate of '{UntrustedText.Printable(detail)}'. A different worker is listening at that "
                         + "address, or it was given the wrong certificate files",
                 IdentityFault.OtherUse =>
-                    $"{remote} has a certificate that is not a worker certificate ({detail}). See docs/encryption.md",
+                    $"{remote} has a certificate that is not a worker certificate ({detail}). See docs/guides/encryption.md",
                 IdentityFault.OtherSender =>
                     $"{remote} has the certificate of '{UntrustedText.Printable(detail)}' but sent a message under a different name",
                 IdentityFault.NotEncrypted => $"{remote} does not use encryption, but this worker requires it. {SameForAll}",
@@ -57,7 +57,7 @@ internal static class IdentityFailures
                     $"{remote} rejected the local certificate because it expected a different worker. Compare the addresses in the "
                         + "configurations",
                 IdentityFault.OtherUse =>
-                    $"{remote} rejected the local certificate because it is not a worker certificate. See docs/encryption.md",
+                    $"{remote} rejected the local certificate because it is not a worker certificate. See docs/guides/encryption.md",
                 IdentityFault.OtherSender =>
                     $"{remote} rejected the connection because the sender of a message did not match the certificate",
                 IdentityFault.NotEncrypted =>

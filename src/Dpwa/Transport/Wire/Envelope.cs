@@ -7,7 +7,8 @@ namespace Dpwa.Transport.Wire;
 
 /// <summary>
 /// The start of every message: its type, its sender and receiver, and the lengths of what follows. Between the version and the checksum are
-/// the fields of this struct, in this order, as <c>docs/protocol.md</c> specifies. They are sent as they are in memory: little-endian.
+/// the fields of this struct, in this order, as <c>docs/reference/protocol.md</c> specifies. They are sent as they are in memory:
+/// little-endian.
 /// </summary>
 [StructLayout(LayoutKind.Sequential, Pack = 1)]
 internal readonly record struct Envelope

@@ -74,7 +74,8 @@ internal sealed partial class ConfigurationTarget : FuzzTarget
                 $"workers: [{{name: a, host: b, port: 1}}, {{name: c, host: b, port: 2}}]\nmethod: {method}\n");
         string root = Path.Combine(Tests, "..");
         yield return File.ReadAllBytes(Path.Combine(root, "examples", "Cifar10", "config.yaml"));
-        foreach (string page in Directory.EnumerateFiles(Path.Combine(root, "docs"), "*.md").Order(StringComparer.Ordinal))
+        string[] pages = Directory.GetFiles(Path.Combine(root, "docs"), "*.md", SearchOption.AllDirectories);
+        foreach (string page in pages.Order(StringComparer.Ordinal))
         {
             foreach (Match block in Block().Matches(File.ReadAllText(page)))
                 yield return Encoding.UTF8.GetBytes(block.Groups["text"].Value);
