@@ -28,6 +28,9 @@ namespace Dpwa.Methods.OneWay;
 [SkipLocalsInit]
 internal sealed class MethodRunner
 {
+    /// <summary>The peers' cycles of visits after which the filter moves on without one of this worker, which may have paused.</summary>
+    private const int MaxPeerCycles = 3;
+
     private readonly MethodParts _parts;
     private readonly OneWayMethod _method;
     private readonly PendingChanges _pending;
@@ -50,7 +53,7 @@ internal sealed class MethodRunner
     /// <summary>The root mean square of the parameters' residuals in the last cycle of visits.</summary>
     private float _typicalResidual;
 
-    private int _visitsInCycle;
+    private int _visitsInCycle, _messagesInCycle;
     private Tuple<string, double>? _discarded;
     private volatile bool _hasWholeAnchor, _hasFoundNotFinite;
     private ExceptionDispatchInfo? _error;
@@ -315,7 +318,8 @@ internal sealed class MethodRunner
         int generation = _generation;
         var reception = new Reception(IsApplied: _hasWholeAnchor);
         bool hasAnswered = false;
-        while (!messages.Rest.IsEmpty)
+        int count = 0;
+        for (; !messages.Rest.IsEmpty; count++)
         {
             ReadOnlySpan<byte> message = PacketFormat.ReadMessage(ref messages, Blocks.Length, out int index);
             using (Lanes.Enter(index))
@@ -335,7 +339,15 @@ internal sealed class MethodRunner
 
         if (hasAnswered)
             _publisher.Flush();
+        CountMessages(count);
         return reception with { IsSuspect = _filter.IsSuspect(origin) };
+    }
+
+    private void CountMessages(int count)
+    {
+        int limit = MaxPeerCycles * Blocks.Length * Math.Max(1, Workers - 1);
+        if (Interlocked.Add(ref _messagesInCycle, count) >= limit && Interlocked.Exchange(ref _messagesInCycle, 0) >= limit)
+            _filter.EndCycle(_typicalResidual);
     }
 
     private void EndCycle()
@@ -348,7 +360,7 @@ internal sealed class MethodRunner
             ofParameters += Blocks[block].Tensor.Role == TensorRole.Parameter ? _squared[block].Residual : 0;
         }
 
-        _visitsInCycle = 0;
+        _visitsInCycle = _messagesInCycle = 0;
         _typicalResidual = (float)Math.Sqrt(ofParameters / _parts.Replica.Layout.Elements);
         _filter.EndCycle(_typicalResidual);
         if (residual > 0)

@@ -56,6 +56,23 @@ public class ChangeFilterTests
     }
 
     [Fact]
+    public void A_paused_worker_follows_the_warm_up_of_a_peer()
+    {
+        using var cluster = new DeviceCluster(2, new([Layout.Tensors[0]]), options: GossipMethods.Options(GossipMethods.Sparse));
+        foreach (DeviceWorker worker in cluster.Workers)
+            Array.Clear(worker.Device[0]);
+
+        for (int step = 1; step <= 200; step++)
+        {
+            cluster[0].Drift = cluster[1].Drift = 1e-5f * step;
+            cluster.Train(1, only: step <= 32 ? [0, 1] : [1]);
+        }
+
+        cluster.Train(1);
+        Assert.Empty(cluster[0].Logs.Warnings);
+    }
+
+    [Fact]
     public void The_first_use_of_an_expert_that_has_only_decayed_is_accepted()
     {
         var layout = new ParameterLayout([Layout.Tensors[0], new("expert", [64], ElementType.Float32, TensorRole.Parameter)]);
