@@ -204,8 +204,41 @@ def keep_averages(me, _):
     return max(lags), int(rarely.n_averaged), "update_parameters" in vars(often)
 
 
+class Shadow:
+    """Counts the updates of its first parameter. Like the EMAModel of diffusers, it takes the parameters as an iterable."""
+
+    def __init__(self, net):
+        self.shadow_params, self.updates = [one.detach().clone() for one in net.parameters()], 0
+
+    def step(self, parameters):
+        self.updates += bool(list(parameters))
+
+
+def pause_until_the_end(me, _):
+    """Rank 0 pauses after ten steps, until its peer has read all samples. Returns the updates of the average."""
+    net = nn.Linear(1, 1)
+    optimizer, average = torch.optim.SGD(net.parameters(), 0.01), Shadow(net)
+    loader = dpwa.join(net, optimizer, DataLoader(torch.rand(100, 1)), epochs=1, ema=average, method="sparse")
+    merge = loader.training.worker.final_merge
+    loader.training.worker.final_merge = lambda **options: me.event.set() or merge(**options)
+    for step, batch in enumerate(loader):
+        if step < 10:
+            me.barrier.wait(TIMEOUT)
+        elif me.rank == 0:
+            assert me.event.wait(TIMEOUT)
+        net(batch).sum().backward()
+        optimizer.step()
+        average.step(net.parameters())
+    loader.finish()
+    return average.updates
+
+
 @needs()
 class TimeConstants(InFolder):
+    def test_the_average_of_a_saver_that_has_paused_catches_up(self):
+        updates, _ = self.team(2, settings="bootstrap: none\n").run(pause_until_the_end, None, None)
+        self.assertGreater(updates, 70)
+
     def test_a_moving_average_takes_an_update_for_each_step_of_the_recipe(self):
         for lag, rare_updates, is_patched in self.team(2, settings="bootstrap: none\n").run(keep_averages, None, None):
             self.assertLessEqual(lag, 3)

@@ -79,7 +79,9 @@ public sealed class MovingAverage
         foreach ((Tensor mean, Tensor weight, _) in Averaged)
         {
             using DisposeScope scope = NewDisposeScope();
-            mean.add_(weight.detach().to(mean.device) - mean, share);
+
+            // A mask may keep a weight at −∞, whose difference from its average is NaN.
+            mean.add_((weight.detach().to(mean.device) - mean).nan_to_num(0, posinf: 0, neginf: 0), share);
         }
 
         Copy(Pairs.Where(pair => pair.Kind == TensorKind.Buffer));

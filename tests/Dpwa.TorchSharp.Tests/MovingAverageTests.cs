@@ -76,6 +76,16 @@ public sealed class MovingAverageTests
     }
 
     [Fact]
+    public void An_infinite_weight_has_an_infinite_average()
+    {
+        using Linear net = nn.Linear(1, 1).Filled(float.NegativeInfinity), average = nn.Linear(1, 1);
+
+        new MovingAverage(net, average, decay: 0.5).Update(steps: 1);
+
+        Assert.Equal(float.NegativeInfinity, average.weight.item<float>());
+    }
+
+    [Fact]
     public void Tied_weights_and_statistics_are_averaged_once_and_the_rest_is_copied()
     {
         using Sequential net = Create().Filled(0), average = Create();

@@ -8,6 +8,7 @@ from typing import Any
 import torch
 
 from ._native import abi
+from ._resumption import KEY
 from .data import Feed
 from .data._hashes import ELEMENTS, summary_of_tensor
 
@@ -22,7 +23,7 @@ SETTINGS = {"lr": (abi.LEARNING_RATE, "learning rate"), "weight_decay": (abi.SET
 def of_optimizers(optimizers: Sequence[torch.optim.Optimizer]) -> Iterator[abi.Fingerprint]:
     """Yields the initial settings. A checkpoint restores the groups as the schedules have left them, but not the defaults."""
     groups = [group for one in optimizers for group in one.param_groups]
-    is_fresh = not any(one.state or one.param_groups[0].get("dpwa") for one in optimizers)
+    is_fresh = not any(one.state or one.param_groups[0].get(KEY) for one in optimizers)
     for key, (kind, name) in SETTINGS.items():
         yield _create(kind, name, _numbers(getattr(one, "defaults", {}).get(key) for one in optimizers))
         if is_fresh:

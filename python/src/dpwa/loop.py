@@ -57,7 +57,7 @@ def join(model: torch.nn.Module | Sequence[torch.nn.Module], optimizer: Any, loa
     Example::
 
         loader = dpwa.join(model, optimizer, loader, epochs=10)
-        for epoch in range(10):
+        for epoch in range(loader.training.epoch, 10):
             for inputs, targets in loader:
                 optimizer.zero_grad()
                 loss = loader.training.loss = criterion(model(inputs), targets)

@@ -1,4 +1,4 @@
-"""The result of the final merge: a summary of the run, and the method that saves the model exactly once."""
+"""The result of the final merge: a summary of the run, and the method that saves the model."""
 from __future__ import annotations
 
 import contextlib
@@ -115,7 +115,7 @@ class MergeResult(_Counts):
     """The result of the final merge.
 
     It is returned by :meth:`dpwa.Training.finish` and :meth:`dpwa.Worker.final_merge`. Use :meth:`save` to write the
-    model exactly once, even if a worker fails while saving.
+    model in one worker, or in the next one if that fails while saving.
 
     Attributes:
         merged (int): The number of other workers whose work is in the final model.

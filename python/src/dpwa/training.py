@@ -45,6 +45,9 @@ NEARLY_DONE = 0.95
 # In this many last steps of each worker, the role of the main process no longer moves.
 LAST_STEPS = 4
 
+# A worker has paused if the run advances by more global steps during one of its own.
+PAUSE_STEPS = 10
+
 # The open trainings of this process, by the name and the configuration of their worker.
 _open: weakref.WeakValueDictionary[tuple[Any, ...], Training] = weakref.WeakValueDictionary()
 
@@ -187,6 +190,7 @@ class Training:
         self.worker._step_state = StepState(optimizer=self._rates.kind, factor_source=source)
         self._updates = [RepeatedUpdate(one, method, self._count_steps, minimum=int(feed.workers_per_step <= 1))
                          for one in _listed(ema) if self.world_size * feed.split > 1 and (method := update_method(one))]
+        self._has_stale_averages = False
         _open[name, config_file] = self
 
     def __enter__(self) -> Training:
@@ -260,7 +264,7 @@ class Training:
 
     @property
     def done(self) -> bool:
-        """``True`` once the run has ended and the model is the merged one. Further optimizer steps have no effect until :meth:`finish`.
+        """``True`` once the final merge has ended the run. Further optimizer steps have no effect until :meth:`finish`.
 
         If you have several optimizers and no loader, read it only between iterations of your loop, because reading it
         ends a step in which some optimizers did not step. In an island, all ranks must then read it.
@@ -443,8 +447,8 @@ class Training:
         return step
 
     def _count_steps(self) -> tuple[int, int] | None:
-        """After the merge, the moving averages of all workers must stay equal."""
-        is_counted = self._stage is Stage.TRAINING and self._position.has_plan
+        """After the merge, the moving averages of all workers must stay equal, unless one is stale."""
+        is_counted = self._position.has_plan and (self._stage is Stage.TRAINING or self._has_stale_averages)
         return (self.steps_taken, int(self._position.clock * self._schedules.stretch() + TOLERANCE)) if is_counted else None
 
     def _publish_schedules(self) -> None:
@@ -467,6 +471,10 @@ class Training:
         if self._position.has_plan:
             self._position.move_to_end(summary, self._island.lead("read the totals of the run", self.worker._position))
             self._schedules.move(ends_step=False)
+            if self._updates and self._position.clock > self._position.clock_before + PAUSE_STEPS:
+                # Sparse gossip does not merge moving averages, so the script's next update makes up for the pause.
+                method = self._island.lead("read the method", lambda: self.worker.status()["decisions"]["method"])
+                self._has_stale_averages = method == "sparse"
         self._leave(summary.outcome)
         self._rates.freeze(self._models)
         self.worker._linger()

@@ -6,13 +6,10 @@ import ctypes
 import os
 import sys
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, NamedTuple
+from typing import Any, NamedTuple, Protocol
 
 from .._native import engine, library
 from . import machine
-
-if TYPE_CHECKING:
-    from ..training import Training
 
 # In an island, these variables describe the ranks of the island, not the workers of the run.
 TORCHRUN = ("RANK", "LOCAL_RANK", "WORLD_SIZE", "LOCAL_WORLD_SIZE", "MASTER_ADDR", "MASTER_PORT", "TORCHELASTIC_RUN_ID",
@@ -20,6 +17,18 @@ TORCHRUN = ("RANK", "LOCAL_RANK", "WORLD_SIZE", "LOCAL_WORLD_SIZE", "MASTER_ADDR
 
 _training: Training | None = None
 _is_island: bool | None = None  #: the choice made in init(), or None to detect it
+
+
+class Training(Protocol):
+    """The part of :class:`dpwa.Training` that decides on the main process."""
+
+    _result: Any
+
+    @property
+    def is_main(self) -> bool: ...
+
+    @property
+    def is_main_worker(self) -> bool: ...
 
 
 class WorkerInfo(NamedTuple):

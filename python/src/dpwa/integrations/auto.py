@@ -35,13 +35,15 @@ def patch(module: Any) -> None:
 
 def options() -> dict[str, Any]:
     """Returns the keyword arguments of the integrations that are set in environment variables."""
+    from .session import OPTIONS
+
     found: dict[str, Any] = {}
-    for name in "include", "exclude", "ddp_ranks", "divide_data", "divide_accumulation", "scale_lr", "include_frozen":
-        if not (value := os.environ.get(variable := f"DPWA_{name.upper()}")):
+    for name, kind in OPTIONS.items():
+        if not kind or not (value := os.environ.get(variable := f"DPWA_{name.upper()}")):
             continue
-        if name in ("include", "exclude"):
+        if kind is list:
             found[name] = [pattern.strip() for pattern in value.split(",")]
-        elif name == "ddp_ranks":
+        elif kind is int:
             found[name] = int(value) if value.isdecimal() else value
         elif value.lower() in ("0", "1", "false", "true"):
             found[name] = value.lower() in ("1", "true")

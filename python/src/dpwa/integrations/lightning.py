@@ -46,7 +46,7 @@ class DpwaStrategy:
     Each worker uses one device, unless it is an island. The Trainer's limits mean the same as in one process: each epoch is
     sharded among the workers, and ``max_steps`` counts the steps of all workers together. The Trainer's step, its epoch and the
     logged loss are those of the whole run. One worker logs and writes checkpoints.
-    After ``fit()``, all workers have the merged model, which is also saved as the last checkpoint.
+    After ``fit()``, the main process has the merged model, which is also saved as the last checkpoint.
 
     The object is a ``SingleDeviceStrategy`` from ``lightning``, or from ``pytorch_lightning`` if your script has
     imported only that package. In an island, it has the class and the settings of ``strategy``.

@@ -30,7 +30,7 @@ def prepare_trainer(trainer: T, **options: Any) -> T:
     Call :func:`dpwa.init` first, before you create the model and the ``TrainingArguments``. The arguments mean the same
     as in one process: each epoch is sharded among the workers, and ``max_steps`` counts the steps of all workers together.
     Steps, epochs, the logged loss and the token count are those of the whole run.
-    One worker writes to ``output_dir`` and pushes to the Hub. After ``train()``, all workers have the merged model,
+    One worker writes to ``output_dir`` and pushes to the Hub. After ``train()``, it has the merged model,
     which is also saved as the last checkpoint.
 
     Once training has started, ``trainer.dpwa`` is the underlying :class:`dpwa.Training`. In an island, the Trainer

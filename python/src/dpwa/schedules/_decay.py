@@ -2,8 +2,10 @@
 from __future__ import annotations
 
 import functools
+from collections.abc import Iterator
 from typing import Any, Callable
 
+from .._native.engine import LOGGER
 from ..adapters._averages import module_of
 
 # The methods that update the moving averages of PyTorch; of timm, torch_ema and ema-pytorch; and of diffusers.
@@ -31,7 +33,12 @@ class RepeatedUpdate:
         before, now = self._last, self._steps()
         self._last, result = now, None
         # An average that is not updated in every step, such as once per epoch, already follows the run.
-        for _ in range(min(MAX_REPEATS, max(self._minimum, now[1] - before[1])) if before and now and now[0] == before[0] + 1 else 1):
+        repeats = max(self._minimum, now[1] - before[1]) if before and now and now[0] == before[0] + 1 else 1
+        if repeats > MAX_REPEATS:
+            LOGGER.warning("The run has advanced by %d steps while this worker paused, and its moving average makes up for only %d. Near "
+                           "the end of a run, the saved average then lags behind the model.", repeats, MAX_REPEATS)
+        arguments, options = tuple(map(_reusable, arguments)), {name: _reusable(one) for name, one in options.items()}
+        for _ in range(min(MAX_REPEATS, repeats)):
             result = self._update(*arguments, **options)
         return result
 
@@ -40,6 +47,11 @@ class RepeatedUpdate:
 
     def remove(self) -> None:
         vars(self._average).pop(self._name, None)
+
+
+def _reusable(argument: Any) -> Any:
+    """Scripts pass ``model.parameters()``, a generator that only the first repeat could read."""
+    return list(argument) if isinstance(argument, Iterator) else argument
 
 
 def update_method(average: Any) -> str | None:

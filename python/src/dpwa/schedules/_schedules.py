@@ -45,6 +45,8 @@ class Schedules:
         self._functions: list[Callable[[float], float]] = []
         self._first_rates: list[float] = []
         self._counters = [(one, name) for one in averages for name in COUNTERS if torch.is_tensor(getattr(one, name, None))]
+        self._counts: list[int] = []
+        self._versions: list[tuple[int, int]] = []  #: the identity and the version of each counter when it was read
         self._published: Any = None
         self._watched: list[tuple[Any, Any, list[int]]] = []  #: each scheduler, its first state, and its count after each step
 
@@ -146,7 +148,7 @@ class Schedules:
         rates = [rate / base for rate, base in self._rates()] if has_own_rates else []
         states = [{key: value for key, value in vars(one).items() if isinstance(value, (int, float))} for one in by_metric]
         state = {"rates": rates[:1] if len(set(rates)) == 1 else rates, "states": states, "idle": [one.idle for one in self.all],
-                 "counts": [int(getattr(*counter)) for counter in self._counters], "sizes": [one[key] for one, key in self._sizes()]}
+                 "counts": self._read_counts(), "sizes": [one[key] for one, key in self._sizes()]}
         if state == self._published:
             return None
         self._published = state
@@ -194,6 +196,14 @@ class Schedules:
         if not feed.steps_per_epoch:
             return feed.workers_per_step or self._world_size
         return (steps_per_epoch(feed.whole, feed.accumulation) or feed.steps_per_epoch) / feed.steps_per_epoch
+
+    def _read_counts(self) -> list[int]:
+        """Reads the counters only after an update of an average, because a read waits for the GPU."""
+        counters = [getattr(*counter) for counter in self._counters]
+        versions = [(id(one), int(one) if one.is_inference() else one._version) for one in counters]
+        if versions != self._versions:
+            self._counts, self._versions = [int(one) for one in counters], versions
+        return self._counts
 
     def _groups(self) -> list[dict[str, Any]]:
         return [group for optimizer in self._optimizers for group in optimizer.param_groups]
