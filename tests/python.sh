@@ -92,11 +92,11 @@ fi
 
 # These use the cores while the tests on the CPU wait for their peers.
 {
+  lint
   bash tests/c-client.sh "$site/dpwa"
   DPWA_TEST_HALF=$PWD/python/tests/half.py PATH=$(dirname "$python"):$PATH \
     dotnet test --project tests/Dpwa.TorchSharp.Tests -c Release ${CI:+--no-build} -- --filter-class '*.MixedClusterTests' --fail-skips on
   DPWA_TEST_DEVICE=simulated pytest -n 0 "${gate_on_gpu[@]/#/python/tests/}"
-  lint
 } > "$site/others.log" 2>&1 &
 others=$!
 

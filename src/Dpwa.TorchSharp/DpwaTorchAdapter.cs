@@ -1,10 +1,10 @@
 using System.Diagnostics;
 using System.Reflection;
 using Dpwa.Configuration;
+using Dpwa.Hosting;
 using Dpwa.Monitoring;
 using Dpwa.Tensors.Selection;
 using Dpwa.TorchSharp.Binding;
-using Dpwa.TorchSharp.Checkpoints;
 using TorchSharp.Modules;
 using static TorchSharp.torch;
 

@@ -36,20 +36,6 @@ internal static class Json
     /// <summary>Returns the name of an enum's value in camelCase.</summary>
     public static string? Word(Enum? value) => value is null ? null : JsonNamingPolicy.CamelCase.ConvertName(value.ToString());
 
-    /// <summary>Returns the record in a text; null if there is no text or it is invalid.</summary>
-    public static T? TryParse<T>(string? text, JsonTypeInfo<T> type)
-        where T : class
-    {
-        try
-        {
-            return text is null ? null : JsonSerializer.Deserialize(text, type);
-        }
-        catch (JsonException)
-        {
-            return null;
-        }
-    }
-
     /// <summary>Parses a JSON object. Returns null if the text is anything else.</summary>
     public static JsonObject? ParseObject(string text)
     {

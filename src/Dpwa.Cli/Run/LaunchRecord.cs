@@ -94,7 +94,7 @@ internal sealed record LaunchRecord(string RunId, ProcessIdentity Supervisor, do
     public string ToJson() => JsonSerializer.Serialize(this, JsonTypes.Default.LaunchRecord);
 
     private static LaunchRecord? Parse(string? json) =>
-        Json.TryParse(json, JsonTypes.Default.LaunchRecord) is { Supervisor: not null, RunId: not null, Machine: not null } record
+        StoredJson.TryParse(json, JsonTypes.Default.LaunchRecord) is { Supervisor: not null, RunId: not null, Machine: not null } record
             ? record
             : null;
 

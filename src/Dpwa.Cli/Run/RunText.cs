@@ -44,16 +44,15 @@ internal sealed class RunText
     {
         switch (what)
         {
-            case WorkerBars bars when _footer is null:
-                ShowSometimes(bars);
-                break;
             case WorkerBars bars:
                 _bars[(_indexes.GetValueOrDefault(bars.Worker), bars.IsError)] = [.. bars.Bars.Select(bar => Line(bars.Worker, bar))];
+                if (_footer is null) ShowSometimes(bars);
                 break;
             case RunProgressed progressed:
                 _progress = progressed.Progress;
                 _lastProgress = progressed.Progress ?? _lastProgress;
-                if (_footer is null && _progress is { } now && IsDue(Us, progressed.Time)) Say($"{now.Percent} of the run{now.Details}");
+                if (_footer is null && _progress is { } now && IsDue(Us, progressed.Time))
+                    Say($"{now.Percent} of the run{DetailsOf(now)}");
                 break;
             default:
                 _footer?.Erase();
@@ -160,9 +159,11 @@ internal sealed class RunText
         int filled = (int)(progress.Done * BarLength);
         (char done, char left) = _bar == '│' ? ('━', '─') : ('#', '-');
         string bar = _out.Colour(new(done, filled), Ansi.Bold) + _out.Colour(new(left, BarLength - filled), Ansi.Dim);
-        string text = $"{_out.Colour(progress.Percent, Ansi.Bold)} of the run{progress.Details}";
+        string text = $"{_out.Colour(progress.Percent, Ansi.Bold)} of the run{DetailsOf(progress)}";
         return [$"{_out.Colour(Us.PadRight(_width), Ansi.Dim)} {_bar} {bar}  {text}"];
     }
+
+    private string DetailsOf(RunProgress progress) => progress.Beside(_bars.Values.SelectMany(lines => lines)).Details;
 
     private string Line(string worker, string text, bool isError = false)
     {

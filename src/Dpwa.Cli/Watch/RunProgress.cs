@@ -12,6 +12,9 @@ internal sealed record RunProgress(double Done, double? SecondsLeft)
 
     private const int ShortestBar = 10;
 
+    /// <summary>The percentage points by which a program's bar may be ahead, because the launcher asks only from time to time.</summary>
+    private const int MaxBarLead = 10;
+
     /// <summary>The recent loss of all workers, or null.</summary>
     public double? Loss { get; init; }
 
@@ -49,6 +52,13 @@ internal sealed record RunProgress(double Done, double? SecondsLeft)
         WorkerStatus? trainer = Array.Find(planned, worker => worker is { Phase: WorkerPhase.Training, SecondsLeft: not null });
         return new(done, done < 1 ? trainer?.SecondsLeft : null) { Loss = planned[0].RunLoss, Samples = planned[0].RunSamples };
     }
+
+    /// <summary>Leaves out the time if a program's tqdm bar shows about the same progress, and so has its own estimate.</summary>
+    public RunProgress Beside(IEnumerable<string> bars) =>
+        bars.Any(bar => bar.Split("%|") is [var head, _] && int.TryParse(head.Split(' ')[^1], out int percent)
+            && Math.Abs(percent - 100 * Done) <= MaxBarLead)
+            ? this with { SecondsLeft = null }
+            : this;
 
     /// <summary>Returns a line with a bar of this length, and the text. A bar that is too short to read is left out.</summary>
     public Markup Line(int length)

@@ -40,6 +40,9 @@ internal class WorkerContext
 
     public PeerTable Peers { get; }
 
+    /// <summary>Whether this worker has no peers, and will discover none.</summary>
+    public bool IsAlone => Peers.Count == 0 && Options.Discovery is null;
+
     public TimeProvider Time { get; }
 
     public Dispatcher Dispatcher { get; } = new();

@@ -24,7 +24,7 @@ internal sealed class WorkerParts
         Endpoint = endpoint;
         Start = start;
         Waiter = waiter;
-        bool hasRank = start.Shard.WorldSize > 1 || (endpoint.Peers.Count == 0 && endpoint.Options.Discovery is null);
+        bool hasRank = start.Shard.WorldSize > 1 || endpoint.IsAlone;
         Clock = new(endpoint.Incarnation, Ledger.CounterOf(hasRank ? start.Shard.Rank : null, endpoint.Id));
         Heartbeats = new(endpoint, start.Shard.Rank, start.RunNumber, start.IsReturning, start.Host)
         {

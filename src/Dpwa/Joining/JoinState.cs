@@ -58,7 +58,7 @@ internal sealed class JoinState(StateStore store, JoinRecord record) : IDisposab
     /// <summary>Returns the runs that this machine has joined, the most recently used one first.</summary>
     public static IEnumerable<JoinState> All() =>
         from child in Root.Children.Reverse()
-        let saved = TryParse(child.Read(RecordEntry))
+        let saved = StoredJson.TryParse(child.Read(RecordEntry), JoinJson.Default.JoinRecord)
         where saved is { Leases: not null, Addresses: not null, Command: not null }
         select new JoinState(child, saved);
 
@@ -133,18 +133,6 @@ internal sealed class JoinState(StateStore store, JoinRecord record) : IDisposab
         if (Record.IsFinished) store.Delete(KeyEntry);
         _lock?.Dispose();
         if (Record.Leases is []) store.DeleteAll();
-    }
-
-    private static JoinRecord? TryParse(string? text)
-    {
-        try
-        {
-            return JsonSerializer.Deserialize(text ?? "null", JoinJson.Default.JoinRecord);
-        }
-        catch (JsonException)
-        {
-            return null;
-        }
     }
 
     private bool TryLock() => (_lock = store.TryLock()) is not null;

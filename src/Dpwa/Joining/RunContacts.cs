@@ -66,14 +66,14 @@ internal sealed class RunContacts(Operator me, IReadOnlyList<WorkerAddress> seed
             """,
         { Identity: IdentityFault.OtherAuthority or IdentityFault.Encrypted } =>
             $"the token does not belong to the run at {reply.From}. Use the token of the relay or the worker that runs there.",
-        { Kind: FailureKind.OtherCluster } => $"{reply.From} has no run of this name. Check --run.",
+        { Kind: FailureKind.OtherCluster } => $"{reply.From} has no run of this name. Check --run, or the option 'run'.",
         _ => $"{reply.Failure.Sentence}.",
     };
 
     private static DpwaJoinException Ended(RankReply reply, string name) => new(
         $"The run {(name is "" ? "of this token" : $"'{name}'")} " + (reply.Answer!.Verdict == RankVerdict.Completed
-            ? $"is already complete, as {reply.From} reports. To train again, choose a new name with --run."
+            ? $"is already complete, as {reply.From} reports. To train again, choose a new name with --run or the option 'run'."
             : $"was stopped before it was complete, as {reply.From} reports. If that was not early stopping, continue it: "
-                + "choose a new name with --run, and let the program resume from its last checkpoint."),
+                + "choose a new name with --run or the option 'run', and let the program resume from its last checkpoint."),
         hasRunEnded: true);
 }

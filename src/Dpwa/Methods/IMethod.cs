@@ -34,6 +34,11 @@ internal interface IMethod : IPeerUpdates, IDisposable
     /// <summary>Makes the live model the shared state for the final merge. Returns null if readers hold every snapshot for now.</summary>
     LastModel? TryFinish();
 
+    /// <summary>Takes the peers' updates again after a final merge. A one-way method cannot do that before its next step.</summary>
+    void ResumeUpdates()
+    {
+    }
+
     /// <summary>Answers an offer or a stream request.</summary>
     ValueTask AnswerAsync(ICall call) => MethodMismatch.RefuseAsync(call, Name);
 

@@ -172,7 +172,8 @@ internal static partial class LogMessages
     [LoggerMessage(90, LogLevel.Error, "An internal error in Dpwa closed a connection. Please report this as a bug.")]
     public static partial void InternalError(this ILogger logger, Exception exception);
 
-    [LoggerMessage(46, LogLevel.Information, "This worker {Change} {What}. To disable this feature, set 'policies: {{{Key}: off}}'.")]
+    [LoggerMessage(
+        46, LogLevel.Information, "This worker {Change} {What}. To disable this feature, set 'policies: {{{Key}: off}}' in dpwa.yaml.")]
     public static partial void Switched(this ILogger logger, string change, string what, string key);
 
     // From 100: decisions about the model, which Python shows even if the program has not configured logging.
@@ -193,7 +194,8 @@ internal static partial class LogMessages
         103,
         LogLevel.Warning,
         "The model of {Worker} is replaced with that of {Peer}. The two models were trained separately, and {Peer}'s has more "
-            + "training steps ({PeerWork:0} versus {Work:0}, summed over workers). To average them instead, set 'bootstrap: none'.")]
+            + "training steps ({PeerWork:0} versus {Work:0}, summed over workers). To average them instead, "
+            + "set 'bootstrap: none' in dpwa.yaml.")]
     public static partial void WorkDiscarded(this ILogger logger, string worker, double work, string peer, double peerWork);
 
     [LoggerMessage(
@@ -318,7 +320,7 @@ internal static partial class LogMessages
         131,
         LogLevel.Information,
         "The weights of {Worker} were stale ({Steps:0} steps behind, summed over workers), so they are replaced with those of {Peer}. To "
-            + "average them instead, set 'bootstrap: none'.")]
+            + "average them instead, set 'bootstrap: none' in dpwa.yaml.")]
     public static partial void WeightsWereStale(this ILogger logger, string worker, string peer, double steps);
 
     [LoggerMessage(132, LogLevel.Warning, "{Difference}. The two workers neither average nor wait for each other.")]
@@ -344,7 +346,7 @@ internal static partial class LogMessages
     [LoggerMessage(136, LogLevel.Warning, "{Summary}")]
     public static partial void RunEndedShort(this ILogger logger, string summary);
 
-    [LoggerMessage(137, LogLevel.Information, "This worker has saved the final model to {Path}")]
+    [LoggerMessage(137, LogLevel.Information, "This worker has saved the model to {Path}")]
     public static partial void SavesTo(this ILogger logger, string path);
 
     [LoggerMessage(
@@ -393,7 +395,7 @@ internal static partial class LogMessages
         LogLevel.Warning,
         "{Peer}'s frozen parameters or constant buffers differ from this worker's, and they are not averaged, so the averaged layers will "
             + "fit neither. Seed the random number generator before you create the model, or load the same weights on every worker. If an "
-            + "earlier run of this program has trained them, set 'final_model: all'.")]
+            + "earlier run of this program has trained them, set 'final_model: all' in dpwa.yaml.")]
     public static partial void HasOtherFrozenTensors(this ILogger logger, string peer);
 
     [LoggerMessage(
@@ -415,28 +417,28 @@ internal static partial class LogMessages
         150,
         LogLevel.Information,
         "Swapping the model with a peer takes {Steps:0} training steps, so the workers rarely average. For such a link, start the run "
-            + "with '--method sparse', or set 'method: sparse'.")]
+            + "with '--method sparse', or set 'method: sparse' in dpwa.yaml.")]
     public static partial void SwapsAreSlow(this ILogger logger, double steps);
 
     [LoggerMessage(
         151,
         LogLevel.Information,
         "Each worker has its own data set, and sparse gossip loses accuracy if those are non-IID. Shuffle the data across the workers. If "
-            + "the network is fast, you can instead set 'method: ad-psgd'.")]
+            + "the network is fast, you can instead set 'method: ad-psgd' in dpwa.yaml.")]
     public static partial void SparseWithOwnData(this ILogger logger);
 
     [LoggerMessage(
         152,
         LogLevel.Warning,
         "This worker's updates of {Tensor} are {HowFar} larger than usual, so they are discarded instead of sent to peers. Check its "
-            + "data and learning rate. To keep such updates, set 'policies: {{outlier_filter: off}}'.")]
+            + "data and learning rate. To keep such updates, set 'policies: {{outlier_filter: off}}' in dpwa.yaml.")]
     public static partial void OwnUpdatesDiscarded(this ILogger logger, string tensor, string howFar);
 
     [LoggerMessage(
         153,
         LogLevel.Warning,
         "This worker misses most of its peers' updates, because its link or machine is much slower than theirs. If that continues, its "
-            + "model is left out of the final mean. To slow the other workers' updates down, set 'max_upload' for them.")]
+            + "model is left out of the final mean. To slow the other workers' updates down, set 'max_upload' in their dpwa.yaml.")]
     public static partial void MissesMessages(this ILogger logger);
 
     [LoggerMessage(
@@ -499,7 +501,8 @@ internal static partial class LogMessages
         164,
         LogLevel.Warning,
         "This worker has saved its own weights, without the last unsent updates of its peers, because the program has changed them "
-            + "since the final merge or they could not be replaced. To give every worker the final model, set 'final_model: all'.")]
+            + "since the final merge or they could not be replaced. To give every worker the final model, "
+            + "set 'final_model: all' in dpwa.yaml.")]
     public static partial void SavesOwnWeights(this ILogger logger);
 
     [LoggerMessage(165, LogLevel.Information, "This worker stays until its peers have the result of the run.")]
@@ -512,14 +515,15 @@ internal static partial class LogMessages
         167,
         LogLevel.Warning,
         "{Saver} has the final model of the last run, but has not joined this one, so this worker starts from its own weights. To give "
-            + "every worker the final model, set 'final_model: all'.")]
+            + "every worker the final model, set 'final_model: all' in dpwa.yaml.")]
     public static partial void StartsWithoutSavedWeights(this ILogger logger, string saver);
 
     [LoggerMessage(
         168,
         LogLevel.Warning,
         "This worker loads the final model only now. If the program saves a copy of the weights that it has made earlier, the file "
-            + "lacks the last unsent updates of the peers. To give every worker the final model in time, set 'final_model: all'.")]
+            + "lacks the last unsent updates of the peers. To give every worker the final model in time, "
+            + "set 'final_model: all' in dpwa.yaml.")]
     public static partial void CollectsAgain(this ILogger logger);
 
     [LoggerMessage(
@@ -603,8 +607,8 @@ internal static partial class LogMessages
     [LoggerMessage(
         203,
         LogLevel.Information,
-        "This recipe is short for {Workers} workers: each takes {Each:N0} of its {Steps:N0} steps, so expect a worse model than from one "
-            + "process. Train longer, or use fewer workers.")]
+        "This recipe is short for {Workers} workers: if all take part, each takes {Each:N0} of its {Steps:N0} steps, so expect a worse "
+            + "model than from one process. Train longer, or use fewer workers.")]
     public static partial void RecipeIsShort(this ILogger logger, int workers, double each, double steps);
 
     [LoggerMessage(

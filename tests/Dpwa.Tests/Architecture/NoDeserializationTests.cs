@@ -26,7 +26,8 @@ public class NoDeserializationTests
     /// They read a status and a machine's own state, which are JSON. The deserializer is source-generated for these records only, so
     /// the data cannot name a type.
     /// </summary>
-    private static readonly string[] ReadsOneKnownType = ["Dpwa.WorkerStatus", "Dpwa.StatusJson", "Dpwa.Joining.JoinState"];
+    private static readonly string[] ReadsOneKnownType =
+        ["Dpwa.WorkerStatus", "Dpwa.StatusJson", "Dpwa.Joining.JoinState", "Dpwa.Storage.StoredJson"];
 
     [Fact]
     public void Received_data_cannot_name_a_type()

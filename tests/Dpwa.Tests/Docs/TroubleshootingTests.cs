@@ -6,7 +6,8 @@ namespace Dpwa.Tests.Docs;
 /// <summary>Tests that the messages in docs/guides/troubleshooting.md still exist, because users search the page for them.</summary>
 public sealed partial class TroubleshootingTests
 {
-    private static readonly string Sources = Normalize(string.Join("\n", [.. Read("src", "*.cs"), .. Read("python/src", "*.py")]));
+    private static readonly string Sources =
+        Normalize(string.Join("\n", [.. Read("src", "*.cs"), .. Read("src", "*.py"), .. Read("python/src", "*.py")]));
 
     [Fact]
     public void Every_message_of_the_page_exists_in_the_sources()

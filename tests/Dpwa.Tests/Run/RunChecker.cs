@@ -5,7 +5,7 @@ using Dpwa.Tests.Support;
 namespace Dpwa.Tests.Run;
 
 /// <summary>
-/// Checks the promises of docs/concepts/run.md by what a user gets: the saved weights, the summary, the log and the errors.
+/// Checks the promises of docs/concepts/reliability.md by what a user gets: the saved weights, the summary, the log and the errors.
 /// </summary>
 internal static class RunChecker
 {

@@ -40,11 +40,11 @@ internal sealed class JoinToken(byte[] key, int workers, IReadOnlyList<WorkerAdd
     public static JoinToken Create(int workers, string? method, params IEnumerable<WorkerAddress> addresses)
     {
         if (workers > WorkerNames.MaxWorkers)
-            throw new DpwaJoinException($"--workers must be at most {WorkerNames.MaxWorkers} for a run with a token.");
+            throw new DpwaJoinException($"The number of workers must be at most {WorkerNames.MaxWorkers} for a run with a token.");
         if (workers > GossipMethods.MaxOneWayWorkers && method is not (GossipMethods.AdPsgd or GossipMethods.Pull))
         {
             throw new DpwaJoinException(
-                $"--workers must be at most {GossipMethods.MaxOneWayWorkers}, because each worker sends to all others. "
+                $"The number of workers must be at most {GossipMethods.MaxOneWayWorkers}, because each worker sends to all others. "
                 + "For more workers on a fast network, use 'dpwa run --invite --method ad-psgd'.");
         }
 

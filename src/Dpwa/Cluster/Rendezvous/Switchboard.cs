@@ -13,7 +13,6 @@ internal sealed record Supplier(string Name, TimeSpan Timeout, ModelOffer Offer)
 /// Pairs the connections of a relay. A worker opens one and <i>calls</i> a peer. The peer, which always has a request for its calls
 /// pending, hears of it, and opens a connection to <i>accept</i> it. The two then become a <see cref="Circuit"/>.
 /// </summary>
-/// <remarks>A <see cref="Hub"/> has no admission, and tells the peer of the call itself.</remarks>
 internal sealed class Switchboard(RpcEndpoint endpoint, Admission? admission)
 {
     private readonly Lock _lock = new();
@@ -47,6 +46,9 @@ internal sealed class Switchboard(RpcEndpoint endpoint, Admission? admission)
             return best;
         }
     }
+
+    /// <summary>A <see cref="Hub"/> admits no workers, and tells the peer of a call itself.</summary>
+    private bool IsHub => admission is null;
 
     /// <summary>Returns the timeout of a worker; null if it has not asked for its calls yet.</summary>
     public TimeSpan? TimeoutOf(ulong worker)
@@ -134,7 +136,7 @@ internal sealed class Switchboard(RpcEndpoint endpoint, Admission? admission)
     {
         lock (_lock)
         {
-            if (admission is null)
+            if (IsHub)
                 _lines.TryAdd(callee, new() { Timeout = endpoint.Options.Timeout });
             if (!_lines.TryGetValue(callee, out Line? line) || !IsOpen(line))
                 return line is not null && HasHungUp(line) ? RefusalReason.Leaving : RefusalReason.NotReady;
@@ -155,7 +157,7 @@ internal sealed class Switchboard(RpcEndpoint endpoint, Admission? admission)
 
     private string NameOf(Link link) => link.Duplex.Identity ?? endpoint.NameOf(link.Peer);
 
-    private bool IsOpen(Line line) => admission is null || (!line.Link!.HasEnded && endpoint.Now < line.AskedAt + line.Timeout);
+    private bool IsOpen(Line line) => IsHub || (!line.Link!.HasEnded && endpoint.Now < line.AskedAt + line.Timeout);
 
     /// <summary>After an outage, a worker's last request arrives together with the end of the connection that it has given up.</summary>
     private static bool HasHungUp(Line line) =>

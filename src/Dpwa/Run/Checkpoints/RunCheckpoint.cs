@@ -31,7 +31,7 @@ internal static class RunCheckpoint
         Contents? saved = TryDecode(state.Run);
         clock.Restore(state, saved?.Lineage ?? 0, saved?.Ledger);
         entry.Experiment.HasCheckpoint = true;
-        entry.Restored = saved?.Run.Fingerprints ?? [];
+        entry.Experiment.Restored = saved?.Run.Fingerprints ?? [];
         if (saved is not null)
             entry.Apply(saved.Run, isLive: false);
     }

@@ -17,9 +17,4 @@ internal interface IPeerUpdates
 
     /// <summary>Stops taking the peers' updates. The shared state is final as soon as <see cref="IsExchanging"/> is false.</summary>
     void StopUpdates();
-
-    /// <summary>Takes them again, if the method can do so without a step. A one-way method cannot: its anchor has been frozen.</summary>
-    void ResumeUpdates()
-    {
-    }
 }

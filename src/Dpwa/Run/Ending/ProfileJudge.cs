@@ -9,7 +9,7 @@ namespace Dpwa.Run.Ending;
 /// <summary>Judges the workers of the final merge by their profiles, before any weights are downloaded.</summary>
 internal sealed class ProfileJudge(WorkerContext context, Replica replica, ModelComparison comparison, DecisionLog decisions)
 {
-    /// <summary>Returns the verdicts on the main process's model and on a peer's. At least one of them is to be merged.</summary>
+    /// <summary>Returns the verdicts on the main process's model and on a peer's. At least one of them is merged.</summary>
     /// <param name="main">The model of the main process.</param>
     /// <param name="peer">The peer. This also decides whether its residual is enough.</param>
     /// <param name="voters">A few peers. If the two models are far apart, the one that more of them are close to is right.</param>

@@ -23,6 +23,9 @@ internal sealed class RunEnd(
 
     private TrainerWait? _wait;
 
+    /// <summary>The time at which this worker's model has stopped changing; null before that.</summary>
+    private TimeSpan? _mergeBegan;
+
     /// <summary>The training thread replaces the request if the worker is preempted while it waits.</summary>
     public EndRequest Request { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); } = request;
 
@@ -38,9 +41,6 @@ internal sealed class RunEnd(
 
     /// <summary>The peers because of which this worker has given up; empty if it has not.</summary>
     public string[] CutOffFrom { get; private set; } = [];
-
-    /// <summary>The time at which this worker's model has stopped changing; null before that.</summary>
-    private TimeSpan? MergeBegan { get; set; }
 
     /// <summary>The record without the final models that this worker rejects, and without the savers that have timed out.</summary>
     public RecordView Record
@@ -64,7 +64,7 @@ internal sealed class RunEnd(
 
     /// <summary>Whether the peers that still train will stop after their present step, and are still worth waiting for.</summary>
     private bool ExpectsTrainers => (Result!.Id.IsComplete || Record.Stop is not null)
-        && !_wait!.HasExpired && context.Now < MergeBegan + EndRequest.TimeToEnd && !Record.All.Any(one => one.HasStoppedWaiting);
+        && !_wait!.HasExpired && context.Now < _mergeBegan + EndRequest.TimeToEnd && !Record.All.Any(one => one.HasStoppedWaiting);
 
     private Ledger Ledger => clock.SharedLedger(new());
 
@@ -188,7 +188,7 @@ internal sealed class RunEnd(
             var id = new FinalId(nonce ?? context.Nonce((ulong)clock.Step) | 1, Ledger.Progress, workers, Ledger.IsFull);
             final = Summaries.Describe(id, heartbeats.ViewWithCounts(), Ledger, verdicts, method) with
             {
-                Totals = new(heartbeats.Age, context.Now - MergeBegan!.Value, Request.Loss ?? double.NaN),
+                Totals = new(heartbeats.Age, context.Now - _mergeBegan!.Value, Request.Loss ?? double.NaN),
             };
         }
 
@@ -201,7 +201,7 @@ internal sealed class RunEnd(
     /// <summary>Ends the updates from peers, and lets the main process ask for the model.</summary>
     private async Task FreezeAsync()
     {
-        MergeBegan ??= context.Now;
+        _mergeBegan ??= context.Now;
         for (method.StopUpdates(); method.IsExchanging && !context.IsClosing; method.StopUpdates())
             await context.PauseAsync(ShortPause).ConfigureAwait(false);
         if (context.Peers.Count > 0)

@@ -65,7 +65,8 @@ internal static class SummaryText
         long planned = run.PlannedSamples;
         long read = run.SamplesRead;
         string done = planned == 0 ? Invariant($"{read:N0}") : Invariant($"{read:N0} of {planned:N0}");
-        string twice = knowsRepeats ? Invariant($", {run.SamplesReadTwice:N0} read twice") : "";
+        string cause = run.SamplesReadTwice > 0 ? " (overlap between workers, or lost work)" : "";
+        string twice = knowsRepeats ? Invariant($", {run.SamplesReadTwice:N0} read twice{cause}") : "";
         string why = run.WhyCoverageIsUnknown ?? "the end of the stream was not reached";
         return run.Unit == "steps" ? Invariant($"Steps: {done} taken, {planned - read:N0} missing, {run.SamplesReadTwice:N0} extra")
             : run.SamplesUnread is { } unread ? Invariant($"{Heading(run.Unit)}: {done} read, {unread:N0} unread{twice}")

@@ -17,6 +17,9 @@ internal sealed class ExperimentCheck(WorkerContext context, Heartbeats heartbea
     /// </summary>
     public Fingerprint[] Published => _run is [] ? _own : _run;
 
+    /// <summary>The fingerprints in the checkpoint, which the program may load before its own are known.</summary>
+    public Fingerprint[] Restored { get; set; } = [];
+
     /// <summary>Whether the program has loaded a checkpoint, by which its user has chosen to continue.</summary>
     public bool HasCheckpoint { get; set; }
 

@@ -45,7 +45,7 @@ internal sealed class LateJoin(
     /// all workers start together, none of them waits.</param>
     public async Task<BootstrapResult> RunAsync(Survey survey, TimeSpan timeout, bool isOptional)
     {
-        entry.Experiment.Judge(entry.Restored, isLive: false);
+        entry.Experiment.Judge(entry.Experiment.Restored, isLive: false);
         _found = survey.Found;
         if (Judge(_found) is { } refusal)
             return new() { Refusal = refusal };

@@ -16,9 +16,6 @@ internal sealed class RunEntry(WorkerContext context, ITransport transport, Hear
 
     public ExperimentCheck Experiment { get; } = new(context, heartbeats);
 
-    /// <summary>The fingerprints in the checkpoint. The program may load that before its own are known.</summary>
-    public Fingerprint[] Restored { get; set; } = [];
-
     /// <summary>Whether a live peer's description is worth a round trip. A bare loop without a token has no use for it.</summary>
     public bool NeedsDescription =>
         context.Options.HasToken || Experiment.Published.Length > 0 || _own[(int)ProgramPart.Schedules] is not "";

@@ -108,10 +108,16 @@ internal sealed class RecipeScaling(WorkerContext context, Heartbeats heartbeats
         double factor = _state.Factor(usual, ceiling);
         WorkerLog? log = heartbeats.View.IsMain && FinalFactor is not null ? context.Log.Visible : null;
         if (factor != before)
-            log?.FactorChanged(factor, 100 * progress, factor < before ? ", because the loss has not fallen" : "");
+            log?.FactorChanged(factor, 100 * progress, factor < before ? ExplainFall(factor, workers, ceiling) : "");
         if (totals.LossSteps == 0 && clock.Step > StepsUntilLoss && ceiling > 1.01 * UsualFactor(workers))
             log?.Once("no loss")?.NoLoss(UsualFactor(workers), ceiling);
         return factor;
+    }
+
+    private string ExplainFall(double factor, int workers, double ceiling)
+    {
+        double later = _state.Factor(UsualFactor(workers), ceiling);
+        return ", because the loss has not fallen clearly" + (later > factor ? Invariant($". It will rise slowly to × {later:0.#}") : "");
     }
 
     /// <summary>Once gradients are mostly noise, which an all-reduce would lower by √N, Adam is √N times slower without one.</summary>

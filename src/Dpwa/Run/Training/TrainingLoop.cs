@@ -117,7 +117,7 @@ internal sealed class TrainingLoop(WorkerContext context, Heartbeats heartbeats,
     public bool IsComplete { get; private set; }
 
     /// <summary>Whether this worker has peers but no rank, because it was discovered at run time without one.</summary>
-    private bool HasNoRank => shard.WorldSize <= 1 && !IsAlone;
+    private bool HasNoRank => shard.WorldSize <= 1 && !context.IsAlone;
 
     private double WorkersPerStep => Request!.WorkersPerStep ?? Plan.WorldSize;
 
@@ -129,8 +129,6 @@ internal sealed class TrainingLoop(WorkerContext context, Heartbeats heartbeats,
         : Math.Ceiling(Request.Length * Math.Ceiling(Plan.Total / Request.Length / Split / Plan.Batch));
 
     private bool HasNoLength => Request is { Data: DataKind.Stream, Unit: LengthUnit.Epochs, Samples: 0 };
-
-    private bool IsAlone => context.Peers.Count == 0 && context.Options.Discovery is null;
 
     /// <summary>Declares the program's plan. From now on, peers with other terms are refused.</summary>
     public void Begin(PlanRequest request)
@@ -209,7 +207,7 @@ internal sealed class TrainingLoop(WorkerContext context, Heartbeats heartbeats,
             own != recipe ? $"accumulation {own} instead of {recipe}" : own > 1 ? $"accumulation {own}" : null,
             Invariant($"learning rate × {Scaling.FinalFactor ?? 1:0.##} at the end"),
         ];
-        return IsAlone || (Scaling.FinalFactor is null && own == recipe) ? null : string.Join("; ", parts.OfType<string>());
+        return context.IsAlone || (Scaling.FinalFactor is null && own == recipe) ? null : string.Join("; ", parts.OfType<string>());
     }
 
     /// <summary>Returns the samples of the next batch. It never waits.</summary>
@@ -224,7 +222,7 @@ internal sealed class TrainingLoop(WorkerContext context, Heartbeats heartbeats,
                 pending.AddTo(_ahead);
         }
 
-        DrawnBatch batch = _selector!.Draw(_ahead, count, IsAlone);
+        DrawnBatch batch = _selector!.Draw(_ahead, count, context.IsAlone);
         batch.AddTo(_ahead);
         _drawn.Add(batch);
         return batch;

@@ -198,11 +198,7 @@ internal sealed class Connections(RpcEndpoint endpoint) : IConnectionPool
     public async ValueTask AcceptedAsync(IDuplex duplex)
     {
         var link = new Link(duplex, endpoint);
-        Link? evicted;
-        lock (_lock)
-            evicted = _limits.Accepted(link);
-        evicted?.Abort();
-        if (evicted != link)
+        if (TryAdmit(link))
             await ServeAsync(link).ConfigureAwait(false);
         link.Endpoint.Connections.Ended(link);
     }
@@ -215,11 +211,18 @@ internal sealed class Connections(RpcEndpoint endpoint) : IConnectionPool
     {
         link.Endpoint.Connections.Detach(link);
         link.Endpoint = endpoint;
+        TryAdmit(link);
+        return AnswerAsync(link);
+    }
+
+    /// <summary>Counts an incoming connection, and closes one if there are too many. Returns false if that is this one.</summary>
+    private bool TryAdmit(Link link)
+    {
         Link? evicted;
         lock (_lock)
             evicted = _limits.Accepted(link);
         evicted?.Abort();
-        return AnswerAsync(link);
+        return evicted != link;
     }
 
     /// <summary>Answers a request. From now on, this worker can ask the peer on the same connection, too.</summary>

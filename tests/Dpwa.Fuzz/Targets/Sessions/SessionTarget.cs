@@ -32,7 +32,9 @@ internal sealed class SessionTarget : FuzzTarget
         }
     }
 
-    /// <summary>Includes the simulator, which opens a connection for each attempt of the worker.</summary>
+    /// <summary>
+    /// Includes the simulator's garbage, which grows with the virtual time: seven minutes if the final merge waits for a silent peer.
+    /// </summary>
     public override long MaxAllocated(int length) => 6 * 1024 * 1024 + 64L * length;
 
     public override byte[] Repair(byte[] input, Random random) => FrameBytes.Repair(input, SessionSettings.Bytes, random);

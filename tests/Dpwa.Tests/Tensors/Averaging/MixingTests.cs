@@ -5,7 +5,7 @@ using Dpwa.Tensors.Averaging;
 namespace Dpwa.Tests.Tensors.Averaging;
 
 /// <summary>
-/// Tests the two forms of averaging (docs/reference/configuration.md, "Forms of averaging") for each element type. The Python
+/// Tests the two forms of averaging for each element type. The Python
 /// library dpwa crashes on float64, float16 and bfloat16.
 /// </summary>
 public class MixingTests

@@ -1,7 +1,6 @@
-using Dpwa.Hosting;
 using Dpwa.Run.Checkpoints;
 
-namespace Dpwa.TorchSharp.Checkpoints;
+namespace Dpwa.Hosting;
 
 /// <summary>
 /// Keeps a shared checkpoint from going back in time. A worker that comes out of a long evaluation has the oldest model, and saves last.
