@@ -16,6 +16,7 @@ from .._native.engine import ConfigurationError, tell
 from .._patches import patch_frameworks
 from .._patches.members import wrap
 from .._process import identity
+from .options import OPTIONS
 
 # A program that has imported one of these uses Dpwa itself, and is not patched.
 OWN_USE = ("dpwa.transformers", "dpwa.lightning", "dpwa.adapters.pytorch", "dpwa.adapters.numpy")
@@ -35,8 +36,6 @@ def patch(module: Any) -> None:
 
 def options() -> dict[str, Any]:
     """Returns the keyword arguments of the integrations that are set in environment variables."""
-    from .session import OPTIONS
-
     found: dict[str, Any] = {}
     for name, kind in OPTIONS.items():
         if not kind or not (value := os.environ.get(variable := f"DPWA_{name.upper()}")):

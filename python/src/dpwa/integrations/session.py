@@ -16,10 +16,7 @@ from ..islands._group import current_island
 from ..training import Stage, Training
 from .accumulation import why_loader_keeps
 from .counters import moved
-
-# The keyword arguments of dpwa.join() that the framework does not determine, with a type if a variable DPWA_<NAME> sets them too.
-OPTIONS = {"ddp_ranks": int, "include": list, "exclude": list, "divide_data": bool, "divide_accumulation": bool, "scale_lr": bool,
-           "include_frozen": bool, "ema": None, "method": None, "name": None, "config_file": None}
+from .options import OPTIONS
 
 FRAMEWORKS = ("transformers.", "lightning.", "pytorch_lightning.")
 
