@@ -32,6 +32,7 @@ class Net(nn.Module):
         torch.manual_seed(1)
         self.layer = nn.Linear(8, 8)
         self.average = copy.deepcopy(self.layer).requires_grad_(False)
+        self._initial_error = error_of(self.layer)
         self._rank, self._is_alone, self._shared = rank, is_alone, Path.cwd().parent
 
     def forward(self, labels):
@@ -42,10 +43,13 @@ class Net(nn.Module):
 
     def started(self):
         self.first_error = error_of(self.layer)
+        # The error of an average that begins halfway to the initial weights. It follows this worker's steps, whose number varies.
+        self.limit = (self.first_error + self._initial_error) / 2
 
     def stepped(self, step):
         for slow, fast in zip(self.average.parameters(), self.layer.parameters()):
             slow.lerp_(fast.detach(), 1 - DECAY)
+        self.limit += (1 - DECAY) * (error_of(self.layer) - self.limit)
         if step > STEPS - EVERY:
             (self._shared / "ending").touch()
         with open(self._shared / "turns", "a") as file:
@@ -70,7 +74,8 @@ def train(me, framework, machine, resumes, is_alone):
     net, out = Net(me.rank, is_alone), Path("out").absolute()
     training, best, rates = globals()[f"_with_{framework}"](net, out, resumes)
     summary = training.summary
-    return dict(best=best and Path(best).exists() and Path(best).name, rates=[*dict(rates).items()], average=net.last_error, start=net.first_error,
+    return dict(best=best and Path(best).exists() and Path(best).name, rates=[*dict(rates).items()],
+                average=net.last_error, limit=net.limit, start=net.first_error,
                 summary=(summary.outcome, summary.samples_read, int(10 * summary.duration), summary.loss, [one.steps for one in summary.workers]))
 
 
