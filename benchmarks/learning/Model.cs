@@ -29,17 +29,14 @@ internal sealed class Model
     /// <summary>The parameters for exchanges.</summary>
     public ModuleParameterSet Parameters { get; }
 
-    /// <inheritdoc cref="Copy(nn.Module)"/>
-    public Tensor Copy() => Copy(_net);
+    /// <summary>Returns a copy of the parameters, one after the other.</summary>
+    public Tensor Copy() => cat([.. _net.parameters().Select(tensor => tensor.detach().flatten())]);
 
-    /// <summary>Returns a copy of the parameters and of BatchNorm's statistics, one after the other.</summary>
-    public static Tensor Copy(nn.Module net) => cat([.. Tensors(net).Select(tensor => tensor.detach().flatten())]);
-
-    /// <summary>Sets the parameters and BatchNorm's statistics of a net to those of a copy.</summary>
+    /// <summary>Sets the parameters of a net to those of a copy.</summary>
     public static void Restore(nn.Module net, Tensor copy)
     {
         long start = 0;
-        foreach (Tensor tensor in Tensors(net))
+        foreach (Tensor tensor in net.parameters())
         {
             tensor.copy_(copy.narrow(0, start, tensor.numel()).view_as(tensor));
             start += tensor.numel();
@@ -50,7 +47,7 @@ internal sealed class Model
     public double Train(Samples batch, double learningRate)
     {
         using DisposeScope scope = NewDisposeScope();
-        Tensor loss = nn.functional.cross_entropy(_net.forward(batch.Inputs).flatten(0, -2), batch.Answers.flatten());
+        Tensor loss = nn.functional.cross_entropy(_net.forward(batch.Inputs), batch.Answers);
         (loss / _workers).backward();
         if (++_gradients % _workers == 0)
         {
@@ -62,7 +59,4 @@ internal sealed class Model
 
         return loss.item<float>();
     }
-
-    private static IEnumerable<Tensor> Tensors(nn.Module net) =>
-        [.. net.parameters(), .. net.buffers().Where(buffer => buffer.is_floating_point())];
 }

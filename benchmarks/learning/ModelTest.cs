@@ -15,7 +15,7 @@ internal sealed class ModelTest(Problem problem)
     /// Returns true if a model reaches the target. The answer is exact, and usually cheap: the samples that were wrong before come first,
     /// and the test stops once there are too many errors.
     /// </summary>
-    public bool IsReached(Tensor model) => Accuracy(model, problem.Target) >= problem.Target;
+    public bool Reaches(Tensor model, double target) => Accuracy(model, target) >= target;
 
     /// <summary>Returns the share of right answers. If it is below <paramref name="least"/>, it may be too high.</summary>
     public double Accuracy(Tensor model, double least = 0)
@@ -28,7 +28,7 @@ internal sealed class ModelTest(Problem problem)
         foreach (Tensor indices in _errors.argsort(descending: true).split(BatchSize))
         {
             Samples batch = problem.Test[indices];
-            Tensor errors = _net.forward(batch.Inputs).argmax(-1).ne(batch.Answers).view(indices.shape[0], -1).sum(1).to(float32);
+            Tensor errors = _net.forward(batch.Inputs).argmax(-1).ne(batch.Answers).to(float32);
             right -= errors.sum().item<float>();
             if (right / all < least)
                 break;

@@ -9,15 +9,23 @@ internal sealed class ResultFile(string path, string header)
 {
     private const int MaxAttempts = 1000;
 
-    /// <summary>Returns the figures of a training; null if it has not run.</summary>
-    public string? Find(string settings)
+    /// <summary>Returns the figures of a training, and runs it first if the file lacks them.</summary>
+    public string GetOrAdd(string settings, Func<string> train)
+    {
+        string? figures = Find(settings);
+        if (figures is null)
+            Set(settings, figures = train());
+        return figures;
+    }
+
+    private string? Find(string settings)
     {
         using FileStream file = Lock();
         return Lines(file).Find(line => IsOf(settings, line))?[(settings.Length + 1)..];
     }
 
     /// <summary>Adds or replaces the figures of a training, and prints them to show the progress.</summary>
-    public void Set(string settings, string figures)
+    private void Set(string settings, string figures)
     {
         using FileStream file = Lock();
         List<string> lines = Lines(file);

@@ -1,6 +1,5 @@
 """The models and data of the recipes. A task creates a model, and computes its loss on a batch."""
 import csv
-import functools
 import json
 import math
 import random
@@ -122,9 +121,8 @@ class Lora(LanguageModeling):
 
 
 class Block(nn.Module):
-    def __init__(self, width, is_post_norm):
+    def __init__(self, width):
         super().__init__()
-        self.is_post_norm = is_post_norm
         self.qkv, self.projection = nn.Linear(width, 3 * width, bias=False), nn.Linear(width, width, bias=False)
         self.mlp = nn.Sequential(nn.Linear(width, 4 * width, bias=False), nn.ReLU(), nn.Linear(4 * width, width, bias=False))
         self.norms = nn.ModuleList(nn.LayerNorm(width, bias=False) for _ in range(2))
@@ -135,15 +133,15 @@ class Block(nn.Module):
 
     def forward(self, x):
         for layer, norm in zip((self.attend, self.mlp), self.norms):
-            x = norm(x + layer(x)) if self.is_post_norm else x + layer(norm(x))
+            x = x + layer(norm(x))
         return x
 
 
 class Gpt(nn.Module):
-    def __init__(self, width=48, depth=2, is_post_norm=False):
+    def __init__(self, width=48, depth=2):
         super().__init__()
         self.tokens, self.positions = nn.Embedding(65, width), nn.Parameter(torch.empty(32, width))
-        blocks = [Block(width, is_post_norm) for _ in range(depth)]
+        blocks = [Block(width) for _ in range(depth)]
         self.layers = nn.Sequential(*blocks, nn.LayerNorm(width, bias=False), nn.Linear(width, 65, bias=False))
         for matrix in (one for one in self.parameters() if one.dim() == 2):
             nn.init.normal_(matrix, std=0.02)
@@ -157,8 +155,8 @@ class Transformer(LanguageModeling):
 
     batch = 8
 
-    def __init__(self, data, **shape):
-        self.create_model = functools.partial(Gpt, **shape)
+    def __init__(self, data):
+        self.create_model = Gpt
         characters = torch.from_numpy(numpy.fromfile(data / "tinyshakespeare/input.txt", numpy.uint8))
         rows = characters.unique(return_inverse=True)[1].unfold(0, 33, 32)
         self.train, self.test = (rows[:-3500],), (rows[-3500::2],)
@@ -222,5 +220,4 @@ class Diffusion(Task):
         return functional.mse_loss(model(angle.cos() * images + angle.sin() * noise, time), noise)
 
 
-TASKS = {"MiniLM": MiniLM, "LoRA": Lora, "transformer": Transformer, "CNN": Cnn, "diffusion": Diffusion,
-         "post-norm": functools.partial(Transformer, width=32, depth=8, is_post_norm=True)}
+TASKS = {"MiniLM": MiniLM, "LoRA": Lora, "transformer": Transformer, "CNN": Cnn, "diffusion": Diffusion}

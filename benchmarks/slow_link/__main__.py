@@ -51,8 +51,7 @@ def launch(stack, run, network, folder, text):
         variables = {**os.environ, "PYTHONPATH": search_path, "OMP_NUM_THREADS": "1", "XDG_DATA_HOME": str(home)}
         if run.method == "dpwa":
             role = ["--join", token] if token else ["--invite", "--workers", WORKERS]
-            command = [sys.executable, "-m", "dpwa", "run", "--no-pin", *role, "--local", WORKERS // len(network.machines),
-                       "--address", f"{machine.address}:{PORT}", "--", *train]
+            command = [sys.executable, "-m", "dpwa", "run", "--no-pin", *role, "--address", f"{machine.address}:{PORT}", "--", *train]
         elif run.method == "unlimited":
             command, machine, variables = train, network.machines[0], {**variables, "RANK": str(i), "GLOO_SOCKET_IFNAME": "lo"}
         else:
@@ -77,7 +76,7 @@ def measure(run, text):
     "start" is the seconds from the command to the first step of any worker, and the other times count from that step. "joined" is the
     mean time of the workers' first steps, and "ended" is that of the saved file.
     """
-    machines = 1 if run.method == "alone" else 2 if run.layout == "2 + 2" else WORKERS
+    machines = 1 if run.method == "alone" else WORKERS
     folder, deadline = Path(tempfile.mkdtemp(prefix="slow-link-")), time.monotonic() + (2 * run.budget + 20 * CROSSING) * STEP
     print(f"{run.name}: started, with logs in {folder}", file=sys.stderr)
     with contextlib.ExitStack() as stack:

@@ -18,7 +18,7 @@ class Run(NamedTuple):
     rank: int = 0  #: the rank of PowerSGD's approximation
     start: int = 0  #: start_powerSGD_iter
     averages: int = 0  #: how often PostLocalSGD averages, including once at the end
-    layout: str = ""  #: "2 + 2" or "NAT", in place of four machines that all accept connections
+    layout: str = ""  #: "NAT", in place of four machines that all accept connections
     budget: int = BUDGET
 
     @property
@@ -47,6 +47,5 @@ RUNS = [
     *(Run("localsgd", 0.002, averages=averages) for averages in (1, 2, 3)),
     *(Run("localsgd", 0.008, averages=averages) for averages in (1, 3)),
     Run("dpwa", 0.004),
-    Run("dpwa", 0.004, layout="2 + 2"),
     Run("dpwa", 0.004, layout="NAT"),
 ]

@@ -49,11 +49,11 @@ class Fleet(contextlib.AbstractContextManager):
 
 
 class Machine:
-    def __init__(self, fleet, kind="nat", rates=None):
+    def __init__(self, fleet, kind="nat"):
         fleet.machines.append(self)
         self.folder = new_folder(fleet.folder / f"machine{len(fleet.machines)}")
         (self.folder / "dpwa.yaml").write_text(f"method: {fleet.method}\n")
-        self.namespace = fleet.internet.add_machine(PROXIES.get(kind), rates)
+        self.namespace = fleet.internet.add_machine(PROXIES.get(kind))
         line = ["run", "--no-pin", "--join", fleet.token, "--", sys.executable, Path(__file__).with_name("train.py"), *fleet.arguments]
         self.process = fleet.start(self.namespace, self.folder, "output", *line, **PROXIES.get(kind, {}))
 

@@ -13,6 +13,10 @@ def ip(*lines):
         subprocess.run(["ip", *line.split()], check=True)
 
 
+def limit(namespace, device, mbit):
+    ip(f"netns exec {namespace} tc qdisc add dev {device} root tbf rate {mbit}mbit burst 32000 latency 300ms")
+
+
 class Internet:
     """A switch with the server of the relay, a server with both proxies, and machines behind routers."""
 
@@ -42,13 +46,15 @@ class Internet:
                  f"chain out {{ type filter hook forward priority 0; {f'iifname lan ip daddr != {PROXY} drop;' if proxy else ''} }}\n}}\n")
         subprocess.run(["ip", "netns", "exec", router, "nft", "-f", "-"], input=rules, text=True, check=True)
         for device, rate in zip(("eth0", "lan"), rates or ()):
-            ip(f"netns exec {router} tc qdisc add dev {device} root tbf rate {rate}mbit burst 3200 latency 300ms")
-        if rates:
-            ip(f"-n {machine} link set eth0 gso_max_segs 1")  # so that the card counts the headers of every packet
+            limit(router, device, rate)
         return machine
 
-    def bytes_sent(self, machine):
-        return int(subprocess.check_output(["ip", "netns", "exec", machine, "cat", "/sys/class/net/eth0/statistics/tx_bytes"]))
+    def add_server(self, upload):
+        """Returns a new machine that accepts connections, and its address. `upload` is in Mbit/s."""
+        number = next(self._numbers)
+        server = self._add_public(f"s{number}", address := f"203.0.113.{number}")
+        limit(server, "eth0", upload)
+        return server, address
 
     def start(self, namespace, command, folder, log, variables=None):
         # With process IDs of their own, machines cannot share memory.

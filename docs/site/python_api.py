@@ -1,9 +1,9 @@
 """Generates the Python API reference as Markdown pages for docfx: python docs/site/python_api.py OUTPUT
 
 The tables in docs/reference/python-api.md decide which names get a page, and how the navigation groups them.
-Griffe reads the signatures and the
-Google-style docstrings without importing the package, so this needs neither PyTorch nor the compiled engine. It fails on a public name
-that the tables omit, on a reference to an undocumented name, and on a documented argument that does not exist.
+Griffe reads the signatures and the Google-style docstrings without importing the package, so this needs neither PyTorch nor the compiled
+engine. It fails on a public name that the tables omit, on a reference to an undocumented name, and on a documented argument that does
+not exist.
 """
 import json
 import logging

@@ -127,6 +127,60 @@ class Scripts(InFolder):
         self.assertLess(float(after), float(before))
 
 
+@needs("transformers", "datasets", "peft")
+class FineTuning(InFolder):
+    """Follows the tutorial on one machine, with a tiny model. benchmarks/spot/tutorial.py runs it at full size."""
+
+    def setUp(self):
+        super().setUp()
+        shutil.copy(EXAMPLES / "finetune.py", self.folder)
+        (self.folder / "export.py").write_text(first_block("tutorials/fine-tuning.md", "python"))
+        self.page = (REPOSITORY / "docs/tutorials/fine-tuning.md").read_text("utf-8").replace(
+            "relay.example.com", f"127.0.0.1:{free_ports(1)[0]}")
+
+    def start(self, beginning, options=""):
+        """Starts the command of the page that begins with a text."""
+        command = re.sub("^dpwa", "python -m dpwa", re.search(f"^{beginning}.*", self.page, re.MULTILINE)[0])
+        environment = {**os.environ, "PATH": os.pathsep.join([os.path.dirname(sys.executable), os.environ["PATH"]]), "HF_HUB_OFFLINE": "1",
+                       "XDG_DATA_HOME": str(self.folder), "HF_HOME": str(self.folder / "cache")}
+        process = subprocess.Popen(f"exec {command} {options}", shell=True, cwd=self.folder, env=environment, text=True,
+                                   stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
+        self.addCleanup(process.__exit__, None, None, None)
+        self.addCleanup(process.terminate)
+        return process
+
+    def output_of(self, beginning, options="", exit_code=0):
+        output, _ = (process := self.start(beginning, options)).communicate(timeout=TIMEOUT)
+        self.assertEqual(exit_code, process.returncode, output)
+        return output
+
+    def follow(self, options, file):
+        save_tiny_model(self.folder / "minilm", pad_token_id=0)
+        (self.folder / "banking77").mkdir()
+        for split, count in ("train", 800), ("test", 20):
+            rows = [f"{number} {intent},{intent}\n" for intent in ("card", "fee") for number in range(count)]
+            (self.folder / f"banking77/{split}.csv").write_text("".join(["text,category\n", *rows]))
+        options += " --model minilm --data banking77"
+
+        self.output_of("dpwa token")
+        self.start("dpwa relay")
+        self.assertIn("Test accuracy: 100.0%", self.output_of("dpwa run", options))
+        self.output_of("dpwa pull")
+        self.assertIn("Test accuracy: 100.0%", self.output_of("python export.py", options))
+        self.assertEqual((self.folder / "out" / file).read_bytes(), (self.folder / "intents" / file).read_bytes())
+
+    def test_the_pulled_model_is_the_saved_one(self):
+        self.follow("", "model.safetensors")
+
+    def test_the_pulled_adapter_is_the_saved_one(self):
+        self.follow("--lora", "adapter_model.safetensors")
+
+    def test_an_offline_machine_is_told_what_to_download(self):
+        output = self.output_of("python finetune.py", exit_code=1)
+        self.assertIn("hf download", output)
+        self.assertNotIn("Traceback", output)
+
+
 @needs("ipykernel", "jupyter_client")
 class Notebook(Kernels):
     def test_two_kernels_end_with_one_model(self):
@@ -158,7 +212,7 @@ def code_of(example):
     return (EXAMPLES / example).read_text().split('"""\n', 1)[1]
 
 
-def save_tiny_model(folder):
+def save_tiny_model(folder, **settings):
     from tokenizers import Tokenizer, models, pre_tokenizers
     from transformers import LlamaConfig, LlamaForCausalLM, PreTrainedTokenizerFast
 
@@ -167,5 +221,6 @@ def save_tiny_model(folder):
     tokenizer.pre_tokenizer = pre_tokenizers.ByteLevel()
     PreTrainedTokenizerFast(tokenizer_object=tokenizer, pad_token=letters[0]).save_pretrained(folder)
     torch.manual_seed(0)
-    config = LlamaConfig(vocab_size=len(letters), hidden_size=32, intermediate_size=64, num_hidden_layers=1, num_attention_heads=2)
+    config = LlamaConfig(vocab_size=len(letters), hidden_size=32, intermediate_size=64, num_hidden_layers=1, num_attention_heads=2,
+                         **settings)
     LlamaForCausalLM(config).save_pretrained(folder)

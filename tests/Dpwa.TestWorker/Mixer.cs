@@ -38,12 +38,9 @@ internal sealed class Mixer : IParameterSet
     /// <param name="options">The options of the worker.</param>
     /// <param name="steps">The number of steps after which it ends by itself.</param>
     /// <param name="pause">The idle time in each step.</param>
-    /// <param name="quiet">true to print only one line per second (see <see cref="Tally"/>), for long runs; otherwise,
-    /// false.</param>
-    public async Task RunAsync(DpwaOptions options, int steps, TimeSpan pause, bool quiet)
+    public async Task RunAsync(DpwaOptions options, int steps, TimeSpan pause)
     {
         using var logs = new LineLogs();
-        var tally = new Tally();
         using MeterListener meters = CountSkipped();
 
         // With sparse gossip, the parameters of a healthy model would disagree too.
@@ -51,22 +48,13 @@ internal sealed class Mixer : IParameterSet
         await using var worker = new DpwaConnection(_name, options, this);
         for (int step = 1; step <= steps && !StopSignal.Token.IsCancellationRequested; step++)
         {
-            tally.Begin();
             worker.UpdateSend(1);
-            tally.Pause();
             Train();
             if (pause > TimeSpan.Zero)
                 await Task.Delay(pause, StopSignal.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-            tally.Resume();
             UpdateResult result = worker.UpdateWait(1);
-            tally.End(result);
-            if (quiet && !tally.IsDue)
-                continue;
             (float lowest, float highest) = Survey();
-            if (tally.IsDue)
-                LineLogs.Say(tally.Line(lowest, highest));
-            if (!quiet)
-                Say(step, result, worker, lowest, highest);
+            Say(step, result, worker, lowest, highest);
         }
     }
 

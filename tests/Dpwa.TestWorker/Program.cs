@@ -1,17 +1,15 @@
 // A worker for tests of whole clusters. It trains next to nothing, and prints one line per step until it is told to stop.
 // Its arguments choose what it does:
 //   [STEPS]
-//   mix LENGTH [PAUSE_MS [quiet]]
+//   mix LENGTH [PAUSE_MS]
 //   endless [handled]
 //   learn [PAUSE_MS]
 //   teach STEPS
-//   flood silent|drip COUNT RENEWAL_MS ADDRESS:PORT...
 //   read SAMPLES BATCH_SIZE SEED
 //   save PATH
 //   member END_FILE
 //   starved SETTINGS FOLDER
 using System.Globalization;
-using System.Net;
 using System.Runtime.InteropServices;
 using Dpwa;
 using Dpwa.TestWorker;
@@ -26,12 +24,6 @@ switch (args)
             _ = Task.Delay(500).ContinueWith(static _ => Environment.Exit(3), TaskScheduler.Default);
         }))
             Endless.Run();
-        return;
-
-    case ["flood", var how, var count, var renewal, .. var targets]:
-        var interval = TimeSpan.FromMilliseconds(Number(renewal));
-        await Task.WhenAll(
-            targets.Select(target => new Flood(IPEndPoint.Parse(target), Number(count), how == "drip", interval).RunAsync()));
         return;
 
     case ["starved", var settings, var folder]:
@@ -71,8 +63,8 @@ else
     string[] mixing = args is ["mix", .. var given] ? given : ["4096"];
     var mixer = new Mixer(name, Number(mixing[0]));
     // The pause stands for the rest of a step's work. Without it, the machine would do nothing but print.
-    var pause = TimeSpan.FromMilliseconds(mixing is [_, var own, ..] ? Number(own) : 20);
-    await mixer.RunAsync(options, args is [var count] ? Number(count) : int.MaxValue, pause, quiet: mixing is [_, _, "quiet"]);
+    var pause = TimeSpan.FromMilliseconds(mixing is [_, var own] ? Number(own) : 20);
+    await mixer.RunAsync(options, args is [var count] ? Number(count) : int.MaxValue, pause);
 }
 
 LineLogs.Say("ended");

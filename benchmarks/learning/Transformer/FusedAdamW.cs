@@ -9,7 +9,7 @@ namespace Dpwa.Benchmarks.Learning.Transformer;
 /// Clips the gradient to a norm of 1 and takes a step of AdamW, with nanoGPT's settings. TorchSharp needs a dozen operators for each
 /// tensor to do this, which is much of a step with so small a model. The state is TorchSharp's, so that the adapter can repair it.
 /// </summary>
-internal sealed class FusedAdamW : IInnerOptimizer
+internal sealed class FusedAdamW : IDisposable
 {
     private const float Beta2 = 0.99f, Epsilon = 1e-8f, WeightDecay = 0.1f;
 
@@ -26,15 +26,13 @@ internal sealed class FusedAdamW : IInnerOptimizer
     /// <summary>The owner of the moments.</summary>
     public AdamW Optimizer { get; }
 
-    /// <summary>The factor of the learning rate for the size of an island. It does not apply to the weight decay.</summary>
-    public double RateFactor { get; init; } = 1;
-
     public double Beta1 { get; init; } = 0.9;
 
     public OptimizerScale Scale { get; set; } = OptimizerScale.None;
 
     public void Dispose() => Optimizer.Dispose();
 
+    /// <summary>Takes a step, and clears the gradients.</summary>
     public void Step(double rate)
     {
         float beta1 = (float)Scale.Beta1(Beta1), beta2 = (float)Scale.Beta2(Beta2);
@@ -44,7 +42,7 @@ internal sealed class FusedAdamW : IInnerOptimizer
         foreach ((Parameter parameter, Tensor gradient, AdamW.State state) in _parameters.Zip(gradients, _states))
         {
             state.step++;
-            float size = (float)(rate * RateFactor / (1 - Math.Pow(beta1, state.step)));
+            float size = (float)(rate / (1 - Math.Pow(beta1, state.step)));
             float unbias = (float)(1 / (1 - Math.Pow(beta2, state.step)));
             float decay = parameter.dim() >= 2 ? (float)(1 - rate * WeightDecay * Scale.WeightDecay) : 1;
             Span<Vector<float>> x = Vectors(parameter), g = Vectors(gradient), m = Vectors(state.exp_avg), v = Vectors(state.exp_avg_sq);

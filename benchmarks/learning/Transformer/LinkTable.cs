@@ -11,16 +11,15 @@ internal static class LinkTable
     public static readonly string[] Methods =
     [
         Alone, Trial.AllReduce, Recipe.LocalSgd + Recipe.Waiting, Recipe.DiLoCo + Recipe.Waiting, Recipe.SparseLoCo + Recipe.Waiting,
-        Recipe.DiLoCo, Recipe.SparseLoCo, DpwaMethods.Before, DpwaMethods.Default,
+        Recipe.DiLoCo, Recipe.SparseLoCo, Recipe.Gossip,
     ];
 
     private static readonly Recipe Reference = new() { Workers = 4, Link = 128 };
 
     private static readonly Recipe[] Columns =
     [
-        Reference with { Link = 8 }, Reference with { Link = 32 }, Reference, Reference with { Link = 512 },
-        Reference with { Link = 2048 }, Reference with { Workers = 2 }, Reference with { Workers = 8 }, Reference with { Workers = 16 },
-        Reference with { Slowdown = 5 },
+        Reference with { Link = 8 }, Reference, Reference with { Link = 512 }, Reference with { Link = 2048 },
+        Reference with { Workers = 8 }, Reference with { Workers = 16 }, Reference with { Slowdown = 5 },
     ];
 
     /// <summary>Trains what the chosen cells lack, and returns them in Markdown.</summary>
@@ -45,7 +44,7 @@ internal static class LinkTable
             text.Append($"**{title}**\n\n| | {string.Join(" | ", columns.Select(Heading))} |\n");
             text.Append($"|---|{string.Concat(columns.Select(_ => "---|"))}\n");
             foreach ((string method, Recipe[] row) in methods.Zip(rows))
-                text.Append($"| {DpwaMethods.Heading(method)} | {string.Join(" | ", row.Select(cell))} |\n");
+                text.Append($"| {method} | {string.Join(" | ", row.Select(cell))} |\n");
             text.Append('\n');
         }
 
@@ -75,9 +74,9 @@ internal static class LinkTable
                 return study.Tuned(recipe.Alone, Knob.Rate, Knob.Beta1);
             case Trial.AllReduce:
                 return study.Tuned(recipe.AllReduce, Knob.Rate);
-            case DpwaMethods.Default:
-                reference = reference with { Optimizer = OptimizerKind.ScaledAdamW, Workers = recipe.Workers, Rate = 0.004 };
-                return recipe with { Optimizer = reference.Optimizer, Rate = study.Tuned(reference, Knob.Rate).Rate };
+            case Recipe.Gossip:
+                // A search with Knob.Rate at link 128 found these rates. They are constants, so that measuring a new engine is cheap.
+                return recipe with { Rate = recipe.Workers == 4 ? 0.008 : 0.004 };
             case Recipe.DiLoCo or Recipe.SparseLoCo:
                 recipe = FirstGuess(recipe) with { Rate = study.Tuned(FirstGuess(reference), Knob.Gain, Knob.Rate).Rate };
                 return study.Tuned(recipe, Knob.Gain, method == Recipe.DiLoCo ? Knob.Momentum : Knob.Interval);
@@ -94,7 +93,7 @@ internal static class LinkTable
             ( <= 8, _) => (1.4, 0.5, 1.4, 8),
             ( <= 32, _) => (1.4, 0.65, 1.4, 8),
             ( <= 128, > 8) => (4, 0.8, 4, 8),
-            ( <= 128, > 2) => (4, 0.8, 2, 15),
+            ( <= 128, _) => (4, 0.8, 2, 15),
             ( <= 512, _) => (2.8, 0.65, 2, 15),
             _ => (2, 0.5, 4, 8),
         };

@@ -9,21 +9,18 @@ namespace Dpwa.Benchmarks.Learning.Transformer;
 /// <param name="OwnLoss">That of a fast worker's own model when the time is up, before the models are merged.</param>
 /// <param name="MergeTime">The steps from the end of the training until the worker that saves has the final model.</param>
 /// <param name="Utilization">The share of the links' capacity that the training has used.</param>
-/// <param name="MeanLoss">The validation loss of the exact mean of all workers' last models, if that is not the final model.</param>
-internal sealed record Figures(double Loss, double OwnLoss, double MergeTime = 0, double Utilization = 0, double MeanLoss = double.NaN)
+internal sealed record Figures(double Loss, double OwnLoss, double MergeTime = 0, double Utilization = 0)
 {
-    public const string Columns = "loss,own loss,merge time,utilization,mean loss";
+    public const string Columns = "loss,own loss,merge time,utilization";
 
-    /// <summary>Reads figures from their cells. Those that were not measured are empty.</summary>
     public static Figures Parse(string text)
     {
-        double[] cells = [.. text.Split(',').Select(cell => cell == "" ? double.NaN : double.Parse(cell, CultureInfo.InvariantCulture))];
-        return new(cells[0], cells[1], cells[2], cells[3], cells[4]);
+        double[] cells = [.. text.Split(',').Select(cell => double.Parse(cell, CultureInfo.InvariantCulture))];
+        return new(cells[0], cells[1], cells[2], cells[3]);
     }
 
     public override string ToString() =>
-        string.Create(CultureInfo.InvariantCulture, $"{Loss:0.0000},{OwnLoss:0.0000},{MergeTime:0},{Utilization:0.00},")
-        + (double.IsNaN(MeanLoss) ? "" : MeanLoss.ToString("0.0000", CultureInfo.InvariantCulture));
+        string.Create(CultureInfo.InvariantCulture, $"{Loss:0.0000},{OwnLoss:0.0000},{MergeTime:0},{Utilization:0.00}");
 }
 
 /// <summary>Trains by recipes, and keeps the results in a CSV file, so that no training runs twice.</summary>
@@ -32,16 +29,8 @@ internal sealed record Figures(double Loss, double OwnLoss, double MergeTime = 0
 /// <param name="seeds">The number of seeds in a comparison.</param>
 internal sealed class Study(string path, string directory, int seeds)
 {
-    private static readonly Recipe Pretraining = new Recipe { Text = Texts.FirstHalf, Workers = 2, Steps = 2000, Rate = 0.004 }.AllReduce;
-
-    private readonly Lazy<Texts> _texts = new(() => new(directory));
-    private readonly Dictionary<string, Problem> _problems = [];
+    private readonly Lazy<Corpus> _corpus = new(() => Corpus.Load(Path.Combine(directory, "tinyshakespeare", "input.txt")));
     private readonly ResultFile _file = new(path, $"{Recipe.Columns},{Figures.Columns}");
-    private readonly HashSet<string> _trained = [];
-    private TextLearner? _pretrained;
-
-    /// <summary>Whether gossip averaging is trained again although its result is known, as after a change to the engine.</summary>
-    public bool RepeatsGossip { get; init; }
 
     /// <summary>Tunes one hyperparameter after the other with the first seed, each until its neighbors on the grid are worse.</summary>
     public Recipe Tuned(Recipe recipe, params Knob[] knobs)
@@ -61,70 +50,34 @@ internal sealed class Study(string path, string directory, int seeds)
         double Loss(Recipe one) => double.MinNumber(FiguresOf(one).Loss, double.MaxValue);
     }
 
-    /// <summary>Returns the results of a recipe with each seed. For <see cref="DpwaMethods.Before"/>, those that were recorded.</summary>
+    /// <summary>Returns the results of a recipe with each seed.</summary>
     public Figures[] Results(Recipe recipe, int maxSeeds = int.MaxValue) =>
-    [
-        .. Enumerable
-            .Range(1, Math.Min(seeds, maxSeeds))
-            .Select(seed => recipe with { Seed = seed })
-            .Where(one => one.Seed == 1 || one.Method != DpwaMethods.Before || _file.Find(one.ToString()) is not null)
-            .Select(FiguresOf),
-    ];
+        [.. Enumerable.Range(1, Math.Min(seeds, maxSeeds)).Select(seed => FiguresOf(recipe with { Seed = seed }))];
 
     /// <summary>Returns the validation loss for a table: the median of the seeds, with the lowest and the highest.</summary>
     public string Cell(Recipe recipe, int maxSeeds = int.MaxValue) =>
-        Table.Spread(Results(recipe, maxSeeds).Select(figures => (double?)figures.Loss), digits: 3);
+        Spread.Of(Results(recipe, maxSeeds).Select(figures => figures.Loss), digits: 3);
 
-    private Figures FiguresOf(Recipe recipe)
-    {
-        string key = recipe.ToString();
-        string? figures = _file.Find(key);
-        if (figures is null || (RepeatsGossip && recipe.IsGossip && !_trained.Contains(key)))
-        {
-            _file.Set(key, figures = Train(recipe).ToString());
-            _trained.Add(key);
-        }
-
-        return Figures.Parse(figures);
-    }
+    private Figures FiguresOf(Recipe recipe) => Figures.Parse(_file.GetOrAdd(recipe.ToString(), () => Train(recipe).ToString()));
 
     private Figures Train(Recipe recipe)
     {
-        DpwaMethods.ThrowIfGone(recipe.Method, recipe.ToString());
-        ILearner[] learners = [.. Enumerable.Range(0, recipe.Workers).Select(i => Learner(new Mishaps(recipe, i).Recipe, i))];
-        Figures figures = recipe.Method == Trial.AllReduce ? TrainAlone(learners[0], recipe)
-            : recipe.IsGossip ? GossipTraining.Run(learners, recipe)
-            : Lockstep.Run([.. learners.Cast<TextLearner>()], recipe);
-        foreach (ILearner learner in learners)
+        TextLearner[] learners = [.. Enumerable.Range(0, recipe.Workers).Select(worker => new TextLearner(recipe, _corpus.Value, worker))];
+        Figures figures = recipe.Method switch
+        {
+            Trial.AllReduce => TrainAlone(learners[0], recipe),
+            Recipe.Gossip => GossipTraining.Run(learners, recipe),
+            _ => Lockstep.Run(learners, recipe),
+        };
+        foreach (TextLearner learner in learners)
             learner.Dispose();
         return figures;
     }
 
-    private ILearner Learner(Recipe recipe, int worker)
+    private static Figures TrainAlone(TextLearner learner, Recipe recipe)
     {
-        if (!recipe.IsClassifier)
-            return new TextLearner(recipe, _texts.Value, worker, recipe.Text == Texts.Capitals ? Pretrained() : null);
-        if (!_problems.TryGetValue(recipe.Text, out Problem? problem))
-            _problems[recipe.Text] = problem = Problem.Load(recipe.Text, directory);
-        return new Classifier(recipe, problem, worker);
-    }
-
-    private Gpt Pretrained()
-    {
-        if (_pretrained is null)
-            TrainAlone(_pretrained = new(Pretraining, _texts.Value, worker: 0, pretrained: null), Pretraining);
-        return _pretrained.Net;
-    }
-
-    private static Figures TrainAlone(ILearner learner, Recipe recipe)
-    {
-        var mishaps = new Mishaps(recipe, worker: 0);
         for (int step = 0; step < recipe.Steps; step++)
-        {
-            mishaps.RollsBack(learner.Parameters, step);
             learner.Step(step);
-        }
-
         double loss = learner.ValidationLoss();
         return new(loss, loss);
     }

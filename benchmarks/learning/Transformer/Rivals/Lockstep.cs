@@ -35,7 +35,6 @@ internal static class Lockstep
         IRival rival = recipe.Method switch
         {
             Recipe.LocalSgd => new LocalSgd(budget),
-            Recipe.ExactAveraging => recipe.Islands!.ExactAveraging(recipe),
             Recipe.DiLoCo => new StreamingDiLoCo(budget, models[0], recipe.Gain, recipe.Momentum),
             _ => new SparseLoCo(budget, models[0], recipe.Gain, recipe.Interval),
         };
