@@ -27,12 +27,12 @@ def turns(folder):
 class Net(nn.Module):
     """Its weights move to 1. It has a moving average that Dpwa is not told about."""
 
-    def __init__(self, rank, is_alone):
+    def __init__(self, rank, is_alone, resumes):
         super().__init__()
         torch.manual_seed(1)
         self.layer = nn.Linear(8, 8)
         self.average = copy.deepcopy(self.layer).requires_grad_(False)
-        self._initial_error = error_of(self.layer)
+        self._saved_error = error_of(self.layer) / 2 if resumes else 0  # a checkpoint's average has come further than that
         self._rank, self._is_alone, self._shared = rank, is_alone, Path.cwd().parent
 
     def forward(self, labels):
@@ -43,13 +43,13 @@ class Net(nn.Module):
 
     def started(self):
         self.first_error = error_of(self.layer)
-        # The error of an average that begins halfway to the initial weights. It follows this worker's steps, whose number varies.
-        self.limit = (self.first_error + self._initial_error) / 2
+        # The error of an average that begins at the received weights, or at later ones. This worker's number of steps varies.
+        self.limit = max(self.first_error, min(self._saved_error, error_of(self.average)))
 
     def stepped(self, step):
         for slow, fast in zip(self.average.parameters(), self.layer.parameters()):
             slow.lerp_(fast.detach(), 1 - DECAY)
-        self.limit += (1 - DECAY) * (error_of(self.layer) - self.limit)
+        self.limit = max(error := error_of(self.layer), DECAY * self.limit + (1 - DECAY) * error)
         if step > STEPS - EVERY:
             (self._shared / "ending").touch()
         with open(self._shared / "turns", "a") as file:
@@ -71,7 +71,7 @@ def train(me, framework, machine, resumes, is_alone):
     os.chdir(machine)
     os.environ["DPWA_STARTS_RUN"] = str(int(machine == "first-0"))
     dpwa.init()
-    net, out = Net(me.rank, is_alone), Path("out").absolute()
+    net, out = Net(me.rank, is_alone, resumes), Path("out").absolute()
     training, best, rates = globals()[f"_with_{framework}"](net, out, resumes)
     summary = training.summary
     return dict(best=best and Path(best).exists() and Path(best).name, rates=[*dict(rates).items()],

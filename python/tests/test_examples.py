@@ -6,6 +6,7 @@ import shlex
 import shutil
 import subprocess
 import sys
+import tempfile
 from pathlib import Path
 
 import torch
@@ -29,14 +30,23 @@ def begin_together(*_, folder=pathlib.Path({folder!r})):
         time.sleep(0.01)
 """
 
+# Only rank 0 writes checkpoints, and it skips those that the run has passed meanwhile.
+AWAIT_CHECKPOINTS = """
+import itertools
+@register_optimizer_step_pre_hook
+def await_checkpoints(*_, steps=itertools.count()):
+    due = dpwa.worker_info().rank * min(3, next(steps) // 150)
+    while len(list(pathlib.Path("checkpoints").glob("*"))) < due:
+        time.sleep(0.01)
+"""
+
 
 class Scripts(InFolder):
-    def run_example(self, name, pattern, model, printing=2):
+    def run_example(self, name, pattern, model, printing=2, hook=""):
         """Returns the result that the workers print, and checks that they have saved the model."""
-        (self.folder / name).write_text(BEGIN_TOGETHER.format(folder=str(self.folder)) + (EXAMPLES / name).read_text())
+        (self.folder / name).write_text(BEGIN_TOGETHER.format(folder=tempfile.mkdtemp(dir=self.folder)) + hook + (EXAMPLES / name).read_text())
         command = shlex.split(re.search(r"^    (dpwa run .*)", (EXAMPLES / name).read_text(), re.MULTILINE)[1])
-        environment = {**os.environ, "PATH": os.pathsep.join([os.path.dirname(sys.executable), os.environ["PATH"]]), "HF_HUB_OFFLINE": "1"}
-        run = subprocess.run([sys.executable, "-m", *command], cwd=self.folder, env=environment, timeout=TIMEOUT, text=True,
+        run = subprocess.run([sys.executable, "-m", *command], cwd=self.folder, env=environment_in(self.folder), timeout=TIMEOUT, text=True,
                              stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
 
         self.assertEqual(0, run.returncode, run.stdout)
@@ -97,7 +107,7 @@ class Scripts(InFolder):
         alone = sorted(checkpoints.iterdir())
         shutil.rmtree(checkpoints)
 
-        self.assertGreater(float(self.run_example("with_accelerate.py", ACCURACY, "model.pt")), 90)
+        self.assertGreater(float(self.run_example("with_accelerate.py", ACCURACY, "model.pt", hook=AWAIT_CHECKPOINTS)), 90)
         *_, kept = written = sorted(checkpoints.iterdir())[:-2]
         self.assertLessEqual({*written}, {*alone})
         for path in checkpoints.iterdir():
@@ -141,9 +151,7 @@ class FineTuning(InFolder):
     def start(self, beginning, options=""):
         """Starts the command of the page that begins with a text."""
         command = re.sub("^dpwa", "python -m dpwa", re.search(f"^{beginning}.*", self.page, re.MULTILINE)[0])
-        environment = {**os.environ, "PATH": os.pathsep.join([os.path.dirname(sys.executable), os.environ["PATH"]]), "HF_HUB_OFFLINE": "1",
-                       "XDG_DATA_HOME": str(self.folder), "HF_HOME": str(self.folder / "cache")}
-        process = subprocess.Popen(f"exec {command} {options}", shell=True, cwd=self.folder, env=environment, text=True,
+        process = subprocess.Popen(f"exec {command} {options}", shell=True, cwd=self.folder, env=environment_in(self.folder), text=True,
                                    stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
         self.addCleanup(process.__exit__, None, None, None)
         self.addCleanup(process.terminate)
@@ -196,6 +204,12 @@ class Notebook(Kernels):
         self.assertEqual(one, other)
         self.assertGreater(one, 90)
         self.assertEqual([self.folder / "first" / "model.pt"], list(self.folder.glob("*/model.pt")))
+
+
+def environment_in(folder):
+    """Returns the variables for a command that uses this Python, and neither the Hub nor the user's caches."""
+    return {**os.environ, "PATH": os.pathsep.join([os.path.dirname(sys.executable), os.environ["PATH"]]), "HF_HUB_OFFLINE": "1",
+            "XDG_DATA_HOME": str(folder), "HF_HOME": str(folder / "cache")}
 
 
 def first_block(page, language):

@@ -9,13 +9,15 @@ namespace Dpwa.Cli.Tests.EndToEnd;
 /// </summary>
 public sealed class GptTests : TokenTest
 {
+    private const string Sentence = "workers gossip with peers. ";
+
     private static readonly string Program = Path.Combine(
         AppContext.BaseDirectory.Replace(Path.Combine("tests", "Dpwa.Cli.Tests"), Path.Combine("examples", "Gpt")), "Gpt.dll");
 
     [Fact]
     public async Task New_workers_continue_after_all_were_killed_and_the_pulled_model_writes_the_savers_text()
     {
-        File.WriteAllText(Folder["text"], string.Concat(Enumerable.Repeat("workers gossip with peers. ", 1500)));
+        File.WriteAllText(Folder["text"], string.Concat(Enumerable.Repeat(Sentence, 1500)));
         string token = NewToken(workers: 2);
         await using DpwaProcess relay = StartOn("relay", "relay", token, "--keep", "runs", "--save-every", "1");
         await using (DpwaProcess lost = Train("lost", token, hook: DpwaProcess.Worker))
@@ -33,9 +35,13 @@ public sealed class GptTests : TokenTest
         Assert.Equal("true", await PullAsync(token, "dpwa.final"));
         string kept = Directory.GetFiles(Folder["runs"], "*.safetensors", SearchOption.AllDirectories).MinBy(path => path.Length)!;
         string[] texts = await Task.WhenAll(new[] { "next/gpt.safetensors", "pulled.safetensors", kept }.Select(SampleAsync));
-        Assert.Contains("gossip with peers", Assert.Single(texts.Distinct()));
+        Assert.InRange(TrigramPrecision(Assert.Single(texts.Distinct())), 0.6, 1);
         Assert.Equal(WeightsIn(Folder["next/gpt.safetensors"]), WeightsIn(Folder["pulled.safetensors"]));
     }
+
+    /// <summary>Sampled text has typos, so any one phrase may be missing. It scores 0.8 to 0.9, and 0.01 after one epoch.</summary>
+    private static double TrigramPrecision(string text) => Enumerable.Range(0, text.Length - 2)
+        .Average(start => (Sentence + Sentence).Contains(text.Substring(start, 3), StringComparison.Ordinal) ? 1 : 0);
 
     private static Dictionary<string, byte[]> WeightsIn(string path)
     {
