@@ -48,6 +48,6 @@ internal static class LabelTable
         string Cell(Trial trial, Func<Outcome, double> accuracy) =>
             Spread.Of(Enumerable.Range(1, seeds).Select(seed => 100 * accuracy(OutcomeOf(trial with { Seed = seed }))), digits: 1);
 
-        Outcome OutcomeOf(Trial trial) => Outcome.Parse(file.GetOrAdd(trial.ToString(), () => trial.Run(problem.Value).ToString()));
+        Outcome OutcomeOf(Trial trial) => Outcome.Of(file.GetOrAdd(trial.ToString(), () => trial.Run(problem.Value).ToString()));
     }
 }

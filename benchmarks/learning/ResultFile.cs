@@ -1,3 +1,4 @@
+using System.Globalization;
 using System.Text;
 
 namespace Dpwa.Benchmarks.Learning;
@@ -10,12 +11,12 @@ internal sealed class ResultFile(string path, string header)
     private const int MaxAttempts = 1000;
 
     /// <summary>Returns the figures of a training, and runs it first if the file lacks them.</summary>
-    public string GetOrAdd(string settings, Func<string> train)
+    public double[] GetOrAdd(string settings, Func<string> train)
     {
         string? figures = Find(settings);
         if (figures is null)
             Set(settings, figures = train());
-        return figures;
+        return [.. figures.Split(',').Select(cell => double.Parse(cell, CultureInfo.InvariantCulture))];
     }
 
     private string? Find(string settings)

@@ -143,11 +143,7 @@ internal sealed record Outcome(double Merged, double Worst)
 {
     public const string Columns = "accuracy,worst accuracy";
 
-    public static Outcome Parse(string text)
-    {
-        double[] cells = [.. text.Split(',').Select(cell => double.Parse(cell, CultureInfo.InvariantCulture))];
-        return new(cells[0], cells[1]);
-    }
+    public static Outcome Of(double[] cells) => new(cells[0], cells[1]);
 
     public override string ToString() => string.Create(CultureInfo.InvariantCulture, $"{Merged:0.####},{Worst:0.####}");
 }

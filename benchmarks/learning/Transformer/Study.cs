@@ -13,11 +13,7 @@ internal sealed record Figures(double Loss, double OwnLoss, double MergeTime = 0
 {
     public const string Columns = "loss,own loss,merge time,utilization";
 
-    public static Figures Parse(string text)
-    {
-        double[] cells = [.. text.Split(',').Select(cell => double.Parse(cell, CultureInfo.InvariantCulture))];
-        return new(cells[0], cells[1], cells[2], cells[3]);
-    }
+    public static Figures Of(double[] cells) => new(cells[0], cells[1], cells[2], cells[3]);
 
     public override string ToString() =>
         string.Create(CultureInfo.InvariantCulture, $"{Loss:0.0000},{OwnLoss:0.0000},{MergeTime:0},{Utilization:0.00}");
@@ -58,7 +54,7 @@ internal sealed class Study(string path, string directory, int seeds)
     public string Cell(Recipe recipe, int maxSeeds = int.MaxValue) =>
         Spread.Of(Results(recipe, maxSeeds).Select(figures => figures.Loss), digits: 3);
 
-    private Figures FiguresOf(Recipe recipe) => Figures.Parse(_file.GetOrAdd(recipe.ToString(), () => Train(recipe).ToString()));
+    private Figures FiguresOf(Recipe recipe) => Figures.Of(_file.GetOrAdd(recipe.ToString(), () => Train(recipe).ToString()));
 
     private Figures Train(Recipe recipe)
     {
