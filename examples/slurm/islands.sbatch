@@ -5,4 +5,5 @@
 #
 #SBATCH --nodes=4 --ntasks-per-node=1 --gpus-per-node=4 --exclusive --no-kill
 #SBATCH --output=train.log
+#SBATCH --signal=TERM@60
 exec srun --no-kill dpwa run --gpus-per-worker 4 --restart on-failure -- torchrun --standalone --nproc-per-node 4 "$@"

@@ -43,6 +43,7 @@ class Unchanged(InFolder):
 
         saver, = self.assert_one_training(run, "out/model.safetensors")
         self.assertEqual(1, saver["local"])
+        self.assertNotIn("DPWA_EXCLUDE has no effect", run.stdout)
         self.assertEqual(["first-w1", "prepared-w1"], sorted(file.name for name in ("first", "prepared") for file in self.folder.glob(f"{name}-*")))
 
     @needs("transformers", "accelerate")
@@ -134,6 +135,28 @@ class Unchanged(InFolder):
         self.assertIn("distinct: 3 1", self.launch("-c", program).stdout)
         (self.folder / "conda").write_text(program)
         self.assertIn("distinct: 1 1", self.launch("conda").stdout)
+
+    def test_a_staggered_worker_imports_its_framework_while_the_first_one_prepares(self):
+        (self.folder / "transformers").mkdir()
+        (self.folder / "transformers/__init__.py").touch()
+        (self.folder / "transformers/lazy.py").write_text("import os; open('imported-' + os.environ['DPWA_NAME'], 'w').close()")
+        program = """if True:
+            import os, pathlib, time
+            from transformers import lazy
+            while not any("Waiting until" in log.read_text() for log in pathlib.Path("dpwa-logs").glob("w2.log")):
+                time.sleep(0.01)
+            with open("order", "a") as file:
+                print(os.environ["DPWA_NAME"], os.path.exists("imported-w2"), file=file)
+        """
+        run = self.launch("-c", program, DPWA_STAGGER="1", DPWA_REQUIRE_JOIN="0")
+        self.assertEqual("w1 True\nw2 True\n", (self.folder / "order").read_text(), run.stdout)
+
+    @needs()
+    def test_a_program_that_calls_dpwa_is_told_that_a_variable_has_no_effect(self):
+        net = torch.nn.Linear(1, 1)
+        with mock.patch.dict(os.environ, DPWA_SCALE_LR="0"), self.assertLogs("dpwa", "WARNING") as logs:
+            dpwa.Training(net, torch.optim.SGD(net.parameters(), 0.1), steps=1).close()
+        self.assertIn("DPWA_SCALE_LR has no effect", logs.output[0])
 
     def test_an_invalid_option_is_an_error(self):
         with mock.patch.dict(os.environ, DPWA_SCALE_LR="0", DPWA_INCLUDE="a.*, b"):

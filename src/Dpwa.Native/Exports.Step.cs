@@ -38,7 +38,7 @@ internal static unsafe partial class Exports
         step->Set(own.Worker, continues);
 
         // The program saves its checkpoints after this call, when the clock has already counted the next step.
-        own.StateAfterStep = own.Worker.ExportState();
+        own.StateAfterStep = own.Worker.CaptureState();
         if (continues)
             own.Connection.UpdateSend(step->Loss);
         own.IsInStep = continues;

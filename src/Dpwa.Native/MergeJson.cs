@@ -12,6 +12,7 @@ internal static class MergeJson
         ["missing"] = new JsonArray([.. result.Missing.Select(name => JsonValue.Create(name))]),
         ["saves"] = result.Saves,
         ["has_final_model"] = result.HasFinalModel,
+        ["has_stale_averages"] = result.HasStaleAverages,
         ["summary"] = Of(result.Summary),
     }.ToJsonString();
 

@@ -15,7 +15,7 @@ internal sealed unsafe class NativeWorker : IDisposable
     private static long s_last;
 
     private readonly Lock _call = new();
-    private WorkerState? _stateBeforeCall;
+    private Lazy<WorkerState>? _stateBeforeCall;
 
     public required DpwaConnection Connection { get; init; }
 
@@ -38,7 +38,7 @@ internal sealed unsafe class NativeWorker : IDisposable
     public bool IsInStep { get; set; }
 
     /// <summary>The state between the last two steps; null unless <c>dpwa_step</c> was the last call that may use the model.</summary>
-    public WorkerState? StateAfterStep { get; set; }
+    public Lazy<WorkerState>? StateAfterStep { get; set; }
 
     /// <exception cref="ObjectDisposedException">There is no such worker.</exception>
     public static NativeWorker Of(long number) => All.TryGetValue(number, out NativeWorker? worker) ? worker : throw Closed();
@@ -115,8 +115,9 @@ internal sealed unsafe class NativeWorker : IDisposable
     /// <summary>
     /// Returns the state for a checkpoint. Python runs signal handlers inside the staging callback too, and those may save one.
     /// </summary>
-    public WorkerState ExportState() =>
-        _call.IsHeldByCurrentThread && _stateBeforeCall is { } state ? state : Use(mayUseModel: false, static own => own.CurrentState());
+    public WorkerState ExportState() => _call.IsHeldByCurrentThread && _stateBeforeCall is { } state
+        ? state.Value
+        : Use(mayUseModel: false, static own => own.CurrentState().Value);
 
     public void Dispose()
     {
@@ -128,11 +129,11 @@ internal sealed unsafe class NativeWorker : IDisposable
             GC.Collect(GC.MaxGeneration, GCCollectionMode.Aggressive, blocking: true, compacting: true);
     }
 
-    private WorkerState CurrentState()
+    private Lazy<WorkerState> CurrentState()
     {
         try
         {
-            return StateAfterStep ?? Worker.ExportState();
+            return StateAfterStep ?? Worker.CaptureState();
         }
         catch (InvalidOperationException) when (_stateBeforeCall is not null)
         {

@@ -515,8 +515,8 @@ int32_t dpwa_final_merge(int64_t worker, double wait, int32_t is_leaving, int64_
 
 /* Returns the result of a merge as JSON, without blocking. "merged" is the number of other workers in the average,
  * "missing" lists the workers that are not in it, "saves" is true in the one worker that saves the model,
- * "has_final_model" is false in a worker that has kept its own weights, and "summary"
- * has the statistics of the run, with a readable report in "text". */
+ * "has_final_model" is false in a worker that has kept its own weights, "has_stale_averages" is true if its moving averages
+ * must make up for a pause, and "summary" has the statistics of the run, with a readable report in "text". */
 int32_t dpwa_merge_result(int64_t merge, const char **json);
 
 /* Begins a save of the final model. Every worker makes the same saves, which are told apart by the file name in path.

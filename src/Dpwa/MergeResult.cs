@@ -59,6 +59,9 @@ public sealed class MergeResult
     /// <summary>Without a final model: 0 if this worker has chosen to leave or has come too late, and 1 if it has failed.</summary>
     internal int ExitCode { get; init; }
 
+    /// <summary>Whether the run went on while this worker paused, and the method has not merged its moving averages.</summary>
+    internal bool HasStaleAverages { get; init; }
+
     /// <summary>The token of the final merge, which also shortens the waits after it.</summary>
     internal CancellationToken Cancellation { get; set; }
 

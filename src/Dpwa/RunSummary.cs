@@ -82,7 +82,7 @@ public sealed record WorkerShare(string Name, long Steps, long Samples, Contribu
     public int Ranks { get; init; } = 1;
 
     /// <summary>
-    /// The number of bytes that the worker has sent in this run since its last restart, as of its last heartbeat. Transfers through shared
+    /// The number of bytes that the worker has sent in this run, as of its last heartbeat. Transfers through shared
     /// memory and the overhead of TCP and TLS are not included.
     /// </summary>
     public long BytesSent { get; init; }

@@ -30,7 +30,7 @@ class WorkerShare:
             without exiting, and may have finished the run alone).
         missing_steps: The approximate number of its steps whose updates the final model lacks, in whole or in part: those
             whose messages have not arrived and, with sparse gossip, 50 for each time that its unsent updates were lost.
-        bytes_sent: The number of bytes that it has sent since its last restart, as of its last heartbeat. Transfers
+        bytes_sent: The number of bytes that it has sent in this run, as of its last heartbeat. Transfers
             through shared memory and the overhead of TCP and TLS are not included.
         host: The name of its machine, or ``""`` if that is not known.
         idle_time: The seconds of the run that it has spent outside its training loop: its start, its end and any absence.

@@ -20,6 +20,7 @@ from ._native.engine import LOGGER
 from ._native.signals import TerminationWatch
 from ._position import TOLERANCE, Position
 from ._process import common_seed, identity, machine
+from ._process.options import warn_of_ignored_variables
 from ._process.randomness import seed_all
 from ._resumption import Resumption
 from ._steps import Steps
@@ -44,9 +45,6 @@ NEARLY_DONE = 0.95
 
 # In this many last steps of each worker, the role of the main process no longer moves.
 LAST_STEPS = 4
-
-# A worker has paused if the run advances by more global steps during one of its own.
-PAUSE_STEPS = 10
 
 # The open trainings of this process, by the name and the configuration of their worker.
 _open: weakref.WeakValueDictionary[tuple[Any, ...], Training] = weakref.WeakValueDictionary()
@@ -142,8 +140,10 @@ class Training:
     def __init__(self, model: torch.nn.Module | Sequence[torch.nn.Module], optimizer: Any, steps: float, *, scheduler: Any = None,
                  scheduler_interval: Any = None, steps_done: int = 0, ddp_ranks: int | None = None, scale_lr: bool | None = None,
                  ema: Any = None, name: str | None = None, config_file: str | os.PathLike[str] | None = None, _feed: Feed | None = None,
-                 **options: Any) -> None:
+                 _is_automatic: bool = False, **options: Any) -> None:
         launch.require_no_group_of_workers()
+        if not _is_automatic:
+            warn_of_ignored_variables()
         common_seed.end()
         self._models = _listed(model)
         self._optimizers = optimizers = [_unwrap(one) for one in _listed(optimizer)]
@@ -190,7 +190,6 @@ class Training:
         self.worker._step_state = StepState(optimizer=self._rates.kind, factor_source=source)
         self._updates = [RepeatedUpdate(one, method, self._count_steps, minimum=int(feed.workers_per_step <= 1))
                          for one in _listed(ema) if self.world_size * feed.split > 1 and (method := update_method(one))]
-        self._has_stale_averages = False
         _open[name, config_file] = self
 
     def __enter__(self) -> Training:
@@ -448,7 +447,8 @@ class Training:
 
     def _count_steps(self) -> tuple[int, int] | None:
         """After the merge, the moving averages of all workers must stay equal, unless one is stale."""
-        is_counted = self._position.has_plan and (self._stage is Stage.TRAINING or self._has_stale_averages)
+        is_stale = self._result is not None and self._result._merge.read()["has_stale_averages"]
+        is_counted = self._position.has_plan and (self._stage is Stage.TRAINING or is_stale)
         return (self.steps_taken, int(self._position.clock * self._schedules.stretch() + TOLERANCE)) if is_counted else None
 
     def _publish_schedules(self) -> None:
@@ -471,10 +471,6 @@ class Training:
         if self._position.has_plan:
             self._position.move_to_end(summary, self._island.lead("read the totals of the run", self.worker._position))
             self._schedules.move(ends_step=False)
-            if self._updates and self._position.clock > self._position.clock_before + PAUSE_STEPS:
-                # Sparse gossip does not merge moving averages, so the script's next update makes up for the pause.
-                method = self._island.lead("read the method", lambda: self.worker.status()["decisions"]["method"])
-                self._has_stale_averages = method == "sparse"
         self._leave(summary.outcome)
         self._rates.freeze(self._models)
         self.worker._linger()

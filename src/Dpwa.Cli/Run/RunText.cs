@@ -34,6 +34,7 @@ internal sealed class RunText
     private readonly char _bar = !Console.IsOutputRedirected && Console.OutputEncoding.CodePage == Utf8 ? '│' : '|';
     private readonly SortedDictionary<(int Index, bool IsError), string[]> _bars = [];
     private readonly Dictionary<string, DateTimeOffset> _barShownAt = new(StringComparer.Ordinal);
+    private readonly Dictionary<string, List<string>> _shownBars = new(StringComparer.Ordinal);
     private readonly Footer? _footer = Footer.OnTerminal();
     private readonly CommonLines _common = new();
     private RunProgress? _progress, _lastProgress;
@@ -84,7 +85,9 @@ internal sealed class RunText
                 Console.Out.WriteLine();
                 break;
             case WorkerOutput output:
-                if (!_common.IsRepeated(output)) Write(output);
+                // A line that overwrites a bar counts as a bar at first, so it may have been shown as one.
+                bool isShown = _shownBars.GetValueOrDefault(output.Worker)?.Remove(output.Text) is true;
+                if (!_common.IsRepeated(output) && !isShown) Write(output);
                 break;
             case GroupFinished finished:
                 // The summary has a table of all workers, to which that of the local processes adds nothing if all went well.
@@ -143,6 +146,7 @@ internal sealed class RunText
     private void ShowSometimes(WorkerBars bars)
     {
         if (!IsDue(bars.Worker, bars.Time)) return;
+        _shownBars[bars.Worker] = [.. bars.Bars];
         foreach (string bar in bars.Bars) Write(new(bars.Worker, bar, bars.IsError));
     }
 

@@ -1,6 +1,5 @@
 using Dpwa.Hosting;
 using Dpwa.Monitoring;
-using Dpwa.Run.Policies;
 using TorchSharp.Modules;
 
 namespace Dpwa.TorchSharp.Binding;
@@ -46,7 +45,7 @@ internal sealed class Averages(List<MovingAverage> all, Worker worker, double? s
     /// <summary>With sparse gossip, the final average is the saver's own, which may have paused while the others went on.</summary>
     public void AfterMerge(MergeResult result)
     {
-        if (all is [] || !result.Saves || worker.Parts.Model!.End!.Own.Residual is null || Lag < Staleness.FewSteps)
+        if (all is [] || result is not { Saves: true, HasStaleAverages: true } || Lag == 0)
             return;
         all.ForEach(average => average.Update(Lag * stretch ?? 1));
         worker.Steps.Merge.KeepFinalModel();

@@ -238,7 +238,11 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
             End.Apply(EndEvent.GaveUp);
 
         string? endedBy = worker.Watch.EndedBy ?? End.Record.Saved?.Worker;
-        _result = new(_context.Name, End.Result is null ? null : NewSaving()) { ExitCode = endsRun && endedBy is null ? 1 : 0 };
+        _result = new(_context.Name, End.Result is null ? null : NewSaving())
+        {
+            ExitCode = endsRun && endedBy is null ? 1 : 0,
+            HasStaleAverages = End.Own.Residual is not null && worker.Loop.HasPaused,
+        };
         Saving?.Confirmed += _result.DeleteRescueFile;
         Saving?.Confirmed += Settle;
         Summarize(endedBy);

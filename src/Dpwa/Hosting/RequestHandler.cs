@@ -39,7 +39,7 @@ internal sealed class RequestHandler(
     /// <inheritdoc/>
     public void Heard(Link link)
     {
-        if (link.Record is not { } peer || endpoint.Peers.IsRelay(peer.Id))
+        if (link.Worker is not { } peer)
             return;
         var stamp = RunStamp.Of(link);
         peer.Reached(stamp.Step, endpoint.Now);

@@ -82,7 +82,7 @@ internal sealed class RescueCheckpoint(WorkerParts worker, IParameterSet model)
             return "Its model was not saved.";
         try
         {
-            WorkerState state = RunCheckpoint.Export(worker.Clock, worker.Entry);
+            WorkerState state = RunCheckpoint.Capture(worker.Clock, worker.Entry).Value;
             CheckpointFile.Write(path, LiveTensor.Staged(model), WorkerMetadata.Of(state), mode: DurableFile.OwnerOnly);
             return $"Its model is saved in {Path.GetFullPath(path)}.";
         }

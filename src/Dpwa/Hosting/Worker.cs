@@ -102,10 +102,13 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
     }
 
     /// <summary>Returns the clock, the step and the ledger. Save them with the model of the same moment, between two steps.</summary>
-    public WorkerState ExportState()
+    public WorkerState ExportState() => CaptureState().Value;
+
+    /// <inheritdoc cref="RunCheckpoint.Capture"/>
+    public Lazy<WorkerState> CaptureState()
     {
         using CallGuard.Scope call = _guard.Enter();
-        return RunCheckpoint.Export(Parts.Clock, Parts.Entry);
+        return RunCheckpoint.Capture(Parts.Clock, Parts.Entry);
     }
 
     /// <summary>Continues from an exported state. Without peers, training goes on bit for bit as if it had not been interrupted.</summary>

@@ -1,10 +1,8 @@
-using System.Diagnostics.CodeAnalysis;
 using Dpwa.Cluster.Membership;
 using Dpwa.Cluster.Rendezvous;
 using Dpwa.Peers;
 using Dpwa.Transport;
 using Dpwa.Transport.Rpc;
-using Dpwa.Transport.Sockets;
 using Dpwa.Transport.Wire;
 using Microsoft.Extensions.Logging.Abstractions;
 
@@ -109,17 +107,13 @@ internal sealed class WorkerQuery : IWorkerQuery
         _self.Connections.AbortBusy();
     }
 
-    [SuppressMessage("ApiDesign", "RS0030", Justification = "It does not yield in the simulator.")]
     private async Task<T> AskAsync<TRequest, T>(TRequest request, Func<ICall, byte[], T> read, long maxBody, CancellationToken ct)
         where TRequest : IMessage
     {
         _self.IsClosing = false;
         using CancellationTokenRegistration hangUp = ct.Register(HangUp);
         Response<T> response = await _self.GetAsync(_worker, request, read, maxBody).ConfigureAwait(false);
-
-        // A socket's response arrives on the connection's thread, which the caller must not block. A simulation has only one thread.
-        if (_self.Host is SocketHost)
-            await Task.Yield();
+        await _self.Host.YieldAsync().ConfigureAwait(false);
         if (response.IsSuccess)
             return response.Value!;
         Failure failure =

@@ -9,6 +9,7 @@ using Dpwa.Transport.Wire;
 namespace Dpwa.Keeping;
 
 /// <summary>Downloads the model of a worker or a relay as a tool, which the run does not count or wait for.</summary>
+/// <remarks>Unlike a <see cref="Download"/>, it needs no second copy of the model, and no heartbeats to decide when to give up.</remarks>
 internal sealed class ModelReader : IEndpointOwner, IDisposable
 {
     private readonly RpcEndpoint _client;

@@ -61,4 +61,21 @@ internal sealed class Command
         using var reader = new StringReader(text.ToString());
         while (reader.ReadLine() is { } line) lines.Add(line);
     }
+
+    /// <summary>Returns what a function writes to the console.</summary>
+    public static string OutputOf(Action print)
+    {
+        TextWriter console = Console.Out;
+        using var output = new StringWriter();
+        Console.SetOut(output);
+        try
+        {
+            print();
+            return output.ToString();
+        }
+        finally
+        {
+            Console.SetOut(console);
+        }
+    }
 }

@@ -1,4 +1,5 @@
 using Dpwa.Cli.Commands;
+using Dpwa.Cli.Tests.Support;
 using Dpwa.Cli.Watch;
 using static Dpwa.Cli.Watch.ClusterEventKind;
 
@@ -76,17 +77,7 @@ public sealed class DecisionTests : IDisposable
     {
         Decide(new() { RejectedPeers = ["w3"], IsNonIid = true, WaitsForExchanges = true }, 0);
         ClusterView view = await _cluster.AskAsync();
-        TextWriter console = Console.Out;
-        using var output = new StringWriter();
-        Console.SetOut(output);
-        try
-        {
-            StatusCommand.Print(view);
-        }
-        finally
-        {
-            Console.SetOut(console);
-        }
+        string output = Command.OutputOf(() => StatusCommand.Print(view));
 
         Assert.Equal(
             [
@@ -94,7 +85,7 @@ public sealed class DecisionTests : IDisposable
                 "non-IID  w1 detects non-IID data.",
                 "         w1 waits for fast exchanges to finish.",
             ],
-            output.ToString().Split('\n')[6..9].Select(line => line.TrimEnd()));
+            output.Split('\n')[6..9].Select(line => line.TrimEnd()));
     }
 
     [Fact]

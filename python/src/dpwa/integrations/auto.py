@@ -6,17 +6,16 @@ from __future__ import annotations
 
 import functools
 import logging
-import os
 import re
 import sys
 from typing import Any
 
 from .. import launch
-from .._native.engine import ConfigurationError, tell
+from .._native.engine import tell
 from .._patches import patch_frameworks
 from .._patches.members import wrap
 from .._process import identity
-from .options import OPTIONS
+from .._process.options import options
 
 # A program that has imported one of these uses Dpwa itself, and is not patched.
 OWN_USE = ("dpwa.transformers", "dpwa.lightning", "dpwa.adapters.pytorch", "dpwa.adapters.numpy")
@@ -32,23 +31,6 @@ def patch(module: Any) -> None:
         wrap(module.Trainer, "__init__", _create_trainer)
     elif name.endswith(".trainer.trainer"):
         wrap(module.Trainer, "__init__", functools.partial(_create_lightning_trainer, name.removesuffix(".trainer.trainer")))
-
-
-def options() -> dict[str, Any]:
-    """Returns the keyword arguments of the integrations that are set in environment variables."""
-    found: dict[str, Any] = {}
-    for name, kind in OPTIONS.items():
-        if not kind or not (value := os.environ.get(variable := f"DPWA_{name.upper()}")):
-            continue
-        if kind is list:
-            found[name] = [pattern.strip() for pattern in value.split(",")]
-        elif kind is int:
-            found[name] = int(value) if value.isdecimal() else value
-        elif value.lower() in ("0", "1", "false", "true"):
-            found[name] = value.lower() in ("1", "true")
-        else:
-            raise ConfigurationError(f"{variable} must be 0 or 1, but is '{value}'.")
-    return found
 
 
 def _create_arguments(initialize: Any, arguments: Any) -> None:

@@ -9,6 +9,7 @@ from typing import Any, Callable
 from .. import _standby, launch
 from .._native.engine import ConfigurationError, tell
 from .._process import identity
+from .._process.options import OPTIONS
 from .._resumption import saved_split
 from ..adapters._changes import sample_of
 from ..data import Feed, divide, workers_per_step
@@ -16,7 +17,6 @@ from ..islands._group import current_island
 from ..training import Stage, Training
 from .accumulation import why_loader_keeps
 from .counters import moved
-from .options import OPTIONS
 
 FRAMEWORKS = ("transformers.", "lightning.", "pytorch_lightning.")
 
@@ -78,7 +78,7 @@ class Session:
 
     def create_training(self, *arguments: Any, feed: dict[str, Any], **defaults: Any) -> Any:
         self.training = Training(*arguments, _feed=Feed(**feed, is_own=self._divide_data is False), ddp_ranks=self.ddp_ranks,
-                                 **defaults | self._options)
+                                 _is_automatic=self.stands_by, **defaults | self._options)
         return self.training
 
     def prepare(self, create: Callable[[], None], settings: Any) -> Any:

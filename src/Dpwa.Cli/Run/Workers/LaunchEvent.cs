@@ -10,7 +10,7 @@ namespace Dpwa.Cli.Run.Workers;
 internal abstract record LaunchEvent
 {
     /// <summary>The time of the event. It may be shown later.</summary>
-    public DateTimeOffset Time { get; } = TimeProvider.System.GetUtcNow();
+    public DateTimeOffset Time { get; init; } = TimeProvider.System.GetUtcNow();
 }
 
 internal sealed record RunPlanned(RunPlan Plan) : LaunchEvent;

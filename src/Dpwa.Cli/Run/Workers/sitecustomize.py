@@ -2,6 +2,7 @@
 
 Every Python process that the worker starts runs this module, so it waits until the program itself imports these packages.
 """
+import builtins
 import importlib.util
 import os
 import random
@@ -16,6 +17,8 @@ LAUNCHERS = ("accelerate", "accelerate.commands.launch", "conda")
 
 # PyTorch's CPU generator ignores the high bits. This seed equals the 0 of dpwa.init(), but shows that the program has not chosen it.
 TORCH_SEED = 2 ** 32
+
+WAITING = "dpwa: Waiting until this machine's first worker has prepared its data. To skip that, pass --no-stagger."
 
 NOT_JOINED = """\
 dpwa: This program takes optimizer steps without having joined the run, so each worker trains a model of its own.
@@ -55,6 +58,7 @@ def seed(module):
 
 
 def patch(module):
+    __import__(module.__name__)  # importlib.import_module(), as in Hydra, has bypassed hold_after_import
     if importlib.util.find_spec("dpwa"):
         importlib.import_module("dpwa.integrations.auto").patch(module)
     elif module.__name__ in TRAINERS:
@@ -75,20 +79,37 @@ def watch_steps(module):
         AFTER_IMPORT.update(dict.fromkeys(ADAPTERS, lambda _: hook.remove()))
 
 
-def wait_for_first_worker(name):
-    """Holds an unchanged program at its first import of a framework, for as long as the launcher's file exists."""
-    hold = os.environ.get("DPWA_HOLD", "")
-    if name in FRAMEWORKS and "dpwa" not in sys.modules and os.path.exists(hold):
-        print("dpwa: Waiting until this machine's first worker has prepared its data. To skip that, pass --no-stagger.", file=sys.stderr)
-        while os.path.exists(hold):
-            time.sleep(0.1)
+def hold_after_import(path):
+    """Holds an unchanged program after its first import statement for a framework, for as long as the launcher's file exists.
+
+    The workers thus import in parallel. A finder cannot do this, because Transformers loads the imported names only later.
+    """
+    original, is_armed = builtins.__import__, True
+
+    def import_and_wait(name, globals=None, locals=None, fromlist=(), level=0):
+        nonlocal is_armed
+        package = name.partition(".")[0]
+        if not is_armed or level or package not in (*FRAMEWORKS, "dpwa"):
+            return original(name, globals, locals, fromlist, level)
+        is_armed, is_unchanged = False, package != "dpwa" and "dpwa" not in sys.modules
+        if builtins.__import__ is import_and_wait:
+            builtins.__import__ = original
+        try:
+            return original(name, globals, locals, fromlist, level)
+        finally:
+            if is_unchanged and os.path.exists(path):
+                print(WAITING, file=sys.stderr)
+                while os.path.exists(path):
+                    time.sleep(0.1)
+
+    if os.path.exists(path):
+        builtins.__import__ = import_and_wait
 
 
 class Finder:
     """Calls the functions of ``AFTER_IMPORT``."""
 
     def find_spec(self, name, path=None, target=None):
-        wait_for_first_worker(name)
         action = name not in sys.modules and AFTER_IMPORT.pop(name, None)
         if not action:
             return None
@@ -126,5 +147,6 @@ def import_hidden_module():
 AFTER_IMPORT = {"numpy.random": seed, "torch": seed, "torch.optim.optimizer": watch_steps, **dict.fromkeys(PATCHED, patch)}
 
 seed(random)
+hold_after_import(os.environ.get("DPWA_HOLD", ""))
 sys.meta_path.insert(0, Finder())
 import_hidden_module()

@@ -409,6 +409,7 @@ internal sealed class Heartbeats
         Samples = entry.Samples,
         TrainingTime = entry.TrainingTime,
         OwnSamples = entry.OwnSamples,
+        BytesSent = entry.BytesSent,
 
         // Each resume counts a reset, but a process without a step has nothing more to lose, nor has one that is in this model.
         Resets = entry.Resets - ((entry.Id == _endpoint.Id && !_record.HasStepped) || IsMerged(entry) ? 1 : 0),

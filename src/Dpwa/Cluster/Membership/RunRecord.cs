@@ -32,7 +32,8 @@ internal sealed class RunRecord(WorkerEntry self, Func<long>? bytesSent = null, 
 
     /// <summary>This worker's counts from before its last restart, and since.</summary>
     private (long Steps, long Samples, TimeSpan Time) _before, _own;
-    private readonly long _sentBefore = bytesSent?.Invoke() ?? 0;
+    private readonly long _sentInOtherRuns = bytesSent?.Invoke() ?? 0;
+    private long _sentBefore;
     private WorkerEntry _self = self with { Heartbeat = 1 };
 
     public WorkerEntry Self => _self with
@@ -144,7 +145,7 @@ internal sealed class RunRecord(WorkerEntry self, Func<long>? bytesSent = null, 
     public void Publish(WorkerEntry entry) => _self = entry with
     {
         Heartbeat = _self.Heartbeat + 1,
-        BytesSent = (bytesSent?.Invoke() ?? 0) - _sentBefore,
+        BytesSent = _sentBefore + (bytesSent?.Invoke() ?? 0) - _sentInOtherRuns,
         IsStalled = detectsStalls && _stall.IsStalled,
     };
 
@@ -315,6 +316,7 @@ internal sealed class RunRecord(WorkerEntry self, Func<long>? bytesSent = null, 
         if ((old.Incarnation < _self.Incarnation || _before == default) && old.Steps > _before.Steps)
         {
             _before = (old.Steps, old.Samples, old.TrainingTime);
+            _sentBefore = Math.Max(_sentBefore, old.BytesSent);
             _self = _self with { Resets = Math.Max(_self.Resets, old.Resets + 1) };
         }
     }

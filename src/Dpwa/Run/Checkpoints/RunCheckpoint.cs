@@ -9,16 +9,13 @@ namespace Dpwa.Run.Checkpoints;
 /// <summary>The state of a run in a checkpoint: the model's lineage and ledger, and the <see cref="RunDescription"/>.</summary>
 internal static class RunCheckpoint
 {
-    /// <summary>Returns the state that belongs to the live model.</summary>
-    public static WorkerState Export(ReplicaClock clock, RunEntry entry)
+    /// <summary>Returns the state that belongs to the live model now. It is encoded only if a checkpoint needs it.</summary>
+    public static Lazy<WorkerState> Capture(ReplicaClock clock, RunEntry entry)
     {
         RunDescription run = entry.Describe(isForCheckpoint: true);
-        Ledger ledger = clock.LiveLedger(new());
-        byte[] bytes = new byte[8 + LedgerFormat.MaxBytes(ledger)];
-        var writer = new WireWriter(bytes);
-        writer.Fixed(run.Stamp.Run.IsResumable ? clock.Version.Lineage : default);
-        LedgerFormat.Write(ref writer, ledger);
-        return new(clock.Version.Clock, clock.Step, Convert.ToBase64String([.. bytes.AsSpan(0, writer.Length), .. run.Encode()]));
+        var state = new WorkerState(clock.Version.Clock, clock.Step);
+        var contents = new Contents(run.Stamp.Run.IsResumable ? clock.Version.Lineage : default, clock.LiveLedger(new()), run);
+        return new(() => state with { Run = Encode(contents) });
     }
 
     /// <summary>Returns the reason why a state is invalid, or null.</summary>
@@ -34,6 +31,15 @@ internal static class RunCheckpoint
         entry.Experiment.Restored = saved?.Run.Fingerprints ?? [];
         if (saved is not null)
             entry.Apply(saved.Run, isLive: false);
+    }
+
+    private static string Encode(Contents contents)
+    {
+        byte[] bytes = new byte[8 + LedgerFormat.MaxBytes(contents.Ledger)];
+        var writer = new WireWriter(bytes);
+        writer.Fixed(contents.Lineage);
+        LedgerFormat.Write(ref writer, contents.Ledger);
+        return Convert.ToBase64String([.. bytes.AsSpan(0, writer.Length), .. contents.Run.Encode()]);
     }
 
     private static Contents? TryDecode(string text)

@@ -65,21 +65,11 @@ internal sealed class SlowStart
     /// <param name="ceiling">The limit of the factor.</param>
     public FactorState Next(FactorState state, double progress, in Tally totals, int workers, double usual, double ceiling)
     {
-        // A worker that continues a run must not start its rise again.
-        if (_mostWorkers == 0 && state != default)
-            _mostWorkers = int.MaxValue;
-        if (workers > _mostWorkers)
-            (_mostWorkers, _origin, _windows) = (workers, progress, 0);
-
-        // After a back-off, the old windows would judge the same rise again. The totals fall if the model is replaced by an older one.
-        if (state with { Level = 0 } != _limits || totals.LossSteps < _short.Start.LossSteps)
-            (_long, _short, _start, _limits) = (new(totals), new(totals), progress, state with { Level = 0 });
-
+        RestartIfChanged(state, progress, totals, workers);
         double factor = state.Factor(usual, ceiling), end = _origin + Math.Max(FirstEnd, Math.Sqrt(2) * (_start - _origin));
-        int level = (int)Math.Max(0, 2 * Math.Log2(factor) + 1e-9);
         if (_short.StepsUntil(totals) >= MinSteps * workers && _short.Close(totals) is { Fall: < -Sharp, Rise: > SharpRise }
             && !(_short.Mean <= _long.Mean))
-            return BackOff(isCertain: true);
+            return BackOff(state, factor, isCertain: true);
 
         // If a peer has just judged about the same window, this worker only keeps in step with it.
         bool isJudged = state.Level != _knownLevel;
@@ -95,22 +85,45 @@ internal sealed class SlowStart
             return state;
 
         bool isRising = end - _origin < LastEnd;
-        if (fall < -Certain && rise > HarmfulRise)
-            return BackOff(isCertain: true);
-        if (isRising && _steepest > Certain && fall < Weak)
-            return state.Join(Withdrawn);
-        if (fall < -Significant)
-            return BackOff(isCertain: false);
-        if (_steepest > Steep && fall < _steepest / 3)
-            return state.Join(new(0, FactorState.MaxLevel - Math.Max(level, state.Level), false));
+        if (Limit(state, factor, fall, rise, isRising) is { } limited)
+            return limited;
         if (MayTry && _first.Steps < 2 * MinSteps * workers && _steepest < Certain && _mostWorkers < int.MaxValue)
             state = state.Join(Trial(ceiling));
         bool mayRise = fall > Significant || (double.IsNaN(fall) && state == default && !NeedsEvidence);
-        return isRising && mayRise && factor < ceiling ? state.Join(new(level + 1, 0, false)) : state;
+        return isRising && mayRise && factor < ceiling ? state.Join(new(LevelOf(factor) + 1, 0, false)) : state;
+    }
 
-        // Without a factor, a rise of the loss is the recipe's own.
-        FactorState BackOff(bool isCertain) =>
-            factor <= 1 ? state : state.Join(new(level, FactorState.MaxLevel - Math.Max(0, level - 2), isCertain));
+    private static int LevelOf(double factor) => (int)Math.Max(0, 2 * Math.Log2(factor) + 1e-9);
+
+    /// <summary>Halves the factor. Without one, a rise of the loss is the recipe's own.</summary>
+    private static FactorState BackOff(FactorState state, double factor, bool isCertain) =>
+        factor <= 1 ? state : state.Join(new(LevelOf(factor), FactorState.MaxLevel - Math.Max(0, LevelOf(factor) - 2), isCertain));
+
+    private void RestartIfChanged(FactorState state, double progress, in Tally totals, int workers)
+    {
+        // A worker that continues a run must not start its rise again.
+        if (_mostWorkers == 0 && state != default)
+            _mostWorkers = int.MaxValue;
+        if (workers > _mostWorkers)
+            (_mostWorkers, _origin, _windows) = (workers, progress, 0);
+
+        // After a back-off, the old windows would judge the same rise again. The totals fall if the model is replaced by an older one.
+        if (state with { Level = 0 } != _limits || totals.LossSteps < _short.Start.LossSteps)
+            (_long, _short, _start, _limits) = (new(totals), new(totals), progress, state with { Level = 0 });
+    }
+
+    /// <summary>Lowers or caps the factor if the loss has risen, or its fall has slowed. Otherwise, returns null.</summary>
+    private FactorState? Limit(FactorState state, double factor, double fall, double rise, bool isRising)
+    {
+        if (fall < -Certain && rise > HarmfulRise)
+            return BackOff(state, factor, isCertain: true);
+        if (isRising && _steepest > Certain && fall < Weak)
+            return state.Join(Withdrawn);
+        if (fall < -Significant)
+            return BackOff(state, factor, isCertain: false);
+        if (_steepest > Steep && fall < _steepest / 3)
+            return state.Join(new(0, FactorState.MaxLevel - Math.Max(LevelOf(factor), state.Level), false));
+        return null;
     }
 
     /// <summary>Rises in each window on slight evidence, and withdraws all that if the fall does not become significant.</summary>

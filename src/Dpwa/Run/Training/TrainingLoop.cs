@@ -1,6 +1,7 @@
 using Dpwa.Cluster.Membership;
 using Dpwa.Execution;
 using Dpwa.Monitoring;
+using Dpwa.Run.Policies;
 using Dpwa.Run.Progress;
 using Dpwa.Run.Replicas;
 using static System.FormattableString;
@@ -52,7 +53,7 @@ internal sealed class TrainingLoop(WorkerContext context, Heartbeats heartbeats,
 
     /// <summary>The samples that the program has skipped in the current step, and in its earlier ones.</summary>
     private long _skipping, _skipped;
-    private RunMetrics _windowStart;
+    private RunMetrics _windowStart, _beforeLastStep;
 
     /// <summary>The last values for the status, which other threads read.</summary>
     private double _recentLoss = double.NaN;
@@ -72,6 +73,9 @@ internal sealed class TrainingLoop(WorkerContext context, Heartbeats heartbeats,
 
     /// <summary>The position and the totals of the run, as of the last step; zeros without a plan.</summary>
     public RunMetrics Metrics { get; private set; }
+
+    /// <summary>Whether the run has advanced by more than a few global steps since this worker began its last one.</summary>
+    public bool HasPaused => Metrics.Step > _beforeLastStep.Step + Staleness.FewSteps;
 
     /// <summary>The mean loss of the last steps of all workers; null if it is not known.</summary>
     public double? RecentLoss => double.IsFinite(_recentLoss) ? _recentLoss : null;
@@ -141,7 +145,7 @@ internal sealed class TrainingLoop(WorkerContext context, Heartbeats heartbeats,
         Scaling = new(context, heartbeats, clock, shard);
         IsComplete = false;
         _skipped = _withoutStep = 0;
-        Metrics = default;
+        Metrics = _beforeLastStep = default;
         Discard(includingConsumed: true);
         heartbeats.Declare(request.Terms, request.Data == DataKind.Own ? request.SamplesOfAllEpochs : 0);
 
@@ -295,6 +299,7 @@ internal sealed class TrainingLoop(WorkerContext context, Heartbeats heartbeats,
         }
 
         OwnSamples += samples;
+        _beforeLastStep = Metrics;
         _skipped += skipped;
         Tally step = _noise.Add(loss);
         OwnLosses += step;

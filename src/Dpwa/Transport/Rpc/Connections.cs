@@ -38,7 +38,7 @@ internal sealed class Connections(RpcEndpoint endpoint) : IConnectionPool
     public PeerRecord[] Kept()
     {
         lock (_lock)
-            return [.. _limits.Kept.Where(link => !endpoint.Peers.IsRelay(link.Peer)).Select(link => link.Record).OfType<PeerRecord>()];
+            return [.. _limits.Kept.Select(link => link.Worker).OfType<PeerRecord>()];
     }
 
     /// <inheritdoc cref="ITransport.AskAsync"/>

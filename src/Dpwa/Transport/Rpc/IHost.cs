@@ -14,6 +14,9 @@ internal interface IHost
     /// <summary>Runs computations on several cores, and waits for them. The simulator returns false instead.</summary>
     bool TryRunInParallel(int count, Action<int> action) => false;
 
+    /// <summary>Moves a tool from a connection's thread, which it must not block, to the thread pool. The simulator does nothing.</summary>
+    ValueTask YieldAsync() => default;
+
     /// <summary>Connects to a peer.</summary>
     /// <exception cref="TransportException">The peer cannot be reached.</exception>
     ValueTask<IDuplex> ConnectAsync(WorkerAddress peer);

@@ -75,6 +75,9 @@ internal sealed class Link : ICall, IDisposable
 
     public PeerRecord? Record { get; set; }
 
+    /// <summary>The <see cref="Record"/> if the peer is a worker; null for a relay or a tool.</summary>
+    public PeerRecord? Worker => Record is { } peer && !Endpoint.Peers.IsRelay(peer.Id) ? peer : null;
+
     public string PeerName => Endpoint.Describe(Peer);
 
     /// <summary>The failure of a request to a busy peer. That happens often, so it is cached.</summary>
@@ -92,7 +95,7 @@ internal sealed class Link : ICall, IDisposable
     public bool CarriesOwnRequests { get => IsOutgoing || field; set; }
 
     /// <summary>Whether the other side is a worker: this one has connected to it, or it has sent a heartbeat or a response.</summary>
-    public bool TakesHeartbeats { get => Record is not null && (IsOutgoing || field) && !Endpoint.Peers.IsRelay(Peer); private set; }
+    public bool TakesHeartbeats { get => Worker is not null && (IsOutgoing || field); private set; }
 
     public TimeSpan HeartbeatSentAt { get; private set; } = TimeSpan.MinValue;
 

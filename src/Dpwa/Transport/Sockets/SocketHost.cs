@@ -1,3 +1,4 @@
+using System.Diagnostics.CodeAnalysis;
 using System.Net;
 using Dpwa.Transport.Rpc;
 using Dpwa.Transport.Security;
@@ -26,6 +27,9 @@ internal sealed class SocketHost(DpwaOptions options, WorkerIdentity? identity) 
     }
 
     public TimeProvider Time { get; } = DedicatedTimers.For(options.TimeProvider);
+
+    [SuppressMessage("ApiDesign", "RS0030", Justification = "The simulator has another host.")]
+    public async ValueTask YieldAsync() => await Task.Yield();
 
     public void Run(Func<ValueTask> work) => DedicatedThreads.Start(() => Begin(work));
 

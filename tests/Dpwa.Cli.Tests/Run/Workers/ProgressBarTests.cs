@@ -1,5 +1,7 @@
 using Dpwa.Cli.Output;
+using Dpwa.Cli.Run;
 using Dpwa.Cli.Run.Workers;
+using Dpwa.Cli.Tests.Support;
 
 namespace Dpwa.Cli.Tests.Run.Workers;
 
@@ -9,6 +11,17 @@ public class ProgressBarTests
     private static readonly TimeSpan Later = 2 * OutputScreen.SettleTime;
 
     private readonly OutputScreen _screen = new();
+
+    [Fact]
+    public void A_line_that_was_shown_as_a_bar_is_not_shown_again()
+    {
+        Assert.SkipUnless(Console.IsOutputRedirected, "A terminal shows bars in place.");
+        var bar = new WorkerBars("w1", ["loss 1"], IsError: false);
+        var line = new WorkerOutput("w1", "loss 1", IsError: false);
+        LaunchEvent[] events = [bar, bar with { Time = bar.Time.AddHours(1) }, line, line with { Text = "other" }, line];
+
+        Assert.Matches(@"^w1 .*loss 1\s+w1 .*other\s+w1 .*loss 1\s+$", Command.OutputOf(() => Array.ForEach(events, new RunText().Show)));
+    }
 
     [Fact]
     public void A_bar_is_redrawn_and_only_its_last_state_becomes_a_line()

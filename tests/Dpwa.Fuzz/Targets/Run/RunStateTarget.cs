@@ -41,7 +41,7 @@ internal sealed class RunStateTarget : FuzzTarget
         RunCheckpoint.Import(state, worker.Clock, worker.Entry);
         cluster.UpdateSend(0, loss: 1);
         cluster.UpdateWait(0, loss: 1);
-        Require(RunCheckpoint.ProblemOf(RunCheckpoint.Export(worker.Clock, worker.Entry)) is null, "the next checkpoint is damaged");
+        Require(RunCheckpoint.ProblemOf(RunCheckpoint.Capture(worker.Clock, worker.Entry).Value) is null, "the next checkpoint is damaged");
         return true;
     }
 

@@ -41,6 +41,21 @@ public sealed class RunEntryTests
     }
 
     [Fact]
+    public void The_summary_counts_the_traffic_from_before_a_total_loss()
+    {
+        using var fleet = new RelayedFleet(workers: 2) { Steps = 300 };
+        PollingWorker lost = fleet.StartAll()[0];
+        fleet.RunUntil(() => lost.Dpwa.Progress > 0.6);
+        fleet.LoseAll();
+
+        PollingWorker next = fleet.Start(0);
+        fleet.RunUntil(() => next.HasEnded);
+
+        Assert.InRange(next.Result!.Summary.Workers[0].BytesSent, next.Dpwa.Status.BytesSent + 1, long.MaxValue);
+        Assert.NotEqual(0, next.Result.Summary.Workers[1].BytesSent);
+    }
+
+    [Fact]
     public void All_workers_have_the_same_summary_although_only_one_has_resumed_from_the_relay()
     {
         using var fleet = new RelayedFleet(workers: 4) { Steps = 300 };
