@@ -27,11 +27,12 @@ options = parser.parse_args()
 set_seed(42)
 
 try:
-    data = load_dataset("csv", data_files={split: f"{options.data}/{split}.csv" for split in ("train", "test")})
-    intents = sorted(set(data["train"]["category"]))
+    data = load_dataset("csv", data_files={split: f"{options.data}/{split}.csv" for split in ("train", "test")},
+                        converters={"text": str, "category": str}).select_columns(["text", "category"])
+    intents = sorted({*data["train"]["category"], *data["test"]["category"]})
     tokenizer = AutoTokenizer.from_pretrained(options.model)
     model = AutoModelForSequenceClassification.from_pretrained(options.model, id2label=dict(enumerate(intents)))
-except OSError as error:
+except (OSError, ValueError) as error:
     sys.exit(f"Cannot load the model or the data: {error}\n{OFFLINE}")
 
 data = data.map(lambda row: {**tokenizer(row["text"], truncation=True, max_length=64), "label": intents.index(row["category"])})
@@ -43,7 +44,14 @@ args = TrainingArguments("out", num_train_epochs=options.epochs, per_device_trai
 trainer = Trainer(model, args, train_dataset=data["train"], eval_dataset=data["test"], processing_class=tokenizer,
                   compute_metrics=lambda result: {"accuracy": (result.predictions.argmax(-1) == result.label_ids).mean()})
 
+
+def save_and_test(folder):
+    if options.lora:
+        trainer.model = model.merge_and_unload()  # adapters alone would lack the names of the intents
+    trainer.save_model(folder)
+    print(f"Test accuracy: {trainer.evaluate()['eval_accuracy']:.1%}")
+
+
 if __name__ == "__main__":
     trainer.train()
-    trainer.save_model()
-    print(f"Test accuracy: {trainer.evaluate()['eval_accuracy']:.1%}")
+    save_and_test("out")

@@ -162,7 +162,9 @@ class FineTuning(InFolder):
         self.assertEqual(exit_code, process.returncode, output)
         return output
 
-    def follow(self, options, file):
+    def follow(self, options):
+        from transformers import pipeline
+
         save_tiny_model(self.folder / "minilm", pad_token_id=0)
         (self.folder / "banking77").mkdir()
         for split, count in ("train", 800), ("test", 20):
@@ -175,13 +177,14 @@ class FineTuning(InFolder):
         self.assertIn("Test accuracy: 100.0%", self.output_of("dpwa run", options))
         self.output_of("dpwa pull")
         self.assertIn("Test accuracy: 100.0%", self.output_of("python export.py", options))
-        self.assertEqual((self.folder / "out" / file).read_bytes(), (self.folder / "intents" / file).read_bytes())
+        self.assertEqual(*[(self.folder / name / "model.safetensors").read_bytes() for name in ("out", "intents")])
+        self.assertEqual("fee", pipeline("text-classification", str(self.folder / "intents"), device="cpu")("7 fee")[0]["label"])
 
     def test_the_pulled_model_is_the_saved_one(self):
-        self.follow("", "model.safetensors")
+        self.follow("")
 
     def test_the_pulled_adapter_is_the_saved_one(self):
-        self.follow("--lora", "adapter_model.safetensors")
+        self.follow("--lora")
 
     def test_an_offline_machine_is_told_what_to_download(self):
         output = self.output_of("python finetune.py", exit_code=1)

@@ -50,8 +50,8 @@ class Writer:
             elif record != self._record or not had_role:
                 self._adopt()
                 if training.rank and not had_role and (has_watched or record is not self._initial):
-                    LOGGER.warning("This worker writes the checkpoints and logs from step %d on. Any that were due since the last main "
-                                   "process stopped are missing, also as candidates for the best model.", self._session.step)
+                    LOGGER.warning("This worker writes the checkpoints and logs from step %d on, because the main process has stopped. "
+                                   "Any that were due in between are missing, also as candidates for the best model.", self._session.step)
         elif had_role and self._read() == self._record:
             self._check_last_file()  # a replacement may have cleaned the folder before it took the role
         return self._has_role

@@ -33,10 +33,14 @@ Without a DataLoader, use dpwa.Training. For accumulation, a step counter and re
 If these steps only prepare the training, set DPWA_REQUIRE_JOIN=0."""
 
 
+def is_launcher():
+    return any(os.path.basename(word) in LAUNCHERS for word in getattr(sys, "orig_argv", sys.argv)[:3])
+
+
 def seed(module):
     """Gives a generator the same state in all workers, so that they build the same model. See dpwa/_process/common_seed.py."""
     # Only the program's first process, or each rank of torchrun. Their children, as in a pool, must not all draw the same numbers.
-    if any(os.path.basename(word) in LAUNCHERS for word in getattr(sys, "orig_argv", sys.argv)[:3]):
+    if is_launcher():
         return
     owner = "DPWA_SEEDED_RANK" if "TORCHELASTIC_RUN_ID" in os.environ else "DPWA_SEEDED_PROCESS"
     if os.environ.get("DPWA_COMMON_SEED") == "0" or os.environ.setdefault(owner, str(os.getpid())) != str(os.getpid()):
@@ -102,7 +106,7 @@ def hold_after_import(path):
                 while os.path.exists(path):
                     time.sleep(0.1)
 
-    if os.path.exists(path):
+    if os.path.exists(path) and not is_launcher():
         builtins.__import__ = import_and_wait
 
 
