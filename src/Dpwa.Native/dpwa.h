@@ -19,7 +19,7 @@
 extern "C" {
 #endif
 
-#define DPWA_ABI 19
+#define DPWA_ABI 20
 
 enum dpwa_status {
   DPWA_OK = 0,

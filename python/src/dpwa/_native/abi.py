@@ -4,7 +4,7 @@ from typing import Any
 
 Callback = CFUNCTYPE(None, c_void_p)
 
-ABI = 19
+ABI = 20
 BUFFERS = 16
 OK = 0
 PENDING = 1
