@@ -43,6 +43,7 @@ matrix_on_cpu=(
 # Only these tests run on the simulated GPU.
 gate_on_gpu=(
   test_{simulated_gpu,gpu_choice,async_staging,sparse}.py
+  test_whole_batch.py::Estimates
   test_conformance.py::Trainer
   test_conformance.py::{Lightning,Accelerate}::test_a_run_resumes_with_more_workers
   test_devices.py::{Averaging,Buffers,ChangedModels,Checkpoints,Loading,Optimizers}
@@ -80,7 +81,7 @@ build
 if [ "${1-}" = --oldest ]; then
   python=$(bash tests/python-environment.sh requirements-oldest.txt)
   DPWA_TEST_DEVICE=cpu pytest python/tests/test_{auto,conformance,frameworks,oracle,replacement,run,whole_run}.py \
-    python/tests/test_recipes.py::{Trainer,Lightning} "${@:2}"
+    python/tests/test_{recipes,whole_batch}.py::{Trainer,Lightning} "${@:2}"
   exit
 fi
 if [ "${1-}" = --matrix ]; then

@@ -17,7 +17,7 @@ public class SparseBenchmarks
 {
     private const int Elements = 1 << 20, Workers = 4, Steps = 8, Gap = 25;
 
-    private readonly SparseGossip _method = new();
+    private readonly SparseGossip _method = new(modelSize: 1_000_000_000);
     private readonly Model _model = new(Elements);
 
     /// <summary>Visits alternate between two models, so that there always is a residual.</summary>

@@ -1,63 +1,102 @@
 """Compares the model that N workers save with that of one process, for recipes that nobody has adapted to N workers.
 
-    python3 benchmarks/recipes DATA [--rows WORD ...] [--seeds N]
+    python3 benchmarks/recipes DATA [--tables NAME ...] [--plot]
+
+    usual      LoRA with accumulation at every rate, with three seeds; --plot draws it into docs/images/recipes.svg
+    variants   the same with AD-PSGD, and without accumulation; one seed
+    teams      its best rate with other numbers of workers, and on a slower link; one seed
+    tuned      five kinds of model without accumulation, at their best rates; three seeds, and one for MiniLM
+    cautious   the same at low rates, also with --lr-factor; one seed
 
 DATA is described in ../README.md. The workers are simulated with Dpwa's engine. "DDP" trains on the same samples with the same learning
 rate. Only the trainings that results.csv lacks are run. After a change to the engine, delete the lines with ",Dpwa,", which take about
-20 CPU-minutes.
+one CPU-hour.
 """
 import argparse
 import math
 import statistics
 from pathlib import Path
 
+import catalog
+import plot
 import torch
-from results import result_of
-from training import ALONE, DDP, DPWA, Recipe
+from results import results_of
+from training import ALONE, DDP, DPWA
 
-CAUTIOUS = [Recipe("MiniLM", 5e-5, 320, clips=True), Recipe("LoRA", 3e-4, 960, clips=True),
-            Recipe("transformer", 3e-4, 2400, warmup=0.05, clips=True), Recipe("CNN", 0.003, 2400, warmup=0.05),
-            Recipe("diffusion", 1e-4, 3200, warmup=0.05)]
-
-# The best rates for one process with the first seed, on a grid with the factor 2. For MiniLM, no higher one was tried.
-TUNED = [recipe.but(rate=rate) for recipe, rate in zip(CAUTIOUS, (4e-4, 0.005, 0.005, 0.02, 0.004))]
-
-RATES = [row for pair in zip(CAUTIOUS, TUNED) for row in zip(("cautious", "tuned"), pair)]
-ROWS = [
-    *((name, recipe.but(workers=4)) for name, recipe in RATES),
-    ("tuned, accumulation 8", TUNED[1].but(workers=4, steps=120, accumulation=8)),
-    *((f"{name}, AD-PSGD", recipe.but(workers=4, method="ad-psgd", link=0)) for name, recipe in RATES if recipe.task == "LoRA"),
-    *((name, recipe.but(workers=8)) for name, recipe in RATES if recipe.task == "LoRA"),
-]
+PLOT = Path(__file__).resolve().parents[2] / "docs" / "images" / "recipes.svg"
 
 
-def medians(recipe, options):
-    """Returns the loss, the accuracy and the factor. A training that has diverged has an infinite loss."""
-    seeds = range(1, 2 if recipe.task == "MiniLM" else options.seeds + 1)
-    columns = zip(*(result_of(recipe.but(seed=seed), options.data) for seed in seeds))
-    return [statistics.median(math.inf if math.isnan(value) else value for value in column) for column in columns]
+def cell(recipe, data, seeds=1):
+    """Returns the median test loss, and the median accuracy of a classifier."""
+    results = results_of(recipe, data, seeds)
+    loss = statistics.median(one.loss for one in results)
+    accuracy = statistics.median(one.accuracy for one in results)
+    return f"{loss:.3f}" if math.isnan(accuracy) else f"{loss:.3f} ({100 * accuracy:.0f} %)"
 
 
-def print_table(options):
-    print("| Recipe | Workers | One process | DDP | Dpwa | Against one process |\n|---|--:|--:|--:|--:|--:|")
-    for name, recipe in ROWS:
-        title = f"{recipe.task}, {name}"
-        if any(word in title for word in options.rows):
-            results = {rule: medians(recipe.under(rule), options) for rule in (ALONE, DDP, DPWA)}
-            cells = [f"{loss:.3f}" + (f" ({100 * accuracy:.0f} %)" if accuracy <= 1 else "") for loss, accuracy, _ in results.values()]
-            change = f"{100 * (results[DPWA][0] / results[ALONE][0] - 1):+.1f} %".replace("-", "−")
-            print("|", " | ".join([title, str(recipe.workers), *cells, change]), "|", flush=True)
+def sweep():
+    return [recipe.but(rate=rate) for recipe in catalog.USUAL for rate in catalog.RATES[recipe.task]]
+
+
+def usual(data):
+    yield "Model", "Rate", "One process", "Four workers"
+    for recipe in sweep():
+        yield recipe.task, recipe.rate, *(cell(recipe.under(rule), data, seeds=3) for rule in (ALONE, DPWA))
+
+
+def variants(data):
+    yield "Model", "Rate", "One process", "AD-PSGD", "No accumulation: one process", "No accumulation: four workers"
+    for recipe in sweep():
+        columns = recipe.but(**catalog.AD_PSGD), catalog.without_accumulation(recipe)
+        yield recipe.task, recipe.rate, *(cell(column.under(rule), data) for column in columns for rule in (ALONE, DPWA))
+
+
+def teams(data):
+    llama, bert = catalog.USUAL
+    columns = llama, bert, bert.but(rate=bert.rate / 2)
+    yield "", "Llama", "Small BERT", "Small BERT at half the rate"
+    yield "One process", *(cell(recipe.under(ALONE), data) for recipe in columns)
+    for name, team in catalog.TEAMS.items():
+        yield name, *(cell(recipe.but(**team).under(DPWA), data) for recipe in columns)
+
+
+def tuned(data):
+    yield "Tuned rate", "One process", "DDP", "Dpwa"
+    for name, recipe in catalog.TUNED.items():
+        seeds = 1 if recipe.task == "MiniLM" else 3
+        yield name, *(cell(recipe.under(rule), data, seeds) for rule in (ALONE, DDP, DPWA))
+
+
+def cautious(data):
+    yield "Cautious rate", "One process", "DDP", "Dpwa", f"With `--lr-factor {catalog.CAUTIOUS_FACTOR}`"
+    for recipe in catalog.CAUTIOUS:
+        raised = recipe.but(lr_factor=catalog.CAUTIOUS_FACTOR).under(DPWA)
+        yield recipe.task, *(cell(recipe.under(rule), data) for rule in (ALONE, DDP, DPWA)), cell(raised, data)
+
+
+TABLES = {table.__name__: table for table in (usual, variants, teams, tuned, cautious)}
+
+
+def print_table(rows):
+    for number, row in enumerate(rows):
+        print("|", " | ".join(map(str, row)), "|", flush=True)
+        if number == 0:
+            print("|---|" + "--:|" * (len(row) - 1))
+    print()
 
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("data", type=Path)
-    parser.add_argument("--rows", nargs="+", default=[""], help="only the rows whose names contain one of these words")
-    parser.add_argument("--seeds", type=int, default=3, help="for the small models; MiniLM has one")
+    parser.add_argument("--tables", nargs="+", choices=TABLES, default=list(TABLES))
+    parser.add_argument("--plot", action="store_true")
     options = parser.parse_args()
     torch.set_num_threads(1)
     torch.set_flush_denormal(True)
-    print_table(options)
+    for name in options.tables:
+        print_table(TABLES[name](options.data))
+    if options.plot:
+        plot.draw(options.data, PLOT)
 
 
 if __name__ == "__main__":

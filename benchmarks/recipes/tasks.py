@@ -35,6 +35,17 @@ class Classification(Task):
         return float(functional.cross_entropy(logits, labels)), float((logits.argmax(1) == labels).float().mean())
 
 
+def read_questions(data, name):
+    with open(data / "banking77" / name) as file:
+        return list(csv.DictReader(file))
+
+
+def encode_questions(rows, intents, tokenizer, length):
+    """Returns the tokens, which are padded with 0, and the labels."""
+    tokens = tokenizer([row["text"] for row in rows], truncation=True, max_length=length, padding=True, return_tensors="pt")
+    return tokens.input_ids, torch.tensor([intents.index(row["category"]) for row in rows])
+
+
 class MiniLM(Classification):
     """Fine-tunes all 22.7 M weights on 1,280 questions with 16 intents of Banking77."""
 
@@ -46,16 +57,10 @@ class MiniLM(Classification):
         self.folder = data / "models/all-MiniLM-L6-v2"
         tokenizer = AutoTokenizer.from_pretrained(self.folder)
         intents = json.loads((data / "banking77/categories.json").read_text())[:16]
-
-        def read(name):
-            with open(data / "banking77" / name) as file:
-                return [row for row in csv.DictReader(file) if row["category"] in intents]
-
-        def encode(rows):
-            tokens = tokenizer([row["text"] for row in rows], truncation=True, max_length=16, padding=True, return_tensors="pt")
-            return tokens.input_ids, torch.tensor([intents.index(row["category"]) for row in rows])
-
-        self.train, self.test = encode(random.Random(0).sample(read("train.csv"), 1280)), encode(read("test.csv"))
+        train = [row for row in read_questions(data, "train.csv") if row["category"] in intents]
+        test = [row for row in read_questions(data, "test.csv") if row["category"] in intents]
+        self.train = encode_questions(random.Random(0).sample(train, 1280), intents, tokenizer, length=16)
+        self.test = encode_questions(test, intents, tokenizer, length=16)
 
     def create_model(self):
         from transformers import AutoModelForSequenceClassification
@@ -64,6 +69,77 @@ class MiniLM(Classification):
 
     def logits(self, model, inputs):
         return model(inputs, attention_mask=inputs != 0).logits
+
+
+class LoraLinear(nn.Module):
+    """A frozen linear layer with an adapter whose alpha is twice its rank (arXiv 2106.09685)."""
+
+    def __init__(self, frozen, rank=16):
+        super().__init__()
+        self.frozen = frozen
+        self.a = nn.Parameter(torch.empty(rank, frozen.in_features).uniform_(-1, 1) / frozen.in_features ** 0.5)
+        self.b = nn.Parameter(torch.zeros(frozen.out_features, rank))
+
+    def forward(self, x):
+        return self.frozen(x) + functional.linear(2 * functional.linear(x, self.a), self.b)
+
+
+class LoraBertLayer(nn.Module):
+    """Computes what peft and transformers do, without dropout, and only for the positions that are needed."""
+
+    def __init__(self, layer):
+        super().__init__()
+        attention = layer.attention
+        self.heads = attention.self.num_attention_heads
+        self.query = LoraLinear(attention.self.query)
+        self.key = LoraLinear(attention.self.key)
+        self.value = LoraLinear(attention.self.value)
+        self.projection = LoraLinear(attention.output.dense)
+        self.mlp = nn.Sequential(LoraLinear(layer.intermediate.dense), nn.GELU(), LoraLinear(layer.output.dense))
+        self.attention_norm = attention.output.LayerNorm
+        self.mlp_norm = layer.output.LayerNorm
+
+    def forward(self, x, context, mask):
+        inputs = self.query(x), self.key(context), self.value(context)
+        heads = [one.unflatten(2, (self.heads, -1)).transpose(1, 2) for one in inputs]
+        attended = functional.scaled_dot_product_attention(*heads, mask).transpose(1, 2).flatten(2)
+        x = self.attention_norm(x + self.projection(attended))
+        return self.mlp_norm(x + self.mlp(x))
+
+
+class LoraBert(nn.Module):
+    def __init__(self, bert, classes):
+        super().__init__()
+        self.embeddings = bert.embeddings
+        self.first = LoraBertLayer(bert.encoder.layer[0])
+        self.second = LoraBertLayer(bert.encoder.layer[1])
+        self.head = nn.Linear(bert.config.hidden_size, classes)
+
+    def forward(self, tokens):
+        mask = (tokens != 0)[:, None, None]
+        x = self.embeddings(tokens)
+        x = self.first(x, x, mask)
+        x = self.second(x[:, :1], x, mask)  # the classifier reads only the first position
+        return self.head(x[:, 0])
+
+
+class SmallBert(Classification):
+    """Fine-tunes the first two layers of MiniLM with LoRA on all 77 intents. Unlike the Llama, it collapses at too high a rate."""
+
+    batch = 12
+
+    def __init__(self, data):
+        from transformers import AutoModel, AutoTokenizer
+
+        folder = data / "models/all-MiniLM-L6-v2"
+        tokenizer = AutoTokenizer.from_pretrained(folder)
+        self.bert = AutoModel.from_pretrained(folder, hidden_dropout_prob=0.0).float().requires_grad_(False)
+        self.intents = json.loads((data / "banking77/categories.json").read_text())
+        self.train = encode_questions(read_questions(data, "train.csv"), self.intents, tokenizer, length=12)
+        self.test = encode_questions(read_questions(data, "test.csv")[::2], self.intents, tokenizer, length=12)
+
+    def create_model(self):
+        return LoraBert(self.bert, len(self.intents))
 
 
 class LanguageModeling(Task):
@@ -100,7 +176,7 @@ class LoraLlama(nn.Module):
         return self.llama.lm_head(model.norm(x))
 
 
-class Lora(LanguageModeling):
+class Llama(LanguageModeling):
     """Fine-tunes the pretrained Llama stories260K on Shakespeare, with adapters of rank 8."""
 
     batch = 4
@@ -220,4 +296,4 @@ class Diffusion(Task):
         return functional.mse_loss(model(angle.cos() * images + angle.sin() * noise, time), noise)
 
 
-TASKS = {"MiniLM": MiniLM, "LoRA": Lora, "transformer": Transformer, "CNN": Cnn, "diffusion": Diffusion}
+TASKS = {"MiniLM": MiniLM, "Llama": Llama, "small BERT": SmallBert, "transformer": Transformer, "CNN": Cnn, "diffusion": Diffusion}

@@ -1,11 +1,14 @@
 """Trains a recipe in one process, as DDP would, or on simulated workers with Dpwa's engine."""
 import dataclasses
+import functools
 import itertools
 import math
 
 import torch
 
 import dpwa
+from dpwa.integrations.accumulation import choose_split
+from dpwa.integrations.whole_batch import WholeBatchClipping
 
 ALONE, DDP, DPWA = "one process", "DDP", "Dpwa"
 
@@ -18,10 +21,13 @@ class Recipe:
     rate: float
     steps: int
     accumulation: int = 1
-    warmup: float = 0  #: as a fraction of the run; then the rate decays linearly to 0
+    warmup: float = 0  #: as a fraction of the run
+    schedule: str = "linear"  #: or "cosine"; after the warmup, the rate decays to 0
     clips: bool = False  #: to a norm of 1
     rule: str = ALONE
     workers: int = 1
+    absent: int = 0  #: further workers that the run has room for, but that never come
+    lr_factor: float = 0  #: as --lr-factor, or 0 for the default
     method: str = "sparse"
     link: int = 128  #: the batches in whose time the weights cross a link, or 0 for no limit
     seed: int = 1
@@ -33,21 +39,26 @@ class Recipe:
         """Drops the settings that a rule ignores, so that rows share its results."""
         if rule == DPWA:
             return self.but(rule=rule)
-        return self.but(rule=rule, workers=1 if rule == ALONE else self.workers, method="", link=0)
+        return self.but(rule=rule, workers=1 if rule == ALONE else self.workers, absent=0, lr_factor=0, method="", link=0)
 
     def rate_at(self, progress):
         if progress < self.warmup:
             return self.rate * progress / self.warmup
+        if self.schedule == "cosine":
+            return self.rate * (1 + math.cos(math.pi * (progress - self.warmup) / (1 - self.warmup))) / 2
         return self.rate * (1 - progress) / (1 - self.warmup)
 
 
 class Learner:
-    def __init__(self, task, recipe, samples):
+    def __init__(self, task, recipe, samples, split=1):
         self.task, self.recipe, self.samples = task, recipe, samples
         torch.manual_seed(recipe.seed)
         self.model = task.create_model()
         self.parameters = [one for one in self.model.parameters() if one.requires_grad]
         self.optimizer = task.create_optimizer(self.parameters, recipe.rate)
+        self.clip = torch.nn.utils.clip_grad_norm_
+        if split > 1:  # as in the Trainer and Lightning
+            self.clip = functools.partial(WholeBatchClipping(self.model, split).clip, self.clip)
 
     def step(self, progress, batches):
         """Takes one step on several batches. No model has BatchNorm, so that equals accumulation, and an all-reduce."""
@@ -55,7 +66,7 @@ class Learner:
         loss = self.task.loss(self.model, *(one[rows] for one in self.task.train))
         loss.backward()
         if self.recipe.clips:
-            torch.nn.utils.clip_grad_norm_(self.parameters, 1, foreach=True)
+            self.clip(self.parameters, 1, foreach=True)
         for group in self.optimizer.param_groups:
             group["lr"] = self.recipe.rate_at(progress)
         self.optimizer.step()
@@ -82,12 +93,14 @@ def train_in_lockstep(task, recipe, samples):
 
 def simulate(task, recipe, samples):
     """A batch takes one second of virtual time."""
-    split, factor = math.gcd(recipe.accumulation, recipe.workers), 1
+    world_size = recipe.workers + recipe.absent
+    split = choose_split(recipe.accumulation, world_size)
+    factor = 1
     batches = recipe.accumulation // split
     duration = recipe.steps * recipe.accumulation / recipe.workers
 
     def create_worker(worker):
-        learner = Learner(task, recipe, samples)
+        learner = Learner(task, recipe, samples, split)
         worker.scale_lr(learner.optimizer, ddp_ranks=split)
 
         def step():
@@ -100,7 +113,10 @@ def simulate(task, recipe, samples):
 
     # A small model on a very slow link stands for a large one on an ordinary link, so the timeout grows by the time of 64 KiB.
     rate = sum(one.nbytes for one in Learner(task, recipe, samples).parameters) / recipe.link if recipe.link else math.inf
+    config = f"timeout_ms: {10_000 + 1000 * recipe.workers * 65_536 / rate:.0f}\n"
+    if recipe.lr_factor:
+        config += f"lr_factor: {recipe.lr_factor}\n"
     curve, = dpwa.simulate(
-        create_worker, recipe.method, workers=recipe.workers, duration=duration, step_time=batches, bandwidth=rate * 8e-6, points=1,
-        seed=recipe.seed, config=f"timeout_ms: {10_000 + 1000 * recipe.workers * 65_536 / rate:.0f}").values()
+        create_worker, recipe.method, workers=world_size, outages=[(rank, 0, None) for rank in range(recipe.workers, world_size)],
+        duration=duration, step_time=batches, bandwidth=rate * 8e-6, points=1, seed=recipe.seed, config=config).values()
     return curve.model, factor

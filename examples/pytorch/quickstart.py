@@ -33,7 +33,7 @@ for epoch in range(loader.training.epoch, EPOCHS):
     for inputs, targets in loader:
         optimizer.zero_grad()
         loss = nn.functional.cross_entropy(model(inputs.to(device)), targets.to(device))
-        loader.training.loss = loss  # the learning rate rises while this falls
+        loader.training.loss = loss  # optional: shows the loss of the run
         loss.backward()
         optimizer.step()  # also averages the model with a peer, in the background
         losses.append(loss.item())

@@ -3,6 +3,7 @@
 The class Documents in test_progress.py checks that each line of a guide's block is a line of a program that is run.
 """
 # ruff: noqa: B007
+import collections
 import copy
 import glob
 import importlib.util
@@ -94,6 +95,23 @@ def accumulation_and_mixed_precision(device="cpu"):
                 scaler.update()
                 optimizer.zero_grad()
     assert loader.finish().summary.outcome == "completed"
+
+
+def divided_batch():
+    model, *_ = create()
+    d, max_norm = 4, 1.0
+    squares = collections.deque(maxlen=d)
+
+    def clip_whole_batch():
+        norm = nn.utils.get_total_norm([p.grad for p in model.parameters() if p.grad is not None])
+        squares.append(norm.square().nan_to_num(math.nan, posinf=math.nan))
+        whole_norm = (torch.stack(list(squares)).nanmean() / d).sqrt()
+        nn.utils.clip_grads_with_norm_(model.parameters(), max_norm, whole_norm)
+
+    for gradient in math.inf, 0.0, 0.0, 0.0, 8.0:
+        model.bias.grad = torch.tensor([gradient])
+        clip_whole_batch()
+    assert math.isclose(model.bias.grad.item(), 4, rel_tol=1e-4)  # the mean of the last four has the norm 2
 
 
 def early_stopping():
@@ -290,7 +308,7 @@ def with_fabric():
 
 
 if __name__ == "__main__":
-    for guide in (plain_loop, one_curve, accumulation_and_mixed_precision, early_stopping, without_a_loader,
+    for guide in (plain_loop, one_curve, accumulation_and_mixed_precision, divided_batch, early_stopping, without_a_loader,
                   preemption_and_resume, best_model, adapter_checkpoint, original_library, safetensors_file):
         guide()
     if importlib.util.find_spec("lightning"):

@@ -40,7 +40,7 @@ class FrameworkCases:
         self.assertEqual(1, output.count("Samples: 480 of 480 read"), output)
         self.assertEqual(reports[0]["model"], reports[1]["model"])
         self.assert_saved(reports[0])
-        self.assertEqual(1, output.count("The learning rate is multiplied by"), output)
+        self.assertEqual(1, output.count("Your logs show your own rate"), output)
         self.assertNotIn("which are now averaged", output)
         self.assertNotIn("firewall", output)
         for report in reports:

@@ -1,6 +1,7 @@
 """What becomes of a recipe on several workers: its accumulation, its learning rate and its time constants."""
 import copy
 import json
+import math
 import pickle
 import unittest
 from pathlib import Path
@@ -14,6 +15,7 @@ from torch.utils.data import DataLoader
 
 import dpwa
 from dpwa._native import abi
+from dpwa.integrations.accumulation import choose_split
 from dpwa.schedules._factor import StepRates
 
 # An epoch has 83 batches, so its last step is short.
@@ -63,8 +65,7 @@ def with_trainer(me, options):
             assert logs.get("loss", 0) <= 2, logs
 
     class Dependent(Trainer):
-        def buffer_size(self):
-            return self.args.gradient_accumulation_steps
+        reward_funcs = ()
 
     dpwa.init()
     net, seen, resumes = Probe(me), [], options.pop("resumes", False)
@@ -105,8 +106,8 @@ def with_lightning(me, options):
             assert trainer.strategy.training._feed.split == 1 or 0 < self.plateau.last_epoch <= STEPS
 
     class Dependent(Module):
-        def on_train_epoch_end(self):
-            self.trainer.accumulate_grad_batches = WHOLE
+        def configure_gradient_clipping(self, optimizer, **_):
+            nn.utils.clip_grad_value_(self.parameters(), 2)
 
     net, seen, resumes, steps = Probe(me), [], options.pop("resumes", False), options.pop("max_steps", -1)
     module = Dependent() if options.pop("depends", False) else Module()
@@ -123,6 +124,12 @@ def train(me, options):
             "planned": training.steps}
 
 
+class Splits(unittest.TestCase):
+    def test_the_split_is_the_smallest_divisor_that_reaches_the_workers(self):
+        for accumulation, workers, split in (4, 1, 1), (4, 2, 2), (4, 3, 4), (4, 64, 4), (12, 5, 6), (7, 2, 7), (1, 4, 1), (8, 1.5, 2), (8, 0.5, 1):
+            self.assertEqual(split, choose_split(accumulation, workers), (accumulation, workers))
+
+
 class AccumulationCases:
     def run_on(self, workers, world_size=None, **options):
         team = self.team(workers, world_size=world_size, settings="timeout_ms: 300\n" if world_size else "")
@@ -137,14 +144,14 @@ class AccumulationCases:
             self.assertIn(result["planned"], (STEPS, STEPS - EPOCHS))  # transformers 4.51 does not count the short steps
             self.assertEqual("completed", result["summary"].outcome)
 
-    def test_three_workers_halve_an_accumulation_of_eight_and_the_program_sees_its_own_steps(self):
+    def test_three_workers_divide_an_accumulation_of_eight_by_four_and_the_program_sees_its_own_steps(self):
         results = self.run_on(3)
 
-        self.assert_accumulates(4, results)
+        self.assert_accumulates(2, results)
         self.assert_read(SAMPLES, EPOCHS)
-        self.assertRegex(str(results[0]["summary"]), f"Recipe: 2[12] steps, run as.*accumulation 4 instead of {WHOLE}")
+        self.assertRegex(str(results[0]["summary"]), f"Recipe: 2[12] steps, run as.*accumulation 2 instead of {WHOLE}")
         self.assertAlmostEqual(1, results[0]["metrics"].loss_since(dpwa.Metrics()), delta=0.2)
-        self.assertIn("Gradient accumulation: 4 instead of 8", (self.folder / "output0").read_text())
+        self.assertIn("Gradient accumulation: 2 instead of 8", (self.folder / "output0").read_text())
 
     def test_one_of_four_workers_moves_the_weights_as_far_as_one_process_and_resumes_alone_with_the_same_split(self):
         result, = self.run_on(1, world_size=4, max_steps=STEPS)
@@ -155,11 +162,11 @@ class AccumulationCases:
         self.assert_outputs(result)
         self.assert_accumulates(2, self.run_on(1, max_steps=STEPS, resumes=True))
 
-    def test_the_accumulation_is_kept_on_request_with_own_data_and_if_the_program_depends_on_it(self):
+    def test_the_accumulation_is_kept_on_request_with_own_data_and_in_a_listed_case(self):
         for options in {"divide_accumulation": False}, {"divide_data": False}, {"depends": True}:
             with self.subTest(**options):
                 self.assert_accumulates(WHOLE, self.run_on(2, **options))
-        self.assertRegex((self.folder / "output0").read_text(), r"keeps the gradient accumulation of 8, because Dependent\.\w+ uses")
+        self.assertRegex((self.folder / "output0").read_text(), r"keeps the gradient accumulation of 8, because the mod.*divide_accumulation=True")
 
 
 @needs("transformers", "accelerate")
@@ -280,17 +287,46 @@ class Optimizers(unittest.TestCase):
             self.assertEqual(changed.split(), list(self.settings_in_step(optimizer)))
 
     def test_lr_factor_also_applies_to_own_data_but_not_without_scaling(self):
-        for options, factor in ({}, 3), ({"divide_data": False}, 3), ({"scale_lr": False}, 1):
+        for options, factor in ({}, 0.5), ({"divide_data": False}, 0.5), ({"scale_lr": False}, 1):
             net = nn.Linear(1, 1, bias=False)
             before, optimizer = net.weight.item(), torch.optim.SGD(net.parameters(), 0.1)
-            loader = dpwa.join(net, optimizer, DataLoader(range(9)), 1, name="w1", config_file=cluster(2, "lr_factor: 3\n"), **options)
+            loader = dpwa.join(net, optimizer, DataLoader(range(9)), 1, name="w1", config_file=cluster(2, "lr_factor: 0.5\n"), **options)
             next(iter(loader))
             net.weight.sum().backward()
             optimizer.step()
             loader.training.close()
             self.assertAlmostEqual(factor, (before - net.weight.item()) / 0.1, places=4)
 
-    def test_four_simulated_workers_beat_three_quarters_of_the_steps_of_one_process_at_a_cautious_rate(self):
+    def test_the_simulator_counts_only_the_workers_that_run(self):
+        def create_worker(worker):
+            net = nn.Linear(1, 1)
+            worker.scale_lr(torch.optim.AdamW(net.parameters()), ddp_ranks=4)
+            return net, lambda: factors.update({worker.progress > 0.5: worker.lr_factor})
+
+        factors = {}
+        dpwa.simulate(create_worker, "sparse", duration=20, step_time=1, points=1, outages=[(rank, 12, None) for rank in (1, 2, 3)])
+        self.assertEqual({False: 1, True: 0.5}, factors)
+
+    def test_the_weights_decay_as_in_one_process_whatever_the_factor(self):
+        def decay(method, split, config):
+            def create_worker(worker):
+                net = nn.ParameterList([torch.ones(4096)])
+                optimizer = torch.optim.AdamW(net.parameters(), 0.002, weight_decay=0.1)
+                worker.scale_lr(optimizer, ddp_ranks=split)
+
+                def step():
+                    net[0].grad = torch.randn(4096)
+                    optimizer.step()
+                return net, step
+            curves = dpwa.simulate(create_worker, method, duration=800 * split / 4, step_time=1, points=1, config=config)
+            return -math.log(curves[method].model[0].mean().item())
+
+        for method in "sparse", "ad-psgd":
+            for split, config in (1, None), (1, "lr_factor: 1"), (2, None):
+                with self.subTest(method, split=split, config=config):
+                    self.assertAlmostEqual(1, decay(method, split, config) / (800 * 0.002 * 0.1), delta=0.2)
+
+    def test_four_simulated_workers_beat_three_quarters_of_the_steps_of_one_process_with_the_factor_for_a_cautious_rate(self):
         def loss_after(steps, method, is_scaled=True):
             def create_worker(worker):
                 net = nn.Linear(64, 16)
@@ -304,7 +340,8 @@ class Optimizers(unittest.TestCase):
                     optimizer.step()
                     return loss
                 return net, step
-            curves = dpwa.simulate(create_worker, method, duration=steps, step_time=1, points=1, evaluate=lambda net: loss_of(net, 4096))
+            curves = dpwa.simulate(create_worker, method, duration=steps, step_time=1, points=1, evaluate=lambda net: loss_of(net, 4096),
+                                   config="lr_factor: 4")
             return curves[method].merged.evaluation
 
         def loss_of(net, samples):

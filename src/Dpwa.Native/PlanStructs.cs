@@ -84,7 +84,7 @@ internal struct NativeStep
     public long Tokens;
     public double RelativeSize;
     public OptimizerKind Optimizer;
-    public FactorSource FactorSource;
+    public ScalingMode ScalingMode;
     public OptimizerScale Scale;
     public NativePosition Position;
 
@@ -94,7 +94,7 @@ internal struct NativeStep
         IsMain = worker.Parts.Heartbeats.View.IsMain ? 1 : 0;
         HasSchedules = worker.Entry.HasSchedules ? 1 : 0;
         RelativeSize = worker.Parts.Heartbeats.View.RelativeSize;
-        Scale = worker.Loop.Scale(Optimizer, FactorSource);
+        Scale = worker.Loop.Scale(Optimizer, ScalingMode);
         Position = new(worker);
     }
 }

@@ -19,7 +19,7 @@
 extern "C" {
 #endif
 
-#define DPWA_ABI 20
+#define DPWA_ABI 21
 
 enum dpwa_status {
   DPWA_OK = 0,
@@ -229,8 +229,8 @@ typedef struct dpwa_plan {
 /* DPWA_ADAPTIVE: another optimizer that normalizes the gradient. */
 enum dpwa_optimizer { DPWA_UNSCALED, DPWA_SGD, DPWA_ADAM, DPWA_ADAPTIVE };
 
-/* What the learning-rate factor follows, unless lr_factor fixes it. */
-enum dpwa_factor_source { DPWA_BY_LOSS, DPWA_BY_PROGRESS, DPWA_NO_FACTOR };
+/* How far the optimizer is adapted: fully; less, for several optimizers or a reward; or only by lr_factor, for non-IID data. */
+enum dpwa_scaling_mode { DPWA_FULL_SCALING, DPWA_LIMITED_SCALING, DPWA_MANUAL_SCALING };
 
 /* The changes to the optimizer's settings for the duration of the next step; see docs/concepts/recipes.md. */
 typedef struct dpwa_scale {
@@ -270,7 +270,7 @@ typedef struct dpwa_step_state {
   double relative_size; /* this worker's ranks divided by the mean over all workers seen in this run. Multiply Adam's
                            learning rate by its square root, so that a larger worker has more weight. */
   int32_t optimizer;    /* set by you: a dpwa_optimizer */
-  int32_t factor_source; /* set by you: a dpwa_factor_source */
+  int32_t scaling_mode; /* set by you: a dpwa_scaling_mode */
   dpwa_scale scale;
   dpwa_position position; /* before the next step is counted */
 } dpwa_step_state;

@@ -1,4 +1,3 @@
-using Dpwa.Run.Progress;
 using Dpwa.Run.Training;
 using Dpwa.Simulation.Comparisons;
 using Dpwa.Simulation.Machines;
@@ -130,13 +129,15 @@ public sealed class TrainingSimulation
         Run(() => Steps >= until, ct);
     }
 
-    /// <summary>Returns the scale of a worker's next step. Without a plan, no ledger carries the losses, so they are added here.</summary>
+    /// <summary>Returns the scale of a worker's next step.</summary>
     internal OptimizerScale Scale(int worker, OptimizerKind optimizer, double progress, int split)
     {
         if (_cluster is null)
             return OptimizerScale.None;
-        Tally totals = Enumerable.Range(0, _trainers.Length).Aggregate(default(Tally), (sum, i) => sum + _cluster[i].Worker.Loop.OwnLosses);
-        return _cluster[worker].Worker.Loop.Scaling.Next(optimizer, FactorSource.SlowStart, progress, split, totals);
+
+        // These workers have no plan, and so no heartbeats that would tell them which peers train.
+        int workers = Running.Count(rank => rank == worker || _pausedUntil[rank] <= Time);
+        return _cluster[worker].Worker.Loop.Scaling.Next(optimizer, ScalingMode.Full, progress, workers, split);
     }
 
     /// <summary>Runs the simulation until a time. Synchronous training stops before a step that would end later.</summary>

@@ -59,7 +59,7 @@ public abstract partial class DpwaTraining : IDisposable
     private readonly Fingerprint[] _settings;
     private readonly PlanRequest _request;
     private readonly int _accumulation;
-    private readonly FactorSource _factorSource;
+    private readonly ScalingMode _scalingMode;
     private DpwaRendezvous? _rendezvous;
     private OptimizerScale _scale;
     private MergeResult? _result;
@@ -94,9 +94,9 @@ public abstract partial class DpwaTraining : IDisposable
         if (options.Schedule is not null && _request is { Unit: LengthUnit.Epochs, Samples: 0 })
             throw new ArgumentException("A Schedule needs the length of the run, but a stream has none. Pass steps instead of epochs.");
         _step = new(Optimizers, isScaled: options.ScaleLearningRate ?? true);
-        _factorSource = !(options.ScaleLearningRate ?? options.DivideData) ? FactorSource.None
-            : Optimizers.Length > 1 ? FactorSource.Progress
-            : FactorSource.SlowStart;
+        _scalingMode = !(options.ScaleLearningRate ?? options.DivideData) ? ScalingMode.Manual
+            : Optimizers.Length > 1 ? ScalingMode.Limited
+            : ScalingMode.Full;
         _settings = [.. Fingerprints.Of(Optimizers), new(FingerprintKind.Batch, "batch", [_request.Batch, _accumulation])];
         try
         {
@@ -232,7 +232,7 @@ public abstract partial class DpwaTraining : IDisposable
 
     /// <summary>Steps the optimizer, and averages the model with peers. Call it in place of <c>optimizer.step()</c>.</summary>
     /// <remarks>Of several optimizers, it steps those that have not stepped yet. After the final merge, it does nothing.</remarks>
-    /// <param name="loss">The mean loss of the step, which the learning-rate factor follows, and <see cref="Metrics"/> shows.</param>
+    /// <param name="loss">The mean loss of the step, for <see cref="Metrics"/> and the status.</param>
     /// <param name="tokens">The number of tokens in the step's batches, for <see cref="Metrics"/>.</param>
     /// <returns>The outcome of the exchange. A failure of a peer is reported here and never thrown.</returns>
     /// <exception cref="InvalidOperationException">
@@ -418,7 +418,7 @@ public abstract partial class DpwaTraining : IDisposable
         RunMetrics now = Connection.Metrics;
         long steps = Loop.PlannedSteps;
         _metrics = steps > 0 ? now with { Step = Math.Min(now.Step, steps - 1) } : now;
-        _scale = Loop.Scale(_step.Kind, _factorSource);
+        _scale = Loop.Scale(_step.Kind, _scalingMode);
         _isMain = Connection.IsMain;
         return continues;
     }

@@ -151,8 +151,8 @@ public sealed record DpwaOptions
     public double? MaxUpload { get; init; }
 
     /// <summary>
-    /// A fixed factor for the learning rate, from 0.01 to 100 (<c>lr_factor</c>). The default is null, with which the factor rises while
-    /// the loss falls; see <see cref="DpwaConnection.Scale"/>.
+    /// The factor of the learning rate, from 0.01 to 100 (<c>lr_factor</c>). A factor above 1 rises from 1 over the first 20 % of the run.
+    /// The default is null, with which it depends on the number of workers; see <see cref="DpwaConnection.Scale"/>.
     /// </summary>
     public double? LearningRateFactor { get; init; }
 

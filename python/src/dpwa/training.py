@@ -15,7 +15,7 @@ import torch
 from . import launch
 from ._checks import Comparison
 from ._followers import Followers
-from ._native.abi import BY_LOSS, BY_PROGRESS, NO_FACTOR, SCHEDULES, StepState
+from ._native.abi import FULL_SCALING, LIMITED_SCALING, MANUAL_SCALING, SCHEDULES, StepState
 from ._native.engine import LOGGER
 from ._native.signals import TerminationWatch
 from ._position import TOLERANCE, Position
@@ -97,7 +97,7 @@ class Training:
             as one in ``steps``, ``steps_done``, :attr:`clock`, :meth:`every` and the length of the loader. Pass 1 for the counts
             of a single process. Default: the number of ranks in the run.
         scale_lr: Whether to adapt the learning rate, Adam's betas and the weight decay to the number of workers. The factor of
-            the learning rate rises from 1 while :attr:`loss` falls, unless ``dpwa run --lr-factor`` fixes it; see docs/concepts/recipes.md.
+            the learning rate depends on the live workers, unless ``dpwa run --lr-factor`` sets it; see docs/concepts/recipes.md.
             Schedulers, logs and checkpoints still see your values. Default: ``True``, unless you pass ``divide_data=False``.
         ema (list | None): Moving averages of the weights, which the final merge averages together with the model. Each
             is a module or an object with a ``shadow_params`` list. Pass the same ones in all workers. An average that
@@ -114,8 +114,8 @@ class Training:
         world_size: The number of workers in the run.
         steps: The length of the run, as the average number of steps per worker. It is 2^53 if the run is unlimited, or lasts
             for epochs of a stream that has no length.
-        loss (Tensor | float): Assign the loss to this attribute before ``optimizer.step()`` so that the learning-rate factor can
-            follow it. It also appears in :attr:`metrics`, ``dpwa run``, ``dpwa status`` and the dashboard.
+        loss (Tensor | float): Optionally, assign the loss to this attribute before ``optimizer.step()`` to show it in
+            :attr:`metrics`, ``dpwa run``, ``dpwa status`` and the dashboard.
         tokens (int): Add the number of tokens in each batch to this attribute to include them in :attr:`metrics`.
         worker: The underlying adapter, for methods such as :meth:`~dpwa.Worker.status`. In an island, only rank 0 can
             use it.
@@ -186,8 +186,7 @@ class Training:
         self._steps = Steps(optimizers, feed, self._end_step)
         self._is_scaled = not feed.is_own if scale_lr is None else scale_lr
         self._rates = StepRates(optimizers, scale_lr is None or scale_lr, self._before_step, self._after_step)
-        source = NO_FACTOR if not self._is_scaled else BY_LOSS if len(optimizers) == 1 and not feed.is_on_policy else BY_PROGRESS
-        self.worker._step_state = StepState(optimizer=self._rates.kind, factor_source=source)
+        self.worker._step_state = StepState(optimizer=self._rates.kind, scaling_mode=self._scaling_mode())
         self._updates = [RepeatedUpdate(one, method, self._count_steps, minimum=int(feed.workers_per_step <= 1))
                          for one in _listed(ema) if self.world_size * feed.split > 1 and (method := update_method(one))]
         _open[name, config_file] = self
@@ -357,6 +356,13 @@ class Training:
             self.worker.close()
 
     # The rest of the class is the life of a run, in order.
+
+    def _scaling_mode(self) -> int:
+        if not self._is_scaled:
+            return MANUAL_SCALING
+        if len(self._optimizers) > 1 or self._feed.is_on_policy:
+            return LIMITED_SCALING
+        return FULL_SCALING
 
     def _enter_if_under_way(self) -> bool:
         """Copies the run's model before a framework's start hooks, unless those still have to make this model fit the run."""

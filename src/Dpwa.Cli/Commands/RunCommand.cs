@@ -45,7 +45,7 @@ internal sealed class RunCommand : DpwaCommand
         "--max-upload", "MBIT", "Upload limit of each worker, in Mbit/s, not counting shared memory. [default: no limit]")
         .AtLeast(0.001).AtMost(1e6);
     private readonly Option<double?> _lrFactor = Value<double?>(
-        "--lr-factor", "X", "Fixed factor for the learning rate. [default: rises while the loss falls]").AtLeast(0.01).AtMost(100);
+        "--lr-factor", "X", "Factor for the learning rate. [default: depends on the workers]").AtLeast(0.01).AtMost(100);
     private readonly JoinOptions _joining;
     private readonly Option<bool> _detach = Flag("--detach", "Run in the background. Use 'dpwa stop' to end the run.");
     private readonly Option<bool> _background = new("--background") { Hidden = true };

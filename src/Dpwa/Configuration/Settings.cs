@@ -32,8 +32,8 @@ internal static class Settings
             "The averaging algorithm. `auto` means `sparse` above 50 MB, with a token or with `max_upload`, and otherwise `ad-psgd`.")
         { Default = "`auto`", More = "../concepts/methods.md#methods" },
         new NumberSetting<DpwaOptions>("lr_factor", 0.01, 100, o => o.LearningRateFactor, (o, v) => o with { LearningRateFactor = v },
-            "A fixed factor for the learning rate.")
-        { Default = "a slow start", More = "../concepts/recipes.md#the-learning-rate" },
+            "The factor of the learning rate. Above 1, it is reached after 20 % of the run.")
+        { Default = "depends on the workers", More = "../concepts/recipes.md#the-learning-rate" },
         new NumberSetting<DpwaOptions>("fetch_probability", 0, 1, o => o.FetchProbability, (o, v) => o with { FetchProbability = v },
             "The probability that a step starts an exchange."),
         new NumberSetting<DpwaOptions>("exchange_every", 1, int.MaxValue, o => o.ExchangeEvery, (o, v) => o with { ExchangeEvery = (int)v },

@@ -34,11 +34,14 @@ internal static class MethodFactory
     public static IMethod Create(MethodParts parts, bool isSparse)
     {
         parts.Heartbeats.Count(MethodVote.Fixed(isSparse), isFinal: true);
-        return isSparse ? new OneWayHost(parts, new SparseGossip(parts.Beta1Phase), sharesAnchor: true) : new AdPsgdMethod(parts);
+        if (!isSparse)
+            return new AdPsgdMethod(parts);
+        return new OneWayHost(parts, new SparseGossip(parts.Replica.Layout.Elements, parts.Beta1Phase), sharesAnchor: true);
     }
 
     /// <summary>Creates the receiving half of sparse gossip, for a relay.</summary>
-    public static AnchorFollower CreateFollower(WorkerContext context) => new(context, new SparseGossip());
+    /// <remarks>It does not know the model yet, so it allows for the rare visits of a large one.</remarks>
+    public static AnchorFollower CreateFollower(WorkerContext context) => new(context, new SparseGossip(modelSize: long.MaxValue));
 
     /// <summary>Returns true if the method may read the snapshots of peers on the same machine from their memory.</summary>
     public static bool ReadsSharedMemory(DpwaOptions options, ParameterLayout layout) => options.Method switch

@@ -591,18 +591,24 @@ internal static partial class LogMessages
     [LoggerMessage(196, LogLevel.Information, "The relay's copy has missed updates, so it will be refreshed within {Seconds:0} s.")]
     public static partial void HasGap(this ILogger logger, double seconds);
 
-    [LoggerMessage(200, LogLevel.Information, "{Description}. Your logs show your own rate.")]
-    public static partial void FactorPlan(this ILogger logger, string description);
+    [LoggerMessage(
+        200,
+        LogLevel.Information,
+        "Learning rate × {Factor:0.##} with {Workers} workers{Ramp}. Your logs show your own rate, and --lr-factor sets another factor.")]
+    public static partial void FactorPlan(this ILogger logger, double factor, int workers, string ramp);
 
-    [LoggerMessage(201, LogLevel.Information, "Learning rate × {Factor:0.#} from {Percent:0} % of the run{Reason}.")]
-    public static partial void FactorChanged(this ILogger logger, double factor, double percent, string reason);
+    [LoggerMessage(199, LogLevel.Information, "Learning rate × {Factor:0.##} as set by lr_factor{Ramp}. Your logs show your own rate.")]
+    public static partial void FactorGiven(this ILogger logger, double factor, string ramp);
+
+    [LoggerMessage(201, LogLevel.Information, "Learning rate × {Factor:0.##} with {Workers} of {WorldSize} workers{Ramp}.")]
+    public static partial void FactorChanged(this ILogger logger, double factor, int workers, int worldSize, string ramp);
 
     [LoggerMessage(
         202,
         LogLevel.Information,
-        "The program reports no loss, so the learning rate is multiplied by at most {Usual:0.#} instead of {Ceiling:0.#}, and the model "
-            + "may learn less. Set loader.training.loss before optimizer.step(), or in C#, pass the loss to Step.")]
-    public static partial void NoLoss(this ILogger logger, double usual, double ceiling);
+        "Each worker takes fewer steps than the recipe. If your rate is cautious (a tenth of the best or less), "
+            + "--lr-factor {Factor:0.#} makes up for that.")]
+    public static partial void CautiousFactor(this ILogger logger, double factor);
 
     [LoggerMessage(
         203,

@@ -13,7 +13,7 @@ namespace Dpwa.Tests.Support;
 internal readonly record struct WireMessage
 {
     /// <summary>The size of an acceptance whose ledger is empty. A snapshot's is one byte less.</summary>
-    public const int ModelSize = Envelope.Size + StampSize + 1 + InfoSize + 3 + Envelope.ChecksumSize;
+    public const int ModelSize = Envelope.Size + StampSize + 1 + InfoSize + 2 + Envelope.ChecksumSize;
 
     public const int StampSize = 49, InfoSize = 60;
 
@@ -57,7 +57,7 @@ internal readonly record struct WireMessage
 
     private byte[] DefaultRest => new byte[Type switch
     {
-        MessageType.Offer or MessageType.Acceptance or MessageType.Snapshot => 3,
+        MessageType.Offer or MessageType.Acceptance or MessageType.Snapshot => 2,
         MessageType.StreamRequest => 2,
         MessageType.Ping => 1,
         MessageType.AddressRequest or MessageType.CircuitRequest => 8,
@@ -137,7 +137,7 @@ internal readonly record struct WireMessage
         byte[] content = [.. stamp, .. Type == MessageType.Acceptance ? Bytes(Action) : [], .. model, .. Rest ?? DefaultRest];
         byte[] envelope =
         [
-            .. "DPWA"u8, 23, (byte)Type, (byte)Reason, (byte)Fault, .. Bytes(HasDuplicateName),
+            .. "DPWA"u8, 24, (byte)Type, (byte)Reason, (byte)Fault, .. Bytes(HasDuplicateName),
             (byte)stamp.Length, .. Bytes((ushort)content.Length),
             .. Bytes(Cluster), .. Bytes(Sender), .. Bytes(Receiver), .. Bytes(Incarnation), .. Bytes(Request), .. Bytes(BodyLength),
         ];

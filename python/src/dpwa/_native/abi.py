@@ -4,7 +4,7 @@ from typing import Any
 
 Callback = CFUNCTYPE(None, c_void_p)
 
-ABI = 20
+ABI = 21
 BUFFERS = 16
 OK = 0
 PENDING = 1
@@ -55,9 +55,9 @@ UNSCALED = 0
 SGD = 1
 ADAM = 2
 ADAPTIVE = 3
-BY_LOSS = 0
-BY_PROGRESS = 1
-NO_FACTOR = 2
+FULL_SCALING = 0
+LIMITED_SCALING = 1
+MANUAL_SCALING = 2
 EXACT_DATA = 0
 FLOAT_DATA = 1
 FROZEN_WEIGHTS = 2
@@ -138,7 +138,7 @@ class Position(Structure):
 class StepState(Structure):
     _fields_ = [("consumed", c_int32), ("counted", c_int32), ("continues", c_int32), ("is_main", c_int32), ("has_messages", c_int32),
                 ("has_schedules", c_int32), ("loss", c_double), ("tokens", c_int64), ("relative_size", c_double), ("optimizer", c_int32),
-                ("factor_source", c_int32), ("scale", Scale), ("position", Position)]
+                ("scaling_mode", c_int32), ("scale", Scale), ("position", Position)]
 
 
 class Batch(Structure):

@@ -1,31 +1,63 @@
-"""Finds the programs whose meaning may depend on their gradient accumulation, which is then not divided among the workers."""
+"""Decides into how many parts the workers divide a gradient accumulation. docs/concepts/recipes.md lists the cases that keep it."""
 from __future__ import annotations
 
-import dis
-import inspect
-from collections.abc import Iterable
-from typing import Any
+from contextlib import AbstractContextManager
 
+import torch
+
+from .._patches.members import wrapped
 from ..data import share_of
-
-# Dpwa knows what the classes of these packages do with the accumulation.
-KNOWN = ("transformers.", "lightning.", "pytorch_lightning.", "dpwa.")
+from .whole_batch import WholeBatchClipping, WholeBatchTokens
 
 
-def why_loader_keeps(loader: Any) -> str | None:
+class DividedBatch:
+    """A batch of the recipe, of which each optimizer step of a worker takes one part.
+
+    Attributes:
+        whole: The program's accumulation.
+        split: The number of parts.
+        part: The accumulation of one part.
+        tokens: The estimate of the tokens in a whole batch.
+    """
+
+    def __init__(self, model: torch.nn.Module, accumulation: int, split: int) -> None:
+        self._model = model
+        self._planned_split = split
+        self._divide(accumulation)
+
+    def follow(self, accumulation: int) -> None:
+        """Divides the accumulation anew if the program has changed it."""
+        if accumulation != self.whole:
+            self._divide(accumulation)
+
+    def patch_clipping(self) -> AbstractContextManager[None]:
+        """Clips by the norm of the whole batch within a block. The Trainer, Lightning and most hooks all call this function."""
+        return wrapped(torch.nn.utils, "clip_grad_norm_", lambda *arguments, **options: self._clipping.clip(*arguments, **options))
+
+    def _divide(self, accumulation: int) -> None:
+        self.whole = accumulation
+        self.split = choose_split(accumulation, self._planned_split)
+        self.part = accumulation // self.split
+        self.tokens = WholeBatchTokens(self.split)
+        self._clipping = WholeBatchClipping(self._model, self.split)
+
+
+def choose_split(accumulation: int, workers: float) -> int:
+    """Returns the smallest divisor of the accumulation that is at least the number of workers, or else the accumulation itself.
+
+    With at least as many parts as workers, each worker takes at least as many optimizer steps as one process would.
+    """
+    for split in range(1, accumulation):
+        if accumulation % split == 0 and split >= workers:
+            return split
+    return accumulation
+
+
+def why_loader_keeps(loader: object) -> str | None:
+    """Returns the reason why the accumulation cannot be divided with this loader, or ``None``."""
     share = share_of(loader)
     if share is None or share.is_own:
         return "each worker reads its own data"
-    return "the sampler repeats its batches" if share.order.repeats > 1 else None
-
-
-def why_code_keeps(owners: Iterable[Any], attribute: str, only_if_set: bool = False, harmless: Iterable[str] = ()) -> str | None:
-    """Names a method of some objects that uses an attribute of this name. Notebooks have no source files, so this reads the bytecode."""
-    for kind in (kind for owner in owners for kind in type(owner).__mro__ if not kind.__module__.startswith(KNOWN)):
-        for name, member in vars(kind).items():
-            function = member.fget if isinstance(member, property) else member
-            code = inspect.isfunction(function) and getattr(inspect.unwrap(function), "__code__", None)
-            uses = {one.opname for one in dis.get_instructions(code) if one.argval == attribute} if inspect.iscode(code) else set()
-            if name not in harmless and ("STORE_ATTR" in uses if only_if_set else uses):
-                return f"{kind.__name__}.{name} uses {attribute}"
+    if share.order.repeats > 1:
+        return "the sampler repeats its batches"
     return None

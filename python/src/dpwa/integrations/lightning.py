@@ -19,7 +19,6 @@ from .._patches.members import replaced, wrapped
 from .._process import identity
 from ..data import length_of, share_of
 from ..schedules._follow import Pace
-from .accumulation import why_code_keeps
 from .counters import make_plain
 from .lightning_loops import USED, RunLoops, averages_of
 from .lightning_ranks import AllRanks, OneProcess
@@ -260,7 +259,7 @@ class DpwaStrategy:
         feed["split"] = session.split(
             feed["accumulation"], feed["loader"], (trainer.ckpt_path or self._state) and self.optimizers[-1],
             obstacle=None if is_planned else "it counts its own steps",
-            doubt=why_code_keeps([self.lightning_module, *trainer.callbacks], "accumulate_grad_batches", True, harmless=["__init__"]))
+            doubt=_why_clipping_keeps(trainer))
         training = session.create_training(
             self.lightning_module, self.optimizers, self._steps, feed=feed, steps_done=done if trainer.ckpt_path else 0,
             ema=averages_of(trainer), include_frozen="BaseFinetuning" in _callbacks_of(trainer))  # that callback will unfreeze layers
@@ -376,6 +375,16 @@ def _derived(kind: type, mixin: type, base: type) -> type:
 def _callbacks_of(trainer: Any) -> set[str]:
     """Returns the names of the callbacks' classes and of their base classes."""
     return {kind.__name__ for callback in trainer.callbacks for kind in type(callback).__mro__}
+
+
+def _why_clipping_keeps(trainer: Any) -> str | None:
+    """Dpwa adapts only ``clip_grad_norm_`` to a divided batch, so other ways to clip would change the objective."""
+    if trainer.gradient_clip_val and trainer.gradient_clip_algorithm == "value":
+        return "the gradients are clipped by value"
+    default = importlib.import_module(_package()).LightningModule.configure_gradient_clipping
+    if type(trainer.lightning_module).configure_gradient_clipping is not default:
+        return "the module overrides configure_gradient_clipping"
+    return None
 
 
 def _steps_per_epoch(trainer: Any) -> Any:

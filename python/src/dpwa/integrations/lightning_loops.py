@@ -11,6 +11,7 @@ from torch.optim.swa_utils import AveragedModel
 
 from .._patches.members import replaced, wrapped
 from ..data import share_of
+from .accumulation import DividedBatch
 from .counters import Count, in_step, moved
 
 # The private members of a Trainer that Dpwa sets, which would otherwise fail in silence.
@@ -93,9 +94,11 @@ class RunLoops:
         patches.enter_context(wrapped(self._loop, "_should_check_val_fx", self._should_validate))
         patches.enter_context(wrapped(trainer._logger_connector, "log_metrics", self._log_metrics))
         if (split := self._training._feed.split) > 1:
+            self._batch = DividedBatch(trainer.lightning_module, trainer.accumulate_grad_batches, split)
+            patches.enter_context(self._batch.patch_clipping())
             optimization = self._loop.automatic_optimization
             patches.enter_context(wrapped(optimization, "_make_zero_grad_fn", lambda make, index, one: make(index - self._skipped, one)))
-            patches.enter_context(wrapped(trainer.strategy, "backward", lambda backward, loss, *rest: backward(loss * split, *rest)))
+            patches.enter_context(wrapped(trainer.strategy, "backward", self._backward))
             patches.enter_context(wrapped(self._loop, "update_lr_schedulers", self._once_per_step))
             patches.enter_context(wrapped(trainer._logger_connector, "update_train_step_metrics", self._once_per_step))
         patches.callback(lambda: self._set_step(self._step))
@@ -158,9 +161,14 @@ class RunLoops:
         """Gives this worker the last batch indices of a step, so that Lightning and the program find its end where they expect it."""
         whole, ready = self._trainer.accumulate_grad_batches, self._loop.batch_progress.current.ready
         if ready % whole == 0:
+            self._batch.follow(whole)
             self._is_new_step = not self._session.is_mid_step
-            self._skipped = max(0, min(whole, self._trainer.num_training_batches - ready) - self._training._feed.accumulation)
+            self._skipped = max(0, min(whole, self._trainer.num_training_batches - ready) - self._batch.part)
             self._set_batches(ready + self._skipped, is_last=False)
+
+    def _backward(self, backward: Callable[..., torch.Tensor], loss: torch.Tensor, *arguments: object) -> torch.Tensor:
+        """Lightning has divided the loss by the whole accumulation, but this worker adds up only a part of it."""
+        return backward(loss * self._batch.split, *arguments)
 
     def _once_per_step(self, call: Callable[..., None], *arguments: Any, **options: Any) -> None:
         if not self._session.is_mid_step:

@@ -15,7 +15,7 @@ from ..adapters._changes import sample_of
 from ..data import Feed, divide, workers_per_step
 from ..islands._group import current_island
 from ..training import Stage, Training
-from .accumulation import why_loader_keeps
+from .accumulation import choose_split, why_loader_keeps
 from .counters import moved
 
 FRAMEWORKS = ("transformers.", "lightning.", "pytorch_lightning.")
@@ -62,19 +62,33 @@ class Session:
             obstacle: Why the accumulation cannot be divided.
             doubt: Why it is divided only if the user asks for that.
         """
-        most = saved_split(resumed) if resumed else self.info.world_size / workers_per_step(self.ddp_ranks or current_island().size)
-        split = max(one for one in range(1, max(1, int(most)) + 1) if accumulation % one == 0)
+        if resumed:
+            split = choose_split(accumulation, saved_split(resumed))
+        else:
+            split = choose_split(accumulation, self.info.world_size / workers_per_step(self.ddp_ranks or current_island().size))
         if split == 1 or self._divide_accumulation is False:
             return 1
+
+        obstacle = obstacle or why_loader_keeps(loader)
+        if obstacle:
+            tell(logging.INFO, "Each worker keeps the gradient accumulation of %d, because %s. %s does not override this.",
+                 accumulation, obstacle, self._switch(True))
+            return 1
+
         if self._options.get("scale_lr") is False:
             doubt = "scale_lr is off"  # with absent workers, the additional steps need a lower rate
-        if why := obstacle or why_loader_keeps(loader) or (not self._divide_accumulation and doubt):
-            tell(logging.INFO, "Each worker keeps the gradient accumulation of %d, because %s.", accumulation, why)
+        if doubt and not self._divide_accumulation:
+            tell(logging.INFO, "Each worker keeps the gradient accumulation of %d, because %s. To divide it anyway, set %s.",
+                 accumulation, doubt, self._switch(True))
             return 1
+
         tell(logging.INFO, "Gradient accumulation: %d instead of %d on each worker, so the run has %d times the optimizer steps and up to "
-             "%d times the traffic. To keep it, %s.", accumulation // split, accumulation, split, split,
-             "set DPWA_DIVIDE_ACCUMULATION=0" if self.stands_by else "pass divide_accumulation=False")
+             "%d times the traffic. To keep it, set %s.", accumulation // split, accumulation, split, split, self._switch(False))
         return split
+
+    def _switch(self, divides: bool) -> str:
+        """Returns the setting for the accumulation in the form that this program can use."""
+        return f"DPWA_DIVIDE_ACCUMULATION={int(divides)}" if self.stands_by else f"divide_accumulation={divides}"
 
     def create_training(self, *arguments: Any, feed: dict[str, Any], **defaults: Any) -> Any:
         self.training = Training(*arguments, _feed=Feed(**feed, is_own=self._divide_data is False), ddp_ranks=self.ddp_ranks,

@@ -3,20 +3,17 @@ from __future__ import annotations
 
 import contextlib
 import functools
-import math
 from typing import Any
 
 from transformers.trainer_callback import CallbackHandler, ExportableState, TrainerCallback
 
 from .._patches import ranks
-from .._patches.members import replaced, wrapped
+from .._patches.members import replaced
 from ..data import length_of
 from ..schedules._follow import Pace
-from .accumulation import why_code_keeps
 from .history import History
+from .trainer_accumulation import TrainerAccumulation
 from .trainer_checkpoints import TrainerWriter
-
-ACCUMULATION = "gradient_accumulation_steps"
 
 # A worker that joins late gets this many of the last log entries, or all if it can read the last checkpoint.
 MAX_LOG = 10_000
@@ -36,11 +33,11 @@ class RunEvents(CallbackHandler):
 
     trainer: Any
     _published: int  #: the length of the log when it was last published
-    _whole = 0  #: the program's accumulation, while the Trainer's loop uses a part of it
+    divided: TrainerAccumulation | None = None  #: while the Trainer's loop uses a part of the accumulation
 
     def own_accumulation(self) -> Any:
         """Shows the program's accumulation within a block, for its callbacks and checkpoints."""
-        return replaced(self.trainer.args, ACCUMULATION, self._whole) if self._whole else contextlib.nullcontext()
+        return self.divided.showing_whole() if self.divided else contextlib.nullcontext()
 
     def call_event(self, event: str, args: Any, state: Any, control: Any, **options: Any) -> Any:
         session = self.trainer._session
@@ -65,7 +62,8 @@ class RunEvents(CallbackHandler):
             control = super().on_train_begin(args, state, control, **options)
         training = self._training = trainer.dpwa = trainer._session.prepare(self._create_training, self._settings())
         if training._feed.split > 1:
-            self._divide_accumulation(args, training._feed.accumulation)
+            divided = TrainerAccumulation(trainer, training._feed.split, trainer._patches)
+            trainer._patches.enter_context(replaced(self, "divided", divided))
         trainer._writer = TrainerWriter(trainer)
         trainer._session.begin(state.global_step)
         self._begin_history(state)
@@ -95,6 +93,8 @@ class RunEvents(CallbackHandler):
 
     def on_pre_optimizer_step(self, args: Any, state: Any, control: Any, **options: Any) -> Any:
         self._training.tokens += state.num_input_tokens_seen - self._tokens_before - self._training.metrics.tokens
+        if self.divided:
+            self._training.loss = self.divided.loss_to_log(self._training.loss)
         return super().on_pre_optimizer_step(args, state, control, **options)
 
     def on_step_end(self, args: Any, state: Any, control: Any, **options: Any) -> Any:
@@ -152,25 +152,9 @@ class RunEvents(CallbackHandler):
         done = state.global_step if args.max_steps > 0 else round((state.epoch or 0) * trainer._steps_per_epoch)
         feed["is_on_policy"] = hasattr(trainer, "reward_funcs") or hasattr(trainer, "reward_model")
         obstacle = "the model generates its own data" if feed["is_on_policy"] else None
-        # Dividing the loss by the accumulation stays right, because these two methods see this worker's part.
-        doubt = (why_code_keeps([trainer], ACCUMULATION, harmless=("training_step", "compute_loss"))
-                 or why_code_keeps(self.callbacks, ACCUMULATION, only_if_set=True, harmless=["__init__"]))
-        feed["split"] = trainer._session.split(feed["accumulation"], trainer._loader, done and trainer.optimizer, obstacle, doubt)
+        feed["split"] = trainer._session.split(feed["accumulation"], trainer._loader, done and trainer.optimizer, obstacle)
         training = trainer._session.create_training(trainer.model, trainer.optimizer, state.max_steps, feed=feed, steps_done=done)
         training._schedules.add(trainer.lr_scheduler, pace=Pace(False, 1))
-
-    def _divide_accumulation(self, args: Any, part: int) -> None:
-        """Changes only the Trainer's loop, which has already computed the steps of the run and of the schedule."""
-        def run_epoch(run: Any, **options: Any) -> Any:
-            return run(**options | {"num_update_steps_per_epoch": math.ceil(options["steps_in_epoch"] / part)})
-
-        trainer, patch = self.trainer, self.trainer._patches.enter_context
-        patch(replaced(self, "_whole", args.gradient_accumulation_steps))
-        patch(replaced(args, ACCUMULATION, part))
-        if trainer.accelerator.gradient_accumulation_steps == self._whole:
-            patch(replaced(trainer.accelerator, ACCUMULATION, part))
-        if hasattr(trainer, "_run_epoch"):  # older versions compute that number in each epoch
-            patch(wrapped(trainer, "_run_epoch", run_epoch))
 
     def _skip_epoch(self, **_: Any) -> None:
         """Ends a run that has no steps left. The Trainer would take one, which changes running statistics."""

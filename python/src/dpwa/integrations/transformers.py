@@ -40,8 +40,8 @@ def prepare_trainer(trainer: T, **options: Any) -> T:
         trainer (Trainer): An instance of ``transformers.Trainer`` or of a subclass. It is modified in place.
         **options: ``ddp_ranks``, ``divide_data``, ``scale_lr``, ``ema``, ``include``, ``exclude``, ``include_frozen``, ``method``,
             ``name`` and ``config_file``, as for :func:`dpwa.join`. The default of ``ddp_ranks`` is 1, or the size of the island.
-            ``divide_accumulation=False`` keeps the whole gradient accumulation on each worker, and ``True`` divides it even if a
-            subclass uses its value.
+            ``divide_accumulation=False`` keeps the whole gradient accumulation on each worker, and ``True`` divides it even with
+            ``scale_lr=False``; see docs/concepts/recipes.md.
 
     Returns:
         The same trainer.
@@ -132,8 +132,10 @@ class _Worker(Trainer):
     def training_step(self, model: Any, inputs: Any, *args: Any, **kwargs: Any) -> Any:
         self.dpwa._feed.consume()
         self.dpwa._comparison.batches.observe(inputs)
+        step = functools.partial(super().training_step, model, inputs, *args, **kwargs)
+        divided = self.callback_handler.divided
         with replaced(self.state, "global_step", in_step(self.state.global_step, self.dpwa.steps_taken)):
-            loss = super().training_step(model, inputs, *args, **kwargs)
+            loss = divided.train(step) if divided else step()
         self.dpwa.loss = self.dpwa.loss + loss
         return loss
 

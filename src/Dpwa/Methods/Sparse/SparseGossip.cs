@@ -14,17 +14,19 @@ namespace Dpwa.Methods.Sparse;
 /// </para>
 /// <code>
 /// visit:          where |x − φ| is largest: φ ← x, quantized, and send (indices, φ) to all
-///                 x ← φ + exp(−3·p)·(x − φ), where p is the share of the block that peers have published since the last visit
-/// receive (i, v): x[i] ← v + ½·(x[i] − φ[i]), and φ[i] ← v
+///                 x ← φ + exp(−c·p)·(x − φ), where p is the share of the block that peers have published since the last visit
+/// receive (i, v): x[i] ← v + r·(x[i] − φ[i]), and φ[i] ← v
 /// </code>
+/// <para>Here c = 3 and r = ½. In a run that lowers Adam's β1, c = 4, and r rises to 1.</para>
 /// <para>The method combines ideas of SparseLoCo (arXiv 2508.15706) and CocktailSGD (Wang et al., ICML 2023).</para>
 /// </remarks>
+/// <param name="modelSize">The number of weights, which determines how often they are visited.</param>
 /// <param name="beta1Phase">Returns how far Adam's β1 has been lowered, without which the settings for many workers overshoot.</param>
 [SkipLocalsInit]
-internal sealed class SparseGossip(Func<double>? beta1Phase = null) : OneWayMethod
+internal sealed class SparseGossip(long modelSize, Func<double>? beta1Phase = null) : OneWayMethod
 {
-    /// <summary>The share of the weights that all workers together publish in a step, if the links allow it. More does not help.</summary>
-    private const double Rate = 0.02;
+    /// <summary>Above this number of weights, visits and their queued updates take much of a machine, so they are rarer.</summary>
+    private const long LargeModel = 250_000_000;
 
     /// <summary>The largest share of a block that all workers together publish in one visit each, however rare that is.</summary>
     private const double MaxDensity = 0.4;
@@ -32,12 +34,19 @@ internal sealed class SparseGossip(Func<double>? beta1Phase = null) : OneWayMeth
     /// <summary>The strength of the pull towards the anchor.</summary>
     private const float Pull = 3;
 
+    /// <summary>
+    /// Adam keeps more of its residual, so it needs a stronger pull. A weaker one learns more at a cautious rate, but lets the replicas
+    /// drift so far apart that a run can collapse at the rate that is best for one process.
+    /// </summary>
+    private const float PullOfAdam = 4;
+
     /// <summary>That pull discards most of the progress of many workers, so they pull less, and publish more than their residual.</summary>
     private const float PullOfMany = 1.5f, GainOfMany = 1.5f, FewWorkers = 4, ManyWorkers = 16;
 
     /// <summary>
     /// The share of its residual that a weight keeps if a peer publishes it. If all workers have made the same correction, as SGD does in
     /// sharp directions, they add up to less than 1 + ½ + ¼ + … = 2 times as much, so that the error still shrinks.
+    /// Adam with a lowered β1 does not overshoot in that way, so it keeps all of its residual.
     /// </summary>
     private const float Retained = 0.5f;
 
@@ -56,9 +65,14 @@ internal sealed class SparseGossip(Func<double>? beta1Phase = null) : OneWayMeth
 
     public override string Name => GossipMethods.Sparse;
 
-    public override int VisitInterval => 8;
+    public override int VisitInterval => modelSize > LargeModel ? 8 : 4;
 
     public override bool IsThreadSafe => true;
+
+    /// <summary>The share of the weights that all workers together publish in a step, if the links allow it.</summary>
+    private double Rate => modelSize > LargeModel ? 0.02 : 0.048;
+
+    private float Beta1Phase => (float)(beta1Phase?.Invoke() ?? 0);
 
     public override void Reset(int blocks) => _blocks = [.. Enumerable.Repeat(new State { BytesPerValue = 2 }, blocks)];
 
@@ -76,8 +90,10 @@ internal sealed class SparseGossip(Func<double>? beta1Phase = null) : OneWayMeth
         double wanted = block.Length * Math.Min(MaxDensity, block.Steps * Rate) / block.Workers;
         double allowed = Math.Min(wanted, block.Budget / state.BytesPerValue), unit = Math.Clamp(wanted, 1, MinValues);
         double count = (allowed >= unit ? allowed : block.Random.NextDouble() * unit < allowed ? unit : 0) + block.Random.NextDouble();
-        float many = Math.Clamp((block.Workers - FewWorkers) / (ManyWorkers - FewWorkers), 0, 1) * (float)(beta1Phase?.Invoke() ?? 0);
-        float kept = MathF.Exp(-float.Lerp(Pull, PullOfMany, many) * state.Heard / block.Length), lead = many * (GainOfMany - 1);
+        float many = Math.Clamp((block.Workers - FewWorkers) / (ManyWorkers - FewWorkers), 0, 1) * Beta1Phase;
+        float pull = float.Lerp(Beta1Phase > 0 ? PullOfAdam : Pull, PullOfMany, many);
+        float kept = MathF.Exp(-pull * state.Heard / block.Length);
+        float lead = many * (GainOfMany - 1);
         Span<int> indices = stackalloc int[WeightBlock.MaxLength];
         if (TopK.Select(block.Residual, (int)count, ref state.Threshold, indices) is var chosen and > 0)
             state.BytesPerValue = (float)(Publish(block, weights, indices[..chosen], lead, kept) + Overhead) / chosen;
@@ -103,8 +119,9 @@ internal sealed class SparseGossip(Func<double>? beta1Phase = null) : OneWayMeth
             return float.IsFinite(change);
 
         block.SetAnchor(indices, values);
-        TensorPrimitives.MultiplyAdd(old, -Retained, values, values);
-        block.Update(indices, Retained, values);
+        float retained = float.Lerp(Retained, 1, Beta1Phase);
+        TensorPrimitives.MultiplyAdd(old, -retained, values, values);
+        block.Update(indices, retained, values);
         _blocks[block.Index].Heard = Math.Min(_blocks[block.Index].Heard + count, 16 * WeightBlock.MaxLength);
         return true;
     }

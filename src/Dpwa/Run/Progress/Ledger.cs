@@ -27,8 +27,6 @@ internal sealed class Ledger
     /// <summary>The rank of the worker that created the plan.</summary>
     public int Creator { get; private set; }
 
-    public FactorState Factor { get; set; }
-
     /// <summary>The number of samples of each lane that the model contains. They always form a prefix of the lane.</summary>
     public Span<long> Cursors => _cursors;
 
@@ -105,7 +103,6 @@ internal sealed class Ledger
     {
         Plan = plan;
         Creator = creator;
-        Factor = default;
         if (_cursors.Length != plan.Lanes)
             _cursors = new long[plan.Lanes];
         Array.Clear(_cursors);
@@ -151,7 +148,6 @@ internal sealed class Ledger
         if (Plan == other.Plan)
         {
             Creator = Math.Min(Creator, other.Creator);
-            Factor = Factor.Join(other.Factor);
             for (int lane = 0; lane < _cursors.Length; lane++)
                 _cursors[lane] = Math.Max(_cursors[lane], other._cursors[lane]);
             Stream?.Join(other.Stream!.Lengths);
@@ -184,7 +180,6 @@ internal sealed class Ledger
     {
         if (Plan.Exists || other.Plan.Exists)
             Begin(other.Plan, other.Creator);
-        Factor = other.Factor;
         other._cursors.CopyTo(Cursors);
         Stream?.Join(other.Stream!.Lengths);
     }

@@ -7,7 +7,7 @@ namespace Dpwa.Run.Progress;
 internal static class LedgerFormat
 {
     public static int MaxBytes(Ledger ledger) =>
-        128 + 10 * Ledger.Counters + 48 * ledger.Tallies.Length + 8 * (ledger.Cursors.Length + ledger.Plan.Shards);
+        128 + 10 * Ledger.Counters + 40 * ledger.Tallies.Length + 8 * (ledger.Cursors.Length + ledger.Plan.Shards);
 
     public static void Write(ref WireWriter writer, Ledger ledger)
     {
@@ -18,7 +18,6 @@ internal static class LedgerFormat
         for (int i = 0; i < steps.Length; i++)
             writer.Number(steps[i] - ledger.Received[i]);
 
-        writer.Number(ledger.Factor.Level + 8 * ledger.Factor.Barred + (ledger.Factor.IsUnstable ? 64 : 0));
         TrainingPlan plan = ledger.Plan;
         writer.Number(plan.WorldSize);
         if (!plan.Exists)
@@ -50,9 +49,7 @@ internal static class LedgerFormat
         for (int i = 0; i < counters; i++)
             ledger.Received[i] = ledger.Steps[i] - (uint)reader.Number(ledger.Steps[i]);
 
-        int factor = (int)reader.Number(sbyte.MaxValue);
         ReadPlan(ref reader, ledger, counters);
-        ledger.Factor = new(factor % 8, factor / 8 % 8, factor >= 64);
     }
 
     private static void ReadPlan(ref WireReader reader, Ledger ledger, int counters)
@@ -83,10 +80,8 @@ internal static class LedgerFormat
     {
         foreach (long count in (ReadOnlySpan<long>)[tally.Samples, tally.Skipped, tally.Tokens, tally.LossSteps])
             writer.Number(Math.Min(count, Tally.MaxCount));
-        if (tally.LossSteps == 0)
-            return;
-        writer.Fixed(tally.LossSum);
-        writer.Fixed(tally.LossVariance);
+        if (tally.LossSteps > 0)
+            writer.Fixed(tally.LossSum);
     }
 
     private static Tally ReadTally(ref WireReader reader)
@@ -96,8 +91,7 @@ internal static class LedgerFormat
         long tokens = reader.Number(Tally.MaxCount);
         long steps = reader.Number(Tally.MaxCount);
         double sum = steps > 0 ? reader.Fixed<double>() : 0;
-        double variance = steps > 0 ? reader.Fixed<double>() : 0;
-        bool isValid = Math.Abs(sum) <= Tally.MaxLoss * Tally.MaxCount && double.IsFinite(variance) && variance >= 0;
-        return reader.Require(isValid) ? new(samples, tokens, steps, sum, skipped, variance) : default;
+        bool isValid = Math.Abs(sum) <= Tally.MaxLoss * Tally.MaxCount;
+        return reader.Require(isValid) ? new(samples, tokens, steps, sum, skipped) : default;
     }
 }

@@ -98,9 +98,7 @@ internal sealed record PlanRequest(DataKind Data, LengthUnit Unit, double Length
         plan = plan with { Terms = agreed.Terms, Total = agreed.TotalOf(plan), IsSharded = isExtended ? old.IsSharded : canShard };
 
         long[] before = ledger.Cursors.ToArray(), lengths = isExtended ? ledger.Stream?.Lengths.ToArray() ?? [] : [];
-        FactorState factor = done > 0 ? ledger.Factor : default;
         ledger.Begin(plan, rank);
-        ledger.Factor = factor;
         foreach (ref Tally tally in done == 0 ? ledger.Tallies : [])
             tally = tally with { Skipped = 0 };
         if (lengths.Length > 0)

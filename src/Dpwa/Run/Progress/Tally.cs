@@ -6,8 +6,7 @@ namespace Dpwa.Run.Progress;
 /// <param name="LossSteps">The number of steps that had a finite loss.</param>
 /// <param name="LossSum">The sum of these losses.</param>
 /// <param name="Skipped">The samples that the cursors have passed although no step has trained on them.</param>
-/// <param name="LossVariance">The variance of <paramref name="LossSum"/>; see <see cref="LossNoise"/>.</param>
-internal readonly record struct Tally(long Samples, long Tokens, long LossSteps, double LossSum, long Skipped = 0, double LossVariance = 0)
+internal readonly record struct Tally(long Samples, long Tokens, long LossSteps, double LossSum, long Skipped = 0)
 {
     /// <summary>The limit of the counts, below which the sum over all workers is exact in a double.</summary>
     public const long MaxCount = 1L << 48;
@@ -17,7 +16,11 @@ internal readonly record struct Tally(long Samples, long Tokens, long LossSteps,
 
     public static Tally operator +(in Tally one, in Tally other) => new(
         one.Samples + other.Samples, one.Tokens + other.Tokens, one.LossSteps + other.LossSteps, one.LossSum + other.LossSum,
-        Math.Max(0, one.Skipped + other.Skipped), one.LossVariance + other.LossVariance);
+        Math.Max(0, one.Skipped + other.Skipped));
+
+    /// <summary>Returns the tally of one step's loss, which is empty if the loss is not finite.</summary>
+    public static Tally OfLoss(double loss) =>
+        double.IsFinite(loss) ? new(Samples: 0, Tokens: 0, LossSteps: 1, LossSum: Math.Clamp(loss, -MaxLoss, MaxLoss)) : default;
 
     /// <summary>Returns true if this tally of a worker includes more of its steps than another; otherwise, false.</summary>
     public bool IsLaterThan(in Tally other) =>

@@ -169,13 +169,6 @@ internal sealed class ReplicaClock(ulong incarnation, int counter)
         }
     }
 
-    /// <summary>Adds decisions about the learning rate to those of the live model, and returns the result.</summary>
-    public FactorState JoinFactor(FactorState state)
-    {
-        lock (_lock)
-            return _live.Factor = _live.Factor.Join(state);
-    }
-
     /// <summary>Returns this worker's steps since the last call, for which the next packet stands.</summary>
     public (int Counter, uint Count) TakeNewSteps() => (counter, Interlocked.Exchange(ref _newSteps, 0));
 

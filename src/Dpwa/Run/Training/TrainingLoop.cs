@@ -30,7 +30,7 @@ internal sealed class TrainingLoop(WorkerContext context, Heartbeats heartbeats,
     /// <summary>A run of unknown length scales its learning rate like one with this many steps per worker.</summary>
     private const double AssumedSteps = 10_000;
 
-    /// <summary>With fewer steps per worker, the slow start takes up much of a run.</summary>
+    /// <summary>With fewer steps per worker, a higher learning rate no longer makes up for the missing ones.</summary>
     private const int FewSteps = 200;
 
     private readonly List<DrawnBatch> _drawn = [];
@@ -44,7 +44,6 @@ internal sealed class TrainingLoop(WorkerContext context, Heartbeats heartbeats,
     private readonly Ledger _ahead = new();
     private (TrainingPlan Plan, long Work, long Samples)? _aheadOf;
     private readonly RemainingTime _remaining = new();
-    private readonly LossNoise _noise = new();
     private SampleSelector? _selector;
     private SchedulePosition _position = new();
     private double? _ownGain;
@@ -101,10 +100,7 @@ internal sealed class TrainingLoop(WorkerContext context, Heartbeats heartbeats,
         _ => (_ledger.Stream?.Sum ?? Request.Samples) is > 0 and var samples ? (double)_ledger.Total / samples : 0,
     };
 
-    public RecipeScaling Scaling { get; private set; } = new(context, heartbeats, clock, shard);
-
-    /// <summary>The losses of this process.</summary>
-    public Tally OwnLosses { get; private set; }
+    public RecipeScaling Scaling { get; private set; } = new(context, heartbeats, shard);
 
     /// <summary>The plan, as of the last call of <see cref="Continues"/>.</summary>
     public TrainingPlan Plan => _ledger.Plan;
@@ -142,7 +138,7 @@ internal sealed class TrainingLoop(WorkerContext context, Heartbeats heartbeats,
         Request = request;
         _selector = new(request, HasNoRank ? -1 : shard.Rank, context.Id);
         _position = new();
-        Scaling = new(context, heartbeats, clock, shard);
+        Scaling = new(context, heartbeats, shard);
         IsComplete = false;
         _skipped = _withoutStep = 0;
         Metrics = _beforeLastStep = default;
@@ -169,12 +165,13 @@ internal sealed class TrainingLoop(WorkerContext context, Heartbeats heartbeats,
     }
 
     /// <summary>Returns the scale of the optimizer's settings for the next step.</summary>
-    public OptimizerScale Scale(OptimizerKind kind, FactorSource source)
+    public OptimizerScale Scale(OptimizerKind kind, ScalingMode mode)
     {
         double assumed = Math.Min(1, clock.Version.Clock / AssumedSteps);
-        return Request is null || !Plan.Exists
-            ? Scaling.Next(kind, source, assumed, split: null, OwnLosses)
-            : Scaling.Next(kind, source, HasNoLength && _position.Value < MinProgress ? assumed : _position.Value, Split, _ledger.Tally);
+        if (Request is null || !Plan.Exists)
+            return Scaling.Next(kind, mode, assumed, heartbeats.Trainers, split: null);
+        bool isLengthUnknown = HasNoLength && _position.Value < MinProgress;
+        return Scaling.Next(kind, mode, isLengthUnknown ? assumed : _position.Value, heartbeats.Trainers, Split);
     }
 
     /// <summary>Logs the length of the run, as far as it is known, and what becomes of its recipe.</summary>
@@ -194,7 +191,7 @@ internal sealed class TrainingLoop(WorkerContext context, Heartbeats heartbeats,
         context.Log.Visible.Plan(length, method);
         if (Scaling.FinalFactor is null)
             return;
-        context.Log.Visible.FactorPlan(Scaling.Describe(workers, Split));
+        Scaling.LogPlan(Split);
         if (each is > 0 and < FewSteps && workers >= 2 * Split && !isOwn)
             context.Log.Visible.RecipeIsShort(workers, each, RecipeSteps);
     }
@@ -301,9 +298,7 @@ internal sealed class TrainingLoop(WorkerContext context, Heartbeats heartbeats,
         OwnSamples += samples;
         _beforeLastStep = Metrics;
         _skipped += skipped;
-        Tally step = _noise.Add(loss);
-        OwnLosses += step;
-        _ownGain = clock.RecordBatches(_consumed, step with { Samples = samples, Tokens = _tokens, Skipped = skipped });
+        _ownGain = clock.RecordBatches(_consumed, Tally.OfLoss(loss) with { Samples = samples, Tokens = _tokens, Skipped = skipped });
         heartbeats.CountStep(samples, context.Now - StepBeganAt ?? default);
         StepBeganAt = context.Now;
         _consumed.Clear();

@@ -82,7 +82,7 @@ internal sealed class StreamTarget : FuzzTarget
         var options = new DpwaOptions
         {
             Workers = [.. Enumerable.Range(1, 3).Select(i => new WorkerAddress($"w{i}", "virtual", i))],
-            CustomMethod = () => new Observed(input[0] % 2 == UsesSparse ? new SparseGossip() : new GoSgd(), received),
+            CustomMethod = () => new Observed(input[0] % 2 == UsesSparse ? new SparseGossip(modelSize: 0) : new GoSgd(), received),
         };
         var cluster = new VirtualCluster(options, Layout, seed: 1);
         Attack(cluster, options.Workers[0], input.AsMemory(1));

@@ -1,3 +1,4 @@
+using Dpwa.Methods.Sparse;
 using Dpwa.Monitoring;
 using Dpwa.Tensors.Staging;
 using Dpwa.Tests.Tensors.Staging;
@@ -21,16 +22,16 @@ public class UnequalWorkerTests
     public void A_slow_worker_keeps_its_progress_in_every_block_and_gets_that_of_its_peer(int slowdown, bool queues)
     {
         using DeviceCluster cluster = Start(queues, bufferBytes: Length / 2, slowdown);
-        cluster[0].Drift = 1e-3f;
+        cluster[0].Drift = 2e-3f;
         cluster[0].Noise = cluster[1].Noise = 0;
         cluster[0].Learns = index => index % 2 == 0;
         float[] initial = [.. cluster[1].Device[0]];
         cluster[1].Device[0] = [.. initial.Select((x, i) => i % 2 == 1 ? x + 0.01f : x)];
 
-        cluster.Start(cluster[0], 240);
-        cluster.Train(240 / slowdown, only: 1);
+        cluster.Start(cluster[0], 120);
+        cluster.Train(120 / slowdown, only: 1);
 
-        // Gossip shrinks a residual, but only a reset makes it 0.
+        // Gossip shrinks a residual, but only a reset makes it 0. In many more steps, it would shrink below the rounding error.
         float[][] moved = [.. cluster[1].Device[0].Zip(initial, (now, first) => now - first).Chunk(2)];
         Assert.DoesNotContain(moved, pair => pair[1] <= 0);
         Assert.InRange(moved.Average(pair => pair[0]), 0.1, 0.25);
@@ -105,8 +106,14 @@ public class UnequalWorkerTests
     {
         using var cluster = new DeviceCluster(1, new([new("w", [12 << 20], ElementType.Float32, TensorRole.Parameter)]), options: Sparse);
         cluster.Train(32);
-        Assert.Equal(8, cluster[0].Decisions.StepsPerVisit, 0.5);
+        Assert.Equal(4, cluster[0].Decisions.StepsPerVisit, 0.5);
     }
+
+    [Theory]
+    [InlineData(250_000_000, 4)]
+    [InlineData(1_000_000_000, 8)]
+    public void A_very_large_model_is_visited_half_as_often(long weights, int steps) =>
+        Assert.Equal(steps, new SparseGossip(weights).VisitInterval);
 
     private static DeviceCluster Start(bool queues, int bufferBytes, int slowdown = 1)
     {

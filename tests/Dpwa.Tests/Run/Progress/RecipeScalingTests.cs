@@ -1,5 +1,7 @@
+using System.Globalization;
 using Dpwa.Monitoring;
 using Dpwa.Run.Progress;
+using Dpwa.Run.Training;
 using Dpwa.Tests.Shared;
 using Dpwa.Tests.Support;
 
@@ -13,62 +15,72 @@ public sealed class RecipeScalingTests
 
     [Theory]
     [InlineData("sparse", OptimizerKind.Adam, 1, 1, 1)]
-    [InlineData("sparse", OptimizerKind.Adam, 3, 1, 3)]
-    [InlineData("sparse", OptimizerKind.Adam, 9, 1, 8)]
-    [InlineData("ad-psgd", OptimizerKind.Adaptive, 4, 1, 4)]
+    [InlineData("sparse", OptimizerKind.Adam, 3, 1, 1.732051)]
+    [InlineData("sparse", OptimizerKind.Adam, 4, 4, 1)]
+    [InlineData("sparse", OptimizerKind.Adam, 9, 1, 2)]
+    [InlineData("ad-psgd", OptimizerKind.Adaptive, 3, 1, 3)]
+    [InlineData("ad-psgd", OptimizerKind.Adam, 9, 1, 4)]
     [InlineData("ad-psgd", OptimizerKind.Adam, 4, 4, 2)]
     [InlineData("ad-psgd", OptimizerKind.Sgd, 4, 1, 2)]
+    [InlineData("ad-psgd", OptimizerKind.Sgd, 9, 1, 2.828427)]
     [InlineData("ad-psgd", OptimizerKind.Sgd, 4, 4, 1)]
-    [InlineData("sparse", OptimizerKind.Sgd, 4, 1, 1)]
+    [InlineData("sparse", OptimizerKind.Sgd, 3, 1, 1.732051)]
+    [InlineData("sparse", OptimizerKind.Sgd, 9, 1, 2)]
     [InlineData("sparse", OptimizerKind.None, 4, 1, 1)]
-    public void While_the_loss_falls_all_workers_rise_from_1_to_the_ceiling(
-        string method, OptimizerKind kind, int workers, int split, double ceiling)
+    public void The_factor_rises_linearly_to_the_formula_in_a_fifth_of_the_run(
+        string method, OptimizerKind kind, int workers, int split, double factor)
     {
         using var run = new Team(workers, new() { Method = method }) { Kind = kind, Split = split };
-        run.Start(..).Until(0.5);
+        run.Start(..).Until(0.3);
 
-        run.AssertFactor(1, from: 0.02, to: 0.04);
-        run.AssertFactor(ceiling, from: 0.4, to: 0.5);
-        Assert.Equal(ceiling, run.Training[0].Dpwa.Status.LrFactor, 1e-9);
+        run.AssertRamp(factor, from: 0.02);
+        run.AssertFactor(factor, from: 0.2, to: 0.3);
+        Assert.Equal(factor, run.Training[0].Dpwa.Status.LrFactor, 1e-6);
+        Assert.Empty(run.Training.Logged(nameof(LogMessages.FactorChanged)));
     }
 
     [Theory]
-    [InlineData(OptimizerKind.Adam, 2)]
-    [InlineData(OptimizerKind.Sgd, 1)]
-    public void Without_a_loss_only_Adam_rises_to_the_square_root_and_one_line_says_so(OptimizerKind kind, double factor)
+    [InlineData(double.NaN)]
+    [InlineData(100)]
+    public void A_missing_or_rising_loss_does_not_change_the_factor(double slope)
     {
-        using var run = new Team(4) { Kind = kind, Loss = _ => double.NaN };
+        using var run = new Team(4) { Loss = progress => 1 + slope * progress };
         run.Start(..).Until(0.5);
 
-        run.AssertFactor(1, from: 0, to: 0.1);
-        run.AssertFactor(factor, from: 0.3, to: 0.5);
-        Assert.Single(run.Training.Logged(nameof(LogMessages.NoLoss)));
-    }
-
-    [Fact]
-    public void A_sharp_rise_halves_the_factor_of_all_workers_once_and_for_good()
-    {
-        using var run = new Team(4) { Loss = progress => 4 - 3 * progress + (progress is > 0.55 and < 0.58 ? 5 : 0) };
-        run.Start(..2).Until(0.007);
-        run.Start(2..).Until(0.9);
-
-        run.AssertFactor(4, from: 0.4, to: 0.55);
-        run.AssertFactor(2, from: 0.6, to: 0.9);
+        run.AssertFactor(4, from: 0.2, to: 0.5);
     }
 
     [Theory]
-    [InlineData(OptimizerKind.Adam, 0.5)]
-    [InlineData(OptimizerKind.Sgd, 0.125)]
-    public void With_absent_workers_a_ceiling_below_1_applies_from_the_start(OptimizerKind kind, double factor)
+    [InlineData("ad-psgd", OptimizerKind.Adam, 3, 1.732051)]
+    [InlineData("ad-psgd", OptimizerKind.Adam, 9, 2)]
+    [InlineData("sparse", OptimizerKind.Adam, 4, 2)]
+    [InlineData("sparse", OptimizerKind.Adaptive, 4, 1)]
+    [InlineData("ad-psgd", OptimizerKind.Sgd, 4, 1)]
+    public void Several_optimizers_get_a_lower_factor_and_keep_their_momentum(string method, OptimizerKind kind, int workers, double factor)
     {
-        using var run = new Team(16) { Kind = kind, Split = 16 };
+        using var run = new Team(workers, new() { Method = method }) { Kind = kind, Mode = ScalingMode.Limited };
+        run.Start(..).Until(0.3);
+
+        run.AssertFactor(factor, from: 0.2, to: 0.3);
+        Assert.Equal(0.9, run.Readings[^1].Scale.Beta1(0.9));
+    }
+
+    [Theory]
+    [InlineData("ad-psgd", OptimizerKind.Adam, 0.5)]
+    [InlineData("ad-psgd", OptimizerKind.Sgd, 0.125)]
+    [InlineData("sparse", OptimizerKind.Adam, 0.353553)]
+    [InlineData("sparse", OptimizerKind.Sgd, 0.125)]
+    public void With_absent_workers_a_factor_below_1_applies_from_the_start_and_is_logged(string method, OptimizerKind kind, double factor)
+    {
+        using var run = new Team(16, new() { Method = method }) { Kind = kind, Split = 16 };
         run.Start(..2).Until(0.3);
 
         run.AssertFactor(factor, from: 0.005, to: 0.3);
+        Assert.Equal([factor], run.LoggedFactors(nameof(LogMessages.FactorChanged)));
     }
 
     [Fact]
-    public void Late_workers_raise_the_factor_step_by_step_and_it_falls_when_the_main_worker_dies()
+    public void The_factor_and_the_log_follow_workers_that_come_late_or_die()
     {
         using var run = new Team(4);
         run.Start(..1).Until(0.2);
@@ -77,9 +89,25 @@ public sealed class RecipeScalingTests
         run.Until(0.9);
 
         run.AssertFactor(1, from: 0, to: 0.2);
-        Assert.Contains(run.Readings, one => one.Scale.LearningRate is > 2.8 and < 2.9);
-        run.AssertFactor(4, from: 0.5, to: 0.6);
+        run.AssertFactor(4, from: 0.25, to: 0.6);
         run.AssertFactor(3, from: 0.8, to: 0.9);
+        Assert.Equal([1, 4, 3], run.LoggedFactors(nameof(LogMessages.FactorChanged)));
+    }
+
+    [Theory]
+    [InlineData("sparse", 4, 1, 2, 4.0)]
+    [InlineData("sparse", 8, 4, 1.414214, 2.0)]
+    [InlineData("ad-psgd", 6, 1, 4, 6.0)]
+    [InlineData("sparse", 4, 4, 1)]
+    [InlineData("sparse", 3, 4, 0.866025)]
+    public void The_first_lines_give_the_factor_and_with_fewer_steps_one_for_a_cautious_rate(
+        string method, int workers, int split, double factor, params double[] cautious)
+    {
+        using var run = new Team(workers, new() { Method = method }) { Split = split };
+        run.Start(..).Until(0.01);
+
+        Assert.Equal([factor], run.LoggedFactors(nameof(LogMessages.FactorPlan)));
+        Assert.Equal(cautious, run.LoggedFactors(nameof(LogMessages.CautiousFactor)));
     }
 
     [Fact]
@@ -93,7 +121,7 @@ public sealed class RecipeScalingTests
             DpwaCheckpoint.Save(checkpoint, first.Training[2].Dpwa);
         }
 
-        using var run = new Team(4) { Loss = _ => 1 };
+        using var run = new Team(4);
         foreach (ScenarioWorker worker in run.Training.Workers)
         {
             run.Training.Connect(worker);
@@ -106,19 +134,21 @@ public sealed class RecipeScalingTests
     }
 
     [Fact]
-    public void A_fixed_factor_applies_from_the_first_step_whatever_the_loss_does()
+    public void A_given_factor_has_the_same_ramp_and_no_cap()
     {
-        using var run = new Team(2, new() { LearningRateFactor = 3 }) { Loss = progress => 1 + 100 * progress };
+        using var run = new Team(2, new() { LearningRateFactor = 9 });
         run.Start(..).Training.RunLoops();
 
-        run.AssertFactor(3, from: 0, to: 1);
+        run.AssertRamp(9, from: 0);
+        run.AssertFactor(9, from: 0.2, to: 1);
+        Assert.Equal([9], run.LoggedFactors(nameof(LogMessages.FactorGiven)));
         string summary = run.Training[0].Merged!.Summary.ToString();
-        Assert.Matches(@"Recipe: 1,600 steps, run as 80\d per worker; learning rate × 3 at the end\n", summary);
+        Assert.Matches(@"Recipe: 1,600 steps, run as 80\d per worker; learning rate × 9 at the end\n", summary);
     }
 
     [Theory]
-    [InlineData("sparse", 1, 0.6561, 0.996, 1)]
-    [InlineData("sparse", 4, 0.6561, 0.999, 0.5)]
+    [InlineData("sparse", 1, 0.6561, 0.996, 1 / 0.85)]
+    [InlineData("sparse", 4, 0.6561, 0.999, 0.5 / 0.85)]
     [InlineData("ad-psgd", 1, 0.9, 0.996, 1)]
     public void The_time_constants_follow_the_run(string method, int split, double beta1, double beta2, double decay)
     {
@@ -145,29 +175,22 @@ public sealed class RecipeScalingTests
     }
 
     [Fact]
-    public void Without_a_plan_the_windows_count_steps()
+    public void Without_a_plan_the_ramp_takes_2000_steps()
     {
         using var training = new Scenario(2);
-        training.Train(390, Scale);
-        Assert.Equal(1, training[0].Dpwa.Status.LrFactor);
-        training.Train(200, Scale);
-        Assert.Equal(Math.Sqrt(2), training[0].Dpwa.Status.LrFactor, 1e-9);
+        training.Train(500, worker => worker.Dpwa.Scale(OptimizerKind.Adam));
 
-        static void Scale(ScenarioWorker worker)
-        {
-            worker.ReportedLoss = 1000.0 / (1000 + worker.Step);
-            worker.Dpwa.Scale(OptimizerKind.Adam);
-        }
+        Assert.Equal(double.Lerp(1, Math.Sqrt(2), 0.25), training[0].Dpwa.Status.LrFactor, 1e-3);
     }
 
     /// <summary>Workers that report a given loss, and record the scale of each step.</summary>
     private sealed class Team(int workers, DpwaOptions? options = null) : IDisposable
     {
-        private readonly Random _random = new(1);
-
         public Scenario Training { get; } = new(workers) { Options = options ?? new() };
 
         public OptimizerKind Kind { get; init; } = OptimizerKind.Adam;
+
+        public ScalingMode Mode { get; init; }
 
         public int Split { get; init; } = 1;
 
@@ -178,7 +201,7 @@ public sealed class RecipeScalingTests
         public Team Start(Range ranks)
         {
             foreach (ScenarioWorker worker in Training.Workers[ranks])
-                Training.StartLoop(worker, Loop, progress => worker.ReportedLoss = Loss(progress) + 0.1 * _random.NextDouble());
+                Training.StartLoop(worker, Loop, progress => worker.ReportedLoss = Loss(progress));
             return this;
         }
 
@@ -193,6 +216,13 @@ public sealed class RecipeScalingTests
             Readings.Where(one => one.Progress >= from && one.Progress < to)
                 .Select(one => Math.Round(one.Scale.LearningRate, 6)).Distinct());
 
+        public void AssertRamp(double target, double from) => Assert.All(
+            Readings.Where(one => one.Progress >= from && one.Progress < 0.2),
+            one => Assert.Equal(1 + (target - 1) * 5 * one.Progress, one.Scale.LearningRate, 1e-6));
+
+        public double[] LoggedFactors(string message) =>
+            [.. Training.Logged(message).Select(line => Math.Round(double.Parse(line["Factor"], CultureInfo.InvariantCulture), 6))];
+
         public void Dispose() => Training.Dispose();
 
         private IEnumerable<double> Loop(DpwaConnection dpwa)
@@ -203,7 +233,7 @@ public sealed class RecipeScalingTests
             {
                 dpwa.Worker.Loop.Draw(1);
                 dpwa.Worker.Loop.Consume();
-                Readings.Add((dpwa.Progress!.Value, dpwa.Scale(Kind)));
+                Readings.Add((dpwa.Progress!.Value, dpwa.Worker.Loop.Scale(Kind, Mode)));
                 yield return dpwa.Progress.Value;
             }
         }

@@ -42,15 +42,15 @@ public class PacingTests
     }
 
     [Fact]
-    public void On_a_fast_link_the_workers_together_publish_two_percent_of_the_weights_per_step()
+    public void On_a_fast_link_the_workers_together_publish_about_five_percent_of_the_weights_per_step()
     {
         using var run = new NoisyQuadratic(4);
         run.Train(Steps);
 
         // A weight takes one to three bytes.
         double bytesPerStep = run.Workers.Sum(worker => worker.Decisions.SendRate) * NoisyQuadratic.StepTime.TotalSeconds;
-        Assert.InRange(bytesPerStep / (0.02 * NoisyQuadratic.Length), 1, 3);
-        Assert.All(run.Workers, worker => Assert.Equal(8, worker.Decisions.StepsPerVisit, 0.5));
+        Assert.InRange(bytesPerStep / (0.048 * NoisyQuadratic.Length), 1, 3);
+        Assert.All(run.Workers, worker => Assert.Equal(4, worker.Decisions.StepsPerVisit, 0.5));
     }
 
     [Theory]

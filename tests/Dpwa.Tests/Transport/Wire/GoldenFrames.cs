@@ -69,7 +69,7 @@ internal static class GoldenFrames
     public static ImmutableArray<GoldenFrame> All { get; } =
     [
         new("fetch", Asking, new FetchRequest(FetchPurpose.Copy, 4, new(64, 192)), [1, .. Bytes(4L), .. Bytes(64L), .. Bytes(192L), 0]),
-        new("snapshot", Published, new SnapshotMessage(InfoOf(Published), LedgerOf("snapshot")), [2, 4, 4, 0, 1, 0, 0], SnapshotBody()),
+        new("snapshot", Published, new SnapshotMessage(InfoOf(Published), LedgerOf("snapshot")), [2, 4, 4, 0, 1, 0], SnapshotBody()),
         new("refusal", Answering with { Reason = RefusalReason.NotReady }, new RawMessage(MessageType.Refusal)),
         new("nothing-newer", Answering with { Reason = RefusalReason.NothingNewer }, new RawMessage(MessageType.Refusal)),
         new(
@@ -102,7 +102,7 @@ internal static class GoldenFrames
             "profile",
             Published,
             new ModelProfile(InfoOf(Published), LedgerOf("snapshot"), HasResidual: true, Size: 4, [2, .. new float[255]]),
-            [2, 4, 4, 0, 1, 0, 0, 1, .. Bytes(4.0), .. Bytes(2f), .. new byte[4 * 255]]),
+            [2, 4, 4, 0, 1, 0, 1, .. Bytes(4.0), .. Bytes(2f), .. new byte[4 * 255]]),
         new("blocks-request", Asking, new BlocksRequest(4, IsResidual: true, First: 0, End: 1, Bytes: 100), [.. Bytes(4L), 1, 0, 1, 100]),
         new("blocks", Answering, new RawMessage(MessageType.Blocks), Body: [0]),
         new("address-request", Asking, new AddressRequest(0x3132333435363738), Bytes(0x3132333435363738)),
@@ -152,8 +152,8 @@ internal static class GoldenFrames
     private static byte[] LedgerBytes(byte first, byte second)
     {
         byte[] plan = [2, 1, 1, .. Bytes(50_000L), .. Bytes(2.0), .. Bytes(0L), 0xA0, 0x8D, 0x06, 50, 0x90, 0x03, .. Bytes(7L), 0, 0];
-        byte[] tallies = [.. Varint(50 * first), 0, 0x80, 0x32, first, .. Bytes(2.25), .. Bytes(0.5), 0, 0, 0, 0];
-        return [2, first, second, 0, 1, 0x53, .. plan, .. Varint(50 * first), .. Varint(50 * second), .. new byte[30], .. tallies];
+        byte[] tallies = [.. Varint(50 * first), 0, 0x80, 0x32, first, .. Bytes(2.25), 0, 0, 0, 0];
+        return [2, first, second, 0, 1, .. plan, .. Varint(50 * first), .. Varint(50 * second), .. new byte[30], .. tallies];
 
         static byte[] Varint(int value) => value < 0x80 ? [(byte)value] : [(byte)(value | 0x80), (byte)(value >> 7)];
     }
@@ -167,8 +167,7 @@ internal static class GoldenFrames
             return ledger;
         ledger.Begin(new(Terms, Total: 100_000, WorldSize: 2, Batch: 50, Chunk: 400, Seed: 7), creator: 0);
         (ledger.Cursors[0], ledger.Cursors[1]) = (50 * ledger.Steps[0], 50 * ledger.Steps[1]);
-        ledger.Tallies[0] = new(ledger.Cursors[0], Tokens: 6400, LossSteps: ledger.Steps[0], LossSum: 2.25, LossVariance: 0.5);
-        ledger.Factor = new(Level: 3, Barred: 2, IsUnstable: true);
+        ledger.Tallies[0] = new(ledger.Cursors[0], Tokens: 6400, LossSteps: ledger.Steps[0], LossSum: 2.25);
         return ledger;
     }
 

@@ -1,0 +1,53 @@
+"""Draws the usual recipe at every learning rate, for one process and for four workers."""
+import statistics
+import sys
+from pathlib import Path
+
+import catalog
+from results import results_of
+from training import ALONE, DPWA
+
+sys.path.append(str(Path(__file__).resolve().parents[1]))
+from chart import Axes, Chart
+
+TITLE = "One recipe at every learning rate"
+SUBTITLE = "LoRA with an accumulation of 4, on the same samples. Medians and ranges of three seeds."
+
+# The rule, its label, its color, and the shift that keeps equal results from hiding each other.
+LINES = [(ALONE, "one process", "soft", -0.04), (DPWA, "four workers with Dpwa", "blue", 0.04)]
+
+
+def draw_panel(chart, left, recipe, data, heading, figure, ticks, label):
+    rates = catalog.RATES[recipe.task]
+    axes = Axes(chart, left, 150, left + 390, 420, len(rates), (ticks[0], ticks[-1]))
+    middle = axes.x(len(rates) / 2)
+    chart.text(middle, 132, heading, size=15, anchor="middle", weight=600)
+    chart.text(middle, 466, "learning rate", "soft", 13, "middle")
+    axes.y_ticks(ticks, label)
+    axes.x_ticks([i + 0.5 for i in range(len(rates))], lambda x: f"{rates[int(x)]:g}")
+
+    for rule, _, colour, shift in LINES:
+        medians = []
+        for i, rate in enumerate(rates):
+            x = i + 0.5 + shift
+            values = [getattr(one, figure) for one in results_of(recipe.but(rate=rate).under(rule), data, seeds=3)]
+            axes.line([(x, min(values)), (x, max(values))], colour, width=6, opacity=0.3)
+            medians.append((x, statistics.median(values)))
+        axes.line(medians, colour, width=2.5)
+        for x, y in axes.at(medians):
+            chart.dot(x, y, colour)
+
+
+def draw(data, path):
+    chart = Chart(960, 486, f"{TITLE}. {SUBTITLE}")
+    chart.text(24, 36, TITLE, size=19, weight=600)
+    chart.text(24, 59, SUBTITLE, "soft", 15)
+    for place, (_, words, colour, _) in enumerate(LINES):
+        chart.dot(30 + 140 * place, 88, colour)
+        chart.text(42 + 140 * place, 93, words)
+
+    llama, bert = catalog.USUAL
+    draw_panel(chart, 64, llama, data, "Llama: test loss (lower is better)", "loss", [2.5, 3, 3.5, 4, 4.5], "{:.1f}".format)
+    draw_panel(chart, 546, bert, data, "Small BERT: test accuracy (higher is better)", "accuracy", [0, 0.2, 0.4, 0.6, 0.8],
+               lambda accuracy: f"{100 * accuracy:.0f} %")
+    chart.save(path)

@@ -1,0 +1,115 @@
+"""Estimates the gradient norm and the token count of the recipe's batch, in a worker that trains on only a part of it.
+
+Clipping and the mean over tokens are not linear, so applying them to each part would change the objective. The worker's last steps
+therefore stand in for the other parts. All values stay on their device, because reading one would make the step wait for the GPU.
+"""
+from __future__ import annotations
+
+import math
+from collections import deque
+from collections.abc import Iterable
+from typing import Callable
+
+import torch
+from torch import Tensor
+
+from ..adapters._shards import is_distributed
+
+# A limit that clips nothing. With infinity, a norm that has overflowed would turn finite gradients into NaN.
+NO_LIMIT = torch.finfo(torch.float32).max
+
+# The token count is the mean over this many batches of the recipe, so that it hardly depends on the current part.
+COUNTED_BATCHES = 16
+
+
+def scale_gradients(parameters: Iterable[Tensor], factor: Tensor | float) -> None:
+    """Multiplies the gradients in place. They may be sharded, or on several devices."""
+    groups: dict[tuple[torch.device, torch.dtype], list[Tensor]] = {}
+    for parameter in parameters:
+        if parameter.grad is not None:
+            gradient = parameter.grad.detach()
+            if is_distributed(gradient):
+                gradient = gradient.to_local()
+            groups.setdefault((gradient.device, gradient.dtype), []).append(gradient)
+
+    for (device, _), gradients in groups.items():
+        torch._foreach_mul_(gradients, factor.to(device) if isinstance(factor, Tensor) else factor)
+
+
+class WholeBatchClipping:
+    """Clips by the norm of the whole batch, which it estimates as √(mean of the last ``split`` squared norms / ``split``).
+
+    Clipping by a part's own norm would cut the large gradients of rare samples, which the whole batch dilutes. The estimate is exact
+    if the gradients of the parts are orthogonal, as noise is, and too low by √``split`` if they are equal.
+
+    Args:
+        model: The model that is trained. The gradients of other models are clipped as usual.
+        split: The number of parts of a batch.
+    """
+
+    def __init__(self, model: torch.nn.Module, split: int) -> None:
+        self._parameters = set(model.parameters())
+        self._split = split
+        # A program may clip several groups of parameters, and also read a norm by clipping at infinity. Each has its own history.
+        self._squares: dict[tuple[int, bool], deque[Tensor]] = {}
+
+    def clip(self, clip_grad_norm: Callable[..., Tensor], parameters: Tensor | Iterable[Tensor], max_norm: float,
+             *arguments: object, **options: object) -> Tensor:
+        """Takes the place of ``torch.nn.utils.clip_grad_norm_``, which is the first argument. Returns the estimated norm."""
+        group = [parameters] if isinstance(parameters, Tensor) else list(parameters)
+        with_gradients = [one for one in group if one.grad is not None]
+        if self._parameters.isdisjoint(with_gradients):
+            return clip_grad_norm(group, max_norm, *arguments, **options)
+
+        own_norm = clip_grad_norm(group, NO_LIMIT, *arguments, **options)
+        if is_distributed(own_norm):
+            own_norm = own_norm.full_tensor()
+        is_clipped = math.isfinite(max_norm)
+        squares = self._squares.setdefault((id(group[0]), is_clipped), deque(maxlen=self._split))
+        norm = self._estimate(squares, own_norm.float())
+        if is_clipped:
+            scale_gradients(with_gradients, (max_norm / (norm + 1e-6)).clamp(max=1))
+        return norm
+
+    def _estimate(self, squares: deque[Tensor], own_norm: Tensor) -> Tensor:
+        # In float16, some steps overflow and are skipped. Their norms must not reach the following steps.
+        square = own_norm.square()
+        is_finite = square.isfinite()
+        squares.append(torch.where(is_finite, square, math.nan))
+        estimate = (torch.stack(list(squares)).nanmean() / self._split).sqrt()
+        return torch.where(is_finite, estimate, own_norm)
+
+
+class WholeBatchTokens:
+    """Gives every token the same weight, in the gradient and in the logged loss.
+
+    If each part were divided by its own count, a token of a short answer would weigh more than a token of a long one.
+
+    Args:
+        split: The number of parts of a batch.
+    """
+
+    def __init__(self, split: int) -> None:
+        self._split = split
+        self._counts: deque[Tensor] = deque(maxlen=COUNTED_BATCHES * split)
+        self._loss_sums: deque[Tensor] = deque(maxlen=split)
+        self._loss_counts: deque[Tensor] = deque(maxlen=split)
+
+    def count(self, own_count: Tensor | int) -> Tensor | int:
+        """Records the tokens of the next part, and returns those of a whole batch: at least 1, with the same type and shape."""
+        self._counts.append(torch.as_tensor(own_count))
+        total = torch.stack(list(self._counts)).sum(0)
+        self._whole_count = (total * self._split // len(self._counts)).clamp(min=1)
+        return self._whole_count if isinstance(own_count, Tensor) else int(self._whole_count)
+
+    def mean_loss(self, loss: Tensor) -> Tensor:
+        """Returns the loss per token of the last ``split`` parts, or NaN if they have no tokens.
+
+        Args:
+            loss: The loss of the current part, which has been divided by the result of :meth:`count`. It grows with the length of
+                the part, so a log of it would be much noisier than that of one process.
+        """
+        # With DataParallel, a count has one equal element for each device.
+        self._loss_sums.append(loss * self._whole_count.float().mean())
+        self._loss_counts.append(self._counts[-1].float().mean())
+        return torch.stack(list(self._loss_sums)).sum() / torch.stack(list(self._loss_counts)).sum()

@@ -1,0 +1,201 @@
+"""A divided batch keeps the recipe's objective: its clipping, and its mean over tokens."""
+import math
+import unittest
+
+import torch
+from devices import DEVICE, GPU
+from teams import InFolder, needs
+from torch import nn
+from torch.utils.data import DataLoader, SequentialSampler
+
+import dpwa
+from dpwa.integrations.whole_batch import WholeBatchClipping, WholeBatchTokens
+
+SPLIT, SAMPLES = 4, 192
+
+
+class Estimates(unittest.TestCase):
+    def setUp(self):
+        self.net = nn.Linear(1, 1).to(DEVICE)
+        self.clipping = WholeBatchClipping(self.net, SPLIT)
+
+    def clip(self, gradient, parameter=None, max_norm=1):
+        """Returns the reported norm and the clipped gradient."""
+        parameter = self.net.weight if parameter is None else parameter
+        parameter.grad = torch.full_like(parameter, gradient)
+        norm = self.clipping.clip(nn.utils.clip_grad_norm_, iter([parameter]), max_norm)
+        return round(norm.item(), 4), round(parameter.grad.item(), 4)
+
+    def test_a_rare_gradient_is_clipped_as_much_as_its_whole_batch(self):
+        for gradient, expected in (3, (0.75, 3)), (8, (2, 4)):
+            for _ in range(SPLIT - 1):
+                self.clip(0)
+            self.assertEqual(expected, self.clip(gradient))
+
+    def test_an_overflow_is_reported_and_does_not_reach_the_next_step(self):
+        for bad in math.inf, math.nan:
+            self.assertFalse(math.isfinite(self.clip(bad)[0]))
+            self.assertEqual((2, 2), self.clip(4))
+
+    def test_other_groups_other_models_and_a_mere_reading_do_not_change_the_estimate(self):
+        self.assertEqual((50, 2), self.clip(100, self.net.bias))
+        self.assertEqual((100, 1), self.clip(100, nn.Linear(1, 1).weight))
+        self.assertEqual((50, 100), self.clip(100, max_norm=math.inf))
+        self.assertEqual((2, 2), self.clip(4))
+
+    def test_a_part_without_tokens_does_not_divide_by_zero(self):
+        tokens = WholeBatchTokens(SPLIT)
+        self.assertEqual([1, 12, 8], [tokens.count(count) for count in (0, 6, 0)])
+
+    @unittest.skipUnless(GPU, "needs DPWA_TEST_DEVICE=simulated")
+    def test_no_estimate_waits_for_the_gpu(self):
+        tokens = WholeBatchTokens(SPLIT)
+        count = torch.tensor(5, device=DEVICE)
+        self.net.weight.grad = torch.ones_like(self.net.weight)
+        before = GPU.synchronizations
+        for _ in range(2 * SPLIT):
+            self.clipping.clip(nn.utils.clip_grad_norm_, self.net.parameters(), 1)
+            loss = tokens.mean_loss(10 / tokens.count(count))
+        self.assertEqual(before, GPU.synchronizations)
+        self.assertAlmostEqual(2, loss.item())
+
+
+class Probe(nn.Module):
+    """Has a weight for each of four kinds of sample, and records their gradients and the batches of each step.
+
+    A token has the gradient 1 for the weight of its kind, and its kind as the loss. So any four successive samples form the same batch.
+    """
+
+    def __init__(self):
+        super().__init__()
+        self.weight = nn.Parameter(torch.ones(SPLIT))
+        self.gradients = []
+        self.batches = [0]
+
+    def forward(self, kind, labels, **options):
+        self.batches[-1] += 1
+        per_token = (self.weight - self.weight.detach())[kind] + kind
+        return {"loss": (per_token * (labels != -100).sum()).sum() / options.get("num_items_in_batch", 1)}
+
+    def create_optimizer(self):
+        optimizer = torch.optim.SGD(self.parameters(), 1e-4)
+        optimizer.register_step_post_hook(self._stepped)
+        return optimizer
+
+    def _stepped(self, *_):
+        self.gradients.append(self.weight.grad.clone())
+        self.batches.append(0)
+
+    def late_gradient(self):
+        return torch.stack(self.gradients[-4 * SPLIT:]).mean(0).tolist()
+
+
+def samples():
+    """Three short samples and a long one take turns."""
+    batch = [{"kind": kind, "labels": torch.zeros(tokens, dtype=torch.long)} for kind, tokens in enumerate([1, 1, 1, 13])]
+    return batch * (SAMPLES // SPLIT)
+
+
+def with_trainer(_, options):
+    from transformers import Trainer, TrainerCallback, TrainingArguments
+
+    from dpwa.transformers import prepare_trainer
+
+    class Program(Trainer):
+        def __init__(self, *arguments, **named):
+            super().__init__(*arguments, **named)
+            self.copy = self.args.gradient_accumulation_steps
+
+        def _get_train_sampler(self, *_):
+            return SequentialSampler(self.train_dataset)
+
+        def compute_loss(self, model, inputs, num_items_in_batch=None):
+            divisors = {"tokens": num_items_in_batch, "a copy": self.copy, "args": self.args.gradient_accumulation_steps, "nothing": 1}
+            return model(**inputs, num_items_in_batch=divisors[options.get("divisor", "tokens")])["loss"]
+
+    class Grow(TrainerCallback):
+        def on_epoch_end(self, args, *_, **__):
+            args.gradient_accumulation_steps = options.get("later", SPLIT)
+
+    dpwa.init()
+    net = Probe()
+    args = TrainingArguments("out", use_cpu=True, disable_tqdm=True, save_strategy="no", report_to="none", logging_steps=1, num_train_epochs=2,
+                             per_device_train_batch_size=1, gradient_accumulation_steps=SPLIT, max_grad_norm=options.get("max_norm", 0))
+    trainer = Program(net, args, train_dataset=samples(), callbacks=[Grow()], optimizers=(net.create_optimizer(), None))
+    prepare_trainer(trainer).train()
+    return {"gradient": net.late_gradient(), "batches": net.batches, "log": trainer.state.log_history[-10:-2]}
+
+
+def with_lightning(_, options):
+    import lightning as L
+
+    from dpwa.lightning import DpwaStrategy
+
+    class Module(L.LightningModule):
+        def __init__(self):
+            super().__init__()
+            self.net = net
+
+        def training_step(self, batch):
+            return self.net(**batch, num_items_in_batch=4)["loss"]
+
+        def on_train_epoch_end(self):
+            trainer.accumulate_grad_batches = options.get("later", SPLIT)
+
+        def configure_optimizers(self):
+            return net.create_optimizer()
+
+    net = Probe()
+    clip = nn.utils.clip_grad_norm_
+    trainer = L.Trainer(strategy=DpwaStrategy(), accelerator="cpu", max_epochs=2, accumulate_grad_batches=SPLIT, barebones=True,
+                        gradient_clip_val=options.get("max_norm"), gradient_clip_algorithm=options.get("algorithm"))
+    trainer.fit(Module(), DataLoader(samples()))
+    assert nn.utils.clip_grad_norm_ is clip
+    return {"gradient": net.late_gradient(), "batches": net.batches}
+
+
+# The gradient of a whole batch in one process, with the mean over its 16 tokens.
+GRADIENT = torch.tensor([1, 1, 1, 13]) / 16
+
+
+class ObjectiveCases:
+    def train(self, **options):
+        """Runs one of four workers, so that the result does not depend on timing."""
+        result, = self.team(1, world_size=SPLIT, settings="timeout_ms: 300\n").run(type(self).program, options)
+        return result
+
+    def assert_gradient(self, expected, result):
+        self.assertEqual(1, result["batches"][0])
+        torch.testing.assert_close(torch.tensor(result["gradient"]), expected)
+
+    def test_clipping_keeps_the_direction_of_the_whole_gradient(self):
+        self.assert_gradient(GRADIENT * 0.5 / GRADIENT.norm(), self.train(max_norm=0.5))
+
+    def test_an_accumulation_that_the_program_changes_is_divided_too(self):
+        result = self.train(later=2 * SPLIT)
+        self.assert_gradient(GRADIENT, result)
+        self.assertEqual(2, result["batches"][-5])
+
+
+@needs("transformers", "accelerate")
+class Trainer(ObjectiveCases, InFolder):
+    program = with_trainer
+
+    def test_all_tokens_weigh_the_same_and_the_log_is_that_of_one_process(self):
+        result = self.train(max_norm=1)
+        self.assert_gradient(GRADIENT, result)
+        self.assertEqual({(2.625, 0.82)}, {(round(entry["loss"], 3), round(entry["grad_norm"], 3)) for entry in result["log"]})
+
+    def test_a_loss_that_the_program_divides_itself_has_the_gradient_of_one_process(self):
+        for divisor, scale in ("a copy", 4), ("args", 4), ("nothing", 16):
+            with self.subTest(divisor):
+                self.assert_gradient(scale * GRADIENT, self.train(divisor=divisor))
+
+
+@needs("lightning")
+class Lightning(ObjectiveCases, InFolder):
+    program = with_lightning
+
+    def test_clipping_by_value_keeps_the_accumulation(self):
+        result = self.train(max_norm=0.5, algorithm="value")
+        torch.testing.assert_close(torch.tensor(result["gradient"]), GRADIENT.clamp(max=0.5))
