@@ -47,7 +47,7 @@ def draw(data, path):
         chart.text(42 + 140 * place, 93, words)
 
     llama, bert = catalog.USUAL
-    draw_panel(chart, 64, llama, data, "Llama: test loss (lower is better)", "loss", [2.5, 3, 3.5, 4, 4.5], "{:.1f}".format)
+    draw_panel(chart, 64, llama, data, "Llama: test loss (lower is better)", "loss", [2.5, 3, 3.5, 4, 4.5, 5], "{:.1f}".format)
     draw_panel(chart, 546, bert, data, "Small BERT: test accuracy (higher is better)", "accuracy", [0, 0.2, 0.4, 0.6, 0.8],
                lambda accuracy: f"{100 * accuracy:.0f} %")
     chart.save(path)

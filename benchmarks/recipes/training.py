@@ -1,6 +1,5 @@
 """Trains a recipe in one process, as DDP would, or on simulated workers with Dpwa's engine."""
 import dataclasses
-import functools
 import itertools
 import math
 
@@ -56,9 +55,14 @@ class Learner:
         self.model = task.create_model()
         self.parameters = [one for one in self.model.parameters() if one.requires_grad]
         self.optimizer = task.create_optimizer(self.parameters, recipe.rate)
-        self.clip = torch.nn.utils.clip_grad_norm_
-        if split > 1:  # as in the Trainer and Lightning
-            self.clip = functools.partial(WholeBatchClipping(self.model, split).clip, self.clip)
+        self.clipping = WholeBatchClipping(self.model, split) if split > 1 else None  # as in the Trainer and Lightning
+
+    def clip(self):
+        if self.clipping:
+            self.clipping.begin_step()
+            self.clipping.clip(torch.nn.utils.clip_grad_norm_, self.parameters, 1, foreach=True)
+        else:
+            torch.nn.utils.clip_grad_norm_(self.parameters, 1, foreach=True)
 
     def step(self, progress, batches):
         """Takes one step on several batches. No model has BatchNorm, so that equals accumulation, and an all-reduce."""
@@ -66,7 +70,7 @@ class Learner:
         loss = self.task.loss(self.model, *(one[rows] for one in self.task.train))
         loss.backward()
         if self.recipe.clips:
-            self.clip(self.parameters, 1, foreach=True)
+            self.clip()
         for group in self.optimizer.param_groups:
             group["lr"] = self.recipe.rate_at(progress)
         self.optimizer.step()

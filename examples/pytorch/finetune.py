@@ -23,7 +23,9 @@ parser.add_argument("--model", default=MODEL, help="a name on the Hugging Face H
 parser.add_argument("--data", default=DATA, help="a URL or a folder with train.csv and test.csv, whose columns are text and category")
 parser.add_argument("--lora", action="store_true", help="train only low-rank adapters and the classifier")
 parser.add_argument("--epochs", type=float, default=3)
+parser.add_argument("--lr", type=float, help="the learning rate; default: 4e-4, or 1e-3 with --lora")
 options = parser.parse_args()
+default_lr = 1e-3 if options.lora else 4e-4
 set_seed(42)
 
 try:
@@ -40,7 +42,7 @@ if options.lora:
     model = get_peft_model(model, LoraConfig(task_type="SEQ_CLS", r=16, lora_alpha=32, target_modules="all-linear"))
 
 args = TrainingArguments("out", num_train_epochs=options.epochs, per_device_train_batch_size=32, train_sampling_strategy="group_by_length",
-                         learning_rate=1e-3 if options.lora else 4e-4, warmup_steps=50, logging_steps=100, save_strategy="no")
+                         learning_rate=options.lr or default_lr, warmup_steps=50, logging_steps=100, save_strategy="no")
 trainer = Trainer(model, args, train_dataset=data["train"], eval_dataset=data["test"], processing_class=tokenizer,
                   compute_metrics=lambda result: {"accuracy": (result.predictions.argmax(-1) == result.label_ids).mean()})
 

@@ -169,11 +169,12 @@ class Join(unittest.TestCase):
                 self.addCleanup(dpwa.Training(net, optimizers[-1], math.inf, name=name, config_file=config).close)
             optimizers[0].register_step_pre_hook(lambda optimizer, *_: factors.append(optimizer.param_groups[0]["lr"] / 1e-3))
 
-            # Without a plan, the ramp ends at step 3,000.
-            while len(factors) < 3200 or (factors[-1] < 1.41 and len(factors) < 10 ** 5):
+            # Without a plan, the ramp ends at step 2,000.
+            while len(factors) < 2200 or (factors[-1] < 1.41 and len(factors) < 10 ** 5):
                 for optimizer in optimizers:
                     optimizer.step()
-        self.assertEqual({1}, set(factors[:900]))
+        self.assertEqual(1, factors[0])
+        self.assertLess(max(factors[:1000]), 1.21)
         self.assertAlmostEqual(math.sqrt(2), max(factors), delta=0.005)
 
 

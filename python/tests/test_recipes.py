@@ -311,7 +311,7 @@ class Optimizers(unittest.TestCase):
         def decay(method, split, config):
             def create_worker(worker):
                 net = nn.ParameterList([torch.ones(4096)])
-                optimizer = torch.optim.AdamW(net.parameters(), 0.002, weight_decay=0.1)
+                optimizer = torch.optim.AdamW(net.parameters(), 0.002, weight_decay=0.02)
                 worker.scale_lr(optimizer, ddp_ranks=split)
 
                 def step():
@@ -324,7 +324,7 @@ class Optimizers(unittest.TestCase):
         for method in "sparse", "ad-psgd":
             for split, config in (1, None), (1, "lr_factor: 1"), (2, None):
                 with self.subTest(method, split=split, config=config):
-                    self.assertAlmostEqual(1, decay(method, split, config) / (800 * 0.002 * 0.1), delta=0.2)
+                    self.assertAlmostEqual(1, decay(method, split, config) / (800 * 0.002 * 0.02), delta=0.2)
 
     def test_four_simulated_workers_beat_three_quarters_of_the_steps_of_one_process_with_the_factor_for_a_cautious_rate(self):
         def loss_after(steps, method, is_scaled=True):

@@ -6,10 +6,11 @@ import torch
 from devices import DEVICE, GPU
 from teams import InFolder, needs
 from torch import nn
+from torch.nn.utils import clip_grad_norm_
 from torch.utils.data import DataLoader, SequentialSampler
 
 import dpwa
-from dpwa.integrations.whole_batch import WholeBatchClipping, WholeBatchTokens
+from dpwa.integrations.whole_batch import WholeBatchClipping, WholeBatchTokens, scale_gradients
 
 SPLIT, SAMPLES = 4, 192
 
@@ -23,6 +24,7 @@ class Estimates(unittest.TestCase):
         """Returns the reported norm and the clipped gradient."""
         parameter = self.net.weight if parameter is None else parameter
         parameter.grad = torch.full_like(parameter, gradient)
+        self.clipping.begin_step()
         norm = self.clipping.clip(nn.utils.clip_grad_norm_, iter([parameter]), max_norm)
         return round(norm.item(), 4), round(parameter.grad.item(), 4)
 
@@ -47,6 +49,17 @@ class Estimates(unittest.TestCase):
         tokens = WholeBatchTokens(SPLIT)
         self.assertEqual([1, 12, 8], [tokens.count(count) for count in (0, 6, 0)])
 
+    def test_a_loss_that_is_not_finite_is_left_out_of_the_log(self):
+        tokens = WholeBatchTokens(SPLIT)
+        logged = [tokens.mean_loss(torch.tensor(total / tokens.count(2))).item() for total in (2, math.nan, 6)]
+        self.assertEqual([1, 1, 2], logged)
+
+    def test_sparse_gradients_are_scaled(self):
+        table = nn.Embedding(2, 1, sparse=True)
+        table(torch.tensor(1)).backward()
+        scale_gradients(table.parameters(), 4)
+        self.assertEqual([[0], [4]], table.weight.grad.to_dense().tolist())
+
     @unittest.skipUnless(GPU, "needs DPWA_TEST_DEVICE=simulated")
     def test_no_estimate_waits_for_the_gpu(self):
         tokens = WholeBatchTokens(SPLIT)
@@ -54,6 +67,7 @@ class Estimates(unittest.TestCase):
         self.net.weight.grad = torch.ones_like(self.net.weight)
         before = GPU.synchronizations
         for _ in range(2 * SPLIT):
+            self.clipping.begin_step()
             self.clipping.clip(nn.utils.clip_grad_norm_, self.net.parameters(), 1)
             loss = tokens.mean_loss(10 / tokens.count(count))
         self.assertEqual(before, GPU.synchronizations)
@@ -96,6 +110,11 @@ def samples():
     return batch * (SAMPLES // SPLIT)
 
 
+def clip_by_hand(net, options):
+    for max_norm in options.get("by_hand", ()):
+        clip_grad_norm_(net.parameters(), max_norm)
+
+
 def with_trainer(_, options):
     from transformers import Trainer, TrainerCallback, TrainingArguments
 
@@ -110,8 +129,15 @@ def with_trainer(_, options):
             return SequentialSampler(self.train_dataset)
 
         def compute_loss(self, model, inputs, num_items_in_batch=None):
-            divisors = {"tokens": num_items_in_batch, "a copy": self.copy, "args": self.args.gradient_accumulation_steps, "nothing": 1}
-            return model(**inputs, num_items_in_batch=divisors[options.get("divisor", "tokens")])["loss"]
+            if "divisor" not in options:
+                return super().compute_loss(model, inputs, num_items_in_batch=num_items_in_batch)
+            divisors = {"a copy": self.copy, "args": self.args.gradient_accumulation_steps, "nothing": 1}
+            return model(**inputs)["loss"] / divisors[options["divisor"]]
+
+        def training_step(self, *arguments):
+            loss = super().training_step(*arguments)
+            clip_by_hand(net, options)
+            return loss
 
     class Grow(TrainerCallback):
         def on_epoch_end(self, args, *_, **__):
@@ -138,6 +164,9 @@ def with_lightning(_, options):
 
         def training_step(self, batch):
             return self.net(**batch, num_items_in_batch=4)["loss"]
+
+        def on_before_optimizer_step(self, optimizer):
+            clip_by_hand(net, options)
 
         def on_train_epoch_end(self):
             trainer.accumulate_grad_batches = options.get("later", SPLIT)
@@ -171,6 +200,9 @@ class ObjectiveCases:
     def test_clipping_keeps_the_direction_of_the_whole_gradient(self):
         self.assert_gradient(GRADIENT * 0.5 / GRADIENT.norm(), self.train(max_norm=0.5))
 
+    def test_a_program_that_reads_the_norm_and_clips_by_itself_keeps_that_direction_too(self):
+        self.assert_gradient(GRADIENT * 0.5 / GRADIENT.norm(), self.train(by_hand=[1e9, 0.5]))
+
     def test_an_accumulation_that_the_program_changes_is_divided_too(self):
         result = self.train(later=2 * SPLIT)
         self.assert_gradient(GRADIENT, result)
@@ -189,7 +221,9 @@ class Trainer(ObjectiveCases, InFolder):
     def test_a_loss_that_the_program_divides_itself_has_the_gradient_of_one_process(self):
         for divisor, scale in ("a copy", 4), ("args", 4), ("nothing", 16):
             with self.subTest(divisor):
-                self.assert_gradient(scale * GRADIENT, self.train(divisor=divisor))
+                result = self.train(divisor=divisor)
+                self.assert_gradient(scale * GRADIENT, result)
+                self.assertEqual({scale * 2.625}, {round(entry["loss"], 3) for entry in result["log"]})
 
 
 @needs("lightning")

@@ -40,8 +40,8 @@ internal static class MethodFactory
     }
 
     /// <summary>Creates the receiving half of sparse gossip, for a relay.</summary>
-    /// <remarks>It does not know the model yet, so it allows for the rare visits of a large one.</remarks>
-    public static AnchorFollower CreateFollower(WorkerContext context) => new(context, new SparseGossip(modelSize: long.MaxValue));
+    /// <remarks>It does not know the model yet, so its filter adapts as quickly as that of the workers of a small one.</remarks>
+    public static AnchorFollower CreateFollower(WorkerContext context) => new(context, new SparseGossip(modelSize: 0));
 
     /// <summary>Returns true if the method may read the snapshots of peers on the same machine from their memory.</summary>
     public static bool ReadsSharedMemory(DpwaOptions options, ParameterLayout layout) => options.Method switch

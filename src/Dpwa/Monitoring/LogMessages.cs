@@ -607,8 +607,8 @@ internal static partial class LogMessages
         202,
         LogLevel.Information,
         "Each worker takes fewer steps than the recipe. If your rate is cautious (a tenth of the best or less), "
-            + "--lr-factor {Factor:0.#} makes up for that.")]
-    public static partial void CautiousFactor(this ILogger logger, double factor);
+            + "--lr-factor {Factor:0.#} makes up for that{Remark}.")]
+    public static partial void CautiousFactor(this ILogger logger, double factor, string remark);
 
     [LoggerMessage(
         203,

@@ -1,7 +1,9 @@
 """Decides into how many parts the workers divide a gradient accumulation. docs/concepts/recipes.md lists the cases that keep it."""
 from __future__ import annotations
 
-from contextlib import AbstractContextManager
+import contextlib
+import sys
+from types import ModuleType
 
 import torch
 
@@ -18,6 +20,7 @@ class DividedBatch:
         split: The number of parts.
         part: The accumulation of one part.
         tokens: The estimate of the tokens in a whole batch.
+        clipping: The estimate of its gradient norm.
     """
 
     def __init__(self, model: torch.nn.Module, accumulation: int, split: int) -> None:
@@ -30,16 +33,20 @@ class DividedBatch:
         if accumulation != self.whole:
             self._divide(accumulation)
 
-    def patch_clipping(self) -> AbstractContextManager[None]:
-        """Clips by the norm of the whole batch within a block. The Trainer, Lightning and most hooks all call this function."""
-        return wrapped(torch.nn.utils, "clip_grad_norm_", lambda *arguments, **options: self._clipping.clip(*arguments, **options))
+    def patch_clipping(self, patches: contextlib.ExitStack) -> None:
+        """Replaces ``clip_grad_norm_`` until ``patches`` is closed: in PyTorch, and in each module that has imported it by name."""
+        original = torch.nn.utils.clip_grad_norm_
+        for module in list(sys.modules.values()):
+            # A lazy module has its own class, and would load if its members were read.
+            if type(module) is ModuleType and vars(module).get("clip_grad_norm_") is original:
+                patches.enter_context(wrapped(module, "clip_grad_norm_", lambda *args, **kwargs: self.clipping.clip(*args, **kwargs)))
 
     def _divide(self, accumulation: int) -> None:
         self.whole = accumulation
         self.split = choose_split(accumulation, self._planned_split)
         self.part = accumulation // self.split
         self.tokens = WholeBatchTokens(self.split)
-        self._clipping = WholeBatchClipping(self._model, self.split)
+        self.clipping = WholeBatchClipping(self._model, self.split)
 
 
 def choose_split(accumulation: int, workers: float) -> int:

@@ -95,7 +95,7 @@ class RunLoops:
         patches.enter_context(wrapped(trainer._logger_connector, "log_metrics", self._log_metrics))
         if (split := self._training._feed.split) > 1:
             self._batch = DividedBatch(trainer.lightning_module, trainer.accumulate_grad_batches, split)
-            patches.enter_context(self._batch.patch_clipping())
+            self._batch.patch_clipping(patches)
             optimization = self._loop.automatic_optimization
             patches.enter_context(wrapped(optimization, "_make_zero_grad_fn", lambda make, index, one: make(index - self._skipped, one)))
             patches.enter_context(wrapped(trainer.strategy, "backward", self._backward))
@@ -162,6 +162,7 @@ class RunLoops:
         whole, ready = self._trainer.accumulate_grad_batches, self._loop.batch_progress.current.ready
         if ready % whole == 0:
             self._batch.follow(whole)
+            self._batch.clipping.begin_step()
             self._is_new_step = not self._session.is_mid_step
             self._skipped = max(0, min(whole, self._trainer.num_training_batches - ready) - self._batch.part)
             self._set_batches(ready + self._skipped, is_last=False)

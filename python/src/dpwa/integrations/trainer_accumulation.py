@@ -7,6 +7,7 @@ gradient of a whole batch, and is multiplied by the split.
 from __future__ import annotations
 
 import contextlib
+import functools
 import math
 from collections.abc import Iterator
 from typing import Any, Callable
@@ -26,12 +27,14 @@ class TrainerAccumulation:
         self._trainer = trainer
         self._batch = DividedBatch(trainer.model, trainer.args.gradient_accumulation_steps, split)
         self._tokens: WholeBatchTokens | None = None  #: None if the Trainer has not counted the tokens of the current step
+        self._is_mean_over_tokens = False
         self._shows_whole = False
 
         self._show(self._batch.part)
         patches.callback(lambda: self._show(self._batch.whole))
-        patches.enter_context(self._batch.patch_clipping())
+        self._batch.patch_clipping(patches)
         patches.enter_context(wrapped(trainer, "get_batch_samples", self._get_batch_samples))
+        patches.enter_context(replaced(Trainer, "compute_loss", self._watched(Trainer.compute_loss)))
         if hasattr(trainer, "_run_epoch"):  # older versions compute the steps of an epoch from the current accumulation
             patches.enter_context(wrapped(trainer, "_run_epoch", self._run_epoch))
 
@@ -55,6 +58,7 @@ class TrainerAccumulation:
         trainer = self._trainer
         split = self._batch.split
         with self.showing_whole(), contextlib.ExitStack() as patches:
+            patches.enter_context(replaced(self._batch.clipping, "missing_scale", split))  # a subclass may clip in this step
             # Newer versions divide the loss by this number, which is smaller in the last step of an epoch.
             if batches := getattr(trainer, "current_gradient_accumulation_steps", None):
                 patches.enter_context(replaced(trainer, "current_gradient_accumulation_steps", batches * split))
@@ -68,14 +72,26 @@ class TrainerAccumulation:
 
     def loss_to_log(self, loss: torch.Tensor) -> torch.Tensor:
         """Returns a loss that is comparable with that of one process, given the sum of the step's results of :meth:`train`."""
-        if self._tokens is None:
+        if self._tokens is None or not self._is_mean_over_tokens:
             return loss
         return self._tokens.mean_loss(loss / self._batch.split)
+
+    def _watched(self, compute_loss: Callable[..., Any]) -> Callable[..., Any]:
+        """Notes whether the token count reaches the model. A loss of the program's own may ignore it, and is logged as it is."""
+        @functools.wraps(compute_loss)
+        def watch(trainer: Trainer, *arguments: object, **options: object) -> Any:
+            if options.get("num_items_in_batch") is not None and trainer.compute_loss_func is None:
+                self._is_mean_over_tokens = trainer.model_accepts_loss_kwargs
+            return compute_loss(trainer, *arguments, **options)
+
+        return watch
 
     def _show(self, accumulation: int) -> None:
         self._trainer.args.gradient_accumulation_steps = accumulation
 
     def _get_batch_samples(self, get_batch_samples: Callable[..., Any], *arguments: object, **options: object) -> Any:
+        self._batch.clipping.begin_step()
+        self._is_mean_over_tokens = False
         batches, count = get_batch_samples(*arguments, **options)
         if count is None:
             self._tokens = None

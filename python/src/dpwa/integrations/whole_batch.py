@@ -6,14 +6,12 @@ therefore stand in for the other parts. All values stay on their device, because
 from __future__ import annotations
 
 import math
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Iterable
 from typing import Callable
 
 import torch
 from torch import Tensor
-
-from ..adapters._shards import is_distributed
 
 # A limit that clips nothing. With infinity, a norm that has overflowed would turn finite gradients into NaN.
 NO_LIMIT = torch.finfo(torch.float32).max
@@ -22,13 +20,14 @@ NO_LIMIT = torch.finfo(torch.float32).max
 COUNTED_BATCHES = 16
 
 
+@torch.no_grad()
 def scale_gradients(parameters: Iterable[Tensor], factor: Tensor | float) -> None:
     """Multiplies the gradients in place. They may be sharded, or on several devices."""
     groups: dict[tuple[torch.device, torch.dtype], list[Tensor]] = {}
     for parameter in parameters:
         if parameter.grad is not None:
-            gradient = parameter.grad.detach()
-            if is_distributed(gradient):
+            gradient = parameter.grad
+            if hasattr(gradient, "to_local"):  # a DTensor of FSDP2
                 gradient = gradient.to_local()
             groups.setdefault((gradient.device, gradient.dtype), []).append(gradient)
 
@@ -50,8 +49,13 @@ class WholeBatchClipping:
     def __init__(self, model: torch.nn.Module, split: int) -> None:
         self._parameters = set(model.parameters())
         self._split = split
-        # A program may clip several groups of parameters, and also read a norm by clipping at infinity. Each has its own history.
-        self._squares: dict[tuple[int, bool], deque[Tensor]] = {}
+        self.missing_scale = 1  #: the factor by which the gradients have yet to be multiplied in this step
+        # A step may clip several groups of parameters, clip one twice, or read a norm by clipping at infinity. Each call has its history.
+        self._calls: Counter[tuple[int, bool]] = Counter()
+        self._squares: dict[tuple[int, bool, int], deque[Tensor]] = {}
+
+    def begin_step(self) -> None:
+        self._calls.clear()
 
     def clip(self, clip_grad_norm: Callable[..., Tensor], parameters: Tensor | Iterable[Tensor], max_norm: float,
              *arguments: object, **options: object) -> Tensor:
@@ -62,11 +66,13 @@ class WholeBatchClipping:
             return clip_grad_norm(group, max_norm, *arguments, **options)
 
         own_norm = clip_grad_norm(group, NO_LIMIT, *arguments, **options)
-        if is_distributed(own_norm):
+        if hasattr(own_norm, "full_tensor"):
             own_norm = own_norm.full_tensor()
         is_clipped = math.isfinite(max_norm)
-        squares = self._squares.setdefault((id(group[0]), is_clipped), deque(maxlen=self._split))
-        norm = self._estimate(squares, own_norm.float())
+        call = (id(group[0]), is_clipped)
+        self._calls[call] += 1
+        squares = self._squares.setdefault((*call, self._calls[call]), deque(maxlen=self._split))
+        norm = self._estimate(squares, own_norm.float() * self.missing_scale)
         if is_clipped:
             scale_gradients(with_gradients, (max_norm / (norm + 1e-6)).clamp(max=1))
         return norm
@@ -103,13 +109,14 @@ class WholeBatchTokens:
         return self._whole_count if isinstance(own_count, Tensor) else int(self._whole_count)
 
     def mean_loss(self, loss: Tensor) -> Tensor:
-        """Returns the loss per token of the last ``split`` parts, or NaN if they have no tokens.
+        """Returns the loss per token of the last ``split`` parts that is finite, or NaN if they have no such tokens.
 
         Args:
             loss: The loss of the current part, which has been divided by the result of :meth:`count`. It grows with the length of
                 the part, so a log of it would be much noisier than that of one process.
         """
         # With DataParallel, a count has one equal element for each device.
-        self._loss_sums.append(loss * self._whole_count.float().mean())
-        self._loss_counts.append(self._counts[-1].float().mean())
+        is_finite = loss.isfinite()
+        self._loss_sums.append(torch.where(is_finite, loss * self._whole_count.float().mean(), 0))
+        self._loss_counts.append(torch.where(is_finite, self._counts[-1].float().mean(), 0))
         return torch.stack(list(self._loss_sums)).sum() / torch.stack(list(self._loss_counts)).sum()

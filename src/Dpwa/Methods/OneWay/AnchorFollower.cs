@@ -19,6 +19,9 @@ namespace Dpwa.Methods.OneWay;
 /// </remarks>
 internal sealed class AnchorFollower(WorkerContext context, OneWayMethod method)
 {
+    /// <summary>A worker's first packet may stand for this many steps: two cycles of the visits of a large model.</summary>
+    private const int StepsOfFirstPacket = 16;
+
     private readonly Lock _lock = new();
     private readonly Dictionary<ulong, (ushort Sequence, long Step)> _last = [];
     private readonly List<(Origin Origin, Frame Packet)> _held = [];
@@ -100,7 +103,7 @@ internal sealed class AnchorFollower(WorkerContext context, OneWayMethod method)
             _last[worker.Id] = (sequence, step);
 
             // A step can have several packets, so one that was lost may belong to this step.
-            var origin = new Origin(worker.Id, counter, step, isFirst ? step - 2 * method.VisitInterval : isNext ? last.Step : step + 1);
+            var origin = new Origin(worker.Id, counter, step, isFirst ? step - StepsOfFirstPacket : isNext ? last.Step : step + 1);
             if (_isIntact && !(_clock is null ? TryHold(origin, packet) : TryApply(origin, packet)))
                 Stop();
         }

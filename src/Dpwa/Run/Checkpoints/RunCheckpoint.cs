@@ -20,7 +20,8 @@ internal static class RunCheckpoint
 
     /// <summary>Returns the reason why a state is invalid, or null.</summary>
     public static string? ProblemOf(WorkerState state) =>
-        state.Problem() ?? (state.Run.Length > 0 && TryDecode(state.Run) is null ? "its run state is corrupted" : null);
+        state.Problem()
+        ?? (state.Run.Length > 0 && TryDecode(state.Run) is null ? "its run state is corrupted, or from another version of Dpwa" : null);
 
     /// <summary>Continues from a valid state.</summary>
     public static void Import(WorkerState state, ReplicaClock clock, RunEntry entry)

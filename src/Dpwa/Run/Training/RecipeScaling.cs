@@ -91,8 +91,10 @@ internal sealed class RecipeScaling(WorkerContext context, Heartbeats heartbeats
         context.Log.Visible.FactorPlan(factor, planned.Workers, DescribeRamp(factor, progress: 0));
 
         // The short last batch of an epoch can make the split a little less than a whole number.
-        if (planned.Workers > Math.Ceiling(planned.Split))
-            context.Log.Visible.CautiousFactor(planned.FactorForCautiousRate());
+        if (planned.Workers <= Math.Ceiling(planned.Split))
+            return;
+        double cautious = planned.FactorForCautiousRate();
+        context.Log.Visible.CautiousFactor(cautious, cautious == factor ? ", and is already the default here" : "");
     }
 
     private static string DescribeRamp(double factor, double progress) => Math.Round(factor, 2) > 1 && progress < ScalingRule.Ramp
