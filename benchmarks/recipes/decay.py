@@ -3,7 +3,7 @@
     python3 benchmarks/recipes/decay.py
 
 The weights start at 1, and their gradients are noise with the mean 0, so only the decay moves their mean. The table shows the logarithm of
-the final mean, divided by that of one process: 1 is right, and 2 is like twice the decay. It takes about a minute.
+the final mean, divided by that of one process: 1 is right, and 2 is like twice the decay. It takes a few minutes.
 """
 import math
 

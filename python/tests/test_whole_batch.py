@@ -1,6 +1,10 @@
 """A divided batch keeps the recipe's objective: its clipping, and its mean over tokens."""
+import contextlib
 import math
+import sys
 import unittest
+from types import ModuleType
+from unittest import mock
 
 import torch
 from devices import DEVICE, GPU
@@ -10,6 +14,7 @@ from torch.nn.utils import clip_grad_norm_
 from torch.utils.data import DataLoader, SequentialSampler
 
 import dpwa
+from dpwa.integrations.accumulation import DividedBatch
 from dpwa.integrations.whole_batch import WholeBatchClipping, WholeBatchTokens, scale_gradients
 
 SPLIT, SAMPLES = 4, 192
@@ -44,6 +49,15 @@ class Estimates(unittest.TestCase):
         self.assertEqual((100, 1), self.clip(100, nn.Linear(1, 1).weight))
         self.assertEqual((50, 100), self.clip(100, max_norm=math.inf))
         self.assertEqual((2, 2), self.clip(4))
+
+    def test_a_module_that_is_imported_during_the_training_gets_pytorchs_clipping_back(self):
+        original = nn.utils.clip_grad_norm_
+        late = ModuleType("late")
+        with mock.patch.dict(sys.modules, late=late), contextlib.ExitStack() as patches:
+            DividedBatch(self.net, SPLIT, SPLIT).patch_clipping(patches)
+            late.clip_grad_norm_ = nn.utils.clip_grad_norm_
+            self.assertIsNot(original, late.clip_grad_norm_)
+        self.assertIs(original, late.clip_grad_norm_)
 
     def test_a_part_without_tokens_does_not_divide_by_zero(self):
         tokens = WholeBatchTokens(SPLIT)

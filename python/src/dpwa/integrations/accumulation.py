@@ -2,12 +2,13 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import sys
 from types import ModuleType
+from typing import Any
 
 import torch
 
-from .._patches.members import wrapped
 from ..data import share_of
 from .whole_batch import WholeBatchClipping, WholeBatchTokens
 
@@ -36,10 +37,13 @@ class DividedBatch:
     def patch_clipping(self, patches: contextlib.ExitStack) -> None:
         """Replaces ``clip_grad_norm_`` until ``patches`` is closed: in PyTorch, and in each module that has imported it by name."""
         original = torch.nn.utils.clip_grad_norm_
-        for module in list(sys.modules.values()):
-            # A lazy module has its own class, and would load if its members were read.
-            if type(module) is ModuleType and vars(module).get("clip_grad_norm_") is original:
-                patches.enter_context(wrapped(module, "clip_grad_norm_", lambda *args, **kwargs: self.clipping.clip(*args, **kwargs)))
+
+        @functools.wraps(original)
+        def clip(*arguments: Any, **options: Any) -> torch.Tensor:
+            return self.clipping.clip(original, *arguments, **options)
+
+        _replace_clipping(original, clip)
+        patches.callback(_replace_clipping, clip, original)  # this also finds the modules that were imported in the meantime
 
     def _divide(self, accumulation: int) -> None:
         self.whole = accumulation
@@ -68,3 +72,10 @@ def why_loader_keeps(loader: object) -> str | None:
     if share.order.repeats > 1:
         return "the sampler repeats its batches"
     return None
+
+
+def _replace_clipping(old: object, new: object) -> None:
+    for module in list(sys.modules.values()):
+        # A lazy module has its own class, and would load if its members were read.
+        if type(module) is ModuleType and vars(module).get("clip_grad_norm_") is old:
+            vars(module)["clip_grad_norm_"] = new

@@ -8,10 +8,12 @@ from __future__ import annotations
 import math
 from collections import Counter, deque
 from collections.abc import Iterable
-from typing import Callable
+from typing import Any, Callable
 
 import torch
 from torch import Tensor
+
+from ..adapters._shards import is_distributed
 
 # A limit that clips nothing. With infinity, a norm that has overflowed would turn finite gradients into NaN.
 NO_LIMIT = torch.finfo(torch.float32).max
@@ -26,8 +28,8 @@ def scale_gradients(parameters: Iterable[Tensor], factor: Tensor | float) -> Non
     groups: dict[tuple[torch.device, torch.dtype], list[Tensor]] = {}
     for parameter in parameters:
         if parameter.grad is not None:
-            gradient = parameter.grad
-            if hasattr(gradient, "to_local"):  # a DTensor of FSDP2
+            gradient: Any = parameter.grad
+            if is_distributed(gradient):
                 gradient = gradient.to_local()
             groups.setdefault((gradient.device, gradient.dtype), []).append(gradient)
 
@@ -65,8 +67,8 @@ class WholeBatchClipping:
         if self._parameters.isdisjoint(with_gradients):
             return clip_grad_norm(group, max_norm, *arguments, **options)
 
-        own_norm = clip_grad_norm(group, NO_LIMIT, *arguments, **options)
-        if hasattr(own_norm, "full_tensor"):
+        own_norm: Any = clip_grad_norm(group, NO_LIMIT, *arguments, **options)
+        if is_distributed(own_norm):
             own_norm = own_norm.full_tensor()
         is_clipped = math.isfinite(max_norm)
         call = (id(group[0]), is_clipped)

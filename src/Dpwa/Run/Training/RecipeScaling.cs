@@ -57,7 +57,7 @@ internal sealed class RecipeScaling(WorkerContext context, Heartbeats heartbeats
         if (progress < NearlyDone || FinalFactor is null)
         {
             FinalFactor = Factor;
-            LogChange(progress);
+            LogChange(progress, RuleForAll(split ?? WorldSize));
         }
 
         if (mode == ScalingMode.Manual)
@@ -86,7 +86,7 @@ internal sealed class RecipeScaling(WorkerContext context, Heartbeats heartbeats
             return;
         }
 
-        ScalingRule planned = _rule with { Workers = WorldSize, Split = split, IsSparse = IsSparse };
+        ScalingRule planned = RuleForAll(split);
         double factor = planned.Factor();
         context.Log.Visible.FactorPlan(factor, planned.Workers, DescribeRamp(factor, progress: 0));
 
@@ -97,16 +97,18 @@ internal sealed class RecipeScaling(WorkerContext context, Heartbeats heartbeats
         context.Log.Visible.CautiousFactor(cautious, cautious == factor ? ", and is already the default here" : "");
     }
 
+    private ScalingRule RuleForAll(double split) => _rule with { Workers = WorldSize, Split = split, IsSparse = IsSparse };
+
     private static string DescribeRamp(double factor, double progress) => Math.Round(factor, 2) > 1 && progress < ScalingRule.Ramp
         ? Invariant($", rising from × 1 over the first {100 * ScalingRule.Ramp:0} % of the run")
         : "";
 
     /// <summary>Logs the factor if workers are absent or have come back, so that it differs from the last one in the log.</summary>
-    private void LogChange(double progress)
+    private void LogChange(double progress, ScalingRule planned)
     {
         if (_stepsWithRule != StepsUntilLogged || GivenFactor is not null)
             return;
-        double before = _loggedFactor ?? (_rule with { Workers = WorldSize }).Factor();
+        double before = _loggedFactor ?? planned.Factor();
         double factor = _rule.Factor();
         _loggedFactor = factor;
         if (factor != before && heartbeats.View.IsMain)

@@ -35,6 +35,9 @@ internal readonly record struct ScalingRule(OptimizerKind Kind, ScalingMode Mode
     /// <summary>N/d, the steps of the recipe that pass while each worker takes one.</summary>
     public double RecipeSteps => Workers / Split;
 
+    /// <summary>N/√d, because with 1/d of the batch, a step of Adam makes 1/√d of the progress (arXiv 2205.10287).</summary>
+    private double AveragingFactor => Workers / Math.Sqrt(Split);
+
     /// <summary>Returns the factor of the learning rate at a progress from 0 to 1. A target below 1 applies at once.</summary>
     public static double Ramped(double target, double progress) => Math.Min(target, double.Lerp(1, target, Math.Min(1, progress / Ramp)));
 
@@ -53,7 +56,7 @@ internal readonly record struct ScalingRule(OptimizerKind Kind, ScalingMode Mode
     {
         if (IsSparse || Kind == OptimizerKind.Sgd)
             return Math.Min(RecipeSteps, MaxMeasured);
-        return Math.Min(Workers / Math.Sqrt(Split), MaxMeasured);
+        return Math.Min(AveragingFactor, MaxMeasured);
     }
 
     /// <summary>Returns the multiplier of a decoupled weight decay with which the weights shrink as in one process.</summary>
@@ -71,13 +74,16 @@ internal readonly record struct ScalingRule(OptimizerKind Kind, ScalingMode Mode
         return RecipeSteps / (factor * addedUp);
     }
 
-    /// <summary>
-    /// With 1/d of the batch, a step of Adam makes 1/√d of the progress (arXiv 2205.10287), so averaging workers need N/√d. Sparse gossip
-    /// partly adds up their steps, and needs √N times less.
-    /// </summary>
-    private double FactorOfAdaptive() => IsSparse
-        ? Math.Min(Math.Sqrt(RecipeSteps), MaxSparseFactor)
-        : Math.Min(Workers / Math.Sqrt(Split), MaxAveragingFactor);
+    private double FactorOfAdaptive()
+    {
+        if (!IsSparse)
+            return Math.Min(AveragingFactor, MaxAveragingFactor);
+
+        // Sparse gossip partly adds up the workers' steps, so it needs √N times less than averaging. A divided batch is √d times as noisy,
+        // and tolerates that much less of an increase.
+        double limit = Math.Max(1, MaxSparseFactor / Math.Sqrt(Split));
+        return Math.Min(Math.Sqrt(RecipeSteps), limit);
+    }
 
     /// <summary>Linear scaling by N/d reproduces one process (arXiv 1706.02677), but a tuned rate tolerates only its square root.</summary>
     private double FactorOfSgd()

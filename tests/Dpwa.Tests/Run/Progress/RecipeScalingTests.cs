@@ -18,6 +18,8 @@ public sealed class RecipeScalingTests
     [InlineData("sparse", OptimizerKind.Adam, 3, 1, 1.732051)]
     [InlineData("sparse", OptimizerKind.Adam, 4, 4, 1)]
     [InlineData("sparse", OptimizerKind.Adam, 9, 1, 2)]
+    [InlineData("sparse", OptimizerKind.Adam, 8, 2, 1.414214)]
+    [InlineData("sparse", OptimizerKind.Adam, 9, 8, 1)]
     [InlineData("ad-psgd", OptimizerKind.Adaptive, 3, 1, 3)]
     [InlineData("ad-psgd", OptimizerKind.Adam, 9, 1, 4)]
     [InlineData("ad-psgd", OptimizerKind.Adam, 4, 4, 2)]
@@ -96,7 +98,7 @@ public sealed class RecipeScalingTests
 
     [Theory]
     [InlineData("sparse", 4, 1, 2, 4.0)]
-    [InlineData("sparse", 8, 4, 1.414214, 2.0)]
+    [InlineData("sparse", 8, 4, 1, 2.0)]
     [InlineData("ad-psgd", 6, 1, 4, 6.0)]
     [InlineData("sparse", 4, 4, 1)]
     [InlineData("sparse", 3, 4, 0.866025)]
@@ -181,6 +183,16 @@ public sealed class RecipeScalingTests
         training.Train(500, worker => worker.Dpwa.Scale(OptimizerKind.Adam));
 
         Assert.Equal(double.Lerp(1, Math.Sqrt(2), 0.25), training[0].Dpwa.Status.LrFactor, 1e-3);
+    }
+
+    [Fact]
+    public void Without_a_plan_an_absent_worker_is_logged_only_if_it_changes_the_factor()
+    {
+        using var training = new Scenario(3) { Options = new() { Method = "sparse" } };
+        training.Train(200, worker => worker.Dpwa.Scale(OptimizerKind.Adam), only: [0, 1]);
+
+        Assert.Equal(1, training[0].Dpwa.Status.LrFactor);
+        Assert.Empty(training.Logged(nameof(LogMessages.FactorChanged)));
     }
 
     /// <summary>Workers that report a given loss, and record the scale of each step.</summary>
