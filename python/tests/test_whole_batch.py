@@ -20,6 +20,7 @@ from dpwa.integrations.whole_batch import WholeBatchClipping, WholeBatchTokens, 
 SPLIT, SAMPLES = 4, 192
 
 
+@needs()
 class Estimates(unittest.TestCase):
     def setUp(self):
         self.net = nn.Linear(1, 1).to(DEVICE)

@@ -6,6 +6,15 @@ public class RunScenarioTests
     public static TheoryData<string> Quick => [.. RunScenario.All.Where(scenario => scenario.Value.Cost <= 10).Select(named => named.Key)];
 
     [Theory]
+    [InlineData("NAT", 16)]             // The hub has its streams, but is still joining.
+    [InlineData("NAT, equal", 13)]      // The first worker hears its peers before they hear it.
+    public void The_first_updates_reach_a_peer_that_starts_a_little_later(string scenario, int seed)
+    {
+        string? failure = RunSweep.FirstFailure(scenario, seed, seeds: 1);
+        Assert.True(failure is null, failure);
+    }
+
+    [Theory]
     [MemberData(nameof(Quick))]
     public void Every_sample_is_read_and_one_model_is_saved(string scenario)
     {

@@ -64,8 +64,8 @@ public class SilentAddressTests
         // Besides the timeout, steps wait for the responses of the live peer.
         Assert.All(waited, time => Assert.InRange(time, TimeSpan.Zero, new DpwaOptions().Timeout + TimeSpan.FromSeconds(1)));
 
-        // Sparse gossip visits the only block of this model in every eighth step, and GoSGD in every second.
-        int most = method switch { "sparse" => Steps / 8 + 1, "gosgd" => Steps / 2 + 1, _ => Steps };
+        // Sparse gossip visits the only block of this model in every fourth step, and GoSGD in every second.
+        int most = method switch { "sparse" => Steps / 4 + 1, "gosgd" => Steps / 2 + 1, _ => Steps };
         Assert.InRange(averaged, most * 9 / 10, most);
 
         // The power is back. The first worker to return only listens, but it must be found.

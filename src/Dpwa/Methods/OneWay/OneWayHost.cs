@@ -55,6 +55,10 @@ internal sealed class OneWayHost : IMethod
     /// <summary>Whether this worker has taken a step since its anchor was created or replaced.</summary>
     private bool _hasUnsent;
 
+    /// <summary>Whether a packet has arrived in this run, which shows that a peer has begun to train.</summary>
+    private volatile bool _hasReceived;
+
+    private long _stepsSinceFirstPacket;
     private TimeSpan _openedAt, _finishedAt;
 
     /// <param name="parts">The parts of the worker.</param>
@@ -97,6 +101,8 @@ internal sealed class OneWayHost : IMethod
         IStreams streams = _parts.CreateStreams(new(Name, Receive, Opened: RepeatLastLedger, _parts.Contacts));
         _runner.Connect(streams.Neighbors);
         _runner.IsConnecting = _sharesAnchor;
+        _hasReceived = false;
+        _stepsSinceFirstPacket = 0;
         _openedAt = _parts.Context.Now;
         (_streams = streams).Start();
     }
@@ -216,7 +222,9 @@ internal sealed class OneWayHost : IMethod
         _parts.Clock.JoinLedgers(isIncomplete);
         if (_isInStep)
             _parts.Clock.DiscountOwnStep(_runner.Workers);
-        _runner.IsConnecting = _runner.IsConnecting && AwaitsRoutes();
+        if (_hasReceived)
+            _stepsSinceFirstPacket++;
+        _runner.IsConnecting = _runner.IsConnecting && AwaitsPeers();
         _stepsAlone = Math.Clamp(_stepsAlone + (_runner.Workers == 1 ? 1 : -1), 0, StepsToMix);
         if (_runner.Workers > 1)
             _runner.OutageSteps = AllowedOutageSteps;
@@ -232,10 +240,25 @@ internal sealed class OneWayHost : IMethod
             _parts.Context.Log.Visible.Once("missed messages")?.MissesMessages();
     }
 
-    /// <summary>Only a direct stream is known to be open. Routes through a hub get a few steps, before any peer would copy.</summary>
-    private bool AwaitsRoutes() =>
-        _parts.Clock.Step < Staleness.FewSteps && _parts.Context.Now < _openedAt + 2 * _parts.Context.Options.Timeout
-        && (_runner.Workers <= _parts.Context.Peers.Count || !_parts.Context.Peers.Ids.All(id => _streams?.Neighbors.SendsTo(id) is true));
+    /// <summary>Returns true if the first updates are still held back, because some peers would miss them.</summary>
+    private bool AwaitsPeers()
+    {
+        WorkerContext context = _parts.Context;
+        if (context.Peers.Count == 0 || _parts.Clock.Step >= MaxOutageSteps || context.Now >= _openedAt + 2 * context.Options.Timeout)
+            return false;
+
+        // A peer that comes later may copy the anchor, which must then have this worker's progress.
+        if (_runner.Workers == 1)
+            return _parts.Clock.Step < Staleness.FewSteps;
+
+        // A peer that is still joining has its streams, but drops all packets.
+        if (_stepsSinceFirstPacket == 0)
+            return true;
+
+        // Only a direct stream is known to be open, so routes through a hub get a few steps.
+        bool reachesAll = _runner.Workers > context.Peers.Count && context.Peers.Ids.All(id => _streams?.Neighbors.SendsTo(id) is true);
+        return !reachesAll && _stepsSinceFirstPacket < Staleness.FewSteps;
+    }
 
     /// <summary>Restores a model that is not finite from the anchor. Returns false if that is turned off.</summary>
     private bool Recover()
@@ -397,6 +420,7 @@ internal sealed class OneWayHost : IMethod
             ModelInfo theirs = PacketFormat.ReadStatus(ref messages, ledger) with { Sender = origin };
             if (!PacketFormat.HasValidMessages(messages, _runner.Blocks.Length))
                 return false;
+            _hasReceived = true;
             if (_download.IsActive)
                 return !_download.Admits(theirs) || !_runner.Receive(origin, messages).IsMalformed;
             ModelInfo own = _parts.Policies.Annotate(_parts.Clock.Info, _parts.Clock.Step);

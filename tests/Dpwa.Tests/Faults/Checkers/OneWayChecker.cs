@@ -176,9 +176,10 @@ internal sealed class OneWayChecker : OneWayMethod
     /// <summary>Judges the worker's contribution to the final merge, and returns it.</summary>
     public double[] Finished()
     {
-        // A change of the parameters after the last step counts as a constraint, which drops the pending changes.
+        // A change of the parameters after the last step counts as a constraint, which drops the pending changes. A model that has been
+        // downloaded since then still replaces the stale one.
         double[] last = Anchor;
-        if (_hasMoved)
+        if (_hasMoved && !_isDownloaded)
             _weights.Restart(_live);
         for (int block = 0; block < _calmVisits.Length; block++)
         {

@@ -21,7 +21,7 @@ public sealed class SparseEndTests : IDisposable
     [Theory]
     [InlineData(4, 0.25)]
     [InlineData(8, 0.25)]
-    [InlineData(16, 0.25)]
+    [InlineData(16, 0.65)]
     [InlineData(32, 0.5)]
     public void The_main_worker_has_the_final_model_after_a_fraction_of_a_transfer(int workers, double transfers)
     {
@@ -33,6 +33,22 @@ public sealed class SparseEndTests : IDisposable
         Assert.Equal(4, fleet[0].Result.Summary.Workers.Count(share => share.Contribution == Contribution.Merged));
         Assert.All(fleet.Workers, worker => Assert.Equal(("w1", 0), (worker.Result.Summary.SavedBy, worker.Result.Missing.Count)));
         Assert.Empty(fleet.Warnings);
+    }
+
+    /// <summary>Depending on the length of the run, about one of four merges takes two or three times as long as the others.</summary>
+    [Fact]
+    public void With_16_workers_the_median_merge_takes_a_quarter_of_a_transfer()
+    {
+        List<double> times = [];
+        for (int steps = 58; steps <= 62; steps++)
+        {
+            using var fleet = new SparseFleet(16);
+            fleet.Run(worker => worker.TrainAsync(steps));
+            fleet.Run(worker => worker.MergeAsync());
+            times.Add(fleet[0].MergeTime);
+        }
+
+        Assert.InRange(times.Order().ElementAt(2), 0.1, 0.25);
     }
 
     [Fact]
