@@ -594,7 +594,8 @@ internal static partial class LogMessages
     [LoggerMessage(
         200,
         LogLevel.Information,
-        "Learning rate × {Factor:0.##} with {Workers} workers{Ramp}. Your logs show your own rate, and --lr-factor sets another factor.")]
+        "Learning rate × {Factor:0.##} while all {Workers} workers train{Ramp}. "
+        + "Your logs show your own rate, and --lr-factor sets another factor.")]
     public static partial void FactorPlan(this ILogger logger, double factor, int workers, string ramp);
 
     [LoggerMessage(199, LogLevel.Information, "Learning rate × {Factor:0.##} as set by lr_factor{Ramp}. Your logs show your own rate.")]
