@@ -17,7 +17,7 @@ pause='import dpwa, time; model.register_forward_hook(lambda *_: time.sleep((0.0
 sed "s/^trainer.train()/$pause\n&/" examples/pytorch/trainer.py > "$work/examples/pytorch/trainer.py"
 dpwa init --workers 3 --config "$work/dpwa.yaml" > /dev/null
 
-LANG=C.UTF-8 "${terminal[@]}" new-session -d -x 120 -y 30 -c "$work" "dpwa run --no-pin -- python examples/pytorch/trainer.py; sleep 60"
+LANG=C.UTF-8 "${terminal[@]}" new-session -d -x 124 -y 30 -c "$work" "dpwa run --no-pin -- python examples/pytorch/trainer.py; sleep 60"
 until "${terminal[@]}" capture-pane -e -p > "$work/screen" && grep -qE '[5-9][0-9]%.* of the run' "$work/screen"; do sleep 0.5; done
 python docs/images/terminal.py "$work/screen" docs/images/run.svg "Three Trainers under dpwa run, with the loss and the progress of the whole run"
 echo "Wrote docs/images/run.svg."
