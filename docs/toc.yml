@@ -37,6 +37,7 @@
 - { name: "Progress, data and the final merge", href: concepts/run.md }
 - { name: Automatic decisions, href: concepts/decisions.md }
 - { name: Reliability, href: concepts/reliability.md }
+- { name: Outages, href: concepts/outages.md }
 - { name: Replacements, href: concepts/replacements.md }
 - { name: Security, href: ../SECURITY.md }
 - { name: Comparison with other tools, href: concepts/comparison.md }

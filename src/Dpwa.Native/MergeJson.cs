@@ -27,6 +27,7 @@ internal static class MergeJson
         ["samples_unread"] = summary.SamplesUnread,
         ["why_coverage_is_unknown"] = summary.WhyCoverageIsUnknown,
         ["samples_read_twice"] = summary.SamplesReadTwice,
+        ["missing_share"] = summary.MissingShare,
         ["merge_time"] = summary.MergeTime.TotalSeconds,
         ["duration"] = summary.Duration.TotalSeconds,
         ["loss"] = summary.Loss,

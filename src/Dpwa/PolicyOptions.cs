@@ -39,6 +39,9 @@ public sealed record PolicyOptions
     /// <summary>Whether a worker whose loop has stalled passes the role of the main worker on (<c>stall_detection</c>).</summary>
     public bool StallDetection { get; init; } = true;
 
+    /// <summary>Whether samples whose updates were lost on the way are read again (<c>repeat_lost_samples</c>).</summary>
+    public bool RepeatLostSamples { get; init; } = true;
+
     /// <summary>
     /// Whether a run with a token refuses a worker with other data, frozen weights or optimizer settings (<c>experiment_check</c>).
     /// If it is off, that worker only warns.

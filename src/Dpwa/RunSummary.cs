@@ -97,8 +97,9 @@ public sealed record WorkerShare(string Name, long Steps, long Samples, Contribu
 
     /// <summary>The approximate number of the worker's steps whose updates the final model lacks, in whole or in part.</summary>
     /// <remarks>
-    /// It counts the steps whose messages have not arrived. With sparse gossip and other one-way methods, it adds 50 steps each time that
-    /// the worker's unsent updates were lost: if it died, was restarted, copied a model, or was left out of the final mean.
+    /// With sparse gossip and other one-way methods, it counts ten steps, or more on a slow link, each time that the worker's unsent
+    /// updates were lost: if it died, was restarted, copied a model, or was left out of the final mean. Without a plan, it also counts
+    /// the steps that were discarded or whose messages have not arrived. With a plan, those are repeated.
     /// </remarks>
     public long MissingSteps { get; init; }
 
@@ -128,8 +129,11 @@ public sealed record RunSummary
     /// </summary>
     public long PlannedSamples { get; init; }
 
-    /// <summary>The number of planned samples that a worker has trained on; see also <see cref="WorkerShare.MissingSteps"/>.</summary>
+    /// <summary>The number of planned samples that a worker has trained on; see also <see cref="MissingShare"/>.</summary>
     public long SamplesRead { get; init; }
+
+    /// <summary>The estimated share of the training, from 0 to 1, that counts as done although the final model lacks its updates.</summary>
+    public double MissingShare { get; init; }
 
     /// <summary>
     /// The number of planned samples that remain to be trained on, or null if Dpwa could not check which samples were read.

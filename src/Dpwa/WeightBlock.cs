@@ -231,6 +231,15 @@ public sealed class WeightBlock
         return Type == ElementType.Float32 ? MemoryMarshal.Cast<byte, float>(weights) : _weights.AsSpan(0, Length);
     }
 
+    /// <summary>Takes the place of <see cref="Measure"/> after the last step, when the weights have overwritten the anchor.</summary>
+    internal ReadOnlySpan<float> RestoreResidual()
+    {
+        _isMeasured = true;
+        _lastResidual!.CopyTo(Index, _residual.AsSpan(0, Length));
+        Anchor.CopyTo(_weights);
+        return _weights.AsSpan(0, Length);
+    }
+
     /// <summary>Queues the <see cref="Pull"/> of a visit. In the live model, it is applied at once if nothing is ahead of it.</summary>
     /// <param name="weights">The elements that were measured.</param>
     /// <param name="isLive">false if they are a copy from a device.</param>

@@ -15,7 +15,7 @@ internal sealed record WorkerDecisions
     /// <summary>This worker's step count after that state transfer.</summary>
     public long StateTransferStep { get; init; }
 
-    /// <summary>The clock of the model that the state transfer replaced.</summary>
+    /// <summary>The number of steps, of any workers, that only the model which the state transfer replaced had.</summary>
     public double DiscardedSteps { get; init; }
 
     /// <summary>Whether the workers' data seem to be non-IID.</summary>

@@ -28,8 +28,9 @@ class WorkerShare:
             ``"gone"`` (it failed or left), ``"not_collected"`` (it was still training or was unreachable), ``"stale"``
             (it lagged far behind), ``"outlier"``, ``"absent"`` (it never joined), or ``"silent"`` (it stopped responding
             without exiting, and may have finished the run alone).
-        missing_steps: The approximate number of its steps whose updates the final model lacks, in whole or in part: those
-            whose messages have not arrived and, with sparse gossip, 50 for each time that its unsent updates were lost.
+        missing_steps: The approximate number of its steps whose updates the final model lacks, in whole or in part: with
+            sparse gossip, ten or more for each time that its unsent updates were lost. Without a plan, it also counts the steps
+            that were discarded or whose messages have not arrived.
         bytes_sent: The number of bytes that it has sent in this run, as of its last heartbeat. Transfers
             through shared memory and the overhead of TCP and TLS are not included.
         host: The name of its machine, or ``""`` if that is not known.
@@ -66,13 +67,14 @@ class RunSummary:
         unit: The unit of all sample counts: ``"samples"``; ``"batches"`` with a custom sampler or ready-made batches, whose
             sizes Dpwa does not know; or ``"steps"`` if it sees no data.
         planned_samples: The number of samples that the run was planned to train on.
-        samples_read: The number of planned samples that a worker has trained on; see also ``WorkerShare.missing_steps``.
+        samples_read: The number of planned samples that a worker has trained on; see also ``missing_share``.
         samples_unread: The number of planned samples that remain to be trained on, or ``None`` if Dpwa could not check which
             samples were read.
         why_coverage_is_unknown: The reason why ``samples_read`` is only a count, which may include some samples several
             times and others never. It is ``None`` if Dpwa chose the samples and found no difference between the
             workers' data.
         samples_read_twice: The number of samples that were read by two workers, or read again after work was lost.
+        missing_share: The estimated share of the training, from 0 to 1, that counts as done although the model lacks its updates.
         merge_time: The seconds that this worker has spent in the final merge after all workers had finished training.
         duration: The seconds from the start of the first worker to the final model. Under ``dpwa run``, they include the
             start of the program. After a resume, they include the time up to the checkpoint.
@@ -93,6 +95,7 @@ class RunSummary:
     samples_unread: int | None
     why_coverage_is_unknown: str | None
     samples_read_twice: int
+    missing_share: float
     merge_time: float
     duration: float
     loss: float | None

@@ -53,7 +53,7 @@ internal sealed record Decision(DecisionKind Kind, string? Peer = null)
     public string? Advice => Kind switch
     {
         DecisionKind.Rejection => "Check its data and its learning rate.",
-        DecisionKind.StateTransfer when DiscardedSteps >= Staleness.FewSteps => "To average instead, set 'bootstrap: none'.",
+        DecisionKind.StateTransfer when DiscardedSteps >= Staleness.FewSteps => "If that happens often, check its connection.",
         DecisionKind.MissedMessages =>
             "Such a model is left out of the final mean. Set 'max_upload' in dpwa.yaml to slow down the other workers' updates.",
         _ => null,
@@ -103,7 +103,7 @@ internal sealed record Decision(DecisionKind Kind, string? Peer = null)
         {
             DecisionKind.Rejection => $"{workers} reject{s} the model of {Peer} as an outlier",
             DecisionKind.StateTransfer => $"{workers} copied the model of {Peer} at step {Numbers.Count(Step)}"
-                + (DiscardedSteps <= 0 ? "" : $", discarding {Numbers.Count(DiscardedSteps)} local step{(DiscardedSteps == 1 ? "" : "s")}"),
+                + (DiscardedSteps <= 0 ? "" : $", discarding {Numbers.Count(DiscardedSteps)} step{(DiscardedSteps == 1 ? "" : "s")}"),
             DecisionKind.Isolation => $"{workers} loaded new weights and average{s} only with peers that did the same",
             DecisionKind.NonIid => $"{workers} detect{s} non-IID data",
             DecisionKind.Waiting => $"{workers} wait{s} for fast exchanges to finish",

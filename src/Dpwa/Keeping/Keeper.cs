@@ -27,6 +27,9 @@ internal sealed class Keeper(RpcEndpoint endpoint, Switchboard switchboard, Kept
     /// <summary>The pauses after which even an intact copy is refreshed. Moving averages and pruning are never broadcast.</summary>
     private const int PausesWhileFollowing = 30;
 
+    /// <summary>The steps by which a worker may be ahead of an intact copy, because their packets are under way.</summary>
+    private const int MaxLag = 128;
+
     private static readonly TimeSpan Tick = TimeSpan.FromMilliseconds(250);
 
     private readonly Lock _lock = new();
@@ -160,7 +163,10 @@ internal sealed class Keeper(RpcEndpoint endpoint, Switchboard switchboard, Kept
             return offer.Supersedes(Held);
         if (_copy!.Server.Pinned.IsDownloading())
             return false;
-        return _follower.IsIntact && endpoint.Now < _advanced.At + _pause
+
+        // The broadcasts of a worker that reaches only its peers leave no gap in the sequence numbers.
+        bool isUpToDate = endpoint.Now < _advanced.At + _pause && offer.Work <= Held.Work + MaxLag;
+        return _follower.IsIntact && isUpToDate
             ? endpoint.Now >= _downloadedAt + PausesWhileFollowing * _pause
             : endpoint.Now >= _downloadedAt + _pause && offer.Supersedes(Held);
     }

@@ -193,10 +193,21 @@ internal static partial class LogMessages
     [LoggerMessage(
         103,
         LogLevel.Warning,
-        "The model of {Worker} is replaced with that of {Peer}. The two models were trained separately, and {Peer}'s has more "
-            + "training steps ({PeerWork:0} versus {Work:0}, summed over workers). To average them instead, "
-            + "set 'bootstrap: none' in dpwa.yaml.")]
-    public static partial void WorkDiscarded(this ILogger logger, string worker, double work, string peer, double peerWork);
+        "{Worker} is back after training apart from {Peer}, and continues from that model, which has more work. The {Steps:N0} steps "
+            + "that only its own model had are {Fate}.")]
+    public static partial void WorkDiscarded(this ILogger logger, string worker, string peer, long steps, string fate);
+
+    [LoggerMessage(210, LogLevel.Warning, "{Peer} is cut off. The training continues without it until it responds again.")]
+    public static partial void PeerIsCutOff(this ILogger logger, string peer);
+
+    [LoggerMessage(211, LogLevel.Information, "{Peer} is back. {Cost}")]
+    public static partial void PeerReturned(this ILogger logger, string peer, string cost);
+
+    [LoggerMessage(212, LogLevel.Information, "The updates of {Steps:N0} steps have not reached this worker, so they are repeated.")]
+    public static partial void RepeatsLostSteps(this ILogger logger, double steps);
+
+    [LoggerMessage(213, LogLevel.Warning, "This worker could not pass all of its last updates on before leaving, because {Reason}.")]
+    public static partial void CannotHandOver(this ILogger logger, string reason);
 
     [LoggerMessage(
         104,
@@ -319,8 +330,7 @@ internal static partial class LogMessages
     [LoggerMessage(
         131,
         LogLevel.Information,
-        "The weights of {Worker} were stale ({Steps:0} steps behind, summed over workers), so they are replaced with those of {Peer}. To "
-            + "average them instead, set 'bootstrap: none' in dpwa.yaml.")]
+        "The weights of {Worker} were stale ({Steps:N0} steps behind), so they are replaced with those of {Peer}.")]
     public static partial void WeightsWereStale(this ILogger logger, string worker, string peer, double steps);
 
     [LoggerMessage(132, LogLevel.Warning, "{Difference}. The two workers neither average nor wait for each other.")]

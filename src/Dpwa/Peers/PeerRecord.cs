@@ -74,6 +74,9 @@ internal sealed class PeerRecord(ulong id)
     /// <summary>This worker's step when it last compared its model with the peer's.</summary>
     public long MetInStep { get; set; }
 
+    /// <summary>The duration of the last swap of models with the peer; zero before the first.</summary>
+    public TimeSpan LastSwap { get; set; }
+
     /// <summary>Whether the peer's last model was rejected as an outlier.</summary>
     public bool IsRejected { get; set; }
 

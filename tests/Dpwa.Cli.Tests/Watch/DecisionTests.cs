@@ -32,7 +32,7 @@ public sealed class DecisionTests : IDisposable
         Assert.Equal(
             [
                 ("w3", true, "w1 and w2 reject the model of w3 as an outlier"),
-                ("w3", true, "w3 copied the model of w1 at step 1,200, discarding 85 local steps"),
+                ("w3", true, "w3 copied the model of w1 at step 1,200, discarding 85 steps"),
                 ("w4", false, "w4 loaded new weights and averages only with peers that did the same"),
                 ("w1", false, "All 4 workers detect non-IID data"),
                 ("w1", false, "w1 and w2 wait for fast exchanges to finish"),

@@ -76,7 +76,7 @@ public sealed class KeeperTests
         Assert.Equal(RunOutcome.Completed, next[0].Result!.Summary.Outcome);
         Assert.Equal(next[0].Weights, fleet.ReadFile().Weights);
         if (method is "sparse")
-            Assert.All(next[0].Result!.Summary.Workers.Take(before), share => Assert.InRange(share.MissingSteps, 50, 100));
+            Assert.All(next[0].Result!.Summary.Workers.Take(before), share => Assert.InRange(share.MissingSteps, 10, 20));
     }
 
     [Theory]

@@ -3,7 +3,10 @@ namespace Dpwa.Tests.Run;
 /// <summary>A sample that a process has trained on, as the index of its weight, and the number of that step in the process.</summary>
 internal readonly record struct SampleRead(long Sample, SimulatedWorker Worker, int Step);
 
-/// <summary>The samples that saved weights lack. Each needs a cause that the simulator has recorded, and a line in the summary.</summary>
+/// <summary>The moment at which a fault begins or a model is replaced, and the number of residuals that this may cost.</summary>
+internal readonly record struct Disruption(TimeSpan At, int Workers);
+
+/// <summary>The samples that saved weights lack. However long a fault lasts, it excuses only what residuals held at its start.</summary>
 internal sealed class MissingSamples
 {
     /// <summary>
@@ -12,8 +15,11 @@ internal sealed class MissingSamples
     private const int UnsentSteps = 50;
     private const double RoundedShare = 0.01;
 
-    /// <summary>The factor by which the missing steps of a summary may be too low.</summary>
-    private const int EstimateFactor = 2;
+    /// <summary>The steps that a complete model may lack, because their packets may have been under way.</summary>
+    private const int ToleratedSteps = 10;
+
+    /// <summary>The factor by which the missing steps of a summary may be too low. It assumes updates that are sent in ten steps.</summary>
+    private const int EstimateFactor = 10;
 
     private readonly SimulatedRun _run;
     private readonly Save _save;
@@ -26,7 +32,7 @@ internal sealed class MissingSamples
     {
         (_run, _save) = (run, save);
         ILookup<long, SampleRead> reads = run.Reads.Where(read => TimeOf(read) <= save.At).ToLookup(read => read.Sample);
-        _missing = [.. reads.Where(sample => save.Weights[SimulatedWorker.FirstSample + sample.Key] == 0)];
+        _missing = [.. reads.Where(sample => save.Weights[SimulatedWorker.FirstSample + sample.Key] is not > 0)];
         _counted = run.Scenario.HasPlan ? save.Summary.SamplesRead : save.Summary.Workers.Sum(share => share.Steps);
         _uncounted = reads.Count - _counted;
     }
@@ -42,15 +48,33 @@ internal sealed class MissingSamples
         // With AD-PSGD, a worker in two exchanges at once can give both halves of its last steps to peers that are then lost.
         int givenAway = _run.Workers.Count(IsLeftOut) * (1 + 2 * _run.Scenario.TransferSteps) * _run.Workers.Max(worker => worker.Batch);
         double byMethod = _run.Method switch { "sparse" => RoundedShare * _counted, "ad-psgd" => givenAway, _ => 0 };
-        double allowed = _uncounted + byMethod;
-        if (Without(HasCause) is var unexplained && unexplained.Length > allowed)
+        int batch = _run.Workers.Max(worker => worker.Batch);
+        double allowed = _uncounted + byMethod + (_run.Scenario.IsCalm ? 0 : ToleratedSteps * batch);
+
+        // The saver may repeat a few steps instead of copying a model. Their packets also had updates of earlier steps.
+        allowed += _run.Scenario.HasSlowSaver ? ToleratedSteps * batch * _run.Workers.Count : 0;
+        long admitted = _run.Workers.DistinctBy(worker => worker.Rank).Sum(worker => worker.Batch * ShareOf(worker)?.MissingSteps ?? 0);
+
+        // Without a plan, nothing is repeated, so the side with less work loses it.
+        double discarded = _run.Scenario.HasPlan ? 0 : Math.Min(admitted, _counted / 2);
+        if (Without(HasCause) is var unexplained && unexplained.Length > allowed + discarded)
             yield return $"nothing explains why the weights lack {Describe(unexplained)}";
+
         if (Without(read => ShareOf(read.Worker)?.MissingSteps > 0) is var unnamed && unnamed.Length > allowed)
             yield return $"the summary does not say that the weights lack {Describe(unnamed)}";
-
-        long admitted = _run.Workers.DistinctBy(worker => worker.Rank).Sum(worker => worker.Batch * ShareOf(worker)?.MissingSteps ?? 0);
-        if (Without(_ => false) is var all && all.Length > EstimateFactor * admitted + allowed)
+        SampleRead[] all = Without(_ => false);
+        int residuals = _run.Disruptions.Sum(fault => fault.Workers) + _run.Workers.Count(IsLeftOut);
+        if (all.Length > residuals * UnsentSteps * _run.Scenario.ExchangeEvery * batch + allowed + discarded)
+            yield return $"{residuals} lost residuals cannot hold {Describe(all)}";
+        if (all.Length > EstimateFactor * admitted + allowed)
             yield return $"the summary admits {admitted} samples, but the weights lack {Describe(all)}";
+
+        // A mean of N models has 1 / N of each update, and an unsent update fades.
+        float[] marks = _save.Weights[SimulatedWorker.FirstSample..];
+        if (!marks.All(mark => float.IsFinite(mark) && mark > -0.5f))
+            yield return $"the weights of the samples range from {marks.Min()} to {marks.Max()}";
+        if (marks.Where(mark => mark > 0).DefaultIfEmpty(1).Average() is var mean && mean < 0.25 / _run.Workers.Count)
+            yield return $"the weights have only {mean:G2} of an update on average";
 
         // However many faults there were, the merge must not lose what the workers in the mean had.
         SimulatedWorker[] merged = [.. _run.Workers.Where(worker => !IsLeftOut(worker))];
@@ -88,6 +112,6 @@ internal sealed class MissingSamples
         List<TimeSpan> times = read.Worker.StepTimes;
         int sent = read.Step + UnsentSteps * _save.Summary.Workers.Count * _run.Scenario.ExchangeEvery;
         TimeSpan sentAt = sent < times.Count ? times[sent] : _save.At;
-        return (IsLeftOut(read.Worker) && sent >= times.Count) || _run.Disruptions.Any(one => one.From <= sentAt && TimeOf(read) <= one.To);
+        return (IsLeftOut(read.Worker) && sent >= times.Count) || _run.Disruptions.Any(one => TimeOf(read) <= one.At && one.At <= sentAt);
     }
 }

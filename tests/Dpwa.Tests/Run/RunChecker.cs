@@ -44,7 +44,12 @@ internal static class RunChecker
     private static IEnumerable<string> OfSave(SimulatedRun run, Save save)
     {
         RunSummary summary = save.Summary;
-        bool mayBeShort = (run.WasStopped && summary is { Outcome: RunOutcome.Stopped, StopReason: "early stopping" })
+
+        // A worker with gaps ends its loop when a peer's model is complete, and cannot return to it.
+        bool hasLostCompleteModel = run.Workers.Any(worker => worker.HadCompleteModel && (worker.WasKilled || run.WasCutOff)
+            && summary.Workers.Any(share => share.Name == worker.Name && (share.IsMissing || worker.WasKilled)));
+        bool mayBeShort = hasLostCompleteModel
+            || (run.WasStopped && summary is { Outcome: RunOutcome.Stopped, StopReason: "early stopping" })
             || (summary.HasLostFinalModel && (run.WasCutOff || run.Workers.Any(worker => worker.WasKilled)))
             || (run.Scenario is { HasOwnData: true, HasFaults: true } && summary.Outcome == RunOutcome.Incomplete);
         if (run.Scenario.HasPlan && !mayBeShort && summary is not { Outcome: RunOutcome.Completed, SamplesRead: > 0, SamplesUnread: 0 })
@@ -61,9 +66,12 @@ internal static class RunChecker
             yield return $"{missing.Share:P1} of the samples are missing without a fault";
 
         // Every run tests the checker too.
-        float[] erased = [.. save.Weights.Select((weight, i) => i < SimulatedWorker.FirstSample ? weight : 0)];
-        if (!erased.SequenceEqual(save.Weights) && !new MissingSamples(run, save with { Weights = erased }).Check().Any())
-            yield return "the checker accepts erased weights";
+        foreach (float factor in (float[])[0, -1, 1e-3f, float.NaN])
+        {
+            float[] spoiled = [.. save.Weights.Select((weight, i) => i < SimulatedWorker.FirstSample ? weight : factor * weight)];
+            if (!spoiled.SequenceEqual(save.Weights) && !new MissingSamples(run, save with { Weights = spoiled }).Check().Any())
+                yield return $"the checker accepts updates that are multiplied by {factor}";
+        }
     }
 
     /// <summary>The relay may lack what a worker's anchor lacks: unsent updates. In the end, it has the weights of a saver.</summary>
@@ -122,6 +130,12 @@ internal static class RunChecker
         int copies = run.Workers.Max(CopiesOf);
         if (copies > 0 && !scenario.BreaksConnections && !scenario.HasFaults && !scenario.MayCopy)
             yield return $"a worker has copied a model {copies} times";
+        int replaced = run.Workers.Sum(worker => CopiesOf(worker) - worker.Logs.Of(nameof(LogMessages.ModelCopied)).Length);
+        if (replaced > scenario.MaxCopies)
+            yield return $"{replaced} models were replaced";
+        double twice = (double)run.Workers.Sum(worker => worker.Samples) / run.Total - 1;
+        if (twice > scenario.MaxReadTwice)
+            yield return $"{twice:P0} of the samples were read twice";
         if (scenario.CopiesOnce && run.Workers.Any(CopiesAgain))
             yield return "a worker has begun another copy after its first";
         if (run.Workers.Max(worker => worker.Setback) is var setback && setback > scenario.MaxSetback)

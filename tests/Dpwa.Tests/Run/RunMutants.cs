@@ -35,6 +35,10 @@ internal static class RunMutants
             Returns(Method(module, typeof(AnchorFollower), "TryReceive"), 1)),
         ["the saver does not stay for the relay"] = ("keeping relay", module =>
             Returns(Method(module, typeof(ModelSupply), nameof(ModelSupply.IsAwaited)), 0)),
+        ["a packet brings its sender's whole ledger"] = ("relay down", module =>
+            Returns(Method(module, typeof(ReplicaClock), "get_" + nameof(ReplicaClock.IsSparse)), 0)),
+        ["nobody repeats lost samples"] = ("flapping link", module => Returns(Method(module, typeof(GapRepair), "Request"), null)),
+        ["every gap is worth a copy"] = ("flapping link", module => Returns(Method(module, typeof(OneWayHost), "IsWorthCopy"), 1)),
         ["the last saver wins"] = ("late saver", module => Returns(Method(module, typeof(ResultFile), "Write"), null)),
     };
 

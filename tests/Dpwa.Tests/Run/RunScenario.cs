@@ -25,6 +25,15 @@ internal enum RunFault
 
     /// <summary>A worker is cut off for good, stops the run, and sleeps, so that it saves a worse model after the others.</summary>
     StopApart,
+
+    /// <summary>A worker gets its notice, and leaves through the final merge.</summary>
+    Preempt,
+
+    /// <summary>One worker reaches nobody, and keeps training.</summary>
+    Offline,
+
+    /// <summary>The link of one worker is down half of the time, for the rest of the run.</summary>
+    Flap,
 }
 
 internal enum NetworkShape
@@ -130,6 +139,26 @@ internal sealed record RunScenario
             HasOneModel = true,
             Cost = 10,
         },
+        ["offline"] = Outage(RunFault.Offline) with { MaxCopies = 1, MaxReadTwice = 0.2 },
+        ["offline, own data"] = Outage(RunFault.Offline) with { HasOwnData = true, MaxCopies = 1 },
+        ["offline, no plan"] = Outage(RunFault.Offline) with { HasPlan = false, MaxCopies = 1 },
+        ["offline past the end"] = Outage(RunFault.Offline) with { OneFault = (At: 300, Steps: [300, 500, 2000]), Cost = 30 },
+        ["copy past the end"] = Outage(RunFault.Offline) with { OneFault = (At: 300, Steps: [200]), TransferSteps = 100, Cost = 30 },
+        ["groups apart"] = Outage(RunFault.Partition) with { Shapes = [NetworkShape.Mesh], MaxReadTwice = 0.35 },
+        ["relay down"] = Outage(RunFault.RelayRestart) with { Shapes = [NetworkShape.Relay], RelayKeeps = true, MaxReadTwice = 0.5 },
+        ["flapping link"] = Outage(RunFault.Flap) with { OneFault = (At: 100, Steps: [5, 15, 25]), MaxCopies = 2, MaxReadTwice = 0.4 },
+        ["slow rank 0"] = new()
+        {
+            WorldSize = 4,
+            Steps = 500,
+            HasSlowSaver = true,
+            Methods = ["sparse"],
+            MayCopy = true,
+            MaxCopies = 1,
+            MaxReadTwice = 0.35,
+            Cost = 10,
+        },
+        ["preempted"] = new() { WorldSize = 4, Steps = 200, Faults = [RunFault.Preempt], HasOneModel = true, Cost = 3 },
     };
 
     /// <summary>The number of workers; null for two to six.</summary>
@@ -147,6 +176,8 @@ internal sealed record RunScenario
     public bool HasPlan { get; init; } = true;
 
     public bool HasOwnData { get; init; }
+
+    public bool RepeatsLostSamples { get; init; } = true;
 
     /// <summary>Whether the plan is given in steps, so that workers with different batch sizes found different plans.</summary>
     public bool CountsSteps { get; init; }
@@ -170,11 +201,17 @@ internal sealed record RunScenario
 
     public RunFault[] Faults { get; init; } = [];
 
+    /// <summary>The earliest step of the only fault, and its possible durations; null for up to three faults at any time.</summary>
+    public (int At, int[] Steps)? OneFault { get; init; }
+
+    /// <summary>Whether the link of rank 0 is too slow for its peers' packets.</summary>
+    public bool HasSlowSaver { get; init; }
+
     /// <summary>The faults that strike after the first worker has finished.</summary>
     public RunFault[] EndFaults { get; init; } = [];
 
     /// <summary>Whether connections are cut, damaged or silenced at random bytes. They are in most scenarios with faults.</summary>
-    public bool BreaksConnections { get => field || (HasFaults && !HasOneModel); init; }
+    public bool BreaksConnections { get => field || (HasFaults && !HasOneModel && OneFault is null); init; }
 
     /// <summary>Whether the faults must not lead to two final models.</summary>
     public bool HasOneModel { get; init; }
@@ -185,13 +222,19 @@ internal sealed record RunScenario
     public bool HasFaults => Faults.Length + EndFaults.Length > 0 || KillsAtStages;
 
     /// <summary>Whether the workers are equal, and nothing fails.</summary>
-    public bool IsCalm => !HasFaults && !BreaksConnections && !IsUnequal && !HasStraggler;
+    public bool IsCalm => !HasFaults && !BreaksConnections && !IsUnequal && !HasStraggler && !HasSlowSaver;
 
     /// <summary>Whether a worker may copy a model although nothing fails, as after it has waited for a silent address.</summary>
     public bool MayCopy { get; init; }
 
     /// <summary>Whether a worker that has copied a model must not begin another copy.</summary>
     public bool CopiesOnce { get; init; }
+
+    /// <summary>The most models that all workers together may copy after their first steps.</summary>
+    public int MaxCopies { get; init; } = int.MaxValue;
+
+    /// <summary>The most samples that may be read twice, as a part of the plan.</summary>
+    public double MaxReadTwice { get; init; } = double.PositiveInfinity;
 
     /// <summary>The most steps by which an exchange may set a model back.</summary>
     public double MaxSetback { get; init; } = double.PositiveInfinity;
@@ -201,4 +244,15 @@ internal sealed record RunScenario
 
     /// <summary>The time that a seed takes, relative to the simplest. Costly scenarios get fewer seeds.</summary>
     public int Cost { get; init; } = 1;
+
+    /// <summary>Returns a run with one fault, which mostly lasts far longer than a residual holds updates.</summary>
+    private static RunScenario Outage(RunFault fault) => new()
+    {
+        WorldSize = 4,
+        Steps = 500,
+        Shapes = [NetworkShape.Mesh, NetworkShape.Relay],
+        Faults = [fault],
+        OneFault = (At: 100, Steps: [70, 200, 200]),
+        Cost = 10,
+    };
 }

@@ -15,6 +15,22 @@ public class RunScenarioTests
     }
 
     [Theory]
+    [InlineData("unequal", 910027)]
+    [InlineData("broken connections", 910027)]
+    [InlineData("slow join", 910001)]
+    [InlineData("partition", 910092)]
+    public void Seeds_that_have_failed_before_pass_with_each_method(string scenario, int seed)
+    {
+        foreach (string method in (string[])["sparse", "ad-psgd"])
+        {
+            using var run = new SimulatedRun(RunScenario.All[scenario] with { Methods = [method] }, seed);
+            run.Run();
+            string? failure = RunChecker.Check(run).FirstOrDefault();
+            Assert.True(failure is null, $"{method}: {failure}");
+        }
+    }
+
+    [Theory]
     [MemberData(nameof(Quick))]
     public void Every_sample_is_read_and_one_model_is_saved(string scenario)
     {

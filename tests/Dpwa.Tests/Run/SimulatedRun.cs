@@ -21,7 +21,7 @@ internal sealed class SimulatedRun : IDisposable
 {
     public static readonly TimeSpan StepTime = TimeSpan.FromMilliseconds(100);
 
-    private const int UsualBatch = 2, SlowBytesPerSecond = 64_000;
+    private const int UsualBatch = 2, SlowBytesPerSecond = 64_000, SlowSaverBytesPerSecond = 8_000;
 
     /// <summary>The time in which workers notice that they are connected again.</summary>
     private static readonly TimeSpan Recovery = TimeSpan.FromSeconds(8);
@@ -59,7 +59,7 @@ internal sealed class SimulatedRun : IDisposable
         _options = GossipMethods.Options(scenario.Methods[seed % scenario.Methods.Length]) with
         {
             // The distances between the marks of the samples are nothing like those of a training.
-            Policies = new() { OutlierFilter = false },
+            Policies = new() { OutlierFilter = false, RepeatLostSamples = scenario.RepeatsLostSamples },
             FinalModel = seed % 4 == 3 ? FinalModelScope.All : FinalModelScope.Saver,
             ExchangeEvery = scenario.ExchangeEvery,
             OutageTimeout = 600 * StepTime,
@@ -67,7 +67,7 @@ internal sealed class SimulatedRun : IDisposable
         var network = new VirtualNetworkSettings
         {
             Partitions = _partitions,
-            BytesPerSecond = scenario.TransferSteps > 0 ? SlowBytesPerSecond : default(Distribution?),
+            BytesPerSecond = scenario.TransferSteps > 0 || scenario.HasSlowSaver ? SlowBytesPerSecond : default(Distribution?),
         };
         Cluster = new(_options.Workers(_machines.Length + 1), seed, network)
         {
@@ -75,8 +75,14 @@ internal sealed class SimulatedRun : IDisposable
             Faults = scenario.BreaksConnections ? BrokenConnection : null,
             Store = _random.Next(2) == 0 ? new(_folder.Location) : null,
         };
-        foreach (int rank in Enumerable.Range(0, _worldSize).Where(rank => scenario.HasOneSlowLink && rank != _hub))
-            Cluster.Network.SetRate(rank, 1000 * SlowBytesPerSecond);
+        for (int rank = 0; rank < _worldSize; rank++)
+        {
+            if (scenario.HasSlowSaver || (scenario.HasOneSlowLink && rank != _hub))
+                Cluster.Network.SetRate(rank, 1000 * SlowBytesPerSecond);
+        }
+
+        if (scenario.HasSlowSaver)
+            Cluster.Network.SetRate(0, Choose([0.5, 0.75, 1]) * SlowSaverBytesPerSecond);
         if (_shape == NetworkShape.Relay)
             StartRelay();
     }
@@ -108,8 +114,7 @@ internal sealed class SimulatedRun : IDisposable
 
     public List<SampleRead> Reads { get; } = [];
 
-    /// <summary>The periods in which updates could be lost: a connection or a process has failed, or a model was replaced.</summary>
-    public List<(TimeSpan From, TimeSpan To)> Disruptions { get; } = [];
+    public List<Disruption> Disruptions { get; } = [];
 
     /// <summary>The model that is at the path that the programs have given.</summary>
     public Save SaveInFile => Saves[int.Parse(File.ReadAllText(_folder["model.dat"]), CultureInfo.InvariantCulture)];
@@ -142,18 +147,18 @@ internal sealed class SimulatedRun : IDisposable
         int late = Scenario.HasOneSlowLink ? _hub : faults.Contains(RunFault.LateStart) ? _random.Next(_worldSize) : -1;
         for (int rank = 0; rank < _worldSize; rank++)
             StartLater(rank, rank == late ? _random.Next(Scenario.Steps) : _random.NextDouble(), isRestarted: false);
-        foreach (RunFault fault in faults)
-            After(1 + _random.Next(Scenario.Steps), () => Strike(fault));
+        if (Scenario.OneFault is var (at, _))
+            After(at + _random.Next(20), () => Strike(faults[0]));
+        else
+            Array.ForEach(faults, fault => After(1 + _random.Next(Scenario.Steps), () => Strike(fault)));
 
         for (TimeSpan end = TimeSpan.FromMinutes(5) + 50 * Scenario.Steps * StepTime; Cluster.Now < end && (_pending > 0 || Running.Any());)
         {
             Cluster.Run(StepTime);
             if (_relay?.Keeper?.Saved is { Run: > 0 } saved && saved != Kept.LastOrDefault()?.Offer)
                 Kept.Add(KeptModel.Read(KeptPath, _relay));
-            if (IsConnected())
-                continue;
-            _disturbedAt = Cluster.Now;
-            Disrupt();
+            if (!IsConnected())
+                _disturbedAt = Cluster.Now;
         }
     }
 
@@ -175,7 +180,7 @@ internal sealed class SimulatedRun : IDisposable
     public void Stepped(SimulatedWorker worker)
     {
         if (_copies.GetValueOrDefault(worker) < (_copies[worker] = RunChecker.CopiesOf(worker)))
-            Disrupt();
+            Disruptions.Add(new(Cluster.Now, Workers: 0));
         if (Scenario.RelayKeeps && worker.Dpwa.Worker.Parts.Model!.Parts is { Replica.Newest: { } published, Clock: var clock })
         {
             long lacked = RunChecker.LackedBy(KeptModel.WeightsOf(published), clock.SharedLedger(new()).Samples);
@@ -238,13 +243,7 @@ internal sealed class SimulatedRun : IDisposable
         _ => ConnectionFault.None,
     };
 
-    private void Disrupt()
-    {
-        if (Disruptions is [.., var last] && last.To >= Cluster.Now)
-            Disruptions[^1] = (last.From, Cluster.Now + Recovery);
-        else
-            Disruptions.Add((Cluster.Now - StepTime, Cluster.Now + Recovery));
-    }
+    private void Disrupt() => Disruptions.Add(new(Cluster.Now, Workers: 1));
 
     private T Choose<T>(IReadOnlyList<T> options) => options[_random.Next(options.Count)];
 
@@ -268,13 +267,8 @@ internal sealed class SimulatedRun : IDisposable
             return;
         if (Cluster.Host(rank) is not null)
             Cluster.Kill(rank);
-        if (Cluster.Now > StepTime)
-        {
-            // The process has missed all earlier messages.
-            _disturbedAt = EndBegan is null ? _disturbedAt : Cluster.Now;
-            Disruptions.Add((TimeSpan.Zero, Cluster.Now + Recovery));
-        }
-
+        if (EndBegan is not null)
+            _disturbedAt = Cluster.Now;
         Workers.Add(new(this, rank, _machines[rank].Batch, _machines[rank].Slowdown));
         Workers[^1].Start(OptionsOf(rank), _checkpoints.TryGetValue(rank, out (float[], WorkerState) saved) ? saved : null, isRestarted);
     });
@@ -303,10 +297,12 @@ internal sealed class SimulatedRun : IDisposable
         SimulatedWorker[] leaders = [.. running.Where(worker => Inside.RecordOf(worker.Dpwa).View.Self.Stage == RunStage.Main)];
         if (running.Length == 0)
             return;
-        (SimulatedWorker victim, int later) = (Choose(leaders.Length > 0 ? leaders : running), Choose([5, 30, 100, 400]));
+        SimulatedWorker victim = Choose(leaders.Length > 0 ? leaders : running);
+        int later = Choose(Scenario.OneFault?.Steps ?? [5, 30, 100, 400]);
         History.Add($"{Cluster.Now.TotalSeconds:0.###} s: {fault} of w{victim.Rank + 1} ({later})");
+        bool hitsOne = fault is RunFault.Crash or RunFault.Leave or RunFault.Preempt or RunFault.Offline or RunFault.Flap;
         if (fault != RunFault.Stop)
-            Disrupt();
+            Disruptions.Add(new(Cluster.Now, hitsOne ? 1 : running.Length));
         switch (fault)
         {
             case RunFault.Crash when running.Count(worker => !worker.IsLeaving) > 1:
@@ -314,6 +310,21 @@ internal sealed class SimulatedRun : IDisposable
                 break;
             case RunFault.Leave when running.Count(worker => !worker.IsLeaving) > 1:
                 victim.Leave();
+                break;
+            case RunFault.Preempt:
+                victim.IsPreempted = true;
+                break;
+            case RunFault.Offline:
+                _partitions.Add(new(victim.Rank, victim.Rank, Cluster.Now, Cluster.Now + later * StepTime));
+                break;
+            case RunFault.Flap:
+                for (int step = 0; step < Scenario.Steps; step += 2 * later)
+                {
+                    TimeSpan down = Cluster.Now + step * StepTime;
+                    _partitions.Add(new(victim.Rank, victim.Rank, down, down + later * StepTime));
+                    Disruptions.Add(new(down, Workers: 1));
+                }
+
                 break;
             case RunFault.Restart:
                 victim.Kill(silently: _random.Next(2) == 0);

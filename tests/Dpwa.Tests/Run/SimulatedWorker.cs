@@ -49,11 +49,17 @@ internal sealed class SimulatedWorker(SimulatedRun run, int rank, int batch, dou
 
     public bool IsLeaving { get; private set; }
 
+    /// <summary>Whether the process has got SIGTERM, so that it ends its loop and leaves through the final merge.</summary>
+    public bool IsPreempted { get; set; }
+
     /// <summary>Whether the process has ended before its program did.</summary>
     public bool WasKilled { get; private set; } = true;
 
     /// <summary>Whether the final merge has failed, because the worker was cut off from its peers.</summary>
     public bool HasGivenUp { get; private set; }
+
+    /// <summary>Whether sparse gossip had brought all samples to this worker when its loop ended.</summary>
+    public bool HadCompleteModel { get; private set; }
 
     /// <summary>The samples of all steps.</summary>
     public long Samples { get; private set; }
@@ -108,10 +114,12 @@ internal sealed class SimulatedWorker(SimulatedRun run, int rank, int batch, dou
         }
 
         IsTraining = false;
+        HadCompleteModel = Dpwa.Worker.Parts.Clock is { IsSparse: true } clock && clock.SharedLedger(new()).IsFull;
         if (IsRunning && !IsLeaving)
         {
             LastWeights = [.. Weights];
-            run.Finished();
+            if (!IsPreempted)
+                run.Finished();
         }
 
         while (await GoesOnAsync(TimeSpan.Zero) && !TryMerge())
@@ -137,7 +145,7 @@ internal sealed class SimulatedWorker(SimulatedRun run, int rank, int batch, dou
     {
         try
         {
-            return (Result = Dpwa.Worker.Merge(timeout: null, TimeSpan.Zero)) is not null;
+            return (Result = Dpwa.Worker.Merge(timeout: null, TimeSpan.Zero, IsPreempted)) is not null;
         }
         catch (DpwaCutOffException)
         {
@@ -174,6 +182,8 @@ internal sealed class SimulatedWorker(SimulatedRun run, int rank, int batch, dou
             Jumps.Add((Dpwa.Progress ?? 0) - position);
             Setback = Math.Max(Setback, (depth - Weights[Depth]) / DepthPerStep);
             run.Stepped(this);
+            if (IsPreempted)
+                return;
         }
     }
 

@@ -37,6 +37,9 @@ internal readonly record struct FinalId(uint Nonce, double Progress, int Workers
 internal sealed record FinalModel(FinalId Id, (long Planned, long Read) Samples, Dictionary<ulong, FinalShare> Shares)
 {
     public FinalTotals Totals { get; init; }
+
+    /// <inheritdoc cref="RunSummary.MissingShare"/>
+    public double MissingShare { get; init; }
 }
 
 /// <summary>The numbers of the summary that each worker would measure a little differently. A loss that is not known is NaN.</summary>

@@ -119,6 +119,7 @@ internal static class RecordFormat
         Write(ref writer, final.Totals.Duration);
         Write(ref writer, final.Totals.MergeTime);
         writer.Fixed(final.Totals.Loss);
+        writer.Fixed(final.MissingShare);
     }
 
     private static FinalModel ReadFinal(ref WireReader reader)
@@ -130,7 +131,10 @@ internal static class RecordFormat
             final.Shares[worker] = new((Contribution)reader.Number((long)Contribution.Published), reader.Number(uint.MaxValue));
         }
 
-        return final with { Totals = new(ReadTime(ref reader), ReadTime(ref reader), reader.Fixed<double>()) };
+        var totals = new FinalTotals(ReadTime(ref reader), ReadTime(ref reader), reader.Fixed<double>());
+        double missing = reader.Fixed<double>();
+        reader.Require(missing is >= 0 and <= 1);
+        return final with { Totals = totals, MissingShare = missing };
     }
 
     /// <summary>Reads the name of a worker. Names are short, so a full record fits into an attachment.</summary>
@@ -179,6 +183,8 @@ internal static class RecordFormat
         writer.Text(entry.Host);
         Write(ref writer, entry.TrainingTime);
         writer.Number(Math.Clamp(entry.Resets + 1, 0, ushort.MaxValue));
+        if (entry.OwnSamples > 0)
+            writer.Number(Math.Min(entry.DiscardedSamples, MaxCount));
     }
 
     private static WorkerEntry ReadEntry(ref WireReader reader)
@@ -211,6 +217,7 @@ internal static class RecordFormat
             Host = ReadHost(ref reader),
             TrainingTime = ReadTime(ref reader),
             Resets = (int)reader.Number(ushort.MaxValue) - 1,
+            DiscardedSamples = entry.OwnSamples > 0 ? reader.Number(MaxCount) : 0,
         };
     }
 

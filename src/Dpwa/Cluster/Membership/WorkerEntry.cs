@@ -104,6 +104,9 @@ internal sealed record WorkerEntry(string Name, int Rank)
     /// <summary>With per-worker data sets, the number of samples in all of the worker's epochs; otherwise, 0.</summary>
     public long OwnSamples { get; init; }
 
+    /// <summary>With per-worker data sets, those of its <see cref="Samples"/> that the worker has to read again.</summary>
+    public long DiscardedSamples { get; init; }
+
     /// <summary>The bytes that the worker's current process has sent in this run.</summary>
     public long BytesSent { get; init; }
 

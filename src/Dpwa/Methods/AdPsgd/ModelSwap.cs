@@ -150,7 +150,7 @@ internal sealed class ModelSwap(
         CommitResult result = replica.Commit(plan, incoming, theirs.Model, theirs.Ledger, own, evidence);
         Decided?.Invoke(theirs.Model, own, result.Outcome);
         Note(call, theirs.Model, plan, result, began, isOwn);
-        decisions.Exchanged(plan, before, theirs.Model, result);
+        decisions.Exchanged(plan, before, theirs.Model, result, DiscardedWork.Of(own.Ledger, theirs.Ledger));
         if (result.IsApplied)
             Applied?.Invoke();
         return default;
@@ -175,6 +175,7 @@ internal sealed class ModelSwap(
         if (result.Outcome is CommitOutcome.Rejected or CommitOutcome.AppliedToOutlier)
             policies.Disturbed();
         call.Record?.MetInStep = clock.Step;
+        comparison.Swapped(call.Record, context.Now - began);
         if (result.IsApplied)
         {
             policies.Averaged(theirs, call.Record?.Estimate.Step);

@@ -22,16 +22,20 @@ internal sealed class AnchorDownload(MethodParts parts, MethodRunner runner, boo
     private readonly Lock _lock = new();
     private readonly WorkerContext _context = parts.Context;
 
+    /// <summary>The work in the copy: what the source had at first, and the packets that this worker has received since.</summary>
+    private readonly Ledger _ledger = new();
+
     /// <summary>The request of the download in progress, or null.</summary>
     private volatile DownloadRequest? _current;
 
-    /// <summary>The description that came with the last fragment; null before the first.</summary>
+    /// <summary>The description that came with the first response; null before that.</summary>
     private ModelInfo? _source;
 
     /// <summary>The time before which no download begins from a peer, or from any if that is null.</summary>
     private (TimeSpan Until, PeerRecord? Peer) _backOff;
 
     private bool _hasReplaced;
+    private DiscardedWork _discarded;
 
     public bool IsActive => _current is not null;
 
@@ -64,14 +68,22 @@ internal sealed class AnchorDownload(MethodParts parts, MethodRunner runner, boo
         }
     }
 
-    /// <summary>Returns true if a packet fits the model that is being downloaded; otherwise, false.</summary>
-    public bool Admits(in ModelInfo theirs)
+    /// <summary>Applies a packet to the copy, if it fits. Returns null if no download is in progress.</summary>
+    public Reception? TryReceive(in ModelInfo theirs, Ledger ledger, WireReader messages)
     {
+        if (!IsActive)
+            return null;
         double slack = Slack;
         lock (_lock)
         {
-            return _source is { } source && !source.Version.InitialWeights.DifferFrom(theirs.Version.InitialWeights)
-                && source.Version.Loads == theirs.Version.Loads && theirs.Work > source.Work - slack;
+            if (!IsActive)
+                return null;
+            if (!HasStartOfSource(theirs) || _ledger.WorkUnknownTo(ledger) > slack)
+                return default(Reception);
+            Reception reception = runner.Receive(theirs.Sender, messages);
+            if (reception is { IsMalformed: false, TimesUsual: 0 })
+                _ledger.AddUnsentOf(ledger, theirs.NewSteps);
+            return reception;
         }
     }
 
@@ -96,7 +108,7 @@ internal sealed class AnchorDownload(MethodParts parts, MethodRunner runner, boo
             if (copied.IsSuccess)
             {
                 parts.Results.Add(parts.Results.Of(copied.Value, factor: 1, began, parts.Replica.Layout.PayloadLength));
-                parts.Decisions.Met(ExchangeAction.Adopt, own, copied.Value);
+                parts.Decisions.Met(ExchangeAction.Adopt, own, copied.Value, _discarded);
                 parts.Entry.BeginFetch(peer.Id);
             }
             else if (!copied.Failure.IsNormal)
@@ -156,7 +168,8 @@ internal sealed class AnchorDownload(MethodParts parts, MethodRunner runner, boo
             {
                 IsWanted = () => IsCurrent(request),
                 Arrived = (range, memory, source) => Arrived(request, range, memory, source),
-                AcceptsHelper = isShared ? helper => Admits(helper) && !helper.Version.IsIncomplete : null,
+                Began = (source, ledger) => Began(request, source, ledger),
+                AcceptsHelper = isShared ? AcceptsHelper : null,
                 NeedsOnlyStartOf = NeedsOnlyStartOf,
             };
             using DownloadedModel model = await parts.Transfer.DownloadAsync(peer, listening).ConfigureAwait(false);
@@ -175,16 +188,47 @@ internal sealed class AnchorDownload(MethodParts parts, MethodRunner runner, boo
 
     private bool IsCurrent(DownloadRequest request) => ReferenceEquals(_current, request);
 
-    private void Arrived(DownloadRequest request, ByteRange range, Snapshot memory, ModelInfo source)
+    private bool HasStartOfSource(in ModelInfo theirs) =>
+        _source?.Version is { } source && !source.InitialWeights.DifferFrom(theirs.Version.InitialWeights)
+        && source.Loads == theirs.Version.Loads;
+
+    /// <summary>The part from a helper lacks what that has missed, so its anchor must have about the work of the copy.</summary>
+    private bool AcceptsHelper(ModelInfo helper, Ledger ledger)
     {
-        request.Arrived?.Invoke(range, memory, source);
+        double slack = Slack;
+        lock (_lock)
+        {
+            bool isAsComplete = !helper.Version.IsIncomplete && ledger.MissingSamples <= _ledger.MissingSamples + _ledger.Tolerance;
+            return HasStartOfSource(helper) && isAsComplete && _ledger.WorkUnknownTo(ledger) <= slack;
+        }
+    }
+
+    private void Began(DownloadRequest request, ModelInfo source, Ledger ledger)
+    {
         lock (_lock)
         {
             if (!IsCurrent(request))
                 return;
             _source = source;
-            runner.Arrived(memory, range);
+            _ledger.CopyFrom(ledger);
+            _ledger.Unsent.Clear();
         }
+    }
+
+    private void Arrived(DownloadRequest request, ByteRange range, Snapshot memory, ModelInfo source)
+    {
+        request.Arrived?.Invoke(range, memory, source);
+        lock (_lock)
+        {
+            if (IsCurrent(request))
+                runner.Arrived(memory, range);
+        }
+    }
+
+    private bool IsAhead(Ledger copy)
+    {
+        Ledger own = parts.Clock.SharedLedger(new());
+        return copy.Work > own.Work || (copy.WorkUnknownTo(own) > 0 && !Reunion.HasOvertaken(own, copy));
     }
 
     private Response<ModelInfo> Complete(DownloadedModel model)
@@ -194,10 +238,14 @@ internal sealed class AnchorDownload(MethodParts parts, MethodRunner runner, boo
 
         // A forwarding peer may be as far behind as this worker.
         ModelInfo own = parts.Clock.Info;
-        bool isNewer = model.Info.Work > own.Work || own.Version.InitialWeights.DifferFrom(model.Info.Version.InitialWeights);
+        bool isNewer = IsAhead(model.Ledger) || own.Version.InitialWeights.DifferFrom(model.Info.Version.InitialWeights);
         if (own.Step > 0 && !isNewer && !IsModelLost && parts.LastSaver is null)
             return new(new(FailureKind.NothingNewer, $"the model of {_context.Describe(model.Info.Sender)} is not newer"));
-        Response<ModelInfo> result = parts.Transfer.Adopt(model);
+
+        // The first fragments lack what the source has received later, unless this worker has received that too.
+        _ledger.Learn(model.Ledger);
+        _discarded = DiscardedWork.Of(parts.Clock.LiveLedger(new()), _ledger);
+        Response<ModelInfo> result = parts.Transfer.Adopt(isShared ? model with { Ledger = _ledger } : model);
         if (!result.IsSuccess)
             return result;
         _hasReplaced = true;

@@ -29,9 +29,11 @@ internal sealed class AnchorFollower(WorkerContext context, OneWayMethod method)
     /// <summary>The steps of each worker up to which the copy has all packets.</summary>
     private readonly Ledger _heard = new();
 
-    /// <summary>The ledger of the current packet, and an earlier one that counts steps whose packets are still under way.</summary>
-    private readonly Ledger _current = new(), _awaited = new();
+    /// <summary>The work in the copy during its download.</summary>
+    private readonly Ledger _contents = new();
 
+    /// <summary>The ledger of the current packet.</summary>
+    private readonly Ledger _current = new();
     private Target? _target;
     private ReplicaClock? _clock;
     private long _room;
@@ -69,6 +71,9 @@ internal sealed class AnchorFollower(WorkerContext context, OneWayMethod method)
         lock (_lock)
         {
             _clock = clock;
+            clock.IsSparse = true;
+            if (_target is not null)
+                clock.MergeIntoShared(_contents);
             Release(static _ => true);
 
             // The changes so far were measured against memory that had not arrived yet.
@@ -121,7 +126,7 @@ internal sealed class AnchorFollower(WorkerContext context, OneWayMethod method)
         method.Reset(blocks.Length);
         _target = new(anchor, version, filter, new(changes, filter, publisher: null, context.Peers, context.Peers.Random));
         _heard.CopyFrom(ledger);
-        _awaited.CopyFrom(ledger);
+        _contents.CopyFrom(ledger);
         _cycleEndsAt = 0;
     }
 
@@ -153,9 +158,13 @@ internal sealed class AnchorFollower(WorkerContext context, OneWayMethod method)
             return false;
         _heard.Steps[origin.Counter] = Math.Max(_heard.Steps[origin.Counter], _current.Steps[origin.Counter]);
         if (_clock is null)
+        {
+            _contents.AddUnsentOf(_current, theirs.NewSteps);
             return true;
-        if (TryClaim(theirs, _current) || TryClaim(theirs, _awaited))
-            _awaited.CopyFrom(_current);
+        }
+
+        _clock.Received(theirs, _current, workers: int.MaxValue);
+        _clock.JoinedLate((long)_clock.Version.Clock);
         if (theirs.Clock >= _cycleEndsAt)
         {
             _target.Filter.EndCycle(typical: 0);
@@ -176,16 +185,6 @@ internal sealed class AnchorFollower(WorkerContext context, OneWayMethod method)
                 return false;
         }
 
-        return true;
-    }
-
-    /// <summary>A worker's ledger also counts what it has heard from its peers, so it is true of the copy only when that has too.</summary>
-    private bool TryClaim(in ModelInfo theirs, Ledger ledger)
-    {
-        if (ledger.WorkMissingIn(_heard) > 0)
-            return false;
-        _clock!.Received(theirs, ledger, workers: int.MaxValue);
-        _clock.JoinedLate((long)_clock.Version.Clock);
         return true;
     }
 

@@ -309,6 +309,31 @@ internal sealed class MethodRunner
         }
     }
 
+    /// <summary>Visits all parameters once more after <see cref="Finish"/>. Returns false if the budget may have limited that.</summary>
+    /// <param name="budget">The bytes for each peer.</param>
+    /// <param name="steps">The number of steps whose visits this one replaces.</param>
+    public bool PublishResidual(double budget, int steps)
+    {
+        long before = _publisher.BytesSent;
+        for (int index = 0; index < Blocks.Length; index++)
+        {
+            using (Lanes.Enter(index))
+            {
+                if (!_hasWholeAnchor)
+                    return false;
+                if (Blocks[index].Tensor.Role != TensorRole.Parameter)
+                    continue;
+                WeightBlock block = Select(index, source: 0);
+                block.Steps = steps;
+                block.Budget = budget * block.Length / _parts.Replica.Layout.Elements;
+                CallVisit(block, block.RestoreResidual());
+            }
+        }
+
+        SendLedger();
+        return _publisher.BytesSent - before < budget / 2;
+    }
+
     /// <summary>Passes the messages of a valid packet to the method.</summary>
     /// <param name="origin">The sender.</param>
     /// <param name="messages">The part of the packet after its status.</param>

@@ -33,6 +33,15 @@ internal sealed class OneWayHost : IMethod
     /// </summary>
     private const int MaxOutageSteps = 50;
 
+    /// <summary>The gap, in multiples of the usual slack, from which a worker that keeps training copies a second model.</summary>
+    private const int SlacksOfFlappingLink = 4;
+
+    /// <summary>The number of packets after which the speed of the links is read again.</summary>
+    private const int PacketsPerMeasurement = 64;
+
+    /// <summary>The time for which a worker that leaves sends its residual. Clouds give at least 30 seconds of notice.</summary>
+    private static readonly TimeSpan TimeToHandOver = TimeSpan.FromSeconds(2);
+
     private static readonly Pool<Ledger> Ledgers = new(static () => new());
 
     private readonly MethodParts _parts;
@@ -60,6 +69,13 @@ internal sealed class OneWayHost : IMethod
 
     private long _stepsSinceFirstPacket;
     private TimeSpan _openedAt, _finishedAt;
+    private int _packets;
+
+    /// <summary>Whether a peer's model has replaced one that this worker had trained.</summary>
+    private volatile bool _hasCaughtUp;
+
+    /// <summary>The steps that sending the model would take, as measured while packets arrived; 0 if that is not known.</summary>
+    private volatile float _stepsPerCopy;
 
     /// <param name="parts">The parts of the worker.</param>
     /// <param name="method">The method.</param>
@@ -72,7 +88,7 @@ internal sealed class OneWayHost : IMethod
         Name = method.Name;
         _requiresCommonModel = method.RequiresCommonModel;
         _runner = new(parts, method, sharesAnchor);
-        _sharesAnchor = sharesAnchor;
+        _sharesAnchor = parts.Clock.IsSparse = sharesAnchor;
         _staging = new(parts, _runner);
         _download = new(parts, _runner, _sharesAnchor);
 
@@ -86,7 +102,9 @@ internal sealed class OneWayHost : IMethod
 
     public Residual? Residual => _runner.Residual;
 
-    public int UnsentSteps => StepsToMix * _parts.Context.Options.ExchangeEvery;
+    /// <remarks>A residual fades while the workers publish a third of the weights, which takes a sixth of the time for a copy.</remarks>
+    public int UnsentSteps =>
+        (int)Math.Max(Math.Max(Staleness.FewSteps, _runner.StepsPerVisit) * _parts.Context.Options.ExchangeEvery, _stepsPerCopy / 6);
 
     private double MissedShare => _streams?.MissedShare ?? 0;
 
@@ -115,7 +133,7 @@ internal sealed class OneWayHost : IMethod
         if (_download.IsAnchorMissing)
             TryCreateAnchor();
         _isLocal = !_parts.Steps.Begin();
-        if (!_isLocal)
+        if (!_isLocal && _runner.HasAnchor)
             _runner.Step();
         _isInStep = true;
     }
@@ -167,6 +185,27 @@ internal sealed class OneWayHost : IMethod
 
         // Even with a frozen model, this worker must go on forwarding.
         return LastModel.KeepsGossiping;
+    }
+
+    public async Task HandOverAsync()
+    {
+        WorkerContext context = _parts.Context;
+        if (Residual is null)
+            return;
+        if (_streams?.Neighbors is not { Sources: > 0 } neighbors || !_runner.HasAnchor)
+        {
+            context.Log.Visible.CannotHandOver("it no longer exchanges updates with a peer");
+            return;
+        }
+
+        bool hasFitted = _runner.PublishResidual(neighbors.Budget(TimeToHandOver), StepsToMix);
+        TimeSpan sentAt = context.Now;
+        while (neighbors.IsSending(sentAt) && context.Now < sentAt + 2 * TimeToHandOver)
+            await context.PauseAsync(RunEnd.ShortPause).ConfigureAwait(false);
+        if (hasFitted && context.Now < sentAt + 2 * TimeToHandOver)
+            _parts.Heartbeats.Publish(static self => self with { Resets = self.Resets - 1 });
+        else
+            context.Log.Visible.CannotHandOver("its link is too slow");
     }
 
     public void StopUpdates()
@@ -229,13 +268,13 @@ internal sealed class OneWayHost : IMethod
         if (_runner.Workers > 1)
             _runner.OutageSteps = AllowedOutageSteps;
         else if (_runner.OutageSteps > 0 && --_runner.OutageSteps == 0)
-            _parts.Context.Log.Visible.TrainsAlone(MaxOutageSteps);
+            _parts.Context.Log.TrainsAlone(MaxOutageSteps);
         _isAnchorPrivate = _stepsAlone > 0 && (_isAnchorPrivate || _runner.IsAlone);
         _hasUnsent |= _isInStep;
 
         // The anchor follows these steps, so no packet will ever stand for them.
         if (_runner.IsAlone)
-            _parts.Clock.TakeNewSteps();
+            _parts.Clock.ForgetUnsent();
         if (isIncomplete)
             _parts.Context.Log.Visible.Once("missed messages")?.MissesMessages();
     }
@@ -325,6 +364,7 @@ internal sealed class OneWayHost : IMethod
         if (!_download.TakeReplaced())
             return;
         _parts.Clock.Synced(isReplaced: true);
+        _hasCaughtUp |= _hasUnsent && _parts.Clock.Step > MaxOutageSteps;
         _streams?.ResetMissedShare();
         _stepsAlone = 0;
         LoseUnsent();
@@ -333,6 +373,7 @@ internal sealed class OneWayHost : IMethod
     /// <summary>Tells the peers, for the summary, that a new anchor has ended the updates that were still to be sent.</summary>
     private void LoseUnsent()
     {
+        _parts.Clock.ForgetUnsent();
         if (_hasUnsent)
             _parts.Heartbeats.Publish(static self => self with { Resets = self.Resets + 1 });
         _hasUnsent = false;
@@ -421,8 +462,9 @@ internal sealed class OneWayHost : IMethod
             if (!PacketFormat.HasValidMessages(messages, _runner.Blocks.Length))
                 return false;
             _hasReceived = true;
-            if (_download.IsActive)
-                return !_download.Admits(theirs) || !_runner.Receive(origin, messages).IsMalformed;
+            if (_download.TryReceive(theirs, ledger, messages) is { } inCopy)
+                return !inCopy.IsMalformed;
+
             ModelInfo own = _parts.Policies.Annotate(_parts.Clock.Info, _parts.Clock.Step);
             if (_download.IsModelLost)
                 _download.Begin(neighbor);
@@ -450,17 +492,42 @@ internal sealed class OneWayHost : IMethod
         Ledger ledger = _parts.Clock.SharedLedger(Ledgers.Rent());
         ExchangeAction action = Staleness.DecideOneWay(
             new(own.Version, ledger), new(theirs.Version, theirLedger), _parts.Comparison.Pace, _parts.Context.Options);
+        bool hasSameStart = !own.Version.InitialWeights.DifferFrom(theirs.Version.InitialWeights);
+        if (action == ExchangeAction.Adopt && hasSameStart && !IsWorthCopy(ledger, theirLedger))
+            action = ExchangeAction.Average;
         Ledgers.Return(ledger);
         return action;
+    }
+
+    /// <summary>Returns false if this worker should go on with its gap, and let the missed samples be read again where needed.</summary>
+    private bool IsWorthCopy(Ledger own, Ledger peer)
+    {
+        if (!_sharesAnchor)
+            return true;
+
+        // The steps during a download are discarded, so they are its cost.
+        long gap = peer.WorkUnknownTo(own);
+        if (gap < _stepsPerCopy)
+            return false;
+
+        // A link that has failed before will probably fail again, and undo the next copy too.
+        bool flaps = _hasCaughtUp && own.WorkUnknownTo(peer) > Staleness.FewSteps;
+        return !flaps || gap > SlacksOfFlappingLink * Staleness.SlackOf(_parts.Comparison.Pace, _parts.Context.Options);
+    }
+
+    private void MeasureLinks()
+    {
+        double bytesPerStep = (_streams?.Neighbors.UsualRate() ?? 0) * _parts.Policies.StepTime.TotalSeconds;
+        if (bytesPerStep > 0 && !_download.HasTrainingEnded)
+            _stepsPerCopy = (float)(_parts.Replica.Layout.PayloadLength / bytesPerStep);
     }
 
     private void Note(in Reception reception, in ModelInfo own, in ModelInfo theirs, Ledger ledger, int bytes)
     {
         if (reception.IsApplied)
         {
-            // A sparse message has only its sender's updates, not those that the sender has received.
-            if (_sharesAnchor)
-                ledger.Received.Clear();
+            if (Interlocked.Increment(ref _packets) % PacketsPerMeasurement == 0)
+                MeasureLinks();
             _parts.Clock.Received(theirs, ledger, _runner.Workers);
             _parts.Policies.Averaged(theirs, peerStep: null);
             _parts.Results.Received(theirs, bytes);

@@ -38,6 +38,9 @@ internal sealed class Publisher(MethodParts parts)
     /// <summary>The recent bytes per second for each peer.</summary>
     public double Rate { get; private set; }
 
+    /// <summary>The size of all packets so far.</summary>
+    public long BytesSent { get; private set; }
+
     /// <summary>Called with each message, for tests.</summary>
     public Action<ReadOnlySpan<byte>>? Appended { get; set; }
 
@@ -141,8 +144,8 @@ internal sealed class Publisher(MethodParts parts)
     private void Begin(Packet packet)
     {
         ModelInfo status = parts.Policies.Annotate(parts.Clock.Info, parts.Clock.Step);
-        status = status with { NewSteps = Workers > 1 && !IsConnecting ? parts.Clock.TakeNewSteps() : default };
-        var writer = new WireWriter(packet.Reserve(PacketFormat.MaxStatusBytes(parts.Clock.SharedLedger(_ledger))));
+        status = status with { NewSteps = parts.Clock.StampPacket(_ledger, hasUpdates: Workers > 1 && !IsConnecting) };
+        var writer = new WireWriter(packet.Reserve(PacketFormat.MaxStatusBytes(_ledger)));
         PacketFormat.WriteStatus(ref writer, status with { Loss = parts.Live.Loss, IsFirstPacket = _sentTo != Neighbors }, _ledger);
         _sentTo = Neighbors;
         (packet.Length, _overhead) = (writer.Length, Frame.HeaderSize + writer.Length);
@@ -157,6 +160,7 @@ internal sealed class Publisher(MethodParts parts)
         else
             Neighbors?.Send(packet.Peer, packet.Bytes);
         _last.Bytes += packet.Length;
+        BytesSent += packet.Length;
         packet.Length = 0;
     }
 

@@ -119,7 +119,7 @@ internal sealed class PullMethod : IMethod, IExchange
             _parts.Comparison.Decide(own.Version, _parts.Clock.LiveLedger(_own), theirs, _client.Ledger, allowsLag: true);
         ExchangePlan plan = action == ExchangeAction.Average ? new(ExchangeAction.Mix) { Factor = a } : new(action);
         _parts.Clock.Pulled(plan, theirs, _client.Ledger);
-        _parts.Decisions.Met(plan.Action, own, theirs);
+        _parts.Decisions.Met(plan.Action, own, theirs, DiscardedWork.Of(_own, _client.Ledger));
         _parts.Live.Mix(model, model.Range, plan.Factor);
         return result with { Factor = plan.Factor };
     }

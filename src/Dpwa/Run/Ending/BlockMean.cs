@@ -20,6 +20,9 @@ internal sealed class BlockMean(Snapshot own, Residual? residual, Snapshot resul
     private readonly double[] _sum = new double[WeightBlock.MaxLength], _widened = new double[WeightBlock.MaxLength];
     private readonly float[] _floats = new float[WeightBlock.MaxLength];
 
+    /// <summary>This worker's own residual if its model and the other residual are a copy of a peer's; otherwise, null.</summary>
+    public Residual? Former { get; init; }
+
     /// <summary>Writes the mean of a block.</summary>
     /// <param name="index">The index of the block.</param>
     /// <param name="messages">The valid messages about it that have arrived.</param>
@@ -30,7 +33,8 @@ internal sealed class BlockMean(Snapshot own, Residual? residual, Snapshot resul
         Span<double> sum = _sum.AsSpan(0, block.Count);
         sum.Clear();
         ILookup<bool, ReadOnlyMemory<byte>> isDense = messages.ToLookup(one => BlockCodec.IsDense(block, one.IsResidual), one => one.Bytes);
-        int residuals = 1 + isDense[false].Count(), workers = residuals + isDense[true].Count();
+        int local = Former is not null && block.Tensor.Role == TensorRole.Parameter ? 2 : 1;
+        int residuals = local + isDense[false].Count(), workers = residuals + isDense[true].Count();
         if (residuals > 1)
             SumResiduals(index, isDense[false], residuals, sum);
         Add(block.In(own), type, residuals, sum);
@@ -51,15 +55,24 @@ internal sealed class BlockMean(Snapshot own, Residual? residual, Snapshot resul
     private void SumResiduals(int index, IEnumerable<ReadOnlyMemory<byte>> messages, int count, Span<double> sum)
     {
         Span<float> mine = _floats.AsSpan(0, sum.Length);
-        residual!.CopyTo(index, mine);
-        Add(MemoryMarshal.AsBytes(mine), ElementType.Float32, 1, sum);
-        double squares = TensorPrimitives.SumOfSquares<double>(sum);
+        double squares = Former is null ? 0 : AddResidual(Former, index, mine, sum);
+        squares += AddResidual(residual!, index, mine, sum);
         foreach (ReadOnlyMemory<byte> message in messages)
             squares += _codec.AddResidual(message.Span, sum);
 
         double common = double.MaxNumber(0, (1 - squares / TensorPrimitives.SumOfSquares<double>(sum)) * count / (count - 1));
         TensorPrimitives.Multiply(sum, (count + unasked * common) / (count + unasked), sum);
         Add(MemoryMarshal.AsBytes(mine), ElementType.Float32, -count, sum);
+    }
+
+    /// <summary>Adds a block of a residual to a sum, and returns its squared norm. Its values stay in the buffer.</summary>
+    private double AddResidual(Residual source, int index, Span<float> buffer, Span<double> sum)
+    {
+        source.CopyTo(index, buffer);
+        Span<double> values = _widened.AsSpan(0, sum.Length);
+        TensorPrimitives.ConvertTruncating<float, double>(buffer, values);
+        TensorPrimitives.Add(sum, values, sum);
+        return TensorPrimitives.SumOfSquares<double>(values);
     }
 
     private void Add(ReadOnlySpan<byte> elements, ElementType type, double times, Span<double> sum) =>

@@ -3,6 +3,7 @@ using Dpwa.Execution;
 using Dpwa.Monitoring;
 using Dpwa.Peers;
 using Dpwa.Run.Policies;
+using Dpwa.Run.Progress;
 using Dpwa.Run.Replicas;
 using Dpwa.Run.StateTransfer;
 using Dpwa.Transport;
@@ -28,8 +29,12 @@ internal sealed class FinalAverage(
 
     private readonly ParameterLayout _layout = replica.Layout;
 
-    /// <summary>The workers whose models were to be the shared state. The one that is merged still is.</summary>
+    /// <summary>The workers whose models were to be the shared state. The last <see cref="_owner"/> still is.</summary>
     private readonly Dictionary<ulong, Contribution> _owners = new() { [context.Id] = Contribution.Merged };
+    private ulong _owner = context.Id;
+
+    /// <summary>This worker's residual, if it has copied a peer's model only because its anchor had gaps; otherwise, null.</summary>
+    private Residual? _formerResidual;
 
     /// <summary>Makes the mean the shared state. Returns the verdicts on the workers that were judged; null if there is no mean.</summary>
     /// <param name="needsAll">true to wait for every peer; false to leave out slow ones, and to ask only a few for residuals.</param>
@@ -45,6 +50,8 @@ internal sealed class FinalAverage(
 
         bool isWritten = await TryAverageAsync(peers, needsAll, mayWrite).ConfigureAwait(false);
         peers.ForEach(peer => peer.Dismiss());
+        if (_formerResidual is not null)
+            _owners[context.Id] = Contribution.Merged;
         return !isWritten ? null : new(peers.ToDictionary(one => one.Peer.Id, one => one.Verdict).Concat(_owners));
     }
 
@@ -75,8 +82,11 @@ internal sealed class FinalAverage(
         {
             Contributor[] group = [.. peers.Skip(asked).Take(wanted)];
             asked += group.Length;
-            foreach (Contributor peer in await context
-                .WhereAsync(group, MaxProfiles, peer => peer.TryFetchProfileAsync(), skipsSlow: !needsAll).ConfigureAwait(false))
+            Contributor[] described = await context
+                .WhereAsync(group, MaxProfiles, peer => peer.TryFetchProfileAsync(), skipsSlow: !needsAll).ConfigureAwait(false);
+
+            // The most complete model comes first, so that this worker copies only one.
+            foreach (Contributor peer in described.OrderByDescending(peer => peer.Profile!.Ledger.Progress))
             {
                 (Contribution mine, peer.Verdict) = judge.Judge(own, peer, peers.Where(one => one.Profile is not null).Take(MaxProfiles));
                 if (mine != Contribution.Merged)
@@ -100,16 +110,21 @@ internal sealed class FinalAverage(
             return;
         }
 
-        _owners[_owners.Single(one => one.Value == Contribution.Merged).Key] = why;
+        if (_owner == context.Id && why == Contribution.Stale && judge.ShareAnchor(own, better.Profile!))
+            _formerResidual = own.Residual;
+        _owners[_owner] = why;
+        _owner = better.Peer.Id;
         _owners[better.Peer.Id] = Contribution.Merged;
         own.Residual = await better.TryFetchResidualAsync().ConfigureAwait(false);
+        if (own.Residual is null)
+            _formerResidual = null;
         own.Describe();
     }
 
     private async Task<bool> TryAverageAsync(List<Contributor> candidates, bool needsAll, Func<bool> mayWrite)
     {
         Contributor[] peers = [.. candidates.Where(peer => peer.Verdict == Contribution.Merged)];
-        if (peers is [])
+        if (peers is [] && _formerResidual is null)
             return !context.IsClosing && mayWrite();
         if (own.Residual is not null && Array.FindAll(peers, peer => !peer.SendsResidual) is [_, ..] dense)
             context.Log.Visible.MergeNeedsWeights(NamesOf(dense));
@@ -120,7 +135,10 @@ internal sealed class FinalAverage(
         if (last is null || (own.Residual is null ? spare?.Memory : last) is not { } result)
             return false;
 
-        var mean = new BlockMean(last, own.Residual, result, unasked: candidates.Count(peer => !peer.WasAsked));
+        var mean = new BlockMean(last, own.Residual, result, unasked: candidates.Count(peer => !peer.WasAsked))
+        {
+            Former = _formerResidual,
+        };
         double bytes = peers.Sum(peer => peer.Bytes), share = Math.Min(1, Math.Max(MinBufferBytes, _layout.Elements) / bytes);
         var progress = new TransferProgress(context, NamesOf(peers), DownloadRequest.ForFinalMerge, bytes);
         for (int first = 0, end; first < _layout.Blocks.Length; first = end)
@@ -145,10 +163,16 @@ internal sealed class FinalAverage(
             peers = complete;
         }
 
-        // A residual does not have the messages that its worker has received.
-        foreach (Contributor peer in peers.Where(peer => peer.SendsResidual))
-            peer.Profile!.Ledger.Received.Clear();
-        replica.PublishMean(result, peers.Select(peer => peer.Profile!.Ledger));
+        Ledger ledger = replica.Clock.SharedLedger(new());
+        foreach (Contributor peer in peers)
+        {
+            if (peer.SendsResidual)
+                ledger.AddUnsentOf(peer.Profile!.Ledger);
+            else
+                ledger.Join(peer.Profile!.Ledger);
+        }
+
+        replica.PublishMean(result, ledger);
         return true;
     }
 

@@ -12,8 +12,11 @@ internal interface IPeerUpdates
     /// <summary>The unpublished progress after the last step; null if the workers share no anchor.</summary>
     Residual? Residual => null;
 
-    /// <summary>The number of a worker's last steps of which some updates have usually reached no peer yet.</summary>
+    /// <summary>The number of a worker's last steps whose updates its unsent progress amounts to.</summary>
     int UnsentSteps => 0;
+
+    /// <summary>Sends the <see cref="Residual"/> to the peers, which train on without this worker, or warns that it cannot.</summary>
+    Task HandOverAsync() => Task.CompletedTask;
 
     /// <summary>Stops taking the peers' updates. The shared state is final as soon as <see cref="IsExchanging"/> is false.</summary>
     void StopUpdates();

@@ -1,6 +1,8 @@
+using Dpwa.Cluster.Membership;
 using Dpwa.Execution;
 using Dpwa.Monitoring;
 using Dpwa.Run.Policies;
+using Dpwa.Run.Progress;
 using Dpwa.Run.Replicas;
 using Dpwa.Run.StateTransfer;
 
@@ -9,6 +11,8 @@ namespace Dpwa.Run.Ending;
 /// <summary>Judges the workers of the final merge by their profiles, before any weights are downloaded.</summary>
 internal sealed class ProfileJudge(WorkerContext context, Replica replica, ModelComparison comparison, DecisionLog decisions)
 {
+    private double Slack => Staleness.SlackOf(comparison.Pace, context.Options);
+
     /// <summary>Returns the verdicts on the main process's model and on a peer's. At least one of them is merged.</summary>
     /// <param name="main">The model of the main process.</param>
     /// <param name="peer">The peer. This also decides whether its residual is enough.</param>
@@ -17,11 +21,8 @@ internal sealed class ProfileJudge(WorkerContext context, Replica replica, Model
     {
         ModelProfile own = main.Profile!, theirs = peer.Profile!;
         WorkerLog log = context.Log.Visible;
-        peer.SendsResidual = own.HasResidual && !main.Residual!.HasStaleAnchor && theirs.HasResidual
-            && !own.Info.Version.InitialWeights.DifferFrom(theirs.Info.Version.InitialWeights)
-            && theirs.Ledger.WorkMissingIn(own.Ledger) <= Staleness.SlackOf(comparison.Pace, context.Options);
-
-        ExchangeAction action = Staleness.DecideInMerge(own.History, theirs.History, comparison.Pace, context.Options);
+        peer.SendsResidual = ShareAnchor(main, theirs) && !NeedsWeights(own.Ledger, theirs.Ledger);
+        ExchangeAction action = Decide(own, theirs, peer.SendsResidual);
         OutlierEvidence evidence = comparison.EvidenceFor(theirs.Info, theirs.Info.Sender) with { Majority = Votes(theirs) - Votes(own) };
         CommitResult result = action == ExchangeAction.KeepOwn ? default : replica.JudgeFinal(own.DistanceTo(theirs), evidence);
         if (!result.IsApplied)
@@ -36,7 +37,7 @@ internal sealed class ProfileJudge(WorkerContext context, Replica replica, Model
             return (Contribution.Outlier, Contribution.Merged);
         }
 
-        decisions.Met(action, own.Info, theirs.Info);
+        decisions.Met(action, own.Info, theirs.Info, DiscardedWork.Of(own.Ledger, theirs.Ledger));
         if (action == ExchangeAction.Average && own.Info.Version.Loads != theirs.Info.Version.Loads)
             log.Once("merged load")?.MergeMixesLoaded(own.Info.Version.IsLoadedAfter(theirs.Info.Version) ? context.Name : peer.Name);
         return (StaleIf(ExchangeAction.Adopt), StaleIf(ExchangeAction.KeepOwn));
@@ -46,4 +47,58 @@ internal sealed class ProfileJudge(WorkerContext context, Replica replica, Model
         int Votes(ModelProfile model) =>
             voters.Count(voter => voter != peer && 4 * voter.Profile!.DistanceTo(model).Squared < own.DistanceTo(theirs).Squared);
     }
+
+    /// <summary>Returns true if the residual of either worker can be added to the other's anchor; otherwise, false.</summary>
+    public bool ShareAnchor(OwnContribution main, ModelProfile theirs)
+    {
+        ModelProfile own = main.Profile!;
+        if (!own.HasResidual || !theirs.HasResidual || main.Residual!.HasStaleAnchor)
+            return false;
+        bool hasSameStart = !own.Info.Version.InitialWeights.DifferFrom(theirs.Info.Version.InitialWeights);
+        return hasSameStart && theirs.Ledger.WorkUnknownTo(own.Ledger) <= Slack;
+    }
+
+    /// <summary>Returns true if a peer's anchor has work that the final model needs, so that its residual is not enough.</summary>
+    private static bool NeedsWeights(Ledger own, Ledger peer)
+    {
+        var withResidual = new Ledger();
+        withResidual.CopyFrom(own);
+        withResidual.AddUnsentOf(peer);
+        if (withResidual.IsFull)
+            return false;
+        var withWeights = new Ledger();
+        withWeights.CopyFrom(own);
+        withWeights.Join(peer);
+
+        // A preempted run has no time for whole models, and reads its gaps again when it is resumed.
+        bool isLastChance = withWeights.IsAllRead || own.Plan.Terms.Data == DataKind.Own;
+        bool closesGaps = withWeights.IsFull || withWeights.Samples > withResidual.Samples + own.Tolerance;
+        return isLastChance && closesGaps;
+    }
+
+    /// <summary>Decides whether both models go into the mean. The most complete one is never diluted with one that lacks much.</summary>
+    private ExchangeAction Decide(ModelProfile own, ModelProfile theirs, bool sendsResidual)
+    {
+        ExchangeAction action = Staleness.DecideInMerge(own.History, theirs.History, comparison.Pace, context.Options);
+        bool haveMetAnybody = own.Info.Version.Lineage != 0 || theirs.Info.Version.Lineage != 0;
+        if (action != ExchangeAction.Average || !haveMetAnybody || context.Options.Bootstrap == BootstrapSource.None)
+            return action;
+
+        // Nobody is left to repeat the samples of a model that loses, so two incomplete ones are better averaged.
+        if (own.Ledger.Plan.Terms.Data == DataKind.Own && !own.Ledger.IsFull && !theirs.Ledger.IsFull)
+            return action;
+        if (comparison.WereParted(own.Ledger, theirs.Info, theirs.Ledger))
+            return Reunion.Decide(own.Ledger, theirs.Ledger);
+        if (!replica.Clock.IsSparse)
+            return action;
+        bool isOnlyPeerComplete = theirs.Ledger.IsFull && own.Ledger.Gaps.Length > own.Ledger.Tolerance;
+        if (isOnlyPeerComplete || HasMissedMore(own.Ledger, theirs.Ledger))
+            return ExchangeAction.Adopt;
+        if (!sendsResidual && HasMissedMore(theirs.Ledger, own.Ledger))
+            return ExchangeAction.KeepOwn;
+        return action;
+    }
+
+    /// <summary>Returns true if lost packets have left a model far less complete than another; otherwise, false.</summary>
+    private bool HasMissedMore(Ledger model, Ledger other) => other.Work > model.Work + Slack && other.Progress > model.Progress;
 }

@@ -95,6 +95,9 @@ internal sealed class RunEnd(
         while (heartbeats.View is var seen && !context.IsClosing && !GivesUp() && !await TryEndAsync().ConfigureAwait(false))
             await heartbeats.WhenChangedAsync(seen).ConfigureAwait(false);
 
+        if (Request.IsLeaving && Result is null && Record.Saved is null && watch.EndedBy is null)
+            await method.HandOverAsync().ConfigureAwait(false);
+
         // All peers need a dense mean, and a program may exit without closing its worker.
         TimeSpan until = context.Now + TimeToSpread;
         while (method.Residual is null && Author?.Id == context.Id && heartbeats.View.AnyIs(RunStage.Finished) && context.Now < until)
@@ -156,7 +159,10 @@ internal sealed class RunEnd(
     {
         await FreezeAsync().ConfigureAwait(false);
         FinalModel final = author.Announced!;
-        bool needsWeights = Request.WantsModel || own.Residual is null || Ledger.Progress < FarBehind * final.Id.Progress
+
+        // The saver would have to stay for the download of a slow receiver, whose link is the reason for its gaps.
+        bool isFarBehind = !Ledger.IsAllRead && Ledger.Progress < FarBehind * final.Id.Progress;
+        bool needsWeights = Request.WantsModel || own.Residual is null || isFarBehind
             || final.Shares.GetValueOrDefault(context.Id).Contribution is Contribution.Outlier or Contribution.Silent;
         if (needsWeights && !await download.TryAsync(final).ConfigureAwait(false))
         {

@@ -19,14 +19,20 @@ internal static class Summaries
             if (verdict == Contribution.NotCollected)
                 verdict = WhyMissing(record, entry) ?? (method.Residual is null ? verdict : Contribution.Published);
 
-            // The model lacks the steps whose messages have not arrived, and parts of those before each residual that was lost.
+            // The model lacks parts of the steps before each lost residual or packet. A plan has the lost steps themselves repeated.
             int counter = Ledger.CounterOf(hasRanks ? entry.Rank : null, entry.Id);
             long steps = entry.IsHeardOf ? Math.Max(ledger.Steps[counter], entry.Steps) : 0;
             long unsent = record.All.Count() == 1 ? 0 : method.UnsentSteps * (entry.Resets + (verdict == Contribution.Merged ? 0L : 1));
-            shares[entry.Id] = new(verdict, Math.Clamp(steps - ledger.Received[counter] + unsent, 0, steps));
+            long lost = steps - ledger.Received[counter];
+            long lacked = ledger.Plan.Exists ? Math.Max(unsent, Math.Min(lost, method.UnsentSteps)) : lost + unsent;
+            shares[entry.Id] = new(verdict, Math.Clamp(lacked, 0, steps));
         }
 
-        return new(id, SamplesIn(record, ledger), shares);
+        long allSteps = Math.Max(ledger.KnownSteps, ledger.Plan.Exists ? 0 : record.All.Sum(entry => entry.Steps));
+        double missing = (double)shares.Values.Sum(share => share.MissingSteps) / Math.Max(1, allSteps);
+
+        missing += (double)Math.Max(0, ledger.MissingSamples - UnreadGaps(ledger).Length) / Math.Max(1, ledger.SamplesRead);
+        return new(id, SamplesIn(record, ledger), shares) { MissingShare = Math.Min(1, missing) };
     }
 
     /// <summary>Returns the summary of a run.</summary>
@@ -56,6 +62,7 @@ internal static class Summaries
             StopReason = record.Stop?.Reason,
             PlannedSamples = planned,
             SamplesRead = read,
+            MissingShare = final?.MissingShare ?? 0,
             WhyCoverageIsUnknown = DataCheck.WhyCoverageIsUnknown(record, ledger.Plan.Terms.Data),
             SamplesReadTwice = Math.Max(0, workers.Sum(worker => worker.Samples) - read),
             Workers = workers,
@@ -91,12 +98,15 @@ internal static class Summaries
         : record.IsGone(entry.Id) ? Contribution.Gone
         : null;
 
+    /// <summary>The gaps of an incomplete model are read again when the run is resumed.</summary>
+    private static RangeSet UnreadGaps(Ledger ledger) => ledger.IsFull ? new() : ledger.Gaps;
+
     private static (long Planned, long Read) SamplesIn(RecordView record, Ledger ledger)
     {
         // A run can end before any worker has reached the end of its stream. Its length then stays unknown.
         (long planned, long read) = ledger.Plan.Terms.Data == DataKind.Own
             ? OwnSamples(record, ledger)
-            : (ledger.Total == TrainingPlan.MaxSamples ? 0 : ledger.Total, ledger.Samples);
+            : (ledger.Total == TrainingPlan.MaxSamples ? 0 : ledger.Total, ledger.SamplesRead - UnreadGaps(ledger).Length);
         return (planned, Math.Max(0, read - ledger.Tally.Skipped));
     }
 
@@ -111,7 +121,7 @@ internal static class Summaries
         {
             long size = Array.Find(known, entry => entry.Rank == rank)?.OwnSamples ?? usual;
             planned += size;
-            read += (long)Math.Round(size * ((double)ledger.Cursors[rank] / TrainingPlan.WholeShare));
+            read += (long)Math.Round(size * ((double)(ledger.Cursors[rank] - UnreadGaps(ledger).LengthIn(rank)) / TrainingPlan.WholeShare));
         }
 
         return (planned, read);

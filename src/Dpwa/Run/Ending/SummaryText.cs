@@ -9,6 +9,9 @@ internal static class SummaryText
     /// <summary>The maximum number of rows of the table, and of names in a sentence.</summary>
     private const int MaxRows = 16, MaxNames = 8;
 
+    /// <summary>A smaller loss of updates is not worth a line.</summary>
+    private const double MinMissingShare = 0.01, MinMissingSteps = 20;
+
     public static IEnumerable<string> Lines(RunSummary run)
     {
         yield return run.Headline;
@@ -31,8 +34,8 @@ internal static class SummaryText
             yield return Samples(run, knowsRepeats: unattributed <= 0);
         if (unattributed > 0 && joined.Length <= MaxRows)
             yield return Invariant($"The total also includes {unattributed:N0} {unit} from before the run was resumed or a worker exited.");
-        if (joined.Where(one => one.MissingSteps > 0).GroupBy(one => one.MissingSteps).OrderBy(gap => -gap.Key).ToArray() is [_, ..] gaps)
-            yield return $"The model lacks some updates of {List([.. gaps.Select(Gap)])}.";
+        if (run.MissingShare >= MinMissingShare && run.MissingShare * joined.Sum(worker => worker.Steps) > MinMissingSteps)
+            yield return Invariant($"The model lacks about {100 * run.MissingShare:0} % of the updates.");
         if (run.Recipe is not null)
             yield return $"Recipe: {run.Recipe}";
         if (run.Loss is { } loss)
@@ -56,9 +59,6 @@ internal static class SummaryText
         + (missed is [] ? "." : $", which lacks some or all steps of {List(missed)}.") + $" {run.SilenceWarning}".TrimEnd();
 
     public static string List(string[] names) => Words.List(names, MaxNames);
-
-    private static string Gap(IGrouping<long, WorkerShare> gap) => List([.. gap.Select(worker => worker.Name)])
-        + Invariant($" (about {gap.Key:N0} step{(gap.Key > 1 ? "s" : "")}{(gap.Count() > 1 ? " each" : "")})");
 
     private static string Samples(RunSummary run, bool knowsRepeats)
     {

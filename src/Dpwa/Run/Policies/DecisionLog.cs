@@ -74,7 +74,7 @@ internal sealed class DecisionLog(WorkerContext context, Func<long> currentStep,
     }
 
     /// <summary>Reports an exchange whose transfer has completed.</summary>
-    public void Exchanged(in ExchangePlan plan, in ModelInfo own, in ModelInfo theirs, in CommitResult result)
+    public void Exchanged(in ExchangePlan plan, in ModelInfo own, in ModelInfo theirs, in CommitResult result, DiscardedWork work = default)
     {
         if (result.Outcome is CommitOutcome.Superseded or CommitOutcome.Unwritable)
         {
@@ -85,7 +85,7 @@ internal sealed class DecisionLog(WorkerContext context, Func<long> currentStep,
         NoteVerdict(theirs, result);
         if (!result.IsApplied)
             return;
-        Met(plan.Action, own, theirs);
+        Met(plan.Action, own, theirs, work);
         if (plan.Action != ExchangeAction.Average)
             return;
         if (own.Version.IsLoadedAfter(theirs.Version) && _hasLoaded)
@@ -96,11 +96,11 @@ internal sealed class DecisionLog(WorkerContext context, Func<long> currentStep,
     }
 
     /// <summary>Reports a state transfer, or an average with a model that started from different weights.</summary>
-    public void Met(ExchangeAction action, in ModelInfo own, in ModelInfo theirs)
+    public void Met(ExchangeAction action, in ModelInfo own, in ModelInfo theirs, DiscardedWork work = default)
     {
         bool hasOtherWeights = own.Version.InitialWeights.DifferFrom(theirs.Version.InitialWeights);
         if (action == ExchangeAction.Adopt)
-            ReportTransfer(own, theirs, hasOtherWeights);
+            ReportTransfer(own, theirs, work, hasOtherWeights);
         else if (hasOtherWeights && action != ExchangeAction.KeepOwn)
             Log.Once("initial weights")?.DifferentInitialWeights(context.NameOf(theirs.Sender));
     }
@@ -118,24 +118,24 @@ internal sealed class DecisionLog(WorkerContext context, Func<long> currentStep,
     /// <summary>Formats a ratio for the log.</summary>
     public static string Times(double ratio) => ratio < 1e6 ? $"{ratio:0} times" : "millions of times";
 
-    private void ReportTransfer(in ModelInfo own, in ModelInfo theirs, bool hasOtherWeights)
+    private void ReportTransfer(in ModelInfo own, in ModelInfo theirs, DiscardedWork work, bool hasOtherWeights)
     {
         string peer = context.NameOf(theirs.Sender);
         lock (_lock)
-            _transfer = (peer, currentStep(), own.Clock);
-        if (own.Version.Lineage != 0 && own.Version.Lineage == theirs.Version.Lineage)
-            Log.WeightsWereStale(context.Name, peer, theirs.Work - own.Work);
+            _transfer = (peer, currentStep(), work.Steps);
+        if (work.Steps >= Staleness.FewSteps)
+            Log.WorkDiscarded(context.Name, peer, work.Steps, work.Fate);
         else if (own.Clock >= Staleness.FewSteps)
-            Log.WorkDiscarded(context.Name, own.Work, peer, theirs.Work);
+            Log.WeightsWereStale(context.Name, peer, theirs.Work - own.Work);
         else if (IsRejoining)
-            Log.Rejoined(peer, theirs.Clock);
+            Log.Rejoined(peer, theirs.Work);
         else if (hasOtherWeights && context.Options.Bootstrap == BootstrapSource.First
             && (theirs.Version.IsFromFirst || !own.Version.IsFromFirst))
             Log.StartsFromPeer(peer);
         else if (hasOtherWeights)
-            Log.InitialWeightsDiscarded(context.Name, peer, theirs.Clock);
+            Log.InitialWeightsDiscarded(context.Name, peer, theirs.Work);
         else
-            Log.ModelCopied(peer, theirs.Clock);
+            Log.ModelCopied(peer, theirs.Work);
     }
 
     private void NoteVerdict(in ModelInfo theirs, in CommitResult result)

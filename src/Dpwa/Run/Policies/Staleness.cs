@@ -63,9 +63,8 @@ internal static class Staleness
             : IsLeftOut(peer, own) ? ExchangeAction.KeepOwn
             : ExchangeAction.Average;
 
-        // The ledger of a worker that has missed messages looks up to date, because the other messages have brought it.
         static bool IsLeftOut(in ModelHistory model, in ModelHistory other) =>
-            model.Version.IsIncomplete && !other.Version.IsIncomplete && (other.Ledger.IsFull || !model.Ledger.IsFull);
+            model.Version.IsIncomplete && !other.Version.IsIncomplete && !model.Ledger.IsFull && model.Ledger.Work < other.Ledger.Work;
     }
 
     /// <summary>
@@ -80,7 +79,12 @@ internal static class Staleness
         if (options.Bootstrap == BootstrapSource.None)
             return ExchangeAction.Average;
         if (!own.Version.InitialWeights.DifferFrom(peer.Version.InitialWeights))
-            return DecideByLag(own, peer, pace, options);
+        {
+            return Reunion.HaveDiverged(own.Ledger, peer.Ledger, pace, options)
+                ? Reunion.DecideOneWay(own.Ledger, peer.Ledger)
+                : DecideByLag(own, peer, pace, options);
+        }
+
         bool adopts = Precedes(own.Version, peer.Version)
             ? peer.Ledger.Work > 1.5 * own.Ledger.Work + FewSteps
             : own.Ledger.Work <= 2 * peer.Ledger.Work + FewSteps;
@@ -88,11 +92,13 @@ internal static class Staleness
     }
 
     /// <summary>Returns the number of steps of all workers by which a model may lag without being stale.</summary>
-    public static double SlackOf(ClusterPace pace, DpwaOptions options)
+    public static double SlackOf(ClusterPace pace, DpwaOptions options) => CountedOf(pace.Workers) * SlackPerWorker(pace, options);
+
+    public static double SlackPerWorker(ClusterPace pace, DpwaOptions options)
     {
         double stepsPerExchange = options.ExchangeEvery / Math.Max(options.FetchProbability, 0.01);
         double steps = Math.Max(Slack, pace.Step > TimeSpan.Zero ? Jitter / pace.Step : 0);
-        return CountedOf(pace.Workers) * (steps + SlackPerLocalStep * (stepsPerExchange - 1));
+        return steps + SlackPerLocalStep * (stepsPerExchange - 1);
     }
 
     /// <summary>Returns true if a worker should copy a peer's model before its first step; otherwise, false.</summary>
@@ -108,7 +114,7 @@ internal static class Staleness
     /// transfer.
     /// </summary>
     private static bool IsCopyOfAncestor(in ModelHistory model, Ledger other) =>
-        model.Grace > 0 && 2 * model.Ledger.WorkMissingIn(other) < model.Ledger.Work;
+        model.Grace > 0 && 2 * model.Ledger.WorkUnknownTo(other) < model.Ledger.Work;
 
     private static ExchangeAction DecideByLag(in ModelHistory own, in ModelHistory peer, ClusterPace pace, DpwaOptions options) =>
         IsStale(own, peer.Ledger, pace, options) ? ExchangeAction.Adopt
@@ -122,13 +128,14 @@ internal static class Staleness
     /// </summary>
     private static bool IsStale(in ModelHistory model, Ledger other, ClusterPace pace, DpwaOptions options)
     {
-        double lag = other.Work - model.Ledger.Work - SlackOf(pace, options);
+        // Steps that the worker has heard of but missed are no lag, or a slow receiver would copy again and again.
+        double lag = Math.Min(other.KnownSteps - model.Ledger.KnownSteps, other.Work - model.Ledger.Work) - SlackOf(pace, options);
         if (lag <= 0 || model.Ledger.IsFull)
             return false;
 
         // Near the end of the plan, too few steps remain to make up for an old copy, so the grace is limited.
         double remaining = other.Coverage > 0 ? other.Work * (1 / other.Coverage - 1) : double.PositiveInfinity;
-        return lag - Math.Min(model.Grace, remaining) > 2.0 * CountedOf(pace.Workers) * model.Ledger.WorkMissingIn(other);
+        return lag - Math.Min(model.Grace, remaining) > 2.0 * CountedOf(pace.Workers) * model.Ledger.WorkUnknownTo(other);
     }
 
     /// <summary>Models that have trained apart from the start do not average well, so the one with more work wins.</summary>

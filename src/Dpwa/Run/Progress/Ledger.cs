@@ -7,8 +7,14 @@ namespace Dpwa.Run.Progress;
 /// Records the work that a model contains: the samples of the plan, as one cursor per lane, and the steps of each worker.
 /// </summary>
 /// <remarks>
-/// The ledger is sent and saved with the weights. A step advances it, an average takes the element-wise maximum, and a
-/// state transfer or a checkpoint replaces it. Work that is lost is therefore done again.
+/// <para>
+/// The ledger is sent and saved with the weights. A step advances it, an average takes the union, and a state transfer or a checkpoint
+/// replaces it. Work that is lost is therefore done again.
+/// </para>
+/// <para>
+/// A packet of sparse gossip has only its sender's last steps. It tells how far the others have read, so that nobody reads that again, but
+/// those samples are <see cref="Gaps"/> in this model until their own packets arrive.
+/// </para>
 /// </remarks>
 internal sealed class Ledger
 {
@@ -17,6 +23,9 @@ internal sealed class Ledger
 
     /// <summary>The number of steps per worker by which one plan must be ahead of another to win for that reason.</summary>
     private const int ClearLead = 32;
+
+    /// <summary>The steps, and the share of a stream, that are too few to be worth a delay of the run.</summary>
+    private const double FewSteps = 10, SmallShare = 0.01;
 
     private readonly uint[] _steps = new uint[Counters], _received = new uint[Counters];
     private long[] _cursors = [];
@@ -27,9 +36,28 @@ internal sealed class Ledger
     /// <summary>The rank of the worker that created the plan.</summary>
     public int Creator { get; private set; }
 
-    /// <summary>The number of samples of each lane that the model contains. They always form a prefix of the lane.</summary>
+    /// <summary>The number of samples of each lane that have been read. The model contains them, except for its gaps.</summary>
     public Span<long> Cursors => _cursors;
 
+    /// <summary>The samples before the cursors whose updates have not reached this model.</summary>
+    public RangeSet Gaps { get; } = new();
+
+    /// <summary>In a packet, the number of samples in the sender's gaps, which are not listed.</summary>
+    public long UnlistedGaps { get; set; }
+
+    /// <summary>The number of samples that the model lacks for good. They no longer count as gaps.</summary>
+    public long Abandoned { get; set; }
+
+    /// <summary>The samples that this worker has trained on since its last packet, for which the next one stands.</summary>
+    public RangeSet Unsent { get; } = new();
+
+    /// <summary>The samples that any worker should read again, because the most complete model lacks them.</summary>
+    public RangeSet Repeats { get; } = new();
+
+    /// <summary>The number of the request for these samples. A later request replaces them; otherwise, they only become fewer.</summary>
+    public long RepeatRequest { get; set; }
+
+    /// <summary>The steps that each worker is known to have taken.</summary>
     public Span<uint> Steps => _steps;
 
     /// <summary>The steps whose updates have arrived. Sparse gossip never repeats a message, so the model only knows of the rest.</summary>
@@ -57,27 +85,47 @@ internal sealed class Ledger
     }
 
     /// <summary>The steps of all workers that the model contains.</summary>
-    public long Work
-    {
-        get
-        {
-            long work = 0;
-            foreach (uint steps in _steps)
-                work += steps;
-            return work;
-        }
-    }
+    public long Work => Sum(_received);
+
+    /// <summary>The steps that all workers are known to have taken.</summary>
+    public long KnownSteps => Sum(_steps);
+
+    /// <summary>The samples of the plan that any worker is known to have read.</summary>
+    public long SamplesRead => Math.Min(_cursors.Sum(), Total);
+
+    /// <summary>Those of them that the model lacks.</summary>
+    public long MissingSamples => Math.Min(GapSamples + Abandoned, SamplesRead);
 
     /// <summary>The samples of the plan that the model contains.</summary>
-    public long Samples => Math.Min(_cursors.Sum(), Total);
+    public long Samples => SamplesRead - MissingSamples;
 
     /// <summary>The part of the plan that the model contains, from 0 to 1; 0 without a plan.</summary>
-    public double Coverage => !Plan.Exists ? 0 : Total == 0 ? 1 : (double)Samples / Total;
+    public double Coverage => IsFull ? 1 : (double)Samples / Math.Max(1, Total);
 
-    public bool IsFull => Plan.Exists && Samples == Total;
+    /// <summary>Whether the cursors have reached the end of the plan.</summary>
+    public bool IsAllRead => Plan.Exists && SamplesRead == Total;
+
+    /// <summary>Whether the model is complete, up to the <see cref="Tolerance"/>.</summary>
+    public bool IsFull => IsAllRead && GapSamples <= Tolerance;
+
+    public bool HasSamplesToRead => !IsAllRead || !Repeats.IsEmpty;
+
+    /// <summary>Whether the training of this model is over.</summary>
+    public bool IsDone => IsFull && Repeats.IsEmpty;
+
+    /// <summary>The usual advance of a cursor in a step. With per-worker data sets, cursors count fractions instead of samples.</summary>
+    public double SamplesPerStep => Plan.Terms.Data == DataKind.Own ? (double)SamplesRead / Math.Max(1, KnownSteps) : Plan.Batch;
+
+    /// <summary>The gaps that a complete model may have. The last packets of a run are still under way when it ends.</summary>
+    public double Tolerance => Math.Max(FewSteps * SamplesPerStep, Plan.IsStream ? SmallShare * SamplesRead : 0);
+
+    /// <summary>The samples that are repeated for the saver even if a peer has them, so that it need not download that model.</summary>
+    public double SaverAllowance => FewSteps * SamplesPerStep * Plan.WorldSize;
 
     /// <summary>The measure by which final models are compared.</summary>
     public double Progress => Plan.Exists ? Coverage : Work;
+
+    private long GapSamples => Gaps.Length + UnlistedGaps;
 
     /// <summary>Returns the index of a worker's step counter. Workers that were discovered at run time may have no rank.</summary>
     public static int CounterOf(int? rank, ulong id) => (int)(((ulong?)rank ?? id) % Counters);
@@ -85,14 +133,17 @@ internal sealed class Ledger
     /// <summary>Returns the number of samples that the plan has in a lane, as far as that is known.</summary>
     public long LengthOf(int lane) => Stream is null ? Plan.LengthOf(lane) : Plan.CursorAfter(lane, Stream.LimitOf(Plan.ShardOf(lane)));
 
-    /// <summary>Returns the position of the first sample of a shard that the model lacks; null if it has all.</summary>
+    /// <summary>Returns the next samples to read in a lane: the first that are to be repeated, or else those after the cursor.</summary>
+    public LaneRange NextIn(int lane) => Repeats.In(lane) is [var first, ..] ? first : new(lane, _cursors[lane], LengthOf(lane));
+
+    /// <summary>Returns the position of the first sample of a shard that is still to be read; null if there is none.</summary>
     public long? FirstUnread(int shard)
     {
         long first = long.MaxValue;
         for (int lane = shard; lane < _cursors.Length; lane += Plan.Shards)
         {
-            if (_cursors[lane] < LengthOf(lane))
-                first = Math.Min(first, Plan.PositionOf(lane, _cursors[lane]));
+            if (NextIn(lane) is { Length: > 0 } next)
+                first = Math.Min(first, Plan.PositionOf(lane, next.Start));
         }
 
         return first == long.MaxValue ? null : first;
@@ -106,6 +157,10 @@ internal sealed class Ledger
         if (_cursors.Length != plan.Lanes)
             _cursors = new long[plan.Lanes];
         Array.Clear(_cursors);
+        Gaps.Clear();
+        Unsent.Clear();
+        Repeats.Clear();
+        UnlistedGaps = Abandoned = RepeatRequest = 0;
         if (plan.Exists && _tallies.Length == 0)
             _tallies = new Tally[Counters];
         Stream = plan.IsStream ? Stream ?? new() : null;
@@ -117,6 +172,8 @@ internal sealed class Ledger
     {
         if (range.Start <= _cursors[range.Lane])
             _cursors[range.Lane] = Math.Max(_cursors[range.Lane], range.End);
+        Gaps.Remove(range);
+        Repeats.Remove(range);
     }
 
     public void CopyFrom(Ledger other)
@@ -124,6 +181,7 @@ internal sealed class Ledger
         other._steps.CopyTo(Steps);
         other._received.CopyTo(Received);
         TakePlanOf(other);
+        Unsent.CopyFrom(other.Unsent);
         Tallies.Clear();
         if (Plan.Exists)
             other._tallies.CopyTo(Tallies);
@@ -132,11 +190,46 @@ internal sealed class Ledger
     /// <summary>Adds the work of a model that has been averaged in.</summary>
     public void Join(Ledger other)
     {
-        TensorPrimitives.Max<uint>(_steps, other._steps, _steps);
         TensorPrimitives.Max<uint>(_received, other._received, _received);
         JoinSamples(other);
-        for (int i = 0; i < Math.Min(_tallies.Length, other._tallies.Length); i++)
-            _tallies[i] = other._tallies[i].IsLaterThan(_tallies[i]) ? other._tallies[i] : _tallies[i];
+        JoinCounts(other);
+    }
+
+    /// <summary>Adds the steps for which a packet or a residual stands, and learns of the other work that its sender knows of.</summary>
+    /// <param name="sender">The sender's ledger.</param>
+    /// <param name="newSteps">See <see cref="ModelInfo.NewSteps"/>.</param>
+    public void AddUnsentOf(Ledger sender, (int Counter, uint Count) newSteps = default)
+    {
+        Learn(sender);
+        _received[newSteps.Counter] = Math.Min(_received[newSteps.Counter] + newSteps.Count, _steps[newSteps.Counter]);
+        if (Plan != sender.Plan)
+            return;
+        foreach (LaneRange range in sender.Unsent.Ranges)
+            Add(range);
+
+        // A worker that is cut off takes its model for the most complete one, and may have asked for far more than this one needs.
+        if (Repeats.Length > MissingSamples + SaverAllowance)
+            Repeats.IntersectWith(Gaps);
+    }
+
+    /// <summary>Learns of the work in another ledger, without receiving it.</summary>
+    public void Learn(Ledger other)
+    {
+        if (Plan != other.Plan && YieldsTo(other))
+        {
+            // The samples that no step has counted come from a checkpoint without a ledger, which this worker has loaded too.
+            long resumed = Math.Min(Samples, other.SamplesRead - other.Tally.Samples - other.Tally.Skipped);
+            Begin(other.Plan, other.Creator);
+            if (resumed > 0 && Plan is { IsSharded: false, Terms.Data: not DataKind.Own })
+            {
+                for (int lane = 0; lane < _cursors.Length; lane++)
+                    _cursors[lane] = Plan.CursorAfter(lane, resumed);
+            }
+        }
+
+        if (Plan == other.Plan)
+            JoinCursors(other, hasSamples: false);
+        JoinCounts(other);
     }
 
     /// <summary>
@@ -147,23 +240,21 @@ internal sealed class Ledger
     {
         if (Plan == other.Plan)
         {
-            Creator = Math.Min(Creator, other.Creator);
-            for (int lane = 0; lane < _cursors.Length; lane++)
-                _cursors[lane] = Math.Max(_cursors[lane], other._cursors[lane]);
-            Stream?.Join(other.Stream!.Lengths);
+            JoinCursors(other, hasSamples: true);
+            Abandoned = Math.Max(Abandoned, other.Abandoned);
         }
-        else if (!Plan.Exists || (Plan.Terms.Match(other.Plan.Terms) && other.Precedence.CompareTo(Precedence) > 0))
+        else if (YieldsTo(other))
         {
             TakePlanOf(other);
         }
     }
 
-    /// <summary>Returns the number of steps that this model contains and another one lacks.</summary>
-    public long WorkMissingIn(Ledger other)
+    /// <summary>Returns the number of steps that this model contains, and that another one has not even heard of.</summary>
+    public long WorkUnknownTo(Ledger other)
     {
         long work = 0;
         for (int i = 0; i < Counters; i++)
-            work += Math.Max(0, (long)_steps[i] - other._steps[i]);
+            work += Math.Max(0, Math.Min((long)_steps[i] - other._steps[i], (long)_received[i] - other._received[i]));
         return work;
     }
 
@@ -172,9 +263,50 @@ internal sealed class Ledger
     /// The rest breaks ties.
     /// </summary>
     private (bool, long, int, long, int, int, long, bool, long, double) Precedence =>
-        (IsFull, Lead, -Creator, Plan.Seed, Plan.WorldSize, Plan.Batch, Plan.Chunk, Plan.IsSharded, Plan.Terms.Samples, Plan.Terms.Length);
+        (IsAllRead, Lead, -Creator,
+            Plan.Seed, Plan.WorldSize, Plan.Batch, Plan.Chunk, Plan.IsSharded, Plan.Terms.Samples, Plan.Terms.Length);
 
-    private long Lead => Plan.Terms.Data == DataKind.Own ? (long)(100 * Coverage) : Samples / ClearLead / Plan.WorldSize / Plan.Batch;
+    private long Lead =>
+        Plan.Terms.Data == DataKind.Own ? 100 * SamplesRead / Total : SamplesRead / ClearLead / Plan.WorldSize / Plan.Batch;
+
+    private static long Sum(uint[] counters)
+    {
+        long sum = 0;
+        foreach (uint steps in counters)
+            sum += steps;
+        return sum;
+    }
+
+    private bool YieldsTo(Ledger other) =>
+        !Plan.Exists || (Plan.Terms.Match(other.Plan.Terms) && other.Precedence.CompareTo(Precedence) > 0);
+
+    private void JoinCounts(Ledger other)
+    {
+        TensorPrimitives.Max<uint>(_steps, other._steps, _steps);
+        for (int i = 0; i < Math.Min(_tallies.Length, other._tallies.Length); i++)
+            _tallies[i] = other._tallies[i].IsLaterThan(_tallies[i]) ? other._tallies[i] : _tallies[i];
+    }
+
+    /// <param name="other">A ledger with the same plan.</param>
+    /// <param name="hasSamples">Whether this model has received the samples that the other one contains.</param>
+    private void JoinCursors(Ledger other, bool hasSamples)
+    {
+        Creator = Math.Min(Creator, other.Creator);
+        Stream?.Join(other.Stream!.Lengths);
+        for (int lane = 0; lane < _cursors.Length; lane++)
+        {
+            Gaps.Add(new(lane, _cursors[lane], other._cursors[lane]));
+            _cursors[lane] = Math.Max(_cursors[lane], other._cursors[lane]);
+            if (hasSamples && !Gaps.IsEmpty)
+                Gaps.RemoveBefore(lane, other._cursors[lane], except: other.Gaps);
+        }
+
+        if (other.RepeatRequest > RepeatRequest)
+            Repeats.CopyFrom(other.Repeats);
+        else if (other.RepeatRequest == RepeatRequest)
+            Repeats.IntersectWith(other.Repeats);
+        RepeatRequest = Math.Max(RepeatRequest, other.RepeatRequest);
+    }
 
     private void TakePlanOf(Ledger other)
     {
@@ -182,8 +314,9 @@ internal sealed class Ledger
             Begin(other.Plan, other.Creator);
         other._cursors.CopyTo(Cursors);
         Stream?.Join(other.Stream!.Lengths);
+        Gaps.CopyFrom(other.Gaps);
+        Repeats.CopyFrom(other.Repeats);
+        Abandoned = other.Abandoned;
+        RepeatRequest = other.RepeatRequest;
     }
 }
-
-/// <summary>The samples of a lane from one cursor up to another.</summary>
-internal readonly record struct LaneRange(int Lane, long Start, long End);

@@ -6,8 +6,12 @@ namespace Dpwa.Run.Progress;
 /// <summary>Encodes and decodes a <see cref="Ledger"/>, for messages and checkpoints.</summary>
 internal static class LedgerFormat
 {
+    /// <summary>The limit of the counts of samples, and of the numbers of requests.</summary>
+    private const long MaxCount = 1L << 60;
+
     public static int MaxBytes(Ledger ledger) =>
-        128 + 10 * Ledger.Counters + 40 * ledger.Tallies.Length + 8 * (ledger.Cursors.Length + ledger.Plan.Shards);
+        168 + 10 * Ledger.Counters + 40 * ledger.Tallies.Length + 8 * (ledger.Cursors.Length + ledger.Plan.Shards)
+        + 20 * (ledger.Gaps.Ranges.Length + ledger.Unsent.Ranges.Length + ledger.Repeats.Ranges.Length);
 
     public static void Write(ref WireWriter writer, Ledger ledger)
     {
@@ -35,6 +39,12 @@ internal static class LedgerFormat
             writer.Number(length - StreamLengths.Unknown);
         foreach (Tally tally in ledger.Tallies[..steps.Length])
             Write(ref writer, tally);
+        Write(ref writer, ledger.Gaps);
+        Write(ref writer, ledger.Unsent);
+        Write(ref writer, ledger.Repeats);
+        writer.Number(ledger.UnlistedGaps);
+        writer.Number(ledger.Abandoned);
+        writer.Number(ledger.RepeatRequest);
     }
 
     /// <summary>Replaces a ledger with untrusted bytes. If the reader fails, the ledger is consistent but meaningless.</summary>
@@ -74,6 +84,34 @@ internal static class LedgerFormat
             ledger.Stream!.Add(shard, reader.Number(TrainingPlan.MaxSamples) + StreamLengths.Unknown);
         foreach (ref Tally tally in ledger.Tallies[..counters])
             tally = ReadTally(ref reader);
+        Read(ref reader, ledger.Gaps, ledger.Cursors);
+        Read(ref reader, ledger.Unsent, ledger.Cursors);
+        Read(ref reader, ledger.Repeats, ledger.Cursors);
+        ledger.UnlistedGaps = reader.Number(MaxCount);
+        ledger.Abandoned = reader.Number(MaxCount);
+        ledger.RepeatRequest = reader.Number(MaxCount);
+    }
+
+    private static void Write(ref WireWriter writer, RangeSet samples)
+    {
+        writer.Number(samples.Ranges.Length);
+        foreach (LaneRange range in samples.Ranges)
+        {
+            writer.Number(range.Lane);
+            writer.Number(range.Start);
+            writer.Number(range.Length);
+        }
+    }
+
+    /// <summary>Reads samples that lie before the cursors.</summary>
+    private static void Read(ref WireReader reader, RangeSet samples, scoped ReadOnlySpan<long> cursors)
+    {
+        for (long left = reader.Number(Math.Max(RangeSet.MaxRanges, cursors.Length)); left > 0; left--)
+        {
+            int lane = (int)reader.Number(cursors.Length - 1);
+            long start = reader.Number(cursors[lane]);
+            samples.Add(new(lane, start, start + reader.Number(cursors[lane] - start)));
+        }
     }
 
     private static void Write(ref WireWriter writer, in Tally tally)

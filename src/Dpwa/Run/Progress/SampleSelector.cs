@@ -80,21 +80,22 @@ internal sealed class SampleSelector(PlanRequest request, int rank, ulong id)
 
     /// <summary>Returns the first position of a shard that this worker may still have to read for a model.</summary>
     public long FirstUnread(Ledger ledger, int shard) => request.Data != DataKind.Own ? ledger.FirstUnread(shard) ?? 0
-        : rank < ledger.Plan.WorldSize ? OwnPosition(ledger.Cursors[rank])
+        : rank < ledger.Plan.WorldSize ? OwnPosition(ledger.NextIn(rank).Start)
         : 0;
 
     /// <summary>Draws from the lanes of all ranks. Returns the number of samples that are still missing.</summary>
     private int DrawCommon(Ledger ledger, DrawnBatch batch, int count, bool isAlone)
     {
         TrainingPlan plan = ledger.Plan;
-        while (count > 0 && !ledger.IsFull && NextLane(ledger, batch.Shard, isAlone) is var lane and >= 0)
+        while (count > 0 && ledger.HasSamplesToRead && NextLane(ledger, batch.Shard, isAlone) is var lane and >= 0)
         {
-            long start = ledger.Cursors[lane], first = plan.PositionOf(lane, start), epoch = plan.Terms.Samples;
+            (_, long start, long limit) = ledger.NextIn(lane);
+            long first = plan.PositionOf(lane, start), epoch = plan.Terms.Samples;
             long inEpoch = isAlone && request.Data == DataKind.Divided ? epoch - first % epoch : long.MaxValue;
-            long end = Math.Min(start + Math.Min(count, inEpoch), Math.Min((start / plan.Chunk + 1) * plan.Chunk, ledger.LengthOf(lane)));
+            long end = Math.Min(start + Math.Min(count, inEpoch), Math.Min((start / plan.Chunk + 1) * plan.Chunk, limit));
             batch.Samples.Add(new(first, (int)(end - start)));
             batch.Claims.Add(new(lane, start, end));
-            ledger.Cursors[lane] = end;
+            ledger.Add(batch.Claims[^1]);
             _reading = (lane, end);
             count -= (int)(end - start);
             if (end - start == inEpoch)
@@ -107,15 +108,21 @@ internal sealed class SampleSelector(PlanRequest request, int rank, ulong id)
     /// <summary>Draws from this worker's own data set. Returns the number of samples that are still missing.</summary>
     private int DrawOwn(Ledger ledger, DrawnBatch batch, int count)
     {
-        if (rank >= ledger.Plan.WorldSize || ledger.Cursors[rank] == TrainingPlan.WholeShare)
+        if (rank >= ledger.Plan.WorldSize)
             return count;
-        long start = ledger.Cursors[rank];
-        long all = request.SamplesOfAllEpochs;
-        long first = OwnPosition(start);
-        int taken = (int)Math.Min(count, all - first);
-        batch.Samples.Add(new(first, taken));
-        batch.Claims.Add(new(rank, start, (long)((Int128)(first + taken) * TrainingPlan.WholeShare / all)));
-        return count - taken;
+        while (count > 0 && ledger.NextIn(rank) is { Length: > 0 } next)
+        {
+            long first = OwnPosition(next.Start);
+            long left = OwnPosition(next.End) - first;
+            int taken = (int)Math.Min(count, left);
+            long end = taken == left ? next.End : (long)((Int128)(first + taken) * TrainingPlan.WholeShare / request.SamplesOfAllEpochs);
+            batch.Samples.Add(new(first, taken));
+            batch.Claims.Add(next with { End = end });
+            ledger.Add(batch.Claims[^1]);
+            count -= taken;
+        }
+
+        return count;
     }
 
     private long OwnPosition(long cursor) =>
@@ -153,7 +160,7 @@ internal sealed class SampleSelector(PlanRequest request, int rank, ulong id)
     {
         TrainingPlan plan = ledger.Plan;
         (int reading, long stop) = _reading;
-        bool isCurrent = reading >= 0 && reading < plan.Lanes && plan.ShardOf(reading) == shard && ledger.Cursors[reading] == stop;
+        bool isCurrent = reading >= 0 && reading < plan.Lanes && plan.ShardOf(reading) == shard && ledger.NextIn(reading).Start == stop;
         if (isCurrent && stop % plan.Chunk != 0 && stop < ledger.LengthOf(reading))
             return reading;
 
@@ -161,8 +168,12 @@ internal sealed class SampleSelector(PlanRequest request, int rank, ulong id)
         double oldest = double.PositiveInfinity;
         for (int lane = shard; lane < plan.Lanes; lane += plan.Shards)
         {
-            long cursor = ledger.Cursors[lane];
-            if (cursor < ledger.LengthOf(lane) && TurnOf(plan, lane, cursor, isAlone) is var turn && turn < oldest)
+            LaneRange next = ledger.NextIn(lane);
+            if (next.Length <= 0)
+                continue;
+            bool isRepeat = next.Start < ledger.Cursors[lane] && !plan.IsStream;
+            double turn = isRepeat ? TurnOfRepeat(plan, next) : TurnOf(plan, lane, next.Start, isAlone);
+            if (turn < oldest)
             {
                 chosen = lane;
                 oldest = turn;
@@ -170,6 +181,13 @@ internal sealed class SampleSelector(PlanRequest request, int rank, ulong id)
         }
 
         return chosen;
+    }
+
+    /// <summary>Lost samples mostly belong to one rank, so its lanes are dealt out to all. A worker reads its part first.</summary>
+    private double TurnOfRepeat(in TrainingPlan plan, in LaneRange repeat)
+    {
+        int reader = (repeat.Lane + repeat.Lane / plan.WorldSize) % plan.WorldSize;
+        return reader == rank ? -1 : repeat.Start / plan.Chunk + Deferral + Lot(repeat.Lane);
     }
 
     /// <summary>Returns the place of a lane's next chunk in this worker's order of reading.</summary>

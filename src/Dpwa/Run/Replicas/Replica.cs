@@ -309,16 +309,15 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
             return ResultOf(policies.Outliers.JudgeFinal(distance, evidence), distance.Squared);
     }
 
-    /// <summary>Publishes the final mean of this worker's model and those with some ledgers.</summary>
-    public void PublishMean(Snapshot mean, IEnumerable<Ledger> ledgers)
+    /// <summary>Publishes the final mean and adds the work of its ledger.</summary>
+    public void PublishMean(Snapshot mean, Ledger ledger)
     {
         lock (_writer)
         {
             if (Newest is null)
                 return;
             Committing?.Invoke(new(ExchangeAction.AdoptFinal), default, Newest, mean);
-            foreach (Ledger ledger in ledgers)
-                clock.MergeIntoShared(ledger);
+            clock.MergeIntoShared(ledger);
             Publish(mean, Newest.Loss);
         }
     }
@@ -377,7 +376,7 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     private CommitResult Adopt(
         in ExchangePlan plan, Snapshot model, in ModelInfo theirs, Ledger ledger, Snapshot? own, in OutlierEvidence evidence)
     {
-        if (Newest?.Ledger.Work > ledger.Work && !ledger.IsFull && !NeedsSameStartAs(theirs))
+        if (Newest is not null && Reunion.HasOvertaken(Newest.Ledger, ledger) && !NeedsSameStartAs(theirs))
         {
             clock.JoinLineage(theirs.Version.Lineage, theirs.Incarnation);
             return new(CommitOutcome.Superseded);

@@ -27,6 +27,11 @@ internal sealed class ReplicaClock(ulong incarnation, int counter)
     /// <summary>The description of the model if it is a final one from the relay, until the next step; otherwise, null.</summary>
     public FinalModel? Final { get; set; }
 
+    /// <summary>Whether a packet has only its sender's last steps, as in sparse gossip, instead of all that its model contains.</summary>
+    public bool IsSparse { get; set; }
+
+    public PeerCoverage Peers { get; } = new();
+
     public ModelVersion Version
     {
         get
@@ -101,6 +106,15 @@ internal sealed class ReplicaClock(ulong incarnation, int counter)
         return copy;
     }
 
+    /// <summary>Returns the ledger for a copy of the anchor, which lacks the steps that no packet has stood for yet.</summary>
+    public Ledger AnchorLedger()
+    {
+        Ledger ledger = SharedLedger(new());
+        ledger.Gaps.UnionWith(ledger.Unsent);
+        ledger.Unsent.Clear();
+        return ledger;
+    }
+
     /// <summary>Records the weights that the training starts from.</summary>
     public void Begin(InitialWeights weights, bool isFirstWorker)
     {
@@ -116,6 +130,7 @@ internal sealed class ReplicaClock(ulong incarnation, int counter)
             _version = new() { Clock = state.Clock, Lineage = lineage };
             _step = state.Step;
             _live.CopyFrom(ledger ?? new());
+            _live.Unsent.Clear();
             if (ledger is null)
                 _live.Received[counter] = _live.Steps[counter] = (uint)Math.Min(state.Clock, int.MaxValue);
             _shared.CopyFrom(_live);
@@ -154,7 +169,12 @@ internal sealed class ReplicaClock(ulong incarnation, int counter)
             if (_live.Plan.Exists)
                 _live.Tallies[counter] += tally;
             foreach (DrawnBatch batch in batches)
+            {
                 batch.AddTo(_live);
+                if (IsSparse && batch.Plan == _live.Plan)
+                    AddUnsent(batch.Claims);
+            }
+
             return _live.Coverage - before;
         }
     }
@@ -169,8 +189,56 @@ internal sealed class ReplicaClock(ulong incarnation, int counter)
         }
     }
 
-    /// <summary>Returns this worker's steps since the last call, for which the next packet stands.</summary>
-    public (int Counter, uint Count) TakeNewSteps() => (counter, Interlocked.Exchange(ref _newSteps, 0));
+    /// <summary>Asks all workers to read some of the live model's gaps again, and gives up on others.</summary>
+    public void Repeat(RangeSet samples, RangeSet abandoned)
+    {
+        lock (_lock)
+        {
+            _live.Gaps.ExceptWith(abandoned);
+            _live.Abandoned += abandoned.Length;
+            _live.Repeats.UnionWith(samples);
+
+            // Two workers that ask at the same moment must not use the same number.
+            _live.RepeatRequest = (_live.RepeatRequest / Ledger.Counters + 1) * Ledger.Counters + counter;
+        }
+    }
+
+    /// <summary>Fills in the ledger of the next packet. Returns the steps for which that stands.</summary>
+    /// <param name="ledger">Receives the ledger.</param>
+    /// <param name="hasUpdates">false if this worker holds its updates back, so that a later packet stands for them.</param>
+    public (int Counter, uint Count) StampPacket(Ledger ledger, bool hasUpdates)
+    {
+        lock (_lock)
+        {
+            ledger.CopyFrom(_shared);
+            if (IsSparse)
+            {
+                ledger.UnlistedGaps = ledger.Gaps.Length;
+                ledger.Gaps.Clear();
+            }
+
+            if (!hasUpdates)
+            {
+                ledger.Unsent.Clear();
+                return default;
+            }
+
+            uint steps = _newSteps;
+            ForgetUnsent();
+            return (counter, steps);
+        }
+    }
+
+    /// <summary>Records that no later packet stands for the steps that the shared state has so far.</summary>
+    public void ForgetUnsent()
+    {
+        lock (_lock)
+        {
+            _live.Unsent.ExceptWith(_shared.Unsent);
+            _shared.Unsent.Clear();
+            _newSteps = 0;
+        }
+    }
 
     /// <summary>Counts weights that the program has loaded.</summary>
     public void Load()
@@ -248,10 +316,13 @@ internal sealed class ReplicaClock(ulong incarnation, int counter)
     {
         lock (_lock)
         {
-            double gained = ledger.WorkMissingIn(_shared);
-            _shared.Join(ledger);
-            (int sender, uint steps) = theirs.NewSteps;
-            _shared.Received[sender] = Math.Min(_shared.Received[sender] + steps, _shared.Steps[sender]);
+            long known = _shared.KnownSteps;
+            if (IsSparse)
+                _shared.AddUnsentOf(ledger, theirs.NewSteps);
+            else
+                _shared.Join(ledger);
+            double gained = _shared.KnownSteps - known;
+            Peers.Set(theirs.Sender, ledger, _step);
             _version = _version with
             {
                 Clock = Math.Max(_version.Clock + gained / workers, theirs.Clock),
@@ -268,7 +339,7 @@ internal sealed class ReplicaClock(ulong incarnation, int counter)
         lock (_lock)
         {
             _live.Join(_shared);
-            Interlocked.Add(ref _newSteps, _live.Steps[counter] - _shared.Steps[counter]);
+            _newSteps += _live.Steps[counter] - _shared.Steps[counter];
             _shared.CopyFrom(_live);
             _version = _version with { IsIncomplete = isIncomplete };
         }
@@ -297,6 +368,16 @@ internal sealed class ReplicaClock(ulong incarnation, int counter)
             target.CopyFrom(source);
         else
             target.Join(source);
+    }
+
+    /// <summary>A batch that was drawn before a state transfer may lie beyond the new cursors, and then does not count.</summary>
+    private void AddUnsent(List<LaneRange> claims)
+    {
+        foreach (LaneRange claim in claims)
+        {
+            if (claim.End <= _live.Cursors[claim.Lane])
+                _live.Unsent.Add(claim);
+        }
     }
 
     private void ApplyTo(Ledger target, in ExchangePlan plan, ModelVersion own, in ModelInfo theirs, Ledger ledger)
@@ -329,6 +410,8 @@ internal sealed class ReplicaClock(ulong incarnation, int counter)
             target.JoinSamples(ledger);
         else
             Combine(target, ledger, isReplaced);
+        if (isReplaced)
+            Peers.Clear();
         Grace = 0;
     }
 

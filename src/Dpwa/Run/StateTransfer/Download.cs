@@ -24,13 +24,16 @@ internal sealed record DownloadRequest(string Reason, FetchPurpose Purpose)
     /// <summary>Returns true if the caller still wants the model.</summary>
     public Func<bool> IsWanted { get; init; } = static () => true;
 
+    /// <summary>Called with the ledger of the peer's first response, before any range has <see cref="Arrived"/>.</summary>
+    public Action<ModelInfo, Ledger>? Began { get; init; }
+
     /// <summary>Called on any thread with each range that is complete, the memory, and the description of the model.</summary>
     public Action<ByteRange, Snapshot, ModelInfo>? Arrived { get; init; }
 
     /// <summary>
     /// For an anchor that all workers share, returns true if another peer's fits the one that is being downloaded; otherwise, null.
     /// </summary>
-    public Func<ModelInfo, bool>? AcceptsHelper { get; init; }
+    public Func<ModelInfo, Ledger, bool>? AcceptsHelper { get; init; }
 
     /// <summary>Returns true if this worker needs only the pieces whose initial values differ from those of a model.</summary>
     public Func<ModelInfo, bool> NeedsOnlyStartOf { get; init; } = static _ => false;
@@ -70,7 +73,10 @@ internal sealed class Download(
 
     private readonly ParameterLayout _layout = replica.Layout;
     private readonly DownloadSource _source =
-        new(context, transport, replica, peer, new(wanted.Purpose, wanted.Sequence), new(heartbeats.Interval, peer));
+        new(context, transport, replica, peer, new(wanted.Purpose, wanted.Sequence), new(heartbeats.Interval, peer))
+        {
+            Began = wanted.Began,
+        };
     private readonly MissingRanges _missing = new();
     private readonly List<PieceHash> _hashes = [];
     private TimeSpan _progressedAt;
@@ -148,7 +154,7 @@ internal sealed class Download(
         async Task<bool> FromPeerAsync(TimeSpan? until = null)
         {
             while (!_hasFailed && _missing.Bytes > 0 && !(context.Now > until))
-                await RetryAsync(() => FetchNextAsync(_source, static _ => true)).ConfigureAwait(false);
+                await RetryAsync(() => FetchNextAsync(_source, static (_, _) => true)).ConfigureAwait(false);
             return !_hasFailed;
         }
 
@@ -169,7 +175,7 @@ internal sealed class Download(
             return fragments > 0;
         }
 
-        async ValueTask<Failure> FetchNextAsync(DownloadSource source, Func<ModelInfo, bool> fits)
+        async ValueTask<Failure> FetchNextAsync(DownloadSource source, Func<ModelInfo, Ledger, bool> fits)
         {
             if (_missing.Take(fixedFragment ?? source.FragmentBytes) is not { } range)
                 return default;
@@ -177,7 +183,7 @@ internal sealed class Download(
             try
             {
                 Failure failure = await source.FetchAsync(range, memory).ConfigureAwait(false);
-                if (failure.Exists || !fits(source.Info!.Value))
+                if (failure.Exists || !fits(source.Info!.Value, source.Ledger))
                     return !failure.Exists ? new(FailureKind.NothingNewer, "its model does not fit") : failure;
                 wanted.Arrived?.Invoke(range, memory, source.Info!.Value);
                 progress.Add(range.Length);

@@ -20,6 +20,9 @@ internal sealed class DownloadSource(
 
     public Ledger Ledger => _client.Ledger;
 
+    /// <inheritdoc cref="DownloadRequest.Began"/>
+    public Action<ModelInfo, Ledger>? Began { get; init; }
+
     /// <summary>Fetches the hashes of a range, and appends them to a list.</summary>
     public async ValueTask<Failure> FetchHashesAsync(ByteRange range, List<PieceHash> hashes)
     {
@@ -53,6 +56,8 @@ internal sealed class DownloadSource(
         // A restarted peer numbers its snapshots from 1 again.
         if (Info is { } earlier && earlier.Incarnation != info.Incarnation)
             return new(FailureKind.NotReady, "the peer has been restarted");
+        if (Info is null)
+            Began?.Invoke(info, Ledger);
         Info = info;
         return default;
     }

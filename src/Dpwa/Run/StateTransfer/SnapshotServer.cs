@@ -57,7 +57,7 @@ internal sealed class SnapshotServer(WorkerContext context, Replica replica, Rep
             ModelInfo info = isAnchor ? clock.Info with { Sequence = snapshot.Sequence } : clock.InfoOf(snapshot, context.Now);
             if (info.Version.Lineage == 0)
                 info = info with { Version = info.Version with { Lineage = clock.Version.Lineage } };
-            var message = new SnapshotMessage(info, isAnchor ? clock.SharedLedger(new()) : snapshot.Ledger);
+            var message = new SnapshotMessage(info, isAnchor ? clock.AnchorLedger() : snapshot.Ledger);
             if (request.WantsHashes)
             {
                 await call.AnswerAsync(message, hashes.Encode(snapshot, range)).ConfigureAwait(false);

@@ -13,6 +13,7 @@ namespace Dpwa.Run.Training;
 /// <param name="store">The store for the markers of runs that have ended, or null.</param>
 internal sealed class RunWatch(WorkerContext context, Heartbeats heartbeats, StateStore? store)
 {
+    private readonly OutageWatch _outages = new(context, heartbeats);
     private RecordView? _checked;
     private bool _hasBegun, _isAlone;
     private string[] _marked = [];
@@ -78,6 +79,7 @@ internal sealed class RunWatch(WorkerContext context, Heartbeats heartbeats, Sta
             context.Log.Visible.RunWasStopped(stop.Worker, stop.Reason);
         if (record is { IsMain: true, IsFirstTrainer: false } && _checked is not { IsMain: true })
             context.Log.Visible.Sometimes("main")?.StandsInAsMain();
+        _outages.Check(record);
         _checked = record;
         DataCheck.Compare(record, context.Log.Visible);
 

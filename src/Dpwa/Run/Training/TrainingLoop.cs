@@ -45,6 +45,7 @@ internal sealed class TrainingLoop(WorkerContext context, Heartbeats heartbeats,
     private (TrainingPlan Plan, long Work, long Samples)? _aheadOf;
     private readonly RemainingTime _remaining = new();
     private SampleSelector? _selector;
+    private GapRepair _repair = new(context, heartbeats, clock);
     private SchedulePosition _position = new();
     private double? _ownGain;
     private int _withoutStep;
@@ -113,7 +114,7 @@ internal sealed class TrainingLoop(WorkerContext context, Heartbeats heartbeats,
         ? (double)Request.SamplesOfAllEpochs / Request.Batch
         : (double)Plan.Total / WorkersPerStep / Plan.Batch);
 
-    /// <summary>Whether the model contains all samples that can still be read, as of the last step.</summary>
+    /// <summary>Whether this model or a peer's contains all samples that can still be read, as of the last step.</summary>
     public bool IsComplete { get; private set; }
 
     /// <summary>Whether this worker has peers but no rank, because it was discovered at run time without one.</summary>
@@ -137,6 +138,8 @@ internal sealed class TrainingLoop(WorkerContext context, Heartbeats heartbeats,
         request = request.Data == DataKind.Own && HasNoRank ? request with { Data = DataKind.Counted } : request;
         Request = request;
         _selector = new(request, HasNoRank ? -1 : shard.Rank, context.Id);
+        _repair = new(context, heartbeats, clock);
+        clock.Peers.Clear();
         _position = new();
         Scaling = new(context, heartbeats, shard);
         IsComplete = false;
@@ -324,21 +327,35 @@ internal sealed class TrainingLoop(WorkerContext context, Heartbeats heartbeats,
         if (Request is null)
             return;
         ReadLedger();
-        double coverage = Request.Data == DataKind.Own ? CoverageOfSlowest() : _ledger.Coverage;
-        IsComplete = Request.Data == DataKind.Own ? coverage >= 1 : _ledger.IsFull;
-        if (_ownGain is { } own && Request.Data != DataKind.Own)
-            _position.Stepped(coverage, own);
+        if (!context.HasFinished)
+            _repair.Review(_ledger);
+        if (Request.Data == DataKind.Own)
+            FollowSlowestWorker();
         else
-            _position.Reach(coverage);
+            FollowMostCompleteModel();
         _ownGain = null;
         _remaining.Reached(_position.Value, context.Now);
         UpdateMetrics();
     }
 
+    private void FollowMostCompleteModel()
+    {
+        BestCoverage peer = _repair.BestPeer(_ledger);
+        IsComplete = _ledger.IsDone || (peer.IsDone && _ledger.IsAllRead);
+
+        // A peer's report can be newer than the live model, which takes the packets only at the end of a step.
+        double read = (double)_ledger.SamplesRead / Math.Max(1, _ledger.Total);
+        double coverage = IsComplete ? 1 : Math.Max(_ledger.Coverage, Math.Min(peer.Coverage, read));
+        if (_ownGain is { } own)
+            _position.Stepped(coverage, own);
+        else
+            _position.Reach(coverage);
+    }
+
     private void UpdateMetrics()
     {
         Tally tally = _ledger.Tally;
-        double step = HasNoLength ? (double)_ledger.Samples / WorkersPerStep / Plan.Batch : _position.Value * PlannedSteps;
+        double step = HasNoLength ? (double)_ledger.SamplesRead / WorkersPerStep / Plan.Batch : _position.Value * PlannedSteps;
         Metrics = new()
         {
             Step = Math.Max(Metrics.Step, step),
@@ -365,20 +382,27 @@ internal sealed class TrainingLoop(WorkerContext context, Heartbeats heartbeats,
         clock.LiveLedger(_ledger);
     }
 
-    /// <summary>Returns the progress with per-worker data sets: that of the slowest worker that is still training.</summary>
-    private double CoverageOfSlowest()
+    /// <summary>With per-worker data sets, the progress is that of the slowest worker that is still training.</summary>
+    private void FollowSlowestWorker()
     {
         RecordView record = heartbeats.ViewWithCounts();
         double own = shard.Rank < Plan.WorldSize ? InLedger(shard.Rank) : Reported(record.Self);
+        long discarded = record.Self.Samples - (long)Math.Round(own * record.Self.OwnSamples);
+        if (own < 1 && discarded > record.Self.DiscardedSamples + Request!.Batch)
+            heartbeats.Publish(self => self with { DiscardedSamples = discarded });
 
         // Also use the count that a peer reports, so that the loop ends even if no exchange with it succeeds.
-        return record.Live.Where(peer => peer.Stage == RunStage.Training)
+        double coverage = record.Live.Where(peer => peer.Stage == RunStage.Training)
             .Select(peer => Math.Max(InLedger(peer.Rank), Reported(peer)))
             .Append(own)
             .Min();
+        IsComplete = coverage >= 1;
+        _position.Reach(coverage);
 
-        double InLedger(int rank) => rank < Plan.WorldSize ? (double)_ledger.Cursors[rank] / TrainingPlan.WholeShare : 0;
+        double InLedger(int rank) =>
+            rank < Plan.WorldSize ? (double)(_ledger.Cursors[rank] - _ledger.Repeats.LengthIn(rank)) / TrainingPlan.WholeShare : 0;
 
-        static double Reported(WorkerEntry worker) => worker.OwnSamples == 0 ? 0 : Math.Min(1, (double)worker.Samples / worker.OwnSamples);
+        static double Reported(WorkerEntry worker) =>
+            worker.OwnSamples == 0 ? 0 : Math.Clamp((double)(worker.Samples - worker.DiscardedSamples) / worker.OwnSamples, 0, 1);
     }
 }

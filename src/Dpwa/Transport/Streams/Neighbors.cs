@@ -41,9 +41,18 @@ internal sealed class Neighbors(WorkerContext context, Upload upload, StreamOwne
     {
         lock (_lock)
         {
-            double[] rates =
-                [.. _all.Values.Select(NextHopTo).OfType<Neighbor>().Distinct().Select(hop => hop.Outbox.BytesPerSecond(context.Now))];
-            return rates.Length * SendingRate.BudgetForAll(rates);
+            Span<double> rates = stackalloc double[_all.Count];
+            int count = 0;
+            bool usesRelay = false;
+            for (int i = 0; i < _all.Count; i++)
+            {
+                if (NextHopTo(_all.GetValueAtIndex(i)) is not { } hop || (hop == Relay && usesRelay))
+                    continue;
+                usesRelay |= hop == Relay;
+                rates[count++] = hop.Outbox.BytesPerSecond(context.Now);
+            }
+
+            return count * SendingRate.BudgetForAll(rates[..count]);
         }
     }
 

@@ -6,8 +6,11 @@ internal sealed class SequenceTracker
     /// <summary>The number of broadcasts of a worker that the share of missed ones covers.</summary>
     private const int Window = 32;
 
-    /// <summary>A worker starts at a random number, so a larger jump in either direction means that it has been restarted.</summary>
+    /// <summary>A worker starts at a random number, so a larger jump back means that it has been restarted.</summary>
     private const int MaxJump = 256;
+
+    /// <summary>One long gap is an outage or a restart, which the ledger records. Only a slow link keeps losing broadcasts.</summary>
+    private const int MaxLostAtOnce = 6;
 
     private readonly Lock _lock = new();
     private readonly Dictionary<ulong, Sender> _senders = [];
@@ -48,7 +51,7 @@ internal sealed class SequenceTracker
             int jump = _senders.TryGetValue(origin, out Sender last) ? (short)(sequence - last.Sequence) : 1;
             if (jump is > -MaxJump and <= 0)
                 return false;
-            int lost = jump is > 0 and < MaxJump ? jump - 1 : 0;
+            int lost = Math.Clamp(jump - 1, 0, MaxLostAtOnce);
             _senders[origin] = new(sequence, kept * (1 - (1 - last.Missed) * Math.Pow(kept, lost)), ++_heard);
             return true;
         }

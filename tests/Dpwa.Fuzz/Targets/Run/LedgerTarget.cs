@@ -28,6 +28,13 @@ internal sealed class LedgerTarget : FuzzTarget
         if (theirs.Plan.Terms.Data != DataKind.Own)
             Require((theirs.FirstUnread(shard: 0) ?? 0) is >= 0 and var first && first <= theirs.Total, "a cursor is outside of the plan");
 
+        var receiver = new Ledger();
+        receiver.AddUnsentOf(theirs);
+        Require(Decode(Encode(receiver)) is not null, "a packet makes the ledger of its receiver invalid");
+
+        // These two describe the sender, and not its model.
+        theirs.Unsent.Clear();
+        theirs.UnlistedGaps = 0;
         var own = new Ledger();
         own.Join(theirs);
         byte[] bytes = Encode(own);

@@ -93,6 +93,7 @@ public abstract class LyingPeerSuite(string method)
     [InlineData("with a rest", FailureKind.Protocol, "sent an invalid")]
     [InlineData("too many counters", FailureKind.Protocol, "sent an invalid")]
     [InlineData("a cursor beyond its lane", FailureKind.Protocol, "sent an invalid")]
+    [InlineData("a gap beyond its cursor", FailureKind.Protocol, "sent an invalid")]
     public void A_model_counts_only_with_a_valid_ledger(string fault, FailureKind kind, string text)
     {
         byte[] good = FrameBytes.Fields("offer")[WireMessage.InfoSize..].ToArray();
@@ -102,7 +103,8 @@ public abstract class LyingPeerSuite(string method)
             "cut" => good[..^1],
             "with a rest" => [.. good, 0],
             "too many counters" => [33, .. new byte[34]],
-            "a cursor beyond its lane" => [.. good[..^1], 0xFF, 0x7F],
+            "a cursor beyond its lane" => [.. good[..^31], 0xFF, 0x7F, .. good[^30..]],
+            "a gap beyond its cursor" => [.. good[..^9], 101, .. good[^8..]],
             _ => good,
         };
         using var scene = new LyingPeerFixture(Options, Always(request =>
@@ -115,7 +117,7 @@ public abstract class LyingPeerSuite(string method)
             Assert.Equal(UpdateOutcome.Averaged, scene.Step().Outcome);
         else
             scene.Fails(UpdateOutcome.Rejected, kind, text);
-        Assert.Equal(fault == "none" ? 250 : 0, Inside.PartsOf(scene.Worker).Clock.LiveLedger(new()).Samples);
+        Assert.Equal(fault == "none" ? 200 : 0, Inside.PartsOf(scene.Worker).Clock.LiveLedger(new()).Samples);
     }
 
     [Fact]

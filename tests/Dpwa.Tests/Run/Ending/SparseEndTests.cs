@@ -106,7 +106,7 @@ public sealed class SparseEndTests : IDisposable
 
     [Theory]
     [InlineData(3, 30, false)]
-    [InlineData(3, 90, true)]
+    [InlineData(3, 90, false)]      // Its model has less work, and is left out.
     [InlineData(0, 30, true)]
     public void A_residual_is_enough_after_a_short_outage_unless_the_main_worker_was_cut_off(int rank, int steps, bool needsWeights)
     {

@@ -165,14 +165,13 @@ public class OutlierTests
         float[] Away(ScenarioWorker worker) => [.. training[0].Weights.Zip(offset, (weight, more) => weight + more)];
     }
 
-    /// <summary>Otherwise, one half would come over to the other, and lose what it has learned.</summary>
     [Fact]
-    public void Both_sides_of_a_long_partition_average_when_it_heals()
+    public void One_side_of_a_long_partition_copies_the_other_and_neither_is_an_outlier()
     {
         using var training = new Scenario(4) { ByLabel = true, Network = Scenario.Partition(0, 1, from: 30, to: 600) };
         training.Train(1000);
         AssertNoOutlierIsLogged(training);
-        Assert.Empty(training.Logged(nameof(LogMessages.WorkDiscarded)));
+        Assert.Equal(2, training.Logged(nameof(LogMessages.WorkDiscarded)).Length);
         Assert.Empty(training.Logged(nameof(LogMessages.InitialWeightsDiscarded)));
         Assert.InRange(training.WorstAccuracy, 0.6, 1);
     }

@@ -153,7 +153,10 @@ internal static class GoldenFrames
     {
         byte[] plan = [2, 1, 1, .. Bytes(50_000L), .. Bytes(2.0), .. Bytes(0L), 0xA0, 0x8D, 0x06, 50, 0x90, 0x03, .. Bytes(7L), 0, 0];
         byte[] tallies = [.. Varint(50 * first), 0, 0x80, 0x32, first, .. Bytes(2.25), 0, 0, 0, 0];
-        return [2, first, second, 0, 1, .. plan, .. Varint(50 * first), .. Varint(50 * second), .. new byte[30], .. tallies];
+
+        // A gap of 50 samples in lane 1, no unsent samples, and request 33 to repeat the gap.
+        byte[] gaps = [1, 1, 0, 50, 0, 1, 1, 0, 50, 0, 0, 33];
+        return [2, first, second, 0, 1, .. plan, .. Varint(50 * first), .. Varint(50 * second), .. new byte[30], .. tallies, .. gaps];
 
         static byte[] Varint(int value) => value < 0x80 ? [(byte)value] : [(byte)(value | 0x80), (byte)(value >> 7)];
     }
@@ -168,6 +171,9 @@ internal static class GoldenFrames
         ledger.Begin(new(Terms, Total: 100_000, WorldSize: 2, Batch: 50, Chunk: 400, Seed: 7), creator: 0);
         (ledger.Cursors[0], ledger.Cursors[1]) = (50 * ledger.Steps[0], 50 * ledger.Steps[1]);
         ledger.Tallies[0] = new(ledger.Cursors[0], Tokens: 6400, LossSteps: ledger.Steps[0], LossSum: 2.25);
+        ledger.Gaps.Add(new(Lane: 1, 0, 50));
+        ledger.Repeats.CopyFrom(ledger.Gaps);
+        ledger.RepeatRequest = 33;
         return ledger;
     }
 

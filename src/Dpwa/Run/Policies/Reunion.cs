@@ -1,0 +1,71 @@
+using Dpwa.Run.Progress;
+
+namespace Dpwa.Run.Policies;
+
+/// <summary>Decides between the models of two groups of workers that have both kept training during an outage.</summary>
+/// <remarks>
+/// Sparse gossip never sends an update again, and the mean of such models has only a part of each one's progress. So the model with more
+/// work wins. The other group copies it with its ledger, and that group's samples are read again.
+/// </remarks>
+internal static class Reunion
+{
+    /// <summary>The share of the steps taken apart within which two models count as having equal work.</summary>
+    private const double Tie = 1.0 / 8;
+
+    /// <summary>Returns true if each model has many steps that the other has not heard of; otherwise, false.</summary>
+    public static bool HaveDiverged(Ledger own, Ledger peer, ClusterPace pace, DpwaOptions options)
+    {
+        long mine = own.WorkUnknownTo(peer);
+        long theirs = peer.WorkUnknownTo(own);
+        return Math.Max(mine, theirs) > Staleness.SlackOf(pace, options)
+            && Math.Min(mine, theirs) > Staleness.SlackPerWorker(pace, options);
+    }
+
+    /// <summary>Returns the action for this worker, which the peer follows.</summary>
+    public static ExchangeAction Decide(Ledger own, Ledger peer) => Decide(own, peer, lead: 0);
+
+    /// <summary>Returns the action for this worker, while the peer decides for itself from a delayed view.</summary>
+    /// <remarks>
+    /// With equal work, the delay would make each believe that it is ahead. So the group with the lowest rank wins a tie. The limits of
+    /// the two sides overlap, and grow for as long as both keep their models.
+    /// </remarks>
+    public static ExchangeAction DecideOneWay(Ledger own, Ledger peer)
+    {
+        double tie = Tie * Math.Min(own.WorkUnknownTo(peer), peer.WorkUnknownTo(own));
+        return Decide(own, peer, lead: HasLowestRank(own, peer) ? -tie / 2 : tie);
+    }
+
+    /// <summary>Returns true if a model has more work than a copy that was to replace it, beyond a tie; otherwise, false.</summary>
+    public static bool HasOvertaken(Ledger own, Ledger copy) => !copy.IsFull && own.Work > copy.Work + Tie * copy.WorkUnknownTo(own);
+
+    /// <summary>This worker keeps its model if only that is complete, or else if it is ahead by a number of steps.</summary>
+    private static ExchangeAction Decide(Ledger own, Ledger peer, double lead)
+    {
+        bool keepsOwn = own.IsFull == peer.IsFull ? own.Work >= peer.Work + lead : own.IsFull;
+        return keepsOwn ? ExchangeAction.KeepOwn : ExchangeAction.Adopt;
+    }
+
+    private static bool HasLowestRank(Ledger own, Ledger peer)
+    {
+        for (int rank = 0; rank < Ledger.Counters; rank++)
+        {
+            long lead = (long)own.Steps[rank] - peer.Steps[rank];
+            if (Math.Abs(lead) > Staleness.FewSteps)
+                return lead > 0;
+        }
+
+        return false;
+    }
+}
+
+/// <summary>The steps that are discarded when one model replaces another.</summary>
+/// <param name="Steps">Their number, summed over the workers.</param>
+/// <param name="HasPlan">Whether their samples are read again.</param>
+internal readonly record struct DiscardedWork(long Steps, bool HasPlan)
+{
+    /// <summary>What becomes of the steps, for the log.</summary>
+    public string Fate => HasPlan ? "repeated" : "lost";
+
+    /// <summary>Returns the work that a model would lose to a copy of a peer's.</summary>
+    public static DiscardedWork Of(Ledger own, Ledger peer) => new(own.WorkUnknownTo(peer), peer.Plan.Exists);
+}

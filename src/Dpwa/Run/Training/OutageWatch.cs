@@ -1,0 +1,42 @@
+using Dpwa.Cluster.Membership;
+using Dpwa.Execution;
+using Dpwa.Monitoring;
+using Dpwa.Run.Policies;
+using static System.FormattableString;
+
+namespace Dpwa.Run.Training;
+
+/// <summary>Tells which peer is cut off, and what that has cost when it is back. Only the training thread calls it.</summary>
+internal sealed class OutageWatch(WorkerContext context, Heartbeats heartbeats)
+{
+    /// <summary>The last entries of the peers that are silent; null for one that has not been reported.</summary>
+    private readonly Dictionary<ulong, WorkerEntry?> _away = [];
+
+    /// <summary>Reports what has changed since the last record.</summary>
+    public void Check(RecordView record)
+    {
+        bool hearsAnybody = false;
+        foreach (WorkerEntry peer in record.Live)
+        {
+            hearsAnybody |= peer.Heartbeat > 0 && !heartbeats.MayBeInOutage(peer.Id);
+            if (_away.Remove(peer.Id, out WorkerEntry? before) && before?.Incarnation == peer.Incarnation)
+                context.Log.Visible.Sometimes("returned", peer.Name)?.PeerReturned(peer.Name, CostOf(peer.Steps - before.Steps));
+        }
+
+        // A worker that hears nobody is probably the one that is cut off, and says that it trains alone.
+        foreach (WorkerEntry peer in record.Silent)
+        {
+            if (_away.TryAdd(peer.Id, hearsAnybody ? peer : null) && hearsAnybody)
+                context.Log.Visible.Sometimes("cut off", peer.Name)?.PeerIsCutOff(peer.Name);
+        }
+    }
+
+    /// <summary>The side with less work gives that up, so the steps that the peer has taken meanwhile are an upper bound.</summary>
+    private string CostOf(long steps)
+    {
+        if (steps < Staleness.FewSteps)
+            return "It has hardly trained meanwhile.";
+        var work = new DiscardedWork(steps, HasPlan: heartbeats.Stamp.Terms.Data != DataKind.None);
+        return Invariant($"Up to {steps:N0} steps that were taken apart are {work.Fate}.");
+    }
+}
