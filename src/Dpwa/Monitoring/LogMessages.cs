@@ -206,6 +206,9 @@ internal static partial class LogMessages
     [LoggerMessage(212, LogLevel.Information, "The updates of {Steps:N0} steps have not reached this worker, so they are repeated.")]
     public static partial void RepeatsLostSteps(this ILogger logger, double steps);
 
+    [LoggerMessage(214, LogLevel.Information, "This worker has missed some updates, so the final merge starts from the model of {Peer}.")]
+    public static partial void MergeStartsFromPeer(this ILogger logger, string peer);
+
     [LoggerMessage(213, LogLevel.Warning, "This worker could not pass all of its last updates on before leaving, because {Reason}.")]
     public static partial void CannotHandOver(this ILogger logger, string reason);
 
@@ -460,7 +463,7 @@ internal static partial class LogMessages
 
     [LoggerMessage(
         183,
-        LogLevel.Information,
+        LogLevel.Debug,
         "No peer has been connected for {Steps} steps. This worker continues alone, and no longer keeps its updates for them.")]
     public static partial void TrainsAlone(this ILogger logger, int steps);
 

@@ -74,8 +74,11 @@ internal sealed class PeerRecord(ulong id)
     /// <summary>This worker's step when it last compared its model with the peer's.</summary>
     public long MetInStep { get; set; }
 
-    /// <summary>The duration of the last swap of models with the peer; zero before the first.</summary>
-    public TimeSpan LastSwap { get; set; }
+    /// <summary>The seconds of the last swap of models with the peer; 0 before the first.</summary>
+    public float SwapSeconds { get; set; }
+
+    /// <summary>The number of the peer's last packets that this worker has ignored, because its own model has more work.</summary>
+    public int IgnoredPackets { get; set; }
 
     /// <summary>Whether the peer's last model was rejected as an outlier.</summary>
     public bool IsRejected { get; set; }

@@ -1,3 +1,4 @@
+using Dpwa.Cluster.Membership;
 using Dpwa.Monitoring;
 using Dpwa.Run.Policies;
 using Dpwa.Run.Progress;
@@ -72,20 +73,53 @@ public class OutageTests
     [Theory]
     [InlineData(0)]
     [InlineData(8)]
-    public void Two_groups_never_both_keep_their_models_and_clearly_more_work_wins(uint delay)
+    public void One_of_two_groups_copies_and_clearly_more_work_wins(uint delay)
     {
         const uint first = 400;
         for (uint second = 100; second < 800; second++)
         {
-            ExchangeAction ofFirst = Reunion.DecideOneWay(Apart(0, first), Apart(1, second - delay));
-            ExchangeAction ofSecond = Reunion.DecideOneWay(Apart(1, second), Apart(0, first - delay));
+            ExchangeAction ofFirst = Reunion.DecideOneWay(Apart(0, first), Apart(1, second - delay), ignoredPackets: 0);
+            ExchangeAction ofSecond = Reunion.DecideOneWay(Apart(1, second), Apart(0, first - delay), ignoredPackets: 0);
+            ExchangeAction later = Reunion.DecideOneWay(Apart(1, second), Apart(0, first - delay), ignoredPackets: 20);
 
-            Assert.Contains(ExchangeAction.Adopt, new[] { ofFirst, ofSecond });
+            Assert.Contains(ExchangeAction.KeepOwn, new[] { ofFirst, ofSecond });
+            Assert.Contains(ExchangeAction.Adopt, new[] { ofFirst, later });
             if (second <= first)
                 Assert.Equal(ExchangeAction.KeepOwn, ofFirst);
             if (second > 1.125 * first)
-                Assert.Equal(ExchangeAction.KeepOwn, ofSecond);
+                Assert.Equal(ExchangeAction.KeepOwn, later);
         }
+    }
+
+    [Fact]
+    public void A_longer_plan_keeps_the_gaps_of_a_checkpoint()
+    {
+        var request = new PlanRequest(DataKind.Divided, LengthUnit.Epochs, 1, Samples: 1024, Batch: 2) { StepsDone = 256 };
+        var ledger = new Ledger();
+        request.CreatePlan(ledger, rank: 0, worldSize: 2, exchangeEvery: 1, clock: 0);
+        ledger.Gaps.Add(new(Lane: 3, 0, 30));
+        ledger.Repeats.CopyFrom(ledger.Gaps);
+
+        (request with { Length = 2 }).CreatePlan(ledger, rank: 0, worldSize: 2, exchangeEvery: 1, clock: 0);
+
+        Assert.Equal((2048, 1024, 994), (ledger.Total, ledger.SamplesRead, ledger.Samples));
+    }
+
+    [Fact]
+    public void A_stream_repeats_distant_gaps_in_one_pass_without_keeping_the_items_between_them()
+    {
+        var request = new PlanRequest(DataKind.Stream, LengthUnit.Steps, 1_000_000, Samples: 0, Batch: 4) { StepsDone = 100_000 };
+        var selector = new SampleSelector(request, rank: 0, id: 1);
+        Ledger trained = new(), ahead = new();
+        request.CreatePlan(trained, rank: 0, worldSize: 2, exchangeEvery: 1, clock: 0);
+        trained.Repeats.Add(new(Lane: 5, 0, 6));
+        trained.Repeats.Add(new(Lane: 2, 12_800, 12_806));
+        ahead.CopyFrom(trained);
+
+        DrawnBatch[] prefetched = [.. Enumerable.Range(0, 5).Select(_ => selector.Draw(ahead, count: 4, isAlone: false))];
+
+        Assert.Equal([160, 164, 409_664, 409_668, 800_000], prefetched.Select(batch => batch.Samples.Single().First));
+        Assert.Equal([160, 160, 409_664, 409_664, 800_000], prefetched.Select(batch => selector.FirstUnread(trained, batch)));
     }
 
     private static Ledger Apart(int rank, uint steps)

@@ -38,7 +38,7 @@ internal static class RunMutants
         ["a packet brings its sender's whole ledger"] = ("relay down", module =>
             Returns(Method(module, typeof(ReplicaClock), "get_" + nameof(ReplicaClock.IsSparse)), 0)),
         ["nobody repeats lost samples"] = ("flapping link", module => Returns(Method(module, typeof(GapRepair), "Request"), null)),
-        ["every gap is worth a copy"] = ("flapping link", module => Returns(Method(module, typeof(OneWayHost), "IsWorthCopy"), 1)),
+        ["every gap is worth a copy"] = ("flapping link", module => Returns(Method(module, typeof(CopyDecision), "IsWorthCopy"), 1)),
         ["the last saver wins"] = ("late saver", module => Returns(Method(module, typeof(ResultFile), "Write"), null)),
     };
 

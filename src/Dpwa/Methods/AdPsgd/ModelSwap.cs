@@ -175,7 +175,7 @@ internal sealed class ModelSwap(
         if (result.Outcome is CommitOutcome.Rejected or CommitOutcome.AppliedToOutlier)
             policies.Disturbed();
         call.Record?.MetInStep = clock.Step;
-        comparison.Swapped(call.Record, context.Now - began);
+        call.Record?.SwapSeconds = (float)(context.Now - began).TotalSeconds;
         if (result.IsApplied)
         {
             policies.Averaged(theirs, call.Record?.Estimate.Step);

@@ -154,10 +154,21 @@ internal sealed class AnchorDownload(MethodParts parts, MethodRunner runner, boo
     /// Returns true if both workers have only just started, from different weights. In the tensors that were equal, this one then catches
     /// up through messages, as it would if all had been equal.
     /// </summary>
-    private bool NeedsOnlyStartOf(ModelInfo source)
+    private bool TryCopyOnlyStartOf(ModelInfo source)
     {
         ModelInfo own = parts.Clock.Info;
-        return isShared && own.Version.InitialWeights.DifferFrom(source.Version.InitialWeights) && Math.Max(own.Work, source.Work) <= Slack;
+        if (!isShared || !own.Version.InitialWeights.DifferFrom(source.Version.InitialWeights) || Math.Max(own.Work, source.Work) > Slack)
+            return false;
+
+        // The tensors that are not copied lack the source's first steps.
+        lock (_lock)
+        {
+            var heardOf = new Ledger();
+            heardOf.Learn(_ledger);
+            _ledger.CopyFrom(heardOf);
+        }
+
+        return true;
     }
 
     private async ValueTask<Response<ModelInfo>> RunAsync(PeerRecord peer, DownloadRequest request)
@@ -170,7 +181,7 @@ internal sealed class AnchorDownload(MethodParts parts, MethodRunner runner, boo
                 Arrived = (range, memory, source) => Arrived(request, range, memory, source),
                 Began = (source, ledger) => Began(request, source, ledger),
                 AcceptsHelper = isShared ? AcceptsHelper : null,
-                NeedsOnlyStartOf = NeedsOnlyStartOf,
+                NeedsOnlyStartOf = TryCopyOnlyStartOf,
             };
             using DownloadedModel model = await parts.Transfer.DownloadAsync(peer, listening).ConfigureAwait(false);
             lock (_lock)
@@ -244,6 +255,10 @@ internal sealed class AnchorDownload(MethodParts parts, MethodRunner runner, boo
 
         // The first fragments lack what the source has received later, unless this worker has received that too.
         _ledger.Learn(model.Ledger);
+
+        // The last fragments lack what the source has missed, even if this worker has received it.
+        if (_ledger.Plan == model.Ledger.Plan)
+            _ledger.Gaps.UnionWith(model.Ledger.Gaps);
         _discarded = DiscardedWork.Of(parts.Clock.LiveLedger(new()), _ledger);
         Response<ModelInfo> result = parts.Transfer.Adopt(isShared ? model with { Ledger = _ledger } : model);
         if (!result.IsSuccess)

@@ -33,12 +33,6 @@ internal sealed class OneWayHost : IMethod
     /// </summary>
     private const int MaxOutageSteps = 50;
 
-    /// <summary>The gap, in multiples of the usual slack, from which a worker that keeps training copies a second model.</summary>
-    private const int SlacksOfFlappingLink = 4;
-
-    /// <summary>The number of packets after which the speed of the links is read again.</summary>
-    private const int PacketsPerMeasurement = 64;
-
     /// <summary>The time for which a worker that leaves sends its residual. Clouds give at least 30 seconds of notice.</summary>
     private static readonly TimeSpan TimeToHandOver = TimeSpan.FromSeconds(2);
 
@@ -49,6 +43,7 @@ internal sealed class OneWayHost : IMethod
     private readonly MethodRunner _runner;
     private readonly BlockStaging _staging;
     private readonly AnchorDownload _download;
+    private readonly CopyDecision _copies;
 
     /// <summary>The streams of the current run; null before its first step, and after its end.</summary>
     private volatile IStreams? _streams;
@@ -69,13 +64,6 @@ internal sealed class OneWayHost : IMethod
 
     private long _stepsSinceFirstPacket;
     private TimeSpan _openedAt, _finishedAt;
-    private int _packets;
-
-    /// <summary>Whether a peer's model has replaced one that this worker had trained.</summary>
-    private volatile bool _hasCaughtUp;
-
-    /// <summary>The steps that sending the model would take, as measured while packets arrived; 0 if that is not known.</summary>
-    private volatile float _stepsPerCopy;
 
     /// <param name="parts">The parts of the worker.</param>
     /// <param name="method">The method.</param>
@@ -91,6 +79,7 @@ internal sealed class OneWayHost : IMethod
         _sharesAnchor = parts.Clock.IsSparse = sharesAnchor;
         _staging = new(parts, _runner);
         _download = new(parts, _runner, _sharesAnchor);
+        _copies = new(parts, _sharesAnchor);
 
         // After a resume, the peers may take several steps to connect.
         _runner.OutageSteps = parts.Clock.Step > 1 && parts.Context.Peers.Count > 0 ? AllowedOutageSteps : 0;
@@ -104,7 +93,7 @@ internal sealed class OneWayHost : IMethod
 
     /// <remarks>A residual fades while the workers publish a third of the weights, which takes a sixth of the time for a copy.</remarks>
     public int UnsentSteps =>
-        (int)Math.Max(Math.Max(Staleness.FewSteps, _runner.StepsPerVisit) * _parts.Context.Options.ExchangeEvery, _stepsPerCopy / 6);
+        (int)Math.Max(Math.Max(Staleness.FewSteps, _runner.StepsPerVisit) * _parts.Context.Options.ExchangeEvery, _copies.StepsPerCopy / 6);
 
     private double MissedShare => _streams?.MissedShare ?? 0;
 
@@ -364,7 +353,8 @@ internal sealed class OneWayHost : IMethod
         if (!_download.TakeReplaced())
             return;
         _parts.Clock.Synced(isReplaced: true);
-        _hasCaughtUp |= _hasUnsent && _parts.Clock.Step > MaxOutageSteps;
+        if (_hasUnsent && _parts.Clock.Step > MaxOutageSteps)
+            _copies.Copied();
         _streams?.ResetMissedShare();
         _stepsAlone = 0;
         LoseUnsent();
@@ -472,7 +462,7 @@ internal sealed class OneWayHost : IMethod
                 return true;
 
             // Staleness is judged before the ledgers merge, which would hide it.
-            ExchangeAction action = _requiresCommonModel ? Decide(own, theirs, ledger) : ExchangeAction.Average;
+            ExchangeAction action = _requiresCommonModel ? _copies.Decide(own, theirs, ledger) : ExchangeAction.Average;
             if (action == ExchangeAction.Adopt)
                 _download.Begin(neighbor);
             if (action != ExchangeAction.Average)
@@ -487,52 +477,23 @@ internal sealed class OneWayHost : IMethod
         }
     }
 
-    private ExchangeAction Decide(in ModelInfo own, in ModelInfo theirs, Ledger theirLedger)
-    {
-        Ledger ledger = _parts.Clock.SharedLedger(Ledgers.Rent());
-        ExchangeAction action = Staleness.DecideOneWay(
-            new(own.Version, ledger), new(theirs.Version, theirLedger), _parts.Comparison.Pace, _parts.Context.Options);
-        bool hasSameStart = !own.Version.InitialWeights.DifferFrom(theirs.Version.InitialWeights);
-        if (action == ExchangeAction.Adopt && hasSameStart && !IsWorthCopy(ledger, theirLedger))
-            action = ExchangeAction.Average;
-        Ledgers.Return(ledger);
-        return action;
-    }
-
-    /// <summary>Returns false if this worker should go on with its gap, and let the missed samples be read again where needed.</summary>
-    private bool IsWorthCopy(Ledger own, Ledger peer)
-    {
-        if (!_sharesAnchor)
-            return true;
-
-        // The steps during a download are discarded, so they are its cost.
-        long gap = peer.WorkUnknownTo(own);
-        if (gap < _stepsPerCopy)
-            return false;
-
-        // A link that has failed before will probably fail again, and undo the next copy too.
-        bool flaps = _hasCaughtUp && own.WorkUnknownTo(peer) > Staleness.FewSteps;
-        return !flaps || gap > SlacksOfFlappingLink * Staleness.SlackOf(_parts.Comparison.Pace, _parts.Context.Options);
-    }
-
-    private void MeasureLinks()
-    {
-        double bytesPerStep = (_streams?.Neighbors.UsualRate() ?? 0) * _parts.Policies.StepTime.TotalSeconds;
-        if (bytesPerStep > 0 && !_download.HasTrainingEnded)
-            _stepsPerCopy = (float)(_parts.Replica.Layout.PayloadLength / bytesPerStep);
-    }
-
     private void Note(in Reception reception, in ModelInfo own, in ModelInfo theirs, Ledger ledger, int bytes)
     {
         if (reception.IsApplied)
         {
-            if (Interlocked.Increment(ref _packets) % PacketsPerMeasurement == 0)
-                MeasureLinks();
+            if (_streams is { } streams && !_download.HasTrainingEnded)
+                _copies.Applied(streams.Neighbors);
             _parts.Clock.Received(theirs, ledger, _runner.Workers);
             _parts.Policies.Averaged(theirs, peerStep: null);
             _parts.Results.Received(theirs, bytes);
             _parts.Context.Peers.Record(theirs.Sender)?.MetInStep = _parts.Clock.Step;
         }
+
+        // A diverging peer has all of its own updates, but its model must not count as the most complete one.
+        if (reception.IsSuspect)
+            _parts.Clock.Peers.Remove(theirs.Sender);
+        else if (reception.IsApplied)
+            _parts.Clock.Peers.Set(theirs.Sender, ledger, _parts.Clock.Step);
 
         // A diverging peer has outliers only in some packets, and stays reported as rejected in between.
         if (reception.TimesUsual > 0 || (reception.IsApplied && !reception.IsSuspect))

@@ -20,6 +20,9 @@ internal sealed class BlockCodec(ParameterLayout layout)
     /// <summary>The limit of one encoded block.</summary>
     public const int MaxBlockBytes = WireWriter.MaxNumber + sizeof(double) * WeightBlock.MaxLength;
 
+    /// <summary>The levels of a fine residual for each usual one. That is about as precise as a worker stores its own.</summary>
+    private const int FineLevels = 7;
+
     private readonly byte[] _message = new byte[SparseCodec.BufferBytes];
     private readonly int[] _indices = new int[WeightBlock.MaxLength], _levels = new int[WeightBlock.MaxLength];
     private readonly float[] _values = new float[WeightBlock.MaxLength];
@@ -34,7 +37,7 @@ internal sealed class BlockCodec(ParameterLayout layout)
         for (int index = request.First; index < request.End && body.WrittenCount < request.Bytes; index++)
         {
             Piece block = layout.Blocks[index];
-            ReadOnlySpan<byte> message = IsDense(block, request.IsResidual) ? block.In(model) : Quantize(residual!, index);
+            ReadOnlySpan<byte> message = IsDense(block, request.IsResidual) ? block.In(model) : Quantize(residual!, index, request.IsFine);
             var writer = new WireWriter(body.GetSpan(WireWriter.MaxNumber + message.Length));
             writer.Number(message.Length);
             writer.Bytes(message);
@@ -93,7 +96,7 @@ internal sealed class BlockCodec(ParameterLayout layout)
     }
 
     /// <summary>Rounds a block to multiples of twice its root mean square, which leaves about a third of the values.</summary>
-    private ReadOnlySpan<byte> Quantize(Residual residual, int index)
+    private ReadOnlySpan<byte> Quantize(Residual residual, int index, bool isFine)
     {
         Span<float> values = _values.AsSpan(0, layout.Blocks[index].Count);
         residual.CopyTo(index, values);
@@ -103,6 +106,8 @@ internal sealed class BlockCodec(ParameterLayout layout)
 
         // If the values are all about equal, a larger step would round half of them to 0.
         float step = Math.Min(2 * MathF.Sqrt(squared / values.Length), Math.Abs(TensorPrimitives.MaxMagnitude<float>(values)));
+        if (isFine)
+            step /= FineLevels;
         Span<float> rounded = stackalloc float[values.Length];
         TensorPrimitives.Divide(values, step, rounded);
         TensorPrimitives.Round<float>(rounded, rounded);

@@ -71,15 +71,15 @@ internal sealed class Contributor(
     public async Task<Residual?> TryFetchResidualAsync()
     {
         SendsResidual = true;
-        bool hasArrived = Profile!.HasResidual && await TryFetchBlocksAsync(0, layout.Blocks.Length).ConfigureAwait(false);
+        bool hasArrived = Profile!.HasResidual && await TryFetchBlocksAsync(0, layout.Blocks.Length, isFine: true).ConfigureAwait(false);
         return hasArrived ? new BlockCodec(layout).Decode(TakeBlocks()) : null;
     }
 
     /// <summary>Fetches a range of blocks. Returns true if all have arrived.</summary>
-    public async Task<bool> TryFetchBlocksAsync(int first, int end, TransferProgress? progress = null)
+    public async Task<bool> TryFetchBlocksAsync(int first, int end, TransferProgress? progress = null, bool isFine = false)
     {
         var codec = new BlockCodec(layout);
-        var request = new BlocksRequest(Profile!.Info.Sequence, SendsResidual, first, end, Bytes: 0);
+        var request = new BlocksRequest(Profile!.Info.Sequence, SendsResidual, first, end, Bytes: 0) { IsFine = isFine };
         while (request.First < end && await RetryAsync(FetchAsync).ConfigureAwait(false) is { } body)
         {
             if (codec.TrySplit(request, body) is not { } blocks)

@@ -76,13 +76,16 @@ internal readonly record struct BlocksRequest(ulong Sequence, bool IsResidual, i
 
     public MessageType Type => MessageType.BlocksRequest;
 
+    /// <summary>Whether the residual is quantized more finely, because it is subtracted from a copy instead of being averaged.</summary>
+    public bool IsFine { get; init; }
+
     public static BlocksRequest Read(ICall call, int blocks)
     {
         WireReader fields = call.Message.Fields;
         var request = new BlocksRequest(
             fields.Fixed<ulong>(), fields.Flag(), (int)fields.Number(blocks), (int)fields.Number(blocks), (int)fields.Number(MaxBytes));
         fields.Require(request.End - request.First is > 0 and <= MaxBlocks && request.Bytes > 0);
-        return call.Valid(request, fields);
+        return call.Valid(request with { IsFine = fields.Flag() }, fields);
     }
 
     public void Write(ref WireWriter writer)
@@ -92,5 +95,6 @@ internal readonly record struct BlocksRequest(ulong Sequence, bool IsResidual, i
         writer.Number(First);
         writer.Number(End);
         writer.Number(Bytes);
+        writer.Flag(IsFine);
     }
 }

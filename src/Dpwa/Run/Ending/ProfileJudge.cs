@@ -37,7 +37,10 @@ internal sealed class ProfileJudge(WorkerContext context, Replica replica, Model
             return (Contribution.Outlier, Contribution.Merged);
         }
 
-        decisions.Met(action, own.Info, theirs.Info, DiscardedWork.Of(own.Ledger, theirs.Ledger));
+        if (action == ExchangeAction.Adopt && ShareAnchor(main, theirs))
+            log.MergeStartsFromPeer(peer.Name);
+        else
+            decisions.Met(action, own.Info, theirs.Info, DiscardedWork.Of(own.Ledger, theirs.Ledger));
         if (action == ExchangeAction.Average && own.Info.Version.Loads != theirs.Info.Version.Loads)
             log.Once("merged load")?.MergeMixesLoaded(own.Info.Version.IsLoadedAfter(theirs.Info.Version) ? context.Name : peer.Name);
         return (StaleIf(ExchangeAction.Adopt), StaleIf(ExchangeAction.KeepOwn));
@@ -84,19 +87,27 @@ internal sealed class ProfileJudge(WorkerContext context, Replica replica, Model
         if (action != ExchangeAction.Average || !haveMetAnybody || context.Options.Bootstrap == BootstrapSource.None)
             return action;
 
-        // Nobody is left to repeat the samples of a model that loses, so two incomplete ones are better averaged.
-        if (own.Ledger.Plan.Terms.Data == DataKind.Own && !own.Ledger.IsFull && !theirs.Ledger.IsFull)
+        // Nobody is left to repeat the samples of a model that loses. If each has something to add, their mean is better.
+        bool isAnyComplete = own.Ledger.IsFull || theirs.Ledger.IsFull;
+        if (!isAnyComplete && (own.Ledger.Plan.Terms.Data == DataKind.Own || !replica.Clock.IsSparse))
             return action;
-        if (comparison.WereParted(own.Ledger, theirs.Info, theirs.Ledger))
+        if (comparison.WereParted(own.Ledger, theirs.Ledger))
             return Reunion.Decide(own.Ledger, theirs.Ledger);
         if (!replica.Clock.IsSparse)
             return action;
-        bool isOnlyPeerComplete = theirs.Ledger.IsFull && own.Ledger.Gaps.Length > own.Ledger.Tolerance;
-        if (isOnlyPeerComplete || HasMissedMore(own.Ledger, theirs.Ledger))
+        if (IsOnlyComplete(theirs.Ledger, own.Ledger) || HasMissedMore(own.Ledger, theirs.Ledger))
             return ExchangeAction.Adopt;
         if (!sendsResidual && HasMissedMore(theirs.Ledger, own.Ledger))
             return ExchangeAction.KeepOwn;
         return action;
+    }
+
+    /// <summary>A model that has abandoned its gaps counts as complete too, so the missing samples are compared as well.</summary>
+    private static bool IsOnlyComplete(Ledger model, Ledger other)
+    {
+        if (!model.IsFull || other.MissingSamples <= model.MissingSamples)
+            return false;
+        return other.Gaps.Length > other.Tolerance || other.MissingSamples > model.MissingSamples + other.Tolerance;
     }
 
     /// <summary>Returns true if lost packets have left a model far less complete than another; otherwise, false.</summary>

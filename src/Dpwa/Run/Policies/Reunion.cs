@@ -10,7 +10,7 @@ namespace Dpwa.Run.Policies;
 internal static class Reunion
 {
     /// <summary>The share of the steps taken apart within which two models count as having equal work.</summary>
-    private const double Tie = 1.0 / 8;
+    private const double Tie = 1.0 / 16;
 
     /// <summary>Returns true if each model has many steps that the other has not heard of; otherwise, false.</summary>
     public static bool HaveDiverged(Ledger own, Ledger peer, ClusterPace pace, DpwaOptions options)
@@ -26,17 +26,19 @@ internal static class Reunion
 
     /// <summary>Returns the action for this worker, while the peer decides for itself from a delayed view.</summary>
     /// <remarks>
-    /// With equal work, the delay would make each believe that it is ahead. So the group with the lowest rank wins a tie. The limits of
-    /// the two sides overlap, and grow for as long as both keep their models.
+    /// With equal work, the delay would make each believe that it is ahead. So the group with the lowest rank wins a tie. Near the limit
+    /// of a tie, the delay can still make both keep their models, so the other group yields a step for each packet that it has ignored.
     /// </remarks>
-    public static ExchangeAction DecideOneWay(Ledger own, Ledger peer)
+    public static ExchangeAction DecideOneWay(Ledger own, Ledger peer, int ignoredPackets)
     {
         double tie = Tie * Math.Min(own.WorkUnknownTo(peer), peer.WorkUnknownTo(own));
-        return Decide(own, peer, lead: HasLowestRank(own, peer) ? -tie / 2 : tie);
+        if (HasLowestRank(own, peer))
+            return Decide(own, peer, lead: -tie);
+        return Decide(own, peer, lead: tie + Math.Min(ignoredPackets, tie));
     }
 
-    /// <summary>Returns true if a model has more work than a copy that was to replace it, beyond a tie; otherwise, false.</summary>
-    public static bool HasOvertaken(Ledger own, Ledger copy) => !copy.IsFull && own.Work > copy.Work + Tie * copy.WorkUnknownTo(own);
+    /// <summary>Returns true if a model has more work than a copy that was to replace it, by a clear lead; otherwise, false.</summary>
+    public static bool HasOvertaken(Ledger own, Ledger copy) => !copy.IsFull && own.Work > copy.Work + 2 * Tie * copy.WorkUnknownTo(own);
 
     /// <summary>This worker keeps its model if only that is complete, or else if it is ahead by a number of steps.</summary>
     private static ExchangeAction Decide(Ledger own, Ledger peer, double lead)

@@ -74,14 +74,15 @@ internal static class Staleness
     /// Models from different initial weights cannot be combined. The usual order of the workers decides between them, unless the other
     /// one has much more work. The two limits overlap, so that a delay cannot make both workers keep their models.
     /// </remarks>
-    public static ExchangeAction DecideOneWay(in ModelHistory own, in ModelHistory peer, ClusterPace pace, DpwaOptions options)
+    public static ExchangeAction DecideOneWay(
+        in ModelHistory own, in ModelHistory peer, ClusterPace pace, DpwaOptions options, int ignoredPackets = 0)
     {
         if (options.Bootstrap == BootstrapSource.None)
             return ExchangeAction.Average;
         if (!own.Version.InitialWeights.DifferFrom(peer.Version.InitialWeights))
         {
-            return Reunion.HaveDiverged(own.Ledger, peer.Ledger, pace, options)
-                ? Reunion.DecideOneWay(own.Ledger, peer.Ledger)
+            return own.Version.Loads == peer.Version.Loads && Reunion.HaveDiverged(own.Ledger, peer.Ledger, pace, options)
+                ? Reunion.DecideOneWay(own.Ledger, peer.Ledger, ignoredPackets)
                 : DecideByLag(own, peer, pace, options);
         }
 

@@ -137,13 +137,20 @@ internal sealed class Ledger
     public LaneRange NextIn(int lane) => Repeats.In(lane) is [var first, ..] ? first : new(lane, _cursors[lane], LengthOf(lane));
 
     /// <summary>Returns the position of the first sample of a shard that is still to be read; null if there is none.</summary>
-    public long? FirstUnread(int shard)
+    /// <param name="shard">The shard.</param>
+    /// <param name="repeatsFrom">The position before which <see cref="Repeats"/> are ignored.</param>
+    public long? FirstUnread(int shard, long repeatsFrom = 0)
     {
         long first = long.MaxValue;
         for (int lane = shard; lane < _cursors.Length; lane += Plan.Shards)
         {
-            if (NextIn(lane) is { Length: > 0 } next)
-                first = Math.Min(first, Plan.PositionOf(lane, next.Start));
+            if (_cursors[lane] < LengthOf(lane))
+                first = Math.Min(first, Plan.PositionOf(lane, _cursors[lane]));
+            foreach (LaneRange repeat in Repeats.In(lane))
+            {
+                if (Plan.PositionOf(lane, repeat.Start) is var position && position >= repeatsFrom)
+                    first = Math.Min(first, position);
+            }
         }
 
         return first == long.MaxValue ? null : first;

@@ -82,6 +82,22 @@ internal sealed record PlanRequest(DataKind Data, LengthUnit Unit, double Length
     /// <param name="clock">The mean number of steps so far.</param>
     public void CreatePlan(Ledger ledger, int rank, int worldSize, int exchangeEvery, double clock)
     {
+        RunTerms old = ledger.Plan.Terms;
+        LaneRange[] gaps = ledger.Gaps.Ranges.ToArray();
+        long abandoned = ledger.Abandoned;
+        BeginPlan(ledger, rank, worldSize, exchangeEvery, clock);
+        if (!old.HaveDataOf(Terms) || Length == 0)
+            return;
+
+        // The model still lacks these samples if only the length of the run has changed. Own data count in fractions of that.
+        double scale = Data == DataKind.Own ? old.Length / Length : 1;
+        ledger.Abandoned = Math.Min((long)(scale * abandoned), ledger.SamplesRead);
+        foreach ((int lane, long start, long end) in gaps)
+            ledger.Gaps.Add(new(lane, (long)(scale * start), Math.Min((long)(scale * end), ledger.Cursors[lane])));
+    }
+
+    private void BeginPlan(Ledger ledger, int rank, int worldSize, int exchangeEvery, double clock)
+    {
         TrainingPlan old = ledger.Plan;
         bool isExtended = old.Terms.HaveDataOf(Terms);
         long chunk = Math.Min(TrainingPlan.MaxChunk / Batch, Math.Max(MinChunkSteps, Math.Max(exchangeEvery, 4L * Prefetch))) * Batch;
@@ -120,7 +136,8 @@ internal sealed record PlanRequest(DataKind Data, LengthUnit Unit, double Length
         static long ShareOf(double cursor) => (long)Math.Min(cursor, TrainingPlan.WholeShare);
     }
 
-    private double DoneWithSameData(Ledger old) => Data == DataKind.Divided ? old.FirstUnread(shard: 0) ?? old.Total : old.Samples;
+    private double DoneWithSameData(Ledger old) =>
+        Data == DataKind.Divided ? old.FirstUnread(shard: 0, repeatsFrom: long.MaxValue) ?? old.Total : old.SamplesRead;
 
     /// <summary>
     /// Keeps the epochs that are done if the size of the data has changed only slightly. A complete run stays complete only if the

@@ -15,8 +15,8 @@ internal readonly record struct LaneRange(int Lane, long Start, long End)
 /// </remarks>
 internal sealed class RangeSet
 {
-    /// <summary>The limit of the ranges, unless each is in a lane of its own.</summary>
-    public const int MaxRanges = 512;
+    /// <summary>The limit of the ranges, unless each is in a lane of its own. Sparse gossip has up to 1,024 lanes.</summary>
+    public const int MaxRanges = 1280;
 
     private readonly List<LaneRange> _ranges = [];
 

@@ -57,6 +57,9 @@ internal sealed class SampleSelector(PlanRequest request, int rank, ulong id)
     /// </summary>
     private const int StreamDeferral = 6, StreamSpread = 2, ShardSpread = 8;
 
+    /// <summary>The rows of a stream that a reader keeps for the sake of repeats, which can lie far apart.</summary>
+    private const int StreamWindow = 32;
+
     /// <summary>The lane that this worker is reading, and the cursor at which it has stopped.</summary>
     private (int Lane, long Cursor) _reading = (-1, 0);
     private long _repeated;
@@ -78,10 +81,14 @@ internal sealed class SampleSelector(PlanRequest request, int rank, ulong id)
         return batch with { Count = count };
     }
 
-    /// <summary>Returns the first position of a shard that this worker may still have to read for a model.</summary>
-    public long FirstUnread(Ledger ledger, int shard) => request.Data != DataKind.Own ? ledger.FirstUnread(shard) ?? 0
-        : rank < ledger.Plan.WorldSize ? OwnPosition(ledger.NextIn(rank).Start)
-        : 0;
+    /// <summary>Returns the first position that the reader of a batch must keep in memory, because it may be drawn soon.</summary>
+    public long FirstUnread(Ledger ledger, DrawnBatch batch)
+    {
+        if (request.Data == DataKind.Own)
+            return rank < ledger.Plan.WorldSize ? OwnPosition(ledger.Cursors[rank]) : 0;
+        long position = batch.Samples is [var first, ..] ? first.First : long.MaxValue;
+        return ledger.FirstUnread(batch.Shard, repeatsFrom: position - StreamWindow * ledger.Plan.Row) ?? 0;
+    }
 
     /// <summary>Draws from the lanes of all ranks. Returns the number of samples that are still missing.</summary>
     private int DrawCommon(Ledger ledger, DrawnBatch batch, int count, bool isAlone)
@@ -91,6 +98,8 @@ internal sealed class SampleSelector(PlanRequest request, int rank, ulong id)
         {
             (_, long start, long limit) = ledger.NextIn(lane);
             long first = plan.PositionOf(lane, start), epoch = plan.Terms.Samples;
+            if (plan.IsStream && batch.Samples is [var earlier, ..] && Math.Abs(first - earlier.First) > StreamWindow * plan.Row)
+                break;
             long inEpoch = isAlone && request.Data == DataKind.Divided ? epoch - first % epoch : long.MaxValue;
             long end = Math.Min(start + Math.Min(count, inEpoch), Math.Min((start / plan.Chunk + 1) * plan.Chunk, limit));
             batch.Samples.Add(new(first, (int)(end - start)));

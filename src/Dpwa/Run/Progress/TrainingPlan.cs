@@ -58,7 +58,7 @@ internal readonly record struct TrainingPlan(RunTerms Terms, long Total, int Wor
     private int LanesPerRank => Terms.Data == DataKind.Own ? 1 : Math.Clamp(ManyLanes / Math.Max(1, WorldSize), 1, MaxLanesPerRank);
 
     /// <summary>The number of samples in a row, which has one chunk for each rank that reads the shard.</summary>
-    private long Row => WorldSize / Shards * Chunk;
+    public long Row => WorldSize / Shards * Chunk;
 
     /// <summary>Returns the rank that owns a lane.</summary>
     public int OwnerOf(int lane) => lane % WorldSize;

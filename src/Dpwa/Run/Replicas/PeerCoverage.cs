@@ -16,6 +16,12 @@ internal sealed class PeerCoverage
             _reports[peer] = new(ledger.Plan, ledger.Coverage, ledger.MissingSamples, ledger.IsDone, step);
     }
 
+    public void Remove(ulong peer)
+    {
+        lock (_lock)
+            _reports.Remove(peer);
+    }
+
     public void Clear()
     {
         lock (_lock)

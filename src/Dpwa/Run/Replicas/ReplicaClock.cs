@@ -322,7 +322,6 @@ internal sealed class ReplicaClock(ulong incarnation, int counter)
             else
                 _shared.Join(ledger);
             double gained = _shared.KnownSteps - known;
-            Peers.Set(theirs.Sender, ledger, _step);
             _version = _version with
             {
                 Clock = Math.Max(_version.Clock + gained / workers, theirs.Clock),

@@ -1,6 +1,5 @@
 using Dpwa.Cluster.Membership;
 using Dpwa.Execution;
-using Dpwa.Peers;
 using Dpwa.Run.Policies;
 using Dpwa.Run.Progress;
 using Dpwa.Run.Replicas;
@@ -13,41 +12,33 @@ internal sealed class ModelComparison(WorkerContext context, Heartbeats heartbea
     /// <summary>The number of swaps for which two workers may miss each other by chance.</summary>
     private const int UsualSwapsApart = 4;
 
-    private TimeSpan _lastSwap;
-
     public ClusterPace Pace => new(heartbeats.LiveWorkers, policies.StepTime);
 
     /// <summary>Decides whether an exchange is an average or a state transfer, and in which direction.</summary>
     public ExchangeAction Decide(
         in ModelVersion own, Ledger ownLedger, in ModelInfo theirs, Ledger theirLedger, bool allowsLag = false)
     {
-        if (!allowsLag && WereParted(ownLedger, theirs, theirLedger))
+        // A worker that has loaded weights keeps away from its peers on purpose.
+        if (!allowsLag && own.Loads == theirs.Version.Loads && WereParted(ownLedger, theirLedger))
             return Reunion.Decide(ownLedger, theirLedger);
         return Staleness.Decide(
             new(own, ownLedger, clock.Grace), new(theirs.Version, theirLedger, theirs.Grace), Pace, context.Options, allowsLag);
     }
 
     /// <summary>Returns true if an outage has kept two models apart for so long that only one of them should go on.</summary>
-    public bool WereParted(Ledger own, in ModelInfo theirs, Ledger theirLedger)
+    public bool WereParted(Ledger own, Ledger theirLedger)
     {
         if (context.Options.Bootstrap == BootstrapSource.None || !Reunion.HaveDiverged(own, theirLedger, Pace, context.Options))
             return false;
         if (clock.IsSparse)
             return true;
 
-        // Workers that swap whole models over a slow link are always far apart.
-        TimeSpan swap = context.Peers.Record(theirs.Sender)?.LastSwap is { Ticks: > 0 } withPeer ? withPeer : _lastSwap;
-        if (swap == TimeSpan.Zero)
+        // Swaps over a slow link bring so much work at once that even neighbors with a fast one are far apart.
+        double swap = context.Peers.Ids.Max(peer => context.Peers.Record(peer)?.SwapSeconds) ?? 0;
+        if (swap == 0)
             return false;
         long apart = Math.Min(own.WorkUnknownTo(theirLedger), theirLedger.WorkUnknownTo(own));
-        return apart * policies.StepTime > UsualSwapsApart * Pace.Workers * swap;
-    }
-
-    /// <summary>Records the duration of a swap of models.</summary>
-    public void Swapped(PeerRecord? peer, TimeSpan duration)
-    {
-        peer?.LastSwap = duration;
-        _lastSwap = duration;
+        return apart * policies.StepTime.TotalSeconds > UsualSwapsApart * Pace.Workers * swap;
     }
 
     /// <summary>Returns the outlier filter's context for a model that includes the models of <paramref name="peers"/>.</summary>

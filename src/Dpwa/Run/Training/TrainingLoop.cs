@@ -236,7 +236,7 @@ internal sealed class TrainingLoop(WorkerContext context, Heartbeats heartbeats,
     public DrawnBatch DrawInOrder(int count)
     {
         DrawnBatch batch = Draw(count);
-        return batch with { FirstUnread = _selector!.FirstUnread(_ledger, batch.Shard) };
+        return batch with { FirstUnread = _selector!.FirstUnread(_ledger, batch) };
     }
 
     /// <summary>Takes back the last batch, because its shard of the stream has ended after <paramref name="length"/> samples.</summary>

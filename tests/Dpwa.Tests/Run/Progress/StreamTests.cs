@@ -16,7 +16,7 @@ public sealed class StreamTests
     private readonly Dictionary<int, int> _decoded = [];
 
     public static TheoryData<bool, string> Situations => new MatrixTheoryData<bool, string>(
-        [false, true], ["equal speeds", "a straggler", "a killed worker", "a late worker", "an absent worker"]);
+        [false, true], ["equal speeds", "a straggler", "a killed worker", "a late worker", "an absent worker", "lost packets"]);
 
     [Theory]
     [MemberData(nameof(Situations))]
@@ -98,7 +98,9 @@ public sealed class StreamTests
 
     private RunSummary Train(bool isSharded, string situation, LengthUnit unit, int length)
     {
-        using var training = new Scenario(3);
+        using Scenario training = situation == "lost packets"
+            ? new(3) { Options = new() { Method = "sparse" }, Network = Scenario.Partition(2, 2, from: 100, to: 105) }
+            : new(3);
         var request = new PlanRequest(DataKind.Stream, unit, length, Samples: 0, Batch) { Shards = isSharded ? Lengths.Length : 0 };
         training[0].Slowdown = situation == "a straggler" ? 4 : 1;
         foreach (ScenarioWorker worker in training.Workers.Skip(situation == "an absent worker" ? 1 : 0))

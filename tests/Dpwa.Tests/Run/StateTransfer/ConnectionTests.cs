@@ -50,7 +50,9 @@ public class ConnectionTests
         Assert.Equal([1, 2, 3], mine);
         Assert.Equal((2, 2), (joiner.Clock, joiner.Status.Step));
         LogEntry warning = Assert.Single(logs.Of(nameof(LogMessages.InitialWeightsDiscarded)));
-        Assert.Equal(("w1", "2"), (warning["Peer"], warning["Steps"]));
+
+        // The pull publishes a model before its step, so that has one step less than the clock.
+        Assert.Equal(("w1", method == "dpwa" ? "1" : "2"), (warning["Peer"], warning["Steps"]));
         mesh.AssertNothingIsLeased();
         mesh.Step(1, mine);
         Assert.NotEqual(0, joiner.Peers[0].BytesSent + joiner.Peers[0].Exchanges);

@@ -103,7 +103,7 @@ internal static class GoldenFrames
             Published,
             new ModelProfile(InfoOf(Published), LedgerOf("snapshot"), HasResidual: true, Size: 4, [2, .. new float[255]]),
             [2, 4, 4, 0, 1, 0, 1, .. Bytes(4.0), .. Bytes(2f), .. new byte[4 * 255]]),
-        new("blocks-request", Asking, new BlocksRequest(4, IsResidual: true, First: 0, End: 1, Bytes: 100), [.. Bytes(4L), 1, 0, 1, 100]),
+        new("blocks-request", Asking, new BlocksRequest(4, IsResidual: true, First: 0, End: 1, Bytes: 99), [.. Bytes(4L), 1, 0, 1, 99, 0]),
         new("blocks", Answering, new RawMessage(MessageType.Blocks), Body: [0]),
         new("address-request", Asking, new AddressRequest(0x3132333435363738), Bytes(0x3132333435363738)),
         new("addresses", Answering, new RawMessage(MessageType.Addresses)),

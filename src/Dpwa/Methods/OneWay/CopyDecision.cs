@@ -1,0 +1,80 @@
+using Dpwa.Execution;
+using Dpwa.Peers;
+using Dpwa.Run.Policies;
+using Dpwa.Run.Progress;
+using Dpwa.Transport;
+
+namespace Dpwa.Methods.OneWay;
+
+/// <summary>Decides for each packet whether to apply it, to ignore it, or to copy its sender's model. Any thread may call it.</summary>
+internal sealed class CopyDecision(MethodParts parts, bool sharesAnchor)
+{
+    /// <summary>The gap, in multiples of the usual slack, from which a worker that keeps training copies a second model.</summary>
+    private const int SlacksOfFlappingLink = 4;
+
+    /// <summary>The number of packets after which the speed of the links is read again.</summary>
+    private const int PacketsPerMeasurement = 64;
+
+    private static readonly Pool<Ledger> Ledgers = new(static () => new());
+
+    private int _packets;
+    private volatile float _stepsPerCopy;
+
+    /// <summary>The work in the last model that has replaced one which this worker had trained; 0 if none has.</summary>
+    private long _workOfLastCopy;
+
+    /// <summary>The steps that sending the model would take; 0 if that is not known.</summary>
+    public double StepsPerCopy => _stepsPerCopy;
+
+    /// <summary>Records that a peer's model has just replaced one that this worker had trained.</summary>
+    public void Copied() => Volatile.Write(ref _workOfLastCopy, parts.Clock.Work);
+
+    /// <summary>Counts a packet that has been applied. The links are measured only then, because an outage makes them look slow.</summary>
+    public void Applied(INeighbors neighbors)
+    {
+        if (Interlocked.Increment(ref _packets) % PacketsPerMeasurement != 0)
+            return;
+        double bytesPerStep = neighbors.UsualRate() * parts.Policies.StepTime.TotalSeconds;
+        if (bytesPerStep > 0)
+            _stepsPerCopy = (float)(parts.Replica.Layout.PayloadLength / bytesPerStep);
+    }
+
+    public ExchangeAction Decide(in ModelInfo own, in ModelInfo theirs, Ledger theirLedger)
+    {
+        PeerRecord? sender = parts.Context.Peers.Record(theirs.Sender);
+        int ignored = sender?.IgnoredPackets ?? 0;
+        Ledger ledger = parts.Clock.SharedLedger(Ledgers.Rent());
+        ExchangeAction action = Staleness.DecideOneWay(
+            new(own.Version, ledger), new(theirs.Version, theirLedger), parts.Comparison.Pace, parts.Context.Options, ignored);
+
+        bool canKeepGap = sharesAnchor && !own.Version.InitialWeights.DifferFrom(theirs.Version.InitialWeights);
+        if (action == ExchangeAction.Adopt && canKeepGap && !IsWorthCopy(ledger, theirLedger))
+            action = ExchangeAction.Average;
+        Ledgers.Return(ledger);
+
+        if (action == ExchangeAction.KeepOwn)
+            sender?.IgnoredPackets = ignored + 1;
+        else if (action == ExchangeAction.Average)
+            sender?.IgnoredPackets = 0;
+        return action;
+    }
+
+    /// <summary>Returns false if this worker should go on with its gap, and let the missed samples be read again where needed.</summary>
+    private bool IsWorthCopy(Ledger own, Ledger peer)
+    {
+        // The steps during a download are discarded, so they are its cost.
+        long gap = peer.WorkUnknownTo(own);
+        if (gap < _stepsPerCopy)
+            return false;
+        long copied = Volatile.Read(ref _workOfLastCopy);
+        if (copied == 0 || gap > SlacksOfFlappingLink * Staleness.SlackOf(parts.Comparison.Pace, parts.Context.Options))
+            return true;
+
+        // A link that has failed again since the last copy will probably undo the next one too. But if the peer lacks even the work
+        // in that copy, this is still the same outage, after which several groups meet in turn.
+        long apart = own.WorkUnknownTo(peer);
+        bool hasSlept = apart < Staleness.FewSteps;
+        bool isSameOutage = apart > own.Work - copied + Staleness.FewSteps;
+        return hasSlept || isSameOutage;
+    }
+}
