@@ -37,6 +37,7 @@ matrix_on_cpu=(
   test_replacement.py::Table::test_{trainer,lightning,loop}_from_{{peer,relay,checkpoint}_after_other,{relay,checkpoint}_after_main}
   test_replacement.py::Table::test_{{trainer,loop}_from_peer_after_main,{lightning,loop}_from_relay_after_all}
   test_replacement.py::Table::test_{trainer,lightning}_from_checkpoint_after_all
+  test_rollback.py::Rollback::test_{trainer_without_optimizer_state,lightning,save_total_limit_spares_the_checkpoint_of_a_rollback}
   test_run.py::Adapter::test_a_function_that_saves_may_append_a_suffix_but_must_write_something
 )
 

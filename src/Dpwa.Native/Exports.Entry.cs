@@ -1,5 +1,6 @@
 using System.Runtime.InteropServices;
 using Dpwa.Cluster.Membership;
+using Dpwa.Run.Checkpoints;
 using Dpwa.Run.StateTransfer;
 
 namespace Dpwa.Native;
@@ -36,6 +37,13 @@ internal static unsafe partial class Exports
     public static Status SetFingerprints(long worker, NativeFingerprint* fingerprints, int count) =>
         Call(() => NativeWorker.Of(worker).Worker.Entry.Experiment.Set(SpanOf(fingerprints, count).ToArray().Select(
             one => new Fingerprint(Defined<FingerprintKind>(one.Kind), Texts.Read(one.Name) ?? "", [.. SpanOf(one.Values, one.Count)]))));
+
+    [UnmanagedCallersOnly(EntryPoint = "dpwa_compare_checkpoints")]
+    public static Status CompareCheckpoints(long worker, NativeCheckpoint* loaded, NativeCheckpoint* other) => Call(() =>
+    {
+        DateTime writtenAt = DateTime.UnixEpoch.AddSeconds(At(other).WrittenAt);
+        NativeWorker.Of(worker).Worker.Entry.Rollback.Compare(Describe(At(loaded)), Describe(At(other)), writtenAt);
+    });
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_find_run")]
     public static Status FindRun(long worker, int* isFound) => OnModel(worker, own =>
@@ -75,6 +83,14 @@ internal static unsafe partial class Exports
     [UnmanagedCallersOnly(EntryPoint = "dpwa_read_writer")]
     public static Status ReadWriter(long worker, nint* text) =>
         Call(() => At(text) = Texts.Return(NativeWorker.Of(worker).Worker.Parts.Heartbeats.View.Writer?.Text));
+
+    private static FoundCheckpoint Describe(in NativeCheckpoint checkpoint)
+    {
+        string name = Texts.Read(checkpoint.Name) ?? "";
+        if (Texts.Read(checkpoint.State) is not { Length: > 0 } state)
+            return new(name, Source: default, checkpoint.Steps);
+        return RunCheckpoint.Describe(name, SavedState.Read(state)) ?? throw new ArgumentException($"The state of {name} is corrupted.");
+    }
 
     private static T Defined<T>(int value)
         where T : unmanaged, Enum => Enum.IsDefined(*(T*)&value) ? *(T*)&value : throw new ArgumentException($"Unknown constant {value}.");

@@ -138,6 +138,15 @@ internal unsafe struct NativeFingerprint
     public float* Values;
 }
 
+/// <summary><c>struct dpwa_checkpoint</c></summary>
+internal unsafe struct NativeCheckpoint
+{
+    public byte* Name;
+    public byte* State;
+    public long Steps;
+    public double WrittenAt;
+}
+
 /// <summary><c>struct dpwa_hashes</c></summary>
 internal struct NativeHashes
 {

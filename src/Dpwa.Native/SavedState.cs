@@ -6,7 +6,7 @@ namespace Dpwa.Native;
 /// <summary>Converts a worker's state to and from text: the version, the clock, the step and the state of the run.</summary>
 internal static class SavedState
 {
-    private const string Version = "5";
+    private const string Version = "6";
 
     public static string Write(WorkerState state) => FormattableString.Invariant($"{Version} {state.Clock} {state.Step} {state.Run}");
 

@@ -19,7 +19,7 @@
 extern "C" {
 #endif
 
-#define DPWA_ABI 21
+#define DPWA_ABI 22
 
 enum dpwa_status {
   DPWA_OK = 0,
@@ -310,6 +310,14 @@ typedef struct dpwa_fingerprint {
   const float *values;
 } dpwa_fingerprint;
 
+/* A complete checkpoint on the disk. */
+typedef struct dpwa_checkpoint {
+  const char *name;  /* of its file or folder */
+  const char *state; /* from dpwa_save; empty if it has none */
+  int64_t steps;     /* orders the checkpoints without a state */
+  double written_at; /* in seconds since 1970 */
+} dpwa_checkpoint;
+
 /* With STALE_AVERAGES, a model has arrived whose moving averages are older than its weights. */
 enum dpwa_received { DPWA_NO_MODEL, DPWA_WHOLE_MODEL, DPWA_STALE_AVERAGES };
 
@@ -566,6 +574,10 @@ int32_t dpwa_save(int64_t worker, const char **state);
 
 /* Restores a state from dpwa_save into a new worker. A worker that has started training keeps its own state. */
 int32_t dpwa_load(int64_t worker, const char *state);
+
+/* Reports a complete checkpoint that lies beside the loaded one. Call it between dpwa_load and dpwa_enter. If the user has passed over a
+ * newer one, dpwa_enter fails instead of taking the relay's model. */
+int32_t dpwa_compare_checkpoints(int64_t worker, const dpwa_checkpoint *loaded, const dpwa_checkpoint *other);
 
 /* Returns the status of the worker and of its peers as JSON. */
 int32_t dpwa_status(int64_t worker, const char **json);

@@ -158,7 +158,7 @@ public static class TorchCheckpoint
         foreach ((SavedOptimizer one, OptimizerHelper optimizer) in saved.Zip(optimizers))
             one.FinishLoading(loadsRates: adapter?.AcceptLoadedRates(optimizer) ?? true);
         if (worker is not null)
-            adapter!.Connection.Worker.ImportState(worker);
+            adapter!.Connection.Worker.ImportState(worker, path);
         adapter?.WeightsLoaded();
         return file.Notes;
     }

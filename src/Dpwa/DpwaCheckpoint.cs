@@ -104,7 +104,7 @@ public static class DpwaCheckpoint
         if (state is null)
             connection.WeightsLoaded();
         else
-            connection.Worker.ImportState(state);
+            connection.Worker.ImportState(state, path);
         return file.Notes;
     }
 

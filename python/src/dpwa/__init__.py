@@ -3,6 +3,7 @@ from importlib import import_module, metadata
 from typing import TYPE_CHECKING, Any
 
 from ._native.engine import ConfigurationError
+from ._process import opened_files as _opened_files  # noqa: F401 (it must see the checkpoints that are loaded before dpwa.join)
 from ._process.identity import WorkerInfo, is_main_process, main_process_first, worker_info
 from .launch import init
 from .methods import OneWayMethod, WeightBlock

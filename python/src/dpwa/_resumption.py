@@ -11,6 +11,7 @@ import torch
 
 from ._native.engine import LOGGER, tell
 from ._position import Position
+from ._rollback import Checkpoint, compare, compare_neighbors
 from .data import Feed
 from .islands._group import current_island
 from .schedules._schedules import Schedules
@@ -33,6 +34,8 @@ class Resumption:
     def __init__(self, worker: Worker, optimizer: torch.optim.Optimizer, feed: Feed, position: Position, schedules: Schedules,
                  world_size: int, steps_done: float) -> None:
         self.clock = 0.0  #: the global step that the checkpoint showed, which may be a little ahead of its ledger
+        #: the loaded checkpoint with each later one, if the framework knows them; otherwise, they are searched for
+        self.neighbors: list[tuple[Checkpoint, Checkpoint]] | None = None
         self._worker, self._optimizer, self._feed, self._position, self._schedules = worker, optimizer, feed, position, schedules
         self._world_size, self._steps_done = world_size, steps_done
         self._terms: dict[str, Any] = {}  #: empty until the engine has the plan
@@ -127,6 +130,8 @@ class Resumption:
                 LOGGER.warning("The checkpoint was saved with a world size of %d, and the run keeps its total number of samples. With "
                                "a world size of %d, each worker therefore takes %.2g times as many of the remaining steps.",
                                saved["world_size"], self._world_size, saved["world_size"] / self._world_size)
+        if self._world_size > 1:
+            self._compare_checkpoints(saved.get("worker"))
 
         for schedule, state in zip(self._schedules.all, saved.get("schedules", ()) if is_same_length else ()):
             schedule.resume(state)
@@ -142,6 +147,14 @@ class Resumption:
         if feed.whole is not None:
             position.loop_epoch = saved.get("epochs") or steps_done * (feed.epochs or 0) // position.steps
         self._terms = terms
+
+    def _compare_checkpoints(self, state: str | None) -> None:
+        """Lets the engine recognize a rollback."""
+        if self.neighbors is not None:
+            for loaded, other in self.neighbors:
+                compare(self._worker, loaded, other)
+        elif state:
+            compare_neighbors(self._worker, state)
 
 
 def saved_split(optimizer: torch.optim.Optimizer) -> int:

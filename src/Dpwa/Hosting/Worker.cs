@@ -112,15 +112,19 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
     }
 
     /// <summary>Continues from an exported state. Without peers, training goes on bit for bit as if it had not been interrupted.</summary>
+    /// <param name="state">The state.</param>
+    /// <param name="path">Its file, if that is a <see cref="CheckpointFile"/>; see <see cref="RollbackCheck"/>.</param>
     /// <exception cref="InvalidOperationException">Training has started.</exception>
     /// <exception cref="ArgumentException">A number is out of range. Nothing was changed.</exception>
-    public void ImportState(WorkerState state)
+    public void ImportState(WorkerState state, string? path = null)
     {
         if (RunCheckpoint.ProblemOf(state) is { } problem)
             throw new ArgumentException($"The worker state is invalid: {problem}.", nameof(state));
         using CallGuard.Scope call = _guard.Enter();
         Runtime.ThrowIfBegun();
         RunCheckpoint.Import(state, Parts.Clock, Parts.Entry);
+        if (path is not null && Options.Discovery is { Gossip: not null })
+            NeighboringCheckpoints.Compare(path, state, Entry.Rollback);
     }
 
     /// <summary>Changes the hashes of this worker's data that the peers compare; see <see cref="DataCheck"/>.</summary>
@@ -136,6 +140,8 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
         Loop.Begin(request);
         Parts.Rejections.Begin();
         Entry.Experiment.HasCheckpoint |= request.StepsDone > 0;
+        if (request.StepsDone > 0)
+            Entry.Rollback.LoadSteps(request.StepsDone);
     }
 
     /// <inheritdoc cref="StepCoordinator.FindRunAsync"/>

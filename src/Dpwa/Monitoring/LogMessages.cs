@@ -540,17 +540,31 @@ internal static partial class LogMessages
     public static partial void CollectsAgain(this ILogger logger);
 
     [LoggerMessage(
-        183,
+        230,
         LogLevel.Information,
         "This worker has found no live peer, so it continues from the model that the relay has kept, after {Steps:N0} steps. Its "
-            + "optimizer {Optimizer}.")]
-    public static partial void ResumesFromRelay(this ILogger logger, double steps, string optimizer);
+            + "optimizer {Optimizer}.{Advice}")]
+    public static partial void ResumesFromRelay(this ILogger logger, double steps, string optimizer, string advice);
+
+    [LoggerMessage(
+        231,
+        LogLevel.Information,
+        "This worker continues from the model that the relay has kept, after {Steps:N0} steps, because its checkpoint is older.{Advice}")]
+    public static partial void RelayOverrulesCheckpoint(this ILogger logger, double steps, string advice);
+
+    [LoggerMessage(
+        232,
+        LogLevel.Warning,
+        "The run has live workers, so this one continues from their model instead of {Checkpoint}. To roll back, stop all workers, and "
+            + "start a new run from that checkpoint with 'dpwa run --run NAME'.")]
+    public static partial void LiveRunOverrulesCheckpoint(this ILogger logger, string checkpoint);
 
     [LoggerMessage(
         197,
         LogLevel.Information,
-        "The training has ended, but its program did not succeed. This worker continues with the final model that the relay has kept.")]
-    public static partial void FinishesFromRelay(this ILogger logger);
+        "The training has ended, but its program did not succeed. This worker continues with the final model that the relay has kept."
+            + "{Advice}")]
+    public static partial void FinishesFromRelay(this ILogger logger, string advice);
 
     [LoggerMessage(
         198,

@@ -16,9 +16,9 @@ internal sealed class RelayedFleet : IDisposable
     private readonly DpwaOptions _options;
     private readonly bool _keeps;
 
-    public RelayedFleet(int workers, string method = "sparse", bool keeps = true, bool isBehindNat = true)
+    public RelayedFleet(int workers, string method = "sparse", bool keeps = true, bool isBehindNat = true, string run = "")
     {
-        _options = new DpwaOptions { Method = method }.Workers(workers + 1);
+        _options = new DpwaOptions { Method = method, Run = run }.Workers(workers + 1);
         _keeps = keeps;
         RelayIndex = workers;
         File = new(Path.Combine(_folder.Location, "run.safetensors"));
@@ -53,7 +53,8 @@ internal sealed class RelayedFleet : IDisposable
 
     public void StartRelay()
     {
-        Relay = Cluster.StartRelay(RelayIndex, new() { Discovery = new() { Gossip = RelayIndex }, LoggerFactory = Logs });
+        var options = new DpwaOptions { Run = _options.Run, Discovery = new() { Gossip = RelayIndex }, LoggerFactory = Logs };
+        Relay = Cluster.StartRelay(RelayIndex, options);
         if (_keeps)
             Keeper.Start(Relay, File, Interval);
     }

@@ -4,7 +4,7 @@ from typing import Any
 
 Callback = CFUNCTYPE(None, c_void_p)
 
-ABI = 21
+ABI = 22
 BUFFERS = 16
 OK = 0
 PENDING = 1
@@ -155,6 +155,10 @@ class Fingerprint(Structure):
     _fields_ = [("kind", c_int32), ("count", c_int32), ("name", c_char_p), ("values", POINTER(c_float))]
 
 
+class Checkpoint(Structure):
+    _fields_ = [("name", c_char_p), ("state", c_char_p), ("steps", c_int64), ("written_at", c_double)]
+
+
 class Outage(Structure):
     _fields_ = [("rank", c_int32), ("is_pause", c_int32), ("start", c_double), ("end", c_double)]
 
@@ -224,6 +228,7 @@ FUNCTIONS: Any = {
     "dpwa_free_merge": (None, [c_int64]),
     "dpwa_save": (c_int32, [c_int64, POINTER(c_char_p)]),
     "dpwa_load": (c_int32, [c_int64, c_char_p]),
+    "dpwa_compare_checkpoints": (c_int32, [c_int64, POINTER(Checkpoint), POINTER(Checkpoint)]),
     "dpwa_status": (c_int32, [c_int64, POINTER(c_char_p)]),
     "dpwa_block_names": (c_int32, [POINTER(c_char_p)]),
     "dpwa_block_anchor": (c_int32, [POINTER(c_float), c_int32]),

@@ -14,6 +14,7 @@ from .._native.abi import BUFFER, FOREIGN, MOVING_AVERAGE, OK, PARAMETER, STATE,
 from .._native.engine import LOGGER
 from .._native.library import ModelTensor
 from .._native.staging import Range, Request
+from .._rollback import compare_neighbors
 from ..methods import OneWayMethod
 from ..result import MergeResult
 from ..worker import Worker
@@ -152,6 +153,7 @@ class DpwaPyTorchAdapter(Worker):
             state: A dictionary returned by :meth:`state_dict`.
         """
         self._load_state(state["worker"])
+        compare_neighbors(self, state["worker"])
 
     def _step(self, loss: Any, consumed: int, counted: int, tokens: int) -> StepState:
         self._count_step()

@@ -12,6 +12,7 @@ from typing import Any, Callable
 from .. import _standby
 from .._native.engine import LOGGER
 from .._patches.members import replaced
+from .._rollback import Checkpoint, state_in
 from .writer import Writer, locate, stamp_of
 
 # The Trainer writes this file last.
@@ -55,6 +56,26 @@ def choose_checkpoint(wanted: Any, output_dir: str) -> str | None:
     LOGGER.warning("No checkpoint was found in %s. This worker will copy the model from a peer if the run is under way, and otherwise "
                    "start from the beginning.", output_dir)
     return None
+
+
+def with_later_ones(checkpoint: str | None) -> list[tuple[Checkpoint, Checkpoint]]:
+    """Pairs a checkpoint with each complete one of a later step in the same directory."""
+    loaded = _describe(Path(checkpoint).absolute()) if checkpoint else None
+    if loaded is None:
+        return []
+    later = [_describe(path) for path in list_checkpoints(loaded.path.parent) if step_of(path) > loaded.steps]
+    return [(loaded, other) for other in later if other]
+
+
+def _describe(checkpoint: Path) -> Checkpoint | None:
+    trainer_state = read_state(checkpoint)
+    if trainer_state is None:
+        return None
+    try:
+        state = json.loads((checkpoint / RUN).read_text("utf-8"))["worker"]
+    except (OSError, ValueError):
+        state = state_in(checkpoint / "optimizer.pt")
+    return Checkpoint(checkpoint, state, int(trainer_state.get("global_step", 0)))
 
 
 class TrainerWriter(Writer):
@@ -107,7 +128,9 @@ class TrainerWriter(Writer):
     def _rotate(self) -> None:
         """Keeps the newest and the best, like the Trainer, but by their numbers instead of their times."""
         best = Path(self._trainer.state.best_model_checkpoint or "").name
-        found = list_checkpoints(self._folder)
+        # After a rollback, replacements run the same command, which names that checkpoint.
+        chosen = {loaded.path.resolve() for loaded, _ in self._training._resumption.neighbors}
+        found = [path for path in list_checkpoints(self._folder) if path.resolve() not in chosen]
         complete = [path for path in found if (path / STATE).exists()]
         older = [path for path in complete if path.name != best and step_of(path) < self._number]
         excess = max(0, len(complete) - self._trainer.args.save_total_limit)

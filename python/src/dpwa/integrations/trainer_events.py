@@ -13,7 +13,7 @@ from ..data import length_of
 from ..schedules._follow import Pace
 from .history import History
 from .trainer_accumulation import TrainerAccumulation
-from .trainer_checkpoints import TrainerWriter
+from .trainer_checkpoints import TrainerWriter, with_later_ones
 
 # A worker that joins late gets this many of the last log entries, or all if it can read the last checkpoint.
 MAX_LOG = 10_000
@@ -155,6 +155,7 @@ class RunEvents(CallbackHandler):
         feed["split"] = trainer._session.split(feed["accumulation"], trainer._loader, done and trainer.optimizer, obstacle)
         training = trainer._session.create_training(trainer.model, trainer.optimizer, state.max_steps, feed=feed, steps_done=done)
         training._schedules.add(trainer.lr_scheduler, pace=Pace(False, 1))
+        training._resumption.neighbors = with_later_ones(trainer._dpwa_checkpoint)
 
     def _skip_epoch(self, **_: Any) -> None:
         """Ends a run that has no steps left. The Trainer would take one, which changes running statistics."""

@@ -78,6 +78,7 @@ class _Worker(Trainer):
     """Overrides the Trainer methods that behave differently in a worker."""
 
     dpwa: Any = None
+    _dpwa_checkpoint: str | None = None
     _is_setting_up = _is_after_epoch = _has_final_checkpoint = False
 
     def is_world_process_zero(self) -> bool:
@@ -91,6 +92,7 @@ class _Worker(Trainer):
         # contents.
         folder = str(self.args.output_dir)
         checkpoint = current_island().lead("choose a checkpoint", lambda: choose_checkpoint(resume_from_checkpoint, folder))
+        self._dpwa_checkpoint = checkpoint
         try:
             # A subclass may accept only keywords, or no arguments.
             given = {"resume_from_checkpoint": checkpoint} if checkpoint else {}

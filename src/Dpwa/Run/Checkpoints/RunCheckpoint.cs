@@ -14,7 +14,8 @@ internal static class RunCheckpoint
     {
         RunDescription run = entry.Describe(isForCheckpoint: true);
         var state = new WorkerState(clock.Version.Clock, clock.Step);
-        var contents = new Contents(run.Stamp.Run.IsResumable ? clock.Version.Lineage : default, clock.LiveLedger(new()), run);
+        ushort lineage = run.Stamp.Run.IsResumable ? clock.Version.Lineage : default;
+        var contents = new Contents(lineage, entry.Source, clock.LiveLedger(new()), run);
         return new(() => state with { Run = Encode(contents) });
     }
 
@@ -32,13 +33,21 @@ internal static class RunCheckpoint
         entry.Experiment.Restored = saved?.Run.Fingerprints ?? [];
         if (saved is not null)
             entry.Apply(saved.Run, isLive: false);
+        entry.Rollback.Load(state.Run, saved?.Source ?? default);
     }
+
+    /// <summary>Returns the writer and the progress of a checkpoint; null if it has no valid state.</summary>
+    public static FoundCheckpoint? Describe(string name, WorkerState? state) =>
+        TryDecode(state?.Run ?? "") is { } saved ? new(name, saved.Source, saved.Ledger.Work) : null;
 
     private static string Encode(Contents contents)
     {
-        byte[] bytes = new byte[8 + LedgerFormat.MaxBytes(contents.Ledger)];
+        byte[] bytes = new byte[16 + LedgerFormat.MaxBytes(contents.Ledger)];
         var writer = new WireWriter(bytes);
         writer.Fixed(contents.Lineage);
+        writer.Fixed(contents.Source.Scope);
+        writer.Fixed(contents.Source.Training);
+        writer.Fixed(contents.Source.Rank);
         LedgerFormat.Write(ref writer, contents.Ledger);
         return Convert.ToBase64String([.. bytes.AsSpan(0, writer.Length), .. contents.Run.Encode()]);
     }
@@ -47,10 +56,11 @@ internal static class RunCheckpoint
     {
         var reader = new WireReader(Base64.IsValid(text) ? Convert.FromBase64String(text) : []);
         ushort lineage = reader.Fixed<ushort>();
+        var source = new CheckpointSource(reader.Fixed<ulong>(), reader.Fixed<byte>(), reader.Fixed<int>());
         var ledger = new Ledger();
         LedgerFormat.Read(ref reader, ledger);
-        return RunDescription.TryRead(reader) is { } run ? new(lineage, ledger, run) : null;
+        return RunDescription.TryRead(reader) is { } run ? new(lineage, source, ledger, run) : null;
     }
 
-    private sealed record Contents(ushort Lineage, Ledger Ledger, RunDescription Run);
+    private sealed record Contents(ushort Lineage, CheckpointSource Source, Ledger Ledger, RunDescription Run);
 }

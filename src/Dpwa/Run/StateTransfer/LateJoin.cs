@@ -26,6 +26,9 @@ internal sealed class LateJoin(
     private TimeSpan _progressedAt;
     private Manifest? _found;
 
+    /// <summary>Whether a live peer has more work. Those that are starting from the same checkpoint have not.</summary>
+    private bool _isPeerAhead;
+
     /// <summary>The worker that has the final model of this program's last run; null if this one has it too, or there was none.</summary>
     public string? Saver { get; init; }
 
@@ -47,6 +50,7 @@ internal sealed class LateJoin(
     {
         entry.Experiment.Judge(entry.Experiment.Restored, isLive: false);
         _found = survey.Found;
+        _isPeerAhead = survey.Peers.Any(peer => peer.Pong.Value.Work > clock.Info.Work);
         if (Judge(_found) is { } refusal)
             return new() { Refusal = refusal };
         if (survey.Found is { IsOrphaned: false } live)
@@ -54,7 +58,11 @@ internal sealed class LateJoin(
         if (Saver is not null && await FollowSaverAsync(Saver).ConfigureAwait(false) is { } followed)
             return followed;
         BootstrapResult result = await AskPeersAsync(survey.Peers, timeout, isOptional).ConfigureAwait(false);
-        return result.HasModel || result.Refusal is not null ? result : await AskRelayAsync().ConfigureAwait(false) ?? result;
+        if (result is { HasModel: false, Refusal: null })
+            result = await AskRelayAsync().ConfigureAwait(false) ?? result;
+        if (result.Refusal is null)
+            entry.Rollback.End(isFurthest: !result.HasModel && !_isPeerAhead);
+        return result;
     }
 
     private async ValueTask<BootstrapResult> AskPeersAsync(SurveyedPeer[] peers, TimeSpan timeout, bool isOptional)
@@ -136,7 +144,12 @@ internal sealed class LateJoin(
         if (kept.IsOrphaned && Judge(kept) is { } refusal)
             return (default, new() { Refusal = refusal });
         heartbeats.SkipTo(kept.Offer.Run);
-        (failure, BootstrapResult copied) = await CopyIfNewerAsync(relay, pong: null, kept.IsOrphaned ? kept : null).ConfigureAwait(false);
+        Response<ModelInfo> pong = await new Ping().SendAsync(transport, relay).ConfigureAwait(false);
+        if (!pong.IsSuccess)
+            return (pong.Failure, default);
+        if (JudgeRollback(kept, pong.Value) is { } undone)
+            return (default, new() { Refusal = undone });
+        (failure, BootstrapResult copied) = await CopyIfNewerAsync(relay, pong, kept.IsOrphaned ? kept : null).ConfigureAwait(false);
 
         // Waiting for the lower ranks, which are known to be gone, would cost checkpoints.
         if (kept is { IsOrphaned: true, Offer.IsFinal: false })
@@ -145,6 +158,18 @@ internal sealed class LateJoin(
     }
 
     private string? Judge(Manifest? found) => found is null ? null : entry.Experiment.Judge(found.Run.Fingerprints, !found.IsOrphaned);
+
+    /// <summary>Returns why the relay's model must not replace this worker's checkpoint; null if it may, or is not newer.</summary>
+    private string? JudgeRollback(Manifest kept, in ModelInfo model)
+    {
+        if (_isPeerAhead || !entry.Rollback.IsUndoneBy(kept.Run.Origin))
+            return null;
+        if (model.Work <= clock.Info.Work && !kept.Offer.IsFinal)
+            return null;
+        (string loaded, string newer) = entry.Rollback.Choice!.Value;
+        return $"the program has loaded {loaded} although {newer} is newer, and the relay's model would undo that rollback. "
+            + $"{RollbackCheck.Remedy}. To continue this run, load its newest checkpoint";
+    }
 
     /// <summary>
     /// Waits until the saver begins this run too, and copies its model, so that the training continues from the saved weights. Returns
@@ -181,11 +206,10 @@ internal sealed class LateJoin(
             .FirstOrDefault(transport.IsConnected, saver));
 
     private async ValueTask<(Failure, BootstrapResult)> CopyIfNewerAsync(
-        PeerRecord peer, Response<ModelInfo>? pong, Manifest? orphan = null)
+        PeerRecord peer, Response<ModelInfo> pong, Manifest? orphan = null)
     {
         ModelInfo own = clock.Info;
-        (Failure failure, ModelInfo theirs) =
-            pong is { IsSuccess: true } known ? known : await new Ping().SendAsync(transport, peer).ConfigureAwait(false);
+        (Failure failure, ModelInfo theirs) = pong.IsSuccess ? pong : await new Ping().SendAsync(transport, peer).ConfigureAwait(false);
         if (failure.Exists)
             return (failure, default);
 
@@ -214,17 +238,31 @@ internal sealed class LateJoin(
             return (default, new() { Refusal = refusal });
         if (manifest is not null)
             entry.Apply(manifest.Run, isLive: orphan is null);
-        if (orphan is { Offer.IsFinal: true })
-            context.Log.Visible.FinishesFromRelay();
-        else if (orphan is not null)
-            context.Log.Visible.ResumesFromRelay(clock.Work, own.Step > 0 ? "keeps the state of its older checkpoint" : "starts anew");
-        else if (Saver is null)
-            decisions.Met(ExchangeAction.Adopt, own, source);
-        else
-            context.Log.Visible.StartsFromPeer(Saver);
+        LogCopy(peer, orphan, own, source);
         return (default, new(context.NameOf(peer.Id), source.Clock, (long)source.Step, context.PayloadBytes, default, null)
         {
             HasStaleAverages = context.Peers.IsRelay(peer.Id) && source.Work > manifest?.Offer.Work + Staleness.FewSteps,
         });
+    }
+
+    private void LogCopy(PeerRecord peer, Manifest? orphan, in ModelInfo own, in ModelInfo source)
+    {
+        bool hasCheckpoint = entry.Experiment.HasCheckpoint;
+        bool relayWins = hasCheckpoint && context.Peers.IsRelay(peer.Id);
+        string advice = hasCheckpoint ? $" {RollbackCheck.Remedy}." : "";
+        string optimizer = own.Step > 0 ? "keeps the state of its older checkpoint" : "starts anew";
+        if (orphan is { Offer.IsFinal: true })
+            context.Log.Visible.FinishesFromRelay(advice);
+        else if (orphan is not null)
+            context.Log.Visible.ResumesFromRelay(clock.Work, optimizer, advice);
+        else if (Saver is not null)
+            context.Log.Visible.StartsFromPeer(Saver);
+        else if (relayWins)
+            context.Log.Visible.RelayOverrulesCheckpoint(clock.Work, advice);
+        else
+            decisions.Met(ExchangeAction.Adopt, own, source);
+
+        if (context.Options.HasToken && entry.Rollback.IsUndoneBy(entry.Rollback.Origin))
+            context.Log.Visible.LiveRunOverrulesCheckpoint(entry.Rollback.Choice!.Value.Loaded);
     }
 }

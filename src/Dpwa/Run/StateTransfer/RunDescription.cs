@@ -15,6 +15,9 @@ namespace Dpwa.Run.StateTransfer;
 internal sealed record RunDescription(
     RunStamp Stamp, RecordMessage Record, Fingerprint[] Fingerprints, string Schedules = "", string History = "")
 {
+    /// <inheritdoc cref="RollbackCheck.Origin"/>
+    public ulong Origin { get; init; }
+
     /// <summary>Reads the rest of some untrusted bytes. Returns null if they are invalid.</summary>
     public static RunDescription? TryRead(WireReader reader)
     {
@@ -23,7 +26,10 @@ internal sealed record RunDescription(
         foreach (ref Fingerprint fingerprint in fingerprints.AsSpan())
             fingerprint = Fingerprint.Read(ref reader);
         string schedules = reader.RawText(), history = reader.RawText();
-        return RecordFormat.TryDecode(reader.Rest) is { } record ? new(stamp, record, fingerprints, schedules, history) : null;
+        ulong origin = reader.Fixed<ulong>();
+        if (RecordFormat.TryDecode(reader.Rest) is not { } record)
+            return null;
+        return new(stamp, record, fingerprints, schedules, history) { Origin = origin };
     }
 
     public byte[] Encode()
@@ -37,6 +43,7 @@ internal sealed record RunDescription(
             fingerprint.Write(ref writer);
         writer.Text(Schedules);
         writer.Text(History);
+        writer.Fixed(Origin);
         return [.. bytes.AsSpan(0, writer.Length), .. RecordFormat.Encode(Record)];
     }
 }

@@ -16,6 +16,11 @@ internal sealed class RunEntry(WorkerContext context, ITransport transport, Hear
 
     public ExperimentCheck Experiment { get; } = new(context, heartbeats);
 
+    public RollbackCheck Rollback { get; } = new(context);
+
+    /// <summary>This worker, as its checkpoints name it.</summary>
+    public CheckpointSource Source => new(Rollback.Scope, heartbeats.Id.Number, heartbeats.View.Self.Rank);
+
     /// <summary>Whether a live peer's description is worth a round trip. A bare loop without a token has no use for it.</summary>
     public bool NeedsDescription =>
         context.Options.HasToken || Experiment.Published.Length > 0 || _own[(int)ProgramPart.Schedules] is not "";
@@ -31,7 +36,7 @@ internal sealed class RunEntry(WorkerContext context, ITransport transport, Hear
     /// <param name="isForCheckpoint">true to leave out what the program saves itself, and the identity of a run that cannot resume.</param>
     public RunDescription Describe(bool isForCheckpoint = false)
     {
-        var run = new RunDescription(heartbeats.Stamp, heartbeats.Counts(), Experiment.Published);
+        var run = new RunDescription(heartbeats.Stamp, heartbeats.Counts(), Experiment.Published) { Origin = Rollback.Origin };
         return isForCheckpoint ? run with { Stamp = run.Stamp.Run.IsResumable ? run.Stamp : default } : run with
         {
             Record = run.Record with { Writer = heartbeats.View.Writer },
@@ -51,6 +56,8 @@ internal sealed class RunEntry(WorkerContext context, ITransport transport, Hear
         Receive(ProgramPart.History, run.History);
         if (hasWeights)
             Receive(ProgramPart.Schedules, run.Schedules);
+        if (hasWeights || Rollback.Origin == 0)
+            Rollback.Origin = run.Origin;
         if (isLive)
             return;
         heartbeats.Resume(run.Stamp.Run.IsResumable ? run.Stamp.Run.Value : 0, run.Record.Age);
@@ -59,13 +66,20 @@ internal sealed class RunEntry(WorkerContext context, ITransport transport, Hear
             heartbeats.Publish(stop);
     }
 
-    /// <summary>Fetches the schedules of a peer whose model has replaced a stale one, while the training continues.</summary>
+    /// <summary>Fetches the schedules and the origin of a peer whose model has replaced a stale one, in the background.</summary>
     public void BeginFetch(ulong id)
     {
-        if (_own[(int)ProgramPart.Schedules] is "" || context.Peers.Record(id) is not { } peer)
+        bool isNeeded = _own[(int)ProgramPart.Schedules] is not "" || context.Peers.Relay is { Keeps: true };
+        if (!isNeeded || context.Peers.Record(id) is not { } peer)
             return;
         context.RunInBackground(async () =>
-            Receive(ProgramPart.Schedules, (await Manifest.FetchAsync(transport, peer).ConfigureAwait(false)).Value?.Run.Schedules));
+        {
+            if ((await Manifest.FetchAsync(transport, peer).ConfigureAwait(false)).Value is not { Run: var run })
+                return;
+            Receive(ProgramPart.Schedules, run.Schedules);
+            if (run.Origin != 0)
+                Rollback.Origin = run.Origin;
+        });
     }
 
     private void Receive(ProgramPart part, string? text)

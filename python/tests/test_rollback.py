@@ -1,0 +1,154 @@
+"""Each way to resume shows the engine the checkpoints beside the loaded one. RollbackTests.cs tests the rules."""
+import os
+import time
+from pathlib import Path
+
+import torch
+from teams import TIMEOUT, needs
+from test_replacement import Replacing
+from torch import nn
+from torch.utils.data import DataLoader
+
+import dpwa
+
+STEPS = 120
+EVERY = 20
+LOST_AT = 55
+DATA = [{"labels": number} for number in range(8 * STEPS)]
+REMEDY = "start a new run from it with 'dpwa run --run NAME'"
+
+
+class Net(nn.Linear):
+    def __init__(self, hangs):
+        super().__init__(8, 8)
+        self._hangs = hangs
+        self._steps = 0
+
+    def forward(self, labels):
+        self._steps += 1
+        if self._hangs and self._steps > LOST_AT:
+            Path("hangs").touch()
+            time.sleep(TIMEOUT)
+        time.sleep(0.01)
+        return {"loss": (self.weight - 1).square().sum()}
+
+
+def train(me, program, checkpoint):
+    """Returns the reason why the worker was refused, if it was."""
+    dpwa.init()
+    try:
+        program(Net(hangs=checkpoint is None), checkpoint)
+    except dpwa.ConfigurationError as error:
+        return str(error)
+    return "trained"
+
+
+def with_trainer(net, checkpoint, **options):
+    from transformers import Trainer, TrainingArguments
+
+    from dpwa.transformers import prepare_trainer
+
+    args = TrainingArguments("out", use_cpu=True, disable_tqdm=True, report_to="none", max_steps=STEPS, save_steps=EVERY,
+                             save_total_limit=2, **options)
+    prepare_trainer(Trainer(net, args, train_dataset=DATA)).train(resume_from_checkpoint=checkpoint)
+
+
+def with_only_the_model(net, checkpoint):
+    with_trainer(net, checkpoint, save_only_model=True)
+
+
+def with_lightning(net, checkpoint):
+    import lightning as L
+    from lightning.pytorch.callbacks import ModelCheckpoint
+
+    from dpwa.lightning import DpwaStrategy
+
+    class Module(L.LightningModule):
+        def training_step(self, batch):
+            return net(**batch)["loss"]
+
+        def configure_optimizers(self):
+            return torch.optim.SGD(net.parameters(), 0.01)
+
+    module = Module()
+    module.net = net
+    saver = ModelCheckpoint("out", "{step}", every_n_train_steps=EVERY, save_top_k=-1)
+    trainer = L.Trainer(strategy=DpwaStrategy(), accelerator="cpu", max_epochs=1, callbacks=[saver], logger=False)
+    trainer.fit(module, DataLoader(DATA, 8), ckpt_path=checkpoint)
+
+
+def with_accelerate(net, checkpoint):
+    from accelerate import Accelerator
+
+    accelerator = Accelerator(cpu=True)
+    net, optimizer = accelerator.prepare(net, torch.optim.SGD(net.parameters(), 0.01))
+    if checkpoint:
+        accelerator.load_state(checkpoint)
+    loop(net, optimizer, lambda step: accelerator.save_state(f"step_{step}"))
+
+
+def with_loop(net, checkpoint):
+    optimizer = torch.optim.SGD(net.parameters(), 0.01)
+    if checkpoint:
+        for part, state in zip((net, optimizer), torch.load(checkpoint)):
+            part.load_state_dict(state)
+    loop(net, optimizer, lambda step: torch.save([net.state_dict(), optimizer.state_dict()], f"{step}.pt"))
+
+
+def loop(net, optimizer, save):
+    loader = dpwa.join(net, optimizer, DataLoader(DATA, 8), steps=STEPS, ddp_ranks=1)
+    for batch in loader:
+        optimizer.zero_grad()
+        net(**batch)["loss"].backward()
+        optimizer.step()
+        if step := loader.training.every(EVERY):
+            save(step)
+    loader.finish()
+
+
+@needs("transformers", "accelerate", "lightning")
+class Rollback(Replacing):
+    def lose_run(self, program):
+        team = self.relay(self.folder)
+        team.start(0, train, program, None)
+        self.await_workers(team, (self.folder / "hangs").exists)
+        self.lose(team, [0], kept=LOST_AT - 2)
+        return team
+
+    def resume(self, team, program, checkpoint):
+        team.start(0, train, program, checkpoint)
+        outcome = team.result(0)
+        team.processes[0].join(TIMEOUT)
+        return outcome
+
+    def check(self, program, older, part_of_newer):
+        """The older checkpoint is refused, but only while the newer one is complete."""
+        team = self.lose_run(program)
+        self.assertIn(REMEDY, self.resume(team, program, older))
+
+        os.truncate(self.folder / part_of_newer, 0)
+        os.utime(self.folder / part_of_newer, (0, 0))
+        self.assertEqual("trained", self.resume(team, program, older))
+        self.assertIn(REMEDY, (self.folder / "output0").read_text())
+
+    def test_trainer(self):
+        self.check(with_trainer, "out/checkpoint-20", "out/checkpoint-40/trainer_state.json")
+
+    def test_trainer_without_optimizer_state(self):
+        self.check(with_only_the_model, "out/checkpoint-20", "out/checkpoint-40/trainer_state.json")
+
+    def test_lightning(self):
+        self.check(with_lightning, "out/step=20.ckpt", "out/step=40.ckpt")
+
+    def test_accelerate(self):
+        self.check(with_accelerate, "step_20", "step_40/random_states_0.pkl")
+
+    def test_loop(self):
+        self.check(with_loop, "20.pt", "40.pt")
+
+    def test_save_total_limit_spares_the_checkpoint_of_a_rollback(self):
+        self.lose_run(with_trainer)
+
+        self.assertEqual("trained", self.resume(self.relay(self.folder), with_trainer, "out/checkpoint-20"))
+
+        self.assertEqual({"checkpoint-20", "checkpoint-100", "checkpoint-120"}, {one.name for one in self.folder.glob("out/checkpoint-*")})

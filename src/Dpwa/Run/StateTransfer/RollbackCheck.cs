@@ -1,0 +1,111 @@
+using System.Diagnostics;
+using System.Text.RegularExpressions;
+using Dpwa.Execution;
+using Dpwa.Peers;
+
+namespace Dpwa.Run.StateTransfer;
+
+/// <summary>The worker that has written a checkpoint.</summary>
+/// <param name="Scope">The hash of its cluster and of its run's name. The run's ID would not do, because a rollback inherits it.</param>
+/// <param name="Training">The position of the training in its program.</param>
+/// <param name="Rank">Its rank.</param>
+internal readonly record struct CheckpointSource(ulong Scope, byte Training, int Rank);
+
+/// <summary>A complete checkpoint on the disk.</summary>
+/// <param name="Name">The name of its file or folder.</param>
+/// <param name="Source">Its writer; <c>default</c> if it has no state of Dpwa.</param>
+/// <param name="Work">The steps that it contains.</param>
+internal sealed record FoundCheckpoint(string Name, CheckpointSource Source, long Work);
+
+/// <summary>Recognizes a checkpoint that the user has chosen over a newer one, so that the relay's model does not overrule it.</summary>
+/// <remarks>
+/// A replacement loads the newest checkpoint, and wants the relay's model if that is newer still. A user who rolls back passes over a
+/// checkpoint. So does each replacement in the run that follows, which therefore remembers its <see cref="Origin"/>.
+/// </remarks>
+internal sealed partial class RollbackCheck(WorkerContext context)
+{
+    public const string Remedy = "To roll back to the checkpoint, start a new run from it with 'dpwa run --run NAME'";
+
+    private ulong _loaded;
+
+    /// <summary>The ID of the checkpoint from which the run began; 0 if there is none.</summary>
+    public ulong Origin { get; set; }
+
+    /// <summary>The names of the loaded checkpoint and of a newer one; null unless the user has passed over one.</summary>
+    public (string Loaded, string Newer)? Choice { get; private set; }
+
+    /// <summary>See <see cref="CheckpointSource.Scope"/>.</summary>
+    public ulong Scope => NameHash.Of(context.Options.Scope);
+
+    /// <summary>Notes the checkpoint that the program has loaded. One from another run is the origin of this one.</summary>
+    public void Load(string state, CheckpointSource source)
+    {
+        _loaded = NameHash.Of(state);
+        Choice = null;
+        if (source.Scope != Scope)
+            Origin = _loaded;
+    }
+
+    /// <summary>Identifies a checkpoint by its steps, unless it had a state of Dpwa.</summary>
+    public void LoadSteps(double steps)
+    {
+        if (_loaded == 0)
+            Origin = _loaded = BitConverter.DoubleToUInt64Bits(steps);
+    }
+
+    /// <summary>Compares the loaded checkpoint with one that lies beside it, and was completed at a time in UTC.</summary>
+    public void Compare(FoundCheckpoint loaded, FoundCheckpoint other, DateTime writtenAt)
+    {
+        if (other.Work <= loaded.Work || !IsSameRun(loaded.Source, other.Source))
+            return;
+        if (NameOfLatest().IsMatch(loaded.Name) || AreNamedByRank(loaded, other))
+            return;
+
+        // The last worker may have written it while this program was loading.
+        using var program = Process.GetCurrentProcess();
+        if (writtenAt < program.StartTime.ToUniversalTime())
+            Choice = (loaded.Name, other.Name);
+    }
+
+    /// <summary>Returns true if the model of a run with this origin would undo the user's choice; otherwise, false.</summary>
+    public bool IsUndoneBy(ulong origin) => Choice is not null && origin != _loaded;
+
+    /// <summary>Ends the check. If no model was ahead of a chosen checkpoint, the run begins again from that.</summary>
+    public void End(bool isFurthest)
+    {
+        if (isFurthest && Choice is not null)
+            Origin = _loaded;
+        Choice = null;
+    }
+
+    private bool IsSameRun(CheckpointSource loaded, CheckpointSource other)
+    {
+        if (other.Training != loaded.Training)
+            return false;
+        return other.Scope == loaded.Scope || other.Scope == Scope;
+    }
+
+    /// <summary>Recognizes one file per worker, such as w1.pt and w2.pt. One of them is always a little newer.</summary>
+    private static bool AreNamedByRank(FoundCheckpoint loaded, FoundCheckpoint other) =>
+        loaded.Source.Rank != other.Source.Rank && PlacesOfRank(loaded).Intersect(PlacesOfRank(other)).Any();
+
+    /// <summary>Finds the numbers in a name that equal the writer's rank, counted from 0 or from 1.</summary>
+    private static IEnumerable<(int Index, int FirstRank)> PlacesOfRank(FoundCheckpoint checkpoint)
+    {
+        foreach ((int index, Match digits) in Digits().Matches(checkpoint.Name).Index())
+        {
+            if (!int.TryParse(digits.Value, out int number))
+                continue;
+            int firstRank = number - checkpoint.Source.Rank;
+            if (firstRank is 0 or 1)
+                yield return (index, firstRank);
+        }
+    }
+
+    /// <summary>A program that loads last.ckpt means the newest, even if its predecessor was lost just after it wrote best.ckpt.</summary>
+    [GeneratedRegex(@"^(last|latest)(-v\d+)?(\.|$)")]
+    private static partial Regex NameOfLatest();
+
+    [GeneratedRegex("[0-9]+")]
+    private static partial Regex Digits();
+}
