@@ -90,8 +90,9 @@ internal sealed class RelayCommand : DpwaCommand
 
         Say($"The relay listens on port {port}, for up to {Screen.Plural(token.Workers, "worker")}.");
         await ReportAsync(relay, token.Workers, quit.Token);
+        bool isSaved = SaveModels(relay);
         Say($"The relay has stopped, after forwarding {Numbers.Bytes(relay.BytesForwarded)}.");
-        return ExitCode.Ok;
+        return isSaved ? ExitCode.Ok : ExitCode.Failed;
 
         KeptFile FileOf(string run) => new(Path.GetFullPath(Path.Combine(folder!, run, $"{token.Cluster}.safetensors")));
 
@@ -107,6 +108,25 @@ internal sealed class RelayCommand : DpwaCommand
             if (folder is not null)
                 Keeper.Start(run, FileOf(run.Endpoint.Options.Run), TimeSpan.FromSeconds(arguments.GetValue(_interval)));
         }
+    }
+
+    /// <summary>Saves the work that has arrived since the last save, because its workers may be gone. Returns false on failure.</summary>
+    private static bool SaveModels(RelayHost host)
+    {
+        bool areSaved = true;
+        foreach (Relay relay in host.Relays)
+        {
+            if (relay.Keeper is not { } keeper) continue;
+            string run = relay.Endpoint.Options.Run;
+
+            // A kill at the end of the grace period leaves no time for a message.
+            if (keeper.HasUnsaved) Say("Saving the model before the relay stops. If it is killed now, only the last save remains.", run);
+            if (keeper.SaveAndStop()) continue;
+            Say("The relay could not save its newest model. Unless a worker still has it, the work since the last save is lost.", run);
+            areSaved = false;
+        }
+
+        return areSaved;
     }
 
     /// <summary>

@@ -13,7 +13,7 @@ namespace Dpwa.Keeping;
 /// <summary>Keeps the model of a run in a relay, and gives it out as a worker does to a late joiner.</summary>
 /// <remarks>
 /// It copies the model of the worker that is furthest. With sparse gossip, the broadcasts then keep the copy up to date. Otherwise, and
-/// after a gap, it copies again at intervals. Only <see cref="RunAsync"/> replaces and saves the copy.
+/// after a gap, it copies again at intervals. Only <see cref="RunAsync"/> replaces the copy.
 /// </remarks>
 /// <param name="endpoint">The relay.</param>
 /// <param name="switchboard">Knows the workers, and calls them.</param>
@@ -33,6 +33,10 @@ internal sealed class Keeper(RpcEndpoint endpoint, Switchboard switchboard, Kept
     private static readonly TimeSpan Tick = TimeSpan.FromMilliseconds(250);
 
     private readonly Lock _lock = new();
+
+    /// <summary>Keeps the last save, which comes from another thread, apart from other saves and from the start of a download.</summary>
+    private readonly Lock _saveLock = new();
+
     private readonly AnchorFollower _follower = MethodFactory.CreateFollower(endpoint);
     private volatile ModelCopy? _copy;
 
@@ -42,7 +46,7 @@ internal sealed class Keeper(RpcEndpoint endpoint, Switchboard switchboard, Kept
     /// <summary>The last report of a checkpoint, and the one that is in the file.</summary>
     private volatile RunDescription? _reported, _savedReport;
 
-    private bool _wasFollowing;
+    private bool _wasFollowing, _isStopped;
     private ModelOffer _saved;
     private (ModelOffer Offer, TimeSpan At) _advanced;
     private TimeSpan _downloadedAt, _pause, _savesAt, _retriesAt;
@@ -75,6 +79,17 @@ internal sealed class Keeper(RpcEndpoint endpoint, Switchboard switchboard, Kept
         keeper.Restore();
         relay.Keeper = keeper;
         relay.Endpoint.RunInBackground(keeper.RunAsync);
+    }
+
+    public bool SaveAndStop()
+    {
+        lock (_saveLock)
+        {
+            // A download overwrites the copy, which was saved before it began. Its source still has the model.
+            bool isSaved = Held == default || TryWrite();
+            _isStopped = true;
+            return isSaved;
+        }
     }
 
     public void Hear(Link stream, ReadOnlySpan<byte> broadcast)
@@ -214,7 +229,7 @@ internal sealed class Keeper(RpcEndpoint endpoint, Switchboard switchboard, Kept
                 _followed = manifest = manifest with { Run = now.Run };
         }
 
-        while (_copy?.TryWithdraw() == false)
+        while (!TryWithdraw())
             await endpoint.PauseAsync(Tick).ConfigureAwait(false);
         ModelCopy copy = MemoryFor(manifest);
         TimeSpan began = endpoint.Now;
@@ -241,12 +256,27 @@ internal sealed class Keeper(RpcEndpoint endpoint, Switchboard switchboard, Kept
         return _copy = new(endpoint, manifest);
     }
 
+    private bool TryWithdraw()
+    {
+        lock (_saveLock)
+            return _copy?.TryWithdraw() ?? true;
+    }
+
     private void Save()
+    {
+        lock (_saveLock)
+        {
+            if (!_isStopped)
+                TryWrite();
+        }
+    }
+
+    private bool TryWrite()
     {
         ModelOffer held = Held;
         RunDescription? reported = _reported;
         if (!HasUnsaved)
-            return;
+            return true;
         try
         {
             string description = _copy!.Description;
@@ -255,14 +285,18 @@ internal sealed class Keeper(RpcEndpoint endpoint, Switchboard switchboard, Kept
             _savedReport = reported;
             Saved = held;
             Log.SavedModel(description);
+            return true;
         }
         catch (DpwaCheckpointException e)
         {
             Log.Sometimes("save")?.CannotSaveModel(e.Message);
             _retriesAt = endpoint.Now + endpoint.Deadline;
+            return false;
         }
-
-        _savesAt = endpoint.Now + interval;
+        finally
+        {
+            _savesAt = endpoint.Now + interval;
+        }
     }
 
     /// <summary>Loads the newest intact checkpoint, at the start or because a download has left only a part of a model.</summary>

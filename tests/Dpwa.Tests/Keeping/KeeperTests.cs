@@ -34,6 +34,29 @@ public sealed class KeeperTests
         Assert.InRange(downloads, 1, 2);
     }
 
+    [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
+    public void A_relay_that_stops_saves_the_work_that_only_it_has_or_reports_the_failure(bool isWritable)
+    {
+        using var fleet = new RelayedFleet(workers: 2);
+        PollingWorker[] workers = fleet.StartAll();
+        fleet.RunUntil(() => fleet.Saved.Work > 200);
+        fleet.Cluster.Run(Interval / 2);
+        Array.ForEach(workers, worker => fleet.Cluster.Kill(worker.Rank, silently: true));
+        long saved = fleet.Saved.Work;
+        if (!isWritable)
+        {
+            File.Delete(fleet.File.Newest);
+            Directory.CreateDirectory(fleet.File.Newest);
+        }
+
+        Assert.Equal(isWritable, fleet.Relay.Keeper!.SaveAndStop());
+
+        if (isWritable)
+            Assert.InRange(fleet.ReadFile().Ledger.Work, saved + 40, workers.Sum(worker => worker.StepsTaken));
+    }
+
     [Fact]
     public void The_relay_claims_no_work_after_a_gap_until_it_has_copied_the_model_again()
     {
