@@ -112,6 +112,8 @@ internal sealed class RunCommand : DpwaCommand
         if (joined is not null) request = request with { Config = directory.TemporaryConfig, Names = joined.Names, ArePortsChecked = true };
         RunPlan plan = await RunPlan.MakeAsync(request, directory, ct);
         plan = plan with { Notes = [.. plan.Notes, .. joined?.Notes ?? []] };
+        bool continuesRun = joined?.ContinuesRun ?? directory.JoinedConfig is not null;
+        plan = plan with { Workers = [.. plan.Workers.Select(worker => worker with { AppendsToLog = continuesRun })] };
         using var claims = new WorkerClaims(plan);
         using var group = new WorkerGroup(plan.Workers, what => show(what))
         {
@@ -137,7 +139,7 @@ internal sealed class RunCommand : DpwaCommand
         {
             show(new RunPlanned(plan));
             show(new RunDetached(directory));
-            BackgroundRun.Enter(directory.SupervisorLog);
+            BackgroundRun.Enter(directory.SupervisorLog, appends: continuesRun);
             // The process has no terminal from here on.
             show = Output(arguments);
         }

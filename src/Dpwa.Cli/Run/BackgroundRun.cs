@@ -39,7 +39,7 @@ internal static class BackgroundRun
     }
 
     /// <summary>Detaches this process from the terminal. Its output goes to the log from now on.</summary>
-    public static void Enter(string logFile)
+    public static void Enter(string logFile, bool appends)
     {
         // Leave the terminal before the first process ends: 'ssh -t' closes it then, and the signal would stop this run.
         if (!OperatingSystem.IsWindows()) _ = Libc.SetSid();
@@ -50,24 +50,24 @@ internal static class BackgroundRun
             using SafeFileHandle nothing = File.OpenHandle("/dev/null", FileMode.Open, FileAccess.Read);
             _ = Libc.Dup2((int)nothing.DangerousGetHandle(), 0);
             // The runtime writes its last message here if it crashes.
-            using SafeFileHandle log = OpenForRuntime(logFile);
-            foreach (int output in new[] { 1, 2 }) _ = Libc.Dup2((int)log.DangerousGetHandle(), output);
+            using FileStream log = OpenForRuntime(logFile, appends ? FileMode.Append : FileMode.Create);
+            foreach (int output in new[] { 1, 2 }) _ = Libc.Dup2((int)log.SafeFileHandle.DangerousGetHandle(), output);
         }
 
-        var writer = TextWriter.Synchronized(new LogFile(logFile));
+        var writer = TextWriter.Synchronized(new LogFile(logFile, appends));
         Console.SetOut(writer);
         Console.SetError(writer);
     }
 
-    private static SafeFileHandle OpenForRuntime(string logFile)
+    private static FileStream OpenForRuntime(string logFile, FileMode mode)
     {
         try
         {
-            return File.OpenHandle(logFile, FileMode.Create, FileAccess.Write, FileShare.ReadWrite | FileShare.Delete);
+            return new(logFile, mode, FileAccess.Write, FileShare.ReadWrite | FileShare.Delete);
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {
-            return File.OpenHandle("/dev/null", FileMode.Open, FileAccess.Write);
+            return new("/dev/null", FileMode.Open, FileAccess.Write);
         }
     }
 }

@@ -65,6 +65,9 @@ internal sealed class JoinedRun : IAsyncDisposable
     /// <summary>Whether the relay has had a model. The workers must not start from scratch then, even while it is down.</summary>
     public bool RelayHasModel => _relayHadModel |= _keeper.Replies.Any(reply => reply.Answer is { HasModel: true });
 
+    /// <summary>Whether the run has had workers before this launch, on this machine or on another.</summary>
+    public bool ContinuesRun => EarlierStarts > 0 || HadStarted || RelayHasModel;
+
     public IReadOnlyList<string> Names => [.. _saved.Record.Leases.Select(lease => lease.Name)];
 
     /// <summary>Messages for the user about what was decided.</summary>

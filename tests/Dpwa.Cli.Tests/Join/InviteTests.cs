@@ -84,6 +84,7 @@ public sealed class InviteTests : TokenTest
         Assert.DoesNotContain(token, byVariable.OutputText);
         Assert.Contains("w2 is still running", (await RunAsync("fourth", "--join", token, "--names", "w2", "--wait", "0")).ErrorText);
         Assert.Contains("This machine rejoins as w3 (1 of 3 workers).", (await RunAsync("third", "--join", token)).OutputText);
+        Assert.Contains("DPWA_NAME=w3", File.ReadLines(Folder["third/w3.log"]));
     }
 
     [Fact]

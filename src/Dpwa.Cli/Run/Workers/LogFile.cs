@@ -4,15 +4,15 @@ namespace Dpwa.Cli.Run.Workers;
 
 /// <summary>
 /// A log that users can follow, truncate, move or delete during the run: every text is written at once, and the file
-/// appears again if it is gone. The first text replaces the log of an earlier run.
+/// appears again if it is gone. The first text replaces the log of an earlier run, unless <paramref name="appends"/> is true.
 /// </summary>
-internal sealed class LogFile(string path) : TextWriter
+internal sealed class LogFile(string path, bool appends) : TextWriter
 {
     /// <summary>The pause before a deleted log appears again. Without it, <c>rm -r</c> would find the folder not empty.</summary>
     private static readonly TimeSpan DeletionTime = TimeSpan.FromMilliseconds(250);
 
     private bool _exists;
-    private FileMode _mode = FileMode.Create;
+    private FileMode _mode = appends ? FileMode.Append : FileMode.Create;
 
     public override Encoding Encoding => Encoding.UTF8;
 

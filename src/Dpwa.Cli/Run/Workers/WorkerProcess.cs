@@ -20,6 +20,9 @@ internal sealed record WorkerSpec(
 
     /// <summary>Whether the run has other workers, so that a program that trains without joining it would be a mistake.</summary>
     public bool HasPeers { get; init; }
+
+    /// <summary>Whether the worker continues a run, whose earlier output must stay in the log.</summary>
+    public bool AppendsToLog { get; init; }
 }
 
 /// <summary>One worker of a group: its process and leftover child processes, its log, and its restarts.</summary>
@@ -56,7 +59,7 @@ internal sealed class WorkerProcess
         _spec = spec;
         _group = group;
         if (spec.LogFile is null) return;
-        var file = new LogFile(spec.LogFile);
+        var file = new LogFile(spec.LogFile, spec.AppendsToLog);
         _log = new(
             lines => file.Write(string.Concat(lines.Select(line => $"{line}\n"))),
             (lines, why) => $"\n[dpwa] This log is missing {Screen.Plural(lines, "line")} here: {why}.");
