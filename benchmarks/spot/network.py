@@ -74,8 +74,13 @@ class Internet:
 
     def take_away(self, machine):
         """Switches a machine off. Its link goes first, so that nobody sees its connections close."""
-        ip(f"-n {self._switch} link set {machine.removeprefix(self._prefix).replace('m', 'r')} down")
+        self.connect(machine, is_on=False)
         self.kill(machine)
+
+    def connect(self, machine, is_on):
+        """Connects or disconnects the router of a machine, whose processes keep running."""
+        router = machine.removeprefix(self._prefix).replace("m", "r")
+        ip(f"-n {self._switch} link set {router} {'up' if is_on else 'down'}")
 
     def switch(self, is_on):
         ip(f"-n {self._switch} link set switch {'up' if is_on else 'down'}")
