@@ -4,8 +4,8 @@ namespace Dpwa.TestWorker;
 
 /// <summary>
 /// A worker that finds its place as a user's program does. Like <see cref="Specialist"/>, it can learn most parameters only from its peers.
-/// Its noise keeps the models apart until the final merge. It also keeps its own parameter moving, because sparse gossip never sends
-/// a weight that has settled before the workers were connected.
+/// Its noise keeps the models apart until the final merge. Its own parameter settles within a second, often before the workers
+/// are connected, so no later update of sparse gossip can make up for one that was dropped.
 /// </summary>
 internal static class Member
 {
@@ -23,7 +23,7 @@ internal static class Member
         while (!File.Exists(endFile) && !StopSignal.Token.IsCancellationRequested)
         {
             worker.UpdateSend(x, 1);
-            x[own] += 0.1f * (1 - x[own]) + 0.1f * (random.NextSingle() - 0.5f);
+            x[own] += 0.1f * (1 - x[own]);
             x[^1] += 0.1f * (random.NextSingle() - 0.5f);
             Thread.Sleep(Pause);
             if (worker.UpdateWait(x, 1) is { Outcome: UpdateOutcome.Averaged, Factor: < 1 } && ++averages == 10)

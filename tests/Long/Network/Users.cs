@@ -1,3 +1,4 @@
+using System.Globalization;
 using System.Text.RegularExpressions;
 using Dpwa.Cli.Tests.Support;
 using Dpwa.Tests.Shared;
@@ -65,6 +66,10 @@ internal sealed partial class Users : IAsyncDisposable
         _folder.Write("end", "");
         string[] merged = await Task.WhenAll(runs.Select(run => SeeAsync(run, "merged without []")));
         Assert.Single(merged.Select(line => line.Split('|')[1]).Distinct());
+
+        // All weights but the last have settled at 1 early in the run, each on its own worker.
+        string[] settled = merged[0].Split("]: ")[1].Split(' ')[..^1];
+        Assert.All(settled, weight => Assert.InRange(double.Parse(weight, CultureInfo.InvariantCulture), 0.9, 1.1));
         Assert.All(await Task.WhenAll(runs.Select(run => run.ExitCodeAsync())), code => Assert.Equal(0, code));
         DpwaProcess saver = Assert.Single(runs, run => run.OutputText.Contains("| saves", StringComparison.Ordinal));
         Assert.Matches(@"w1 +\| saves", saver.OutputText);
