@@ -8,11 +8,12 @@ from __future__ import annotations
 import collections
 import contextlib
 import os
+import re
 import sys
 from pathlib import Path
 
 SUFFIXES = (".pt", ".pth", ".ckpt", ".bin", ".tar", ".pkl", ".torch")
-WORDS = ("checkpoint", "ckpt", "snapshot", "step", "epoch")
+WORDS = re.compile("checkpoint|ckpt|snapshot|step|epoch")
 
 # It is bounded, because a dataset may consist of such files.
 _paths: collections.deque[str] = collections.deque(maxlen=1000)
@@ -31,7 +32,7 @@ def _note(event: str, arguments: tuple[object, ...]) -> None:
         if mode != "r" or not isinstance(file, (str, os.PathLike)):
             return
         path = os.fspath(file)
-        if path.endswith(SUFFIXES) or any(word in os.path.basename(path) for word in WORDS):
+        if path.endswith(SUFFIXES) or WORDS.search(os.path.basename(path)):
             _paths.append(os.path.abspath(path))
 
 
