@@ -134,6 +134,20 @@ public sealed class RollbackTests : IDisposable
         Assert.Equal(fleet.ReadFile().Weights, Resume(fleet, "old")[0].FirstWeights);
     }
 
+    [Fact]
+    public void Replacements_keep_the_work_of_a_rollback_that_has_only_just_begun()
+    {
+        using var spoiled = new RelayedFleet(workers: 2);
+        Train(spoiled, spoiled.StartAll()[0], "older", "old", "new");
+        using var fleet = new RelayedFleet(workers: 2, run: "second");
+        Resume(fleet, "old", count: 2);
+        fleet.Cluster.Run(RelayedFleet.Interval);
+        fleet.LoseAll();
+        float[] kept = fleet.ReadFile().Weights;
+
+        Assert.All(Resume(fleet, "old", count: 2), worker => Assert.Equal(kept, worker.FirstWeights));
+    }
+
     /// <summary>Writes checkpoints, and trains on until the relay is far ahead of the last one.</summary>
     private void Train(RelayedFleet fleet, PollingWorker worker, params string[] names)
     {

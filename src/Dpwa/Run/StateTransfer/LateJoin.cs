@@ -149,7 +149,13 @@ internal sealed class LateJoin(
             return (pong.Failure, default);
         if (JudgeRollback(kept, pong.Value) is { } undone)
             return (default, new() { Refusal = undone });
-        (failure, BootstrapResult copied) = await CopyIfNewerAsync(relay, pong, kept.IsOrphaned ? kept : null).ConfigureAwait(false);
+
+        // Each replacement loads the run's first checkpoint, so short-lived machines would repeat the same steps forever.
+        bool isPastOrigin = entry.Rollback.HasLoaded(kept.Run.Origin) && pong.Value.Work > clock.Info.Work + Staleness.FewSteps;
+        Manifest? orphan = kept.IsOrphaned ? kept : null;
+        (failure, BootstrapResult copied) = isPastOrigin && !_isPeerAhead
+            ? await CopyFromAsync(relay, orphan).ConfigureAwait(false)
+            : await CopyIfNewerAsync(relay, pong, orphan).ConfigureAwait(false);
 
         // Waiting for the lower ranks, which are known to be gone, would cost checkpoints.
         if (kept is { IsOrphaned: true, Offer.IsFinal: false })

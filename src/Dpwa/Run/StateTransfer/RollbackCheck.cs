@@ -68,7 +68,10 @@ internal sealed partial class RollbackCheck(WorkerContext context)
     }
 
     /// <summary>Returns true if the model of a run with this origin would undo the user's choice; otherwise, false.</summary>
-    public bool IsUndoneBy(ulong origin) => Choice is not null && origin != _loaded;
+    public bool IsUndoneBy(ulong origin) => Choice is not null && !HasLoaded(origin);
+
+    /// <summary>Returns true if the program has loaded the checkpoint with this ID; otherwise, false.</summary>
+    public bool HasLoaded(ulong checkpoint) => _loaded != 0 && checkpoint == _loaded;
 
     /// <summary>Ends the check. If no model was ahead of a chosen checkpoint, the run begins again from that.</summary>
     public void End(bool isFurthest)
