@@ -55,7 +55,7 @@ internal sealed record Decision(DecisionKind Kind, string? Peer = null)
         DecisionKind.Rejection => "Check its data and its learning rate.",
         DecisionKind.StateTransfer when DiscardedSteps >= Staleness.FewSteps => "If that happens often, check its connection.",
         DecisionKind.MissedMessages =>
-            "Such a model is left out of the final mean. Set 'max_upload' in dpwa.yaml to slow down the other workers' updates.",
+            "Such a worker adds little to the model. Set 'max_upload' in dpwa.yaml to slow down the other workers' updates.",
         _ => null,
     };
 

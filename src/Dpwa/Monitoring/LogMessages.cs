@@ -450,8 +450,8 @@ internal static partial class LogMessages
     [LoggerMessage(
         153,
         LogLevel.Warning,
-        "This worker misses most of its peers' updates, because its link or machine is much slower than theirs. If that continues, its "
-            + "model is left out of the final mean. To slow the other workers' updates down, set 'max_upload' in their dpwa.yaml.")]
+        "This worker misses most of its peers' updates, because its link or machine is much slower than theirs. It then adds little to "
+            + "the model. To slow the other workers' updates down, set 'max_upload' in their dpwa.yaml.")]
     public static partial void MissesMessages(this ILogger logger);
 
     [LoggerMessage(

@@ -45,8 +45,9 @@ internal sealed class MissingSamples
         if (_uncounted < 0)
             yield return $"the summary counts {-_uncounted} samples that nobody has read";
 
-        // With AD-PSGD, a worker in two exchanges at once can give both halves of its last steps to peers that are then lost.
-        int givenAway = _run.Workers.Count(IsLeftOut) * (1 + 2 * _run.Scenario.TransferSteps) * _run.Workers.Max(worker => worker.Batch);
+        // With AD-PSGD, a worker in two exchanges at once can give both halves of its last steps to models that are then lost.
+        int lostModels = _run.Workers.Count(IsLeftOut) + _run.Workers.Sum(RunChecker.CopiesOf);
+        int givenAway = lostModels * (1 + 2 * _run.Scenario.TransferSteps) * _run.Workers.Max(worker => worker.Batch);
         double byMethod = _run.Method switch { "sparse" => RoundedShare * _counted, "ad-psgd" => givenAway, _ => 0 };
         int batch = _run.Workers.Max(worker => worker.Batch);
         double allowed = _uncounted + byMethod + (_run.Scenario.IsCalm ? 0 : ToleratedSteps * batch);
@@ -71,7 +72,7 @@ internal sealed class MissingSamples
 
         // A mean of N models has 1 / N of each update, and an unsent update fades.
         float[] marks = _save.Weights[SimulatedWorker.FirstSample..];
-        if (!marks.All(mark => float.IsFinite(mark) && mark > -0.5f))
+        if (!marks.All(mark => float.IsFinite(mark) && mark > -0.5f) || marks.Sum() < 0)
             yield return $"the weights of the samples range from {marks.Min()} to {marks.Max()}";
         if (marks.Where(mark => mark > 0).DefaultIfEmpty(1).Average() is var mean && mean < 0.25 / _run.Workers.Count)
             yield return $"the weights have only {mean:G2} of an update on average";

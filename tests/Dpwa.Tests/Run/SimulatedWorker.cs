@@ -180,7 +180,11 @@ internal sealed class SimulatedWorker(SimulatedRun run, int rank, int batch, dou
 
             Dpwa.Worker.Loop.Refresh();
             Jumps.Add((Dpwa.Progress ?? 0) - position);
-            Setback = Math.Max(Setback, (depth - Weights[Depth]) / DepthPerStep);
+
+            // A sparse message with samples of the same block has so coarse a step that it rounds the depth to 0.
+            bool isRoundedAway = run.Method == "sparse" && Weights[Depth] < 2 * DepthPerStep;
+            if (!isRoundedAway)
+                Setback = Math.Max(Setback, (depth - Weights[Depth]) / DepthPerStep);
             run.Stepped(this);
             if (IsPreempted)
                 return;

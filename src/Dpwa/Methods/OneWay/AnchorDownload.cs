@@ -209,7 +209,7 @@ internal sealed class AnchorDownload(MethodParts parts, MethodRunner runner, boo
         double slack = Slack;
         lock (_lock)
         {
-            bool isAsComplete = !helper.Version.IsIncomplete && ledger.MissingSamples <= _ledger.MissingSamples + _ledger.Tolerance;
+            bool isAsComplete = ledger.MissingSamples <= _ledger.MissingSamples + _ledger.Tolerance && ledger.Work > _ledger.Work - slack;
             return HasStartOfSource(helper) && isAsComplete && _ledger.WorkUnknownTo(ledger) <= slack;
         }
     }

@@ -15,7 +15,7 @@ namespace Dpwa.Methods.OneWay;
 /// <summary>Makes a <see cref="OneWayMethod"/> a whole method: it follows the life of the run, and decides which packets count.</summary>
 internal sealed class OneWayHost : IMethod
 {
-    /// <summary>The share of missed broadcasts beyond which the model is left out of the final mean.</summary>
+    /// <summary>The share of missed broadcasts beyond which a worker counts as a slow receiver.</summary>
     private const double MaxMissedShare = 0.5;
 
     /// <summary>The share of the plan that a late worker may have missed without copying a model.</summary>
@@ -96,6 +96,9 @@ internal sealed class OneWayHost : IMethod
         (int)Math.Max(Math.Max(Staleness.FewSteps, _runner.StepsPerVisit) * _parts.Context.Options.ExchangeEvery, _copies.StepsPerCopy / 6);
 
     private double MissedShare => _streams?.MissedShare ?? 0;
+
+    /// <summary>The ledger of a shared anchor tells exactly what that lacks, so only other methods need this estimate.</summary>
+    private bool IsIncomplete => !_sharesAnchor && MissedShare > MaxMissedShare;
 
     private int AllowedOutageSteps => _sharesAnchor && _parts.Context.Options.OutageTimeout > TimeSpan.Zero ? MaxOutageSteps : 0;
 
@@ -199,7 +202,6 @@ internal sealed class OneWayHost : IMethod
 
     public void StopUpdates()
     {
-        Residual?.IsPrivate |= MissedShare > MaxMissedShare;
         Close();
         Freeze();
     }
@@ -246,8 +248,7 @@ internal sealed class OneWayHost : IMethod
     /// <summary>Updates the ledger, and the measures of how much of this model the peers have.</summary>
     private void CountStep()
     {
-        bool isIncomplete = MissedShare > MaxMissedShare;
-        _parts.Clock.JoinLedgers(isIncomplete);
+        _parts.Clock.JoinLedgers(IsIncomplete);
         if (_isInStep)
             _parts.Clock.DiscountOwnStep(_runner.Workers);
         if (_hasReceived)
@@ -264,7 +265,7 @@ internal sealed class OneWayHost : IMethod
         // The anchor follows these steps, so no packet will ever stand for them.
         if (_runner.IsAlone)
             _parts.Clock.ForgetUnsent();
-        if (isIncomplete)
+        if (MissedShare > MaxMissedShare)
             _parts.Context.Log.Visible.Once("missed messages")?.MissesMessages();
     }
 
@@ -392,7 +393,7 @@ internal sealed class OneWayHost : IMethod
             _parts.Live.Queue?.Flush();
         if (_runner.HasFoundNotFinite && _parts.Live.Recovers)
             _runner.ResetAll();
-        _parts.Clock.JoinLedgers(MissedShare > MaxMissedShare);
+        _parts.Clock.JoinLedgers(IsIncomplete);
         bool wasAlone = _stepsAlone >= Math.Min(Staleness.FewSteps, _parts.Clock.Step / 2);
         _runner.Residual = !_sharesAnchor || _parts.Context.Peers.Count == 0 ? null : new(_parts.Replica.Layout)
         {

@@ -14,10 +14,10 @@ internal sealed class Residual(ParameterLayout layout)
     private readonly (float[] Steps, byte[] Levels)?[] _blocks = new (float[], byte[])?[layout.Blocks.Length];
 
     /// <summary>
-    /// Whether the residual does not tell how the worker differs from its peers: it has trained alone, missed their messages, or loaded
-    /// or constrained its weights. The final merge then needs whole models.
+    /// Whether the residual does not tell how the worker differs from its peers: it has trained alone, or has loaded or
+    /// constrained its weights. The final merge then needs whole models.
     /// </summary>
-    public bool IsPrivate { get; set; }
+    public bool IsPrivate { get; init; }
 
     /// <summary>Whether the anchor missed the peers' updates in an outage, so that their residuals cannot be added to it.</summary>
     public bool HasStaleAnchor { get; init; }

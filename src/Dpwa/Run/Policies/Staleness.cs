@@ -46,6 +46,10 @@ internal static class Staleness
     {
         bool haveMet = (own.Version.Lineage != 0 && own.Version.Lineage == peer.Version.Lineage)
             || IsCopyOfAncestor(own, peer.Ledger) || IsCopyOfAncestor(peer, own.Ledger);
+
+        // After a short outage, some workers hear of all the others' work first. Those that follow have trained just as long, and
+        // may hold the only share of an update, because two swaps at once give both halves of it away.
+        allowsLag |= Math.Abs(own.Version.Clock - peer.Version.Clock) < FewSteps;
         return options.Bootstrap == BootstrapSource.None ? ExchangeAction.Average
             : !haveMet ? DecideForUnrelated(own, peer, options)
             : allowsLag ? ExchangeAction.Average
@@ -63,8 +67,9 @@ internal static class Staleness
             : IsLeftOut(peer, own) ? ExchangeAction.KeepOwn
             : ExchangeAction.Average;
 
+        // Except with sparse gossip, the ledger of a worker that has missed messages looks up to date, because others have brought it.
         static bool IsLeftOut(in ModelHistory model, in ModelHistory other) =>
-            model.Version.IsIncomplete && !other.Version.IsIncomplete && !model.Ledger.IsFull && model.Ledger.Work < other.Ledger.Work;
+            model.Version.IsIncomplete && !other.Version.IsIncomplete && (other.Ledger.IsFull || !model.Ledger.IsFull);
     }
 
     /// <summary>

@@ -12,6 +12,9 @@ internal sealed class ModelComparison(WorkerContext context, Heartbeats heartbea
     /// <summary>The number of swaps for which two workers may miss each other by chance.</summary>
     private const int UsualSwapsApart = 4;
 
+    /// <summary>The steps of the smaller side, in multiples of a worker's slack, from which a swap replaces its model.</summary>
+    private const int SlacksOfLongOutage = 4;
+
     public ClusterPace Pace => new(heartbeats.LiveWorkers, policies.StepTime);
 
     /// <summary>Decides whether an exchange is an average or a state transfer, and in which direction.</summary>
@@ -38,6 +41,10 @@ internal sealed class ModelComparison(WorkerContext context, Heartbeats heartbea
         if (swap == 0)
             return false;
         long apart = Math.Min(own.WorkUnknownTo(theirLedger), theirLedger.WorkUnknownTo(own));
+
+        // An average keeps the work of both sides, so it is better after a short outage, and on a link that flaps.
+        if (apart <= SlacksOfLongOutage * Staleness.SlackPerWorker(Pace, context.Options))
+            return false;
         return apart * policies.StepTime.TotalSeconds > UsualSwapsApart * Pace.Workers * swap;
     }
 

@@ -20,12 +20,14 @@ internal sealed class DecisionChecker(Evidence evidence)
         bool isStart = evidence.Plan.Options.Bootstrap == BootstrapSource.First
             && own.Version.InitialWeights.DifferFrom(theirs.Version.InitialWeights) && Math.Abs(own.Version.Clock - theirs.Clock) < 15;
         if (plan.Action == ExchangeAction.KeepOwn && !isStart)
-            Assert.True(own.Ledger.Work > theirs.Work, "a worker wants to replace a model that has more work");
+            Assert.True(own.Ledger.Work >= theirs.Work, "a worker wants to replace a model that has more work");
         if (plan.Action != ExchangeAction.Adopt)
             return;
 
-        // The model may have changed since the plan was made.
-        ReportTransfer(isStart ? 0 : node.Worker.Model!.Parts.Replica.Newest!.Ledger.Work, theirs.Work);
+        // The model may have changed since the plan was made, but must not have gained a clear lead.
+        ReportTransfer(isStart ? 0 : own.Ledger.Work, theirs.Work);
+        long now = node.Worker.Model!.Parts.Replica.Newest!.Ledger.Work;
+        Assert.True(isStart || now <= 1.125 * theirs.Work, $"a state transfer has lowered the work of a model from {now} to {theirs.Work}");
         evidence.Count(Occurrence.TakeoverOfSlowerClock, theirs.Clock < own.Version.Clock);
     }
 

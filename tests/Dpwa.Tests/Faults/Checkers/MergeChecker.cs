@@ -28,8 +28,8 @@ internal sealed class MergeChecker(Evidence evidence)
             before[worker] = contribution(worker);
         }
 
-        // A worker that has missed most messages is left out as well.
-        int[] incomplete = [.. _workers.Where(worker => evidence.Cluster[worker].Worker.Clock.Version.IsIncomplete)];
+        // A worker that has missed most of the recent messages, or far more than a peer in all, may be left out as well.
+        int[] incomplete = [.. _workers.Where(worker => ClockOf(worker).Version.IsIncomplete || HasMissedMuch(worker))];
         Assert.True(evidence.Plan.HasFaults || incomplete.Length == 0, "without faults, a worker has missed most messages");
         for (int second = 0; second < 60 && results.Contains(null); second++)
             evidence.Cluster.Run(TimeSpan.FromSeconds(1));
@@ -38,7 +38,9 @@ internal sealed class MergeChecker(Evidence evidence)
         double[][] after = [.. _workers.Select(evidence.Model)];
         int[][] missing = [.. results.Select(result => result!.Missing.Select(evidence.IndexOf).Order().ToArray())];
         bool isObvious = outliers is [int outlier] && IsObvious(before, outlier);
-        bool mustBeAlike = isObvious || outliers.Length == 0 || !MayDisagree(after, missing);
+        int[][] notInMean =
+            [.. results.Select(end => _workers.Where(one => end!.Summary.Workers[one].Contribution != Contribution.Merged).ToArray())];
+        bool mustBeAlike = isObvious || outliers.Length == 0 || !MayDisagree(after, notInMean);
         foreach (int worker in _workers)
         {
             int[] included = [.. _workers.Where(one => results[worker]!.Summary.Workers[one].Contribution == Contribution.Merged)];
@@ -66,9 +68,9 @@ internal sealed class MergeChecker(Evidence evidence)
     {
         int main = evidence.Cluster[worker].Worker.Model!.End!.Author!.Rank;
 
-        // A main process that is left out has copied one of the others.
-        double[][] errors =
-            [.. (included.Contains(main) ? [main] : included).Select(owner => ErrorOfResiduals(main, owner, included, models))];
+        // A main process that is left out, or says that it has missed updates, has copied one of the others.
+        bool hasCopied = !included.Contains(main) || evidence.Plan.Logs.Of(nameof(LogMessages.MergeStartsFromPeer)).Length > 0;
+        double[][] errors = [.. (hasCopied ? included : [main]).Select(owner => ErrorOfResiduals(main, owner, included, models))];
         return [.. errors[0].Select((_, i) => errors.Max(error => error[i]))];
     }
 
@@ -83,14 +85,28 @@ internal sealed class MergeChecker(Evidence evidence)
         {
             Snapshot model = evidence.Cluster[peer].Worker.Model!.Parts.Replica.Newest!;
             List<ReadOnlyMemory<byte>> sent = codec.TrySplit(request, codec.Encode(request, model, ResidualOf(peer)))!;
+            Residual? unquantized = peer == main ? evidence.Cluster[main].Worker.Model!.Method.Residual : null;
             foreach ((int index, Piece block) in _values.Layout.Blocks.Index().Where(one => one.Item.Tensor.Role != TensorRole.Statistic))
             {
                 (float[] mine, double[] theirs) = (new float[block.Count], new double[block.Count]);
-                own.CopyTo(index, mine);
                 codec.AddResidual(sent[index].Span, theirs);
+                if (unquantized is not null)
+                {
+                    unquantized.CopyTo(index, mine);
+                    theirs = Array.ConvertAll(mine, value => (double)value);
+                }
+
+                own.CopyTo(index, mine);
                 for (int i = 0, at = _values.FirstOf(index); i < block.Count; i++, at++)
                     error[at] += Math.Abs(models[owner][at] - mine[i] + theirs[i] - models[peer][at]) / included.Length;
             }
+        }
+
+        // The copy has replaced the running statistics of the main process.
+        foreach ((int index, Piece block) in _values.Layout.Blocks.Index().Where(one => one.Item.Tensor.Role == TensorRole.Statistic))
+        {
+            for (int i = 0, at = _values.FirstOf(index); i < block.Count && owner != main && included.Contains(main); i++, at++)
+                error[at] = Math.Abs(models[main][at] - included.Average(peer => models[peer][at])) / (included.Length - 1);
         }
 
         return error;
@@ -140,6 +156,11 @@ internal sealed class MergeChecker(Evidence evidence)
             && healthy.All(model => ModelValues.Distance(model, _recovered) < 0.1 * healthySize)
             && _workers.All(worker => Policies(worker).Outliers.CanJudge && Policies(worker).Outliers.TimesUsual(distance * distance) > 50);
     }
+
+    private bool HasMissedMuch(int worker) =>
+        ClockOf(worker).IsSparse && _workers.Any(peer => ClockOf(peer).Work > ClockOf(worker).Work + 30 * _workers.Length);
+
+    private ReplicaClock ClockOf(int worker) => evidence.Cluster[worker].Worker.Clock;
 
     private WorkerPolicies Policies(int worker) => evidence.Cluster[worker].Worker.Model!.Parts.Policies;
 }
