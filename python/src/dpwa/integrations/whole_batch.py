@@ -117,8 +117,8 @@ class WholeBatchTokens:
             loss: The loss of the current part, which has been divided by the result of :meth:`count`. It grows with the length of
                 the part, so a log of it would be much noisier than that of one process.
         """
-        # With DataParallel, a count has one equal element for each device.
         is_finite = loss.isfinite()
+        # With DataParallel, a count has one equal element for each device.
         self._loss_sums.append(torch.where(is_finite, loss * self._whole_count.float().mean(), 0))
         self._loss_counts.append(torch.where(is_finite, self._counts[-1].float().mean(), 0))
         return torch.stack(list(self._loss_sums)).sum() / torch.stack(list(self._loss_counts)).sum()

@@ -57,7 +57,7 @@ internal sealed class RecipeScaling(WorkerContext context, Heartbeats heartbeats
         if (progress < NearlyDone || FinalFactor is null)
         {
             FinalFactor = Factor;
-            LogChange(progress, RuleForAll(split ?? WorldSize));
+            LogChange(progress, split ?? WorldSize);
         }
 
         if (mode == ScalingMode.Manual)
@@ -104,10 +104,11 @@ internal sealed class RecipeScaling(WorkerContext context, Heartbeats heartbeats
         : "";
 
     /// <summary>Logs the factor if workers are absent or have come back, so that it differs from the last one in the log.</summary>
-    private void LogChange(double progress, ScalingRule planned)
+    private void LogChange(double progress, double split)
     {
         if (_stepsWithRule != StepsUntilLogged || GivenFactor is not null)
             return;
+        ScalingRule planned = RuleForAll(split);
         double before = _loggedFactor ?? planned.Factor();
         double factor = _rule.Factor();
         _loggedFactor = factor;

@@ -72,7 +72,7 @@ public class PacingTests
     }
 
     [Fact]
-    public void One_slow_receiver_loses_messages_without_slowing_the_others_and_stays_out_of_the_mean()
+    public void One_slow_receiver_loses_messages_without_slowing_the_others_or_spoiling_the_final_model()
     {
         using var run = new NoisyQuadratic(4) { Network = NoisyQuadratic.Links(stepsPerModel: 1) };
         using var fast = new NoisyQuadratic(4);
@@ -86,7 +86,7 @@ public class PacingTests
         Assert.Single(run[3].Logs.Of("MissesMessages"));
         double healthy = run[0].Loss;
         run.Cluster.Network.SetRate(3, NoisyQuadratic.RateOf(stepsPerModel: 1));
-        Assert.Equal(["w4"], run.Merge()[0].Missing);
+        Assert.Empty(run.Merge()[0].Missing);
         Assert.InRange(run[0].Loss, 0, healthy);
     }
 
