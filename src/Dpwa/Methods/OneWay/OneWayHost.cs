@@ -92,8 +92,14 @@ internal sealed class OneWayHost : IMethod
     public Residual? Residual => _runner.Residual;
 
     /// <remarks>A residual fades while the workers publish a third of the weights, which takes a sixth of the time for a copy.</remarks>
-    public int UnsentSteps =>
-        (int)Math.Max(Math.Max(Staleness.FewSteps, _runner.StepsPerVisit) * _parts.Context.Options.ExchangeEvery, _copies.StepsPerCopy / 6);
+    public int UnsentSteps
+    {
+        get
+        {
+            double onFastLink = Math.Max(Staleness.FewSteps, _runner.StepsPerVisit) * _parts.Context.Options.ExchangeEvery;
+            return (int)Math.Max(onFastLink, _copies.StepsPerCopy / 6);
+        }
+    }
 
     private double MissedShare => _streams?.MissedShare ?? 0;
 
@@ -194,10 +200,14 @@ internal sealed class OneWayHost : IMethod
         TimeSpan sentAt = context.Now;
         while (neighbors.IsSending(sentAt) && context.Now < sentAt + 2 * TimeToHandOver)
             await context.PauseAsync(RunEnd.ShortPause).ConfigureAwait(false);
-        if (hasFitted && context.Now < sentAt + 2 * TimeToHandOver)
-            _parts.Heartbeats.Publish(static self => self with { Resets = self.Resets - 1 });
+
+        // A stream that breaks drops its queue, so an empty queue alone proves nothing.
+        if (neighbors.Sources == 0)
+            context.Log.Visible.CannotHandOver("it has lost its connection");
+        else if (!hasFitted || neighbors.IsSending(sentAt))
+            context.Log.Visible.CannotHandOver("a link is too slow");
         else
-            context.Log.Visible.CannotHandOver("its link is too slow");
+            _parts.Heartbeats.Publish(static self => self with { Resets = self.Resets - 1 });
     }
 
     public void StopUpdates()
