@@ -15,7 +15,7 @@ STEPS = 120
 EVERY = 20
 LOST_AT = 55
 DATA = [{"labels": number} for number in range(8 * STEPS)]
-REMEDY = "start a new run from it with 'dpwa run --run NAME'"
+REMEDY = "start a new run from it: add '--run NAME' on every machine"
 
 
 class Net(nn.Linear):

@@ -94,7 +94,7 @@ internal sealed class RunText
                 if (finished.Summaries is [] || finished.Results.Any(one => one.Outcome != WorkerOutcome.Succeeded || one.Restarts > 0))
                     Summarize(finished.Results);
                 foreach (string line in finished.Summaries.SelectMany(text => text.Split('\n'))) Console.Out.WriteLine(_out.Foreign(line));
-                if (finished.Summaries.Count == 0 && _lastProgress is { Done: < 1 } last)
+                if (finished.Summaries.Count == 0 && _lastProgress is { Done: > 0 and < 1 } last)
                     Console.Out.WriteLine($"This machine's workers ended at about {last.Percent} of the run, without a final merge.");
                 if (finished.Results.Any(result => result.HasFailedAsSaver)) Console.Out.WriteLine(FailedAsSaver);
                 if (finished.Results.Any(result => result.Outcome is WorkerOutcome.NeverJoined)) Console.Out.WriteLine(NeverJoined);

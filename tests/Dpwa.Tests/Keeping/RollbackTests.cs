@@ -7,7 +7,7 @@ namespace Dpwa.Tests.Keeping;
 /// <summary>Tests when a checkpoint that the user has chosen wins over the relay's model, in virtual time.</summary>
 public sealed class RollbackTests : IDisposable
 {
-    private const string Remedy = "start a new run from it with 'dpwa run --run NAME'";
+    private const string Remedy = "start a new run from it: add '--run NAME' on every machine";
 
     private static readonly DateTime BeforeTheStart = DateTime.UnixEpoch;
 
@@ -146,6 +146,21 @@ public sealed class RollbackTests : IDisposable
         float[] kept = fleet.ReadFile().Weights;
 
         Assert.All(Resume(fleet, "old", count: 2), worker => Assert.Equal(kept, worker.FirstWeights));
+    }
+
+    [Fact]
+    public void A_later_checkpoint_of_the_abandoned_run_does_not_undo_a_rollback()
+    {
+        using var spoiled = new RelayedFleet(workers: 2) { Steps = 2000 };
+        PollingWorker writer = spoiled.StartAll()[0];
+        Train(spoiled, writer, "old");
+        Train(spoiled, writer, "spoiled");
+        using var fleet = new RelayedFleet(workers: 2, run: "second") { Steps = 2000 };
+        Resume(fleet, "old", count: 2);
+        fleet.Cluster.Run(RelayedFleet.Interval);
+        fleet.LoseAll();
+
+        Assert.Contains("move the later checkpoints of the abandoned run away", Resume(fleet, "spoiled")[0].Error);
     }
 
     /// <summary>Writes checkpoints, and trains on until the relay is far ahead of the last one.</summary>

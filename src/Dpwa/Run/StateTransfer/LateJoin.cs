@@ -165,12 +165,21 @@ internal sealed class LateJoin(
 
     private string? Judge(Manifest? found) => found is null ? null : entry.Experiment.Judge(found.Run.Fingerprints, !found.IsOrphaned);
 
-    /// <summary>Returns why the relay's model must not replace this worker's checkpoint; null if it may, or is not newer.</summary>
+    /// <summary>Returns why the relay's model or this worker's checkpoint would undo a rollback; null if neither would.</summary>
     private string? JudgeRollback(Manifest kept, in ModelInfo model)
     {
+        // A program that loads the newest checkpoint finds those that the abandoned run has left.
+        ModelInfo own = clock.Info;
+        bool wouldWin = !_isPeerAhead && Staleness.IsWorthCopy(model.Clock, model.Work, own.Clock, own.Work);
+        if (wouldWin && entry.Rollback.IsForeignTo(kept.Run.Origin))
+        {
+            return "the program has loaded a checkpoint of another run, which would replace this one's model. After a rollback, move the "
+                + "later checkpoints of the abandoned run away";
+        }
+
         if (_isPeerAhead || !entry.Rollback.IsUndoneBy(kept.Run.Origin))
             return null;
-        if (model.Work <= clock.Info.Work && !kept.Offer.IsFinal)
+        if (model.Work <= own.Work && !kept.Offer.IsFinal)
             return null;
         (string loaded, string newer) = entry.Rollback.Choice!.Value;
         return $"the program has loaded {loaded} although {newer} is newer, and the relay's model would undo that rollback. "

@@ -24,14 +24,16 @@ internal sealed record FoundCheckpoint(string Name, CheckpointSource Source, lon
 /// </remarks>
 internal sealed partial class RollbackCheck(WorkerContext context)
 {
-    public const string Remedy = "To roll back to the checkpoint, start a new run from it with 'dpwa run --run NAME'";
+    public const string Remedy = "To roll back to the checkpoint, start a new run from it: add '--run NAME' on every machine";
 
     private ulong _loaded;
+    private long _newestWork;
+    private bool _isOfOtherRun;
 
     /// <summary>The ID of the checkpoint from which the run began; 0 if there is none.</summary>
     public ulong Origin { get; set; }
 
-    /// <summary>The names of the loaded checkpoint and of a newer one; null unless the user has passed over one.</summary>
+    /// <summary>The names of the loaded checkpoint and of the newest one; null unless the user has passed over one.</summary>
     public (string Loaded, string Newer)? Choice { get; private set; }
 
     /// <summary>See <see cref="CheckpointSource.Scope"/>.</summary>
@@ -42,7 +44,9 @@ internal sealed partial class RollbackCheck(WorkerContext context)
     {
         _loaded = NameHash.Of(state);
         Choice = null;
-        if (source.Scope != Scope)
+        _newestWork = 0;
+        _isOfOtherRun = source.Scope != Scope;
+        if (_isOfOtherRun)
             Origin = _loaded;
     }
 
@@ -56,19 +60,24 @@ internal sealed partial class RollbackCheck(WorkerContext context)
     /// <summary>Compares the loaded checkpoint with one that lies beside it, and was completed at a time in UTC.</summary>
     public void Compare(FoundCheckpoint loaded, FoundCheckpoint other, DateTime writtenAt)
     {
-        if (other.Work <= loaded.Work || !IsSameRun(loaded.Source, other.Source))
+        if (other.Work <= Math.Max(loaded.Work, _newestWork) || !IsSameRun(loaded.Source, other.Source))
             return;
         if (NameOfLatest().IsMatch(loaded.Name) || AreNamedByRank(loaded, other))
             return;
 
         // The last worker may have written it while this program was loading.
         using var program = Process.GetCurrentProcess();
-        if (writtenAt < program.StartTime.ToUniversalTime())
-            Choice = (loaded.Name, other.Name);
+        if (writtenAt >= program.StartTime.ToUniversalTime())
+            return;
+        Choice = (loaded.Name, other.Name);
+        _newestWork = other.Work;
     }
 
     /// <summary>Returns true if the model of a run with this origin would undo the user's choice; otherwise, false.</summary>
     public bool IsUndoneBy(ulong origin) => Choice is not null && !HasLoaded(origin);
+
+    /// <summary>Returns true if a run began from one checkpoint, and the program has loaded another that it has not written.</summary>
+    public bool IsForeignTo(ulong origin) => _isOfOtherRun && origin != 0 && !HasLoaded(origin);
 
     /// <summary>Returns true if the program has loaded the checkpoint with this ID; otherwise, false.</summary>
     public bool HasLoaded(ulong checkpoint) => _loaded != 0 && checkpoint == _loaded;
@@ -79,6 +88,7 @@ internal sealed partial class RollbackCheck(WorkerContext context)
         if (isFurthest && Choice is not null)
             Origin = _loaded;
         Choice = null;
+        _isOfOtherRun = false;
     }
 
     private bool IsSameRun(CheckpointSource loaded, CheckpointSource other)
