@@ -50,11 +50,7 @@ internal static unsafe partial class Exports
     private static void CountBatches(TrainingLoop loop, ref NativeStep step)
     {
         if (step.Counted > 0 && loop.Request is not null)
-        {
-            loop.Draw(step.Counted);
-            loop.Consume();
-        }
-
+            loop.CountChosen(step.Counted);
         for (; step.Consumed > 0; step.Consumed--)
             loop.Consume();
         loop.AddTokens(Math.Max(0, step.Tokens));

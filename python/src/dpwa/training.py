@@ -346,8 +346,11 @@ class Training:
         """Disconnects from the other workers without a final merge.
 
         If the run is not complete, the other workers continue without this one. If it was to save the final model and
-        has not, the next worker does.
+        has not, the next worker does. After SIGTERM, a worker with sparse gossip first passes its unsent updates on, which
+        takes a few seconds.
         """
+        if self._stage is Stage.TRAINING and self.is_terminated:
+            self._hand_over()
         if self._stage in (Stage.TRAINING, Stage.MERGING):
             self._leave("left")
         self._release()
@@ -481,6 +484,17 @@ class Training:
         self._rates.freeze(self._models)
         self.worker._linger()
         return self._result
+
+    def _hand_over(self) -> None:
+        """Leaves through the final merge, which sends the residual to the peers, or to the relay if all workers leave."""
+        # The ranks of an island may not all get here, and a loop without a plan would look finished.
+        if self.world_size == 1 or self._island.size > 1 or not self._position.has_plan:
+            return
+        try:
+            if self.steps_taken and self.worker.status()["decisions"]["method"] == "sparse":
+                self._merge(leaving=True)
+        except Exception as error:  # a signal handler may have interrupted another call
+            LOGGER.warning("This worker could not pass its last updates on before leaving: %s", error)
 
     def _leave(self, outcome: str) -> None:
         self._resumption.end(outcome)

@@ -95,7 +95,11 @@ internal sealed class RunText
                     Summarize(finished.Results);
                 foreach (string line in finished.Summaries.SelectMany(text => text.Split('\n'))) Console.Out.WriteLine(_out.Foreign(line));
                 if (finished.Summaries.Count == 0 && _lastProgress is { Done: > 0 and < 1 } last)
-                    Console.Out.WriteLine($"This machine's workers ended at about {last.Percent} of the run, without a final merge.");
+                {
+                    Console.Out.WriteLine($"This machine's workers ended at about {last.Percent} of the run, without a final merge. "
+                        + "They could not pass their last updates on.");
+                }
+
                 if (finished.Results.Any(result => result.HasFailedAsSaver)) Console.Out.WriteLine(FailedAsSaver);
                 if (finished.Results.Any(result => result.Outcome is WorkerOutcome.NeverJoined)) Console.Out.WriteLine(NeverJoined);
                 break;

@@ -27,8 +27,10 @@ internal sealed class ModelSupply(MethodParts parts)
             WorkerEntry self = parts.Heartbeats.View.Self;
             if (_final is not { } final || self.Stage is not (RunStage.Main or RunStage.Resigned) || !self.HoldsModel)
                 return parts.Replica.Newest is null || parts.Clock.Version.IsIncomplete ? default : offer;
+
+            // The relay may have heard a few packets that this worker has missed, but the mean is better: it has the residuals.
             if (_isInterrupted)
-                return offer with { Revision = 1 };
+                return offer with { Work = parts.Clock.SharedLedger(new()).KnownSteps, Revision = 1 };
             return offer with { Final = final.Id, Revision = 2 * self.Rank + (parts.Server.Returned is null ? 0 : 1) };
         }
     }

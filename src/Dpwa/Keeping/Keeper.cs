@@ -172,7 +172,8 @@ internal sealed class Keeper(RpcEndpoint endpoint, Switchboard switchboard, Kept
     private bool NeedsDownload(in ModelOffer offer)
     {
         // A worker that has not continued from this copy must not set it back. Offers are a moment old.
-        if (offer.Run == Held.Run && offer.Work < 0.9 * Held.Work && !offer.Final.IsComplete)
+        ModelOffer contained = Held with { Work = _copy?.Clock.Work ?? 0 };
+        if (offer.Run == Held.Run && offer.Work < 0.9 * contained.Work && !offer.Final.IsComplete)
             return false;
         if (offer.IsMerged || Held == default)
             return offer.Supersedes(Held);
@@ -183,7 +184,7 @@ internal sealed class Keeper(RpcEndpoint endpoint, Switchboard switchboard, Kept
         bool isUpToDate = endpoint.Now < _advanced.At + _pause && offer.Work <= Held.Work + MaxLag;
         return _follower.IsIntact && isUpToDate
             ? endpoint.Now >= _downloadedAt + PausesWhileFollowing * _pause
-            : endpoint.Now >= _downloadedAt + _pause && offer.Supersedes(Held);
+            : endpoint.Now >= _downloadedAt + _pause && offer.Supersedes(contained);
     }
 
     /// <summary>Saves the copy with the present description of the run, and then replaces it if that is wanted.</summary>

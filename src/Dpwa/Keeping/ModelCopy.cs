@@ -41,7 +41,16 @@ internal sealed class ModelCopy
 
     public Ledger Ledger => Clock.SharedLedger(new());
 
-    public ModelOffer Offer => IsComplete ? Manifest.Offer with { Work = Clock.Work } : default;
+    public ModelOffer Offer
+    {
+        get
+        {
+            if (!IsComplete)
+                return default;
+            bool isInterrupted = Manifest.Offer is { IsMerged: true, IsFinal: false };
+            return Manifest.Offer with { Work = isInterrupted ? Ledger.KnownSteps : Clock.Work };
+        }
+    }
 
     /// <summary>A phrase such as "the model at 42 % of the run (1,234 steps)".</summary>
     public string Description =>

@@ -1,4 +1,5 @@
 using Dpwa.Monitoring;
+using Dpwa.Run.Progress;
 using Dpwa.Run.Replicas;
 using Dpwa.Tests.Support;
 
@@ -100,6 +101,24 @@ public sealed class KeeperTests
         Assert.Equal(next[0].Weights, fleet.ReadFile().Weights);
         if (method is "sparse")
             Assert.All(next[0].Result!.Summary.Workers.Take(before), share => Assert.InRange(share.MissingSteps, 10, 20));
+    }
+
+    [Fact]
+    public void The_relay_takes_the_mean_of_preempted_workers_although_it_has_heard_more_than_the_saver()
+    {
+        using var fleet = new RelayedFleet(workers: 3);
+        PollingWorker[] group = fleet.StartAll();
+        fleet.RunUntil(() => group[0].Dpwa.Progress > 0.3);
+        Ledger missed = group[0].Dpwa.Worker.Parts.Clock.SharedLedger(new());
+        missed.Received[1] -= 5;
+        group[0].Dpwa.Worker.Parts.Clock.Restore(group[0].Dpwa.Worker.ExportState(), lineage: 0, missed);
+        fleet.RunUntil(() => group[0].Dpwa.Progress > 0.4);
+
+        Array.ForEach(group, worker => worker.Exit = (Breaks: true, IsPreempted: true));
+        fleet.RunUntil(() => group.All(worker => worker.HasEnded) && group[0].Dpwa.Worker.TryLinger(TimeSpan.Zero));
+
+        Assert.True(fleet.Saved.IsMerged);
+        Assert.Equal(group[0].Weights, fleet.ReadFile().Weights);
     }
 
     [Theory]

@@ -5,7 +5,7 @@ namespace Dpwa.Cluster.Rendezvous;
 
 /// <summary>The progress of a model that a worker or a relay can give out; <c>default</c> if it has none.</summary>
 /// <param name="Run">See <see cref="RunId.Number"/>.</param>
-/// <param name="Work">The steps of all workers that it contains.</param>
+/// <param name="Work">The steps of all workers that it contains. The mean of an interrupted run also counts missed ones.</param>
 /// <param name="Final">The identity of a final model in its saver; otherwise, <c>default</c>.</param>
 /// <param name="Revision">
 /// Orders final models with the same nonce: another saver may step in, and a trainer may load its best one. Other models have 0, or 1 if

@@ -56,7 +56,7 @@ internal static class SummaryText
 
     public static string Briefly(RunSummary run, string[] missed) =>
         $"{run.Headline} {run.SavedBy} saves the final model"
-        + (missed is [] ? "." : $", which lacks some or all steps of {List(missed)}.") + $" {run.SilenceWarning}".TrimEnd();
+        + (missed is [] ? "." : $", without the last weights of {List(missed)}.") + $" {run.SilenceWarning}".TrimEnd();
 
     public static string List(string[] names) => Words.List(names, MaxNames);
 

@@ -96,8 +96,10 @@ internal sealed class GapRepair(WorkerContext context, Heartbeats heartbeats, Re
         clock.Repeat(_overdue, abandoned);
         clock.LiveLedger(ledger);
 
+        // The request of a worker that is cut off is usually withdrawn when it returns.
         double steps = _overdue.Length / ledger.SamplesPerStep;
-        if (steps > Staleness.FewSteps)
+        bool hearsPeers = BestPeer(ledger).Missing < long.MaxValue;
+        if (steps > Staleness.FewSteps && hearsPeers)
             context.Log.Visible.Sometimes("repeats")?.RepeatsLostSteps(steps);
         _overdue.Clear();
     }

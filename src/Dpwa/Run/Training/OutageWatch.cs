@@ -23,10 +23,11 @@ internal sealed class OutageWatch(WorkerContext context, Heartbeats heartbeats)
                 context.Log.Visible.Sometimes("returned", peer.Name)?.PeerReturned(peer.Name, CostOf(peer.Steps - before.Steps));
         }
 
-        // A worker that hears nobody is probably the one that is cut off, and says that it trains alone.
+        // A worker that hears nobody is probably the one that is cut off, and says that it trains alone. Two cannot tell.
+        bool namesPeers = hearsAnybody || record.Live.Length + record.Gone.Length == 1;
         foreach (WorkerEntry peer in record.Silent)
         {
-            if (_away.TryAdd(peer.Id, hearsAnybody ? peer : null) && hearsAnybody)
+            if (_away.TryAdd(peer.Id, namesPeers ? peer : null) && namesPeers)
                 context.Log.Visible.Sometimes("cut off", peer.Name)?.PeerIsCutOff(peer.Name);
         }
     }

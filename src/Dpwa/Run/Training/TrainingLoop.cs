@@ -53,6 +53,9 @@ internal sealed class TrainingLoop(WorkerContext context, Heartbeats heartbeats,
 
     /// <summary>The samples that the program has skipped in the current step, and in its earlier ones.</summary>
     private long _skipping, _skipped;
+
+    /// <summary>The position in its own data that a program has reached by itself; see <see cref="CountChosen"/>.</summary>
+    private long _chosenUpTo;
     private RunMetrics _windowStart, _beforeLastStep;
 
     /// <summary>The last values for the status, which other threads read.</summary>
@@ -143,7 +146,7 @@ internal sealed class TrainingLoop(WorkerContext context, Heartbeats heartbeats,
         _position = new();
         Scaling = new(context, heartbeats, shard);
         IsComplete = false;
-        _skipped = _withoutStep = 0;
+        _chosenUpTo = _skipped = _withoutStep = 0;
         Metrics = _beforeLastStep = default;
         Discard(includingConsumed: true);
         heartbeats.Declare(request.Terms, request.Data == DataKind.Own ? request.SamplesOfAllEpochs : 0);
@@ -247,6 +250,22 @@ internal sealed class TrainingLoop(WorkerContext context, Heartbeats heartbeats,
         _drawn.RemoveAt(_drawn.Count - 1);
         clock.ShardEnded(last.Plan, last.Shard, length);
         _aheadOf = null;
+    }
+
+    /// <summary>Records that the current step trains on samples that the program has chosen itself.</summary>
+    public void CountChosen(int count)
+    {
+        DrawnBatch batch = Draw(count);
+        Consume();
+        if (Request!.Data != DataKind.Own || batch.Fresh == 0)
+            return;
+
+        // Such a program cannot go back to the samples whose work was lost. It trains on others instead, so those stay unread.
+        long first = batch.Samples[0].First;
+        if (first < _chosenUpTo)
+            Skip(batch.Fresh);
+        else
+            _chosenUpTo = first + batch.Fresh;
     }
 
     /// <summary>Counts tokens of the current step.</summary>

@@ -78,6 +78,29 @@ public sealed class StreamTests
     }
 
     [Fact]
+    public void The_lost_samples_of_an_own_stream_that_cannot_go_back_are_unread()
+    {
+        using var training = new Scenario(3) { Options = new() { Method = "sparse" }, Network = Scenario.Partition(2, 2, 100, 300) };
+        foreach (ScenarioWorker worker in training.Workers)
+            training.StartLoop(worker, Chosen);
+
+        training.RunLoops();
+
+        double discarded = training[2].Dpwa.Status.Decisions.DiscardedSteps;
+        Assert.InRange(training[0].Merged!.Summary.SamplesUnread!.Value / Batch, 190, discarded + 10);
+
+        static IEnumerable<int> Chosen(DpwaConnection dpwa)
+        {
+            dpwa.Worker.BeginPlan(new(DataKind.Own, LengthUnit.Epochs, 1, Samples: 1500 * Batch, Batch));
+            while (dpwa.Worker.Continues(Timeout.InfiniteTimeSpan)!.Value)
+            {
+                dpwa.Worker.Loop.CountChosen(Batch);
+                yield return 0;
+            }
+        }
+    }
+
+    [Fact]
     public void A_read_that_fails_is_not_the_end_of_the_stream()
     {
         int opened = 0;
