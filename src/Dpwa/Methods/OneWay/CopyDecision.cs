@@ -17,6 +17,7 @@ internal sealed class CopyDecision(MethodParts parts, bool sharesAnchor)
 
     private static readonly Pool<Ledger> Ledgers = new(static () => new());
 
+    private readonly MissedStart _start = new(parts);
     private int _packets;
     private volatile float _stepsPerCopy;
 
@@ -26,8 +27,14 @@ internal sealed class CopyDecision(MethodParts parts, bool sharesAnchor)
     /// <summary>The steps that sending the model would take; 0 if that is not known.</summary>
     public double StepsPerCopy => _stepsPerCopy;
 
-    /// <summary>Records that a peer's model has just replaced one that this worker had trained.</summary>
-    public void Copied() => Volatile.Write(ref _workOfLastCopy, parts.Clock.Work);
+    /// <summary>Records that a peer's model has just replaced this worker's.</summary>
+    /// <param name="wasTrained">Whether this worker had trained the replaced model beyond the start of the run.</param>
+    public void Copied(bool wasTrained)
+    {
+        _start.Reset();
+        if (wasTrained)
+            Volatile.Write(ref _workOfLastCopy, parts.Clock.Work);
+    }
 
     /// <summary>Counts a packet that has been applied. The links are measured only then, because an outage makes them look slow.</summary>
     public void Applied(INeighbors neighbors)
@@ -39,7 +46,7 @@ internal sealed class CopyDecision(MethodParts parts, bool sharesAnchor)
             _stepsPerCopy = (float)(parts.Replica.Layout.PayloadLength / bytesPerStep);
     }
 
-    public ExchangeAction Decide(in ModelInfo own, in ModelInfo theirs, Ledger theirLedger)
+    public ExchangeAction Decide(in ModelInfo own, in ModelInfo theirs, Ledger theirLedger, INeighbors? neighbors)
     {
         PeerRecord? sender = parts.Context.Peers.Record(theirs.Sender);
         int ignored = sender?.IgnoredPackets ?? 0;
@@ -50,6 +57,8 @@ internal sealed class CopyDecision(MethodParts parts, bool sharesAnchor)
         bool canKeepGap = sharesAnchor && !own.Version.InitialWeights.DifferFrom(theirs.Version.InitialWeights);
         if (action == ExchangeAction.Adopt && canKeepGap && !IsWorthCopy(ledger, theirLedger))
             action = ExchangeAction.Average;
+        if (action == ExchangeAction.Average && canKeepGap && own.Version.Loads == theirs.Version.Loads && neighbors is not null)
+            action = _start.Decide(ledger, theirs, theirLedger, neighbors);
         Ledgers.Return(ledger);
 
         if (action == ExchangeAction.KeepOwn)

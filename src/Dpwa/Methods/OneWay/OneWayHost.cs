@@ -364,8 +364,7 @@ internal sealed class OneWayHost : IMethod
         if (!_download.TakeReplaced())
             return;
         _parts.Clock.Synced(isReplaced: true);
-        if (_hasUnsent && _parts.Clock.Step > MaxOutageSteps)
-            _copies.Copied();
+        _copies.Copied(wasTrained: _hasUnsent && _parts.Clock.Step > MaxOutageSteps);
         _streams?.ResetMissedShare();
         _stepsAlone = 0;
         LoseUnsent();
@@ -473,7 +472,9 @@ internal sealed class OneWayHost : IMethod
                 return true;
 
             // Staleness is judged before the ledgers merge, which would hide it.
-            ExchangeAction action = _requiresCommonModel ? _copies.Decide(own, theirs, ledger) : ExchangeAction.Average;
+            ExchangeAction action = ExchangeAction.Average;
+            if (_requiresCommonModel)
+                action = _copies.Decide(own, theirs, ledger, _streams?.Neighbors);
             if (action == ExchangeAction.Adopt)
                 _download.Begin(neighbor);
             if (action != ExchangeAction.Average)

@@ -65,7 +65,7 @@ internal static class Reunion
 /// <param name="HasPlan">Whether their samples are read again.</param>
 internal readonly record struct DiscardedWork(long Steps, bool HasPlan)
 {
-    /// <summary>What becomes of the steps, for the log.</summary>
+    /// <summary>The word that the log uses for these steps.</summary>
     public string Fate => HasPlan ? "repeated" : "lost";
 
     /// <summary>Returns the work that a model would lose to a copy of a peer's.</summary>

@@ -300,9 +300,11 @@ internal sealed class Ledger
     {
         Creator = Math.Min(Creator, other.Creator);
         Stream?.Join(other.Stream!.Lengths);
+        bool mayLackSamples = !hasSamples || !other.Gaps.IsEmpty;
         for (int lane = 0; lane < _cursors.Length; lane++)
         {
-            Gaps.Add(new(lane, _cursors[lane], other._cursors[lane]));
+            if (mayLackSamples)
+                Gaps.Add(new(lane, _cursors[lane], other._cursors[lane]));
             _cursors[lane] = Math.Max(_cursors[lane], other._cursors[lane]);
             if (hasSamples && !Gaps.IsEmpty)
                 Gaps.RemoveBefore(lane, other._cursors[lane], except: other.Gaps);
