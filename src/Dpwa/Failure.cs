@@ -119,7 +119,7 @@ internal readonly record struct Failure(FailureKind Kind, string Text)
     {
         FailureKind.Unreachable =>
             "Check that the peer is running and that no firewall blocks its port ('dpwa check' tests this). It is retried automatically",
-        FailureKind.Closed => "The peer was stopped or has crashed; check its log. It is retried automatically",
+        FailureKind.Closed => "That process was stopped or has crashed; check its log. It is retried automatically",
         FailureKind.Broken =>
             "The peer's process or the network failed. If this happens again, check its log and the network. It is retried automatically",
         FailureKind.TimedOut =>

@@ -15,7 +15,7 @@ namespace Dpwa.Methods.OneWay;
 /// The download takes the memory of the old anchor. Messages are applied to the blocks that have arrived, so the copy is up to date when it
 /// ends, however long it takes. Meanwhile, the worker publishes nothing. If the download fails, the next step creates an anchor again.
 /// </remarks>
-internal sealed class AnchorDownload(MethodParts parts, MethodRunner runner, bool isShared)
+internal sealed class AnchorDownload(MethodParts parts, MethodRunner runner, MissedStart start, bool isShared)
 {
     private static readonly Response<ModelInfo> Canceled = new(new(FailureKind.Leaving, "the download was canceled"));
 
@@ -265,6 +265,7 @@ internal sealed class AnchorDownload(MethodParts parts, MethodRunner runner, boo
             return result;
         _hasReplaced = true;
         IsModelLost = false;
+        start.Reset();
         runner.Adopt();
         _current = null;
         _source = null;

@@ -7,7 +7,7 @@ using Dpwa.Transport;
 namespace Dpwa.Methods.OneWay;
 
 /// <summary>Decides for each packet whether to apply it, to ignore it, or to copy its sender's model. Any thread may call it.</summary>
-internal sealed class CopyDecision(MethodParts parts, bool sharesAnchor)
+internal sealed class CopyDecision(MethodParts parts, MissedStart start, bool sharesAnchor)
 {
     /// <summary>The gap, in multiples of the usual slack, from which a worker that keeps training copies a second model.</summary>
     private const int SlacksOfFlappingLink = 4;
@@ -17,7 +17,6 @@ internal sealed class CopyDecision(MethodParts parts, bool sharesAnchor)
 
     private static readonly Pool<Ledger> Ledgers = new(static () => new());
 
-    private readonly MissedStart _start = new(parts);
     private int _packets;
     private volatile float _stepsPerCopy;
 
@@ -27,14 +26,8 @@ internal sealed class CopyDecision(MethodParts parts, bool sharesAnchor)
     /// <summary>The steps that sending the model would take; 0 if that is not known.</summary>
     public double StepsPerCopy => _stepsPerCopy;
 
-    /// <summary>Records that a peer's model has just replaced this worker's.</summary>
-    /// <param name="wasTrained">Whether this worker had trained the replaced model beyond the start of the run.</param>
-    public void Copied(bool wasTrained)
-    {
-        _start.Reset();
-        if (wasTrained)
-            Volatile.Write(ref _workOfLastCopy, parts.Clock.Work);
-    }
+    /// <summary>Records that a peer's model has just replaced one that this worker had trained.</summary>
+    public void Copied() => Volatile.Write(ref _workOfLastCopy, parts.Clock.Work);
 
     /// <summary>Counts a packet that has been applied. The links are measured only then, because an outage makes them look slow.</summary>
     public void Applied(INeighbors neighbors)
@@ -46,6 +39,10 @@ internal sealed class CopyDecision(MethodParts parts, bool sharesAnchor)
             _stepsPerCopy = (float)(parts.Replica.Layout.PayloadLength / bytesPerStep);
     }
 
+    /// <param name="own">This worker's model.</param>
+    /// <param name="theirs">The status of the packet.</param>
+    /// <param name="theirLedger">Its ledger.</param>
+    /// <param name="neighbors">The links; null if this worker no longer trains.</param>
     public ExchangeAction Decide(in ModelInfo own, in ModelInfo theirs, Ledger theirLedger, INeighbors? neighbors)
     {
         PeerRecord? sender = parts.Context.Peers.Record(theirs.Sender);
@@ -58,7 +55,7 @@ internal sealed class CopyDecision(MethodParts parts, bool sharesAnchor)
         if (action == ExchangeAction.Adopt && canKeepGap && !IsWorthCopy(ledger, theirLedger))
             action = ExchangeAction.Average;
         if (action == ExchangeAction.Average && canKeepGap && own.Version.Loads == theirs.Version.Loads && neighbors is not null)
-            action = _start.Decide(ledger, theirs, theirLedger, neighbors);
+            action = start.Decide(ledger, theirs, theirLedger, neighbors);
         Ledgers.Return(ledger);
 
         if (action == ExchangeAction.KeepOwn)

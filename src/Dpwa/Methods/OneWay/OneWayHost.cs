@@ -42,6 +42,7 @@ internal sealed class OneWayHost : IMethod
     private readonly bool _requiresCommonModel, _sharesAnchor;
     private readonly MethodRunner _runner;
     private readonly BlockStaging _staging;
+    private readonly MissedStart _start;
     private readonly AnchorDownload _download;
     private readonly CopyDecision _copies;
 
@@ -78,8 +79,9 @@ internal sealed class OneWayHost : IMethod
         _runner = new(parts, method, sharesAnchor);
         _sharesAnchor = parts.Clock.IsSparse = sharesAnchor;
         _staging = new(parts, _runner);
-        _download = new(parts, _runner, _sharesAnchor);
-        _copies = new(parts, _sharesAnchor);
+        _start = new(parts);
+        _download = new(parts, _runner, _start, _sharesAnchor);
+        _copies = new(parts, _start, _sharesAnchor);
 
         // After a resume, the peers may take several steps to connect.
         _runner.OutageSteps = parts.Clock.Step > 1 && parts.Context.Peers.Count > 0 ? AllowedOutageSteps : 0;
@@ -100,6 +102,8 @@ internal sealed class OneWayHost : IMethod
             return (int)Math.Max(onFastLink, _copies.StepsPerCopy / 6);
         }
     }
+
+    private INeighbors? NeighborsInTraining => _download.HasTrainingEnded ? null : _streams?.Neighbors;
 
     private double MissedShare => _streams?.MissedShare ?? 0;
 
@@ -364,7 +368,8 @@ internal sealed class OneWayHost : IMethod
         if (!_download.TakeReplaced())
             return;
         _parts.Clock.Synced(isReplaced: true);
-        _copies.Copied(wasTrained: _hasUnsent && _parts.Clock.Step > MaxOutageSteps);
+        if (_hasUnsent && _parts.Clock.Step > MaxOutageSteps)
+            _copies.Copied();
         _streams?.ResetMissedShare();
         _stepsAlone = 0;
         LoseUnsent();
@@ -472,9 +477,7 @@ internal sealed class OneWayHost : IMethod
                 return true;
 
             // Staleness is judged before the ledgers merge, which would hide it.
-            ExchangeAction action = ExchangeAction.Average;
-            if (_requiresCommonModel)
-                action = _copies.Decide(own, theirs, ledger, _streams?.Neighbors);
+            ExchangeAction action = _requiresCommonModel ? _copies.Decide(own, theirs, ledger, NeighborsInTraining) : ExchangeAction.Average;
             if (action == ExchangeAction.Adopt)
                 _download.Begin(neighbor);
             if (action != ExchangeAction.Average)
@@ -493,8 +496,8 @@ internal sealed class OneWayHost : IMethod
     {
         if (reception.IsApplied)
         {
-            if (_streams is { } streams && !_download.HasTrainingEnded)
-                _copies.Applied(streams.Neighbors);
+            if (NeighborsInTraining is { } neighbors)
+                _copies.Applied(neighbors);
             _parts.Clock.Received(theirs, ledger, _runner.Workers);
             _parts.Policies.Averaged(theirs, peerStep: null);
             _parts.Results.Received(theirs, bytes);
@@ -503,9 +506,14 @@ internal sealed class OneWayHost : IMethod
 
         // A diverging peer has all of its own updates, but its model must not count as the most complete one.
         if (reception.IsSuspect)
+        {
             _parts.Clock.Peers.Remove(theirs.Sender);
+            _start.Distrust(theirs);
+        }
         else if (reception.IsApplied)
+        {
             _parts.Clock.Peers.Set(theirs.Sender, ledger, _parts.Clock.Step);
+        }
 
         // A diverging peer has outliers only in some packets, and stays reported as rejected in between.
         if (reception.TimesUsual > 0 || (reception.IsApplied && !reception.IsSuspect))

@@ -40,7 +40,7 @@ internal sealed class ProfileJudge(WorkerContext context, Replica replica, Model
         if (action == ExchangeAction.Adopt && ShareAnchor(main, theirs))
             log.MergeStartsFromPeer(peer.Name);
         else
-            decisions.Met(action, own.Info, theirs.Info, DiscardedWork.Of(own.Ledger, theirs.Ledger));
+            decisions.Met(action, own.Info, theirs.Info, DiscardedWork.Of(own.Ledger, theirs.Ledger) with { Fate = "left out" });
         if (action == ExchangeAction.Average && own.Info.Version.Loads != theirs.Info.Version.Loads)
             log.Once("merged load")?.MergeMixesLoaded(own.Info.Version.IsLoadedAfter(theirs.Info.Version) ? context.Name : peer.Name);
         return (StaleIf(ExchangeAction.Adopt), StaleIf(ExchangeAction.KeepOwn));

@@ -66,7 +66,7 @@ internal static class Reunion
 internal readonly record struct DiscardedWork(long Steps, bool HasPlan)
 {
     /// <summary>The word that the log uses for these steps.</summary>
-    public string Fate => HasPlan ? "repeated" : "lost";
+    public string Fate { get; init; } = HasPlan ? "repeated" : "lost";
 
     /// <summary>Returns the work that a model would lose to a copy of a peer's.</summary>
     public static DiscardedWork Of(Ledger own, Ledger peer) => new(own.WorkUnknownTo(peer), peer.Plan.Exists);
