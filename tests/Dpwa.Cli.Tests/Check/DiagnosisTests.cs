@@ -98,8 +98,8 @@ public sealed class DiagnosisTests
         Fail("w3", "w4", FailureKind.Leaving, times: 100);
 
         Check(
-            ("w2", true, Failed("w1", 100, "The peer was stopped or has crashed")),
-            ("w2", false, Failed("w3", 2, "The peer was stopped or has crashed")));
+            ("w2", true, Failed("w1", 100, "That process was stopped or has crashed")),
+            ("w2", false, Failed("w3", 2, "That process was stopped or has crashed")));
     }
 
     [Fact]

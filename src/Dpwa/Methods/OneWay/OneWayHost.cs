@@ -477,7 +477,9 @@ internal sealed class OneWayHost : IMethod
                 return true;
 
             // Staleness is judged before the ledgers merge, which would hide it.
-            ExchangeAction action = _requiresCommonModel ? _copies.Decide(own, theirs, ledger, NeighborsInTraining) : ExchangeAction.Average;
+            ExchangeAction action = _requiresCommonModel
+                ? _copies.Decide(own, theirs, ledger, NeighborsInTraining)
+                : ExchangeAction.Average;
             if (action == ExchangeAction.Adopt)
                 _download.Begin(neighbor);
             if (action != ExchangeAction.Average)
