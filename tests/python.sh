@@ -6,6 +6,7 @@
 #   bash tests/python.sh --matrix             the other tests: all frameworks on both devices, and the long scenarios
 #   bash tests/python.sh --build              only builds the package, into artifacts/python
 #   bash tests/python.sh --oldest             the tests of the integrations, with the oldest versions of the frameworks that are supported
+#   bash tests/python.sh --latest             the same tests with the latest releases, without pins
 #   bash tests/python.sh PYTEST_ARGUMENT...   only some tests, such as: python/tests/test_run.py -k saves
 #
 # DPWA_TEST_DEVICE (cpu, simulated or cuda) and DPWA_TEST_METHOD (default: auto) choose the device and the method of selected tests:
@@ -16,7 +17,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 python=$(bash tests/python-environment.sh)
 site=$PWD/artifacts/python
-case ${1-} in --oldest | --matrix) site+=${1#-} ;; esac        # they may run beside each other
+case ${1-} in --oldest | --latest | --matrix) site+=${1#-} ;; esac        # they may run beside each other
 export PYTHONPATH=$site OMP_NUM_THREADS=1 DPWA_TEST_FRAMEWORKS=required
 
 # The gate runs every test on the CPU, except these. It keeps at least one test of each kind, and one for each framework.
@@ -38,6 +39,7 @@ matrix_on_cpu=(
   test_replacement.py::Table::test_{{trainer,loop}_from_peer_after_main,{lightning,loop}_from_relay_after_all}
   test_replacement.py::Table::test_{trainer,lightning}_from_checkpoint_after_all
   test_rollback.py::Rollback::test_{trainer_without_optimizer_state,lightning,save_total_limit_spares_the_checkpoint_of_a_rollback}
+  test_trainer_libraries.py::{NotJoined,Methods::test_a_loop_that_is_compiled_anew_resumes_without_skipping_samples}
   test_run.py::Adapter::test_a_function_that_saves_may_append_a_suffix_but_must_write_something
 )
 
@@ -79,9 +81,10 @@ pytest() { timeout 1800 "$python" -m pytest -q -p no:cacheprovider -n $(($(nproc
 
 build
 [ "${1-}" != --build ] || exit 0
-if [ "${1-}" = --oldest ]; then
-  python=$(bash tests/python-environment.sh requirements-oldest.txt)
+if [ "${1-}" = --oldest ] || [ "${1-}" = --latest ]; then
+  python=$(bash tests/python-environment.sh "requirements${1#-}.txt")
   DPWA_TEST_DEVICE=cpu pytest python/tests/test_{auto,conformance,frameworks,oracle,replacement,run,whole_run}.py \
+    python/tests/test_{private_members,trainer_libraries}.py \
     python/tests/test_{recipes,whole_batch}.py::{Trainer,Lightning} "${@:2}"
   exit
 fi

@@ -25,14 +25,12 @@ def turns(folder):
 
 
 class Net(nn.Module):
-    """Its weights move to 1. It has a moving average that Dpwa is not told about."""
+    """Its weights move to 1. It has a moving average that Dpwa is not told about, which it creates when the training begins."""
 
-    def __init__(self, rank, is_alone, resumes):
+    def __init__(self, rank, is_alone):
         super().__init__()
         torch.manual_seed(1)
         self.layer = nn.Linear(8, 8)
-        self.average = copy.deepcopy(self.layer).requires_grad_(False)
-        self._saved_error = error_of(self.layer) / 2 if resumes else 0  # a checkpoint's average has come further than that
         self._rank, self._is_alone, self._shared = rank, is_alone, Path.cwd().parent
 
     def forward(self, labels):
@@ -43,8 +41,9 @@ class Net(nn.Module):
 
     def started(self):
         self.first_error = error_of(self.layer)
-        # The error of an average that begins at the received weights, or at later ones. This worker's number of steps varies.
-        self.limit = max(self.first_error, min(self._saved_error, error_of(self.average)))
+        vars(self)["average"] = copy.deepcopy(self.layer).requires_grad_(False)  # no part of the model
+        # The error of an average that begins at the received weights. This worker's number of steps varies.
+        self.limit = self.first_error
 
     def stepped(self, step):
         for slow, fast in zip(self.average.parameters(), self.layer.parameters()):
@@ -71,7 +70,7 @@ def train(me, framework, machine, resumes, is_alone):
     os.chdir(machine)
     os.environ["DPWA_STARTS_RUN"] = str(int(machine == "first-0"))
     dpwa.init()
-    net, out = Net(me.rank, is_alone, resumes), Path("out").absolute()
+    net, out = Net(me.rank, is_alone), Path("out").absolute()
     training, best, rates = globals()[f"_with_{framework}"](net, out, resumes)
     summary = training.summary
     return dict(best=best and Path(best).exists() and Path(best).name, rates=[*dict(rates).items()],

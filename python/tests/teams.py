@@ -38,7 +38,7 @@ HAS_HOOKS = hasattr(torch.optim.Optimizer, "register_state_dict_post_hook")
 def needs(*packages):
     """Skips tests without some packages, except in the environment that CI has made for them."""
     is_there = HAS_HOOKS and all(map(importlib.util.find_spec, packages))
-    return unittest.skipUnless(is_there or os.environ.get("DPWA_TEST_FRAMEWORKS") == "required", f"needs PyTorch 2.1 {' '.join(packages)}")
+    return unittest.skipUnless(is_there or os.environ.get("DPWA_TEST_FRAMEWORKS") == "required", f"needs PyTorch 2.6 {' '.join(packages)}")
 
 
 class InFolder(unittest.TestCase):

@@ -1,11 +1,9 @@
-"""Programs that ``dpwa run`` turns into workers without an edit, the checks of the frameworks' versions, and Lightning Fabric."""
+"""Programs that ``dpwa run`` turns into workers without an edit, and Lightning Fabric."""
 import collections
 import json
 import os
-import re
 import subprocess
 import sys
-from pathlib import Path
 from unittest import mock
 
 import torch
@@ -14,7 +12,6 @@ from teams import TIMEOUT, InFolder, Net, Settings, needs, weights_in
 from torch.utils.data import DataLoader
 
 import dpwa
-from dpwa._patches import versions
 from dpwa.integrations import auto
 
 ANNOUNCEMENT = "Dpwa was applied automatically"
@@ -163,34 +160,6 @@ class Unchanged(InFolder):
             self.assertEqual({"scale_lr": False, "include": ["a.*", "b"]}, auto.options())
         with mock.patch.dict(os.environ, DPWA_SCALE_LR="no"), self.assertRaisesRegex(dpwa.ConfigurationError, "must be 0 or 1"):
             auto.options()
-
-
-class Versions(InFolder):
-    def test_package_version_bounds_match_the_error_and_the_oldest_versions_are_tested(self):
-        here = Path(__file__).parent
-        project, oldest = (here.parent / "pyproject.toml").read_text(), (here / "requirements-oldest.txt").read_text()
-        for package, (first, limit) in versions.SUPPORTED.items():
-            self.assertEqual({f">={first},<{limit}"}, set(re.findall(f'"{package}([>=][^"]*)"', project)))
-            self.assertIn(f"\n{package}=={first}.", oldest)
-
-    @needs("transformers", "accelerate")
-    def test_a_trainer_without_an_overridden_method_is_rejected_before_it_trains(self):
-        error, = self.team(1).run(without_method, "_determine_best_metric")
-
-        self.assertRegex(error, r"transformers \S+, whose Trainer lacks _determine_best_metric.*'transformers>=4")
-
-
-def without_method(me, name):
-    from transformers import Trainer, TrainingArguments
-
-    from dpwa.transformers import prepare_trainer
-
-    trainer = Trainer(Net(me, Settings()), TrainingArguments("out", use_cpu=True, report_to="none"))
-    delattr(Trainer, name)
-    try:
-        prepare_trainer(trainer)
-    except RuntimeError as error:
-        return str(error)
 
 
 @needs("lightning")

@@ -1,13 +1,16 @@
 """A replacement is a resume: whatever its source, the user gets what an undisturbed run gives. tests/python.sh runs a sample."""
 import base64
+import contextlib
 import copy
 import hashlib
 import itertools
 import json
 import os
 import re
+import shutil
 import subprocess
 import sys
+import types
 from pathlib import Path
 
 import replaced
@@ -160,13 +163,14 @@ class FromTheRelay(Replacing):
         self.assertEqual("completed", team.result(1)[0])
         self.assertEqual({f"checkpoint-{step}" for step in range(10, STEPS + 1, 10)}, set(os.listdir(self.folder / "out")))
 
-    def test_a_rerun_has_no_untrained_average_and_leaves_the_last_checkpoint_alone(self):
+    def test_a_rerun_gets_the_final_weights_and_leaves_frozen_copies_and_the_last_checkpoint_alone(self):
         team, last = self.relay(self.folder), self.folder / f"out/checkpoint-{STEPS}/optimizer.pt"
         team.run(improve, None)
         written = last.stat().st_mtime_ns
         self.lose(team, [0])
-        (outcome, error), = team.run(improve, None)
+        (outcome, error, are_copies_untouched), = team.run(improve, None)
         self.assertEqual(("completed", True, written), (outcome, error < 0.1, last.stat().st_mtime_ns))
+        self.assertTrue(are_copies_untouched)
 
 
 def improve(me, lost_at):
@@ -183,14 +187,17 @@ def improve(me, lost_at):
 
     dpwa.init()
     net = Plain(me)
-    net.steps, average = -STEPS * 3, copy.deepcopy(net)
+    net.steps = -STEPS * 3
+    initial = net.weight.tolist()
+    reference = copy.deepcopy(net)
+    net.frozen = copy.deepcopy(net).requires_grad_(False)
     args = TrainingArguments("out", use_cpu=True, report_to="none", optim="sgd", learning_rate=RATE, max_grad_norm=0, max_steps=STEPS,
                              eval_strategy="steps", eval_steps=10, save_steps=10, metric_for_best_model="score")
     trainer = Trainer(net, args, train_dataset=replaced.DATA, eval_dataset=replaced.DATA[:8],
                       callbacks=[callback(on_step_begin=began), EarlyStoppingCallback(3)],
                       compute_metrics=lambda _: {"score": int(trainer.state.global_step)})
     prepare_trainer(trainer).train()
-    return trainer.dpwa.summary.outcome, replaced.error_of(average)
+    return trainer.dpwa.summary.outcome, replaced.error_of(net), initial == reference.weight.tolist() == net.frozen.weight.tolist()
 
 
 @heard
@@ -233,11 +240,41 @@ class Joiners(Replacing):
         return team.result(1)
 
     @needs()
-    def test_averages_begin_again_and_the_step_size_is_handed_over_but_a_reference_model_stays(self):
-        averages, reference, step_size = self.join(with_copies)
-        self.assertLess(max(averages), 0.1)
-        self.assertEqual((True, 7.0), (reference > 0.9, step_size))
-        self.assertIn("A moving average of the program begins again", (self.folder / "output1").read_text())
+    def test_a_declared_average_and_the_step_size_are_handed_over_and_no_other_copy_is_written(self):
+        declared, others, step_size = self.join(with_copies)
+        self.assertLess(declared, 0.1)
+        self.assertGreater(min(others), 0.9)
+        self.assertEqual(7.0, step_size)
+
+    @needs("transformers", "accelerate")
+    def test_a_callback_of_the_trainer_is_told_which_of_its_copies_are_stale(self):
+        self.assert_stale_copies_are_named("trainer")
+
+    @needs("lightning")
+    def test_a_callback_of_lightning_is_told_which_of_its_copies_are_stale(self):
+        self.assert_stale_copies_are_named("lightning")
+
+    def assert_stale_copies_are_named(self, framework):
+        _, warnings = self.join(with_callback_copies, framework)
+        self.assertEqual(["module", "by_name", "library"], re.findall(r"Copies\.(\w+) is a copy of the weights.*ema=", warnings))
+
+    @needs("transformers", "accelerate")
+    def test_a_trainer_whose_checkpoint_has_vanished_takes_the_model_of_the_run(self):
+        self.assertLess(self.join(with_vanished_checkpoint, "trainer"), 0.1)
+
+    @needs("transformers", "accelerate")
+    def test_a_trainer_whose_checkpoint_vanishes_while_it_loads_takes_the_model_of_the_run(self):
+        self.assertLess(self.join(with_rotation_during_load), 0.1)
+        self.assertIn("continues from the run's model instead", (self.folder / "output1").read_text())
+
+    @needs("lightning")
+    def test_a_lightning_trainer_whose_checkpoint_has_vanished_takes_the_model_of_the_run(self):
+        self.assertLess(self.join(with_vanished_checkpoint, "lightning"), 0.1)
+
+    @needs("transformers", "accelerate", "lightning")
+    def test_a_wrong_path_does_not_start_the_run_from_the_beginning(self):
+        for error in self.team(2).run(with_wrong_path, "trainer", "lightning"):
+            self.assertRegex(error, "checkpoint-10 does not exist.*Check the path")
 
     @needs("transformers", "accelerate")
     def test_a_start_hook_that_initializes_the_weights_does_not_erase_those_of_the_run(self):
@@ -281,16 +318,93 @@ def with_copies(me):
     net = Plain(me)
     nn.init.zeros_(net.bias)
     average, reference, shadow = copy.deepcopy(net), copy.deepcopy(net), {name: one.clone() for name, one in net.state_dict().items()}
+    declared = copy.deepcopy(net)
     optimizer = torch.optim.SGD([{"params": net.parameters(), "d": 1.0 if me.rank else 7.0}], RATE)
-    for batch in itertools.islice(dpwa.join(net, optimizer, DataLoader(replaced.DATA, 8), epochs=9), 2 if me.rank else None):
+    for batch in itertools.islice(dpwa.join(net, optimizer, DataLoader(replaced.DATA, 8), epochs=9, ema=declared), 2 if me.rank else None):
         optimizer.zero_grad()
         net(**batch)["loss"].backward()
         optimizer.step()
         for name, weight in net.state_dict().items():
+            declared.state_dict()[name].lerp_(weight, 0.2)
             average.state_dict()[name].lerp_(weight, 0.001)
             shadow[name] = 0.999 * shadow[name] + 0.001 * weight
-    errors = [float((one - 1).abs().mean()) for one in (*average.state_dict().values(), *shadow.values())]
-    return errors, replaced.error_of(reference), optimizer.param_groups[0]["d"]
+    errors = [float((one - 1).abs().mean()) for one in (*average.state_dict().values(), *shadow.values(), reference.weight)]
+    return replaced.error_of(declared), errors, optimizer.param_groups[0]["d"]
+
+
+def train_in(framework, net, attributes=None, checkpoint=None):
+    """Trains until a joiner reports, with a callback that has some attributes."""
+    import lightning as L
+    from transformers import TrainerCallback
+
+    from dpwa.lightning import DpwaStrategy
+
+    copies = type("Copies", (TrainerCallback if framework == "trainer" else L.Callback,), {})()
+    vars(copies).update(attributes or {})
+    with contextlib.suppress(Reported):
+        if framework == "trainer":
+            plain_trainer(net, copies).train(checkpoint)
+        else:
+            trainer = L.Trainer(strategy=DpwaStrategy(), accelerator="cpu", max_epochs=1, callbacks=[copies])
+            trainer.fit(lightning_module(net), DataLoader(replaced.DATA, 8), ckpt_path=checkpoint)
+
+
+def plain_trainer(net, *callbacks):
+    from transformers import Trainer, TrainingArguments
+
+    from dpwa.transformers import prepare_trainer
+
+    args = TrainingArguments("out", use_cpu=True, report_to="none", optim="sgd", learning_rate=RATE, max_grad_norm=0, save_steps=2)
+    return prepare_trainer(Trainer(net, args, train_dataset=replaced.DATA, callbacks=[*callbacks]))
+
+
+def lightning_module(net):
+    import lightning as L
+
+    module = type("Module", (L.LightningModule,), dict(training_step=lambda _, batch: net(**batch),
+                                                       configure_optimizers=lambda _: torch.optim.SGD(net.parameters(), RATE)))()
+    module.net = net
+    return module
+
+
+@heard
+def with_callback_copies(me, framework):
+    dpwa.init()
+    net = Plain(me)
+    train_in(framework, net, dict(module=copy.deepcopy(net), by_name=copy.deepcopy(net.state_dict()),
+                                  library=types.SimpleNamespace(shadow_params=[one.detach().clone() for one in net.parameters()]),
+                                  model=net, views=net.state_dict(), teacher=nn.Linear(8, 8), zeros=torch.zeros(8)))
+
+
+def with_vanished_checkpoint(me, framework):
+    dpwa.init()
+    net = Plain(me)
+    train_in(framework, net, checkpoint="out/checkpoint-1" if me.rank else None)
+    return replaced.error_of(net)
+
+
+def with_rotation_during_load(me):
+    dpwa.init()
+    net = Plain(me)
+    trainer = plain_trainer(net)
+    create_optimizer = trainer.create_optimizer  # the Trainer calls it between the weights and the optimizer's state
+
+    def rotate(*arguments):
+        shutil.rmtree("out/checkpoint-2", ignore_errors=True)
+        return create_optimizer(*arguments)
+
+    trainer.create_optimizer = rotate
+    with contextlib.suppress(Reported):
+        trainer.train("out/checkpoint-2" if me.rank else None)
+    return replaced.error_of(net)
+
+
+def with_wrong_path(me, framework):
+    dpwa.init()
+    try:
+        train_in(framework, Plain(me), checkpoint="typo/checkpoint-10")
+    except dpwa.ConfigurationError as error:
+        return str(error)
 
 
 def with_start_hook(me, action):
@@ -322,9 +436,7 @@ def with_callback_state(me):
 
     state, net = {} if me.rank else STATE, Plain(me)
     stateful = type("Stateful", (L.Callback,), dict(state_dict=lambda _: state, load_state_dict=lambda _, saved: state.update(saved)))
-    module = type("Module", (L.LightningModule,), dict(training_step=lambda _, batch: net(**batch),
-                                                       configure_optimizers=lambda _: torch.optim.SGD(net.parameters(), RATE)))()
-    module.net = net
+    module = lightning_module(net)
     try:
         L.Trainer(strategy=DpwaStrategy(), accelerator="cpu", max_epochs=1, callbacks=[stateful()]).fit(module, DataLoader(replaced.DATA, 8))
     except Reported:

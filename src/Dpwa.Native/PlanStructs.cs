@@ -87,11 +87,15 @@ internal struct NativeStep
     public ScalingMode ScalingMode;
     public OptimizerScale Scale;
     public NativePosition Position;
+    public int HasTracker;
+    public int StandsIn;
 
     public void Set(Worker worker, bool continues)
     {
         Continues = continues ? 1 : 0;
-        IsMain = worker.Parts.Heartbeats.View.IsMain ? 1 : 0;
+        worker.Parts.Watch.Role.HasTracker = HasTracker != 0;
+        IsMain = worker.Parts.Watch.Role.IsMain ? 1 : 0;
+        StandsIn = worker.Parts.Watch.Role.IsTemporary ? 1 : 0;
         HasSchedules = worker.Entry.HasSchedules ? 1 : 0;
         RelativeSize = worker.Parts.Heartbeats.View.RelativeSize;
         Scale = worker.Loop.Scale(Optimizer, ScalingMode);

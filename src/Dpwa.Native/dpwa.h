@@ -273,6 +273,8 @@ typedef struct dpwa_step_state {
   int32_t scaling_mode; /* set by you: a dpwa_scaling_mode */
   dpwa_scale scale;
   dpwa_position position; /* before the next step is counted */
+  int32_t has_tracker;  /* set by you: 1 if the main process logs to an experiment tracker, so that it should rarely change */
+  int32_t stands_in;    /* 1: this is the main process although a lower rank is only late or busy */
 } dpwa_step_state;
 
 typedef struct dpwa_batch {

@@ -24,9 +24,6 @@ HASHED = 4096
 # The number of gradients that are hashed if no input is seen. Some may be zero, because layers are often initialized to zero.
 HASHED_GRADIENTS = 32
 
-# torch.compile must not trace the hook. Before PyTorch 2.3, the function has another name.
-_is_compiling = getattr(torch.compiler, "is_compiling", None) or torch._utils.is_compiling
-
 
 class Comparison:
     """Gives the engine the hashes by which the workers compare their batches, their data and their frozen tensors."""
@@ -113,7 +110,7 @@ class FirstBatches:
             self._hooks.pop().remove()
 
     def _forward(self, model: torch.nn.Module, arguments: Any, options: Any) -> None:
-        if not (_is_compiling() or self._has_loader) and model.training and torch.is_grad_enabled():
+        if not (torch.compiler.is_compiling() or self._has_loader) and model.training and torch.is_grad_enabled():
             self._add((arguments, options))
 
     def _report_gradients(self, report: Callable[[int], None]) -> None:

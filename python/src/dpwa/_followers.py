@@ -1,119 +1,58 @@
-"""State that follows the weights, and would keep the old ones after a worker has received the run's."""
+"""State that follows the weights, and would keep the old ones after a worker has received the run's.
+
+Dpwa writes only to what the program has declared: the model, its optimizers, and the moving averages in ``ema=``.
+"""
 from __future__ import annotations
 
-import contextlib
-import difflib
-import gc
 import logging
-import math
-from collections import OrderedDict
-from collections.abc import Iterator, Sequence
-from typing import Any, NamedTuple
+from collections.abc import Iterable, Iterator, Sequence
 
 import torch
 
 from ._native.abi import STALE_AVERAGES
 from ._native.engine import LOGGER, tell
-from .adapters._changes import sample_of
-from .adapters.pytorch import SEARCH_EVERY, DpwaPyTorchAdapter
+from .adapters._averages import INNER
+from .adapters.pytorch import DpwaPyTorchAdapter
 from .data._hashes import summary_of_tensor
 
 # The keys under which schedule-free optimizers and Lookahead keep the weights that they pull the model towards.
 OPTIMIZER_COPIES = ("z", "slow_buffer", "lookahead_slow_buff")
 
-PLAIN = (torch.Tensor, torch.nn.Parameter)
 
-# A list with more items is a dataset, and no copy of a model.
-MAX_TENSORS = 20_000
+def enter_run(worker: DpwaPyTorchAdapter, optimizers: Sequence[torch.optim.Optimizer], callbacks: Iterable[object]) -> None:
+    """Lets the engine enter the run. If that replaces the weights, it restarts their declared copies, and warns of the others."""
+    undeclared = _find_undeclared_copies(worker, callbacks)
+    received = worker._ask("enter")
+    if not received:
+        return
 
-
-class Copy(NamedTuple):
-    """A module, list or dictionary with the old weights. An update may replace its tensors, so they are known by their places."""
-
-    owner: Any
-    size: int
-    places: list[tuple[int, torch.Tensor]]  #: the index of each tensor, and the weight that it copies
-    sample: Any  #: exact elements of the first of them
-    key: Any  #: its rounded elements
-
-    def pairs(self) -> list[tuple[torch.Tensor, torch.Tensor]]:
-        tensors = _tensors_of(self.owner)
-        return [(tensors[place], weight) for place, weight in self.places]
+    _restart(list(_copies_in(optimizers)), "The optimizer's copy of the weights")
+    if received == STALE_AVERAGES:
+        _restart_averages(worker)
+    for name, pairs in undeclared.items():
+        if any(_sample(copy) != _sample(weight) for copy, weight in pairs):
+            LOGGER.warning("%s is a copy of the weights that this worker had before it received the run's. If it is a moving average, it "
+                           "is now stale: create it in on_train_begin or on_train_start, or pass it to Dpwa as ema=. A reference model "
+                           "needs no change.", name)
 
 
-class Followers:
-    """Restarts moving averages from the received weights.
-
-    A script need not declare its average, so this class searches the process for copies of the old weights. It restarts only
-    those that begin to drift, because a teacher or a reference model must stay as it is.
-    """
-
-    def __init__(self, worker: DpwaPyTorchAdapter) -> None:
-        self.copies: list[Copy] = []
-        self._worker = worker
-
-    def enter(self, optimizers: Sequence[torch.optim.Optimizer]) -> None:
-        """Lets the engine enter the run, which may replace the weights."""
-        worker, tensors = self._worker, self._worker._tensors()
-        trained = {id(tensors.get(name)) for name in worker._names if name not in worker._averages.names}
-        weights = [one for one in _tensors_of(worker._net) if id(one) in trained]
-        keys = [_key(one) for one in weights]
-        if not (received := worker._ask("enter")):
-            return
-        stale = [(state[key], weight) for one in optimizers for weight, state in one.state.items() if isinstance(state, dict)
-                 for key in OPTIMIZER_COPIES if torch.is_tensor(state.get(key)) and state[key].shape == weight.shape]
-        _restart(stale, "The optimizer's copy of the weights")
-        if received == STALE_AVERAGES:
-            sources = worker._averages.sources
-            _restart([(tensors[average], tensors[weight]) for average, weight in sources.items() if weight in tensors],
-                     "The relay's moving average is out of date, so it")
-            if worker._averages.names - sources.keys():
-                LOGGER.warning("The relay's moving average is out of date, and stays so because it matches no single trained submodule.")
-        self.copies += _find_copies(weights, keys, seen={id(tensors.get(name)) for name in worker._names})
-
-    def stepped(self, steps: int) -> None:
-        # A check waits for the device.
-        if steps & (steps - 1) == 0 or steps % SEARCH_EVERY == 0:
-            self.copies = [one for one in self.copies if _watch(one)]
-
-    def end(self, is_rerun: bool) -> None:
-        """In a rerun, no step shows which copy is an average. One that stayed untrained could overwrite the saved model."""
-        self.stepped(0)
-        if self.copies and is_rerun:
-            _restart([pair for copy in self.copies for pair in copy.pairs()], "Each copy of the initial weights")
-            LOGGER.warning("This worker has taken no step, so it cannot tell a moving average from a reference model. Both now have the "
-                           "final weights, so do not compare with such a copy, or reset the model from it.")
-        self.copies = []
+def _copies_in(optimizers: Sequence[torch.optim.Optimizer]) -> Iterator[tuple[torch.Tensor, torch.Tensor]]:
+    for optimizer in optimizers:
+        for weight, state in optimizer.state.items():
+            if not isinstance(state, dict):
+                continue
+            for copy in map(state.get, OPTIMIZER_COPIES):
+                if isinstance(copy, torch.Tensor) and copy.shape == weight.shape:
+                    yield copy, weight
 
 
-def _find_copies(weights: list[torch.Tensor], keys: list[Any], seen: set[int]) -> Iterator[Copy]:
-    """Aligns each collection of tensors with the old weights' ``keys``, because constant tensors, such as zeros, all look alike."""
-    shapes, known = {one.shape for one in weights}, set(keys) - {None}
-    for owner, tensors in sorted(_collections(), key=lambda found: -len(found[1])):
-        equal = [(place, key) for place, one in enumerate(tensors)
-                 if id(one) not in seen and not one.is_nested and one.shape in shapes and (key := _key(one)) in known]
-        seen.update(map(id, tensors))
-        blocks = difflib.SequenceMatcher(None, [key for _, key in equal], keys, autojunk=False).get_matching_blocks() if equal else []
-        places = [(equal[own + i][0], weights[old + i]) for own, old, size in blocks if any(map(_varies, keys[old:old + size]))
-                  for i in range(size)]
-        # The weight that the run has moved most shows a drift first. Many averages copy their buffers instead.
-        places.sort(key=lambda pair: -pair[1].requires_grad * _distance(tensors[pair[0]], _key(pair[1])))
-        if places and _key(first := tensors[places[0][0]]) != _key(places[0][1]):
-            yield Copy(owner, len(tensors), places, sample_of(first), _key(first))
-
-
-def _watch(copy: Copy) -> bool:
-    """Restarts a copy that has drifted. Returns whether it is unchanged, and so must be watched on."""
-    tensors, (place, weight) = _tensors_of(copy.owner), copy.places[0]
-    if len(tensors) != copy.size or any(tensors[own].shape != one.shape for own, one in copy.places):
-        return False
-    first, now = tensors[place], sample_of(tensors[place])
-    if not now or now[0] != copy.sample[0] or now == copy.sample:
-        return now == copy.sample
-    # A copy that has jumped to the present weights, as for the best model so far, needs no help.
-    if first.grad is None and _distance(first, copy.key) < _distance(first, _key(weight)):
-        _restart(copy.pairs(), "A moving average of the program")
-    return False
+def _restart_averages(worker: DpwaPyTorchAdapter) -> None:
+    tensors = worker._tensors()
+    sources = worker._averages.sources
+    pairs = [(tensors[average], tensors[weight]) for average, weight in sources.items() if weight in tensors]
+    _restart(pairs, "The relay's moving average is out of date, so it")
+    if worker._averages.names - sources.keys():
+        LOGGER.warning("The relay's moving average is out of date, and stays so because it matches no single trained submodule.")
 
 
 @torch.no_grad()
@@ -124,31 +63,49 @@ def _restart(pairs: list[tuple[torch.Tensor, torch.Tensor]], subject: str) -> No
         tell(logging.INFO, "%s begins again from the weights that this worker has received.", subject)
 
 
-def _collections() -> Iterator[tuple[Any, list[torch.Tensor]]]:
-    for one in gc.get_objects():
-        kind = type(one)  # isinstance would run the code of proxies
-        is_module = issubclass(kind, torch.nn.Module)
-        if is_module or (kind in (list, dict, OrderedDict) and 0 < len(one) < MAX_TENSORS):
-            with contextlib.suppress(Exception):  # the object may be half built, or in use by another thread
-                if (is_module or type(one[0] if kind is list else next(iter(one.values()))) in PLAIN) and (tensors := _tensors_of(one)):
-                    yield one, tensors
+def _find_undeclared_copies(worker: DpwaPyTorchAdapter, callbacks: Iterable[object]) -> dict[str, list[tuple[torch.Tensor, torch.Tensor]]]:
+    """Returns the attributes of the callbacks that hold copies of trained weights, each with its pairs of a copy and a weight."""
+    declared = worker._tensors().values()
+    known = {id(tensor) for tensor in declared}
+    trained = [tensor for tensor in declared if tensor.requires_grad]
+    shapes = {weight.shape for weight in trained}
+    candidates = [(name, tensor) for name, tensor in _tensors_of(callbacks) if id(tensor) not in known and tensor.shape in shapes]
+    if not candidates:
+        return {}
+
+    weights = {sample: weight for weight in trained if (sample := _sample(weight))}
+    copies: dict[str, list[tuple[torch.Tensor, torch.Tensor]]] = {}
+    for name, tensor in candidates:
+        sample = _sample(tensor)
+        if sample in weights:
+            copies.setdefault(name, []).append((tensor, weights[sample]))
+    return copies
 
 
-def _tensors_of(owner: Any) -> list[torch.Tensor]:
-    """Returns the tensors of a collection. Those of a module have the order of its ``state_dict()``."""
-    if isinstance(owner, torch.nn.Module):
-        owner = [one for part in owner.modules() for one in (*part._parameters.values(), *part._buffers.values())]
-    return [one for one in (owner.values() if isinstance(owner, dict) else owner) if type(one) in PLAIN]
+def _tensors_of(callbacks: Iterable[object]) -> Iterator[tuple[str, torch.Tensor]]:
+    for callback in callbacks:
+        for attribute, value in getattr(callback, "__dict__", {}).items():
+            for item in _items_of(value):
+                if isinstance(item, torch.Tensor) and not item.is_nested and not torch.nn.parameter.is_lazy(item):
+                    yield f"{type(callback).__name__}.{attribute}", item
 
 
-def _distance(tensor: torch.Tensor, key: Any) -> float:
-    return math.dist(_key(tensor)[1], key[1])
+def _items_of(value: object) -> Iterable[object]:
+    """Looks into a module, a container, or the EMA object of a library."""
+    if isinstance(value, torch.nn.Module):
+        return value.parameters()
+    if isinstance(value, dict):
+        return list(dict.values(value))
+    if isinstance(value, (list, tuple)):
+        return value
+    attributes = getattr(value, "__dict__", {})
+    for name in ("shadow_params", "shadow", *INNER):
+        if isinstance(attributes.get(name), (torch.nn.Module, dict, list)):
+            return _items_of(attributes[name])
+    return [value]
 
 
-def _key(tensor: torch.Tensor) -> Any:
-    summary = summary_of_tensor(tensor) if tensor.is_floating_point() else None
-    return summary and (summary[0], tuple(summary[1]))
-
-
-def _varies(key: Any) -> bool:
-    return len(set(key[1])) > 1
+def _sample(tensor: torch.Tensor) -> tuple[object, ...]:
+    """Returns the shape and some rounded elements. It is empty for a constant tensor, because all zeros look alike."""
+    shape, values = summary_of_tensor(tensor) or ((), [])
+    return (shape, *values) if len(set(values)) > 1 else ()

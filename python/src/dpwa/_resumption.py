@@ -162,6 +162,11 @@ def saved_split(optimizer: torch.optim.Optimizer) -> int:
     return (_parse(optimizer.param_groups[0].get(KEY)) or {}).get("split", 1)
 
 
+def saved_data(optimizer: torch.optim.Optimizer) -> int | None:
+    """Returns the ``dpwa_data`` value in a checkpoint that the optimizer has loaded."""
+    return (_parse(optimizer.param_groups[0].get(KEY)) or {}).get("data")
+
+
 def _parse(entry: object) -> dict[str, Any] | None:
     return json.loads(entry) if entry and isinstance(entry, str) else None
 

@@ -23,7 +23,7 @@ def init(token: str | None = None, *, invite: int | None = None, address: str | 
          island: bool | None = None) -> WorkerInfo:
     """Sets up this process as a worker. Use it in place of ``torch.distributed.init_process_group()``.
 
-    Call it after your imports and before you create a model, ``TrainingArguments`` or an ``Accelerator``. Calling it
+    Call it before you create a model, ``TrainingArguments`` or an ``Accelerator``. Calling it
     again has no further effect. It does three things:
 
     - It removes the variables of ``torchrun`` and ``mpirun`` (``RANK``, ``WORLD_SIZE`` and so on) from ``os.environ``.

@@ -14,7 +14,8 @@ import torch
 
 from . import launch
 from ._checks import Comparison
-from ._followers import Followers
+from ._followers import enter_run
+from ._frameworks import tell_of_untested_versions
 from ._native.abi import FULL_SCALING, LIMITED_SCALING, MANUAL_SCALING, SCHEDULES, StepState
 from ._native.engine import LOGGER
 from ._native.signals import TerminationWatch
@@ -101,7 +102,7 @@ class Training:
             Schedulers, logs and checkpoints still see your values. Default: ``True``, unless you pass ``divide_data=False``.
         ema (list | None): Moving averages of the weights, which the final merge averages together with the model. Each
             is a module or an object with a ``shadow_params`` list. Pass the same ones in all workers. An average that
-            you do not pass stays local, so only one worker needs to keep it. Dpwa repeats a call of ``update()``,
+            you do not pass is never changed, and so is stale in a worker that joins late. Dpwa repeats a call of ``update()``,
             ``update_parameters()`` or ``step()`` for each step of the recipe that has passed.
         name: The name of this worker in the configuration. Default: taken from the launcher's environment variables.
         config_file: The path of the configuration file. Default: ``$DPWA_CONFIG``, or else ``dpwa.yaml``. Without a
@@ -122,7 +123,7 @@ class Training:
 
     Raises:
         TypeError: If a scheduler's interval is unclear, or a scheduler or moving average is not supported.
-        RuntimeError: If a process group exists that is not an island, or PyTorch is older than 2.1.
+        RuntimeError: If a process group exists that is not an island, or PyTorch is too old.
         ConfigurationError: If the configuration or a pattern is invalid.
 
     Example::
@@ -147,9 +148,10 @@ class Training:
         common_seed.end()
         self._models = _listed(model)
         self._optimizers = optimizers = [_unwrap(one) for one in _listed(optimizer)]
-        if not hasattr(optimizers[-1], "register_state_dict_post_hook"):
-            raise RuntimeError("dpwa.Training and dpwa.join require PyTorch 2.1 or later. With an older version, use "
+        if not hasattr(getattr(torch, "compiler", None), "is_compiling"):
+            raise RuntimeError(f"PyTorch {torch.__version__} is too old for dpwa.Training and dpwa.join. Install 2.6 or later, or use "
                                "DpwaPyTorchAdapter.")
+        tell_of_untested_versions()
         self.rank, self.world_size, _ = info = identity.worker_info(name, config_file)
         self.loss: Any = None
         self.tokens = 0
@@ -182,7 +184,7 @@ class Training:
             raise
         self._resumption = Resumption(self.worker, optimizers[-1], feed, self._position, self._schedules, self.world_size, steps_done)
         self._comparison = Comparison(self.worker, feed, self._models if self.world_size > 1 else [])
-        self._followers = Followers(self.worker)
+        self._callbacks: Sequence[object] = ()  #: those of a framework, which may hold copies of the weights
         self._steps = Steps(optimizers, feed, self._end_step)
         self._is_scaled = not feed.is_own if scale_lr is None else scale_lr
         self._rates = StepRates(optimizers, scale_lr is None or scale_lr, self._before_step, self._after_step)
@@ -384,7 +386,7 @@ class Training:
             return
         if not is_described:
             self._comparison.describe(self._optimizers)
-        self._followers.enter(self._optimizers)
+        enter_run(self.worker, self._optimizers, self._callbacks)
         self._has_entered = True
 
     def _begin(self, will_train: bool) -> None:
@@ -433,7 +435,6 @@ class Training:
 
     def _end_step(self) -> None:
         self._comparison.stepped()
-        self._followers.stepped(self.steps_taken)
         self._position.clock_before = self._position.clock
         tokens, self.tokens = self.tokens, 0
         step = self._step(self.loss, *self._feed.end_step(), int(tokens))
@@ -499,7 +500,6 @@ class Training:
     def _leave(self, outcome: str) -> None:
         self._resumption.end(outcome)
         self._steps.discard()
-        self._followers.end(is_rerun=not self.steps_taken and outcome != "left" and self.is_main_worker)
         self._feed.end()
         self._comparison.end()
         if self.worker._termination:

@@ -25,6 +25,9 @@ OUTCOMES = ("averaged", "skipped", "no_peer", "timed_out", "rejected", "in_progr
 # Workers whose run has ended. They stay open so that they can still save, until a new worker needs the port.
 _lingering: weakref.WeakSet[Worker] = weakref.WeakSet()
 
+# The workers that are open, including those above.
+_opened: weakref.WeakSet[Worker] = weakref.WeakSet()
+
 T = TypeVar("T", bound="Worker")
 
 
@@ -119,6 +122,7 @@ class Worker:
         self._frozen_names = [t.name for t, use in zip(tensors, uses) if use == abi.FROZEN]
         self._result = abi.Result()
         self._step_state = abi.StepState()
+        _opened.add(self)
 
     @property
     def _engine(self) -> ctypes.CDLL:
@@ -303,6 +307,7 @@ class Worker:
         The worker that has saved first waits until its peers have the result of the run.
         """
         _lingering.discard(self)
+        _opened.discard(self)
         # A signal handler may call this during a call to the engine, which must return first.
         self._is_closing = self._callback.is_running or (self._method is not None and self._caller == threading.get_ident())
         if not self._is_closing:
@@ -480,6 +485,10 @@ def _number(loss: Any) -> float:
         return math.nan
     # PyTorch warns if a loss that still belongs to the graph is converted.
     return float(loss.detach() if hasattr(loss, "detach") else loss)
+
+
+def has_training_worker() -> bool:
+    return bool(_opened - _lingering)
 
 
 def close_finished() -> None:

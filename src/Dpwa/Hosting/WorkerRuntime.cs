@@ -146,7 +146,7 @@ internal sealed class WorkerRuntime
             RunLoss = Parts.Loop.RecentLoss,
             Samples = Parts.Loop.Samples is null ? null : Parts.Loop.OwnSamples,
             RunSamples = Parts.Loop.Samples,
-            IsMain = Parts.Heartbeats.View.IsMain,
+            IsMain = Parts.Watch.Role.IsMain,
         };
         return StepHistory.Complete(status, after);
     }

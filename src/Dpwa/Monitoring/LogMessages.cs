@@ -418,6 +418,13 @@ internal static partial class LogMessages
     public static partial void StandsInAsMain(this ILogger logger);
 
     [LoggerMessage(
+        230,
+        LogLevel.Information,
+        "The main process is late or busy. So that the tracker gets only one run, this worker writes no checkpoints and logs unless that "
+        + "lasts for {Seconds:0} s (outage_timeout_ms).")]
+    public static partial void LeavesRoleToLowerRank(this ILogger logger, double seconds);
+
+    [LoggerMessage(
         146,
         LogLevel.Information,
         "This worker has not reached a peer yet, so it trains alone for now. This is normal while the other workers are starting.")]

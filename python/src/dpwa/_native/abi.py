@@ -138,7 +138,7 @@ class Position(Structure):
 class StepState(Structure):
     _fields_ = [("consumed", c_int32), ("counted", c_int32), ("continues", c_int32), ("is_main", c_int32), ("has_messages", c_int32),
                 ("has_schedules", c_int32), ("loss", c_double), ("tokens", c_int64), ("relative_size", c_double), ("optimizer", c_int32),
-                ("scaling_mode", c_int32), ("scale", Scale), ("position", Position)]
+                ("scaling_mode", c_int32), ("scale", Scale), ("position", Position), ("has_tracker", c_int32), ("stands_in", c_int32)]
 
 
 class Batch(Structure):

@@ -46,6 +46,7 @@ _withheld: set[str] = set()
 class ConfigurationError(ValueError):
     """Raised when the configuration, a token, or an ``include`` or ``exclude`` pattern is invalid.
 
+    It is also raised if the program cannot join its run, as with a missing checkpoint or an incompatible version of a framework.
     The message has one line for each problem.
     """
 

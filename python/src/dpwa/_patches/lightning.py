@@ -6,7 +6,13 @@ from typing import Any
 
 from .._process import identity
 from . import ranks
+from .joining import require_joined
 from .members import wrap
+
+REMEDY = """Create it with Dpwa's strategy:
+
+    from dpwa.lightning import DpwaStrategy
+    trainer = Trainer(..., strategy=DpwaStrategy())"""
 
 
 def patch(module: Any) -> None:
@@ -22,6 +28,13 @@ def patch(module: Any) -> None:
 
 def patch_trainer(module: Any) -> None:
     ranks.patch(module.Trainer, "global_rank", "local_rank")
+    wrap(module.Strategy, "on_train_batch_start", _on_train_batch_start)
+
+
+def _on_train_batch_start(call: Any, *arguments: object, **options: object) -> None:
+    """``DpwaStrategy`` overrides this hook, so only another strategy gets here."""
+    require_joined(REMEDY)
+    call(*arguments, **options)
 
 
 def _save(save: Any, fabric: Any, path: Any, *args: Any, **kwargs: Any) -> None:

@@ -44,6 +44,10 @@ def enter(token: str | None, invite: int | None, address: str | None, run: str |
         os.environ[variable] = value
 
 
+def has_entered() -> bool:
+    return _holder != 0
+
+
 def _release() -> None:
     if _holder == os.getpid():
         engine.load().dpwa_release_rank()

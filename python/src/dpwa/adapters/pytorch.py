@@ -10,6 +10,7 @@ from typing import Any
 
 import torch
 
+from .._frameworks import require_members
 from .._native.abi import BUFFER, FOREIGN, MOVING_AVERAGE, OK, PARAMETER, STATE, Memory, StepState
 from .._native.engine import LOGGER
 from .._native.library import ModelTensor
@@ -88,7 +89,9 @@ class DpwaPyTorchAdapter(Worker):
                  include_frozen: bool = False, same_start: bool = False, ema: Sequence[Any] = (),
                  optimizer: torch.optim.Optimizer | Sequence[torch.optim.Optimizer] | None = None,
                  method: str | OneWayMethod | None = None) -> None:
+        require_members(torch, torch.nn.Module(), optimizer)
         self._net = as_module(net)
+        require_members(*self._net.modules(), *self._net.parameters())
         self._steps = 0
         self._seen: list[tuple[str, int, bool, torch.Size]] = []
         #: the exchanged tensors that were in the model at the last scan

@@ -133,13 +133,21 @@ class Feed:
     def _reads(self) -> bool:
         return not self._is_dispatched or self._island.rank == 0
 
+    def will_draw(self, world_size: int, saved_data: int | None, needs_position: bool) -> bool:
+        """Returns whether the engine will choose the samples. A stream ``needs_position`` to resume, or to find the end of an epoch."""
+        if self._share is None:
+            return False
+        if self._has_own_data:
+            return world_size > 1 and self.epochs is not None
+        if max(world_size, self._island.size, self.workers_per_step) > 1:
+            return True
+        # A single worker uses its loader unchanged, unless it needs the ledger.
+        return saved_data == DIVIDED or (self._stream is not None and needs_position)
+
     def create_plan(self, steps: int | None, world_size: int, saved_data: int | None, is_resumed: bool) -> Plan:
         """Returns the plan for ``steps`` global steps. ``saved_data`` is the ``dpwa_data`` value in the checkpoint."""
         share, epochs, inner = self._share, self.epochs, innermost(self.loader)
-        # A single worker uses its loader unchanged, unless it needs the ledger to resume or to find the end of an epoch.
-        needs_ledger = saved_data == DIVIDED or (self._stream is not None and (is_resumed or steps is None))
-        is_common = world_size > 1 or self._island.size > 1 or self.workers_per_step > 1 or needs_ledger
-        self.draws = share is not None and (world_size > 1 and epochs is not None if self._has_own_data else is_common)
+        self.draws = self.will_draw(world_size, saved_data, needs_position=is_resumed or steps is None)
         size = self.batch_size()
         data = OWN_DATA if self._has_own_data and epochs is not None else COUNTED if not self.draws else STREAM if self._stream else DIVIDED
         unit, length = (STEPS, steps or 0) if epochs is None else (EPOCHS, epochs)

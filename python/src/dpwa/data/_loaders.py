@@ -7,12 +7,13 @@ from collections.abc import Iterator
 from typing import Any
 
 import torch
-from torch.utils.data import BatchSampler, DataLoader, IterableDataset, _DatasetKind
+from torch.utils.data import BatchSampler, DataLoader, Dataset, IterableDataset
 
+from .._frameworks import require_members
 from .._native.engine import LOGGER, tell
 from .._process.identity import WorkerInfo
 from ..islands._group import Island, current_island
-from ._orders import ComputedOrder, Order, SamplerOrder
+from ._orders import ComputedOrder, Order, SamplerOrder, layers_of
 from ._ranks import replace, sizes_of, undivided
 from ._share import Batching, Share
 from ._streams import GROUP, Items, StreamOrder
@@ -48,6 +49,7 @@ def divide(loader: Any, info: WorkerInfo, *, divide_data: bool | None = None, se
     island, loader = current_island(), getattr(loader, "__dict__", {}).get("_dpwa_whole", loader)
     if island.size > 1 and divide_data is False:
         return loader  # the script shards the worker's own dataset among its ranks
+    _require_members_of(loader)
     if problem := _problem_of(loader):
         if info.world_size > 1 and divide_data is not False:
             raise TypeError(f"Cannot shard this {type(loader).__name__} among the workers, because {problem}. {ADVICE}")
@@ -91,7 +93,8 @@ def install(loader: Any) -> None:
     parts = vars(inner)
     parts[_sampler_name(inner)] = share
     if isinstance(inner.dataset, IterableDataset):
-        parts.update(dataset=Items(inner.dataset), _dataset_kind=_DatasetKind.Map, num_workers=0, prefetch_factor=None,
+        map_style = DataLoader(Dataset())._dataset_kind
+        parts.update(dataset=Items(inner.dataset), _dataset_kind=map_style, num_workers=0, prefetch_factor=None,
                      persistent_workers=False, timeout=0)
 
 
@@ -121,6 +124,14 @@ def processes_of(loader: DataLoader) -> dict[str, Any] | None:
     """Returns the arguments with which another loader gets the same worker processes, or ``None`` if it has none."""
     names = "num_workers", "worker_init_fn", "multiprocessing_context", "timeout"
     return {name: getattr(loader, name) for name in names} if loader.num_workers else None
+
+
+def _require_members_of(loader: object) -> None:
+    require_members(loader)
+    inner = innermost(loader)
+    if isinstance(inner, DataLoader):
+        unwrapped = getattr(inner.dataset, "__dict__", {}).get("dataset")  # accelerate wraps a stream
+        require_members(*layers_of(inner), inner.dataset, unwrapped)
 
 
 def _limit_prefetching(loader: DataLoader) -> None:

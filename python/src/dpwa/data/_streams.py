@@ -10,7 +10,6 @@ from collections.abc import Iterator, MutableMapping
 from typing import Any, NamedTuple
 
 import torch
-from torch.utils._pytree import tree_map
 from torch.utils.data import DataLoader
 
 from .._process.randomness import Generators
@@ -225,6 +224,7 @@ class Shard:
             return iter(stream)
         # Each tensor from another process holds a file descriptor, and many items are kept.
         groups = DataLoader(stream, GROUP, collate_fn=list, **self._processes)
+        tree_map = torch.utils._pytree.tree_map
         return (tree_map(lambda part: part.clone() if isinstance(part, torch.Tensor) else part, item) for group in groups for item in group)
 
     def _marking(self, items: Iterator[Any], epoch: int, start: int) -> Iterator[Any]:

@@ -12,7 +12,7 @@ from typing import Any
 
 from .. import launch
 from .._native.engine import tell
-from .._patches import patch_frameworks
+from .._patches import patch_module
 from .._patches.members import wrap
 from .._process import identity
 from .._process.options import options
@@ -24,7 +24,7 @@ OWN_USE = ("dpwa.transformers", "dpwa.lightning", "dpwa.adapters.pytorch", "dpwa
 def patch(module: Any) -> None:
     """Patches a module of a framework, directly after its import."""
     name = module.__name__
-    patch_frameworks(name)
+    patch_module(name)
     if name == "transformers.training_args":
         wrap(module.TrainingArguments, "__post_init__", _create_arguments)
     elif name == "transformers.trainer":
@@ -44,7 +44,7 @@ def _create_trainer(initialize: Any, trainer: Any, *args: Any, **kwargs: Any) ->
     if _applies():
         from .transformers import prepare_trainer
 
-        prepare_trainer(trainer, **options())._session.stands_by = True
+        prepare_trainer(trainer, **options())._dpwa_worker.session.stands_by = True
 
 
 def _create_lightning_trainer(package: str, initialize: Any, trainer: Any, **given: Any) -> None:

@@ -13,14 +13,15 @@ import torch
 from torch.utils.data import SequentialSampler
 
 from .. import launch
+from .._frameworks import require_members
 from .._native.engine import LOGGER
-from .._patches import ranks, versions
+from .._patches import ranks
 from .._patches.members import replaced, wrapped
 from .._process import identity
 from ..data import length_of, share_of
 from ..schedules._follow import Pace
 from .counters import make_plain
-from .lightning_loops import USED, RunLoops, averages_of
+from .lightning_loops import RunLoops, averages_of
 from .lightning_ranks import AllRanks, OneProcess
 from .lightning_writer import LightningWriter, move_records
 from .session import Session
@@ -81,13 +82,14 @@ class DpwaStrategy:
 
     def __init__(self, strategy: Any = None, *, seed: int = 0, **options: Any) -> None:
         base = _base_for(strategy)
+        require_members(base)
         self._session = Session(**options)
         kinds: tuple[type, ...] = type(self), AllRanks if identity.is_island() else OneProcess, type(base)
         self.__class__ = _derived(*kinds)
         vars(self).update(vars(base))
         self.training: Any = None
         self._base: Any = super()
-        self._seed, self._launcher = seed, _Launcher(self)
+        self._seed = seed
         self._loops: Any = None
         self._state: str | None = None
         self._steps, self._limits = math.inf, (-1, -1)
@@ -101,6 +103,10 @@ class DpwaStrategy:
     def is_global_zero(self) -> bool:
         """Whether this process writes checkpoints; see :attr:`dpwa.Training.is_main`."""
         return self._session.is_main and self.global_rank == 0
+
+    @property
+    def launcher(self) -> _Launcher:
+        return _Launcher(self, self._base.launcher)
 
     def process_dataloader(self, dataloader: Any) -> Any:
         trainer = self.lightning_module.trainer
@@ -118,6 +124,7 @@ class DpwaStrategy:
         if trainer.state.fn != "fit":
             self._base.setup(trainer)
             return
+        require_members(*trainer.callbacks)  # by now, they include those of the module
         # A second fit() resumes an interrupted run. After a completed run, it trains for the increase in the limits.
         last, self.training, self._has_ended = self.training if trainer.global_step > 0 and not trainer.ckpt_path else None, None, False
         self._state = last._resumption.state() if last and not last.done else None
@@ -137,7 +144,7 @@ class DpwaStrategy:
         if training._position.has_plan and session.has_peers and not self.lr_scheduler_configs:
             training._schedules.watch([self.lightning_module, *trainer.callbacks])
         self._writer = LightningWriter(trainer, session)
-        session.begin(trainer.global_step - self._steps_before)
+        session.begin(trainer.global_step - self._steps_before, has_tracker=any(map(_is_tracker, trainer.loggers)))
         self._writer.begin()
         self._loops = RunLoops(trainer, session, self._steps_before, self._epochs_before)
         trainer.fit_loop.max_epochs, trainer.fit_loop.epoch_loop.max_steps = self._limits
@@ -208,6 +215,14 @@ class DpwaStrategy:
             self._loops = None
         self._base.teardown()
 
+    def _resume_start(self, load: Callable[..., None], checkpoint_path: Any = None, *args: Any, **kwargs: Any) -> None:
+        """Loads a checkpoint, unless the main process has replaced it with a newer one since the program has found it."""
+        try:
+            load(checkpoint_path, *args, **kwargs)
+        except FileNotFoundError:
+            self._session.vanished_checkpoint = str(checkpoint_path)
+            load(None)
+
     def _call_hooks(self, call: Callable[..., Any], trainer: Any, name: str, *args: Any, **kwargs: Any) -> Any:
         """Calls a hook of the callbacks or of the module. Those that may write a checkpoint first check the role."""
         if name in ("on_fit_start", "on_train_start"):
@@ -263,6 +278,7 @@ class DpwaStrategy:
         training = session.create_training(
             self.lightning_module, self.optimizers, self._steps, feed=feed, steps_done=done if trainer.ckpt_path else 0,
             ema=averages_of(trainer), include_frozen="BaseFinetuning" in _callbacks_of(trainer))  # that callback will unfreeze layers
+        training._callbacks = trainer.callbacks
         training._steps.is_manual = self._is_regular and not self.lightning_module.automatic_optimization
         has_epochs = feed["steps_per_epoch"] or (training._feed.is_common_stream and session.has_peers)
         for config in self.lr_scheduler_configs if training._position.has_plan else []:
@@ -324,19 +340,22 @@ class _Launcher:
 
     is_interactive_compatible = True
 
-    def __init__(self, strategy: Any) -> None:
+    def __init__(self, strategy: Any, inner: Any) -> None:
         self._strategy = strategy
-        self.inner: Any = None  #: the launcher that starts the other ranks of an island
+        self.inner = inner  #: the launcher that starts the other ranks of an island
 
     def launch(self, function: Callable[..., Any], *args: Any, trainer: Any, **kwargs: Any) -> Any:
-        versions.require(_package().partition(".")[0], trainer, USED)
         strategy, loop, call = self._strategy, trainer.fit_loop, sys.modules[f"{_package()}.trainer.call"]
+        require_members(trainer, call, *trainer.loggers, sys.modules.get(f"{_package()}.loggers.csv_logs"))
+        strategy._session.vanished_checkpoint = None
         with contextlib.ExitStack() as patches:
             if strategy._session.has_peers:
                 for name in REFUSED.keys() & _callbacks_of(trainer):
                     raise RuntimeError(f"{name} is not supported with several workers, because it would run separately in each of them. "
                                        f"{REFUSED[name]}")
                 patches.enter_context(wrapped(trainer._data_connector, "prepare_data", strategy._prepare_data))
+                if trainer.state.fn == "fit":
+                    patches.enter_context(wrapped(trainer._checkpoint_connector, "resume_start", strategy._resume_start))
             for name in "_call_callback_hooks", "_call_lightning_module_hook":
                 patches.enter_context(wrapped(call, name, strategy._call_hooks))
             for owner, name in ((loop, "max_epochs"), (loop, "min_epochs"), (loop.epoch_loop, "max_steps"), (loop.epoch_loop, "min_steps"),
@@ -375,6 +394,11 @@ def _derived(kind: type, mixin: type, base: type) -> type:
 def _callbacks_of(trainer: Any) -> set[str]:
     """Returns the names of the callbacks' classes and of their base classes."""
     return {kind.__name__ for callback in trainer.callbacks for kind in type(callback).__mro__}
+
+
+def _is_tracker(logger: object) -> bool:
+    """Returns whether another main process would open another run. The loggers that write files continue in the same folder."""
+    return not any(kind.__name__ in ("CSVLogger", "TensorBoardLogger") for kind in type(logger).__mro__)
 
 
 def _why_clipping_keeps(trainer: Any) -> str | None:

@@ -9,13 +9,11 @@ from typing import Any, Callable
 import torch
 from torch.optim.swa_utils import AveragedModel
 
+from .._frameworks import require_members
 from .._patches.members import replaced, wrapped
 from ..data import share_of
 from .accumulation import DividedBatch
 from .counters import Count, in_step, moved
-
-# The private members of a Trainer that Dpwa sets, which would otherwise fail in silence.
-USED = ("fit_loop.epoch_loop._batches_that_stepped", "fit_loop.epoch_loop.batch_progress.is_last_batch")
 
 
 class RunLoops:
@@ -65,6 +63,7 @@ class RunLoops:
         self._step_losses += [] if loss is None else [loss.float().reshape(())]
         self._training.loss = torch.stack(self._step_losses).mean() if self._step_losses else None
         if loss is not None and self._training.steps_taken < 2:  # only at first, because it waits for the device
+            require_members(*self._loop._results.values())
             self._losses |= {one.meta.name for one in self._loop._results.values() if _is_loss(one, loss)}
         return output
 

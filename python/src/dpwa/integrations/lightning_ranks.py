@@ -18,11 +18,10 @@ class OneProcess:
     strategy_name = "dpwa"
     parallel_devices: list[torch.device] | None = None  # the Trainer sets them
 
-    _root_device: torch.device
-
     @property
     def root_device(self) -> torch.device:
-        return self.parallel_devices[0] if self.parallel_devices else self._root_device
+        base: Any = super()
+        return self.parallel_devices[0] if self.parallel_devices else base.root_device
 
     def all_gather(self, tensor: torch.Tensor, group: Any = None, sync_grads: bool = False) -> torch.Tensor:
         """A script for DDP has a process group of one rank, and expects a leading dimension for the ranks."""
@@ -37,7 +36,6 @@ class OneProcess:
 class AllRanks:
     """Keeps the ranks and collectives of the user's parallel strategy, which span the island."""
 
-    _launcher: Any
     _state: str | None
     global_rank: int
     local_rank: int
@@ -59,12 +57,6 @@ class AllRanks:
         checkpoint = base.load_checkpoint(*args, **kwargs)
         self._state = checkpoint.get("dpwa")
         return checkpoint
-
-    def _configure_launcher(self) -> None:
-        base: Any = super()
-        own, self._launcher = self._launcher, None
-        base._configure_launcher()
-        own.inner, self._launcher = self._launcher, own
 
     def _prepare_data(self, prepare: Callable[[], object]) -> None:
         # prepare_data contains a barrier, so whole islands take turns on a machine, not individual ranks.

@@ -31,7 +31,7 @@ class LightningWriter(Writer):
         self._callbacks = [one for one in trainer.checkpoint_callbacks if hasattr(one, "best_k_models")]
         self._published_at, self._has_ended = 0.0, False
         owners = {one.state_key: one for one in trainer.callbacks if one not in self._callbacks}
-        metrics = trainer._logger_connector._callback_metrics
+        metrics = trainer.callback_metrics
         self._history = History(session.training, [("The metrics", lambda: dict(metrics), metrics.update),
                                                    *((key, one.state_dict, one.load_state_dict) for key, one in owners.items())])
         super().__init__(trainer, session)

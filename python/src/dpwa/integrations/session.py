@@ -30,6 +30,7 @@ class Session:
     #: whether a callback has saved and stopped. It then expects a resume, as after a preemption notice, so the others train on.
     is_leaving = False
     is_mid_step = False  #: whether this worker's last step was a part of a divided one, which it has not completed
+    vanished_checkpoint: str | None = None  #: the checkpoint that the program has asked for, if it no longer exists
 
     def __init__(self, ddp_ranks: int | None = None, divide_data: bool | None = None, divide_accumulation: bool | None = None,
                  **options: Any) -> None:
@@ -39,6 +40,7 @@ class Session:
         self.ddp_ranks, self._divide_data, self._options = ddp_ranks, divide_data, options
         self._divide_accumulation = divide_accumulation
         self.info = identity.worker_info(options.get("name"), options.get("config_file"))
+        self.has_own_data = divide_data is False
         self.has_peers = self.info.world_size > 1
 
     @property
@@ -91,7 +93,7 @@ class Session:
         return f"DPWA_DIVIDE_ACCUMULATION={int(divides)}" if self.stands_by else f"divide_accumulation={divides}"
 
     def create_training(self, *arguments: Any, feed: dict[str, Any], **defaults: Any) -> Any:
-        self.training = Training(*arguments, _feed=Feed(**feed, is_own=self._divide_data is False), ddp_ranks=self.ddp_ranks,
+        self.training = Training(*arguments, _feed=Feed(**feed, is_own=self.has_own_data), ddp_ranks=self.ddp_ranks,
                                  _is_automatic=self.stands_by, **defaults | self._options)
         return self.training
 
@@ -99,9 +101,7 @@ class Session:
         """Creates the training, and again if a start hook has changed its settings or its model, or has overwritten the run's weights."""
         is_current = self.training and self.training._stage is Stage.CREATED and self._prepared == self._signature(settings)
         if not all(current_island().gather("begin the training", bool(is_current))):
-            copies = self.training._followers.copies if self.training else []
             create()
-            self.training._followers.copies = copies
             self._prepared = self._signature(settings)
         return self.training
 
@@ -121,11 +121,23 @@ class Session:
             (name, one.shape, one.dtype, one.requires_grad, training._has_entered and one.requires_grad and sample_of(one))
             for name, one in training.worker._tensors().items()]
 
-    def begin(self, resumed_step: int) -> None:
+    def begin(self, resumed_step: int, has_tracker: bool) -> None:
         """Joins the run. The step of a checkpoint may be a little ahead of its ledger."""
+        if self.vanished_checkpoint:
+            self._enter_without_checkpoint()
+        self.training.worker._step_state.has_tracker = has_tracker
         self.step = int(max(self.training.clock, min(resumed_step, self.training._resumption.clock)) + 1e-6)
         self.is_mid_step = False
         self.stand_by()
+
+    def _enter_without_checkpoint(self) -> None:
+        """Takes the run's model instead. If there is none, the path is probably wrong, and the run must not start from the beginning."""
+        if not self.training._enter_if_under_way():
+            raise ConfigurationError(f"Cannot resume: the checkpoint {self.vanished_checkpoint} does not exist or is incomplete, and no "
+                                     "peer or relay has a model of this experiment. Check the path.")
+        tell(logging.INFO, "The checkpoint %s does not exist here, or no longer does. This worker continues from the run's model instead.",
+             self.vanished_checkpoint)
+        self.vanished_checkpoint = None
 
     def stepped(self, intervals: list[Any]) -> None:
         before, self.step = self.step, moved(self.step, self.training.clock, () if self.training.done else intervals)

@@ -13,6 +13,7 @@ from .. import _standby
 from .._native.engine import LOGGER
 from .._patches.members import replaced
 from .._rollback import Checkpoint, state_in
+from .session import Session
 from .writer import Writer, locate, stamp_of
 
 # The Trainer writes this file last.
@@ -58,6 +59,12 @@ def choose_checkpoint(wanted: Any, output_dir: str) -> str | None:
     return None
 
 
+def has_vanished(checkpoint: str) -> bool:
+    """Returns whether a numbered checkpoint is gone. A subclass may resolve other names itself, such as a URL."""
+    is_numbered = re.fullmatch(r"checkpoint-\d+", Path(checkpoint).name) is not None
+    return is_numbered and "://" not in str(checkpoint) and not Path(checkpoint, STATE).exists()
+
+
 def with_later_ones(checkpoint: str | None) -> list[tuple[Checkpoint, Checkpoint]]:
     """Pairs a checkpoint with each complete one of a later step in the same directory."""
     loaded = _describe(Path(checkpoint).absolute()) if checkpoint else None
@@ -81,10 +88,10 @@ def _describe(checkpoint: Path) -> Checkpoint | None:
 class TrainerWriter(Writer):
     """The number of the last checkpoint, the best one, and the log up to there."""
 
-    def __init__(self, trainer: Any) -> None:
+    def __init__(self, trainer: Any, session: Session) -> None:
         self._folder = Path(trainer.args.output_dir)
         self._number, self._found = int(trainer.state.global_step), list_checkpoints(self._folder)
-        super().__init__(trainer, trainer._session)
+        super().__init__(trainer, session)
 
     def claim(self) -> bool:
         """Checks the role, and keeps the step from falling below the last checkpoint's, as it does in a worker with larger batches."""

@@ -3,6 +3,7 @@ from __future__ import annotations
 
 import contextlib
 import itertools
+import logging
 import os
 import socket
 import zlib
@@ -10,7 +11,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from .._native.engine import LOGGER
+from .._native.engine import LOGGER, tell
 from .history import pack, unpack
 
 # A checkpoint is recognized by this many bytes at its end, where an archive has its checksums and a Trainer's state its last log.
@@ -50,8 +51,7 @@ class Writer:
             elif record != self._record or not had_role:
                 self._adopt()
                 if training.rank and not had_role and (has_watched or record is not self._initial):
-                    LOGGER.warning("This worker writes the checkpoints and logs from step %d on, because the main process has stopped. "
-                                   "Any that were due in between are missing, also as candidates for the best model.", self._session.step)
+                    self._tell_of_takeover()
         elif had_role and self._read() == self._record:
             self._check_last_file()  # a replacement may have cleaned the folder before it took the role
         return self._has_role
@@ -75,6 +75,13 @@ class Writer:
             LOGGER.warning("The best checkpoint, %s, was written on %s, and is not on this disk. This worker keeps the final weights. To "
                            "use the best ones, copy that checkpoint, or give all machines a shared folder.", path, host)
         return [path for path, _ in absent]
+
+    def _tell_of_takeover(self) -> None:
+        # A slow upload or a long compilation is part of a healthy run.
+        stands_in = self._training.worker._step_state.stands_in
+        level, reason = (logging.INFO, "is late or busy") if stands_in else (logging.WARNING, "has stopped")
+        tell(level, "This worker writes the checkpoints and logs from step %d on, because the main process %s. Any that were due in "
+             "between are missing, also as candidates for the best model.", self._session.step, reason)
 
     def _check_last_file(self) -> None:
         if self._last_file and not os.path.exists(self._last_file):

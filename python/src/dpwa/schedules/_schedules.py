@@ -11,6 +11,7 @@ from typing import Any, Callable
 import torch
 from torch.optim.lr_scheduler import LRScheduler
 
+from .._frameworks import require_members
 from .._native.engine import LOGGER
 from .._position import TOLERANCE, Position
 from ..data import Feed, steps_per_epoch
@@ -79,6 +80,7 @@ class Schedules:
 
         self.may_be_local = False
         if hasattr(scheduler, "step"):
+            _require_members_of(scheduler)
             self.all.append(Schedule(scheduler, interval, length, pace))
             if self.all[-1].needs_metric and self._world_size > 1:
                 LOGGER.warning("The scheduler %s depends on a metric that each worker computes separately, so the workers' learning "
@@ -95,6 +97,7 @@ class Schedules:
     def watch(self, owners: Iterable[Any]) -> None:
         """Looks for schedulers among the attributes of objects. Those that the script turns out to step in every step are added."""
         found = {one for owner in owners for one in vars(owner).values() if isinstance(one, LRScheduler) and hasattr(one, "last_epoch")}
+        _require_members_of(*found)
         parts = {part for one in found for part in getattr(one, "_schedulers", ())}
         self._watched = [(one, copy.deepcopy(one.state_dict()), []) for one in found - parts]
 
@@ -215,3 +218,9 @@ class Schedules:
         """Returns each group's rate and its initial one, because workers may start from different rates."""
         return [(group["lr"], float(group.get("initial_lr") or optimizer.defaults.get("lr") or 1))
                 for optimizer in self._optimizers for group in optimizer.param_groups if isinstance(group.get("lr"), (int, float))]
+
+
+def _require_members_of(*schedulers: object) -> None:
+    """Checks only PyTorch's own classes, because a subclass that overrides ``step()`` lacks some members in any version."""
+    plain = torch.optim.lr_scheduler.LambdaLR(torch.optim.SGD([torch.zeros(1, device="cpu")], lr=1), lambda _: 1)
+    require_members(plain, *(one for one in schedulers if type(one).__module__.startswith("torch.")))

@@ -21,6 +21,8 @@ internal sealed class RunWatch(WorkerContext context, Heartbeats heartbeats, Sta
     /// <summary>The time at which to warn if no peer has appeared since the start; null if no warning is pending.</summary>
     private TimeSpan? _warnsAt;
 
+    public MainRole Role { get; } = new(context, heartbeats);
+
     /// <summary>The worker that has saved the model of a run that ended while this one was away; null if there is none.</summary>
     public string? EndedBy { get => field ?? EndedByAtRelay; private set; }
 
@@ -73,12 +75,11 @@ internal sealed class RunWatch(WorkerContext context, Heartbeats heartbeats, Sta
     public void Check()
     {
         RecordView record = heartbeats.View;
+        Role.Update(record);
         if (ReferenceEquals(record, _checked))
             return;
         if (record.Stop is { } stop && _checked?.Stop is null && stop.Worker != context.Name)
             context.Log.Visible.RunWasStopped(stop.Worker, stop.Reason);
-        if (record is { IsMain: true, IsFirstTrainer: false } && _checked is not { IsMain: true })
-            context.Log.Visible.Sometimes("main")?.StandsInAsMain();
         _outages.Check(record);
         _checked = record;
         DataCheck.Compare(record, context.Log.Visible);

@@ -59,6 +59,33 @@ public sealed class WholeRunTests
         Assert.Equal(main, training[1].Logs.Of(nameof(LogMessages.StandsInAsMain)).Length);
     }
 
+    [Theory]
+    [InlineData(600, false, 0)]
+    [InlineData(600, true, 0)]
+    [InlineData(5, false, 1)]
+    [InlineData(5, true, 1)]
+    public void With_a_tracker_a_late_or_busy_first_rank_keeps_its_role_for_the_outage_timeout(int timeout, bool isLate, int standIns)
+    {
+        using var training = new Scenario(3) { Options = new() { OutageTimeout = TimeSpan.FromSeconds(timeout) } };
+        training[0].Slowdown = 300;
+        HashSet<int> mains = [];
+        foreach (ScenarioWorker worker in training.Workers.Skip(isLate ? 1 : 0))
+        {
+            training.StartLoop(worker, dpwa => dpwa.Steps(1000), _ =>
+            {
+                worker.Dpwa.Worker.Parts.Watch.Role.HasTracker = true;
+                if (worker.Dpwa.IsMain)
+                    mains.Add(worker.Index);
+            });
+        }
+
+        training.RunLoops();
+
+        Assert.Equal(Enumerable.Range(1, standIns), mains.Except([0]));
+        Assert.Equal(!isLate, mains.Contains(0));
+        Assert.Equal(standIns, training[1].Logs.Of(nameof(LogMessages.StandsInAsMain)).Length);
+    }
+
     [Fact]
     public void The_first_rank_is_the_main_worker_again_once_it_steps_in_time()
     {

@@ -1,0 +1,44 @@
+"""The versions that the tests run with. Any other one gets a line in the log, and works if it has the members that Dpwa uses."""
+from __future__ import annotations
+
+import logging
+import re
+import sys
+
+from .._native.engine import tell
+
+#: The oldest and the newest version, as in tests/requirements-oldest.txt and tests/requirements.txt.
+TESTED = {
+    "torch": ("2.6", "2.13"),
+    "transformers": ("4.51", "5.17"),
+    "accelerate": ("1.5", "1.13"),
+    "datasets": ("3.6", "5.0"),
+    "lightning": ("2.5", "2.6"),
+    "pytorch_lightning": ("2.5", "2.6"),
+}
+
+_told: set[str] = set()
+
+
+def installed(package: str) -> str:
+    """Returns the version of an imported package. It is empty for a module of the program with that name, as ``datasets`` often is."""
+    return str(getattr(sys.modules.get(package), "__version__", ""))
+
+
+def release(version: str) -> tuple[int, ...]:
+    """Returns the major and the minor number."""
+    return tuple(int(number) for number in re.findall(r"\d+", version)[:2])
+
+
+def tell_of_untested_versions() -> None:
+    untested = []
+    for package, (oldest, newest) in TESTED.items():
+        version = installed(package)
+        if not version or package in _told:
+            continue
+        if not release(oldest) <= release(version) <= release(newest):
+            _told.add(package)
+            untested.append(f"{package} {version} (tested: {oldest} to {newest})")
+    if untested:
+        tell(logging.INFO, "Dpwa has not been tested with %s. To check this installation, run: python -m dpwa.selftest",
+             ", ".join(untested))

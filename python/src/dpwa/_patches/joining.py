@@ -1,0 +1,23 @@
+"""Stops a trainer that would train alone on all data, in a process that is a worker of a run."""
+import os
+
+from .._native.engine import ConfigurationError
+from .._process import identity, notebook
+from ..worker import has_training_worker
+
+NOT_JOINED = """\
+This Trainer has not joined the run, so it would train alone on all data. {remedy}
+
+If it is meant to train alone, set the environment variable DPWA_REQUIRE_JOIN=0."""
+
+
+def require_joined(remedy: str) -> None:
+    """Call it just before a trainer's first step, by when the program's callbacks may have created an adapter themselves."""
+    if has_training_worker() or os.environ.get("DPWA_REQUIRE_JOIN") == "0":
+        return
+    if identity.rank_in_island() > 0:
+        return  # only rank 0 of an island has a worker
+    # After its run, a script may train something else, such as a probe. A notebook has more likely created its Trainer again.
+    if identity.current_training() and not notebook.has_entered():
+        return
+    raise ConfigurationError(NOT_JOINED.format(remedy=remedy))

@@ -1,0 +1,70 @@
+"""Overrides methods of one object, wherever its program defines them.
+
+A subclass is not enough, because libraries such as Unsloth also store methods in the object, before or after Dpwa has seen it. Those
+would hide the methods of any class, but they do not hide a descriptor that has ``__set__``.
+"""
+from __future__ import annotations
+
+import functools
+from collections.abc import Mapping
+from types import MethodType
+from typing import Any, Callable
+
+Function = Callable[..., Any]
+
+
+class Overrides:
+    """Functions that take the place of an object's methods. Each receives the program's method as its first argument."""
+
+    def __init__(self, owner: object, functions: Mapping[str, Function]) -> None:
+        self._owner = owner
+        self._functions = {name: function for name, function in functions.items() if hasattr(owner, name)}
+        self._running: set[str] = set()
+
+    def install(self) -> None:
+        """Gives the object a class of its own. Further calls do so only if the program has changed that class."""
+        base = type(self._owner)
+        if all(isinstance(vars(base).get(name), _Method) for name in self._functions):
+            return
+        methods = {name: _Method(self, base, name) for name in self._functions}
+        self._owner.__class__ = type(base.__name__, (base,), {**methods, "__module__": base.__module__, "__doc__": base.__doc__})
+
+    def call(self, owner: object, name: str, method: Function, /, *args: object, **kwargs: object) -> object:
+        # The program's method may wrap one that it has read from the object earlier. The override must not run twice then.
+        if name in self._running or owner is not self._owner:
+            return method(*args, **kwargs)
+
+        def call_method(*args: object, **kwargs: object) -> object:
+            self._running.add(name)
+            try:
+                return method(*args, **kwargs)
+            finally:
+                self._running.discard(name)
+
+        return self._functions[name](call_method, *args, **kwargs)
+
+
+class _Method:
+    """The descriptor of one overridden method."""
+
+    def __init__(self, overrides: Overrides, base: type, name: str) -> None:
+        self._overrides = overrides
+        self._base = base
+        self._name = name
+
+    def __get__(self, instance: object, kind: type | None = None) -> Function:
+        inherited = getattr(self._base, self._name)
+        stored = None if instance is None else vars(instance).get(self._name)
+
+        @functools.wraps(inherited)
+        def overridden(owner: object, *args: object, **kwargs: object) -> object:
+            method = stored or MethodType(inherited, owner)
+            return self._overrides.call(owner, self._name, method, *args, **kwargs)
+
+        return overridden if instance is None else MethodType(overridden, instance)
+
+    def __set__(self, instance: object, method: Function) -> None:
+        vars(instance)[self._name] = method
+
+    def __delete__(self, instance: object) -> None:
+        vars(instance).pop(self._name, None)

@@ -1,0 +1,60 @@
+using Dpwa.Cluster.Membership;
+using Dpwa.Execution;
+using Dpwa.Monitoring;
+
+namespace Dpwa.Run.Training;
+
+/// <summary>Decides whether a worker that trains is the main process, which writes the checkpoints and the logs.</summary>
+/// <remarks>
+/// Normally, the role moves as soon as the lower ranks take no steps. But each new main process opens another run in an experiment
+/// tracker. So with a tracker, a worker that is only late or busy keeps the role for the outage timeout.
+/// </remarks>
+internal sealed class MainRole(WorkerContext context, Heartbeats heartbeats)
+{
+    /// <summary>Since when this worker could stand in for a lower rank; null if it cannot.</summary>
+    private TimeSpan? _candidateSince;
+
+    private bool _standsIn;
+
+    /// <summary>Whether the main process logs to an experiment tracker.</summary>
+    public bool HasTracker { get; set; }
+
+    public bool IsMain => HasTracker ? _standsIn || AreLowerRanksLost(heartbeats.View) : heartbeats.View.IsMain;
+
+    /// <summary>Whether this worker is the main process although a lower rank is only late or busy.</summary>
+    public bool IsTemporary => IsMain && !AreLowerRanksLost(heartbeats.View);
+
+    /// <summary>Follows the record. Call it in each step.</summary>
+    public void Update(RecordView record)
+    {
+        bool isCandidate = record.IsMain && !(HasTracker ? AreLowerRanksLost(record) : record.IsFirstTrainer);
+        if (!isCandidate)
+        {
+            _candidateSince = null;
+            _standsIn = false;
+            return;
+        }
+
+        if (_standsIn)
+            return;
+        _candidateSince ??= context.Now;
+        TimeSpan patience = HasTracker ? context.Options.OutageTimeout : TimeSpan.Zero;
+        _standsIn = context.Now >= _candidateSince + patience;
+        if (_standsIn)
+            context.Log.Visible.Sometimes("main")?.StandsInAsMain();
+        else if (context.Now > _candidateSince + context.Options.Timeout)
+            context.Log.Visible.Once("awaits main")?.LeavesRoleToLowerRank(patience.TotalSeconds);
+    }
+
+    /// <summary>Rank 0 opens the tracker when it starts, so it is not lost unless it has been in the run.</summary>
+    private static bool AreLowerRanksLost(RecordView record)
+    {
+        foreach (WorkerEntry peer in record.Live)
+        {
+            if (peer.Precedes(record.Self))
+                return false;
+        }
+
+        return record.Self.Rank == 0 || Array.Exists(record.Gone, static peer => peer is { Rank: 0, IsHeardOf: true });
+    }
+}
