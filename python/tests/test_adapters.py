@@ -319,15 +319,27 @@ class Optimizers(unittest.TestCase):
                 worker.step(train(net, optimizer))
         return lines
 
-    def test_an_unsupported_optimizer_gets_one_warning(self):
-        def step(optimizer):
-            for parameter in optimizer.param_groups[0]["params"]:
-                optimizer.state[parameter]["quantized"] = torch.zeros(1)
+    def test_unknown_state_gets_one_warning_and_only_when_it_has_a_nan(self):
+        class Unknown(torch.optim.SGD):
+            def step(self):
+                super().step()
+                self.state[net.weight]["velocity"] = net.weight.grad.clone()
 
-        net = nn.Linear(3, 2)
-        for name, base, arguments in ("AdamW", torch.optim.Optimizer, [{}]), ("Quantized", torch.optim.Adam, []):
-            line, = self.warnings(net, type(name, (base,), {"step": step})(net.parameters(), *arguments))
-            self.assertRegex(line, f"^UnknownOptimizer: .*{name}.*model_was_replaced")
+        net, optimizer, _, _ = self.twins(lambda parameters: Unknown(parameters, 0.01))
+        with Warnings() as lines, alone(net, optimizer=optimizer) as worker:
+            for _ in range(3):
+                worker.step(train(net, optimizer))
+            self.assertEqual([], lines)
+            for _ in range(2):
+                worker.step(train(net, optimizer, scale=torch.nan))
+        line, = (line for line in lines if line.startswith("UnknownOptimizer: "))
+        self.assertRegex(line, "Unknown, .*model_was_replaced")
+
+    def test_a_copy_of_the_weights_in_the_state_gets_one_warning(self):
+        net, optimizer, _, _ = self.twins(lambda parameters: torch.optim.SGD(parameters, 0.001))
+        optimizer.state[net.weight]["anchor"] = 0.9 * net.weight.detach()
+        line, = self.warnings(net, optimizer)
+        self.assertRegex(line, "^OptimizerKeepsWeights: .*'anchor' of SGD.*undoes the averaging")
 
     def test_an_optimizer_with_master_weights_gets_one_warning(self):
         net = nn.Linear(3, 2)

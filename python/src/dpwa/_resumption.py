@@ -47,7 +47,7 @@ class Resumption:
             optimizer.param_groups[0][KEY] = ""
         self._hooks = [
             optimizer.register_state_dict_post_hook(lambda _, saved: saved["param_groups"][0].update({KEY: self.state()})),
-            optimizer.register_load_state_dict_post_hook(lambda _: self._check_load())]
+            optimizer.register_load_state_dict_post_hook(lambda _: self.check_load())]
 
     def resume(self, purpose: str, will_train: bool) -> None:
         """Tells the engine the plan, and restores the ledger and the schedules. A retry after an interrupted start does nothing."""
@@ -86,7 +86,7 @@ class Resumption:
         elif self._optimizer.param_groups[0].get(KEY) == "":
             del self._optimizer.param_groups[0][KEY]
 
-    def _check_load(self) -> None:
+    def check_load(self) -> None:
         """Refuses a resume that comes too late. Once the run has advanced, a load is a roll-back, which keeps the run's progress."""
         saved = _parse(self._optimizer.param_groups[0].pop(KEY, None)) if self._has_begun else None
         if saved and not saved["is_finished"] and saved["progress"] > self._position.progress == self._first_progress:

@@ -422,6 +422,7 @@ class Training:
                                "only the forward and backward passes, and call optimizer.step() after each replay.")
         self.begin()
         if self._stage is Stage.TRAINING:
+            self._resumption.check_load()  # the load_state_dict() of bitsandbytes runs no hooks
             self._steps.require_batch()
             if optimizer is self._optimizers[-1]:
                 self._schedules.warn_if_local()
@@ -537,4 +538,10 @@ def _listed(value: Any) -> list[Any]:
 def _unwrap(optimizer: Any) -> Any:
     """Returns the optimizer inside the wrappers of accelerate and Lightning, which have no hooks of their own."""
     inner = getattr(optimizer, "optimizer", None)
-    return _unwrap(inner) if isinstance(inner, torch.optim.Optimizer) else optimizer
+    if isinstance(inner, torch.optim.Optimizer):
+        return _unwrap(inner)
+    if any(kind.__name__ == "CPUOffloadOptimizer" for kind in type(optimizer).__mro__):
+        raise TypeError("Dpwa cannot use torchao's CPUOffloadOptimizer, because each of its steps overwrites the model with a copy on the "
+                        "CPU, which would discard the other workers' updates. To save GPU memory, use torchao's AdamW8bit or AdamW4bit, "
+                        "or a paged optimizer of bitsandbytes.")
+    return optimizer

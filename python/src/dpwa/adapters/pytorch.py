@@ -250,6 +250,13 @@ class DpwaPyTorchAdapter(Worker):
 
     def _repair_optimizers(self) -> None:
         self._optimizers.repair()
+        self._warn_of_unrepaired()
+
+    def _warn_of_unrepaired(self) -> None:
+        self._report(self._optimizers.unrepaired(),
+                     "Dpwa has restored the model after a NaN, but cannot repair the state of the optimizer %s, so the NaN may return "
+                     "in every step. If it does, restart this worker. If you use the adapter directly, create a new optimizer when "
+                     "UpdateResult.model_was_replaced is True.", "UnknownOptimizer")
 
     def _free(self) -> None:
         self._remove_hooks()
@@ -275,10 +282,10 @@ class DpwaPyTorchAdapter(Worker):
         found = map(self._locate, range(len(self._names)))
         # If a model's tensor names differ from its attribute names, this forces a scan on every load.
         self._found = [(t if self._present.get(n, t) is t else object(), getattr(t, "shape", None)) for n, t in zip(self._names, found)]
-        self._report(self._optimizers.unsupported(),
-                     "Dpwa does not support the state of the optimizer %s, so it cannot repair that state after a NaN. If you use the "
-                     "adapter directly, create a new optimizer when UpdateResult.model_was_replaced is True. If the optimizer keeps a "
-                     "copy of the weights, as schedule-free optimizers do, it gradually undoes the averaging.", "UnknownOptimizer")
+        self._report(self._optimizers.weight_copies(),
+                     "The optimizer keeps a copy of the weights, which Dpwa does not average: %s. If it pulls the model towards that "
+                     "copy, as schedule-free optimizers do, it gradually undoes the averaging. Prefer an optimizer such as AdamW.",
+                     "OptimizerKeepsWeights")
 
     def _follow(self, tensors: dict[str, torch.Tensor]) -> None:
         """Finds the tensors that were removed or changed, and warns once about each tensor that is no longer averaged."""
@@ -368,4 +375,6 @@ def _describe(name: str, tensor: torch.Tensor, is_average: bool, has_optimizer: 
                                     else "is sparse" if tensor.layout != torch.strided else None)
     strides, address = (tensor.shape, 0) if problem or _is_sharded(tensor) else (tensor.stride(), tensor.data_ptr())
     dtype = str(tensor.dtype).replace("torch.", "")
+    if getattr(tensor, "quant_state", None) is not None:
+        dtype = "uint8"  # bitsandbytes can pack 4-bit codes into a floating-point type, but their mean would be meaningless
     return ModelTensor(name, kind, dtype, tensor.shape, strides, address, not tensor.requires_grad, problem, has_optimizer)

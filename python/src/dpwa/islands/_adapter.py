@@ -180,6 +180,7 @@ class IslandAdapter(DpwaPyTorchAdapter, IslandWorker):
 
     def _repair_optimizers(self) -> None:
         self._optimizers.repair(self._island.in_any_rank)
+        self._warn_of_unrepaired()
 
     def _problem_of_shards(self, tensor: torch.Tensor) -> str | None:
         return problem_of(tensor) if is_distributed(tensor) else super()._problem_of_shards(tensor)

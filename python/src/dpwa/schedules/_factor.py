@@ -13,12 +13,7 @@ from .._native import abi, engine
 from .._native.engine import LOGGER
 from .._native.library import STATISTICS
 from ._hooks import StepHooks
-
-# Optimizers that find their own step size: by the name of a class, or by a setting, as in D-Adaptation, Prodigy and DoG.
-SELF_TUNING = {"LBFGS", "Rprop", "Adadelta", "Mechanic", "d", "d0", "reps_rel"}
-
-# These settings show that an optimizer normalizes its gradient. Any other one gets the lower factor of SGD.
-NORMALIZING = {"betas", "beta2", "beta2_decay", "decay_rate", "lr_decay", "centered", "ns_steps", "use_muon"}
+from ._kinds import has_decoupled_decay, is_torchao_adam, kind_of
 
 
 class StepRates:
@@ -38,7 +33,7 @@ class StepRates:
         self.is_frozen = False
         self.frozen_steps = 0  #: steps that the last optimizer has taken since the model was frozen
         self._last, self._before, self._after = optimizers[-1], before, after
-        kinds = [_kind_of(one) if is_scaled else abi.UNSCALED for one in optimizers]
+        kinds = [kind_of(one) if is_scaled else abi.UNSCALED for one in optimizers]
         self.kind = abi.ADAM if abi.ADAM in kinds else kinds[-1]  #: the kind that the engine's scale is for
         self._kinds = dict(zip(optimizers, kinds))
         self._scale, self._size, self._has_told_size = abi.Scale(1, 1), 1.0, False
@@ -102,8 +97,8 @@ class StepRates:
                     optimizer.zero_grad(set_to_none=True)  # this optimizer computes its own learning rate
             elif kind != abi.UNSCALED:
                 self._multiply(group, "lr", size * (scale.learning_rate if kind == self.kind else 1))
-                if kind == self.kind != abi.SGD and _has_decoupled_decay(optimizer, group):
-                    self._multiply(group, "weight_decay", scale.weight_decay / size)
+                if kind == self.kind != abi.SGD and has_decoupled_decay(optimizer, group):
+                    self._scale_decay(optimizer, group, scale.weight_decay / size)
                 if kind == abi.ADAM and (scale.beta1_phase or scale.beta2_power > 1):
                     self._scale_betas(group)
 
@@ -111,6 +106,17 @@ class StepRates:
         if factor != 1 and group.get(key) is not None:
             self._changed.append((group, key, group[key]))
             group[key] = group[key] * factor
+
+    def _scale_decay(self, optimizer: torch.optim.Optimizer, group: dict[str, Any], factor: float) -> None:
+        own = group.get("weight_decay")
+        if not own:
+            return
+        scaled = own * factor
+        if is_torchao_adam(optimizer):
+            # It compiles its step again for each new float, but not for a tensor. Its quantized moments accept no tensors as betas.
+            scaled = torch.as_tensor(scaled, dtype=torch.float32, device="cpu")
+        self._changed.append((group, "weight_decay", own))
+        group["weight_decay"] = scaled
 
     def _scale_betas(self, group: dict[str, Any]) -> None:
         own = group["betas"]
@@ -132,25 +138,3 @@ class StepRates:
         while self._changed:
             group, key, value = self._changed.pop()
             group[key] = value
-
-
-def _is_bitsandbytes_adam(optimizer: torch.optim.Optimizer) -> bool:
-    """Detects every Adam variant of bitsandbytes, including 8-bit and paged ones. All of them use decoupled weight decay."""
-    is_theirs = any(kind.__module__.startswith("bitsandbytes.") for kind in type(optimizer).__mro__)
-    return is_theirs and getattr(optimizer, "optimizer_name", None) == "adam"
-
-
-def _kind_of(optimizer: torch.optim.Optimizer) -> int:
-    group = optimizer.param_groups[0]
-    traits = {*group, *(kind.__name__ for kind in type(optimizer).__mro__)}
-    if group.get("lr") is None or (traits & SELF_TUNING and "Adafactor" not in traits):  # its "d" is a threshold
-        return abi.UNSCALED
-    if isinstance(optimizer, (torch.optim.Adam, torch.optim.AdamW)) or _is_bitsandbytes_adam(optimizer):
-        return abi.ADAM
-    return abi.ADAPTIVE if traits & NORMALIZING and not any("SGD" in str(name) for name in traits) else abi.SGD
-
-
-def _has_decoupled_decay(optimizer: torch.optim.Optimizer, group: dict[str, Any]) -> bool:
-    """Only the older optimizers add their weight decay to the gradient (arXiv 1711.05101)."""
-    older = torch.optim.Adam, torch.optim.Adamax, torch.optim.Adagrad, torch.optim.RMSprop
-    return group.get("decoupled_weight_decay", isinstance(optimizer, torch.optim.AdamW) or not isinstance(optimizer, older))

@@ -174,9 +174,13 @@ class Schedules:
         catch_up()
         for scheduler, values in zip((one.scheduler for one in self.all if one.needs_metric), state.get("states", ())):
             vars(scheduler).update({key: value for key, value in values.items() if isinstance(vars(scheduler).get(key), (int, float))})
-        rates, groups = state.get("rates", []), [group for group in self._groups() if isinstance(group.get("lr"), (int, float))]
+        rates = state.get("rates", [])
+        groups = [group for group in self._groups() if _has_readable_rate(group)]
         for group, (_, base), rate in zip(groups, self._rates(), rates * len(groups) if len(rates) == 1 else rates):
-            group["lr"] = base * rate
+            if torch.is_tensor(group["lr"]):
+                group["lr"] = torch.full_like(group["lr"], base * rate)
+            else:
+                group["lr"] = base * rate
 
     def _add_watched(self) -> None:
         for scheduler, state, counts in self._watched:
@@ -216,8 +220,16 @@ class Schedules:
 
     def _rates(self) -> list[tuple[float, float]]:
         """Returns each group's rate and its initial one, because workers may start from different rates."""
-        return [(group["lr"], float(group.get("initial_lr") or optimizer.defaults.get("lr") or 1))
-                for optimizer in self._optimizers for group in optimizer.param_groups if isinstance(group.get("lr"), (int, float))]
+        return [(float(group["lr"]), float(group.get("initial_lr") or optimizer.defaults.get("lr") or 1))
+                for optimizer in self._optimizers for group in optimizer.param_groups if _has_readable_rate(group)]
+
+
+def _has_readable_rate(group: dict[str, Any]) -> bool:
+    """torchao keeps its learning rate in a tensor on the CPU. Reading one on a GPU would wait for that in every step."""
+    rate = group.get("lr")
+    if isinstance(rate, torch.Tensor):
+        return rate.device.type == "cpu"
+    return isinstance(rate, (int, float))
 
 
 def _require_members_of(*schedulers: object) -> None:
