@@ -12,6 +12,7 @@
 - { name: "Will it pay off?", href: guides/will-it-pay-off.md }
 - { name: TorchSharp, href: guides/torchsharp.md }
 - { name: "Trainer, Lightning and Accelerate", href: guides/frameworks.md }
+- { name: QLoRA with TRL or Unsloth, href: guides/qlora.md }
 - { name: Your own PyTorch loop, href: guides/pytorch-loop.md }
 - { name: Coming from DDP, href: guides/coming-from-ddp.md }
 - { name: Checkpoints, href: guides/checkpoints.md }

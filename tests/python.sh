@@ -7,6 +7,7 @@
 #   bash tests/python.sh --build              only builds the package, into artifacts/python
 #   bash tests/python.sh --oldest             the tests of the integrations, with the oldest versions of the frameworks that are supported
 #   bash tests/python.sh --latest             the same tests with the latest releases, without pins
+#   bash tests/python.sh --qlora              the tests that need bitsandbytes
 #   bash tests/python.sh PYTEST_ARGUMENT...   only some tests, such as: python/tests/test_run.py -k saves
 #
 # DPWA_TEST_DEVICE (cpu, simulated or cuda) and DPWA_TEST_METHOD (default: auto) choose the device and the method of selected tests:
@@ -17,7 +18,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 python=$(bash tests/python-environment.sh)
 site=$PWD/artifacts/python
-case ${1-} in --oldest | --latest | --matrix) site+=${1#-} ;; esac        # they may run beside each other
+case ${1-} in --oldest | --latest | --matrix | --qlora) site+=${1#-} ;; esac        # they may run beside each other
 export PYTHONPATH=$site OMP_NUM_THREADS=1 DPWA_TEST_FRAMEWORKS=required
 
 # The gate runs every test on the CPU, except these. It keeps at least one test of each kind, and one for each framework.
@@ -91,6 +92,12 @@ fi
 if [ "${1-}" = --matrix ]; then
   DPWA_TEST_DEVICE=simulated pytest "${matrix_on_gpu[@]/#/python/tests/}" "${gate_on_gpu[@]/#/--deselect=tests/}" "${@:2}"
   DPWA_TEST_DEVICE=cpu pytest "${matrix_on_cpu[@]/#/python/tests/}" "${@:2}"
+  exit
+fi
+if [ "${1-}" = --qlora ]; then
+  PYTHONPATH+=:$(bash tests/bitsandbytes.sh)
+  "$python" -c 'import bitsandbytes'        # without it, the tests would be skipped
+  DPWA_TEST_DEVICE=cpu pytest -n 0 --capture=no python/tests/test_{quantized_optimizers,qlora}.py "${@:2}"
   exit
 fi
 [ $# = 0 ] || exec "$python" -m pytest "$@"

@@ -180,11 +180,12 @@ class Join(unittest.TestCase):
 
 class Documents(unittest.TestCase):
     PAGES = ("tutorials/quickstart-pytorch", *(f"guides/{name}" for name in (
-        "coming-from-ddp", "pytorch-loop", "frameworks", "notebooks", "checkpoints", "gpus", "islands", "spot")))
+        "coming-from-ddp", "pytorch-loop", "frameworks", "notebooks", "checkpoints", "gpus", "islands", "spot", "qlora")))
 
     def test_every_documented_python_line_is_in_a_tested_program(self):
         examples = REPOSITORY / "examples/pytorch"
-        programs = [*(REPOSITORY / f"python/tests/{name}.py" for name in ("programs", "guides", "test_relay")), *examples.glob("*.py")]
+        programs = [REPOSITORY / f"python/tests/{name}.py" for name in ("programs", "guides", "test_relay", "qlora")]
+        programs += examples.glob("*.py")
         known = {code(line) for program in programs for line in program.read_text("utf-8").splitlines()}
         known |= {code(line) for cell in json.loads((examples / "notebook.ipynb").read_text())["cells"] for line in cell["source"]}
         known.add('dpwa.init("dpwa1-...")')  # test_examples.py runs it with a real token

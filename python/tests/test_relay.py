@@ -58,7 +58,9 @@ def save_adapter(base_model, lora_config):
     model.save_pretrained("adapter")
 
 
-class KeepingRelay(InFolder):
+class Machines(InFolder):
+    """Runs commands of Dpwa, each in the folder of its machine."""
+
     def start(self, machine, *arguments):
         (self.folder / machine).mkdir(exist_ok=True)
         with open(self.folder / f"{machine}.log", "w") as log:
@@ -89,6 +91,8 @@ class KeepingRelay(InFolder):
         self.start("home", "token", "--workers", "2", f"127.0.0.1:{free_ports(1)[0]}").wait(TIMEOUT)
         return "dpwa1-" + self.await_line("home", "dpwa1-")
 
+
+class KeepingRelay(Machines):
     @needs()
     def test_a_program_joins_with_its_own_token_and_the_pulled_and_kept_files_have_its_weights(self):
         token = self.new_token()
