@@ -35,6 +35,7 @@ matrix_on_cpu=(
   test_oracle.py::{Loop,Accelerate}::test_indexed_data_match_one_process
   test_oracle.py::{Trainer,Lightning,Accelerate}::test_streamed_data_match_one_process
   test_oracle.py::{Trainer,Lightning,Loop}::test_with_ddp_ranks_the_steps_match_ddp
+  test_relay.py::KeepingRelay::test_other_data_are_admitted_after_a_preemption_but_not_after_dpwa_stop
   test_relay.py::KeepingRelay::test_three_experiments_share_a_relay_and_a_corrected_one_needs_a_new_name
   test_replacement.py::Table::test_{trainer,lightning,loop}_from_{{peer,relay,checkpoint}_after_other,{relay,checkpoint}_after_main}
   test_replacement.py::Table::test_{{trainer,loop}_from_peer_after_main,{lightning,loop}_from_relay_after_all}

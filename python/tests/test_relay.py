@@ -118,6 +118,25 @@ class KeepingRelay(Machines):
         verified = subprocess.run(["systemd-analyze", "verify", unit], capture_output=True, text=True)
         self.assertEqual((0, False), (verified.returncode, unit.name in verified.stderr), verified.stderr)
 
+    def test_other_data_are_admitted_after_a_preemption_but_not_after_dpwa_stop(self):
+        def train(target):
+            return self.start("machine", "run", "--no-pin", "--join", token, "--", sys.executable, "-c", EXPERIMENT, target)
+
+        token = self.new_token()
+        self.start("relay", "relay", token, "--keep", "kept")
+        preempted = train("-1")
+        self.await_line("relay", "Saved the model")
+        preempted.terminate()
+        preempted.wait(TIMEOUT)
+
+        stopped = train("-2")
+        self.await_line("machine", "differ from those of an earlier worker")
+        self.assertEqual(0, self.start("machine", "stop").wait(TIMEOUT))
+        stopped.wait(TIMEOUT)
+
+        self.assertEqual(1, train("3").wait(TIMEOUT))
+        self.await_line("machine", "that run was stopped with Ctrl-C")
+
     @needs("safetensors")
     def test_three_experiments_share_a_relay_and_a_corrected_one_needs_a_new_name(self):
         from safetensors.torch import load_file
@@ -136,7 +155,7 @@ class KeepingRelay(Machines):
         wrong = train("two", "-2")
         self.await_line("relay", "two: Saved the model")
         self.assertEqual(("true", 1), self.pull(token, "--run", "one"))
-        wrong.terminate()
+        wrong.send_signal(signal.SIGINT)
         wrong.wait(TIMEOUT)
         self.assertEqual(1, train("two", "2").wait(TIMEOUT))
         self.await_line("machine", "differs from that run in its data")

@@ -11,6 +11,7 @@ import shutil
 import subprocess
 import sys
 import types
+import zipfile
 from pathlib import Path
 
 import replaced
@@ -24,6 +25,7 @@ from torch import nn
 from torch.utils.data import DataLoader
 
 import dpwa
+from dpwa.data._hashes import fields_of
 
 # The source and who is lost; the ranks that start, those that are lost, and their replacements. If all are lost, there is no peer.
 ROWS = {
@@ -128,28 +130,46 @@ for framework, (source, lost) in itertools.product(("trainer", "lightning", "loo
 
 @needs()
 class Experiments(Replacing):
-    def test_a_newcomer_is_refused_by_name_unless_only_its_machine_differs(self):
+    def test_a_newcomer_is_refused_by_name_unless_only_its_machine_or_its_data_differ(self):
         team = self.relay(self.folder)
         team.start(0, enter, {"stays": True})
         self.await_workers(team, (self.folder / "trained").exists)
         for change, verdict in [
-            ({"shift": 1}, "refused.*its data or their order \\(sample\\['label'.*--run NAME.*--continue-anyway"),
-            ({"scale": 2}, "refused.*sample\\['input'"),
-            ({"seed": 2}, "refused.*its frozen weights \\(base.weight"),
+            ({"seed": 2}, "refused.*its frozen weights \\(base.weight.*--run NAME.*--continue-anyway"),
             ({"lr": 0.02}, "refused.*its learning rate \\(0.02 instead of 0.01"),
             ({"weight_decay": 0.1, "batch": 4}, "refused.*its weight decay"),
             ({"lr": 0.02, "batch": 16}, "^ContinuesOtherExperiment.*its learning rate"),
-            ({"shift": 1, "resumes": True}, "^ContinuesOtherExperiment.*its data"),
+            ({"seed": 2, "resumes": True}, "^ContinuesOtherExperiment.*its frozen weights"),
             ({"batch": 4, "dtype": torch.bfloat16, "folder": "/mnt/b"}, "^$"),
             ({"levels": 127}, "^$"),
             ({"levels": 7}, "^$"),
+            ({"folder": "/mnt/b"}, "^$"),
+            ({"shift": 1}, "^DividesOtherData.*chat template.*PYTHONHASHSEED"),
         ]:
             with self.subTest(str(change)):
                 team.start(1, enter, change)
                 error, warnings = team.result(1)
                 team.processes[1].join(TIMEOUT)
-                self.assertRegex(error or "".join(re.findall("ContinuesOtherExperiment.*", warnings)), verdict)
+                self.assertRegex(error or "".join(re.findall("(?:ContinuesOtherExperiment|DividesOtherData).*", warnings)), verdict)
         self.assertTrue(team.processes[0].is_alive())
+
+    def test_a_checkpoint_alone_tells_that_the_data_have_changed(self):
+        team = self.team(2)
+        team.start(0, enter, {"stays": True})
+        self.await_workers(team, (self.folder / "trained").exists)
+        until(lambda: zipfile.is_zipfile(self.folder / "trained"))
+        team.processes[0].kill()
+        team.start(1, enter, {"scale": 2, "resumes": True})
+        error, warnings = team.result(1)
+        self.assertIsNone(error)
+        self.assertRegex(warnings, "DividesOtherData.*an earlier worker")
+
+    def test_samples_with_other_numbers_of_tokens_have_the_same_fields_and_so_are_compared(self):
+        for kind in (dict, types.SimpleNamespace):
+            short = fields_of(kind(input_ids=[1, 2]))
+            long = fields_of(kind(input_ids=[1, 2, 3]))
+            self.assertEqual(short.keys(), long.keys())
+            self.assertNotEqual(short, long)
 
 
 @needs("transformers", "accelerate")

@@ -19,7 +19,7 @@
 extern "C" {
 #endif
 
-#define DPWA_ABI 22
+#define DPWA_ABI 23
 
 enum dpwa_status {
   DPWA_OK = 0,
@@ -290,7 +290,8 @@ typedef struct dpwa_batch {
 } dpwa_batch;
 
 /* Hashes that the workers compare. 0 means unknown. For content and frozen, hash only the parts that are equal in two
- * local reads. The values are compared only between workers that have hashed the same parts. */
+ * local reads. The values are compared only between workers that have hashed the same parts. Set the content before
+ * the worker enters the run, so that a run that has ended can reject other data. */
 typedef struct dpwa_hashes {
   uint32_t first_batches; /* should differ between workers */
   uint32_t order;         /* the order of the samples that the workers shard */
@@ -300,9 +301,9 @@ typedef struct dpwa_hashes {
   uint32_t frozen;        /* the tensors that are neither trained nor averaged */
 } dpwa_hashes;
 
-/* EXACT_DATA: hashes of one field of some samples. FLOAT_DATA: weighted sums of one. FROZEN_WEIGHTS: 64 consecutive elements of a
- * matrix. These two may differ by 5 %. BATCH may differ, and then excuses another LEARNING_RATE. */
-enum dpwa_fingerprint_kind { DPWA_EXACT_DATA, DPWA_FLOAT_DATA, DPWA_FROZEN_WEIGHTS, DPWA_LEARNING_RATE, DPWA_SETTING, DPWA_BATCH };
+/* FROZEN_WEIGHTS: 64 consecutive elements of a matrix, which may differ by 5 %.
+ * BATCH may differ, and then excuses another LEARNING_RATE. */
+enum dpwa_fingerprint_kind { DPWA_FROZEN_WEIGHTS, DPWA_LEARNING_RATE, DPWA_SETTING, DPWA_BATCH };
 
 /* A sample of something that defines an experiment. Workers compare those with the same kind and name. */
 typedef struct dpwa_fingerprint {

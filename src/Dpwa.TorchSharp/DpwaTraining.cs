@@ -383,10 +383,10 @@ public abstract partial class DpwaTraining : IDisposable
             return this;
         _hasStarted = true;
         Worker.BeginPlan(_request);
-        IEnumerable<Fingerprint> data = Data.Describe(Connection);
+        Data.Describe(Connection);
         var filter = new NameFilter(_options.Tensors?.Include ?? [], _options.Tensors?.Exclude ?? []);
         if (WorldSize > 1)
-            Worker.Entry.Experiment.Set([.. _settings, .. Fingerprints.Of(Net, Worker.Parts.Layout!, filter), .. data]);
+            Worker.Entry.Experiment.Set([.. _settings, .. Fingerprints.Of(Net, Worker.Parts.Layout!, filter)]);
         _schedules.Begin(isRestored: _request.StepsDone > 0);
         _averages.BeforeEntry();
         if (Worker.Repeat(Worker.Enter, _cancellation) is not { } entered)

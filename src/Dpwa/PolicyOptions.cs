@@ -43,7 +43,8 @@ public sealed record PolicyOptions
     public bool RepeatLostSamples { get; init; } = true;
 
     /// <summary>
-    /// Whether a run with a token refuses a worker with other data, frozen weights or optimizer settings (<c>experiment_check</c>).
+    /// Whether a run with a token refuses a worker with other frozen weights or optimizer settings, or with other data
+    /// after the run has ended or was stopped by its user (<c>experiment_check</c>).
     /// If it is off, that worker only warns.
     /// </summary>
     public bool ExperimentCheck { get; init; } = true;

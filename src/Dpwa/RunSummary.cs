@@ -206,6 +206,9 @@ public sealed record RunSummary
     /// </summary>
     internal bool HasLostFinalModel { get; init; }
 
+    /// <summary>Whether any two workers have had different samples, or different orders, although they should have the same.</summary>
+    internal bool HasMixedData { get; init; }
+
     /// <summary>The warning that a silent worker may have saved another model; null if no worker is silent.</summary>
     internal string? SilenceWarning =>
         Workers.Where(worker => worker.Contribution == Contribution.Silent).Select(worker => worker.Name).ToArray()

@@ -1,5 +1,8 @@
+using Dpwa.Cluster.Membership;
+using Dpwa.Hosting;
 using Dpwa.Run.StateTransfer;
 using Dpwa.Simulation.Machines;
+using Dpwa.TorchSharp.Loading;
 using TorchSharp;
 using TorchSharp.Modules;
 using static TorchSharp.torch;
@@ -9,15 +12,28 @@ namespace Dpwa.TorchSharp.Tests;
 public sealed class FingerprintTests
 {
     [Theory]
-    [InlineData("labels", "its data or their order (sample/1)")]
     [InlineData("base", "its frozen weights (0.weight)")]
     [InlineData("rate", "its initial learning rate (0.2 instead of 0.1)")]
     [InlineData("decay", "its optimizer's weight_decay (0.5 instead of 0)")]
     [InlineData("dtype", "")]
     public void A_changed_experiment_differs_by_name(string change, string difference) =>
-        Assert.Equal(difference, string.Concat(Of(change).Zip(Of(""), (own, run) => own.DifferenceFrom(run))));
+        Assert.Equal(difference, string.Concat(Of(change).Fingerprints.Zip(Of("").Fingerprints, (own, run) => own.DifferenceFrom(run))));
 
-    private static Fingerprint[] Of(string change)
+    [Theory]
+    [InlineData("labels", true)]
+    [InlineData("dtype", false)]
+    public void Other_labels_are_other_data_but_another_dtype_is_not(string change, bool differs) =>
+        Assert.Equal(differs, Of(change).Data.Contradicts(Of("").Data));
+
+    [Fact]
+    public void Texts_of_different_lengths_are_compared()
+    {
+        Assert.True(HashOf([1, 2]).Contradicts(HashOf([1, 2, 3])));
+
+        static StableHash HashOf(long[] tokens) => SampleHashes.OfTwoReads(() => [SampleHashes.FieldsOf((tokens, 0))], mustVary: false);
+    }
+
+    private static (Fingerprint[] Fingerprints, StableHash Data) Of(string change)
     {
         using DisposeScope scope = NewDisposeScope();
         ScalarType type = change == "dtype" ? ScalarType.BFloat16 : ScalarType.Float32;
@@ -31,6 +47,7 @@ public sealed class FingerprintTests
         using var training = DpwaTraining.Join(
             nn.Sequential(frozen, head), optimizer, loader, 1, options: new() { Connect = set => cluster.Connect(0, set) });
         Assert.Equal(0, training.Epoch);
-        return training.Adapter.Connection.Worker.Entry.Experiment.Published;
+        WorkerParts worker = training.Adapter.Connection.Worker.Parts;
+        return (worker.Entry.Experiment.Published, worker.Data.Own.Content);
     }
 }

@@ -40,7 +40,10 @@ class Comparison:
         """Samples the experiment as it is now. Call it before the worker enters the run."""
         weights = _fingerprints.of_weights(self._worker._unaveraged(), self._worker._exchanged.values())
         settings = [*_fingerprints.of_optimizers(optimizers), *_fingerprints.of_adapters(self._worker._net)]
-        self._set_fingerprints([*settings, *weights, *_fingerprints.of_data(self._feed)])
+        self._set_fingerprints([*settings, *weights, *_fingerprints.of_batch(self._feed)])
+        content = self._feed.sample()
+        self._is_active = True
+        self._publish(content_parts=content.parts, content=content.values)
 
     def begin(self) -> None:
         order, content = self._feed.hashes()

@@ -1,4 +1,4 @@
-"""Samples of what defines an experiment: its optimizer, its frozen weights and its data. The engine compares them with the run's."""
+"""Samples of what defines an experiment: its optimizer, its frozen weights and its batch. The engine compares them with the run's."""
 from __future__ import annotations
 
 import ctypes
@@ -46,11 +46,9 @@ def of_adapters(net: torch.nn.Module) -> Iterator[abi.Fingerprint]:
     yield _create(abi.SETTING, "lora_alpha", _numbers(map(list, alphas)))
 
 
-def of_data(feed: Feed) -> Iterator[abi.Fingerprint]:
+def of_batch(feed: Feed) -> Iterator[abi.Fingerprint]:
     accumulation = feed.accumulation * feed.split
     yield _create(abi.BATCH, "batch", [sum(one.batch_size() for one in feed.parts or [feed]) * accumulation, accumulation])
-    for name, column in feed.sample().items():
-        yield _create(abi.FLOAT_DATA if isinstance(column[0], float) else abi.EXACT_DATA, name, column)
 
 
 def _numbers(values: Iterable[Any]) -> list[float]:

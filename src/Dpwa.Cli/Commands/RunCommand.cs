@@ -2,6 +2,7 @@ using System.CommandLine;
 using Dpwa.Cli.Join;
 using Dpwa.Cli.Run;
 using Dpwa.Cli.Run.Machine;
+using Dpwa.Cli.Run.Processes;
 using Dpwa.Cli.Run.Workers;
 using Dpwa.Cluster.Launchers;
 using Dpwa.Cluster.Rendezvous;
@@ -151,6 +152,10 @@ internal sealed class RunCommand : DpwaCommand
             await joined.ReportEndAsync(end, text => show(Notice.Waiting(text)), group.Stopping);
         else if (joined is { RelayHasModel: true } && signals.ExitCode is not null)
             show(Notice.Waiting("Run the same command to continue from a live worker, or from the relay's copy, which may be older."));
+
+        // SIGTERM alone may be a preemption, after which a replacement must be admitted even if its data differ.
+        bool isStoppedByUser = group.StopSignal == Libc.SigInt || directory.Record.HasStopCommand;
+        if (joined is not null && isStoppedByUser) await joined.ReportUserStopAsync();
 
         // A run that was stopped has not done its work: a shell loop must end, and Kubernetes must replace the pod.
         return results.All(result => result.IsSuccess) ? ExitCode.Ok : signals.ExitCode ?? ExitCode.Failed;

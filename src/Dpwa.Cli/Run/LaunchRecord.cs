@@ -20,7 +20,7 @@ internal sealed record LaunchRecord(string RunId, ProcessIdentity Supervisor, do
     /// </summary>
     public const string Variable = "DPWA_RUN";
 
-    private const string Entry = "run.json", StoppingEntry = "stopping";
+    private const string Entry = "run.json", StoppingEntry = "stopping", StopCommandEntry = "stop-command";
 
     /// <summary>Gets the full path of the log directory on the run's machine.</summary>
     public string? Logs { get; init; }
@@ -48,6 +48,10 @@ internal sealed record LaunchRecord(string RunId, ProcessIdentity Supervisor, do
     /// <summary>Gets whether the run has already asked its workers to exit.</summary>
     [JsonIgnore]
     public bool IsStopping => Reports?.Has(StoppingEntry) ?? false;
+
+    /// <summary>Gets whether the user has run <c>dpwa stop</c>, whose signal looks like a preemption.</summary>
+    [JsonIgnore]
+    public bool HasStopCommand => Reports?.Has(StopCommandEntry) ?? false;
 
     /// <summary>Gets the folder that this launch shares with its workers, but not with those of a killed launch; null if none.</summary>
     [JsonIgnore]
@@ -90,6 +94,9 @@ internal sealed record LaunchRecord(string RunId, ProcessIdentity Supervisor, do
 
     /// <summary>Sets <see cref="IsStopping"/>. The entry is empty, because the user may stop the run for a full disk.</summary>
     public void MarkStopping() => Reports?.TryWrite(StoppingEntry, "");
+
+    /// <summary>Sets <see cref="HasStopCommand"/>.</summary>
+    public void MarkStopCommand() => Reports?.TryWrite(StopCommandEntry, "");
 
     public string ToJson() => JsonSerializer.Serialize(this, JsonTypes.Default.LaunchRecord);
 

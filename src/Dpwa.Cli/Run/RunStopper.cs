@@ -49,6 +49,7 @@ internal static class RunStopper
                 + "To kill them now, run 'dpwa stop --grace 0'.");
         }
 
+        if (!run.IsOver) run.MarkStopCommand();
         if (run.IsOver)
         {
             outcome = processes.CountAlive() > 0 ? StopOutcome.CleanedUp : StopOutcome.NotRunning;

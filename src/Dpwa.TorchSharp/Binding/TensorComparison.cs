@@ -12,7 +12,7 @@ namespace Dpwa.TorchSharp.Binding;
 /// </summary>
 internal sealed class TensorComparison(nn.Module net, NameFilter filter, DpwaConnection connection)
 {
-    private (uint Trained, Dictionary<string, Field> Frozen)? _before;
+    private (uint Trained, Dictionary<string, uint> Frozen)? _before;
     private bool _isDone = connection.WorldSize == 1;
 
     /// <summary>Call it when a step begins.</summary>
@@ -27,8 +27,8 @@ internal sealed class TensorComparison(nn.Module net, NameFilter filter, DpwaCon
     {
         if (_isDone || _before is not var (trainedBefore, frozenBefore))
             return;
-        (uint trained, Dictionary<string, Field> frozen) = Read();
-        StableHash stable = SampleHashes.OfStable([frozenBefore], [frozen]).Hash;
+        (uint trained, Dictionary<string, uint> frozen) = Read();
+        StableHash stable = SampleHashes.OfStable([frozenBefore], [frozen]);
         connection.Worker.DescribeData(own => own with { FirstBatches = trained == trainedBefore ? 0 : trained, Frozen = stable });
         _isDone = true;
         _before = null;
@@ -41,7 +41,7 @@ internal sealed class TensorComparison(nn.Module net, NameFilter filter, DpwaCon
         return tensor.abs().cpu().sum(ScalarType.Float64).item<double>();
     }
 
-    private (uint Trained, Dictionary<string, Field> Frozen) Read()
+    private (uint Trained, Dictionary<string, uint> Frozen) Read()
     {
         using DisposeScope scope = NewDisposeScope();
         using IDisposable noGradients = no_grad();
@@ -50,7 +50,7 @@ internal sealed class TensorComparison(nn.Module net, NameFilter filter, DpwaCon
             [.. ModuleTensors.Of(net).Where(one => one.Tensor.is_floating_point() && !one.Tensor.is_sparse && filter.Accepts(one.Name))];
         IEnumerable<double> norms = all.Where(one => one.Kind == TensorKind.Parameter && averaged.Contains(one.Name))
             .Select(one => NormOf(one.Tensor));
-        Dictionary<string, Field> frozen = [];
+        Dictionary<string, uint> frozen = [];
         foreach ((string name, Tensor tensor, _) in all.Where(one => one.Kind != TensorKind.Parameter && !averaged.Contains(one.Name)))
             frozen[$"{name} {tensor.dtype}"] = SampleHashes.FieldsOf(tensor).Values.FirstOrDefault();
         return (SampleHashes.Of(norms), frozen);

@@ -1,5 +1,4 @@
 using Dpwa.Run.Progress;
-using Dpwa.Run.StateTransfer;
 
 namespace Dpwa.TorchSharp.Loading;
 
@@ -13,8 +12,8 @@ internal interface IBatchSource : IDisposable
     /// <exception cref="ArgumentException">The length does not fit the data.</exception>
     PlanRequest RequestFor(int? epochs, long? steps, DpwaTrainingOptions options);
 
-    /// <summary>Tells the peers the hashes of the data and returns their fingerprints, if the workers divide them.</summary>
-    IEnumerable<Fingerprint> Describe(DpwaConnection connection);
+    /// <summary>Gives the engine the hashes of the data, if the workers divide them.</summary>
+    void Describe(DpwaConnection connection);
 }
 
 /// <inheritdoc/>

@@ -1,6 +1,5 @@
 using Dpwa.Cluster.Membership;
 using Dpwa.Run.Progress;
-using Dpwa.Run.StateTransfer;
 using Dpwa.Run.Training;
 using static TorchSharp.torch;
 
@@ -21,14 +20,12 @@ internal abstract class IndexedSource(long count, int batchSize, bool shuffles) 
             _isDivided ? DataKind.Divided : DataKind.Own, count, batchSize * options.Accumulation, epochs, steps, options.Seed);
     }
 
-    public IEnumerable<Fingerprint> Describe(DpwaConnection connection)
+    public void Describe(DpwaConnection connection)
     {
         if (!_isDivided || connection.WorldSize == 1)
-            return [];
-        (StableHash content, Fingerprint[] fields) =
-            SampleHashes.OfTwoReads(() => Enumerable.Range(0, Compared).Select(Read), mustVary: false);
+            return;
+        StableHash content = SampleHashes.OfTwoReads(() => Enumerable.Range(0, Compared).Select(Read), mustVary: false);
         connection.Worker.DescribeData(own => own with { Order = shuffles ? 1u : 2u, Content = content });
-        return fields;
     }
 
     public void Dispose()
@@ -47,7 +44,7 @@ internal abstract class IndexedSource(long count, int batchSize, bool shuffles) 
 
     protected abstract object? ItemAt(long index);
 
-    private Dictionary<string, Field> Read(int position)
+    private Dictionary<string, uint> Read(int position)
     {
         using IDisposable scope = NewDisposeScope();
         return SampleHashes.FieldsOf(ItemAt(Shuffled(position, seed: 0)));

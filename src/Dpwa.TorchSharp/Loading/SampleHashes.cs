@@ -5,14 +5,10 @@ using System.Reflection;
 using System.Runtime.CompilerServices;
 using System.Text;
 using Dpwa.Cluster.Membership;
-using Dpwa.Run.StateTransfer;
 using Dpwa.TorchSharp.Binding;
 using static TorchSharp.torch;
 
 namespace Dpwa.TorchSharp.Loading;
-
-/// <summary>The hash of a part of a sample. Floating-point numbers also have a weighted sum, which allows for rounding.</summary>
-internal readonly record struct Field(uint Hash, float? Sum = null);
 
 /// <summary>Hashes by which workers compare samples and tensors that should be equal.</summary>
 internal static class SampleHashes
@@ -25,12 +21,11 @@ internal static class SampleHashes
     /// </summary>
     /// <param name="read">Returns the fields of each item.</param>
     /// <param name="mustVary">true to leave out fields that are equal in all items, because they say nothing about the order.</param>
-    public static (StableHash, Fingerprint[]) OfTwoReads(Func<IEnumerable<Dictionary<string, Field>>> read, bool mustVary) =>
+    public static StableHash OfTwoReads(Func<IEnumerable<Dictionary<string, uint>>> read, bool mustVary) =>
         OfStable([.. read()], [.. read()], mustVary);
 
     /// <summary>Hashes the fields that are equal in two reads.</summary>
-    public static (StableHash Hash, Fingerprint[] Fields) OfStable(
-        Dictionary<string, Field>[] first, Dictionary<string, Field>[] second, bool mustVary = false)
+    public static StableHash OfStable(Dictionary<string, uint>[] first, Dictionary<string, uint>[] second, bool mustVary = false)
     {
         string[] stable =
         [
@@ -38,21 +33,16 @@ internal static class SampleHashes
                 .Where(name => Column(first, name).SequenceEqual(Column(second, name)))
                 .Where(name => !mustVary || first.Length == 1 || Column(first, name).Distinct().Count() > 1),
         ];
-        IEnumerable<uint> hashes = stable.SelectMany(name => Column(first, name)).Select(field => field.Hash);
-        return (stable is [] ? default : new(Of(stable) | 1, Of(hashes)), [.. stable.Select(FingerprintOf)]);
+        return stable is [] ? default : new(Of(stable) | 1, Of(stable.SelectMany(name => Column(first, name))));
 
-        Fingerprint FingerprintOf(string name) => new(
-            Column(first, name).Any(field => field.Sum is not null) ? FingerprintKind.FloatData : FingerprintKind.ExactData,
-            $"sample{name}", [.. Column(first, name).Select(field => field.Sum ?? field.Hash)]);
-
-        static IEnumerable<Field> Column(Dictionary<string, Field>[] items, string name) =>
+        static IEnumerable<uint> Column(Dictionary<string, uint>[] items, string name) =>
             items.Select(item => item.GetValueOrDefault(name));
     }
 
     /// <summary>Returns a hash of each tensor, number and string in a sample, by its place.</summary>
-    public static Dictionary<string, Field> FieldsOf(object? sample)
+    public static Dictionary<string, uint> FieldsOf(object? sample)
     {
-        Dictionary<string, Field> fields = [];
+        Dictionary<string, uint> fields = [];
         Add(fields, sample, path: "", MaxDepth);
         return fields;
     }
@@ -61,15 +51,19 @@ internal static class SampleHashes
     public static uint Of<T>(IEnumerable<T> values) => XxHash32.HashToUInt32(
         Encoding.UTF8.GetBytes(string.Join('\n', values.Select(one => Convert.ToString(one, CultureInfo.InvariantCulture)))));
 
-    private static void Add(Dictionary<string, Field> fields, object? value, string path, int depth)
+    private static void Add(Dictionary<string, uint> fields, object? value, string path, int depth)
     {
         // Machines may differ in the last bits of floats, and in the folders of files.
-        Field? hash = value switch
+        uint? hash = value switch
         {
-            Tensor tensor => FrozenWatch.Sample(tensor) is { } values ? OfNumbers(values, tensor.is_floating_point()) : null,
-            string text => new(Of([File.Exists(text) ? Path.GetFileName(text) : text])),
-            float or double => OfNumbers([Convert.ToDouble(value, CultureInfo.InvariantCulture)], areFloats: true),
-            IConvertible number => new(Of([number])),
+            Tensor tensor => FrozenWatch.Sample(tensor) is { } values ? Of(values.Select(Rounded)) : null,
+            string text => Of([File.Exists(text) ? Path.GetFileName(text) : text]),
+            float or double => Of([Rounded(Convert.ToDouble(value, CultureInfo.InvariantCulture))]),
+            IConvertible number => Of([number]),
+
+            // Tokens are one field, because hashes are compared only if they have the same fields, and texts differ in length.
+            IEnumerable<int> tokens => Of(tokens.Take(Elements)),
+            IEnumerable<long> tokens => Of(tokens.Take(Elements)),
             _ => null,
         };
         if (hash is { } known)
@@ -77,9 +71,6 @@ internal static class SampleHashes
         else if (value is not (null or Tensor) && depth > 0)
             PartsOf(value).Take(Elements).ToList().ForEach(part => Add(fields, part.Value, $"{path}/{part.Name}", depth - 1));
     }
-
-    private static Field OfNumbers(double[] values, bool areFloats) =>
-        new(Of(values.Select(Rounded)), areFloats ? (float)values.Select((value, i) => value * Math.Cos(i * i)).Sum() : null);
 
     private static IEnumerable<(string Name, object? Value)> PartsOf(object value) => value switch
     {

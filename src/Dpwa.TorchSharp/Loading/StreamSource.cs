@@ -1,6 +1,5 @@
 using Dpwa.Cluster.Membership;
 using Dpwa.Run.Progress;
-using Dpwa.Run.StateTransfer;
 using Dpwa.Run.Training;
 
 namespace Dpwa.TorchSharp.Loading;
@@ -30,15 +29,14 @@ internal sealed class StreamSource<TItem, TBatch>(
         return request with { Data = DataKind.Counted, Samples = 0 };
     }
 
-    public IEnumerable<Fingerprint> Describe(DpwaConnection connection)
+    public void Describe(DpwaConnection connection)
     {
         if (_own is not null)
-            return [];
-        (StableHash content, Fingerprint[] fields) = SampleHashes.OfTwoReads(
+            return;
+        StableHash content = SampleHashes.OfTwoReads(
             () => Open(0, 1).Take(IBatchSource.Probed).Select(item => SampleHashes.FieldsOf(item)), mustVary: true);
         connection.Worker.DescribeData(own => own with { Content = content });
         _share = new(Open, differs: () => connection.Worker.DescribeData(own => own with { Content = default }));
-        return fields;
     }
 
     public IEnumerable<TBatch> Next(DpwaConnection connection)

@@ -5,8 +5,8 @@ using Dpwa.Monitoring;
 using Dpwa.Peers;
 using Dpwa.Run.Checkpoints;
 using Dpwa.Run.Ending;
+using Dpwa.Run.Progress;
 using Dpwa.Run.Replicas;
-using Dpwa.Run.Training;
 using Dpwa.Tensors;
 
 namespace Dpwa.Hosting;
@@ -165,9 +165,15 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
         model.Supply.SetResult(null);
         _heartbeats.AwaitSilent(false);
         if (HasEndedRun)
+        {
             _heartbeats.BeginNextRun();
+            worker.Data.BeginNextRun();
+        }
         else
+        {
             End.Apply(EndEvent.Rejoined);
+        }
+
         worker.Watch.BeginNextRun();
         _result = null;
         model.End = null;
@@ -232,7 +238,7 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
         model.Parts.Results.Take(otherwise: default);
         HasEndedRun = endsRun;
         _endedAt = _context.Now;
-        DataCheck.Compare(_heartbeats.View, _context.Log.Visible);
+        worker.Data.Compare(_heartbeats.View);
         worker.Loop.Refresh();
         if (End.Result is null)
             End.Apply(EndEvent.GaveUp);
@@ -269,9 +275,11 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
         RecordView record = _heartbeats.ViewWithCounts();
         _result!.HasFinalModel = record.Self.HoldsModel;
         FinalTotals totals = End.Result?.Totals ?? new(_heartbeats.Age, TimeSpan.Zero, worker.Loop.RecentLoss ?? double.NaN);
-        _result.Summary = Summaries.Of(
-            record, _context.Peers.Names, worker.Clock.LiveLedger(new()), End.Result, endedBy, totals.Duration) with
+        Ledger ledger = worker.Clock.LiveLedger(new());
+        _result.Summary = Summaries.Of(record, _context.Peers.Names, ledger, End.Result, endedBy, totals.Duration) with
         {
+            HasMixedData = worker.Data.HaveDiffered(record),
+            WhyCoverageIsUnknown = worker.Data.WhyCoverageIsUnknown(record, ledger.Plan.Terms.Data),
             MergeTime = totals.MergeTime,
             Loss = double.IsFinite(totals.Loss) ? totals.Loss : null,
             Unit = worker.Loop.Unit,

@@ -70,7 +70,7 @@ internal sealed class StepCoordinator(WorkerParts worker) : IDisposable
         if (!await wait(() => probe.IsCompleted, limit).ConfigureAwait(false))
             return null;
         _probe = null;
-        return (await probe.ConfigureAwait(false)).Found is { } found && worker.Entry.Experiment.Admits(found.Run.Fingerprints);
+        return (await probe.ConfigureAwait(false)).Found is { } found && worker.Entry.Experiment.RefusalBy(found) is null;
     }
 
     /// <summary>Copies the model of a peer that is already training; see <see cref="LateJoin.RunAsync"/>.</summary>

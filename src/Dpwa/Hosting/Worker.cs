@@ -128,8 +128,7 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
     }
 
     /// <summary>Changes the hashes of this worker's data that the peers compare; see <see cref="DataCheck"/>.</summary>
-    public void DescribeData(Func<DataHashes, DataHashes> change) =>
-        Parts.Heartbeats.Publish(self => self with { Data = change(self.Data) });
+    public void DescribeData(Func<DataHashes, DataHashes> change) => Parts.Data.Own = change(Parts.Data.Own);
 
     /// <summary>Declares the plan of a loop. After a final merge, that begins a new run.</summary>
     public void BeginPlan(PlanRequest request)

@@ -32,8 +32,9 @@ internal sealed class WorkerParts
         };
         Heartbeats.Backdate(start.Uptime);
         Addresses = endpoint.Options.Discovery?.Gossip is null ? null : new(endpoint, transport: endpoint);
-        Watch = new(endpoint, Heartbeats, start.Store);
-        Entry = new(endpoint, transport: endpoint, Heartbeats, Clock);
+        Data = new(endpoint, Heartbeats, Clock);
+        Watch = new(endpoint, Heartbeats, Data, start.Store);
+        Entry = new(endpoint, transport: endpoint, Heartbeats, Clock, Data);
         Rejections = new(endpoint, Heartbeats);
         Loop = new(endpoint, Heartbeats, Clock, Watch, start.Shard);
         if (endpoint.Options.HasToken)
@@ -58,6 +59,8 @@ internal sealed class WorkerParts
 
     /// <summary>The addresses of the token; null without one.</summary>
     public Seeds? Seeds { get; }
+
+    public DataCheck Data { get; }
 
     public RunEntry Entry { get; }
 

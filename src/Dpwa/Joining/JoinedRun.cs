@@ -183,6 +183,9 @@ internal sealed class JoinedRun : IAsyncDisposable
     /// <inheritdoc cref="LeaseKeeper.ReportEndAsync"/>
     public Task ReportEndAsync(RankAction end, Action<string> say, CancellationToken ct) => _keeper.ReportEndAsync(end, say, ct);
 
+    /// <inheritdoc cref="LeaseKeeper.ReportUserStopAsync"/>
+    public Task ReportUserStopAsync() => _keeper.ReportUserStopAsync();
+
     public async ValueTask DisposeAsync()
     {
         _keeper.Dispose();

@@ -46,6 +46,10 @@ internal sealed class Keeper(RpcEndpoint endpoint, Switchboard switchboard, Kept
     /// <summary>The last report of a checkpoint, and the one that is in the file.</summary>
     private volatile RunDescription? _reported, _savedReport;
 
+    /// <summary>The work of the run when a user stopped one of its machines; null if a worker has trained since, or none did.</summary>
+    private long? _workAtUserStop;
+
+    private volatile bool _savedUserStop;
     private bool _wasFollowing, _isStopped;
     private ModelOffer _saved;
     private (ModelOffer Offer, TimeSpan At) _advanced;
@@ -66,7 +70,18 @@ internal sealed class Keeper(RpcEndpoint endpoint, Switchboard switchboard, Kept
         }
     }
 
-    public bool HasUnsaved => Held != Saved || (Held != default && !ReferenceEquals(_reported, _savedReport));
+    public bool HasUnsaved => Held != Saved || (Held != default && HasUnsavedReport);
+
+    private bool HasUnsavedReport => !ReferenceEquals(_reported, _savedReport) || WasStoppedByUser != _savedUserStop;
+
+    private bool WasStoppedByUser
+    {
+        get
+        {
+            lock (_lock)
+                return _workAtUserStop is not null;
+        }
+    }
 
     private ModelOffer Held => _copy?.Offer ?? default;
 
@@ -77,6 +92,10 @@ internal sealed class Keeper(RpcEndpoint endpoint, Switchboard switchboard, Kept
     {
         var keeper = new Keeper(relay.Endpoint, relay.Switchboard, file, interval);
         keeper.Restore();
+        keeper._savedUserStop = keeper._copy is { Manifest.WasStoppedByUser: true };
+        if (keeper._savedUserStop)
+            keeper.NoteUserStop();
+        relay.Admission.Interrupted += keeper.NoteUserStop;
         relay.Keeper = keeper;
         relay.Endpoint.RunInBackground(keeper.RunAsync);
     }
@@ -90,6 +109,14 @@ internal sealed class Keeper(RpcEndpoint endpoint, Switchboard switchboard, Kept
             _isStopped = true;
             return isSaved;
         }
+    }
+
+    /// <summary>Sets <see cref="Manifest.WasStoppedByUser"/>, until a worker trains again.</summary>
+    public void NoteUserStop()
+    {
+        long work = (switchboard.Furthest?.Offer ?? Held).Work;
+        lock (_lock)
+            _workAtUserStop = work;
     }
 
     public void Hear(Link stream, ReadOnlySpan<byte> broadcast)
@@ -126,10 +153,25 @@ internal sealed class Keeper(RpcEndpoint endpoint, Switchboard switchboard, Kept
     private static bool IsOf(Manifest model, in RunStamp stamp) =>
         stamp.Run.Number == model.Offer.Run && stamp.ConflictWith(model.Stamp) is null;
 
-    private Manifest WithReport(Manifest model) =>
-        _reported is { Record.Writer: { } writer } report && IsOf(model, report.Stamp) && writer.Supersedes(model.Run.Record.Writer)
-            ? model with { Run = model.Run with { Record = model.Run.Record with { Writer = writer } } }
-            : model;
+    private Manifest WithReport(Manifest model)
+    {
+        if (_reported is { Record.Writer: { } writer } report && IsOf(model, report.Stamp) && writer.Supersedes(model.Run.Record.Writer))
+            model = model with { Run = model.Run with { Record = model.Run.Record with { Writer = writer } } };
+        return model with { WasStoppedByUser = WasStoppedByUser };
+    }
+
+    /// <summary>If a worker trains on, the user has stopped only a machine, or has continued the run.</summary>
+    private void ForgetUserStopBefore(Supplier? furthest)
+    {
+        if (furthest is null)
+            return;
+        bool isNextRun = furthest.Offer.Run > Saved.Run;
+        lock (_lock)
+        {
+            if (isNextRun || furthest.Offer.Work > _workAtUserStop)
+                _workAtUserStop = null;
+        }
+    }
 
     private async Task RunAsync()
     {
@@ -164,6 +206,7 @@ internal sealed class Keeper(RpcEndpoint endpoint, Switchboard switchboard, Kept
         else if (_wasFollowing && !_follower.IsIntact)
             Log.HasGap(_pause.TotalSeconds);
         _wasFollowing &= _follower.IsIntact;
+        ForgetUserStopBefore(furthest);
         bool needsDownload = furthest is not null && NeedsDownload(furthest.Offer);
         bool needsSave = HasUnsaved && (endpoint.Now >= _savesAt || furthest is null || Held.IsFinal);
         return needsDownload || needsSave ? UpdateAsync(furthest, needsDownload) : default;
@@ -284,6 +327,7 @@ internal sealed class Keeper(RpcEndpoint endpoint, Switchboard switchboard, Kept
             _copy.Manifest = WithReport(_copy.Manifest);
             file.Save(_copy);
             _savedReport = reported;
+            _savedUserStop = _copy.Manifest.WasStoppedByUser;
             Saved = held;
             Log.SavedModel(description);
             return true;

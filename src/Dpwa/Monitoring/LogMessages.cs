@@ -5,6 +5,10 @@ namespace Dpwa.Monitoring;
 /// <summary>All log messages of the library. Each has a unique event ID.</summary>
 internal static partial class LogMessages
 {
+    public const string CausesOfOtherData = "Likely causes: today's date in a chat template (harmless), packing or map() with another "
+        + "number of CPUs, the order of a Python set (use the same PYTHONHASHSEED everywhere), a split or shuffle without a seed, or "
+        + "different or unsorted files.";
+
     [LoggerMessage(1, LogLevel.Information, "{Worker} is listening on {EndPoint}.")]
     public static partial void Listening(this ILogger logger, string worker, string endPoint);
 
@@ -398,9 +402,9 @@ internal static partial class LogMessages
     [LoggerMessage(
         145,
         LogLevel.Warning,
-        "{Peer}'s data loader has different samples or a different order than this worker's, so sharding will skip some samples. If "
-            + "your script already shards its data, pass divide_data=False. Otherwise, create the same dataset on every worker, and sort "
-            + "any list of files.")]
+        "This worker's data or their order differ from those of {Peer}. Training continues, but samples may be skipped or labeled "
+            + "inconsistently. " + CausesOfOtherData + " If your script already shards its data, pass divide_data=False. If this is a "
+            + "new experiment, start it as a new run.")]
     public static partial void DividesOtherData(this ILogger logger, string peer);
 
     [LoggerMessage(

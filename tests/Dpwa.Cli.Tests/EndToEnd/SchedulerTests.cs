@@ -31,6 +31,18 @@ public sealed class SchedulerTests : CommandTest
         Assert.Contains(Folder.Location + path, await SaidAsync(Variables(1), "cat $DPWA_CONFIG"));
     }
 
+    [Theory]
+    [InlineData(null, "0")]
+    [InlineData("", "0")]
+    [InlineData("random", "random")]
+    public async Task Python_has_a_fixed_hash_seed_unless_the_user_has_set_one(string? given, string expected)
+    {
+        Dictionary<string, string> variables = Variables(1);
+        if (given is not null) variables["PYTHONHASHSEED"] = given;
+
+        Assert.Contains($"seed {expected}.", await SaidAsync(variables, "echo seed $PYTHONHASHSEED."));
+    }
+
     public static Dictionary<string, string> Variables(int rank) => new()
     {
         ["OMPI_COMM_WORLD_RANK"] = $"{rank}",

@@ -9,7 +9,7 @@ namespace Dpwa.Cli.Tests.Support;
 internal sealed class Command
 {
     // Variables of the system that runs the tests, which would change what the commands do.
-    public static readonly string[] Unset = ["OMP_NUM_THREADS", "DPWA_NAME", "DPWA_CONFIG"];
+    public static readonly string[] Unset = ["OMP_NUM_THREADS", "PYTHONHASHSEED", "DPWA_NAME", "DPWA_CONFIG"];
 
     public required int ExitCode { get; init; }
 

@@ -18,7 +18,7 @@ from .._process.identity import WorkerInfo
 from .._process.randomness import Generators
 from ..islands._group import current_island
 from ..worker import Drawn, Worker
-from ._hashes import SPREAD, StableHash, probe, stable_hash
+from ._hashes import SPREAD, StableHash, combined, fields_of, stable_hash
 from ._loaders import divide, innermost, install, length_of, processes_of, share_of
 from ._orders import INSPECTED, ComputedOrder, layers_of
 from ._streams import StreamOrder
@@ -47,7 +47,7 @@ class Feed:
         whole: The script's loader over the whole dataset, if it has called :func:`dpwa.join`.
         split: The number of steps, of any workers, into which a framework divides the ``accumulation``.
         is_on_policy: Whether the model generates its own data, so that its loss has no trend to follow.
-        parts: The loaders of a framework, for the fingerprints of data whose samples the engine does not choose.
+        parts: The loaders of a framework, for the hash of data whose samples the engine does not choose.
     """
 
     def __init__(self, loader: Any = None, *, epochs: float | None = None, accumulation: int = 1, is_own: bool = False,
@@ -68,7 +68,7 @@ class Feed:
         self._worker: Worker | None = None
         self._plan = create_plan(COUNTED, STEPS, 0, 0, 0)
         self.parts = [] if self._share else [Feed(one, is_own=is_own) for one in parts]
-        self._probes: list[list[Any]] = [[], []]
+        self._content = StableHash()
         self._consumed = self._batches = self._in_step = 0
         self._has_drawn = self._is_exhausted = False
 
@@ -190,23 +190,24 @@ class Feed:
         share, inner = self._share, innermost(self.loader)
         return share.samples_per_batch if share else 1 if inner is None else (_batch_size(inner) or 1) * self._island.size
 
-    def sample(self) -> dict[str, list[float]]:
-        """Reads some of the common data twice. Returns the digests of each field that is not augmented at random."""
+    def sample(self) -> StableHash:
+        """Reads some of the common data twice. Returns a hash of the fields that are not augmented at random."""
         if self.parts:
-            return {f"{name} of loader {i}": column for i, part in enumerate(self.parts) for name, column in part.sample().items()}
-        if self._share and not self._has_own_data and self._reads:
-            # The items of a stream without a batch size are batches, whose size may differ.
-            self._probes = self._read_twice() if not self._stream else self._stream.probes if self._share.batching.size else [[], []]
-        first, second = ({name: [digests.get(name, 0) for _, digests in read] for name in (read[0][1] if read else ())}
-                         for read in self._probes)
-        return {name: column for name, column in first.items() if column == second.get(name)}
+            self._content = combined([part.sample() for part in self.parts])
+        elif self._share is None or self._has_own_data or not self._reads:
+            self._content = StableHash()
+        elif self._stream is None:
+            self._content = self._hash_two_reads()
+        elif self._share.batching.size:  # otherwise, the items are batches, and another batch size must not get a worker rejected
+            self._content = self._stream.probed
+        return self._content
 
     def hashes(self) -> tuple[int, StableHash]:
-        """Returns hashes of the order and of some samples that the workers shard. They are 0 if the workers shard none."""
+        """Returns hashes of the order that the workers shard, and of some common samples. They are 0 if there are none."""
         if self._stream and self._plan.data == STREAM and self._reads:
             return 0, self._stream.content
-        first, second = ([fields for fields, _ in read] for read in self._probes)
-        return (self._order_hash(), stable_hash(first, second)) if self._plan.data == DIVIDED else (0, StableHash())
+        order = self._order_hash() if self._plan.data == DIVIDED else 0
+        return order, self._content
 
     def has_stream_differed(self) -> bool:
         return self._stream is not None and self._plan.data == STREAM and self._reads and not self._stream.content.parts
@@ -221,7 +222,7 @@ class Feed:
         indices = [int(index) for index in subset[:INSPECTED]] if hasattr(subset, "__getitem__") else []
         return zlib.crc32(repr(indices).encode(), self._share.order.hash())
 
-    def _read_twice(self) -> list[list[Any]]:
+    def _hash_two_reads(self) -> StableHash:
         """Reads a few samples twice. A loader process does so if the loader has any, because a dataset may open files on first use."""
         assert self._share
         loader, entries = innermost(self.loader), list(itertools.islice(self._share.order.one_pass(0, 0), COMPARED))
@@ -233,9 +234,9 @@ class Feed:
             entries = [number * SPREAD % size for number in range(min(size, COMPARED))]
         processes = {**(options := processes_of(loader) or {}), "num_workers": 1 if options else 0}
         with contextlib.suppress(Exception), Generators(0).active():  # the training reports a broken sample where the script expects it
-            reads = list(DataLoader(loader.dataset, None, sampler=entries * 2, collate_fn=probe, **processes))
-            return [reads[:len(entries)], reads[len(entries):]]
-        return [[], []]
+            reads = list(DataLoader(loader.dataset, None, sampler=entries * 2, collate_fn=fields_of, **processes))
+            return stable_hash(reads[:len(entries)], reads[len(entries):])
+        return StableHash()
 
     def end_step(self) -> tuple[int, int]:
         """Returns the number of drawn batches in this step, and the number of samples that the script chose itself."""

@@ -2,7 +2,6 @@
 from __future__ import annotations
 
 import dataclasses
-import math
 import os
 import re
 import zlib
@@ -40,25 +39,26 @@ def stable_hash(first: Sequence[Fields], second: Sequence[Fields], must_vary: bo
     return StableHash(_crc(list(stable)) | 1, _crc(list(stable.values()))) if stable else StableHash()
 
 
-def probe(sample: Any) -> tuple[Fields, dict[str, float]]:
-    return fields_of(sample), digests_of(sample)
+def combined(hashes: Sequence[StableHash]) -> StableHash:
+    """Returns one hash for the data of several loaders."""
+    if not any(one.parts for one in hashes):
+        return StableHash()
+    return StableHash(_crc([one.parts for one in hashes]) | 1, _crc([one.values for one in hashes]))
 
 
-def fields_of(sample: Any) -> Fields:
-    """Returns a hash of each tensor, array, number and string in a sample, by its place and type."""
+def fields_of(sample: object) -> Fields:
+    """Returns a hash of each tensor, array, list, number and string in a sample, by its place and type."""
+    if isinstance(sample, (list, tuple)) and len(sample) <= MAX_FIELDS:
+        sample = dict(enumerate(sample))
+    elif _is_plain_object(sample):
+        sample = vars(sample)
     return dict(_fields(sample, ()))
 
 
-def digests_of(value: Any, name: str = "sample") -> dict[str, float]:
-    """Returns a number for each field of a sample, whatever its dtype: a weighted sum of its floats, or else a hash, as an ``int``."""
-    is_object = name == "sample" and not isinstance(value, (Mapping, Sequence)) and hasattr(value, "__dict__") and _summary(value) is None
-    value = vars(value) if is_object else _unpacked(value)
-    if isinstance(value, Mapping) or (isinstance(value, (list, tuple)) and name == "sample" and len(value) <= MAX_FIELDS):
-        parts = value.items() if isinstance(value, Mapping) else enumerate(value)
-        return {path: one for key, part in parts for path, one in digests_of(part, f"{name}[{key!r}]").items()}
-    leaves = list(_leaves(value))
-    floats = [one for one in leaves if isinstance(one, float)]
-    return {name: math.fsum(one * math.cos(i * i) for i, one in enumerate(floats) if math.isfinite(one)) if floats else _crc(leaves)}
+def _is_plain_object(value: object) -> bool:
+    if isinstance(value, (Mapping, Sequence)):
+        return False
+    return hasattr(value, "__dict__") and _summary(value) is None
 
 
 def _unpacked(value: Any) -> Any:
@@ -66,22 +66,16 @@ def _unpacked(value: Any) -> Any:
     return {field.name: getattr(value, field.name) for field in dataclasses.fields(value)} if is_record else value
 
 
-def _leaves(value: Any) -> Iterator[Any]:
-    if isinstance(value, (Mapping, list, tuple)):
-        for part in value.values() if isinstance(value, Mapping) else value[::1 + len(value) // (1 + ELEMENTS)]:
-            yield from _leaves(part)
-    else:
-        summary = value if isinstance(value, float) else _summary(value)
-        yield from _leaves(summary) if isinstance(summary, tuple) else [summary]
-
-
 def _fields(value: Any, path: tuple[Any, ...]) -> Iterator[tuple[tuple[Any, ...], int]]:
     value = _unpacked(value)
-    if isinstance(value, (list, tuple)) and len(value) > ELEMENTS:
-        yield path, _crc([len(value), sorted(_fields(value[::1 + len(value) // ELEMENTS], ()), key=repr)])
-    elif isinstance(value, (Mapping, list, tuple)):
-        for key, part in value.items() if isinstance(value, Mapping) else enumerate(value):
+    if isinstance(value, Mapping):
+        for key, part in value.items():
             yield from _fields(part, (*path, str(key)))
+    elif isinstance(value, (list, tuple)):
+        # A list is one field, because hashes are compared only if they have the same fields, and texts differ in length.
+        stride = 1 + len(value) // (1 + ELEMENTS)
+        hashes = [sorted(digest for _, digest in _fields(part, ())) for part in value[::stride]]
+        yield path, _crc([len(value), hashes])
     elif (summary := _summary(value)) is not None:
         yield (*path, str(getattr(value, "dtype", ""))), _crc(summary)
 

@@ -14,7 +14,7 @@ from torch.utils.data import DataLoader
 
 from .._process.randomness import Generators
 from ..worker import Drawn
-from ._hashes import StableHash, fields_of, probe, stable_hash
+from ._hashes import StableHash, fields_of, stable_hash
 from ._orders import Order, generators_of
 from ._reader import Reader
 
@@ -71,7 +71,7 @@ class StreamOrder(Order):
     @property
     def content(self) -> StableHash:
         """A hash of the first items, or an empty one if the stream is not the same each time it is read."""
-        return StableHash() if self._has_differed else self._probed
+        return StableHash() if self._has_differed else self.probed
 
     def look_up(self, drawn: Drawn) -> list[Any]:
         reader = self._reader_of(drawn)
@@ -110,14 +110,14 @@ class StreamOrder(Order):
         """Returns what lets a resumed run continue without reading the stream from its beginning."""
         shards: dict[str, Any] = {key: reader.source for key, reader in self._readers.items()}
         bookmarks = {key: shard.bookmarks[0] for key, shard in shards.items() if shard.bookmarks and _is_json(shard.bookmarks[0].state)}
-        return {"content": self._probed, "bookmarks": {**self._bookmarks, **bookmarks}}
+        return {"content": self.probed, "bookmarks": {**self._bookmarks, **bookmarks}}
 
     def resume(self, state: dict[str, Any]) -> bool:
         """Returns ``False`` if the stream begins with other items than when the checkpoint was written."""
         saved = StableHash(*state["content"])
-        self._has_differed = saved.parts == self._probed.parts and saved != self._probed
-        self._bookmarks = {} if self._has_differed else state["bookmarks"]
-        return not self._has_differed
+        has_changed = saved.parts == self.probed.parts and saved != self.probed
+        self._bookmarks = {} if has_changed else state["bookmarks"]
+        return not has_changed
 
     def close(self) -> None:
         """Ends the loader processes, frees the items that were kept, and leaves the stream at its beginning."""
@@ -125,13 +125,9 @@ class StreamOrder(Order):
         self._whole.rewind()
 
     @functools.cached_property
-    def probes(self) -> list[list[Any]]:
-        """Two reads of the first items."""
-        return [[probe(item) for item in itertools.islice(self.one_pass(0, 0), PROBED)] for _ in range(2)]
-
-    @functools.cached_property
-    def _probed(self) -> StableHash:
-        first, second = ([fields for fields, _ in read] for read in self.probes)
+    def probed(self) -> StableHash:
+        """A hash of the fields that are equal in two reads of the first items."""
+        first, second = ([fields_of(item) for item in itertools.islice(self.one_pass(0, 0), PROBED)] for _ in range(2))
         if not first:
             raise ValueError("The stream has no items.")
         return stable_hash(first, second, must_vary=True)

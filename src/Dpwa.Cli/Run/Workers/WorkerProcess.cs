@@ -29,6 +29,7 @@ internal sealed record WorkerSpec(
 internal sealed class WorkerProcess
 {
     private const int ProgramNotFound = 127;
+    private const string HashSeedVariable = "PYTHONHASHSEED";
 
     private static readonly TimeSpan MaxDelay = TimeSpan.FromSeconds(30);
 
@@ -187,6 +188,9 @@ internal sealed class WorkerProcess
             isFirst || _group.First is null ? null : _group.Reports?.PathOf(_group.First, WorkerMark.Preparing);
         if (_spec.HasPeers && _group.Hooks is { } hooks) PythonHooks.AddTo(start.Environment, hooks);
         foreach (string variable in UnbufferedVariables) start.Environment.TryAdd(variable, "1");
+        // Otherwise, each Python process orders a set of strings differently, and so the labels that a script numbers from one.
+        // The seed is a constant, so that it also holds for a new run that resumes from a checkpoint. Python ignores an empty one.
+        if (string.IsNullOrEmpty(Environment.GetEnvironmentVariable(HashSeedVariable))) start.Environment[HashSeedVariable] = "0";
         string stopEvent = $"dpwa-{Guid.NewGuid():N}";
         if (OperatingSystem.IsWindows())
         {

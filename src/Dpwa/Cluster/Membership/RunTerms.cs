@@ -58,7 +58,7 @@ internal readonly record struct RunTerms(DataKind Data, LengthUnit Unit, long Sa
     /// </summary>
     public string DifferenceOf(in RunTerms peer) =>
         Data != peer.Data ? $"{peer.DataInWords}, but this worker {DataInWords}"
-        : !HaveDataOf(peer) ? $"has a dataset of {peer.SizeInWords}, but this worker has {SizeInWords}"
+        : !HaveDataOf(peer) ? $"has a dataset of {peer.SizeInWords}, but this worker has {SizeInWords}{AdviceOnSize(peer)}"
         : $"trains for {peer.LengthInWords}, but this worker trains for {LengthInWords}";
 
     /// <summary>A sampler that packs shuffled samples can only estimate its batches, and programs derive their steps from that.</summary>
@@ -78,6 +78,12 @@ internal readonly record struct RunTerms(DataKind Data, LengthUnit Unit, long Sa
         DataKind.Own => "trains on its own dataset",
         _ => "selects its own samples",
     };
+
+    /// <summary>Each process that packs samples leaves its own remainder, so their number changes the size slightly.</summary>
+    private string AdviceOnSize(in RunTerms peer) => Math.Abs(Samples - peer.Samples) <= Tolerance * Samples
+        ? ". If the program packs its samples, use the same number of processes (num_proc or dataset_num_proc) on all machines, and a "
+            + "fixed date in the chat template"
+        : "";
 
     private bool IsNear(double one, double other) => IsEstimate && Math.Abs(one - other) <= Math.Ceiling(Tolerance * Math.Min(one, other));
 }

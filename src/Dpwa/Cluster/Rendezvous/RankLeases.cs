@@ -44,7 +44,7 @@ internal sealed class RankLeases(int workers, TimeSpan lifetime, bool isNew)
         {
             RankAction.Complete => new(RankVerdict.Completed),
             RankAction.Stop => new(RankVerdict.Stopped),
-            RankAction.Probe => new(RankVerdict.NotYet),
+            RankAction.Probe or RankAction.Interrupt => new(RankVerdict.NotYet),
             RankAction.Acquire => Acquire(request, now, date, isRunning),
             _ => Renew(request.Rank!.Value, request.Lease, now),
         };

@@ -19,6 +19,9 @@ internal enum RankAction : byte
     /// <summary>Renews a lease, after it has started them.</summary>
     Run,
 
+    /// <summary>Reports that the user has stopped the machine's workers. The run can be continued.</summary>
+    Interrupt,
+
     /// <summary>Reports that the machine's workers have ended with the final model.</summary>
     Complete,
 

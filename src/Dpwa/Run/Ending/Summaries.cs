@@ -1,6 +1,5 @@
 using Dpwa.Cluster.Membership;
 using Dpwa.Run.Progress;
-using Dpwa.Run.Training;
 
 namespace Dpwa.Run.Ending;
 
@@ -63,7 +62,6 @@ internal static class Summaries
             PlannedSamples = planned,
             SamplesRead = read,
             MissingShare = final?.MissingShare ?? 0,
-            WhyCoverageIsUnknown = DataCheck.WhyCoverageIsUnknown(record, ledger.Plan.Terms.Data),
             SamplesReadTwice = Math.Max(0, workers.Sum(worker => worker.Samples) - read),
             Workers = workers,
             Duration = duration,

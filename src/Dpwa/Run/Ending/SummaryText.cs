@@ -1,4 +1,5 @@
 using Dpwa.Configuration;
+using Dpwa.Monitoring;
 using static System.FormattableString;
 
 namespace Dpwa.Run.Ending;
@@ -36,6 +37,8 @@ internal static class SummaryText
             yield return Invariant($"The total also includes {unattributed:N0} {unit} from before the run was resumed or a worker exited.");
         if (run.MissingShare >= MinMissingShare && run.MissingShare * joined.Sum(worker => worker.Steps) > MinMissingSteps)
             yield return Invariant($"The model lacks about {100 * run.MissingShare:0} % of the updates.");
+        if (run.HasMixedData)
+            yield return $"Warning: the workers' data differed, so check the model. {LogMessages.CausesOfOtherData}";
         if (run.Recipe is not null)
             yield return $"Recipe: {run.Recipe}";
         if (run.Loss is { } loss)

@@ -7,12 +7,6 @@ namespace Dpwa.Run.StateTransfer;
 /// <summary>The kind of a <see cref="Fingerprint"/>. The values are part of the protocol and of the C interface.</summary>
 internal enum FingerprintKind
 {
-    /// <summary>A field of the data with integers or text: a hash for each of some samples.</summary>
-    ExactData,
-
-    /// <summary>A field of the data with floating-point numbers: a weighted sum for each of some samples.</summary>
-    FloatData,
-
     /// <summary>Consecutive elements of a frozen matrix.</summary>
     FrozenWeights,
 
@@ -55,12 +49,11 @@ internal sealed record Fingerprint(FingerprintKind Kind, string Name, float[] Va
     /// <summary>Returns a phrase that names the difference from the run's fingerprint; null if there is none.</summary>
     public string? DifferenceFrom(Fingerprint run)
     {
-        bool isEqual = Kind is FingerprintKind.FloatData or FingerprintKind.FrozenWeights
+        bool isEqual = Kind == FingerprintKind.FrozenWeights
             ? Norm(Values.Zip(run.Values, (own, theirs) => own - theirs)) <= Tolerance * Norm(run.Values)
             : Values.SequenceEqual(run.Values);
         return isEqual ? null : Kind switch
         {
-            FingerprintKind.ExactData or FingerprintKind.FloatData => $"its data or their order ({Name})",
             FingerprintKind.FrozenWeights => $"its frozen weights ({Name})",
             _ => $"its {Name} ({Format(Values)} instead of {Format(run.Values)})",
         };

@@ -48,7 +48,7 @@ internal sealed class LateJoin(
     /// all workers start together, none of them waits.</param>
     public async Task<BootstrapResult> RunAsync(Survey survey, TimeSpan timeout, bool isOptional)
     {
-        entry.Experiment.Judge(entry.Experiment.Restored, isLive: false);
+        entry.Experiment.Accept(entry.Experiment.Restored, isLive: false);
         _found = survey.Found;
         _isPeerAhead = survey.Peers.Any(peer => peer.Pong.Value.Work > clock.Info.Work);
         if (Judge(_found) is { } refusal)
@@ -163,7 +163,16 @@ internal sealed class LateJoin(
         return (failure, copied);
     }
 
-    private string? Judge(Manifest? found) => found is null ? null : entry.Experiment.Judge(found.Run.Fingerprints, !found.IsOrphaned);
+    /// <summary>Returns why this worker must not join a run. If it may, returns null, and takes the run's fingerprints.</summary>
+    private string? Judge(Manifest? found)
+    {
+        if (found is null)
+            return null;
+        if (entry.Experiment.RefusalBy(found) is { } refusal)
+            return refusal;
+        entry.Experiment.Accept(found.Run.Fingerprints, isLive: !found.IsOrphaned);
+        return null;
+    }
 
     /// <summary>Returns why the relay's model or this worker's checkpoint would undo a rollback; null if neither would.</summary>
     private string? JudgeRollback(Manifest kept, in ModelInfo model)

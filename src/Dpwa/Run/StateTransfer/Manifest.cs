@@ -19,6 +19,9 @@ internal sealed record Manifest(ModelOffer Offer, ulong Sequence, string Infinit
     /// <summary>Whether the model is a relay's, and no connected worker of its run has a model.</summary>
     public bool IsOrphaned { get; init; }
 
+    /// <summary>Whether the model is a relay's, and no worker has trained since a user stopped a machine of the run.</summary>
+    public bool WasStoppedByUser { get; init; }
+
     public RunStamp Stamp => Run.Stamp;
 
     public static ValueTask<Response<Manifest>> FetchAsync(ITransport transport, PeerRecord peer) => transport.GetAsync(
@@ -30,11 +33,12 @@ internal sealed record Manifest(ModelOffer Offer, ulong Sequence, string Infinit
     {
         var reader = new WireReader(bytes);
         bool isOrphaned = reader.Flag();
+        bool wasStoppedByUser = reader.Flag();
         try
         {
             var manifest = new Manifest(
                 ModelOffer.Read(ref reader), reader.Fixed<ulong>(), reader.Text(), ReadLayout(ref reader), RunDescription.TryRead(reader)!);
-            return manifest.Run is null ? null : manifest with { IsOrphaned = isOrphaned };
+            return manifest.Run is null ? null : manifest with { IsOrphaned = isOrphaned, WasStoppedByUser = wasStoppedByUser };
         }
         catch (Exception e) when (e is ArgumentException or OverflowException)
         {
@@ -49,6 +53,7 @@ internal sealed record Manifest(ModelOffer Offer, ulong Sequence, string Infinit
         byte[] bytes = new byte[1024 + WireWriter.MaxBytes(Infinite) + 2 * Layout.EncodedLength];
         var writer = new WireWriter(bytes);
         writer.Flag(IsOrphaned);
+        writer.Flag(WasStoppedByUser);
         Offer.Write(ref writer);
         writer.Fixed(Sequence);
         writer.Text(Infinite);

@@ -15,6 +15,11 @@ namespace Dpwa.Run.StateTransfer;
 internal sealed record RunDescription(
     RunStamp Stamp, RecordMessage Record, Fingerprint[] Fingerprints, string Schedules = "", string History = "")
 {
+    public const int MaxDatasets = 128;
+
+    /// <inheritdoc cref="DataCheck.Datasets"/>
+    public StableHash[] Datasets { get; init; } = [];
+
     /// <inheritdoc cref="RollbackCheck.Origin"/>
     public ulong Origin { get; init; }
 
@@ -25,22 +30,29 @@ internal sealed record RunDescription(
         var fingerprints = new Fingerprint[reader.Number(Fingerprint.MaxCount)];
         foreach (ref Fingerprint fingerprint in fingerprints.AsSpan())
             fingerprint = Fingerprint.Read(ref reader);
+        var datasets = new StableHash[reader.Number(MaxDatasets)];
+        foreach (ref StableHash dataset in datasets.AsSpan())
+            dataset = reader.Fixed<StableHash>();
         string schedules = reader.RawText(), history = reader.RawText();
         ulong origin = reader.Fixed<ulong>();
         if (RecordFormat.TryDecode(reader.Rest) is not { } record)
             return null;
-        return new(stamp, record, fingerprints, schedules, history) { Origin = origin };
+        return new(stamp, record, fingerprints, schedules, history) { Datasets = datasets, Origin = origin };
     }
 
     public byte[] Encode()
     {
         int sampled = Fingerprints.Sum(one => WireWriter.MaxBytes(one.Name) + sizeof(float) * (1 + one.Values.Length));
-        byte[] bytes = new byte[byte.MaxValue + sampled + WireWriter.MaxBytes(Schedules) + WireWriter.MaxBytes(History)];
+        int hashed = 2 * sizeof(uint) * Datasets.Length;
+        byte[] bytes = new byte[byte.MaxValue + sampled + hashed + WireWriter.MaxBytes(Schedules) + WireWriter.MaxBytes(History)];
         var writer = new WireWriter(bytes);
         Stamp.Write(ref writer);
         writer.Number(Fingerprints.Length);
         foreach (Fingerprint fingerprint in Fingerprints)
             fingerprint.Write(ref writer);
+        writer.Number(Datasets.Length);
+        foreach (StableHash dataset in Datasets)
+            writer.Fixed(dataset);
         writer.Text(Schedules);
         writer.Text(History);
         writer.Fixed(Origin);

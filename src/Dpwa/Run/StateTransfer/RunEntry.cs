@@ -6,7 +6,7 @@ using Dpwa.Transport;
 namespace Dpwa.Run.StateTransfer;
 
 /// <summary>The one way into a run: it describes this worker's run, and applies the description from any source.</summary>
-internal sealed class RunEntry(WorkerContext context, ITransport transport, Heartbeats heartbeats, ReplicaClock clock)
+internal sealed class RunEntry(WorkerContext context, ITransport transport, Heartbeats heartbeats, ReplicaClock clock, DataCheck data)
 {
     /// <summary>The maximum length of a <see cref="ProgramPart"/>.</summary>
     private const int MaxLength = 1 << 20;
@@ -14,7 +14,7 @@ internal sealed class RunEntry(WorkerContext context, ITransport transport, Hear
     private readonly string[] _own = ["", ""];
     private readonly string?[] _received = [null, null];
 
-    public ExperimentCheck Experiment { get; } = new(context, heartbeats);
+    public ExperimentCheck Experiment { get; } = new(context, heartbeats, data);
 
     public RollbackCheck Rollback { get; } = new(context);
 
@@ -37,6 +37,10 @@ internal sealed class RunEntry(WorkerContext context, ITransport transport, Hear
     public RunDescription Describe(bool isForCheckpoint = false)
     {
         var run = new RunDescription(heartbeats.Stamp, heartbeats.Counts(), Experiment.Published) { Origin = Rollback.Origin };
+
+        // A training that begins from the checkpoint of a final model is a new run, which may well have other data.
+        if (!isForCheckpoint || run.Stamp.Run.Standing != RunStanding.Ended)
+            run = run with { Datasets = data.Datasets };
         return isForCheckpoint ? run with { Stamp = run.Stamp.Run.IsResumable ? run.Stamp : default } : run with
         {
             Record = run.Record with { Writer = heartbeats.View.Writer },
@@ -53,6 +57,8 @@ internal sealed class RunEntry(WorkerContext context, ITransport transport, Hear
     {
         heartbeats.Restore(run.Record);
         heartbeats.Count(run.Stamp.Method.Saved);
+        foreach (StableHash dataset in run.Datasets)
+            data.Remember(dataset);
         Receive(ProgramPart.History, run.History);
         if (hasWeights)
             Receive(ProgramPart.Schedules, run.Schedules);

@@ -3,6 +3,7 @@ using Dpwa.Configuration;
 using Dpwa.Execution;
 using Dpwa.Monitoring;
 using Dpwa.Peers;
+using Dpwa.Run.StateTransfer;
 using Dpwa.Storage;
 
 namespace Dpwa.Run.Training;
@@ -10,8 +11,9 @@ namespace Dpwa.Run.Training;
 /// <summary>Tells a worker that trains whether its run has ended, and warns before it trains on alone.</summary>
 /// <param name="context">This worker.</param>
 /// <param name="heartbeats">The record.</param>
+/// <param name="data">Compares the hashes in the record.</param>
 /// <param name="store">The store for the markers of runs that have ended, or null.</param>
-internal sealed class RunWatch(WorkerContext context, Heartbeats heartbeats, StateStore? store)
+internal sealed class RunWatch(WorkerContext context, Heartbeats heartbeats, DataCheck data, StateStore? store)
 {
     private readonly OutageWatch _outages = new(context, heartbeats);
     private RecordView? _checked;
@@ -74,6 +76,7 @@ internal sealed class RunWatch(WorkerContext context, Heartbeats heartbeats, Sta
     /// <summary>Reports what has changed in the record since the last step.</summary>
     public void Check()
     {
+        data.Publish();
         RecordView record = heartbeats.View;
         Role.Update(record);
         if (ReferenceEquals(record, _checked))
@@ -82,7 +85,7 @@ internal sealed class RunWatch(WorkerContext context, Heartbeats heartbeats, Sta
             context.Log.Visible.RunWasStopped(stop.Worker, stop.Reason);
         _outages.Check(record);
         _checked = record;
-        DataCheck.Compare(record, context.Log.Visible);
+        data.Compare(record);
 
         if (_isAlone && record.HasLivePeer)
         {

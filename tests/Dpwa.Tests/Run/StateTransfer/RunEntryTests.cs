@@ -1,4 +1,5 @@
 using Dpwa.Cluster.Membership;
+using Dpwa.Keeping;
 using Dpwa.Monitoring;
 using Dpwa.Run.StateTransfer;
 using Dpwa.Tests.Support;
@@ -16,14 +17,97 @@ public sealed class RunEntryTests
         using RelayedFleet fleet = Begun(isLive);
 
         PollingWorker other = Enter(fleet, label: 2, rate: 0.2f);
-        Assert.Contains("in its data or their order (labels) and in its rate (0.2 instead of 0.1). To start anew", other.Error);
+        Assert.Contains("in its rate (0.2 instead of 0.1). To start anew", other.Error);
         Assert.Equal((0, 0), (other.StepsTaken, other.Weights.Sum()));
         fleet.Cluster.Kill(other.Rank);
 
         fleet.Policies = fleet.Policies with { ExperimentCheck = false };
-        Assert.True(Enter(fleet, label: 2).FirstWeights![1] > 200);
+        Assert.True(Enter(fleet, rate: 0.2f).FirstWeights![1] > 200);
         Assert.Single(fleet.Logs.Of(nameof(LogMessages.ContinuesOtherExperiment)));
         Assert.Null(fleet.Workers[0].Error);
+        Assert.Empty(fleet.Logs.Of(nameof(LogMessages.DividesOtherData)));
+    }
+
+    [Theory]
+    [InlineData(true, 0)]
+    [InlineData(false, 0)]
+    [InlineData(false, 1)]
+    public void A_replacement_with_other_data_continues_with_a_warning_that_the_summary_repeats(bool isLive, int rank)
+    {
+        using RelayedFleet fleet = Begun(isLive);
+
+        PollingWorker next = Enter(fleet, rank, label: 2);
+        fleet.RunUntil(() => next.HasEnded);
+
+        Assert.True(next.FirstWeights![1] > 200);
+        Assert.Equal(isLive ? 2 : 1, fleet.Logs.Of(nameof(LogMessages.DividesOtherData)).Length);
+        Assert.Equal(RunOutcome.Completed, next.Result!.Summary.Outcome);
+        Assert.Matches("data differed.*chat template.*PYTHONHASHSEED", $"{next.Result.Summary}");
+    }
+
+    [Fact]
+    public void The_summary_remembers_other_data_of_a_worker_that_the_saver_has_never_met()
+    {
+        using RelayedFleet fleet = Begun(isLive: false);
+        Enter(fleet, rank: 1, label: 2);
+        fleet.RunUntil(() => fleet.Saved.Work > 700);
+        fleet.LoseAll();
+
+        PollingWorker saver = Enter(fleet, rank: 1);
+        fleet.RunUntil(() => saver.HasEnded);
+
+        Assert.True(saver.Result!.Summary.HasMixedData);
+    }
+
+    [Theory]
+    [InlineData(1u, 2u, true, true)]
+    [InlineData(1u, 2u, false, false)]
+    [InlineData(2u, 2u, true, false)]
+    [InlineData(2u, 1u, true, false)]
+    public void A_complete_run_refuses_only_data_that_none_of_its_workers_had(uint last, uint label, bool checks, bool isRefused)
+    {
+        using RelayedFleet fleet = Begun(isLive: false);
+        Enter(fleet, label: last);
+        fleet.RunUntil(() => fleet.Saved.IsFinal);
+        fleet.LoseAll();
+
+        fleet.Policies = fleet.Policies with { ExperimentCheck = checks };
+        PollingWorker rerun = Enter(fleet, label: label);
+
+        Assert.Equal(0, rerun.StepsTaken);
+        if (isRefused)
+            Assert.Matches("its data.*has ended.*--run NAME.*--continue-anyway to save", rerun.Error);
+        else
+            Assert.Equal((RunOutcome.Completed, last != 1), (rerun.Result!.Summary.Outcome, rerun.Result.Summary.HasMixedData));
+    }
+
+    [Fact]
+    public void A_run_that_its_user_has_stopped_refuses_other_data_until_it_has_been_continued()
+    {
+        using RelayedFleet fleet = Begun(isLive: false);
+        ((Keeper)fleet.Relay.Keeper!).NoteUserStop();
+        fleet.RunUntil(() => !fleet.Relay.Keeper.HasUnsaved);
+        fleet.Cluster.Kill(fleet.RelayIndex);
+        fleet.StartRelay();
+
+        Assert.Matches("its data.*Ctrl-C.*--run NAME.*--continue-anyway", Enter(fleet, label: 2).Error);
+        fleet.LoseAll();
+        Assert.Null(Enter(fleet).Error);
+        fleet.Cluster.Run(RelayedFleet.Interval);
+        fleet.LoseAll();
+
+        Assert.Null(Enter(fleet, label: 2).Error);
+    }
+
+    [Fact]
+    public void A_user_who_stops_one_machine_has_not_stopped_the_run()
+    {
+        using RelayedFleet fleet = Begun(isLive: true);
+        ((Keeper)fleet.Relay.Keeper!).NoteUserStop();
+        fleet.Cluster.Run(RelayedFleet.Interval);
+        fleet.LoseAll();
+
+        Assert.Null(Enter(fleet, label: 2).Error);
     }
 
     [Theory]
@@ -110,11 +194,11 @@ public sealed class RunEntryTests
         return fleet;
     }
 
-    private static PollingWorker Enter(RelayedFleet fleet, int rank = 0, float label = 1, float rate = 0.1f)
+    private static PollingWorker Enter(RelayedFleet fleet, int rank = 0, uint label = 1, float rate = 0.1f)
     {
         PollingWorker worker = fleet.Start(rank);
-        worker.Dpwa.Worker.Entry.Experiment.Set(
-            [new(FingerprintKind.ExactData, "labels", [label]), new(FingerprintKind.LearningRate, "rate", [rate])]);
+        worker.Dpwa.Worker.Entry.Experiment.Set([new(FingerprintKind.LearningRate, "rate", [rate])]);
+        worker.Dpwa.Worker.DescribeData(own => own with { Content = new(Parts: 1, label) });
         fleet.RunUntil(() => worker.StepsTaken > 0 || worker.HasEnded);
         return worker;
     }
