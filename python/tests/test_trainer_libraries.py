@@ -1,4 +1,5 @@
 """What libraries such as Unsloth and TRL, trackers and notebooks do with a Trainer."""
+import copy
 import functools
 import inspect
 import json
@@ -61,8 +62,11 @@ class Methods(InFolder):
         self.assert_read(SAMPLES, epochs=1)
         self.assertLess(self.samples("?").total(), SAMPLES)
 
+    def test_a_copy_can_be_prepared_and_a_wrapper_can_ask_for_a_checkpoint(self):
+        self.assertEqual([2], self.team(1).run(with_copy_and_partial, None))
+
     def test_dpwa_adds_only_attributes_with_its_own_name(self):
-        self.assertEqual([{"dpwa", "_dpwa_worker"}], self.team(1).run(added_attributes, None))
+        self.assertEqual([{"dpwa", "_dpwa_worker", "_dpwa_overrides"}], self.team(1).run(added_attributes, None))
 
     def test_a_loop_of_its_own_is_refused_before_its_first_step(self):
         error, = self.team(1).run(with_own_loop, None)
@@ -109,6 +113,13 @@ def with_rewritten_loop(me, resumes):
     exec(textwrap.dedent(inspect.getsource(Trainer._inner_training_loop)), names)
     Trainer._inner_training_loop = names["_inner_training_loop"]
     prepare(create_trainer(me, callbacks=[callback(on_save=stop_after_save)], save_steps=40)).train(resumes)
+
+
+def with_copy_and_partial(me, _):
+    trainer = prepare(copy.copy(prepare(create_trainer(me, max_steps=2))))
+    trainer.train = functools.partial(trainer.train, resume_from_checkpoint=True)
+    trainer.train()
+    return trainer.dpwa.steps_taken
 
 
 def added_attributes(me, _):

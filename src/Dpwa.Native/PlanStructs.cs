@@ -93,7 +93,6 @@ internal struct NativeStep
     public void Set(Worker worker, bool continues)
     {
         Continues = continues ? 1 : 0;
-        worker.Parts.Watch.Role.HasTracker = HasTracker != 0;
         IsMain = worker.Parts.Watch.Role.IsMain ? 1 : 0;
         StandsIn = worker.Parts.Watch.Role.IsTemporary ? 1 : 0;
         HasSchedules = worker.Entry.HasSchedules ? 1 : 0;

@@ -21,7 +21,7 @@ _pending = {
 
 def patch_module(name: str) -> None:
     """Patches an imported module, once."""
-    if name in _pending:
+    if name in _pending and sys.modules[name] is not None:  # None hides a package
         _pending.pop(name)(sys.modules[name])
 
 

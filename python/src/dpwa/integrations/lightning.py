@@ -14,11 +14,12 @@ from torch.utils.data import SequentialSampler
 
 from .. import launch
 from .._frameworks import require_members
-from .._native.engine import LOGGER
+from .._native.engine import LOGGER, ConfigurationError
 from .._patches import ranks
 from .._patches.members import replaced, wrapped
 from .._process import identity
 from ..data import length_of, share_of
+from ..islands._group import current_island
 from ..schedules._follow import Pace
 from .counters import make_plain
 from .lightning_loops import RunLoops, averages_of
@@ -219,9 +220,16 @@ class DpwaStrategy:
         """Loads a checkpoint, unless the main process has replaced it with a newer one since the program has found it."""
         try:
             load(checkpoint_path, *args, **kwargs)
+            is_loaded = True
         except FileNotFoundError:
-            self._session.vanished_checkpoint = str(checkpoint_path)
-            load(None)
+            is_loaded = False
+        loaded_by = current_island().gather("load the checkpoint", is_loaded)
+        if all(loaded_by):
+            return
+        if any(loaded_by):
+            raise ConfigurationError(f"{checkpoint_path} was deleted while the ranks of this island loaded it. Start the worker again.")
+        self._session.vanished_checkpoint = str(checkpoint_path)
+        load(None)
 
     def _call_hooks(self, call: Callable[..., Any], trainer: Any, name: str, *args: Any, **kwargs: Any) -> Any:
         """Calls a hook of the callbacks or of the module. Those that may write a checkpoint first check the role."""

@@ -12,12 +12,21 @@ from typing import Any, Callable
 
 Function = Callable[..., Any]
 
+# The object keeps its overrides, and not its class, which a copy shares.
+ATTRIBUTE = "_dpwa_overrides"
+
 
 class Overrides:
-    """Functions that take the place of an object's methods. Each receives the program's method as its first argument."""
+    """Functions that take the place of an object's methods. Each receives the program's method as its first argument.
 
-    def __init__(self, owner: object, functions: Mapping[str, Function]) -> None:
+    The program's method may wrap one that it has read from the object earlier. A function runs only for the outer of those two
+    calls, unless its name is in ``reentrant``.
+    """
+
+    def __init__(self, owner: object, functions: Mapping[str, Function], reentrant: set[str]) -> None:
+        vars(owner)[ATTRIBUTE] = self
         self._owner = owner
+        self._reentrant = reentrant
         self._functions = {name: function for name, function in functions.items() if hasattr(owner, name)}
         self._running: set[str] = set()
 
@@ -26,12 +35,11 @@ class Overrides:
         base = type(self._owner)
         if all(isinstance(vars(base).get(name), _Method) for name in self._functions):
             return
-        methods = {name: _Method(self, base, name) for name in self._functions}
+        methods = {name: _Method(base, name) for name in self._functions}
         self._owner.__class__ = type(base.__name__, (base,), {**methods, "__module__": base.__module__, "__doc__": base.__doc__})
 
     def call(self, owner: object, name: str, method: Function, /, *args: object, **kwargs: object) -> object:
-        # The program's method may wrap one that it has read from the object earlier. The override must not run twice then.
-        if name in self._running or owner is not self._owner:
+        if name in self._running - self._reentrant or owner is not self._owner:
             return method(*args, **kwargs)
 
         def call_method(*args: object, **kwargs: object) -> object:
@@ -47,8 +55,7 @@ class Overrides:
 class _Method:
     """The descriptor of one overridden method."""
 
-    def __init__(self, overrides: Overrides, base: type, name: str) -> None:
-        self._overrides = overrides
+    def __init__(self, base: type, name: str) -> None:
         self._base = base
         self._name = name
 
@@ -59,7 +66,10 @@ class _Method:
         @functools.wraps(inherited)
         def overridden(owner: object, *args: object, **kwargs: object) -> object:
             method = stored or MethodType(inherited, owner)
-            return self._overrides.call(owner, self._name, method, *args, **kwargs)
+            overrides = vars(owner).get(ATTRIBUTE)
+            if overrides is None:  # another instance, as from type(trainer)(...)
+                return method(*args, **kwargs)
+            return overrides.call(owner, self._name, method, *args, **kwargs)
 
         return overridden if instance is None else MethodType(overridden, instance)
 

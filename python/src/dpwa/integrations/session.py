@@ -132,7 +132,11 @@ class Session:
 
     def _enter_without_checkpoint(self) -> None:
         """Takes the run's model instead. If there is none, the path is probably wrong, and the run must not start from the beginning."""
-        if not self.training._enter_if_under_way():
+        training = self.training
+        was_found = training._enter_if_under_way()
+        training._enter(will_train=True)  # this also waits for a busy relay, and gives the reason for a refusal
+        position = current_island().lead("read the position of the run", training.worker._position)
+        if not was_found and position.step == 0:
             raise ConfigurationError(f"Cannot resume: the checkpoint {self.vanished_checkpoint} does not exist or is incomplete, and no "
                                      "peer or relay has a model of this experiment. Check the path.")
         tell(logging.INFO, "The checkpoint %s does not exist here, or no longer does. This worker continues from the run's model instead.",

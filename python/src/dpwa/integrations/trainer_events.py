@@ -10,11 +10,10 @@ from transformers.trainer_callback import CallbackHandler, ExportableState, Trai
 from .._frameworks import require_members
 from .._patches import ranks
 from .._patches.members import replaced
-from ..islands._group import current_island
 from ..schedules._follow import Pace
 from .history import History
 from .trainer_accumulation import TrainerAccumulation
-from .trainer_checkpoints import TrainerWriter, has_vanished, with_later_ones
+from .trainer_checkpoints import TrainerWriter, with_later_ones
 
 if TYPE_CHECKING:
     from .trainer_worker import TrainerWorker
@@ -67,7 +66,7 @@ class RunEvents(CallbackHandler):
         session = worker.session
         passes = worker.require_known_loop()
         require_members(trainer, *self.callbacks, has_loop_begun=True)
-        if worker.checkpoint and has_vanished(worker.checkpoint) and current_island().size == 1:
+        if worker.has_lost_checkpoint():
             raise FileNotFoundError(f"{worker.checkpoint} was deleted while it was loaded.")  # the Trainer skips missing files in silence
 
         state.num_train_epochs = passes.epochs or int(passes)

@@ -49,7 +49,7 @@ class TrainerWorker:
     def __init__(self, trainer: Trainer) -> None:
         self.trainer = trainer
         self._is_in_train = False
-        self._overrides = Overrides(trainer, {
+        self._overrides = Overrides(trainer, reentrant={"train"}, functions={
             "is_world_process_zero": self.is_world_process_zero,
             "is_local_process_zero": self.is_local_process_zero,
             "train": self.train,
@@ -93,6 +93,11 @@ class TrainerWorker:
             raise self._own_loop_error()
         return self.passes
 
+    def has_lost_checkpoint(self) -> bool:
+        """Returns whether the checkpoint to resume from is gone. All ranks of an island must call it."""
+        checkpoint = self.checkpoint
+        return checkpoint is not None and current_island().lead("look for the checkpoint", lambda: has_vanished(checkpoint))
+
     def _own_loop_error(self) -> ConfigurationError:
         return ConfigurationError(OWN_LOOP.format(type(self.trainer).__name__))
 
@@ -119,14 +124,17 @@ class TrainerWorker:
             # A subclass may accept only keywords, or no arguments.
             return original(resume_from_checkpoint=checkpoint, **kwargs) if checkpoint else original(**kwargs)
 
-        self.install()
-        self.session.vanished_checkpoint = None
         # Only rank 0 chooses: another worker may be writing to the directory, so the ranks could see different contents.
         folder = str(self.trainer.args.output_dir)
-        chosen = current_island().lead("choose a checkpoint", lambda: choose_checkpoint(resume_from_checkpoint, folder))
+        self.checkpoint = current_island().lead("choose a checkpoint", lambda: choose_checkpoint(resume_from_checkpoint, folder))
+        if self._is_in_train:
+            return self._train_despite_rotation(train_from)  # from a wrapper of the program, which may have added a checkpoint
+
+        self.install()
+        self.session.vanished_checkpoint = None
         try:
             with replaced(self, "_is_in_train", True):
-                output = self._train_despite_rotation(train_from, chosen)
+                output = self._train_despite_rotation(train_from)
         except BaseException as error:
             self.session.abort(error)
             raise
@@ -135,18 +143,18 @@ class TrainerWorker:
         self.session.finish()
         return output
 
-    def _train_despite_rotation(self, train_from: Function, checkpoint: str | None) -> object:
+    def _train_despite_rotation(self, train_from: Function) -> object:
         """The main process may delete an old checkpoint before this worker loads it, or while it does."""
+        checkpoint = self.checkpoint
         if not checkpoint or not self.session.has_peers:
             return train_from(checkpoint)
-        island = current_island()
-        if not island.lead("look for the checkpoint", lambda: has_vanished(checkpoint)):
+        if not self.has_lost_checkpoint():
             earlier = self.session.training
             try:
                 return train_from(checkpoint)
             except Exception:
                 # The other ranks of an island may have loaded it, and would not begin again.
-                can_retry = self.session.training is earlier and island.size == 1
+                can_retry = self.session.training is earlier and current_island().size == 1
                 if not (can_retry and has_vanished(checkpoint)):
                     raise
         self.session.vanished_checkpoint = checkpoint

@@ -14,6 +14,7 @@ internal sealed class MainRole(WorkerContext context, Heartbeats heartbeats)
     /// <summary>Since when this worker could stand in for a lower rank; null if it cannot.</summary>
     private TimeSpan? _candidateSince;
 
+    private long _stepsOfLowerRanks;
     private bool _standsIn;
 
     /// <summary>Whether the main process logs to an experiment tracker.</summary>
@@ -27,23 +28,42 @@ internal sealed class MainRole(WorkerContext context, Heartbeats heartbeats)
     /// <summary>Follows the record. Call it in each step.</summary>
     public void Update(RecordView record)
     {
-        bool isCandidate = record.IsMain && !(HasTracker ? AreLowerRanksLost(record) : record.IsFirstTrainer);
-        if (!isCandidate)
+        bool stoodIn = _standsIn;
+        if (HasTracker)
+            WaitForLowerRanks(record);
+        else
+            _standsIn = record is { IsMain: true, IsFirstTrainer: false };
+        if (_standsIn && !stoodIn)
+            context.Log.Visible.Sometimes("main")?.StandsInAsMain();
+    }
+
+    /// <summary>Each step of a lower rank starts the wait again, however slow it is. This worker's own pauses do not.</summary>
+    private void WaitForLowerRanks(RecordView record)
+    {
+        long steps = 0;
+        foreach (WorkerEntry peer in record.Live)
+        {
+            if (peer.Precedes(record.Self))
+                steps += peer.Steps;
+        }
+
+        bool haveStepped = steps > _stepsOfLowerRanks;
+        _stepsOfLowerRanks = steps;
+        if (haveStepped || AreLowerRanksLost(record))
         {
             _candidateSince = null;
             _standsIn = false;
             return;
         }
 
-        if (_standsIn)
+        if (_standsIn || !record.IsMain)
             return;
         _candidateSince ??= context.Now;
-        TimeSpan patience = HasTracker ? context.Options.OutageTimeout : TimeSpan.Zero;
-        _standsIn = context.Now >= _candidateSince + patience;
-        if (_standsIn)
-            context.Log.Visible.Sometimes("main")?.StandsInAsMain();
-        else if (context.Now > _candidateSince + context.Options.Timeout)
-            context.Log.Visible.Once("awaits main")?.LeavesRoleToLowerRank(patience.TotalSeconds);
+        TimeSpan waited = context.Now - _candidateSince.Value;
+        if (waited >= context.Options.OutageTimeout)
+            _standsIn = true;
+        else if (waited > context.Options.Timeout)
+            context.Log.Visible.Once("awaits main")?.LeavesRoleToLowerRank(context.Options.OutageTimeout.TotalSeconds);
     }
 
     /// <summary>Rank 0 opens the tracker when it starts, so it is not lost unless it has been in the run.</summary>

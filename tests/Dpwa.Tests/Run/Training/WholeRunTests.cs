@@ -60,7 +60,7 @@ public sealed class WholeRunTests
     }
 
     [Theory]
-    [InlineData(600, false, 0)]
+    [InlineData(40, false, 0)] // longer than one of its steps, but shorter than the run
     [InlineData(600, true, 0)]
     [InlineData(5, false, 1)]
     [InlineData(5, true, 1)]
@@ -83,7 +83,7 @@ public sealed class WholeRunTests
 
         Assert.Equal(Enumerable.Range(1, standIns), mains.Except([0]));
         Assert.Equal(!isLate, mains.Contains(0));
-        Assert.Equal(standIns, training[1].Logs.Of(nameof(LogMessages.StandsInAsMain)).Length);
+        Assert.Equal(standIns > 0, training[1].Logs.Of(nameof(LogMessages.StandsInAsMain)) is not []);
     }
 
     [Fact]
