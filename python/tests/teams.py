@@ -27,8 +27,10 @@ RATE, TIMEOUT = 0.01, int(os.environ.get("DPWA_TEST_TIMEOUT", 300))
 #: the method of the teams, unless a test chooses one
 METHOD = os.environ.get("DPWA_TEST_METHOD", "auto")
 
-# The test's own process has the engine's threads, so it cannot fork. The server imports the frameworks only once.
-PROCESSES = multiprocessing.get_context("forkserver")
+# The test's own process has the engine's threads, so it cannot fork. A fork server saves time, because it imports the frameworks only
+# once. However, they import torchao or bitsandbytes if those are installed, which can initialize CUDA, and then no child can use it.
+START_METHOD = os.environ.get("DPWA_TEST_START_METHOD", "spawn" if devices.NAME == "cuda" else "forkserver")
+PROCESSES = multiprocessing.get_context(START_METHOD)
 PROCESSES.set_forkserver_preload(["devices", __name__, "torch._dynamo", "dpwa.transformers", "dpwa.lightning", "lightning"])
 
 

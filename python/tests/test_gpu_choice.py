@@ -42,6 +42,41 @@ class GpuOfAWorker(unittest.TestCase):
 
 
 @unittest.skipUnless(GPU, "needs DPWA_TEST_DEVICE=simulated")
+class Forks(unittest.TestCase):
+    def test_a_child_can_use_cuda_only_if_its_parent_has_not_started_the_driver(self):
+        program = """
+            import os, warnings
+            warnings.simplefilter("ignore", DeprecationWarning)  # for a fork with threads
+
+            def try_in_child(use):
+                if os.fork():
+                    os.wait()
+                    return
+                try:
+                    use()
+                    print("works", flush=True)
+                except RuntimeError as error:
+                    print(str(error).partition(".")[0], flush=True)
+                os._exit(0)
+
+            def create():
+                return torch.ones(1, device="cuda")
+
+            torch.cuda.device_count()
+            try_in_child(create)
+            torch.cuda.is_available()
+            try_in_child(create)
+            inherited = create()
+            try_in_child(create)
+            try_in_child(inherited.sum)
+            try_in_child(inherited.cpu)
+            try_in_child(lambda: torch.rand(1, generator=torch.manual_seed(0)))  # as in a worker of a DataLoader"""
+        of_torch = "Cannot re-initialize CUDA in forked subprocess"
+        of_driver = "CUDA error: initialization error"
+        self.assertEqual(["works", of_torch, of_torch, of_driver, of_driver, "works"], run_on("cuda", 1, program).splitlines())
+
+
+@unittest.skipUnless(GPU, "needs DPWA_TEST_DEVICE=simulated")
 class Apple(unittest.TestCase):
     def test_each_tensor_is_averaged_once_although_its_address_is_not_that_of_its_values(self):
         program = """

@@ -10,6 +10,9 @@ on one device, and CUDA's rule that CUDA_VISIBLE_DEVICES is read once. It lacks 
 and real speeds. Streams do not slow each other down, and random numbers come from the CPU's generator. A process that has run a
 backward pass cannot run one in a forked child.
 
+As with CUDA, a child cannot use the device if it was forked after the driver had started. Even torch.cuda.is_available() starts the
+driver, while torch.cuda.device_count() does not.
+
 It raises an error for these races, however long the work takes:
 
 - Two streams use the same bytes, one of them writes, and neither an event nor a wait of the host orders them.
@@ -34,6 +37,7 @@ SETTINGS = [
     ("is_mps", ctypes.c_int64),
     ("finds_races", ctypes.c_int64),                # 1 by default; a benchmark sets 0, which saves a copy of each transfer
     ("is_capturing", ctypes.c_int64),               # 1 pretends that a CUDA graph is captured, so that the host must not wait
+    ("is_in_bad_fork", ctypes.c_int64),             # 1 in a process that was forked after the driver had started
     ("bytes_per_second", ctypes.c_double),          # between the host and a device: 20 GB/s
     ("device_bytes_per_second", ctypes.c_double),   # that kernels and copies read and write within a device: 1 TB/s
     ("seconds_per_copy", ctypes.c_double),          # between the host and a device: 10 µs
@@ -100,6 +104,7 @@ def install(kind="cuda", gpus=1):
     bindings.add_storages(gpu, kind)
     if kind == "cuda":
         bindings.add_cuda(gpu)
+        bindings.poison_forks(gpu)
         bindings.replace_nccl()
     else:
         bindings.add_mps()

@@ -101,9 +101,24 @@ def add_cuda(gpu):
         is_bf16_supported=lambda *_, **__: True,
         is_current_stream_capturing=lambda: bool(gpu.is_capturing),
         memory_allocated=lambda device=None: gpu.device_bytes,
+        memory_reserved=lambda device=None: gpu.device_bytes,
         max_memory_allocated=lambda device=None: gpu.peak_device_bytes,
         reset_peak_memory_stats=reset_peak,
         mem_get_info=lambda device=None: (properties.total_memory - gpu.device_bytes, properties.total_memory))
+
+
+def poison_forks(gpu):
+    """Does what the fork handler of a CUDA build does, so that torch.cuda raises its own error in the child."""
+    # torch::utils::set_requires_device_init(DeviceType, bool) has no Python binding in a CPU build.
+    set_requires_init = ctypes.CDLL(torch._C.__file__)["_ZN5torch5utils24set_requires_device_initEN3c1010DeviceTypeEb"]
+
+    def after_fork():
+        if gpu.visible is not None:
+            gpu.is_in_bad_fork = True
+            set_requires_init(int(torch.autograd.DeviceType.CUDA), True)
+
+    os.register_at_fork(after_in_child=after_fork)
+    torch.cuda._is_in_bad_fork = lambda: bool(gpu.is_in_bad_fork)
 
 
 def replace_nccl():

@@ -63,6 +63,7 @@ inline void copy_with_host(const at::Tensor& to, const at::Tensor& from, bool no
 }
 
 inline at::Tensor& copy(at::Tensor& to, const at::Tensor& from, bool non_blocking) {
+  require_driver();
   if (to.numel() == 0)
     return to;
   if (to.is_cpu() || from.is_cpu())

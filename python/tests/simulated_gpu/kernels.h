@@ -187,6 +187,12 @@ class Call {
   }
 };
 
+// PyTorch notices a bad fork only when it creates a tensor. For an inherited tensor, the error is the driver's.
+inline void require_driver() {
+  TORCH_CHECK(!simulated.is_in_bad_fork, "CUDA error: initialization error");
+}
+
 inline void run_kernel(const c10::OperatorHandle& op, torch::jit::Stack* stack) {
+  require_driver();
   Call(op).run(*stack);
 }

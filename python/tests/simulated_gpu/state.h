@@ -8,7 +8,7 @@
 #include <mutex>
 
 struct State {
-  int64_t gpus = 0, is_mps = 0, finds_races = 1, is_capturing = 0;
+  int64_t gpus = 0, is_mps = 0, finds_races = 1, is_capturing = 0, is_in_bad_fork = 0;
   double bytes_per_second = 20e9, device_bytes_per_second = 1e12, seconds_per_copy = 10e-6;
 
   int64_t kernels = 0, copies_to_host = 0, copies_to_device = 0, bytes_to_host = 0, bytes_to_device = 0;
