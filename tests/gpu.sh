@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
-# Tests the Python package on this machine's GPUs: the adapter, nine training setups, the installed frameworks, islands (with two or
-# more GPUs) and the cost of staging. Prints a Markdown report that you can paste into an issue. Fails if a check fails or there is no GPU.
+# Tests the Python package on this machine's GPUs. After python -m dpwa.selftest, it tests the adapter, nine training setups, resuming in
+# the installed frameworks, islands (with two or more GPUs) and the cost of staging. Prints a Markdown report that you can paste into an
+# issue. Fails if a check fails or there is no GPU.
 #
 #   bash tests/gpu.sh [WHEEL] | tee report.md       without WHEEL, builds the package from ./python
 #   DPWA_TEST_DEVICE=simulated bash tests/gpu.sh    uses two simulated GPUs; requires a C++ compiler and a CPU build of PyTorch 2.13

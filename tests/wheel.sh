@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Builds the Python package's wheel from its source distribution, and tests it as users install it: its command without .NET, its
-# adapters with Debian's older PyTorch, and the examples. Compiling takes about three minutes.
+# adapters with Debian's older PyTorch, the examples and the self-test. Compiling takes about three minutes.
 #
 #   bash tests/wheel.sh
 #   bash tests/wheel.sh --arm64       compiles for arm64 instead, and runs the C program in an emulator
@@ -41,6 +41,11 @@ DPWA_LIBRARY=$work/site/dpwa/libdpwa.so timeout 300 "$python" -m unittest discov
 # Besides the examples, these use features of the compiled command that wheel_only.py does not: invitations and islands.
 DPWA_TEST_FRAMEWORKS=required timeout 900 "$present" -m pytest -q -p no:cacheprovider python/tests/test_{examples,notebook}.py \
   python/tests/test_islands.py::Loop::test_dpwa_run_restarts_an_island_whose_rank_has_died
+
+# The self-test passes on both devices, and notices mutants. Its two workers share one of the simulated GPUs.
+timeout 900 "$present" -m pytest -q -p no:cacheprovider python/tests/selftest_runs.py
+DPWA_TEST_DEVICE=simulated CUDA_VISIBLE_DEVICES=1 timeout 900 "$present" -m pytest -q -p no:cacheprovider \
+  python/tests/selftest_runs.py::{Verdict,GpuScript}
 
 # Under torchrun, the workers find each other without the dpwa command.
 example=$PWD/examples/pytorch/quickstart.py

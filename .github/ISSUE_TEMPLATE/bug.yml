@@ -33,7 +33,7 @@ body:
     attributes:
       label: Environment
       description: >-
-        Include the output of `dpwa --version`, your operating system, and the versions of PyTorch or TorchSharp and of your framework.
-        For a GPU problem, add the report from `bash tests/gpu.sh`.
+        With Python, paste the report of `python -m dpwa.selftest`, which takes about two minutes.
+        With .NET, include the output of `dpwa --version`, your operating system, and the version of TorchSharp.
     validations:
       required: true

@@ -3,6 +3,7 @@
 A program of a test imports this before torch. For pytest's own process, conftest.py does.
 """
 import os
+import tempfile
 from pathlib import Path
 
 import simulated_gpu
@@ -22,6 +23,14 @@ _FOLDER, _PATHS = str(Path(__file__).resolve().parent), os.environ.get("PYTHONPA
 if _FOLDER not in _PATHS:
     os.environ["PYTHONPATH"] = os.pathsep.join(filter(None, [*_PATHS, _FOLDER]))
 
+# A program with a temporary folder of its own would compile the simulation again.
+_SIMULATION = """
+import simulated_gpu, tempfile
+tempfile.tempdir = {cache!r}
+simulated_gpu.install("cuda", gpus=2)
+tempfile.tempdir = None
+"""
+
 
 def keep_one_gpu(rank):
     """Does what ``dpwa run`` does for a worker. The Trainer would spread over all GPUs."""
@@ -29,6 +38,16 @@ def keep_one_gpu(rank):
         import torch
         gpus = os.environ.get("CUDA_VISIBLE_DEVICES") or ",".join(map(str, range(torch.cuda.device_count())))
         os.environ["CUDA_VISIBLE_DEVICES"] = gpus.split(",")[rank % len(gpus.split(","))]
+
+
+def environment_of_programs(folder, code=""):
+    """Returns variables that give the tests' device to programs that do not import this module. Each process also runs some code."""
+    variables = dict(os.environ, PYTHONPATH=f"{folder}{os.pathsep}{os.environ['PYTHONPATH']}")
+    if NAME == "cpu":
+        variables["CUDA_VISIBLE_DEVICES"] = ""
+    start = _SIMULATION.format(cache=tempfile.gettempdir()) if GPU else ""
+    (folder / "sitecustomize.py").write_text(start + code)
+    return variables
 
 
 def assert_no_races():

@@ -3,10 +3,7 @@ import devices
 
 # isort: split
 import contextlib
-import importlib.metadata
 import os
-import platform
-import shutil
 import signal
 import subprocess
 import sys
@@ -29,7 +26,8 @@ ISLANDS = [f"test_islands.{name}" for name in (
     "Loop.test_islands_of_different_sizes_resume_from_a_sharded_checkpoint", "Frameworks.test_the_trainer_resumes_with_different_island_sizes", "Sparse")]
 
 # The seconds after which a part counts as hanging, and the lines of a failure's output that the report has.
-TIMEOUT, SHOWN_LINES = 300, 30
+TIMEOUT = 900
+SHOWN_LINES = 30
 
 
 class Lines(unittest.TestResult):
@@ -63,6 +61,8 @@ class Lines(unittest.TestResult):
 
 def run_tests(path, *names):
     """One part of the report, in a process of its own. The adapter's tests are too many for a line each."""
+    # On a user's machine, any import may initialize CUDA. So nothing forks its workers here, not even with simulated GPUs.
+    os.environ["DPWA_TEST_START_METHOD"] = "spawn"
     is_summed = list(names) == ADAPTER
     result = Lines(path, is_summed)
     unittest.defaultTestLoader.loadTestsFromNames(names).run(result)
@@ -120,41 +120,26 @@ def report_benchmark():
     return code == 0
 
 
-def version_of(package):
-    try:
-        return f"{package} {importlib.metadata.version(package)}"
-    except importlib.metadata.PackageNotFoundError:
-        return f"no {package}"
-
-
-def driver():
-    if not shutil.which("nvidia-smi"):
-        return "unknown, there is no nvidia-smi"
-    command = ["nvidia-smi", "--query-gpu=driver_version", "--format=csv,noheader"]
-    return subprocess.run(command, capture_output=True, text=True, timeout=60).stdout.partition("\n")[0] or "unknown"
-
-
-def report_machine():
-    print("## Dpwa on GPUs\n")
-    if devices.GPU:
-        print("**These GPUs are simulated on the CPU. The report says nothing about real ones, and its times are not theirs.**\n")
-    print("-", ", ".join(map(version_of, ("dpwa", "torch", "transformers", "accelerate", "lightning"))))
-    print(f"- Python {platform.python_version()} on {platform.platform()}, {os.cpu_count()} CPUs")
-    if not devices.GPU:
-        nccl = ".".join(map(str, torch.cuda.nccl.version())) if torch.distributed.is_nccl_available() else None
-        print(f"- driver {driver()}, CUDA {torch.version.cuda}, ROCm {torch.version.hip}, NCCL {nccl}")
-    for index in range(torch.cuda.device_count()):
-        gpu = torch.cuda.get_device_properties(index)
-        print(f"- GPU {index}: {gpu.name}, {gpu.total_memory / 2 ** 30:.0f} GiB, compute capability {gpu.major}.{gpu.minor}")
+def report_selftest():
+    """Its report also names the versions and the devices."""
+    with tempfile.TemporaryDirectory() as folder:
+        return subprocess.call([sys.executable, "-m", "dpwa.selftest"], env=devices.environment_of_programs(Path(folder))) == 0
 
 
 def main():
     began = time.monotonic()
-    report_machine()
-    results = [report_tests("The adapter", ADAPTER), report_tests("Ways to train, with two workers", WAYS),
-               report_tests("Frameworks", FRAMEWORKS)]
+    if devices.GPU:
+        print("**These GPUs are simulated on the CPU. The report says nothing about real ones, and its times are not theirs.**\n", flush=True)
+    results = [report_selftest()]
+
+    print("\n## Further tests on GPUs")
+    results.append(report_tests("The adapter", ADAPTER))
+    results.append(report_tests("Ways to train, with two workers", WAYS))
+    results.append(report_tests("Frameworks", FRAMEWORKS))
     if torch.cuda.device_count() > 1:
         results.append(report_tests("Islands", ISLANDS))
+        if torch.distributed.is_nccl_available():
+            print("- NCCL", ".".join(map(str, torch.cuda.nccl.version())))
     else:
         print("\n### Islands\n\n- skipped (needs two GPUs)")
     results.append(report_benchmark())
