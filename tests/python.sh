@@ -98,7 +98,8 @@ fi
 if [ "${1-}" = --qlora ]; then
   PYTHONPATH+=:$(bash tests/bitsandbytes.sh)
   "$python" -c 'import bitsandbytes'        # without it, the tests would be skipped
-  DPWA_TEST_DEVICE=cpu pytest -n 0 --capture=no python/tests/test_{quantized_optimizers,qlora}.py "${@:2}"
+  DPWA_TEST_DEVICE=cpu pytest -n 0 --capture=no python/tests/test_{quantized_optimizers,qlora}.py \
+    python/tests/selftest_runs.py::Verdict "${@:2}"
   exit
 fi
 [ $# = 0 ] || exec "$python" -m pytest "$@"
