@@ -128,7 +128,7 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
     }
 
     /// <summary>Changes the hashes of this worker's data that the peers compare; see <see cref="DataCheck"/>.</summary>
-    public void DescribeData(Func<DataHashes, DataHashes> change) => Parts.Data.Own = change(Parts.Data.Own);
+    public void DescribeData(Func<DataHashes, DataHashes> change) => Parts.Data.Describe(change(Parts.Data.Own));
 
     /// <summary>Declares the plan of a loop. After a final merge, that begins a new run.</summary>
     public void BeginPlan(PlanRequest request)

@@ -13,15 +13,24 @@ internal sealed class DataCheck(WorkerContext context, Heartbeats heartbeats, Re
 {
     private readonly Lock _lock = new();
     private volatile StableHash[] _datasets = [];
+    private bool _isAdmitted;
 
     /// <summary>The hashes of this worker. The peers see them only after <see cref="Publish"/>.</summary>
-    public DataHashes Own { get; set; }
+    public DataHashes Own { get; private set; }
 
     /// <summary>
     /// The distinct <see cref="DataHashes.Content"/> of the run's workers so far. The record is not enough, because a replacement
     /// overwrites the entry of its predecessor.
     /// </summary>
     public StableHash[] Datasets => _datasets;
+
+    /// <summary>Replaces the hashes of this worker.</summary>
+    public void Describe(DataHashes own)
+    {
+        Own = own;
+        if (_isAdmitted)
+            Publish();
+    }
 
     /// <summary>Adds to the <see cref="Datasets"/>. If there are too many, the oldest one is dropped.</summary>
     public void Remember(StableHash dataset)
@@ -37,6 +46,7 @@ internal sealed class DataCheck(WorkerContext context, Heartbeats heartbeats, Re
     public void BeginNextRun()
     {
         Own = default;
+        _isAdmitted = false;
         lock (_lock)
             _datasets = [];
     }
@@ -47,6 +57,7 @@ internal sealed class DataCheck(WorkerContext context, Heartbeats heartbeats, Re
     /// <summary>Shows the hashes to the peers. Call it only after the run has admitted this worker, or they would warn in vain.</summary>
     public void Publish()
     {
+        _isAdmitted = true;
         if (heartbeats.View.Self.Data != Own)
             heartbeats.Publish(self => self with { Data = Own });
     }
