@@ -42,6 +42,8 @@ matrix_on_cpu=(
   test_replacement.py::Table::test_{trainer,lightning}_from_checkpoint_after_all
   test_rollback.py::Rollback::test_{trainer_without_optimizer_state,lightning,save_total_limit_spares_the_checkpoint_of_a_rollback}
   test_trainer_libraries.py::{NotJoined,Methods::test_a_loop_that_is_compiled_anew_resumes_without_skipping_samples}
+  test_private_members.py::Renames::test_{transformers,lightning}
+  test_trainer_libraries.py::Trackers::test_without_a_tracker_the_next_rank_stands_in_and_nobody_warns
   test_run.py::Adapter::test_a_function_that_saves_may_append_a_suffix_but_must_write_something
 )
 

@@ -3,6 +3,7 @@ import copy
 import functools
 import inspect
 import json
+import logging
 import os
 import subprocess
 import sys
@@ -72,6 +73,9 @@ class Methods(InFolder):
         error, = self.team(1).run(with_own_loop, None)
         self.assertIn("Own.train() has a loop of its own", error)
         self.assertFalse(self.samples())
+
+    def test_a_loop_of_its_own_that_joins_the_run_ends_normally_and_gets_its_arguments(self):
+        self.assertEqual([(False, "completed")], self.team(1).run(with_own_loop_that_joins, None))
 
 
 def with_bound_methods(me, way):
@@ -143,6 +147,20 @@ def with_own_loop(me, _):
         return str(error)
 
 
+def with_own_loop_that_joins(me, _):
+    from transformers import Trainer
+
+    class Own(Trainer):
+        def train(self, resume_from_checkpoint=True):
+            loader = dpwa.join(self.model, self.create_optimizer(), self.get_train_dataloader(), steps=3)
+            for batch in loader:
+                self.model(**batch)["loss"].backward()
+                self.optimizer.step()
+            return resume_from_checkpoint, loader.finish().summary.outcome
+
+    return prepare(create_trainer(me, Own)).train(resume_from_checkpoint=False)
+
+
 @needs("transformers", "accelerate")
 class Trackers(InFolder):
     def test_a_first_rank_that_is_busy_is_the_only_one_to_open_a_run_and_nobody_warns(self):
@@ -170,6 +188,7 @@ def with_busy_first_rank(me, has_tracker):
             me.event.wait(0.3)  # the run must outlast the stall
 
     opened = []
+    logging.getLogger("dpwa").addHandler(logging.StreamHandler())
     trainer_callbacks = [callback(on_step_end=stepped)]
     if has_tracker:
         trainer_callbacks.append(callback(on_init_end=opens("on_init_end"), on_train_begin=opens("on_train_begin"), on_log=lambda *_: None))

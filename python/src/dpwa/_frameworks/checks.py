@@ -5,11 +5,11 @@ import inspect
 from types import ModuleType
 
 from .._native.engine import ConfigurationError
-from .private_members import TABLES
+from .private_members import TABLES, Moment
 from .versions import TESTED, installed, release
 
 
-def require_members(*objects: object, has_loop_begun: bool = False) -> None:
+def require_members(*objects: object, moment: Moment = Moment.CREATION) -> None:
     """Checks modules, and instances of the frameworks' classes or of their subclasses. Other objects are ignored.
 
     Raises:
@@ -18,20 +18,20 @@ def require_members(*objects: object, has_loop_begun: bool = False) -> None:
     one_of_each_class = {type(one): one for one in objects}
     for kind, instance in one_of_each_class.items():
         for base in kind.__mro__:
-            _require(instance, base, f"{base.__module__}.{base.__name__}", has_loop_begun)
+            _require(instance, base, f"{base.__module__}.{base.__name__}", moment)
     for module in objects:
         if isinstance(module, ModuleType):
-            _require(module, type(module), module.__name__, has_loop_begun)
+            _require(module, type(module), module.__name__, moment)
 
 
-def _require(instance: object, kind: type, full_name: str, has_loop_begun: bool) -> None:
+def _require(instance: object, kind: type, full_name: str, moment: Moment) -> None:
     package = full_name.partition(".")[0].replace("lightning_fabric", "pytorch_lightning")
     owner = full_name.rpartition(".")[2]
     missing = []
     for row in TABLES.get(package, []):
         if row.owner != owner or release(installed(package)) < release(row.since):
             continue
-        if has_loop_begun or not row.is_set_by_loop:
+        if row.moment <= moment:
             missing += [f"{owner}.{member}" for member in row.members if not _has(instance, kind, member)]
     if missing:
         oldest, newest = TESTED[package]

@@ -5,7 +5,16 @@ A framework may rename them in any release. An override would then never be call
 """
 from __future__ import annotations
 
+import enum
 from typing import NamedTuple
+
+
+class Moment(enum.IntEnum):
+    """When a framework has created a member. All of these precede the first optimizer step."""
+
+    CREATION = enum.auto()
+    TRAIN_START = enum.auto()
+    FIRST_BATCH = enum.auto()
 
 
 class Row(NamedTuple):
@@ -15,13 +24,13 @@ class Row(NamedTuple):
         owner: The name of the class, or the last part of the name of the module.
         members: Attributes of an instance, such as ``a`` or ``a.b``. ``f(x)`` is the parameter ``x`` of the method ``f``.
         since: The first tested version that has them. Dpwa does without them in earlier ones.
-        is_set_by_loop: Whether they exist only once the training loop has begun.
+        moment: When they can be checked.
     """
 
     owner: str
     members: list[str]
     since: str = "0"
-    is_set_by_loop: bool = False
+    moment: Moment = Moment.CREATION
 
 
 TORCH = [
@@ -57,8 +66,9 @@ TRANSFORMERS = [
         "set_initial_training_values",
     ]),
     Row("Trainer", ["_run_epoch(num_update_steps_per_epoch)", "_run_epoch(steps_in_epoch)", "get_total_train_batch_size"], since="5.17"),
-    Row("Trainer", ["_globalstep_last_logged", "_total_loss_scalar"], is_set_by_loop=True),
-    Row("Trainer", ["_initial_num_input_tokens_seen"], since="5.17", is_set_by_loop=True),
+    Row("Trainer", ["_globalstep_last_logged", "_total_loss_scalar"], moment=Moment.TRAIN_START),
+    Row("Trainer", ["_initial_num_input_tokens_seen"], since="5.17", moment=Moment.TRAIN_START),
+    Row("Trainer", ["current_gradient_accumulation_steps"], since="5.17", moment=Moment.FIRST_BATCH),
     Row("CometCallback", ["_initialized"]),
     Row("DVCLiveCallback", ["_initialized"]),
     Row("MLflowCallback", ["_initialized"]),
@@ -108,6 +118,7 @@ LIGHTNING = [
         "fit_loop.epoch_loop.on_run_start",
         "fit_loop.epoch_loop.update_lr_schedulers",
     ]),
+    Row("Trainer", ["val_check_batch"], moment=Moment.TRAIN_START),
     Row("call", ["_call_callback_hooks", "_call_lightning_module_hook"]),
     Row("_ResultMetric", ["_forward_cache", "is_tensor", "meta.fx", "meta.name", "meta.on_step"]),
     Row("Strategy", ["launcher"]),

@@ -22,7 +22,7 @@ def patch_arguments(module: Any) -> None:
 
 def patch_trainer(module: Any) -> None:
     wrap(module.CallbackHandler, "on_init_end", _on_init_end)
-    wrap(module.CallbackHandler, "on_step_begin", _on_step_begin)
+    wrap(module.CallbackHandler, "on_train_begin", _on_train_begin)
 
 
 def _on_init_end(call: Any, handler: object, args: object, state: Any, *others: object, **options: object) -> object:
@@ -31,7 +31,7 @@ def _on_init_end(call: Any, handler: object, args: object, state: Any, *others: 
     return call(handler, args, state, *others, **options)
 
 
-def _on_step_begin(call: Any, handler: object, *arguments: object, **options: object) -> object:
+def _on_train_begin(call: Any, handler: object, *arguments: object, **options: object) -> object:
     control = call(handler, *arguments, **options)
     if not getattr(handler, "is_in_dpwa_run", False):
         require_joined(REMEDY)

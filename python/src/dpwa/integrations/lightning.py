@@ -13,7 +13,7 @@ import torch
 from torch.utils.data import SequentialSampler
 
 from .. import launch
-from .._frameworks import require_members
+from .._frameworks import Moment, require_members
 from .._native.engine import LOGGER, ConfigurationError
 from .._patches import ranks
 from .._patches.members import replaced, wrapped
@@ -141,6 +141,7 @@ class DpwaStrategy:
 
     def on_train_start(self) -> None:
         trainer, session = self.lightning_module.trainer, self._session
+        require_members(trainer, moment=Moment.TRAIN_START)
         training = self.training = session.prepare(self._create_training, self._settings())
         if training._position.has_plan and session.has_peers and not self.lr_scheduler_configs:
             training._schedules.watch([self.lightning_module, *trainer.callbacks])

@@ -138,7 +138,8 @@ class Session:
         position = current_island().lead("read the position of the run", training.worker._position)
         if not was_found and position.step == 0:
             raise ConfigurationError(f"Cannot resume: the checkpoint {self.vanished_checkpoint} does not exist or is incomplete, and no "
-                                     "peer or relay has a model of this experiment. Check the path.")
+                                     "peer or relay has a model of this experiment. Check the path. If only one machine has the "
+                                     "checkpoint, start that one first.")
         tell(logging.INFO, "The checkpoint %s does not exist here, or no longer does. This worker continues from the run's model instead.",
              self.vanished_checkpoint)
         self.vanished_checkpoint = None

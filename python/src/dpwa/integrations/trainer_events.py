@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 from transformers.trainer_callback import CallbackHandler, ExportableState, TrainerCallback
 
-from .._frameworks import require_members
+from .._frameworks import Moment, require_members
 from .._patches import ranks
 from .._patches.members import replaced
 from ..schedules._follow import Pace
@@ -65,7 +65,7 @@ class RunEvents(CallbackHandler):
         trainer = worker.trainer
         session = worker.session
         passes = worker.require_known_loop()
-        require_members(trainer, *self.callbacks, has_loop_begun=True)
+        require_members(trainer, *self.callbacks, moment=Moment.TRAIN_START)
         if worker.has_lost_checkpoint():
             raise FileNotFoundError(f"{worker.checkpoint} was deleted while it was loaded.")  # the Trainer skips missing files in silence
 

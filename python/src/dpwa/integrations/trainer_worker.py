@@ -11,12 +11,14 @@ from typing import Any
 import torch
 from transformers import Trainer, TrainingArguments
 
+from .._frameworks import Moment, require_members
 from .._native.engine import ConfigurationError
 from .._patches.members import replaced
 from .._process import identity
 from .._resumption import KEY, saved_data
 from ..data import Feed, length_of, workers_per_step
 from ..islands._group import current_island
+from ..worker import has_training_worker
 from .counters import in_step
 from .overrides import Function, Overrides
 from .session import Session
@@ -24,7 +26,7 @@ from .trainer_checkpoints import RUN, TrainerWriter, choose_checkpoint, has_vani
 from .trainer_events import Passes, RunEvents
 
 OWN_LOOP = ("{}.train() has a loop of its own, which trains without the other workers. Add dpwa.join() to that loop, and remove any call "
-            "to prepare_trainer().")
+            "to prepare_trainer(). Under dpwa run, also set DPWA_AUTO=0.")
 
 
 class TrainerWorker:
@@ -116,31 +118,36 @@ class TrainerWorker:
                                "with a single worker.")
         return original(*args, **kwargs)
 
-    def train(self, original: Function, resume_from_checkpoint: object = None, *args: object, **kwargs: object) -> object:
+    def train(self, original: Function, *args: object, **kwargs: object) -> object:
         def train_from(checkpoint: str | None) -> object:
+            """Passes it in the way that the program has, because a subclass may accept only keywords, or no arguments."""
             self.checkpoint = checkpoint
             if args:
-                return original(checkpoint, *args, **kwargs)
-            # A subclass may accept only keywords, or no arguments.
-            return original(resume_from_checkpoint=checkpoint, **kwargs) if checkpoint else original(**kwargs)
+                return original(checkpoint if wanted else wanted, *args[1:], **kwargs)
+            if wanted:
+                return original(**{**kwargs, "resume_from_checkpoint": checkpoint})
+            return original(**kwargs)
 
+        wanted = args[0] if args else kwargs.get("resume_from_checkpoint")
         # Only rank 0 chooses: another worker may be writing to the directory, so the ranks could see different contents.
         folder = str(self.trainer.args.output_dir)
-        self.checkpoint = current_island().lead("choose a checkpoint", lambda: choose_checkpoint(resume_from_checkpoint, folder))
+        self.checkpoint = current_island().lead("choose a checkpoint", lambda: choose_checkpoint(wanted, folder))
         if self._is_in_train:
             return self._train_despite_rotation(train_from)  # from a wrapper of the program, which may have added a checkpoint
 
         self.install()
         self.session.vanished_checkpoint = None
+        earlier = identity.current_training()
         try:
             with replaced(self, "_is_in_train", True):
                 output = self._train_despite_rotation(train_from)
         except BaseException as error:
             self.session.abort(error)
             raise
-        if self.trainer.dpwa is None:
+        if self.trainer.dpwa is not None:
+            self.session.finish()
+        elif identity.current_training() is earlier:
             raise self._own_loop_error()
-        self.session.finish()
         return output
 
     def _train_despite_rotation(self, train_from: Function) -> object:
@@ -215,10 +222,12 @@ class TrainerWorker:
         training = trainer.dpwa
         step = functools.partial(original, model, inputs, *args, **kwargs)
         if training is None:
-            if self._is_in_train and self.passes is None:
+            if self._is_in_train and self.passes is None and not has_training_worker():
                 raise self._own_loop_error()
-            return step()  # a trial before the training, as for the peak memory
+            return step()  # a trial before the training, or a loop that has called dpwa.join()
 
+        if training.steps_taken == 0:
+            require_members(trainer, moment=Moment.FIRST_BATCH)
         training._feed.consume()
         training._comparison.batches.observe(inputs)
         divided = trainer.callback_handler.divided

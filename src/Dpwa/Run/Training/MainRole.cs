@@ -14,6 +14,9 @@ internal sealed class MainRole(WorkerContext context, Heartbeats heartbeats)
     /// <summary>Since when this worker could stand in for a lower rank; null if it cannot.</summary>
     private TimeSpan? _candidateSince;
 
+    /// <summary>By when the heartbeats of all live workers have reached this one; null before its first step.</summary>
+    private TimeSpan? _hasHeardAllAt;
+
     private long _stepsOfLowerRanks;
     private bool _standsIn;
 
@@ -28,6 +31,7 @@ internal sealed class MainRole(WorkerContext context, Heartbeats heartbeats)
     /// <summary>Follows the record. Call it in each step.</summary>
     public void Update(RecordView record)
     {
+        _hasHeardAllAt ??= context.Now + 3 * context.Options.Timeout;
         bool stoodIn = _standsIn;
         if (HasTracker)
             WaitForLowerRanks(record);
@@ -67,11 +71,19 @@ internal sealed class MainRole(WorkerContext context, Heartbeats heartbeats)
     }
 
     /// <summary>Rank 0 opens the tracker when it starts, so it is not lost unless it has been in the run.</summary>
-    private static bool AreLowerRanksLost(RecordView record)
+    private bool AreLowerRanksLost(RecordView record)
     {
         foreach (WorkerEntry peer in record.Live)
         {
             if (peer.Precedes(record.Self))
+                return false;
+        }
+
+        // A worker that has just joined live peers knows them only from the run's description, which does not say who is alive.
+        bool hasHeardAll = !context.Peers.HasMetAny || context.Now >= _hasHeardAllAt;
+        foreach (WorkerEntry peer in record.Gone)
+        {
+            if (!hasHeardAll && peer.Heartbeat == 0 && peer.Precedes(record.Self))
                 return false;
         }
 
