@@ -80,7 +80,7 @@ internal sealed class MainRole(WorkerContext context, Heartbeats heartbeats)
         }
 
         // A worker that has just joined live peers knows them only from the run's description, which does not say who is alive.
-        bool hasHeardAll = !context.Peers.HasMetAny || context.Now >= _hasHeardAllAt;
+        bool hasHeardAll = record.Gone is [] || context.Now >= _hasHeardAllAt || !context.Peers.HasMetAny;
         foreach (WorkerEntry peer in record.Gone)
         {
             if (!hasHeardAll && peer.Heartbeat == 0 && peer.Precedes(record.Self))
