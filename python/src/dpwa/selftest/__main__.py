@@ -63,7 +63,9 @@ class SelfTest:
         _report.print_paragraph(_report.LEGEND)
 
         if not self._failures:
-            return f"Dpwa trains correctly on this machine's {'GPU' if devices.gpus else 'CPU'}."
+            if devices.gpus:
+                return "Dpwa trains correctly on this machine's GPU."
+            return "Dpwa trains correctly on this machine's CPU. No GPU was tested; if you have one, check its driver with nvidia-smi."
         if len(self._failures) == len(broken):
             return f"{' and '.join(broken)} failed even without Dpwa, so check your packages and your device first."
         return "Please open an issue, and paste this report into it."
