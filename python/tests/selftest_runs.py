@@ -95,7 +95,7 @@ class Verdict(AsUser):
     def test_it_passes_whatever_run_the_user_has_configured(self):
         report = self.finish(self.start("" if HAS_QLORA else ONLY_TORCH), exit_code=0)
         self.assert_rows(report, with_dpwa="passed")
-        self.assertRegex(report, r"\*\*PASSED\*\*.*" + ("CPU" if devices.NAME == "cpu" else "GPU"))
+        self.assertRegex(report, r"\*\*PASSED\*\*.* this machine.s " + ("CPU" if devices.NAME == "cpu" else "GPU"))
 
     def test_each_method_fails_if_received_updates_are_dropped(self):
         report = self.finish(self.start(DROPS_UPDATES if devices.NAME == "cpu" else DROPS_UPDATES_ON_GPU), exit_code=1)
