@@ -13,7 +13,9 @@ environment=$cache/python-$(sha256sum <<< "${requirements[*]}" | cut -c 1-12)
 
 # The simulated GPU needs a build of PyTorch without CUDA.
 with_micromamba() {
-  printf '%s\n' "${requirements[@]}" | sed -E 's/^torch==(.*)/pytorch=\1=cpu_generic*/; s/^build==/python-build==/; s/^matplotlib==/matplotlib-base==/' |
+  printf '%s\n' "${requirements[@]}" |
+    sed -E 's/^torch==(.*)/pytorch=\1=cpu_generic*/; s/^torch$/pytorch=*=cpu*/' |
+    sed 's/^build==/python-build==/; s/^matplotlib==/matplotlib-base==/' |
     xargs micromamba create -y -q -r "$cache/conda" -p "$environment" -c conda-forge python=3.11 pip
 }
 
