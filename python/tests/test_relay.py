@@ -118,6 +118,7 @@ class KeepingRelay(Machines):
         verified = subprocess.run(["systemd-analyze", "verify", unit], capture_output=True, text=True)
         self.assertEqual((0, False), (verified.returncode, unit.name in verified.stderr), verified.stderr)
 
+    @needs()
     def test_other_data_are_admitted_after_a_preemption_but_not_after_dpwa_stop(self):
         def train(target):
             return self.start("machine", "run", "--no-pin", "--join", token, "--", sys.executable, "-c", EXPERIMENT, target)
