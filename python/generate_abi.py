@@ -1,4 +1,5 @@
 """Generates the ctypes declarations in src/dpwa/_native/abi.py from the C header. Run it after you change dpwa.h."""
+
 from __future__ import annotations
 
 import re
@@ -21,8 +22,16 @@ Callback = CFUNCTYPE(None, c_void_p)
 def generate() -> str:
     header = re.sub(r"/\*.*?\*/", "", HEADER.read_text(encoding="utf-8"), flags=re.DOTALL)
     constants = "".join(f"{name} = {value}\n" for name, value in _constants(header))
-    structures = "".join(_structure(name, body) for name, body in re.findall(r"typedef struct (\w+) \{(.*?)\}", header, re.DOTALL))
-    functions = "".join(_function(*found) for found in re.findall(r"^([\w *]+?)(dpwa_\w+)\((.*?)\);", header, re.DOTALL | re.MULTILINE))
+    structures = "".join(
+        _structure(name, body)
+        for name, body in re.findall(r"typedef struct (\w+) \{(.*?)\}", header, re.DOTALL)
+    )
+    functions = "".join(
+        _function(*found)
+        for found in re.findall(
+            r"^([\w *]+?)(dpwa_\w+)\((.*?)\);", header, re.DOTALL | re.MULTILINE
+        )
+    )
     return f"{PREAMBLE}{constants}{structures}\n\n#: the result and the parameters of each function\nFUNCTIONS: Any = {{\n{functions}}}\n"
 
 
@@ -43,7 +52,11 @@ def _structure(name: str, body: str) -> str:
 
 
 def _function(result: str, name: str, parameters: str) -> str:
-    kinds = [] if parameters == "void" else [_declaration(parameter)[1] for parameter in parameters.split(",")]
+    kinds = (
+        []
+        if parameters == "void"
+        else [_declaration(parameter)[1] for parameter in parameters.split(",")]
+    )
     return _wrap(f'"{name}": ({_type(result)}, [{", ".join(kinds)}]),', 8)
 
 
@@ -68,7 +81,12 @@ def _type(text: str) -> str:
 
 def _wrap(line: str, indent: int) -> str:
     """Breaks a line at its spaces. NUL stands for a space at which it must not break."""
-    return textwrap.fill(line, 140, initial_indent=" " * 4, subsequent_indent=" " * indent).replace("\0", " ") + "\n"
+    return (
+        textwrap.fill(line, 140, initial_indent=" " * 4, subsequent_indent=" " * indent).replace(
+            "\0", " "
+        )
+        + "\n"
+    )
 
 
 if __name__ == "__main__":

@@ -5,6 +5,7 @@ AVX2. That takes a second compilation, because Native AOT cannot choose AVX at r
 
 To compile for arm64 on x64 Linux, set DPWA_CPU=arm64, and install Debian's packages clang, lld, llvm and gcc-aarch64-linux-gnu.
 """
+
 from __future__ import annotations
 
 import contextlib
@@ -25,22 +26,42 @@ PYTHON = Path(__file__).resolve().parent
 
 # A source distribution has its own copy of what the build needs from the repository.
 REPOSITORY = PYTHON / "engine" if (PYTHON / "engine").is_dir() else PYTHON.parent
-SOURCES = ["src", "global.json", "Directory.*", "BannedSymbols.txt", ".editorconfig", "LICENSE.txt", "README.md"]
+SOURCES = [
+    "src",
+    "global.json",
+    "Directory.*",
+    "BannedSymbols.txt",
+    ".editorconfig",
+    "LICENSE.txt",
+    "README.md",
+]
 BUILD = REPOSITORY / "artifacts" / "native"
 
 SYSTEM = {"linux": "linux", "darwin": "osx", "win32": "win"}.get(sys.platform, "")
-CPU = {"amd64": "x64", "x86_64": "x64", "aarch64": "arm64", "arm64": "arm64"}.get(platform.machine().lower(), "")
+CPU = {"amd64": "x64", "x86_64": "x64", "aarch64": "arm64", "arm64": "arm64"}.get(
+    platform.machine().lower(), ""
+)
 COMMAND = "dpwa/bin/dpwa.exe" if SYSTEM == "win" else "dpwa/bin/dpwa"
 
 # The compilers are .NET programs that allocate much and end soon. They need less CPU time with rare collections (every 256 MB, in
 # hexadecimal) and without profile-guided recompilation. These settings do not reach the compiled files.
-COMPILER_SETTINGS = {"DOTNET_GCgen0size": "10000000", "DOTNET_gcServer": "0", "DOTNET_gcConcurrent": "0", "DOTNET_TieredPGO": "0"}
+COMPILER_SETTINGS = {
+    "DOTNET_GCgen0size": "10000000",
+    "DOTNET_gcServer": "0",
+    "DOTNET_gcConcurrent": "0",
+    "DOTNET_TieredPGO": "0",
+}
 
 
 class CompileHook(BuildHookInterface):
     def initialize(self, version: str, build_data: dict[str, Any]) -> None:
         if self.target_name == "sdist":
-            build_data["force_include"].update({str(path): f"engine/{path.relative_to(REPOSITORY).as_posix()}" for path in sources()})
+            build_data["force_include"].update(
+                {
+                    str(path): f"engine/{path.relative_to(REPOSITORY).as_posix()}"
+                    for path in sources()
+                }
+            )
             return
 
         cpu = os.environ.get("DPWA_CPU", CPU)
@@ -61,8 +82,12 @@ class CompileHook(BuildHookInterface):
 def find_version() -> str:
     """Returns the version of the .NET packages at its tag, and otherwise one that sorts below it, by the time of the last commit."""
     if (PYTHON / "PKG-INFO").exists():
-        return re.findall(r"^Version: (.+)", (PYTHON / "PKG-INFO").read_text("utf-8"), re.MULTILINE)[0]
-    release = re.findall("<Version>(.+)</Version>", (REPOSITORY / "Directory.Build.props").read_text("utf-8"))[0]
+        return re.findall(
+            r"^Version: (.+)", (PYTHON / "PKG-INFO").read_text("utf-8"), re.MULTILINE
+        )[0]
+    release = re.findall(
+        "<Version>(.+)</Version>", (REPOSITORY / "Directory.Build.props").read_text("utf-8")
+    )[0]
     if not shutil.which("git"):
         return f"{release}.dev0"
     if f"v{release}" in run_quietly("git", "tag", "--points-at", "HEAD").stdout.split():
@@ -71,36 +96,65 @@ def find_version() -> str:
 
 
 def sources() -> list[Path]:
-    found = {path for pattern in SOURCES for entry in REPOSITORY.glob(pattern) for path in [entry, *entry.rglob("*")]}
-    return sorted(path for path in found if path.is_file() and not {"bin", "obj", "node_modules"} & {*path.relative_to(REPOSITORY).parts})
+    found = {
+        path
+        for pattern in SOURCES
+        for entry in REPOSITORY.glob(pattern)
+        for path in [entry, *entry.rglob("*")]
+    }
+    return sorted(
+        path
+        for path in found
+        if path.is_file()
+        and not {"bin", "obj", "node_modules"} & {*path.relative_to(REPOSITORY).parts}
+    )
 
 
 def show(text: str) -> None:
     """Prints a line where the user sees it. pip hides the output of a build unless it fails."""
     print(text, flush=True)
     if not sys.stdout.isatty():
-        with contextlib.suppress(OSError), open("CONOUT$" if SYSTEM == "win" else "/dev/tty", "w") as terminal:
+        with (
+            contextlib.suppress(OSError),
+            open("CONOUT$" if SYSTEM == "win" else "/dev/tty", "w") as terminal,
+        ):
             print(f"\n  {text}", end=" ", file=terminal)
 
 
 # What the build needs.
 
+
 def check_tools(cpu: str) -> None:
     """Exits with a list of everything that is missing."""
     if not (REPOSITORY / "src" / "Dpwa.Native").is_dir():
-        sys.exit("Cannot build Dpwa: the folder src is not beside the folder python. "
-                 "Install from a whole clone, or from the source distribution.")
+        sys.exit(
+            "Cannot build Dpwa: the folder src is not beside the folder python. "
+            "Install from a whole clone, or from the source distribution."
+        )
     if not (SYSTEM and CPU) or (SYSTEM == "linux" and platform.libc_ver()[0] != "glibc"):
-        sys.exit(f"Cannot build Dpwa on {platform.platform()}. It needs Linux with glibc, macOS or Windows, on x64 or arm64.")
+        sys.exit(
+            f"Cannot build Dpwa on {platform.platform()}. It needs Linux with glibc, macOS or Windows, on x64 or arm64."
+        )
     if problems := [problem for problem in (sdk_problem(), compiler_problem(cpu)) if problem]:
-        sys.exit("\n".join(["Cannot build Dpwa:", *(f"- {problem}" for problem in problems),
-                            "Only the machine that builds needs this. Others can install its wheel, from 'pip wheel ./python'."]))
+        sys.exit(
+            "\n".join(
+                [
+                    "Cannot build Dpwa:",
+                    *(f"- {problem}" for problem in problems),
+                    "Only the machine that builds needs this. Others can install its wheel, from 'pip wheel ./python'.",
+                ]
+            )
+        )
 
 
 def sdk_problem() -> str | None:
-    major = json.loads((REPOSITORY / "global.json").read_text("utf-8"))["sdk"]["version"].partition(".")[0]
-    advice = (f"Install it from https://dotnet.microsoft.com/download, or with 'sudo apt install dotnet-sdk-{major}.0' on Ubuntu, "
-              "and put dotnet on the PATH.")
+    major = json.loads((REPOSITORY / "global.json").read_text("utf-8"))["sdk"]["version"].partition(
+        "."
+    )[0]
+    advice = (
+        f"Install it from https://dotnet.microsoft.com/download, or with 'sudo apt install dotnet-sdk-{major}.0' on Ubuntu, "
+        "and put dotnet on the PATH."
+    )
     if not shutil.which("dotnet"):
         return f"The .NET {major} SDK is missing. {advice}"
     # In the repository, this fails unless an SDK matches global.json.
@@ -112,25 +166,48 @@ def sdk_problem() -> str | None:
 
 def compiler_problem(cpu: str) -> str | None:
     if SYSTEM == "win":
-        vswhere = Path(os.environ.get("ProgramFiles(x86)", ""), "Microsoft Visual Studio", "Installer", "vswhere.exe")
-        tools = "Microsoft.VisualStudio.Component.VC.Tools." + ("ARM64" if cpu == "arm64" else "x86.x64")
-        query = ["-prerelease", "-products", "*", "-requires", tools, "-property", "installationPath"]
+        vswhere = Path(
+            os.environ.get("ProgramFiles(x86)", ""),
+            "Microsoft Visual Studio",
+            "Installer",
+            "vswhere.exe",
+        )
+        tools = "Microsoft.VisualStudio.Component.VC.Tools." + (
+            "ARM64" if cpu == "arm64" else "x86.x64"
+        )
+        query = [
+            "-prerelease",
+            "-products",
+            "*",
+            "-requires",
+            tools,
+            "-property",
+            "installationPath",
+        ]
         if vswhere.exists() and run_quietly(vswhere, *query).stdout:
             return None
         return "The C compiler is missing. Install Visual Studio's Build Tools with the workload 'Desktop development with C++'."
     if SYSTEM == "osx":
-        return None if can_link("clang") else "The C compiler is missing. Install it with 'xcode-select --install'."
+        return (
+            None
+            if can_link("clang")
+            else "The C compiler is missing. Install it with 'xcode-select --install'."
+        )
     if cpu != CPU:
         target = {"x64": "x86_64", "arm64": "aarch64"}[cpu] + "-linux-gnu"
         if can_link("clang", f"--target={target}") and shutil.which("llvm-objcopy"):
             return None
-        return (f"The C compiler for {cpu} is missing. On Debian and Ubuntu: "
-                f"sudo apt install clang lld llvm gcc-{target.replace('_', '-')}")
+        return (
+            f"The C compiler for {cpu} is missing. On Debian and Ubuntu: "
+            f"sudo apt install clang lld llvm gcc-{target.replace('_', '-')}"
+        )
     # .NET makes the same choice.
     if can_link("clang" if shutil.which("clang") else "gcc"):
         return None
-    return ("The C compiler (gcc or clang) is missing, or cannot link a program. "
-            "On Debian and Ubuntu: sudo apt install gcc libc6-dev. On Fedora: sudo dnf install gcc.")
+    return (
+        "The C compiler (gcc or clang) is missing, or cannot link a program. "
+        "On Debian and Ubuntu: sudo apt install gcc libc6-dev. On Fedora: sudo dnf install gcc."
+    )
 
 
 def can_link(compiler: str, *options: str) -> bool:
@@ -138,7 +215,10 @@ def can_link(compiler: str, *options: str) -> bool:
     with tempfile.TemporaryDirectory() as folder:
         source = Path(folder, "empty.c")
         source.write_text("int main(void) { return 0; }\n")
-        return bool(shutil.which(compiler)) and run_quietly(compiler, *options, source, "-o", Path(folder, "empty")).returncode == 0
+        return (
+            bool(shutil.which(compiler))
+            and run_quietly(compiler, *options, source, "-o", Path(folder, "empty")).returncode == 0
+        )
 
 
 def run_quietly(*command: str | Path) -> subprocess.CompletedProcess[str]:
@@ -147,35 +227,73 @@ def run_quietly(*command: str | Path) -> subprocess.CompletedProcess[str]:
 
 # The compiled files.
 
+
 def publish(project: str, title: str, cpu: str, instructions: str = "") -> Path:
     """Compiles a project ahead of time, unless it is up to date. Returns the folder with the result."""
     show(f"Compiling {title} for {cpu}{instructions and f' ({instructions})'} ...")
     # Each variant has its own folders, so that it does not overwrite another one's files.
     folder = BUILD / "compiled" / f"{project}-{SYSTEM}-{cpu}{instructions and f'-{instructions}'}"
     properties = {
-        "DpwaAheadOfTime": "true", "DpwaRuntime": f"{SYSTEM}-{cpu}", "IlcInstructionSet": instructions,
-        "NativeIntermediateOutputPath": f"{folder}/obj/", "NativeOutputPath": f"{folder}/bin/", "PublishDir": f"{folder}/publish/",
+        "DpwaAheadOfTime": "true",
+        "DpwaRuntime": f"{SYSTEM}-{cpu}",
+        "IlcInstructionSet": instructions,
+        "NativeIntermediateOutputPath": f"{folder}/obj/",
+        "NativeOutputPath": f"{folder}/bin/",
+        "PublishDir": f"{folder}/publish/",
         # These take time and change nothing in the wheel. The ordinary build has them.
-        "RunAnalyzers": "false", "NuGetAudit": "false", "DebugType": "none",
+        "RunAnalyzers": "false",
+        "NuGetAudit": "false",
+        "DebugType": "none",
     }
     if SYSTEM == "linux" and cpu != CPU:
-        properties["CppCompilerAndLinker"] = "clang"        # gcc links for one processor only
+        properties["CppCompilerAndLinker"] = "clang"  # gcc links for one processor only
     # Build servers would outlive the installation. Each project needs the one before, so one MSBuild process is enough.
-    command = ["dotnet", "publish", f"src/{project}", "-c", "Release", "-v", "quiet", "--nologo", "--disable-build-servers", "-m:1",
-               "--artifacts-path", str(BUILD), *(f"-p:{name}={value}" for name, value in properties.items())]
-    if subprocess.run(command, cwd=REPOSITORY, env={**COMPILER_SETTINGS, **os.environ}).returncode != 0:
-        sys.exit(f"Cannot compile {title}; the errors are above. The first build needs a network, to download NuGet packages.")
+    command = [
+        "dotnet",
+        "publish",
+        f"src/{project}",
+        "-c",
+        "Release",
+        "-v",
+        "quiet",
+        "--nologo",
+        "--disable-build-servers",
+        "-m:1",
+        "--artifacts-path",
+        str(BUILD),
+        *(f"-p:{name}={value}" for name, value in properties.items()),
+    ]
+    if (
+        subprocess.run(command, cwd=REPOSITORY, env={**COMPILER_SETTINGS, **os.environ}).returncode
+        != 0
+    ):
+        sys.exit(
+            f"Cannot compile {title}; the errors are above. The first build needs a network, to download NuGet packages."
+        )
     return folder / "publish"
 
 
 def compile_all(cpu: str) -> dict[str, Path]:
     """Returns the compiled files by their names in the wheel."""
-    prefix, suffix = {"linux": ("lib", ".so"), "osx": ("lib", ".dylib"), "win": ("", ".dll")}[SYSTEM]
-    library, sqlite = publish("Dpwa.Cli", "the engine and the command", cpu), f"{prefix}e_sqlite3{suffix}"
-    paths = {f"dpwa/{prefix}dpwa{suffix}": library / f"Dpwa.Cli{suffix}", f"dpwa/bin/{sqlite}": library / sqlite}
+    prefix, suffix = {"linux": ("lib", ".so"), "osx": ("lib", ".dylib"), "win": ("", ".dll")}[
+        SYSTEM
+    ]
+    library, sqlite = (
+        publish("Dpwa.Cli", "the engine and the command", cpu),
+        f"{prefix}e_sqlite3{suffix}",
+    )
+    paths = {
+        f"dpwa/{prefix}dpwa{suffix}": library / f"Dpwa.Cli{suffix}",
+        f"dpwa/bin/{sqlite}": library / sqlite,
+    }
     if (SYSTEM, cpu) == ("linux", "x64"):
-        paths["dpwa/libdpwa-v3.so"] = publish("Dpwa.Native", "a faster engine", cpu, "x86-64-v3") / "Dpwa.Native.so"
-    paths[COMMAND] = publish("Dpwa.Shim", "the small executable that starts the command", cpu) / f"Dpwa.Shim{Path(COMMAND).suffix}"
+        paths["dpwa/libdpwa-v3.so"] = (
+            publish("Dpwa.Native", "a faster engine", cpu, "x86-64-v3") / "Dpwa.Native.so"
+        )
+    paths[COMMAND] = (
+        publish("Dpwa.Shim", "the small executable that starts the command", cpu)
+        / f"Dpwa.Shim{Path(COMMAND).suffix}"
+    )
     return paths
 
 
@@ -185,5 +303,9 @@ def platform_tag(cpu: str, compiled: dict[str, Path]) -> str:
     if SYSTEM == "win":
         return "win_" + {"x64": "amd64", "arm64": "arm64"}[cpu]
     # The oldest glibc that has all the functions that the files use.
-    glibc = max(int(minor) for path in compiled.values() for minor in re.findall(rb"GLIBC_2\.(\d+)", path.read_bytes()))
+    glibc = max(
+        int(minor)
+        for path in compiled.values()
+        for minor in re.findall(rb"GLIBC_2\.(\d+)", path.read_bytes())
+    )
     return f"manylinux_2_{glibc}_" + {"x64": "x86_64", "arm64": "aarch64"}[cpu]

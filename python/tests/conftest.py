@@ -1,4 +1,5 @@
 """Installs the simulated GPU before any test imports torch, and fails each test in which it finds a race."""
+
 import os
 import signal
 

@@ -2,6 +2,7 @@
 
 A program of a test imports this before torch. For pytest's own process, conftest.py does.
 """
+
 import os
 import tempfile
 from pathlib import Path
@@ -19,7 +20,10 @@ DEVICE = "cpu" if NAME == "cpu" else "cuda"
 GPU = simulated_gpu.install("cuda", gpus=2) if NAME == "simulated" else None
 
 # The processes that tests start need this module too.
-_FOLDER, _PATHS = str(Path(__file__).resolve().parent), os.environ.get("PYTHONPATH", "").split(os.pathsep)
+_FOLDER, _PATHS = (
+    str(Path(__file__).resolve().parent),
+    os.environ.get("PYTHONPATH", "").split(os.pathsep),
+)
 if _FOLDER not in _PATHS:
     os.environ["PYTHONPATH"] = os.pathsep.join(filter(None, [*_PATHS, _FOLDER]))
 
@@ -36,7 +40,10 @@ def keep_one_gpu(rank):
     """Does what ``dpwa run`` does for a worker. The Trainer would spread over all GPUs."""
     if DEVICE == "cuda":
         import torch
-        gpus = os.environ.get("CUDA_VISIBLE_DEVICES") or ",".join(map(str, range(torch.cuda.device_count())))
+
+        gpus = os.environ.get("CUDA_VISIBLE_DEVICES") or ",".join(
+            map(str, range(torch.cuda.device_count()))
+        )
         os.environ["CUDA_VISIBLE_DEVICES"] = gpus.split(",")[rank % len(gpus.split(","))]
 
 

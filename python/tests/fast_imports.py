@@ -3,6 +3,7 @@
 The garbage collector would scan their million objects many times. tests/python.sh installs this file as ``sitecustomize``, while
 tests/wheel.sh runs with Python's defaults.
 """
+
 import atexit
 import gc
 

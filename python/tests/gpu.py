@@ -1,4 +1,5 @@
 """Runs the tests and the benchmark that matter on a GPU, and prints a report in Markdown. tests/gpu.sh runs it."""
+
 import devices
 
 # isort: split
@@ -15,15 +16,36 @@ from pathlib import Path
 import torch
 
 FOLDER = Path(__file__).resolve().parent
-BENCHMARK = [FOLDER.parents[1] / "benchmarks" / "staging.py", "--device", devices.NAME, "--milliseconds", "80", "--seconds", "10"]
+BENCHMARK = [
+    FOLDER.parents[1] / "benchmarks" / "staging.py",
+    "--device",
+    devices.NAME,
+    "--milliseconds",
+    "80",
+    "--seconds",
+    "10",
+]
 
-ADAPTER = [f"test_devices.{name}" for name in ("Averaging", "Optimizers", "Buffers", "ChangedModels", "Checkpoints", "Loading")]
+ADAPTER = [
+    f"test_devices.{name}"
+    for name in ("Averaging", "Optimizers", "Buffers", "ChangedModels", "Checkpoints", "Loading")
+]
 ADAPTER += ["test_sparse"]
 WAYS = ["test_devices.Ways", "test_devices.SparseWays"]
-FRAMEWORKS = [f"test_conformance.{name}.test_a_run_resumes_with_more_workers" for name in ("Loop", "Accelerate", "Trainer", "Lightning")]
-ISLANDS = [f"test_islands.{name}" for name in (
-    "Loop.test_ddp_and_fsdp2_islands_train_one_model", "Loop.test_a_nan_in_one_shard_is_replaced",
-    "Loop.test_islands_of_different_sizes_resume_from_a_sharded_checkpoint", "Frameworks.test_the_trainer_resumes_with_different_island_sizes", "Sparse")]
+FRAMEWORKS = [
+    f"test_conformance.{name}.test_a_run_resumes_with_more_workers"
+    for name in ("Loop", "Accelerate", "Trainer", "Lightning")
+]
+ISLANDS = [
+    f"test_islands.{name}"
+    for name in (
+        "Loop.test_ddp_and_fsdp2_islands_train_one_model",
+        "Loop.test_a_nan_in_one_shard_is_replaced",
+        "Loop.test_islands_of_different_sizes_resume_from_a_sharded_checkpoint",
+        "Frameworks.test_the_trainer_resumes_with_different_island_sizes",
+        "Sparse",
+    )
+]
 
 # The seconds after which a part counts as hanging, and the lines of a failure's output that the report has.
 TIMEOUT = 900
@@ -39,7 +61,11 @@ class Lines(unittest.TestResult):
 
     def startTest(self, test):
         super().startTest(test)
-        self._failed, self._skipped, self._began = len(self.failures + self.errors), len(self.skipped), time.monotonic()
+        self._failed, self._skipped, self._began = (
+            len(self.failures + self.errors),
+            len(self.skipped),
+            time.monotonic(),
+        )
 
     def stopTest(self, test):
         super().stopTest(test)
@@ -74,13 +100,17 @@ def run_tests(path, *names):
 
 
 def quoted(text):
-    return "\n".join(["```", *(line[:200] for line in text.strip().splitlines()[-SHOWN_LINES:]), "```"])
+    return "\n".join(
+        ["```", *(line[:200] for line in text.strip().splitlines()[-SHOWN_LINES:]), "```"]
+    )
 
 
 def run(*arguments):
     """Returns the exit code of a Python program, or None if it hangs, and what it has written to its two streams."""
     with tempfile.TemporaryFile("w+") as output, tempfile.TemporaryFile("w+") as errors:
-        process = subprocess.Popen([sys.executable, *arguments], stdout=output, stderr=errors, start_new_session=True)
+        process = subprocess.Popen(
+            [sys.executable, *arguments], stdout=output, stderr=errors, start_new_session=True
+        )
         try:
             code = process.wait(TIMEOUT)
         except subprocess.TimeoutExpired:
@@ -94,7 +124,9 @@ def run(*arguments):
 
 
 def report_end(code, errors):
-    ending = f"did not end within {TIMEOUT} s" if code is None else f"ended with the exit code {code}"
+    ending = (
+        f"did not end within {TIMEOUT} s" if code is None else f"ended with the exit code {code}"
+    )
     print(f"- **FAILED** This part {ending}.\n\n{quoted(errors)}")
 
 
@@ -123,13 +155,22 @@ def report_benchmark():
 def report_selftest():
     """Its report also names the versions and the devices."""
     with tempfile.TemporaryDirectory() as folder:
-        return subprocess.call([sys.executable, "-m", "dpwa.selftest"], env=devices.environment_of_programs(Path(folder))) == 0
+        return (
+            subprocess.call(
+                [sys.executable, "-m", "dpwa.selftest"],
+                env=devices.environment_of_programs(Path(folder)),
+            )
+            == 0
+        )
 
 
 def main():
     began = time.monotonic()
     if devices.GPU:
-        print("**These GPUs are simulated on the CPU. The report says nothing about real ones, and its times are not theirs.**\n", flush=True)
+        print(
+            "**These GPUs are simulated on the CPU. The report says nothing about real ones, and its times are not theirs.**\n",
+            flush=True,
+        )
     results = [report_selftest()]
 
     print("\n## Further tests on GPUs")
@@ -144,7 +185,11 @@ def main():
         print("\n### Islands\n\n- skipped (needs two GPUs)")
     results.append(report_benchmark())
 
-    verdict = "Nothing has failed" if all(results) else f"**{results.count(False)} of {len(results)} parts have FAILED**"
+    verdict = (
+        "Nothing has failed"
+        if all(results)
+        else f"**{results.count(False)} of {len(results)} parts have FAILED**"
+    )
     print(f"\n{verdict}, in {time.monotonic() - began:.0f} s.")
     sys.exit(not all(results))
 

@@ -1,6 +1,7 @@
 """The PyTorch half of MixedClusterTests: learns the classes 5 to 9 itself, and the others from a TorchSharp worker.
 
 Trains on a batch for each line of its input."""
+
 import hashlib
 import sys
 
@@ -24,4 +25,7 @@ with DpwaPyTorchAdapter(net, optimizer=optimizer) as dpwa:
         dpwa.step(loss)
         print("done", flush=True)
     print("merged", dpwa.final_merge(wait=60).merged)
-print("model", hashlib.sha256(b"".join(p.detach().numpy().tobytes() for p in net.parameters())).hexdigest())
+print(
+    "model",
+    hashlib.sha256(b"".join(p.detach().numpy().tobytes() for p in net.parameters())).hexdigest(),
+)

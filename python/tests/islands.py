@@ -2,6 +2,7 @@
 
 The ranks meet through files, so that it also runs as a script under torchrun. It then gets its settings as JSON.
 """
+
 import devices
 
 # isort: split
@@ -34,11 +35,15 @@ class Island:
     framework: str = "loop"
     workers: int = 2
     together: int = 10  #: the number of batches that the workers take in lockstep
-    evaluates: bool = False  #: before each step, which leaves gathered copies of the shards in the model
+    evaluates: bool = (
+        False  #: before each step, which leaves gathered copies of the shards in the model
+    )
     nan_at: int = 0  #: the batch after which the last rank gets a NaN
     save_at: int = 0  #: the step after which the main worker writes a checkpoint, and all die
     resumes: bool = False
-    kill_at: int = 0  #: the batch before which the last rank of w1 dies, and the others wait for its return
+    kill_at: int = (
+        0  #: the batch before which the last rank of w1 dies, and the others wait for its return
+    )
 
 
 def wait_for(pattern, count=1):
@@ -65,13 +70,17 @@ class Net(nn.Module):
         if self.training and torch.is_grad_enabled():
             self._before_batch(number.tolist())
         inputs = (number[:, None] * torch.arange(1.0, 5, device=number.device)).sin()
-        return {"loss": (self.head(self.body(inputs)) - inputs.sum(1, keepdim=True)).square().mean()}
+        return {
+            "loss": (self.head(self.body(inputs)) - inputs.sum(1, keepdim=True)).square().mean()
+        }
 
     def _before_batch(self, numbers):
         self.batches += 1
         island, rank = self.island, rank_in_island()
         if self.batches == 1:
-            self.notes.update(first_progress=current_training().progress, random=torch.rand(()).item())
+            self.notes.update(
+                first_progress=current_training().progress, random=torch.rand(()).item()
+            )
         if self.is_restarted:
             Path("restarted").touch()
         elif self.batches <= island.together:
@@ -94,15 +103,26 @@ def train(island):
     dpwa.init()
     if island.ranks:
         # NCCL needs a GPU for each rank.
-        dist.init_process_group("nccl" if devices.DEVICE == "cuda" and island.ranks <= torch.cuda.device_count() else "gloo")
+        dist.init_process_group(
+            "nccl"
+            if devices.DEVICE == "cuda" and island.ranks <= torch.cuda.device_count()
+            else "gloo"
+        )
     if devices.DEVICE == "cuda":
         torch.cuda.set_device(rank_in_island() % torch.cuda.device_count())
     net, data = Net(island), [{"number": number} for number in range(SAMPLES)]
     if net.is_restarted:
         wait_for("ahead")
     training = globals()[f"_with_{island.framework}"](net, data, island)
-    report = dict(net.notes, weights=[whole(one).tolist() for one in net.parameters()], summary=training.summary, is_main=training.is_main,
-                  is_main_worker=training.is_main_worker, state=training._resumption.state(), steps=training.steps_taken)
+    report = dict(
+        net.notes,
+        weights=[whole(one).tolist() for one in net.parameters()],
+        summary=training.summary,
+        is_main=training.is_main,
+        is_main_worker=training.is_main_worker,
+        state=training._resumption.state(),
+        steps=training.steps_taken,
+    )
     devices.assert_no_races()
     Path(f"report-{net.name}-{rank_in_island()}").write_bytes(pickle.dumps(report))
     training.close()
@@ -143,7 +163,13 @@ def _with_loop(net, data, island):
     average = _Average(net)
     optimizer = torch.optim.SGD(net.parameters(), RATE, momentum=0.5)
     sampler = DistributedSampler(data) if island.ranks else None
-    loader = dpwa.join(model, optimizer, DataLoader(data, BATCH, shuffle=sampler is None, sampler=sampler), EPOCHS, ema=average)
+    loader = dpwa.join(
+        model,
+        optimizer,
+        DataLoader(data, BATCH, shuffle=sampler is None, sampler=sampler),
+        EPOCHS,
+        ema=average,
+    )
     training = loader.training
 
     def state():
@@ -151,9 +177,15 @@ def _with_loop(net, data, island):
 
     if island.resumes:
         dcp.load(loaded := state(), checkpoint_id="checkpoint")
-        set_state_dict(model, optimizer, model_state_dict=loaded["model"], optim_state_dict=loaded["optimizer"])
-    optimizer.register_step_pre_hook(lambda *_: net.notes.update(
-        factor=optimizer.param_groups[0]["lr"] / RATE / training._rates._scale.learning_rate or net.notes["factor"]))
+        set_state_dict(
+            model, optimizer, model_state_dict=loaded["model"], optim_state_dict=loaded["optimizer"]
+        )
+    optimizer.register_step_pre_hook(
+        lambda *_: net.notes.update(
+            factor=optimizer.param_groups[0]["lr"] / RATE / training._rates._scale.learning_rate
+            or net.notes["factor"]
+        )
+    )
     net.notes["initial_loss"] = _evaluate(model)
     training.begin()
     net.notes["first_loss"] = _evaluate(model)
@@ -170,14 +202,18 @@ def _with_loop(net, data, island):
             average.update()
             optimizer.step()
             optimizer.zero_grad()
-            net.notes["is_asynchronous"] = net.notes.get("is_asynchronous") or training.worker._streams.is_active
+            net.notes["is_asynchronous"] = (
+                net.notes.get("is_asynchronous") or training.worker._streams.is_active
+            )
             if training.is_main:
                 optimizer.state_dict()  # the other ranks need not take part
             if training.is_main_worker and training.steps_taken == island.save_at:
                 dcp.save(state(), checkpoint_id="checkpoint")
                 _note_checkpoint(training)
     result = loader.finish()
-    net.notes.update(last_loss=_evaluate(model), average=[whole(one).tolist() for one in average.shadow_params])
+    net.notes.update(
+        last_loss=_evaluate(model), average=[whole(one).tolist() for one in average.shadow_params]
+    )
     if island.is_sharded:
         net.reshard()
 
@@ -206,18 +242,27 @@ def _with_accelerate(net, data, island):
     from accelerate import Accelerator
 
     accelerator = Accelerator(cpu=devices.DEVICE == "cpu")
-    optimizer, loader = torch.optim.SGD(net.parameters(), RATE), DataLoader(data, BATCH, shuffle=True)
+    optimizer, loader = (
+        torch.optim.SGD(net.parameters(), RATE),
+        DataLoader(data, BATCH, shuffle=True),
+    )
     scheduler = torch.optim.lr_scheduler.LinearLR(optimizer, 1, 0, EPOCHS * len(loader))
     model, optimizer, loader, scheduler = accelerator.prepare(net, optimizer, loader, scheduler)
     loader = dpwa.join(model, optimizer, loader, EPOCHS, scheduler=scheduler)
     for _ in range(EPOCHS):
         for batch in loader:
-            net.notes["last_rate"] = net.notes.get("last_rate") if loader.training.done else scheduler.get_last_lr()[0] / RATE
+            net.notes["last_rate"] = (
+                net.notes.get("last_rate")
+                if loader.training.done
+                else scheduler.get_last_lr()[0] / RATE
+            )
             accelerator.backward(model(**batch)["loss"])
             optimizer.step()
             scheduler.step()
             optimizer.zero_grad()
-    loader.finish().save("out/final.pt", lambda path: accelerator.save(list(net.parameters()), path))
+    loader.finish().save(
+        "out/final.pt", lambda path: accelerator.save(list(net.parameters()), path)
+    )
     return loader.training
 
 
@@ -235,11 +280,25 @@ def _with_trainer(net, data, island):
                 _note_checkpoint(trainer.dpwa)
 
     if devices.DEVICE == "cpu":
-        os.environ["ACCELERATE_TORCH_DEVICE"] = "cpu"  # with several processes it is "cpu:0", to which the Trainer cannot load
+        os.environ["ACCELERATE_TORCH_DEVICE"] = (
+            "cpu"  # with several processes it is "cpu:0", to which the Trainer cannot load
+        )
     state_type = "SHARDED_STATE_DICT" if island.save_at or island.resumes else "FULL_STATE_DICT"
-    sharding = dict(fsdp=True, fsdp_config={"version": 2, "state_dict_type": state_type}) if island.is_sharded else {}
-    args = TrainingArguments("out", use_cpu=devices.DEVICE == "cpu", ddp_backend=str(dist.get_backend()) if island.ranks else None,
-                             learning_rate=RATE, num_train_epochs=EPOCHS, per_device_train_batch_size=BATCH, save_steps=10 ** 6, **sharding)
+    sharding = (
+        dict(fsdp=True, fsdp_config={"version": 2, "state_dict_type": state_type})
+        if island.is_sharded
+        else {}
+    )
+    args = TrainingArguments(
+        "out",
+        use_cpu=devices.DEVICE == "cpu",
+        ddp_backend=str(dist.get_backend()) if island.ranks else None,
+        learning_rate=RATE,
+        num_train_epochs=EPOCHS,
+        per_device_train_batch_size=BATCH,
+        save_steps=10**6,
+        **sharding,
+    )
     trainer = prepare_trainer(Trainer(net, args, train_dataset=data, callbacks=[Checkpoint()]))
     trainer.train(resume_from_checkpoint=island.resumes)
     if island.is_sharded:
@@ -279,10 +338,21 @@ def _with_lightning(net, data, island):
             return torch.optim.AdamW([one for one in self.parameters() if one.requires_grad], RATE)
 
     strategy = DpwaStrategy(ModelParallelStrategy(island.ranks, 1) if island.is_sharded else None)
-    trainer = L.Trainer(strategy=strategy, accelerator=devices.DEVICE, devices=max(1, island.ranks), max_epochs=EPOCHS, logger=False,
-                        enable_progress_bar=False, enable_model_summary=False,
-                        callbacks=ModelCheckpoint("out", every_n_train_steps=10 ** 6, save_last=True, save_top_k=0))
-    trainer.fit(Module(), DataLoader(data, BATCH, shuffle=True), ckpt_path="saved.ckpt" if island.resumes else None)
+    trainer = L.Trainer(
+        strategy=strategy,
+        accelerator=devices.DEVICE,
+        devices=max(1, island.ranks),
+        max_epochs=EPOCHS,
+        logger=False,
+        enable_progress_bar=False,
+        enable_model_summary=False,
+        callbacks=ModelCheckpoint("out", every_n_train_steps=10**6, save_last=True, save_top_k=0),
+    )
+    trainer.fit(
+        Module(),
+        DataLoader(data, BATCH, shuffle=True),
+        ckpt_path="saved.ckpt" if island.resumes else None,
+    )
     return strategy.training
 
 

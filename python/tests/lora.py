@@ -1,4 +1,5 @@
 """A LoRA program that does not mention Dpwa, for test_relay.py. With --pause, it stops halfway until it is killed."""
+
 import os
 import sys
 import threading
@@ -13,7 +14,15 @@ def base_and_config():
     from transformers import LlamaConfig, LlamaForCausalLM
 
     torch.manual_seed(0)
-    base = LlamaForCausalLM(LlamaConfig(vocab_size=32, hidden_size=16, intermediate_size=16, num_hidden_layers=1, num_attention_heads=2))
+    base = LlamaForCausalLM(
+        LlamaConfig(
+            vocab_size=32,
+            hidden_size=16,
+            intermediate_size=16,
+            num_hidden_layers=1,
+            num_attention_heads=2,
+        )
+    )
     return base, LoraConfig(task_type="CAUSAL_LM")
 
 
@@ -31,10 +40,27 @@ def train(pauses):
 
     model = get_peft_model(*base_and_config())
     data = [{"input_ids": row, "labels": row} for row in torch.randint(32, (8 * STEPS, 8))]
-    args = TrainingArguments("out", use_cpu=True, report_to="none", disable_tqdm=True, max_steps=STEPS, learning_rate=0.01, save_steps=20,
-                             eval_strategy="steps", eval_steps=20, load_best_model_at_end=True, metric_for_best_model="is_best")
-    trainer = Trainer(model, args, train_dataset=data, eval_dataset=data[:8], callbacks=[Notes()],
-                      compute_metrics=lambda _: {"is_best": int(trainer.state.global_step == BEST_AT)})
+    args = TrainingArguments(
+        "out",
+        use_cpu=True,
+        report_to="none",
+        disable_tqdm=True,
+        max_steps=STEPS,
+        learning_rate=0.01,
+        save_steps=20,
+        eval_strategy="steps",
+        eval_steps=20,
+        load_best_model_at_end=True,
+        metric_for_best_model="is_best",
+    )
+    trainer = Trainer(
+        model,
+        args,
+        train_dataset=data,
+        eval_dataset=data[:8],
+        callbacks=[Notes()],
+        compute_metrics=lambda _: {"is_best": int(trainer.state.global_step == BEST_AT)},
+    )
     trainer.train()
     if "--fail" in sys.argv:
         raise OSError("The test set cannot be read just now.")

@@ -2,6 +2,7 @@
 
 The arguments are steps of the run. At each, the program waits until the test creates a file such as ../release-20.
 """
+
 import logging
 import os
 import sys
@@ -10,7 +11,13 @@ from pathlib import Path
 
 import torch
 from peft import LoraConfig, get_peft_model, prepare_model_for_kbit_training
-from transformers import AutoModelForCausalLM, BitsAndBytesConfig, Trainer, TrainingArguments, set_seed
+from transformers import (
+    AutoModelForCausalLM,
+    BitsAndBytesConfig,
+    Trainer,
+    TrainingArguments,
+    set_seed,
+)
 from transformers.trainer_callback import TrainerCallback
 
 
@@ -22,15 +29,24 @@ def load_base(model_name):
 
 
 def create_trainer(base, dataset):
-    model = get_peft_model(base, LoraConfig(r=8, lora_alpha=16, target_modules="all-linear", task_type="CAUSAL_LM"))
-    settings = dict(num_train_epochs=1, learning_rate=2e-3, per_device_train_batch_size=4, gradient_accumulation_steps=4)
+    model = get_peft_model(
+        base, LoraConfig(r=8, lora_alpha=16, target_modules="all-linear", task_type="CAUSAL_LM")
+    )
+    settings = dict(
+        num_train_epochs=1,
+        learning_rate=2e-3,
+        per_device_train_batch_size=4,
+        gradient_accumulation_steps=4,
+    )
     trainer = Trainer(model, TrainingArguments("adapter", **settings), train_dataset=dataset)
     return trainer
 
 
 def frozen_state(model):
     """Returns a copy of everything but the adapter, including the packed weights and their scales."""
-    return {name: tensor.clone() for name, tensor in model.state_dict().items() if "lora_" not in name}
+    return {
+        name: tensor.clone() for name, tensor in model.state_dict().items() if "lora_" not in name
+    }
 
 
 class Probe(TrainerCallback):
@@ -60,14 +76,21 @@ class Probe(TrainerCallback):
         self.pause_if_due(state.global_step)
 
     def check_base(self, model):
-        changed = [name for name, tensor in frozen_state(model).items() if not torch.equal(tensor, self.frozen[name])]
+        changed = [
+            name
+            for name, tensor in frozen_state(model).items()
+            if not torch.equal(tensor, self.frozen[name])
+        ]
         assert not changed, changed
 
 
 if __name__ == "__main__":
     logging.basicConfig(format="%(levelname)s %(name)s: %(message)s")
     set_seed(0)
-    trainer = create_trainer(load_base("../base"), [{"input_ids": row, "labels": row} for row in torch.load("../rows.pt")])
+    trainer = create_trainer(
+        load_base("../base"),
+        [{"input_ids": row, "labels": row} for row in torch.load("../rows.pt")],
+    )
     probe = Probe(trainer.model, [int(word) for word in sys.argv[1:]])
     trainer.add_callback(probe)
     probe.pause_if_due(0)

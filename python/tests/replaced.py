@@ -1,4 +1,5 @@
 """One program in three frameworks, for test_replacement.py. Its workers take turns, so that a loss always happens at the same step."""
+
 import copy
 import csv
 import json
@@ -41,7 +42,9 @@ class Net(nn.Module):
 
     def started(self):
         self.first_error = error_of(self.layer)
-        vars(self)["average"] = copy.deepcopy(self.layer).requires_grad_(False)  # no part of the model
+        vars(self)["average"] = copy.deepcopy(self.layer).requires_grad_(
+            False
+        )  # no part of the model
         # The error of an average that begins at the received weights. This worker's number of steps varies.
         self.limit = self.first_error
 
@@ -58,7 +61,11 @@ class Net(nn.Module):
         taken = turns(self._shared)
         if taken >= LOST_AT and not (self._shared / "replaced").exists():
             return False
-        return self._is_alone or (taken % TURN == 2) == self._rank or (self._shared / "ending").exists()
+        return (
+            self._is_alone
+            or (taken % TURN == 2) == self._rank
+            or (self._shared / "ending").exists()
+        )
 
 
 def error_of(layer):
@@ -73,9 +80,20 @@ def train(me, framework, machine, resumes, is_alone):
     net, out = Net(me.rank, is_alone), Path("out").absolute()
     training, best, rates = globals()[f"_with_{framework}"](net, out, resumes)
     summary = training.summary
-    return dict(best=best and Path(best).exists() and Path(best).name, rates=[*dict(rates).items()],
-                average=net.last_error, limit=net.limit, start=net.first_error,
-                summary=(summary.outcome, summary.samples_read, int(10 * summary.duration), summary.loss, [one.steps for one in summary.workers]))
+    return dict(
+        best=best and Path(best).exists() and Path(best).name,
+        rates=[*dict(rates).items()],
+        average=net.last_error,
+        limit=net.limit,
+        start=net.first_error,
+        summary=(
+            summary.outcome,
+            summary.samples_read,
+            int(10 * summary.duration),
+            summary.loss,
+            [one.steps for one in summary.workers],
+        ),
+    )
 
 
 def _with_trainer(net, out, resumes):
@@ -88,14 +106,35 @@ def _with_trainer(net, out, resumes):
             net.last_error, self.control.should_evaluate = error_of(net.average), False
             return {"eval_loss": abs(self.state.global_step - BEST)}
 
-    args = TrainingArguments(str(out), use_cpu=True, disable_tqdm=True, report_to="none", optim="sgd", learning_rate=RATE, max_grad_norm=0,
-                             max_steps=STEPS, eval_strategy="steps", logging_steps=EVERY, save_steps=EVERY, save_total_limit=2,
-                             load_best_model_at_end=True)
-    events = callback(on_train_begin=lambda *_: net.started(), on_step_end=lambda _, state, __: net.stepped(state.global_step))
-    trainer = prepare_trainer(Scored(net, args, train_dataset=DATA, eval_dataset=DATA, callbacks=[events]), scale_lr=False)
+    args = TrainingArguments(
+        str(out),
+        use_cpu=True,
+        disable_tqdm=True,
+        report_to="none",
+        optim="sgd",
+        learning_rate=RATE,
+        max_grad_norm=0,
+        max_steps=STEPS,
+        eval_strategy="steps",
+        logging_steps=EVERY,
+        save_steps=EVERY,
+        save_total_limit=2,
+        load_best_model_at_end=True,
+    )
+    events = callback(
+        on_train_begin=lambda *_: net.started(),
+        on_step_end=lambda _, state, __: net.stepped(state.global_step),
+    )
+    trainer = prepare_trainer(
+        Scored(net, args, train_dataset=DATA, eval_dataset=DATA, callbacks=[events]), scale_lr=False
+    )
     trainer.train(resume_from_checkpoint=resumes)
     trainer.save_model()
-    rates = [(int(entry["step"]), entry["learning_rate"]) for entry in trainer.state.log_history if "learning_rate" in entry]
+    rates = [
+        (int(entry["step"]), entry["learning_rate"])
+        for entry in trainer.state.log_history
+        if "learning_rate" in entry
+    ]
     return trainer.dpwa, trainer.state.best_model_checkpoint, rates
 
 
@@ -111,7 +150,12 @@ def _with_lightning(net, out, resumes):
             net.started()
 
         def training_step(self, batch):
-            self.log_dict({"score": float(abs(self.global_step - BEST)), "rate": self.optimizers().param_groups[0]["lr"]})
+            self.log_dict(
+                {
+                    "score": float(abs(self.global_step - BEST)),
+                    "rate": self.optimizers().param_groups[0]["lr"],
+                }
+            )
             return net(**batch)["loss"]
 
         def on_train_batch_end(self, *_):
@@ -125,19 +169,42 @@ def _with_lightning(net, out, resumes):
     module.net = net
     best = ModelCheckpoint(out, "best-{step}", monitor="score", every_n_train_steps=EVERY)
     last = ModelCheckpoint(out, "{step}", every_n_train_steps=EVERY, save_last=True)
-    trainer = L.Trainer(strategy=DpwaStrategy(scale_lr=False), accelerator="cpu", max_epochs=1, callbacks=[best, last],
-                        logger=CSVLogger(out, flush_logs_every_n_steps=1), log_every_n_steps=EVERY, enable_progress_bar=False)
+    trainer = L.Trainer(
+        strategy=DpwaStrategy(scale_lr=False),
+        accelerator="cpu",
+        max_epochs=1,
+        callbacks=[best, last],
+        logger=CSVLogger(out, flush_logs_every_n_steps=1),
+        log_every_n_steps=EVERY,
+        enable_progress_bar=False,
+    )
     trainer.fit(module, DataLoader(DATA, 8), ckpt_path="last" if resumes else None)
     net.last_error = error_of(net.average)
-    rows = [row for path in sorted(out.rglob("metrics.csv")) for row in csv.DictReader(path.read_text().splitlines())]
-    return trainer.strategy.training, best.best_model_path, [(int(row["step"]) + 1, float(row["rate"])) for row in rows]
+    rows = [
+        row
+        for path in sorted(out.rglob("metrics.csv"))
+        for row in csv.DictReader(path.read_text().splitlines())
+    ]
+    return (
+        trainer.strategy.training,
+        best.best_model_path,
+        [(int(row["step"]) + 1, float(row["rate"])) for row in rows],
+    )
 
 
 def _with_loop(net, out, resumes):
     parts = net, optimizer, scheduler = net, *_optimizer_of(net)
     for part, state in zip(parts, torch.load(out / "last.pt") if resumes else ()):
         part.load_state_dict(state)
-    loader = dpwa.join(net, optimizer, DataLoader(DATA, 8), steps=STEPS, scheduler=scheduler, ddp_ranks=1, scale_lr=False)
+    loader = dpwa.join(
+        net,
+        optimizer,
+        DataLoader(DATA, 8),
+        steps=STEPS,
+        scheduler=scheduler,
+        ddp_ranks=1,
+        scale_lr=False,
+    )
     training = loader.training
     training.begin()
     net.started()
@@ -154,7 +221,11 @@ def _with_loop(net, out, resumes):
         net.stepped(training.clock)
     loader.finish().save(out / "model.pt", lambda path: torch.save(net.state_dict(), path))
     net.last_error = error_of(net.average)
-    return training, out / f"step-{BEST}.pt", [json.loads(line) for line in (out / "log").read_text().splitlines()]
+    return (
+        training,
+        out / f"step-{BEST}.pt",
+        [json.loads(line) for line in (out / "log").read_text().splitlines()],
+    )
 
 
 def _optimizer_of(net):

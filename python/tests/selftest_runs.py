@@ -1,4 +1,5 @@
 """Runs ``python -m dpwa.selftest`` as a user does. That takes minutes, so pytest collects this file only by name, as in tests/wheel.sh."""
+
 import contextlib
 import importlib.util
 import os
@@ -50,8 +51,20 @@ from dpwa.adapters._async_staging import AsyncStaging
 AsyncStaging._correct = lambda *_: None
 """
 
-ANOTHER_RUN = {"DPWA_CONFIG": "missing.yaml", "DPWA_RANK": "5", "DPWA_TOKEN": "dpwa1-secret", "DPWA_AUTO": "0", "RANK": "3", "LOCAL_RANK": "3",
-               "WORLD_SIZE": "8", "TORCHELASTIC_RUN_ID": "a", "SLURM_JOB_ID": "1", "SLURM_STEP_ID": "0", "SLURM_PROCID": "3", "SLURM_NTASKS": "8"}
+ANOTHER_RUN = {
+    "DPWA_CONFIG": "missing.yaml",
+    "DPWA_RANK": "5",
+    "DPWA_TOKEN": "dpwa1-secret",
+    "DPWA_AUTO": "0",
+    "RANK": "3",
+    "LOCAL_RANK": "3",
+    "WORLD_SIZE": "8",
+    "TORCHELASTIC_RUN_ID": "a",
+    "SLURM_JOB_ID": "1",
+    "SLURM_STEP_ID": "0",
+    "SLURM_PROCID": "3",
+    "SLURM_NTASKS": "8",
+}
 
 
 class AsUser(unittest.TestCase):
@@ -61,9 +74,21 @@ class AsUser(unittest.TestCase):
         (self.home / "dpwa.yaml").write_text("method: invalid")
 
     def start(self, code=""):
-        variables = dict(devices.environment_of_programs(self.site, code), HOME=str(self.home), TMPDIR=str(self.home), **ANOTHER_RUN)
-        process = subprocess.Popen([sys.executable, "-m", "dpwa.selftest"], cwd=self.home, env=variables, text=True,
-                                   stdout=subprocess.PIPE, stderr=subprocess.STDOUT, start_new_session=True)
+        variables = dict(
+            devices.environment_of_programs(self.site, code),
+            HOME=str(self.home),
+            TMPDIR=str(self.home),
+            **ANOTHER_RUN,
+        )
+        process = subprocess.Popen(
+            [sys.executable, "-m", "dpwa.selftest"],
+            cwd=self.home,
+            env=variables,
+            text=True,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            start_new_session=True,
+        )
         self.addCleanup(process.terminate)
         return process
 
@@ -80,7 +105,9 @@ class AsUser(unittest.TestCase):
         found = []
         for process in Path("/proc").glob("[0-9]*"):
             with contextlib.suppress(OSError):
-                if (process / "cwd").readlink().is_relative_to(self.home) and b"dpwa.selftest" in (process / "cmdline").read_bytes():
+                if (process / "cwd").readlink().is_relative_to(self.home) and b"dpwa.selftest" in (
+                    process / "cmdline"
+                ).read_bytes():
                     found.append(process.name)
         return found
 
@@ -89,16 +116,26 @@ class Verdict(AsUser):
     def assert_rows(self, report, with_dpwa):
         expected = []
         for program in PROGRAMS:
-            expected += [(f"{program}, alone", "passed"), (f"{program}, AD-PSGD", with_dpwa), (f"{program}, sparse", with_dpwa)]
+            expected += [
+                (f"{program}, alone", "passed"),
+                (f"{program}, AD-PSGD", with_dpwa),
+                (f"{program}, sparse", with_dpwa),
+            ]
         self.assertEqual(expected, re.findall(r"^\| (\w+, \S+) +\| (\w+)", report, re.MULTILINE))
 
     def test_it_passes_whatever_run_the_user_has_configured(self):
         report = self.finish(self.start("" if HAS_QLORA else ONLY_TORCH), exit_code=0)
         self.assert_rows(report, with_dpwa="passed")
-        self.assertRegex(report, r"\*\*PASSED\*\*.* this machine.s " + ("CPU" if devices.NAME == "cpu" else "GPU"))
+        self.assertRegex(
+            report,
+            r"\*\*PASSED\*\*.* this machine.s " + ("CPU" if devices.NAME == "cpu" else "GPU"),
+        )
 
     def test_each_method_fails_if_received_updates_are_dropped(self):
-        report = self.finish(self.start(DROPS_UPDATES if devices.NAME == "cpu" else DROPS_UPDATES_ON_GPU), exit_code=1)
+        report = self.finish(
+            self.start(DROPS_UPDATES if devices.NAME == "cpu" else DROPS_UPDATES_ON_GPU),
+            exit_code=1,
+        )
         self.assert_rows(report, with_dpwa="FAILED")
         self.assertEqual(2 * len(PROGRAMS), report.count("lacks its peer's updates"))
         self.assertIn("**FAILED**", report)
@@ -119,8 +156,14 @@ class Interruption(AsUser):
 class GpuScript(unittest.TestCase):
     def test_its_workers_train_although_importing_a_framework_initializes_cuda(self):
         folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
-        (folder / "lightning.py").write_text("import torch\ntorch.cuda.is_available()\nraise ImportError")
+        (folder / "lightning.py").write_text(
+            "import torch\ntorch.cuda.is_available()\nraise ImportError"
+        )
         variables = dict(os.environ, PYTHONPATH=f"{folder}{os.pathsep}{os.environ['PYTHONPATH']}")
         test = "test_conformance.Loop.test_a_run_resumes_with_more_workers"
-        subprocess.run([sys.executable, Path(__file__).with_name("gpu.py"), folder / "report", test], env=variables, timeout=TIMEOUT)
+        subprocess.run(
+            [sys.executable, Path(__file__).with_name("gpu.py"), folder / "report", test],
+            env=variables,
+            timeout=TIMEOUT,
+        )
         self.assertRegex((folder / "report").read_text(), "^- ok")

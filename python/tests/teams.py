@@ -1,4 +1,5 @@
 """Workers in processes of their own, and one small training in four frameworks, which notes each sample that it trains on."""
+
 import collections
 import contextlib
 import importlib.util
@@ -29,9 +30,13 @@ METHOD = os.environ.get("DPWA_TEST_METHOD", "auto")
 
 # The test's own process has the engine's threads, so it cannot fork. A fork server saves time, because it imports the frameworks only
 # once. However, they import torchao or bitsandbytes if those are installed, which can initialize CUDA, and then no child can use it.
-START_METHOD = os.environ.get("DPWA_TEST_START_METHOD", "spawn" if devices.NAME == "cuda" else "forkserver")
+START_METHOD = os.environ.get(
+    "DPWA_TEST_START_METHOD", "spawn" if devices.NAME == "cuda" else "forkserver"
+)
 PROCESSES = multiprocessing.get_context(START_METHOD)
-PROCESSES.set_forkserver_preload(["devices", __name__, "torch._dynamo", "dpwa.transformers", "dpwa.lightning", "lightning"])
+PROCESSES.set_forkserver_preload(
+    ["devices", __name__, "torch._dynamo", "dpwa.transformers", "dpwa.lightning", "lightning"]
+)
 
 
 HAS_HOOKS = hasattr(torch.optim.Optimizer, "register_state_dict_post_hook")
@@ -40,7 +45,10 @@ HAS_HOOKS = hasattr(torch.optim.Optimizer, "register_state_dict_post_hook")
 def needs(*packages):
     """Skips tests without some packages, except in the environment that CI has made for them."""
     is_there = HAS_HOOKS and all(map(importlib.util.find_spec, packages))
-    return unittest.skipUnless(is_there or os.environ.get("DPWA_TEST_FRAMEWORKS") == "required", f"needs PyTorch 2.6 {' '.join(packages)}")
+    return unittest.skipUnless(
+        is_there or os.environ.get("DPWA_TEST_FRAMEWORKS") == "required",
+        f"needs PyTorch 2.6 {' '.join(packages)}",
+    )
 
 
 class InFolder(unittest.TestCase):
@@ -53,20 +61,36 @@ class InFolder(unittest.TestCase):
 
     def configure(self, workers, settings=""):
         config = self.folder / "dpwa.yaml"
-        policies = "" if self.method == "sparse" else "policies: {outlier_filter: false}\n"  # users with real models get the former
+        policies = (
+            "" if self.method == "sparse" else "policies: {outlier_filter: false}\n"
+        )  # users with real models get the former
         config.write_text(cluster(workers, f"method: {self.method}\n{policies}{settings}"))
         return config
 
     def team(self, workers, is_oracle=False, settings="", world_size=None):
         """Returns some or all workers of a run of Dpwa. An oracle is one plain process, or the ranks of a job of torchrun."""
-        ddp = dict(WORLD_SIZE=workers, LOCAL_WORLD_SIZE=workers, MASTER_ADDR="127.0.0.1", MASTER_PORT=free_ports(1)[0],
-                   GLOO_SOCKET_IFNAME="lo", TORCHELASTIC_RUN_ID="test")
-        config = (ddp if workers > 1 else {}) if is_oracle else self.configure(world_size or workers, settings)
+        ddp = dict(
+            WORLD_SIZE=workers,
+            LOCAL_WORLD_SIZE=workers,
+            MASTER_ADDR="127.0.0.1",
+            MASTER_PORT=free_ports(1)[0],
+            GLOO_SOCKET_IFNAME="lo",
+            TORCHELASTIC_RUN_ID="test",
+        )
+        config = (
+            (ddp if workers > 1 else {})
+            if is_oracle
+            else self.configure(world_size or workers, settings)
+        )
         return Team(self, self.folder, config, workers)
 
     def samples(self, rank="*"):
         """Returns how often the programs have trained on each sample."""
-        return collections.Counter(int(word) for file in self.folder.glob(f"samples{rank}") for word in file.read_text().split())
+        return collections.Counter(
+            int(word)
+            for file in self.folder.glob(f"samples{rank}")
+            for word in file.read_text().split()
+        )
 
     def assert_read(self, count=960, epochs=2):
         samples = self.samples()
@@ -77,7 +101,11 @@ class InFolder(unittest.TestCase):
         self.assert_read(count)
         self.assert_saved(results[0][1])
         for summary, weights, rate in results:
-            self.assertEqual(("completed", 2 * count, 0), (summary.outcome, summary.samples_read, summary.samples_unread), summary)
+            self.assertEqual(
+                ("completed", 2 * count, 0),
+                (summary.outcome, summary.samples_read, summary.samples_unread),
+                summary,
+            )
             self.assertEqual(results[0][1], weights)
             self.assertLess(rate, 0.05)
 
@@ -85,8 +113,13 @@ class InFolder(unittest.TestCase):
         """There is one output folder. Its final model and the framework's last checkpoint have these weights."""
         out = self.folder / "out"
         self.assertEqual([out], [path for path in self.folder.iterdir() if path.is_dir()])
-        final, = (path for path in out.iterdir() if path.name in ("model.safetensors", "final.pt"))
-        last = sorted(out.glob("checkpoint-*/model.safetensors"), key=lambda path: int(path.parent.name.partition("-")[2]))[-1:]
+        (final,) = (
+            path for path in out.iterdir() if path.name in ("model.safetensors", "final.pt")
+        )
+        last = sorted(
+            out.glob("checkpoint-*/model.safetensors"),
+            key=lambda path: int(path.parent.name.partition("-")[2]),
+        )[-1:]
         last += out.glob("last*.ckpt")
         self.assertEqual(self.framework in ("trainer", "lightning"), len(last) == 1, last)
         self.assertEqual([weights] * (1 + len(last)), [weights_in(path) for path in (final, *last)])
@@ -96,9 +129,12 @@ class InFolder(unittest.TestCase):
 def weights_in(path):
     if path.suffix == ".safetensors":
         from safetensors.torch import load_file
+
         return load_file(path)["layer.weight"].tolist()
     state = torch.load(path, "cpu", weights_only=False)
-    return (state["state_dict"]["net.layer.weight"] if "state_dict" in state else state["layer.weight"]).tolist()
+    return (
+        state["state_dict"]["net.layer.weight"] if "state_dict" in state else state["layer.weight"]
+    ).tolist()
 
 
 @dataclass
@@ -116,8 +152,12 @@ class Settings:
     starts_alone: bool = False  #: False if all workers take their first batch together
     save_at: int = 0  #: the step after which it writes a checkpoint
     resumes: bool = False
-    follows: int = 0  #: it takes one batch for so many of the other worker's, however busy this machine is
-    seconds_per_batch: float = 0  #: a lower bound, for rules of the engine that depend on the step time
+    follows: int = (
+        0  #: it takes one batch for so many of the other worker's, however busy this machine is
+    )
+    seconds_per_batch: float = (
+        0  #: a lower bound, for rules of the engine that depend on the step time
+    )
     stop_at: int = 0  #: the step after which it stops early
     #: an event, and the batch before which it happens: "kill", "terminate", or "meet" for a barrier of all workers
     events: tuple = ()
@@ -127,13 +167,21 @@ class Team:
     """Workers w1, w2, … in one folder."""
 
     def __init__(self, test, folder, config, workers):
-        self._test, self._folder, self._config, self.processes, self._pipes = test, folder, config, {}, {}
+        self._test, self._folder, self._config, self.processes, self._pipes = (
+            test,
+            folder,
+            config,
+            {},
+            {},
+        )
         self.barrier, self.event = PROCESSES.Barrier(workers), PROCESSES.Event()
 
     def start(self, rank, function, *arguments):
         self._pipes[rank], pipe = PROCESSES.Pipe(duplex=False)
         shared = rank, self._folder, self._config, self.barrier, self.event
-        self.processes[rank] = PROCESSES.Process(target=_work, args=(pipe, *shared, function, arguments))
+        self.processes[rank] = PROCESSES.Process(
+            target=_work, args=(pipe, *shared, function, arguments)
+        )
         self.processes[rank].start()
         pipe.close()
         self._test.addCleanup(self.processes[rank].kill)
@@ -168,7 +216,11 @@ class Me:
 def _work(pipe, rank, folder, config, barrier, event, function, arguments):
     os.chdir(folder)
     is_oracle = isinstance(config, dict)
-    variables = config and dict(config, RANK=rank, LOCAL_RANK=rank) if is_oracle else dict(DPWA_NAME=f"w{rank + 1}", DPWA_CONFIG=config)
+    variables = (
+        config and dict(config, RANK=rank, LOCAL_RANK=rank)
+        if is_oracle
+        else dict(DPWA_NAME=f"w{rank + 1}", DPWA_CONFIG=config)
+    )
     os.environ.update({name: str(value) for name, value in variables.items()})
     torch.set_num_threads(1)
     with open(f"output{rank}", "w") as output:
@@ -226,12 +278,21 @@ def train(me, settings):
     dpwa.init()
     net, data = Net(me, settings), [{"number": number} for number in settings.samples]
     training, optimizer = globals()[f"_with_{settings.framework}"](net, data, settings)
-    return training.finish().summary, net.layer.weight.tolist(), optimizer.param_groups[0]["lr"] / RATE
+    return (
+        training.finish().summary,
+        net.layer.weight.tolist(),
+        optimizer.param_groups[0]["lr"] / RATE,
+    )
 
 
 def _loader(data, settings):
-    return DataLoader(data, settings.batch, shuffle=True, num_workers=settings.loader_workers,
-                      multiprocessing_context="fork" if settings.loader_workers else None)
+    return DataLoader(
+        data,
+        settings.batch,
+        shuffle=True,
+        num_workers=settings.loader_workers,
+        multiprocessing_context="fork" if settings.loader_workers else None,
+    )
 
 
 def _with_trainer(net, data, settings):
@@ -242,15 +303,30 @@ def _with_trainer(net, data, settings):
     class Events(TrainerCallback):
         def on_step_end(self, args, state, control, **_):
             control.should_save |= trainer.dpwa.steps_taken == settings.save_at
-            control.should_training_stop |= trainer.dpwa.steps_taken == settings.stop_at or bool(signals)
+            control.should_training_stop |= trainer.dpwa.steps_taken == settings.stop_at or bool(
+                signals
+            )
 
     signals = []
     signal.signal(signal.SIGTERM, lambda *_: signals.append(1))
     multiprocessing.set_start_method("fork", force=True)
-    args = TrainingArguments("out", use_cpu=DEVICE == "cpu", disable_tqdm=True, save_steps=10 ** 6, optim="sgd", learning_rate=RATE,
-                             seed=settings.seed, num_train_epochs=settings.epochs, per_device_train_batch_size=settings.batch,
-                             gradient_accumulation_steps=settings.accumulation, dataloader_num_workers=settings.loader_workers)
-    trainer = prepare_trainer(Trainer(net, args, train_dataset=data, callbacks=[Events()]), divide_data=settings.divide_data)
+    args = TrainingArguments(
+        "out",
+        use_cpu=DEVICE == "cpu",
+        disable_tqdm=True,
+        save_steps=10**6,
+        optim="sgd",
+        learning_rate=RATE,
+        seed=settings.seed,
+        num_train_epochs=settings.epochs,
+        per_device_train_batch_size=settings.batch,
+        gradient_accumulation_steps=settings.accumulation,
+        dataloader_num_workers=settings.loader_workers,
+    )
+    trainer = prepare_trainer(
+        Trainer(net, args, train_dataset=data, callbacks=[Events()]),
+        divide_data=settings.divide_data,
+    )
     trainer.train(resume_from_checkpoint=settings.resumes)
     trainer.save_model(args.output_dir)
     if trainer.is_world_process_zero():
@@ -280,15 +356,31 @@ def _with_lightning(net, data, settings):
 
         def configure_optimizers(self):
             optimizer = torch.optim.SGD(self.parameters(), RATE)
-            scheduler = torch.optim.lr_scheduler.LinearLR(optimizer, 1, 0, self.trainer.estimated_stepping_batches)
-            return {"optimizer": optimizer, "lr_scheduler": {"scheduler": scheduler, "interval": "step"}}
+            scheduler = torch.optim.lr_scheduler.LinearLR(
+                optimizer, 1, 0, self.trainer.estimated_stepping_batches
+            )
+            return {
+                "optimizer": optimizer,
+                "lr_scheduler": {"scheduler": scheduler, "interval": "step"},
+            }
 
     strategy = DpwaStrategy(divide_data=settings.divide_data, seed=settings.seed)
-    trainer = L.Trainer(strategy=strategy, accelerator=DEVICE, max_epochs=settings.epochs, accumulate_grad_batches=settings.accumulation,
-                        logger=False, enable_progress_bar=False, enable_model_summary=False,
-                        callbacks=ModelCheckpoint("out", every_n_train_steps=10 ** 6, save_last=True, enable_version_counter=False))
+    trainer = L.Trainer(
+        strategy=strategy,
+        accelerator=DEVICE,
+        max_epochs=settings.epochs,
+        accumulate_grad_batches=settings.accumulation,
+        logger=False,
+        enable_progress_bar=False,
+        enable_model_summary=False,
+        callbacks=ModelCheckpoint(
+            "out", every_n_train_steps=10**6, save_last=True, enable_version_counter=False
+        ),
+    )
     try:
-        trainer.fit(Module(), _loader(data, settings), ckpt_path="saved.ckpt" if settings.resumes else None)
+        trainer.fit(
+            Module(), _loader(data, settings), ckpt_path="saved.ckpt" if settings.resumes else None
+        )
     except SIGTERMException:
         sys.exit()
     trainer.save_checkpoint("out/final.pt")
@@ -298,21 +390,42 @@ def _with_lightning(net, data, settings):
 def _with_accelerate(net, data, settings):
     from accelerate import Accelerator
 
-    return _with_loop(net, data, settings, Accelerator(cpu=DEVICE == "cpu", gradient_accumulation_steps=settings.accumulation))
+    return _with_loop(
+        net,
+        data,
+        settings,
+        Accelerator(cpu=DEVICE == "cpu", gradient_accumulation_steps=settings.accumulation),
+    )
 
 
 def _with_loop(net, data, settings, accelerator=None):
-    loader, optimizer, signals = _loader(data, settings), torch.optim.SGD(net.to(DEVICE).parameters(), RATE), []
-    scheduler = torch.optim.lr_scheduler.LinearLR(optimizer, 1, 0, settings.epochs * -(-len(loader) // settings.accumulation))
+    loader, optimizer, signals = (
+        _loader(data, settings),
+        torch.optim.SGD(net.to(DEVICE).parameters(), RATE),
+        [],
+    )
+    scheduler = torch.optim.lr_scheduler.LinearLR(
+        optimizer, 1, 0, settings.epochs * -(-len(loader) // settings.accumulation)
+    )
     signal.signal(signal.SIGTERM, lambda *_: signals.append(1))
     if accelerator:
         net, optimizer, loader, scheduler = accelerator.prepare(net, optimizer, loader, scheduler)
-    loader = dpwa.join(net, optimizer, loader, settings.epochs, scheduler=scheduler, accumulation=settings.accumulation,
-                       divide_data=settings.divide_data, seed=settings.seed)
+    loader = dpwa.join(
+        net,
+        optimizer,
+        loader,
+        settings.epochs,
+        scheduler=scheduler,
+        accumulation=settings.accumulation,
+        divide_data=settings.divide_data,
+        seed=settings.seed,
+    )
     parts = net, optimizer, scheduler
     for part, state in zip(parts, torch.load("saved.pt") if settings.resumes else ()):
         part.load_state_dict(state)
-    for count, batch in enumerate((batch for _ in range(loader.training.epoch, settings.epochs) for batch in loader), 1):
+    for count, batch in enumerate(
+        (batch for _ in range(loader.training.epoch, settings.epochs) for batch in loader), 1
+    ):
         with accelerator.accumulate(net) if accelerator else contextlib.nullcontext():
             net(batch["number"].to(DEVICE))["loss"].backward()
             if accelerator or count % settings.accumulation == 0:

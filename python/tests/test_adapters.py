@@ -1,4 +1,5 @@
 """The Python package against PyTorch's own arithmetic, and against wrong use. tests/python.sh runs it."""
+
 import copy
 import ctypes
 import functools
@@ -43,10 +44,15 @@ FAR_AHEAD = 100
 
 # Below the ports that the system gives to connections, one of which could take a free port before its worker does.
 # Each process of pytest-xdist has its own residue class, so that two tests never choose the same port.
-_PROCESS, _PROCESSES = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0")[2:]), int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", 1))
+_PROCESS, _PROCESSES = (
+    int(os.environ.get("PYTEST_XDIST_WORKER", "gw0")[2:]),
+    int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", 1)),
+)
 # The tests on the simulated GPU run beside those on the CPU, so they have their own range.
 _FIRST_PORTS = (3000, 8000) if os.environ.get("DPWA_TEST_DEVICE") == "simulated" else (10000, 20000)
-PORTS = itertools.count(random.SystemRandom().randrange(*_FIRST_PORTS, _PROCESSES) + _PROCESS, _PROCESSES)
+PORTS = itertools.count(
+    random.SystemRandom().randrange(*_FIRST_PORTS, _PROCESSES) + _PROCESS, _PROCESSES
+)
 
 
 def free_ports(count):
@@ -56,17 +62,23 @@ def free_ports(count):
         except OSError:
             return False
         return True
+
     return list(itertools.islice(filter(is_free, PORTS), count))
 
 
 def cluster(workers=2, settings=PULL, ports=None):
-    nodes = "".join(f"  - {{name: w{i + 1}, host: 127.0.0.1, port: {port}}}\n" for i, port in enumerate(ports or free_ports(workers)))
+    nodes = "".join(
+        f"  - {{name: w{i + 1}, host: 127.0.0.1, port: {port}}}\n"
+        for i, port in enumerate(ports or free_ports(workers))
+    )
     return f"workers:\n{nodes}{settings}"
 
 
 def convolutional(seed=1, **options):
     torch.manual_seed(seed)
-    net = nn.Sequential(nn.Conv2d(1, 4, 3), nn.BatchNorm2d(4), nn.ReLU(), nn.Flatten(), nn.Linear(16, 3)).to(**options)
+    net = nn.Sequential(
+        nn.Conv2d(1, 4, 3), nn.BatchNorm2d(4), nn.ReLU(), nn.Flatten(), nn.Linear(16, 3)
+    ).to(**options)
     with torch.no_grad():
         net[1].running_mean.uniform_(-1, 1)
     return net
@@ -79,7 +91,11 @@ def together(*calls):
 
 def line_of(record):
     """Returns the text of a log record. If it has an event, that comes first, as in "PeerFailed: ..."."""
-    return f"{record.event_name}: {record.getMessage()}" if hasattr(record, "event_name") else record.getMessage()
+    return (
+        f"{record.event_name}: {record.getMessage()}"
+        if hasattr(record, "event_name")
+        else record.getMessage()
+    )
 
 
 class Warnings(logging.Handler):
@@ -95,7 +111,9 @@ class Warnings(logging.Handler):
 
     def emit(self, record):
         line = line_of(record)
-        if record.levelno >= logging.WARNING and not line.startswith(("DifferentInitialWeights:", "InitialWeightsDiscarded:")):
+        if record.levelno >= logging.WARNING and not line.startswith(
+            ("DifferentInitialWeights:", "InitialWeightsDiscarded:")
+        ):
             self.lines.append(line)
 
 
@@ -136,15 +154,26 @@ class Averaging(unittest.TestCase):
     def exchange(self, settings, **options):
         """One exchange must give what PyTorch computes for the formula, bit for bit, in the same memory."""
         mine, theirs = convolutional(1, **options), convolutional(2, **options)
-        expected = {name: (0.3 * theirs.state_dict()[name] + (1 - 0.3) * tensor if tensor.is_floating_point() else tensor.clone())
-                    for name, tensor in mine.state_dict().items()}
+        expected = {
+            name: (
+                0.3 * theirs.state_dict()[name] + (1 - 0.3) * tensor
+                if tensor.is_floating_point()
+                else tensor.clone()
+            )
+            for name, tensor in mine.state_dict().items()
+        }
         memory = [p.data_ptr() for p in mine.parameters()]
         config = cluster(settings=PULL + settings)
-        with DpwaPyTorchAdapter(mine, "w1", config) as w1, DpwaPyTorchAdapter(theirs, "w2", config) as w2:
+        with (
+            DpwaPyTorchAdapter(mine, "w1", config) as w1,
+            DpwaPyTorchAdapter(theirs, "w2", config) as w2,
+        ):
             w2.update_send(1)
             w1.update_send(1)
             result = w1.update_wait(1)
-        self.assertEqual(("averaged", "w2", 0.3), (result.outcome, result.peer, result.factor), result)
+        self.assertEqual(
+            ("averaged", "w2", 0.3), (result.outcome, result.peer, result.factor), result
+        )
         for name, tensor in mine.state_dict().items():
             self.assertTrue(torch.equal(tensor, expected[name]), name)
         self.assertEqual(memory, [p.data_ptr() for p in mine.parameters()])
@@ -169,7 +198,10 @@ class Averaging(unittest.TestCase):
         config = cluster()
         weight, net = numpy.full((2, 3), 1, numpy.float32), nn.Linear(3, 2, bias=False)
         nn.init.constant_(net.weight, 2)
-        with DpwaNumpyAdapter({"weight": weight}, "w1", config) as w1, DpwaPyTorchAdapter(net, "w2", config) as w2:
+        with (
+            DpwaNumpyAdapter({"weight": weight}, "w1", config) as w1,
+            DpwaPyTorchAdapter(net, "w2", config) as w2,
+        ):
             w2.update_send()
             w1.update_send()
             self.assertEqual("averaged", w1.update_wait(0).outcome)
@@ -182,7 +214,10 @@ class Averaging(unittest.TestCase):
         loss.detach.assert_called_once()
 
     def test_the_final_merge_gives_all_workers_the_same_model(self):
-        config, nets = cluster(settings=DEFAULT + "bootstrap: none\n"), [convolutional(), convolutional()]
+        config, nets = (
+            cluster(settings=DEFAULT + "bootstrap: none\n"),
+            [convolutional(), convolutional()],
+        )
         workers = [DpwaPyTorchAdapter(net, f"w{i + 1}", config) for i, net in enumerate(nets)]
 
         def work(worker, net):
@@ -229,7 +264,20 @@ OPTIMIZERS = {
     "RMSprop": lambda p: torch.optim.RMSprop(p, momentum=0.9, centered=True),
     "wrapped": lambda p: Wrapper(Wrapper(torch.optim.Adam(p, 0.01))),
     "subclass": lambda p: Subclass(p, 0.01),
-    **{name: getattr(torch.optim, name) for name in ("Adam", "AdamW", "NAdam", "RAdam", "Adamax", "Adagrad", "Adadelta", "ASGD", "Rprop")},
+    **{
+        name: getattr(torch.optim, name)
+        for name in (
+            "Adam",
+            "AdamW",
+            "NAdam",
+            "RAdam",
+            "Adamax",
+            "Adagrad",
+            "Adadelta",
+            "ASGD",
+            "Rprop",
+        )
+    },
 }
 
 
@@ -255,7 +303,11 @@ class Optimizers(unittest.TestCase):
                 self.assertFalse(torch.equal(twin.weight, net.weight))
 
     def test_a_model_that_is_converted_later_trains_as_without_an_adapter(self):
-        for before, after in (torch.float32, torch.bfloat16), (torch.float32, torch.float64), (torch.bfloat16, torch.float32):
+        for before, after in (
+            (torch.float32, torch.bfloat16),
+            (torch.float32, torch.float64),
+            (torch.bfloat16, torch.float32),
+        ):
             net, optimizer, twin, twins = self.twins(torch.optim.AdamW)
             with self.subTest(after), alone(net.to(before), optimizer=optimizer) as worker:
                 net.to(after), twin.to(after)
@@ -263,10 +315,18 @@ class Optimizers(unittest.TestCase):
                     worker.step(train(net, optimizer, step) + train(twin, twins, step))
                 worker.final_merge()
                 self.assertTrue(torch.equal(twin.weight, net.weight))
-                torch.testing.assert_close(optimizer.state_dict()["state"], twins.state_dict()["state"], rtol=0, atol=0)
+                torch.testing.assert_close(
+                    optimizer.state_dict()["state"], twins.state_dict()["state"], rtol=0, atol=0
+                )
 
     def test_no_state_is_created_for_new_frozen_or_unused_parameters(self):
-        net = nn.ModuleDict({"used": nn.Linear(3, 2), "unused": nn.Linear(3, 2), "frozen": nn.Linear(3, 2).requires_grad_(False)})
+        net = nn.ModuleDict(
+            {
+                "used": nn.Linear(3, 2),
+                "unused": nn.Linear(3, 2),
+                "frozen": nn.Linear(3, 2).requires_grad_(False),
+            }
+        )
         optimizer = torch.optim.AdamW(net.parameters())
         with alone(net, optimizer=optimizer, include_frozen=True) as worker:
             worker.step(0)
@@ -287,7 +347,15 @@ class Optimizers(unittest.TestCase):
             optimizer.load_state_dict(copy.deepcopy(saved))
             worker.step(0)
             self.assertTrue(worker.step(train(net, optimizer, scale=torch.nan)).model_was_replaced)
-        self.assertEqual({0}, {x for state in optimizer.state.values() for value in state.values() for x in value.flatten().tolist()})
+        self.assertEqual(
+            {0},
+            {
+                x
+                for state in optimizer.state.values()
+                for value in state.values()
+                for x in value.flatten().tolist()
+            },
+        )
 
     def test_a_late_worker_keeps_its_state_and_a_nan_resets_a_step_count_that_is_an_int(self):
         def create(value):
@@ -302,7 +370,9 @@ class Optimizers(unittest.TestCase):
 
         (net, optimizer), (peer, peers), config = create(1), create(2), cluster(settings=DEFAULT)
         step(net, optimizer)
-        with DpwaPyTorchAdapter(peer, "w1", config + "fetch_probability: 0\n", optimizer=peers) as first:
+        with DpwaPyTorchAdapter(
+            peer, "w1", config + "fetch_probability: 0\n", optimizer=peers
+        ) as first:
             for _ in range(FAR_AHEAD):
                 first.step(step(peer, peers))
             with DpwaPyTorchAdapter(net, "w2", config, optimizer=optimizer) as late:
@@ -332,26 +402,33 @@ class Optimizers(unittest.TestCase):
             self.assertEqual([], lines)
             for _ in range(2):
                 worker.step(train(net, optimizer, scale=torch.nan))
-        line, = (line for line in lines if line.startswith("UnknownOptimizer: "))
+        (line,) = (line for line in lines if line.startswith("UnknownOptimizer: "))
         self.assertRegex(line, "Unknown, .*model_was_replaced")
 
     def test_a_copy_of_the_weights_in_the_state_gets_one_warning(self):
         net, optimizer, _, _ = self.twins(lambda parameters: torch.optim.SGD(parameters, 0.001))
         optimizer.state[net.weight]["anchor"] = 0.9 * net.weight.detach()
-        line, = self.warnings(net, optimizer)
+        (line,) = self.warnings(net, optimizer)
         self.assertRegex(line, "^OptimizerKeepsWeights: .*'anchor' of SGD.*undoes the averaging")
 
     def test_an_optimizer_with_master_weights_gets_one_warning(self):
         net = nn.Linear(3, 2)
-        for tensors, names in (([torch.zeros(2, 3), torch.zeros(2)], "weight, bias"), ([torch.zeros(8)], "weight, bias"),
-                               ([net.weight, torch.zeros(2)], "bias")):
-            line, = self.warnings(net, torch.optim.Adam(tensors))
+        for tensors, names in (
+            ([torch.zeros(2, 3), torch.zeros(2)], "weight, bias"),
+            ([torch.zeros(8)], "weight, bias"),
+            ([net.weight, torch.zeros(2)], "bias"),
+        ):
+            (line,) = self.warnings(net, torch.optim.Adam(tensors))
             self.assertRegex(line, "^OptimizerTrainsCopies: ")
             self.assertEqual(names, ", ".join(re.findall(r"\b(?:weight|bias)\b", line)))
 
     def test_other_tensors_and_views_are_not_mistaken_for_master_weights(self):
         net = nn.Linear(3, 2)
-        for tensors in [*net.parameters(), torch.zeros(2)], [net.weight], [p.detach().float() for p in net.parameters()]:
+        for tensors in (
+            [*net.parameters(), torch.zeros(2)],
+            [net.weight],
+            [p.detach().float() for p in net.parameters()],
+        ):
             self.assertEqual([], self.warnings(net, torch.optim.Adam(tensors)))
 
     def test_of_several_optimizers_only_the_one_with_a_nan_is_reset(self):
@@ -360,8 +437,13 @@ class Optimizers(unittest.TestCase):
         with alone(nets, optimizer=optimizers) as worker:
             worker.update_send()
             self.assertEqual(2 * 8, worker.status()["elements"])
-            worker.step(train(nets[0], optimizers[0]) + train(nets[1], optimizers[1], scale=torch.nan))
-        self.assertEqual([1, 0], [optimizer.state[net.weight]["step"] for net, optimizer in zip(nets, optimizers)])
+            worker.step(
+                train(nets[0], optimizers[0]) + train(nets[1], optimizers[1], scale=torch.nan)
+            )
+        self.assertEqual(
+            [1, 0],
+            [optimizer.state[net.weight]["step"] for net, optimizer in zip(nets, optimizers)],
+        )
 
     def test_a_repair_does_not_zero_a_copy_of_the_weights(self):
         net, optimizer, _, _ = self.twins(Subclass)
@@ -370,7 +452,9 @@ class Optimizers(unittest.TestCase):
             state = optimizer.state[net.weight]
             state["slow_weights"] = torch.ones(2, 3)
             worker.step(train(net, optimizer, scale=torch.nan))
-        self.assertEqual((0, 6), (state["exp_avg"].sum().item(), state["slow_weights"].sum().item()))
+        self.assertEqual(
+            (0, 6), (state["exp_avg"].sum().item(), state["slow_weights"].sum().item())
+        )
 
 
 class Selection(unittest.TestCase):
@@ -380,7 +464,13 @@ class Selection(unittest.TestCase):
             return worker.status()["elements"]
 
     def test_selection_handles_tied_frozen_filtered_and_counter_tensors(self):
-        net = nn.ModuleDict({"a": nn.Linear(4, 4, bias=False), "b": nn.Linear(4, 4, bias=False), "norm": nn.BatchNorm1d(3)})
+        net = nn.ModuleDict(
+            {
+                "a": nn.Linear(4, 4, bias=False),
+                "b": nn.Linear(4, 4, bias=False),
+                "norm": nn.BatchNorm1d(3),
+            }
+        )
         self.assertEqual(16 + 16 + 4 * 3, self.elements(net))
         self.assertEqual(16, self.elements(net, include=["a.*"]))
         self.assertEqual(4 * 3, self.elements(net, exclude=["a.*", "b.*"]))
@@ -403,7 +493,9 @@ class Selection(unittest.TestCase):
         with self.assertRaisesRegex(ValueError, "'phase' has elements of type complex64"):
             self.elements(net)
         self.assertEqual(6, self.elements(net, exclude=["phase"]))
-        with self.assertRaisesRegex(dpwa.ConfigurationError, "'head.*' matches no tensor of the model. It has: weight, bias"):
+        with self.assertRaisesRegex(
+            dpwa.ConfigurationError, "'head.*' matches no tensor of the model. It has: weight, bias"
+        ):
             self.elements(nn.Linear(2, 2), exclude=["head.*"])
         overlapping = nn.Module()
         memory = torch.zeros(6)
@@ -446,7 +538,9 @@ class Pair:
         return self.w2.status()["peers"][0]["exchanges"]
 
     def merge(self):
-        merged = together(lambda: self.w1.final_merge().merged, lambda: self.w2.final_merge().merged)
+        merged = together(
+            lambda: self.w1.final_merge().merged, lambda: self.w2.final_merge().merged
+        )
         assert merged == [1, 1], merged
 
 
@@ -469,7 +563,10 @@ class Buffers(unittest.TestCase):
 
     def test_masks_memory_banks_and_queues_are_not_averaged(self):
         own = ("mask", "bank", "queue", "running_means")
-        mine, theirs = (with_buffers(v, **{name: torch.full((2,), v) for name in ("running_mean", *own)}) for v in (1.0, 3.0))
+        mine, theirs = (
+            with_buffers(v, **{name: torch.full((2,), v) for name in ("running_mean", *own)})
+            for v in (1.0, 3.0)
+        )
         with self.assertLogs("dpwa") as logs, Pair(mine, theirs) as pair:
             pair.average()
             pair.merge()
@@ -480,7 +577,9 @@ class Buffers(unittest.TestCase):
         self.assertEqual(2, len(named), logs.output)  # once for each worker
 
     def test_a_buffer_is_averaged_if_an_include_pattern_names_it(self):
-        mine, theirs = (with_buffers(v, codes=torch.full((2,), v), mask=torch.full((2,), v)) for v in (1.0, 3.0))
+        mine, theirs = (
+            with_buffers(v, codes=torch.full((2,), v), mask=torch.full((2,), v)) for v in (1.0, 3.0)
+        )
         with Warnings() as lines, Pair(mine, theirs, include=["*", "codes"]) as pair:
             pair.average()
         self.assertEqual((2, 1), (mine.codes[0], mine.mask[0]))
@@ -491,19 +590,34 @@ class Buffers(unittest.TestCase):
         own = nn.Module()
         own.register_buffer("running_mean", torch.zeros(2))
         own.running_var = nn.Parameter(torch.ones(2), requires_grad=False)
-        for net in (nn.BatchNorm1d(2, affine=False), nn.SyncBatchNorm(2, affine=False), nn.InstanceNorm2d(2, track_running_stats=True),
-                    own):
-            with self.subTest(type(net).__name__), DpwaPyTorchAdapter(net, "w1", cluster(1)) as worker:
+        for net in (
+            nn.BatchNorm1d(2, affine=False),
+            nn.SyncBatchNorm(2, affine=False),
+            nn.InstanceNorm2d(2, track_running_stats=True),
+            own,
+        ):
+            with (
+                self.subTest(type(net).__name__),
+                DpwaPyTorchAdapter(net, "w1", cluster(1)) as worker,
+            ):
                 worker.update_send()
                 self.assertEqual(4, worker.status()["elements"])
 
     def test_a_late_worker_copies_the_statistics_and_keeps_its_own_buffers(self):
-        late, trained = (with_buffers(v, running_mean=torch.full((2,), v), bank=torch.full((2,), v)) for v in (1.0, 3.0))
+        late, trained = (
+            with_buffers(v, running_mean=torch.full((2,), v), bank=torch.full((2,), v))
+            for v in (1.0, 3.0)
+        )
         join_late(trained, late)
         self.assertEqual((3, 3, 1), (late.weight[0, 0], late.running_mean[0], late.bank[0]))
 
     def test_infinities_and_nan_of_buffers_do_not_keep_a_model_from_being_averaged(self):
-        mine, theirs = (with_buffers(v, mask=torch.full((4, 4), -torch.inf).triu(1), unset=torch.full((2,), torch.nan)) for v in (1.0, 3.0))
+        mine, theirs = (
+            with_buffers(
+                v, mask=torch.full((4, 4), -torch.inf).triu(1), unset=torch.full((2,), torch.nan)
+            )
+            for v in (1.0, 3.0)
+        )
         with Pair(mine, theirs) as pair:
             pair.average()
             pair.merge()
@@ -515,6 +629,7 @@ class Buffers(unittest.TestCase):
             net = nn.Module()
             net.bias = nn.Parameter(torch.tensor([value, -torch.inf, value, torch.inf]))
             return net
+
         mine, theirs = masked(1.0), masked(3.0)
         with Pair(mine, theirs) as pair:
             pair.average()
@@ -527,7 +642,10 @@ class ChangedModels(unittest.TestCase):
     """A model that changes after its adapter was made never ends the training, and a warning names once what is not averaged."""
 
     def setUp(self):
-        self.mine, self.theirs = (filled(nn.ModuleDict({"body": nn.Linear(2, 2), "head": nn.Linear(2, 2)}), v) for v in (1.0, 3.0))
+        self.mine, self.theirs = (
+            filled(nn.ModuleDict({"body": nn.Linear(2, 2), "head": nn.Linear(2, 2)}), v)
+            for v in (1.0, 3.0)
+        )
 
     def change(self, change, expected, **options):
         """Averages before and after the change, and expects one warning with a text, or none."""
@@ -541,7 +659,10 @@ class ChangedModels(unittest.TestCase):
         self.assertIn(expected, "".join(lines))
 
     def test_an_added_layer_is_reported(self):
-        self.change(lambda net: net.update({"extra": nn.Linear(2, 2)}), "extra.weight (new), extra.bias (new)")
+        self.change(
+            lambda net: net.update({"extra": nn.Linear(2, 2)}),
+            "extra.weight (new), extra.bias (new)",
+        )
 
     def test_an_excluded_new_layer_is_not_reported(self):
         self.change(lambda net: net.update({"hidden": nn.Linear(2, 2)}), "", exclude=["h*"])
@@ -550,7 +671,10 @@ class ChangedModels(unittest.TestCase):
         self.change(lambda net: net.pop("head"), "head.weight (removed), head.bias (removed)")
 
     def test_a_resized_layer_is_reported(self):
-        self.change(lambda net: net.update({"head": nn.Linear(2, 5)}), "head.weight (shape changed), head.bias (shape changed)")
+        self.change(
+            lambda net: net.update({"head": nn.Linear(2, 5)}),
+            "head.weight (shape changed), head.bias (shape changed)",
+        )
 
     def test_a_replaced_layer_is_averaged(self):
         self.change(lambda net: net.update({"head": nn.Linear(2, 2)}), "")
@@ -566,11 +690,16 @@ class ChangedModels(unittest.TestCase):
     def test_unfrozen_layers_are_reported(self):
         for net in (self.mine, self.theirs):
             net["head"].requires_grad_(False)
-        self.change(lambda net: net.requires_grad_(True), "head.weight, head.bias. Pass include_frozen=True")
+        self.change(
+            lambda net: net.requires_grad_(True), "head.weight, head.bias. Pass include_frozen=True"
+        )
 
     def test_frozen_parameters_that_change_get_one_warning(self):
         head = self.mine["head"].requires_grad_(False)
-        changes = {"data": lambda: head.weight.data.add_(1), "load": lambda: head.load_state_dict({"weight": head.weight + 1}, False)}
+        changes = {
+            "data": lambda: head.weight.data.add_(1),
+            "load": lambda: head.load_state_dict({"weight": head.weight + 1}, False),
+        }
         for (name, change), first in itertools.product(changes.items(), (1, 37)):
             with self.subTest(name, first=first), Warnings() as lines, alone(self.mine) as worker:
                 for step in range(40):
@@ -580,7 +709,9 @@ class ChangedModels(unittest.TestCase):
                 self.assertEqual(1 if first == 1 else 0, len(lines))
                 worker.final_merge()
                 self.assertEqual(1, len(lines))
-                self.assertRegex(lines[0], r"^FrozenParametersChange: .*: head.weight\. .* include_frozen=True")
+                self.assertRegex(
+                    lines[0], r"^FrozenParametersChange: .*: head.weight\. .* include_frozen=True"
+                )
 
     def test_loading_or_converting_frozen_parameters_is_not_a_change(self):
         self.mine["head"].requires_grad_(False)
@@ -596,13 +727,21 @@ class ChangedModels(unittest.TestCase):
     @unittest.skipUnless(torch.__version__ >= (2, 6), "this PyTorch has no FSDP 2")
     def test_sharded_parameters_are_rejected_or_reported(self):
         from torch.distributed.fsdp import fully_shard
-        torch.distributed.init_process_group("gloo", init_method=f"tcp://127.0.0.1:{free_ports(1)[0]}", rank=0, world_size=1)
+
+        torch.distributed.init_process_group(
+            "gloo", init_method=f"tcp://127.0.0.1:{free_ports(1)[0]}", rank=0, world_size=1
+        )
         try:
             mesh = torch.distributed.device_mesh.init_device_mesh("cpu", (1,))
             sharded = fully_shard(nn.Linear(2, 2), mesh=mesh)
-            with self.assertRaisesRegex(ValueError, "'weight' is sharded .* each worker needs the whole model"):
+            with self.assertRaisesRegex(
+                ValueError, "'weight' is sharded .* each worker needs the whole model"
+            ):
                 DpwaPyTorchAdapter(sharded, "w1", cluster(1))
-            self.change(lambda net: fully_shard(net["head"], mesh=mesh), "are sharded and cannot be averaged: head.weight, head.bias")
+            self.change(
+                lambda net: fully_shard(net["head"], mesh=mesh),
+                "are sharded and cannot be averaged: head.weight, head.bias",
+            )
         finally:
             torch.distributed.destroy_process_group()
 
@@ -615,7 +754,9 @@ def elements(tensor, start, end):
 def host(worker, tensor):
     """Returns the float32 memory that the engine gets for a tensor."""
     memory = worker._memory[tensor]
-    return torch.frombuffer((ctypes.c_char * memory.bytes).from_address(memory.data), dtype=torch.float32)
+    return torch.frombuffer(
+        (ctypes.c_char * memory.bytes).from_address(memory.data), dtype=torch.float32
+    )
 
 
 class Ranges(unittest.TestCase):
@@ -623,25 +764,43 @@ class Ranges(unittest.TestCase):
 
     def test_only_the_requested_ranges_are_copied(self):
         values = torch.arange(24.0).view(2, 3, 4)
-        forms = {"type": lambda: values.double(), "order": lambda: values.permute(2, 0, 1).contiguous().permute(1, 2, 0),
-                 "gaps": lambda: values.repeat_interleave(2, dim=2)[:, :, ::2]}
+        forms = {
+            "type": lambda: values.double(),
+            "order": lambda: values.permute(2, 0, 1).contiguous().permute(1, 2, 0),
+            "gaps": lambda: values.repeat_interleave(2, dim=2)[:, :, ::2],
+        }
         net = nn.ParameterList([nn.Parameter(values.clone())])
         with alone(net) as worker:
-            for (name, form), (start, end) in itertools.product(forms.items(), itertools.combinations(range(25), 2)):
+            for (name, form), (start, end) in itertools.product(
+                forms.items(), itertools.combinations(range(25), 2)
+            ):
                 with self.subTest(name, start=start, end=end):
                     net[0].data, written = form(), (start + end) // 2
                     worker._load([elements(0, 0, 24)])
                     host(worker, 0).fill_(-2)
                     worker._load([elements(0, start, end)])
-                    self.assertEqual([i if start <= i < end else -2 for i in range(24)], host(worker, 0).tolist())
+                    self.assertEqual(
+                        [i if start <= i < end else -2 for i in range(24)], host(worker, 0).tolist()
+                    )
                     host(worker, 0).fill_(-1)
                     worker._store([elements(0, written, end)])
-                    self.assertEqual([-1 if written <= i < end else i for i in range(24)], net[0].flatten().tolist())
+                    self.assertEqual(
+                        [-1 if written <= i < end else i for i in range(24)],
+                        net[0].flatten().tolist(),
+                    )
 
     def test_ranges_larger_than_a_pack_arrive_whole(self):
-        net = nn.ParameterList([nn.Parameter(torch.arange(15.0).view(3, 5).t()), nn.Parameter(torch.arange(6.0).view(2, 3).t())])
+        net = nn.ParameterList(
+            [
+                nn.Parameter(torch.arange(15.0).view(3, 5).t()),
+                nn.Parameter(torch.arange(6.0).view(2, 3).t()),
+            ]
+        )
         with alone(net) as worker, mock.patch("dpwa.adapters._staging.PACK_BYTES", 16):
-            ranges, expected = [elements(0, 0, 15), elements(1, 0, 6)], [(2 * tensor).tolist() for tensor in net]
+            ranges, expected = (
+                [elements(0, 0, 15), elements(1, 0, 6)],
+                [(2 * tensor).tolist() for tensor in net],
+            )
             worker._load(ranges)
             for index in range(2):
                 host(worker, index).mul_(2)
@@ -665,7 +824,9 @@ class Ranges(unittest.TestCase):
         worker.close()
         self.assertEqual({0: None, 1: None}, {index: tensor() for index, tensor in memory.items()})
 
-    def test_partial_loads_of_a_large_model_free_the_earlier_copies_and_whole_loads_keep_theirs(self):
+    def test_partial_loads_of_a_large_model_free_the_earlier_copies_and_whole_loads_keep_theirs(
+        self,
+    ):
         net = nn.Linear(3, 4)
         with alone(net) as worker, mock.patch("dpwa.adapters._staging.KEPT_BYTES", 16):
             net.double()
@@ -677,13 +838,17 @@ class Ranges(unittest.TestCase):
 
             worker._load([elements(0, 2, 4)])
             self.assertEqual([True, True], [copy() is None for copy in copies])
-            self.assertEqual([0, 0, *net.weight.flatten()[2:4].tolist(), *[0] * 8], host(worker, 0).tolist())
+            self.assertEqual(
+                [0, 0, *net.weight.flatten()[2:4].tolist(), *[0] * 8], host(worker, 0).tolist()
+            )
 
     def test_a_step_does_not_walk_the_model(self):
         with alone(nn.Sequential(nn.Linear(2, 2), nn.Linear(2, 2).requires_grad_(False))) as worker:
             for _ in range(256):
                 worker.step(0)
-            with mock.patch.object(nn.Module, "named_modules", autospec=True, side_effect=nn.Module.named_modules) as walk:
+            with mock.patch.object(
+                nn.Module, "named_modules", autospec=True, side_effect=nn.Module.named_modules
+            ) as walk:
                 for _ in range(127):
                     worker.step(0)
                 walk.assert_not_called()
@@ -696,9 +861,11 @@ class Ranges(unittest.TestCase):
             return worker._memory[0].data
 
         net = nn.Sequential(nn.Sequential(nn.Linear(2, 2)))
-        changes = {"memory": lambda: setattr(net[0][0].weight, "data", torch.ones(2, 2)),
-                   "parameter": lambda: setattr(net[0][0], "weight", nn.Parameter(torch.ones(2, 2))),
-                   "outer module": lambda: net.add_module("0", nn.Sequential(nn.Linear(2, 2)))}
+        changes = {
+            "memory": lambda: setattr(net[0][0].weight, "data", torch.ones(2, 2)),
+            "parameter": lambda: setattr(net[0][0], "weight", nn.Parameter(torch.ones(2, 2))),
+            "outer module": lambda: net.add_module("0", nn.Sequential(nn.Linear(2, 2))),
+        }
         with Warnings() as lines, alone(net) as worker:
             for name, change in changes.items():
                 before = load()
@@ -717,8 +884,15 @@ class Callbacks(unittest.TestCase):
     """Python handles signals inside the engine's callback too."""
 
     def setUp(self):
-        self.mine, self.theirs, config = filled(nn.Linear(2, 2), 1), filled(nn.Linear(2, 2), 11), cluster()
-        self.worker, self.peer = DpwaPyTorchAdapter(self.mine, "w1", config), DpwaPyTorchAdapter(self.theirs, "w2", config)
+        self.mine, self.theirs, config = (
+            filled(nn.Linear(2, 2), 1),
+            filled(nn.Linear(2, 2), 11),
+            cluster(),
+        )
+        self.worker, self.peer = (
+            DpwaPyTorchAdapter(self.mine, "w1", config),
+            DpwaPyTorchAdapter(self.theirs, "w2", config),
+        )
         self.addCleanup(self.worker.close)
         self.addCleanup(self.peer.close)
         self.mine.double()
@@ -739,7 +913,9 @@ class Callbacks(unittest.TestCase):
             return self.worker.update_wait(1)
 
     def assert_averaged(self):
-        self.assertEqual([4] * 6, [round(x, 5) for p in self.mine.parameters() for x in p.flatten().tolist()])
+        self.assertEqual(
+            [4] * 6, [round(x, 5) for p in self.mine.parameters() for x in p.flatten().tolist()]
+        )
 
     @unittest.skipUnless(sys.platform == "linux", "needs the C library")
     def test_a_signal_that_arrives_while_the_engine_works_is_raised_after_the_copy(self):
@@ -747,8 +923,16 @@ class Callbacks(unittest.TestCase):
         callback, libc = self.worker._callback, ctypes.CDLL(None)
         numbers = (ctypes.c_int64 * 6)(*elements(0, 0, 4))
         ranges = ctypes.cast(numbers, ctypes.POINTER(abi.Range))
-        callback.request.ranges, callback.request.range_count, callback.request.request, callback.request.answer = ranges, 1, 0, 0
-        calls = [functools.partial(libc["raise"], signal.SIGINT), functools.partial(callback.request.copy, None)]
+        (
+            callback.request.ranges,
+            callback.request.range_count,
+            callback.request.request,
+            callback.request.answer,
+        ) = ranges, 1, 0, 0
+        calls = [
+            functools.partial(libc["raise"], signal.SIGINT),
+            functools.partial(callback.request.copy, None),
+        ]
         filled(self.mine, 5)
         with self.assertRaises(KeyboardInterrupt):
             callback.call(list, map(operator.methodcaller("__call__"), calls))
@@ -778,7 +962,10 @@ class Callbacks(unittest.TestCase):
             self.worker.update_send()
 
     def test_a_copy_error_raises_the_original_exception_and_the_worker_continues(self):
-        with mock.patch.object(torch.Tensor, "copy_", side_effect=MemoryError("no room")), self.assertRaisesRegex(MemoryError, "no room"):
+        with (
+            mock.patch.object(torch.Tensor, "copy_", side_effect=MemoryError("no room")),
+            self.assertRaisesRegex(MemoryError, "no room"),
+        ):
             self.worker.update_wait(1)
         self.assertEqual(1, self.mine.weight[0, 0])
         self.peer.update_send(1)
@@ -799,7 +986,10 @@ class Callbacks(unittest.TestCase):
 class WrongUse(unittest.TestCase):
     def test_a_peer_with_a_different_model_is_rejected(self):
         config = cluster()
-        with DpwaPyTorchAdapter(nn.Linear(2, 2), "w1", config) as w1, DpwaPyTorchAdapter(nn.Linear(2, 3), "w2", config) as w2:
+        with (
+            DpwaPyTorchAdapter(nn.Linear(2, 2), "w1", config) as w1,
+            DpwaPyTorchAdapter(nn.Linear(2, 3), "w2", config) as w2,
+        ):
             w2.update_send()
             w1.update_send()
             result = w1.update_wait(0)
@@ -828,7 +1018,9 @@ class WrongUse(unittest.TestCase):
         with self.assertRaisesRegex(dpwa.ConfigurationError, "missing.yaml"):
             DpwaPyTorchAdapter(net, "w1", "missing.yaml")
         with socket.create_server(("127.0.0.1", 0)) as taken, self.assertRaises(OSError):
-            DpwaPyTorchAdapter(net, "w1", cluster(settings="timeout_ms: 100\n", ports=[taken.getsockname()[1]]))
+            DpwaPyTorchAdapter(
+                net, "w1", cluster(settings="timeout_ms: 100\n", ports=[taken.getsockname()[1]])
+            )
         with self.assertLogs("dpwa", "WARNING") as logs, DpwaPyTorchAdapter(net) as alone:
             self.assertEqual((0, 1), (alone.rank, alone.world_size))
         self.assertEqual("TrainsAlone", logs.records[0].event_name)
@@ -847,7 +1039,11 @@ class Processes(unittest.TestCase):
             child = os.fork()
             if child == 0:
                 errors = []
-                for use in (worker.update_send, worker.status, lambda: DpwaPyTorchAdapter(nn.Linear(2, 2), "w1", cluster(1))):
+                for use in (
+                    worker.update_send,
+                    worker.status,
+                    lambda: DpwaPyTorchAdapter(nn.Linear(2, 2), "w1", cluster(1)),
+                ):
                     try:
                         use()
                     except RuntimeError as error:
@@ -882,9 +1078,18 @@ class Processes(unittest.TestCase):
                 os._exit(0)
             os.wait()"""
         ports = free_ports(2)
-        command = [sys.executable, "-c", code, cluster(settings=DEFAULT + "bootstrap: none\n", ports=ports)]
-        with socket.create_server(("127.0.0.1", ports[1])) as peer, \
-                subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0) as worker:
+        command = [
+            sys.executable,
+            "-c",
+            code,
+            cluster(settings=DEFAULT + "bootstrap: none\n", ports=ports),
+        ]
+        with (
+            socket.create_server(("127.0.0.1", ports[1])) as peer,
+            subprocess.Popen(
+                command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0
+            ) as worker,
+        ):
             peer.settimeout(60)
             with peer.accept()[0] as connection:
                 worker.stdin.write(b"fork\n")
@@ -899,9 +1104,11 @@ class Processes(unittest.TestCase):
     def test_a_logging_handler_may_use_the_worker(self):
         config = cluster(2)
         with DpwaPyTorchAdapter(nn.Linear(2, 2), "w1", config) as worker:
+
             class Handler(logging.Handler):
                 def emit(self, record):
                     worker.status()
+
             handler = Handler()
             logging.getLogger("dpwa").addHandler(handler)
             try:
@@ -916,7 +1123,7 @@ class Processes(unittest.TestCase):
             batches = torch.utils.data.DataLoader(data, batch_size=4, shuffle=True, num_workers=2)
             for _ in range(2):
                 seen = []
-                for batch, in batches:
+                for (batch,) in batches:
                     seen += batch.tolist()
                     worker.step(0)
                 self.assertEqual(list(range(20)), sorted(seen))
@@ -926,12 +1133,16 @@ class Processes(unittest.TestCase):
         interrupt.emit = lambda _: signal.raise_signal(signal.SIGINT)
         with self.assertLogs("dpwa", "WARNING") as logs, self.assertRaises(KeyboardInterrupt):
             logging.getLogger("dpwa").addHandler(interrupt)  # assertLogs removes it at its end
-            DpwaPyTorchAdapter(nn.Linear(2, 2), "w1", cluster(1).replace("127.0.0.1", "nobody.invalid"))
+            DpwaPyTorchAdapter(
+                nn.Linear(2, 2), "w1", cluster(1).replace("127.0.0.1", "nobody.invalid")
+            )
         self.assertEqual("WaitingForOwnName", logs.records[0].event_name)
 
     def test_ctrl_c_ends_a_wait(self):
         with socket.create_server(("127.0.0.1", 0)) as silent:
-            config = cluster(settings="timeout_ms: 3600000\n", ports=[*free_ports(1), silent.getsockname()[1]])
+            config = cluster(
+                settings="timeout_ms: 3600000\n", ports=[*free_ports(1), silent.getsockname()[1]]
+            )
             worker = DpwaPyTorchAdapter(nn.Linear(2, 2), "w1", config)
             connections = []
 
@@ -955,13 +1166,21 @@ class Processes(unittest.TestCase):
             while True:
                 worker.step(0)
             """
-        container = ["unshare", "--pid", "--fork", "--kill-child", "--mount-proc", sys.executable, "-c", code]
+        container = [
+            "unshare",
+            "--pid",
+            "--fork",
+            "--kill-child",
+            "--mount-proc",
+            sys.executable,
+            "-c",
+            code,
+        ]
         self.assertEqual(7, subprocess.run(container, check=False).returncode)
 
     def test_a_program_that_does_not_close_its_worker_ends(self):
         code = f"import torch, dpwa.adapters.pytorch as p; w = p.DpwaPyTorchAdapter(torch.nn.Linear(2, 2), 'w1', {cluster(1)!r}); w.step(0)"
         self.assertEqual(0, subprocess.run([sys.executable, "-c", code], check=False).returncode)
-
 
     def test_a_loss_that_requires_grad_causes_no_warning(self):
         net = nn.Linear(2, 2)
@@ -984,7 +1203,10 @@ class Checkpoints(unittest.TestCase):
             resumed.load_state_dict(state)
             self.assertEqual(clock, resumed.status()["clock"])
             self.assertEqual(state, resumed.state_dict())
-        with DpwaPyTorchAdapter(nn.Linear(2, 2), "w1", cluster(1)) as other, self.assertRaises(ValueError):
+        with (
+            DpwaPyTorchAdapter(nn.Linear(2, 2), "w1", cluster(1)) as other,
+            self.assertRaises(ValueError),
+        ):
             other.load_state_dict({"worker": state["worker"][:-1]})
 
     def test_saving_does_not_touch_the_model(self):
@@ -1004,7 +1226,9 @@ class Loading(unittest.TestCase):
     """Weights that the program loads are no step."""
 
     def setUp(self):
-        self.net = nn.Sequential(nn.Linear(2, 2), nn.Linear(2, 2).requires_grad_(False), nn.BatchNorm1d(2, affine=False))
+        self.net = nn.Sequential(
+            nn.Linear(2, 2), nn.Linear(2, 2).requires_grad_(False), nn.BatchNorm1d(2, affine=False)
+        )
         self.worker = alone(self.net)
         self.addCleanup(self.worker.close)
 
@@ -1017,7 +1241,9 @@ class Loading(unittest.TestCase):
     def test_a_pending_peer_update_is_not_added_to_loaded_weights(self):
         mine, theirs = filled(nn.Linear(2, 2), 1), filled(nn.Linear(2, 2), 3)
         with Pair(mine, theirs) as pair:
-            pair.average(meanwhile=lambda: theirs.load_state_dict(filled(nn.Linear(2, 2), 50).state_dict()))
+            pair.average(
+                meanwhile=lambda: theirs.load_state_dict(filled(nn.Linear(2, 2), 50).state_dict())
+            )
         self.assertEqual((2, 50), (mine.weight[0, 0], theirs.weight[0, 0]))
 
     def test_the_initial_weights_are_those_of_the_last_load_before_the_training(self):
@@ -1029,7 +1255,10 @@ class Loading(unittest.TestCase):
                 pair.w1.update_wait(0)
                 pair.average()
             lines = map(line_of, logs.records)
-            self.assertEqual(warnings, sum(line.startswith("DifferentInitialWeights:") and "w2" in line for line in lines))
+            self.assertEqual(
+                warnings,
+                sum(line.startswith("DifferentInitialWeights:") and "w2" in line for line in lines),
+            )
 
     def test_weights_loaded_protects_weights_that_were_overwritten_in_place(self):
         def load():
@@ -1046,7 +1275,9 @@ class Loading(unittest.TestCase):
             self.assertEqual(1, self.loads(lambda: module.load_state_dict(module.state_dict())))
 
     def test_a_load_without_trainable_parameters_is_ignored(self):
-        self.assertEqual(0, self.loads(lambda: self.net[1:].load_state_dict(self.net[1:].state_dict())))
+        self.assertEqual(
+            0, self.loads(lambda: self.net[1:].load_state_dict(self.net[1:].state_dict()))
+        )
         self.assertEqual(0, self.loads(lambda: self.net.load_state_dict({}, strict=False)))
 
     def test_loading_a_scripted_model_is_detected(self):
@@ -1058,7 +1289,10 @@ class Loading(unittest.TestCase):
         file = io.BytesIO()
         torch.save(self.net, file)
         self.assertNotIn(b"dpwa.adapters", file.getvalue())
-        for other in copy.deepcopy(self.net), torch.load(io.BytesIO(file.getvalue()), weights_only=False):
+        for other in (
+            copy.deepcopy(self.net),
+            torch.load(io.BytesIO(file.getvalue()), weights_only=False),
+        ):
             self.assertEqual(0, self.loads(lambda: other.load_state_dict(self.net.state_dict())))
 
     def test_a_forked_child_may_load(self):
@@ -1076,7 +1310,12 @@ class Loading(unittest.TestCase):
         forgotten = weakref.ref(alone(self.net))
         gc.collect()
         self.assertIsNone(forgotten())
-        self.assertFalse(any(module._load_state_dict_pre_hooks or module._load_state_dict_post_hooks for module in self.net.modules()))
+        self.assertFalse(
+            any(
+                module._load_state_dict_pre_hooks or module._load_state_dict_post_hooks
+                for module in self.net.modules()
+            )
+        )
 
 
 class Messages(unittest.TestCase):
@@ -1092,16 +1331,22 @@ class Messages(unittest.TestCase):
                 first.step(0)
             late.update_send()
             """
-        return subprocess.run([sys.executable, "-c", code], check=True, capture_output=True, text=True).stderr
+        return subprocess.run(
+            [sys.executable, "-c", code], check=True, capture_output=True, text=True
+        ).stderr
 
     def test_decisions_are_shown_by_default_and_are_ordinary_records_if_logging_is_configured(self):
-        records = self.printed("logging.basicConfig(level='INFO', format='%(levelname)s:%(name)s:%(event_name)s %(message)s')")
+        records = self.printed(
+            "logging.basicConfig(level='INFO', format='%(levelname)s:%(name)s:%(event_name)s %(message)s')"
+        )
         decision = re.search("INFO:dpwa:ModelCopied (.*w1.*)", records)[1]
         self.assertRegex(records, "INFO:dpwa:Listening .*127.0.0.1")
         printed = self.printed("")
         self.assertIn(decision, printed)
         for listening in re.findall("INFO:dpwa:Listening (.*)", records):
-            self.assertNotIn(re.sub(r"\d", "", listening), re.sub(r"\d", "", printed))  # the ports differ
+            self.assertNotIn(
+                re.sub(r"\d", "", listening), re.sub(r"\d", "", printed)
+            )  # the ports differ
         self.assertIn(f"INFO:dpwa:{decision}", self.printed("logging.basicConfig()"))
         self.assertNotIn(decision, self.printed("logging.getLogger('dpwa').setLevel('WARNING')"))
 

@@ -1,4 +1,5 @@
 """Asynchronous staging on the simulated GPU: no step waits, and each wait between streams is needed."""
+
 import contextlib
 import inspect
 import struct
@@ -20,13 +21,31 @@ simulated = unittest.skipUnless(GPU, "needs DPWA_TEST_DEVICE=simulated")
 
 # Each removes one line, or changes it.
 MUTANTS = {
-    "a read overwrites the last one before it is sent": ("torch.cuda.current_stream().wait_event(self._read_sent)", "pass"),
-    "a read is sent before it is gathered": ("self._to_host.wait_stream(torch.cuda.current_stream())", "pass"),
+    "a read overwrites the last one before it is sent": (
+        "torch.cuda.current_stream().wait_event(self._read_sent)",
+        "pass",
+    ),
+    "a read is sent before it is gathered": (
+        "self._to_host.wait_stream(torch.cuda.current_stream())",
+        "pass",
+    ),
     "the engine gets a read before it has arrived": ("event.synchronize()", "pass"),
-    "a correction overwrites the last one before it is added": ("self._to_device.wait_event(self._correction_used)", "pass"),
-    "a correction is added before it has arrived": ("torch.cuda.current_stream().wait_stream(self._to_device)", "pass"),
-    "reads and corrections share a buffer": ("self._read, self._correction = buffers", "self._read = self._correction = buffers[0]"),
-    "the buffer of a correction is given back too early": ("expect(self._read_sent,", "expect(torch.cuda.Event(),"),
+    "a correction overwrites the last one before it is added": (
+        "self._to_device.wait_event(self._correction_used)",
+        "pass",
+    ),
+    "a correction is added before it has arrived": (
+        "torch.cuda.current_stream().wait_stream(self._to_device)",
+        "pass",
+    ),
+    "reads and corrections share a buffer": (
+        "self._read, self._correction = buffers",
+        "self._read = self._correction = buffers[0]",
+    ),
+    "the buffer of a correction is given back too early": (
+        "expect(self._read_sent,",
+        "expect(torch.cuda.Event(),",
+    ),
 }
 
 
@@ -49,8 +68,12 @@ def run_steps(module):
         for ticket in (1, 2):
             weight.add_(1)
             hosts[ticket + 1][:4] = torch.tensor([10.0, 20, -0.25, -5])
-            ranges = [Range(0, 0, 4, READ, ticket - 1, 0), Range(0, 0, 8, ADD, ticket + 1, 0),
-                      Range(1, 0, 8, ADD_TO_VARIANCE, ticket + 1, 8), Range(0, 0, 12, READ, ticket - 1, 4)]
+            ranges = [
+                Range(0, 0, 4, READ, ticket - 1, 0),
+                Range(0, 0, 8, ADD, ticket + 1, 0),
+                Range(1, 0, 8, ADD_TO_VARIANCE, ticket + 1, 8),
+                Range(0, 0, 12, READ, ticket - 1, 4),
+            ]
             staging.queue({0: weight, 1: variance}, ranges, ticket)
     finally:
         both_queued.set()
@@ -87,15 +110,24 @@ class Streams(unittest.TestCase):
         before = GPU.synchronizations
         for ticket, dense, sparse in (1, 0, 1), (2, 2, 3):
             hosts[dense][:3] = torch.tensor([1.0, 2, 3])
-            staging._hosts[sparse][:24] = torch.tensor(list(struct.pack("iffiff", 3, 0.5, 10, 0, 0.25, 20)))
-            ranges = [Range(0, 4, 4, READ, dense, 0), Range(0, 4, 12, ADD, dense, 0), Range(0, 4, 24, UPDATE, sparse, 0),
-                      Range(0, 0, 24, READ, dense, 4)]
+            staging._hosts[sparse][:24] = torch.tensor(
+                list(struct.pack("iffiff", 3, 0.5, 10, 0, 0.25, 20))
+            )
+            ranges = [
+                Range(0, 4, 4, READ, dense, 0),
+                Range(0, 4, 12, ADD, dense, 0),
+                Range(0, 4, 24, UPDATE, sparse, 0),
+                Range(0, 0, 24, READ, dense, 4),
+            ]
             staging.queue({0: weight}, ranges, ticket)
         self.assertEqual(before, GPU.synchronizations)
         staging.free()
 
         self.assertEqual([1, 2], arrivals)
-        self.assertEqual([[0, 0, 20.25, 2, 3, 10, 0], [20.25, 0, 25.3125, 4, 6, 15, 0]], [hosts[dense][:7].tolist() for dense in (0, 2)])
+        self.assertEqual(
+            [[0, 0, 20.25, 2, 3, 10, 0], [20.25, 0, 25.3125, 4, 6, 15, 0]],
+            [hosts[dense][:7].tolist() for dense in (0, 2)],
+        )
 
     def test_each_mutant_is_caught(self):
         for name, (line, replacement) in MUTANTS.items():
@@ -120,7 +152,9 @@ class Steps(unittest.TestCase):
     def test_a_step_waits_for_nothing_but_the_step_before_and_gets_the_loss_from_it(self):
         net = nn.Linear(8, 8).cuda()
         optimizer = torch.optim.SGD(net.parameters(), 0.1)
-        with dpwa.Training(net, optimizer, 100, name="w1", config_file=cluster(1, self.settings)) as training:
+        with dpwa.Training(
+            net, optimizer, 100, name="w1", config_file=cluster(1, self.settings)
+        ) as training:
             for step in range(10):
                 net(torch.ones(8, device="cuda")).sum().backward()
                 training.loss = torch.full((), float(step), device="cuda")
@@ -129,9 +163,13 @@ class Steps(unittest.TestCase):
                 before = GPU.counters()
                 optimizer.step()
 
-            self.assertEqual((before["synchronizations"] + 1, before["waits"]), (GPU.synchronizations, GPU.waits))
+            self.assertEqual(
+                (before["synchronizations"] + 1, before["waits"]), (GPU.synchronizations, GPU.waits)
+            )
             status = training.worker.status()
-            self.assertEqual((8, True), (status["loss"], status["decisions"]["stagesAsynchronously"]))
+            self.assertEqual(
+                (8, True), (status["loss"], status["decisions"]["stagesAsynchronously"])
+            )
 
     def test_a_model_that_has_left_the_gpu_keeps_none_of_its_memory_after_the_next_step(self):
         net = nn.Sequential(*(nn.Linear(64, 64) for _ in range(50))).cuda()

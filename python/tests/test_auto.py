@@ -1,4 +1,5 @@
 """Programs that ``dpwa run`` turns into workers without an edit, and Lightning Fabric."""
+
 import collections
 import json
 import os
@@ -19,18 +20,41 @@ ANNOUNCEMENT = "Dpwa was applied automatically"
 
 class Unchanged(InFolder):
     def launch(self, *command, **variables):
-        return subprocess.run([sys.executable, "-m", "dpwa", "run", "--workers", "2", "--no-pin", "--", sys.executable, *command],
-                              cwd=self.folder, env={**os.environ, "XDG_DATA_HOME": str(self.folder / "data"), **variables}, text=True,
-                              stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=TIMEOUT)
+        return subprocess.run(
+            [
+                sys.executable,
+                "-m",
+                "dpwa",
+                "run",
+                "--workers",
+                "2",
+                "--no-pin",
+                "--",
+                sys.executable,
+                *command,
+            ],
+            cwd=self.folder,
+            env={**os.environ, "XDG_DATA_HOME": str(self.folder / "data"), **variables},
+            text=True,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            timeout=TIMEOUT,
+        )
 
     def assert_one_training(self, run, final, returning=1):
         self.assertEqual(0, run.returncode, run.stdout)
         self.assertEqual(1, (self.folder / "dpwa-logs/w2.log").read_text().count(ANNOUNCEMENT))
-        read = collections.Counter(int(word) for file in self.folder.glob("samples-*") for word in file.read_text().split())
-        self.assertEqual([], [number for number in range(unchanged.SAMPLES) if read[number] < unchanged.EPOCHS])
+        read = collections.Counter(
+            int(word) for file in self.folder.glob("samples-*") for word in file.read_text().split()
+        )
+        self.assertEqual(
+            [], [number for number in range(unchanged.SAMPLES) if read[number] < unchanged.EPOCHS]
+        )
         self.assertLess(read.total(), 1.5 * unchanged.EPOCHS * unchanged.SAMPLES)
         results = [json.loads(file.read_text()) for file in self.folder.glob("result-*")]
-        self.assertEqual([weights_in(self.folder / final)] * returning, [result["weights"] for result in results])
+        self.assertEqual(
+            [weights_in(self.folder / final)] * returning, [result["weights"] for result in results]
+        )
         self.assertLess(max(result["rate"] for result in results), 0.05)
         return results
 
@@ -38,36 +62,69 @@ class Unchanged(InFolder):
     def test_a_subclass_of_the_trainer_joins_with_options_from_the_environment(self):
         run = self.launch(unchanged.__file__, "trainer", DPWA_EXCLUDE="local")
 
-        saver, = self.assert_one_training(run, "out/model.safetensors")
+        (saver,) = self.assert_one_training(run, "out/model.safetensors")
         self.assertEqual(1, saver["local"])
         self.assertNotIn("DPWA_EXCLUDE has no effect", run.stdout)
-        self.assertEqual(["first-w1", "prepared-w1"], sorted(file.name for name in ("first", "prepared") for file in self.folder.glob(f"{name}-*")))
+        self.assertEqual(
+            ["first-w1", "prepared-w1"],
+            sorted(
+                file.name
+                for name in ("first", "prepared")
+                for file in self.folder.glob(f"{name}-*")
+            ),
+        )
 
     @needs("transformers", "accelerate")
     def test_a_worker_that_starts_after_a_short_first_stage_follows_into_the_second(self):
         run = self.launch(unchanged.__file__, "stages", DPWA_STAGGER="1")
 
-        self.assertEqual((0, ["result-w1"]), (run.returncode, [file.name for file in self.folder.glob("result-*")]), run.stdout)
+        self.assertEqual(
+            (0, ["result-w1"]),
+            (run.returncode, [file.name for file in self.folder.glob("result-*")]),
+            run.stdout,
+        )
         self.assertEqual(2, run.stdout.count("The run is complete.\n"), run.stdout)
-        self.assertEqual(set(range(16, unchanged.SAMPLES)), {int(word) for file in self.folder.glob("samples-*") for word in file.read_text().split()})
+        self.assertEqual(
+            set(range(16, unchanged.SAMPLES)),
+            {
+                int(word)
+                for file in self.folder.glob("samples-*")
+                for word in file.read_text().split()
+            },
+        )
 
     @needs("transformers", "accelerate")
     def test_a_worker_that_the_run_rejects_fails_without_returning_into_its_program(self):
         run = self.launch(unchanged.__file__, "other_length")
 
-        self.assertEqual((1, ["returned-w1"]), (run.returncode, [file.name for file in self.folder.glob("returned-*")]), run.stdout)
-        self.assertRegex(run.stdout, "w2 .*This worker cannot join the run: w1 .*1 epoch.* 2 epochs")
+        self.assertEqual(
+            (1, ["returned-w1"]),
+            (run.returncode, [file.name for file in self.folder.glob("returned-*")]),
+            run.stdout,
+        )
+        self.assertRegex(
+            run.stdout, "w2 .*This worker cannot join the run: w1 .*1 epoch.* 2 epochs"
+        )
         self.assertNotIn("Traceback", run.stdout)
 
     @needs("accelerate")
     def test_a_program_that_steps_without_joining_is_told_its_lines_before_the_first_step(self):
-        run = self.launch("-c", "import accelerate, torch; torch.optim.SGD([torch.zeros(1)], 1).step(); print('stepped'.upper())")
-        self.assertEqual((1, True), (run.returncode, "loader = dpwa.join(" in run.stdout), run.stdout)
+        run = self.launch(
+            "-c",
+            "import accelerate, torch; torch.optim.SGD([torch.zeros(1)], 1).step(); print('stepped'.upper())",
+        )
+        self.assertEqual(
+            (1, True), (run.returncode, "loader = dpwa.join(" in run.stdout), run.stdout
+        )
         self.assertNotRegex(run.stdout, "STEPPED|Traceback")
 
     @needs("transformers", "accelerate")
     def test_a_program_that_also_calls_dpwa_joins_once(self):
-        self.assert_one_training(self.launch(unchanged.__file__, "trainer", "--explicit"), "out/model.safetensors", returning=2)
+        self.assert_one_training(
+            self.launch(unchanged.__file__, "trainer", "--explicit"),
+            "out/model.safetensors",
+            returning=2,
+        )
 
     @needs("pytorch_lightning")
     def test_a_lightning_script_for_ddp_on_two_nodes_joins(self):
@@ -90,10 +147,14 @@ class Unchanged(InFolder):
     def test_the_hooks_preserve_sitecustomize_import_lazily_and_can_be_disabled(self):
         (self.folder / "own/transformers").mkdir(parents=True)
         (self.folder / "own/sitecustomize.py").write_text("MARK = 'own'")
-        (self.folder / "own/transformers/training_args.py").write_text("class TrainingArguments:\n    def __post_init__(self): pass\n"
-                                                                       "    should_save = main_process_first = process_index = local_process_index = 0")
-        program = ("import sys, sitecustomize; early = 'dpwa' in sys.modules; from transformers.training_args import TrainingArguments; "
-                   "print(sitecustomize.MARK, early, hasattr(TrainingArguments.__post_init__, '__wrapped__'))")
+        (self.folder / "own/transformers/training_args.py").write_text(
+            "class TrainingArguments:\n    def __post_init__(self): pass\n"
+            "    should_save = main_process_first = process_index = local_process_index = 0"
+        )
+        program = (
+            "import sys, sitecustomize; early = 'dpwa' in sys.modules; from transformers.training_args import TrainingArguments; "
+            "print(sitecustomize.MARK, early, hasattr(TrainingArguments.__post_init__, '__wrapped__'))"
+        )
         (self.folder / "own/transformers/__init__.py").touch()
         path = os.pathsep.join([str(self.folder / "own"), os.environ.get("PYTHONPATH", "")])
 
@@ -117,10 +178,17 @@ class Unchanged(InFolder):
         def equal_draws(*arguments, **variables):
             run = self.launch("-c", program, *arguments, **variables)
             self.assertEqual(0, run.returncode, run.stdout)
-            return [one == other for one, other in zip(*(json.loads((self.folder / name).read_text()) for name in ("w1", "w2")))]
+            return [
+                one == other
+                for one, other in zip(
+                    *(json.loads((self.folder / name).read_text()) for name in ("w1", "w2"))
+                )
+            ]
 
         self.assertEqual([True] * 3 + [False] * 3, equal_draws())
-        self.assertEqual([True] * 3 + [False, False, True], equal_draws("with its own seed for NumPy"))
+        self.assertEqual(
+            [True] * 3 + [False, False, True], equal_draws("with its own seed for NumPy")
+        )
         self.assertEqual([False] * 6, equal_draws(DPWA_COMMON_SEED="0"))
 
     def test_only_the_child_processes_of_a_launcher_get_the_common_seed(self):
@@ -136,7 +204,9 @@ class Unchanged(InFolder):
     def test_a_staggered_worker_imports_its_framework_while_the_first_one_prepares(self):
         (self.folder / "transformers").mkdir()
         (self.folder / "transformers/__init__.py").touch()
-        (self.folder / "transformers/lazy.py").write_text("import os; open('imported-' + os.environ['DPWA_NAME'], 'w').close()")
+        (self.folder / "transformers/lazy.py").write_text(
+            "import os; open('imported-' + os.environ['DPWA_NAME'], 'w').close()"
+        )
         program = """if True:
             import os, pathlib, time
             from transformers import lazy
@@ -151,14 +221,20 @@ class Unchanged(InFolder):
     @needs()
     def test_a_program_that_calls_dpwa_is_told_that_a_variable_has_no_effect(self):
         net = torch.nn.Linear(1, 1)
-        with mock.patch.dict(os.environ, DPWA_SCALE_LR="0"), self.assertLogs("dpwa", "WARNING") as logs:
+        with (
+            mock.patch.dict(os.environ, DPWA_SCALE_LR="0"),
+            self.assertLogs("dpwa", "WARNING") as logs,
+        ):
             dpwa.Training(net, torch.optim.SGD(net.parameters(), 0.1), steps=1).close()
         self.assertIn("DPWA_SCALE_LR has no effect", logs.output[0])
 
     def test_an_invalid_option_is_an_error(self):
         with mock.patch.dict(os.environ, DPWA_SCALE_LR="0", DPWA_INCLUDE="a.*, b"):
             self.assertEqual({"scale_lr": False, "include": ["a.*", "b"]}, auto.options())
-        with mock.patch.dict(os.environ, DPWA_SCALE_LR="no"), self.assertRaisesRegex(dpwa.ConfigurationError, "must be 0 or 1"):
+        with (
+            mock.patch.dict(os.environ, DPWA_SCALE_LR="no"),
+            self.assertRaisesRegex(dpwa.ConfigurationError, "must be 0 or 1"),
+        ):
             auto.options()
 
 
@@ -170,9 +246,19 @@ class Fabric(InFolder):
         self.assertEqual([(0, 1, True), (0, 1, False)], [first, second])
         self.assert_read()
         self.assertEqual(weights, same)
-        self.assertEqual(["before-0", "final-0"], sorted(path.stem for path in self.folder.glob("*.ckpt")))
-        self.assertEqual(weights, torch.load(self.folder / "final-0.ckpt", weights_only=False)["model"]["layer.weight"].tolist())
-        self.assertEqual([True, False], ["printed" in (self.folder / f"output{rank}").read_text() for rank in (0, 1)])
+        self.assertEqual(
+            ["before-0", "final-0"], sorted(path.stem for path in self.folder.glob("*.ckpt"))
+        )
+        self.assertEqual(
+            weights,
+            torch.load(self.folder / "final-0.ckpt", weights_only=False)["model"][
+                "layer.weight"
+            ].tolist(),
+        )
+        self.assertEqual(
+            [True, False],
+            ["printed" in (self.folder / f"output{rank}").read_text() for rank in (0, 1)],
+        )
 
 
 def with_fabric(me, _):
@@ -181,8 +267,13 @@ def with_fabric(me, _):
     dpwa.init()
     fabric, net = lightning.Fabric(accelerator="cpu", devices=1), Net(me, Settings())
     net, optimizer = fabric.setup(net, torch.optim.SGD(net.parameters(), 0.01))
-    loader = fabric.setup_dataloaders(DataLoader([{"number": number} for number in range(960)], 8, shuffle=True))
-    loader, ranks = dpwa.join(net, optimizer, loader, epochs=2), (fabric.global_rank, fabric.world_size, fabric.is_global_zero)
+    loader = fabric.setup_dataloaders(
+        DataLoader([{"number": number} for number in range(960)], 8, shuffle=True)
+    )
+    loader, ranks = (
+        dpwa.join(net, optimizer, loader, epochs=2),
+        (fabric.global_rank, fabric.world_size, fabric.is_global_zero),
+    )
     fabric.save(f"before-{me.rank}.ckpt", {"model": net})
     fabric.print("printed", flush=True)
     for _ in range(2):

@@ -2,6 +2,7 @@
 
 To run all of it with sparse gossip: DPWA_TEST_METHOD=sparse bash tests/python.sh python/tests/test_conformance.py
 """
+
 from dataclasses import replace
 
 from teams import TIMEOUT, InFolder, Net, Settings, needs, train
@@ -15,8 +16,14 @@ class FrameworkCases:
     def settings(self, **changes):
         return Settings(self.framework, **changes)
 
-    def test_workers_with_other_batch_sizes_seeds_and_prefetch_read_every_sample_in_every_epoch(self):
-        results = self.team(2).run(train, self.settings(batch=32, loader_workers=1), self.settings(batch=5, accumulation=3, seed=1))
+    def test_workers_with_other_batch_sizes_seeds_and_prefetch_read_every_sample_in_every_epoch(
+        self,
+    ):
+        results = self.team(2).run(
+            train,
+            self.settings(batch=32, loader_workers=1),
+            self.settings(batch=5, accumulation=3, seed=1),
+        )
 
         self.assert_complete(results)
         counted = [sum(self.samples(rank).values()) for rank in range(2)]
@@ -30,7 +37,10 @@ class FrameworkCases:
         self.assertGreater(fast.steps, 1.5 * 120)
 
     def test_local_datasets_of_any_size_are_read(self):
-        small, large = (self.settings(samples=samples, divide_data=False) for samples in (range(100), range(100, 960)))
+        small, large = (
+            self.settings(samples=samples, divide_data=False)
+            for samples in (range(100), range(100, 960))
+        )
         self.assert_complete(self.team(2).run(train, small, large))
 
     def test_the_survivor_reads_a_killed_workers_unread_and_prefetched_samples(self):
@@ -50,9 +60,14 @@ class FrameworkCases:
 
     def test_early_stopping_in_one_worker_stops_all(self):
         endless = self.settings(epochs=10_000)
-        (first, weights, _), (second, same, _) = self.team(2).run(train, endless, replace(endless, stop_at=10))
+        (first, weights, _), (second, same, _) = self.team(2).run(
+            train, endless, replace(endless, stop_at=10)
+        )
 
-        self.assertEqual([("stopped", "w2")] * 2, [(summary.outcome, summary.stopped_by) for summary in (first, second)])
+        self.assertEqual(
+            [("stopped", "w2")] * 2,
+            [(summary.outcome, summary.stopped_by) for summary in (first, second)],
+        )
         self.assertIn("stopped early", str(first))
         self.assertEqual(weights, same)
         self.assert_saved(weights)

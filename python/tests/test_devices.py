@@ -1,4 +1,5 @@
 """The ways in which programs train on a GPU. Two workers must learn, share their progress, and end with the same model."""
+
 import contextlib
 import io
 import math
@@ -35,7 +36,13 @@ class Net(nn.Module):
         super().__init__()
         torch.manual_seed(0)
         self.marker = nn.Parameter(torch.zeros(5000))
-        self.body = nn.Sequential(nn.Unflatten(1, (4, 4, 4)), nn.Conv2d(4, 16, 3), nn.BatchNorm2d(16), nn.Flatten(), nn.ReLU())
+        self.body = nn.Sequential(
+            nn.Unflatten(1, (4, 4, 4)),
+            nn.Conv2d(4, 16, 3),
+            nn.BatchNorm2d(16),
+            nn.Flatten(),
+            nn.ReLU(),
+        )
         self.head = nn.Linear(64, 2)
 
     def forward(self, inputs):
@@ -57,7 +64,9 @@ class Program:
         return torch.optim.AdamW(self.net.parameters(), 0.01)
 
     def batch(self):
-        inputs = torch.randn(64, 64, dtype=self.net.head.weight.dtype, device=self.net.marker.device)
+        inputs = torch.randn(
+            64, 64, dtype=self.net.head.weight.dtype, device=self.net.marker.device
+        )
         return inputs, (inputs[:, :16].sum(1) > 0).long()
 
     def loss(self, step):
@@ -79,13 +88,15 @@ class MixedPrecision(Program):
         return Net().to(DEVICE, memory_format=torch.channels_last)
 
     def create_optimizer(self):
-        self.scaler = torch.amp.GradScaler(DEVICE, init_scale=2.0 ** 22)
+        self.scaler = torch.amp.GradScaler(DEVICE, init_scale=2.0**22)
         return torch.optim.AdamW(self.net.parameters(), 0.01, fused=True)
 
     def step(self, step):
         if step == SECOND_EVENT:
             torch.save((self.net.state_dict(), self.optimizer.state_dict()), file := io.BytesIO())
-            for part, state in zip((self.net, self.optimizer), torch.load(io.BytesIO(file.getvalue()), DEVICE)):
+            for part, state in zip(
+                (self.net, self.optimizer), torch.load(io.BytesIO(file.getvalue()), DEVICE)
+            ):
                 part.load_state_dict(state)
         self.optimizer.zero_grad()
         with torch.autocast(DEVICE, torch.float16):
@@ -147,7 +158,9 @@ class Gan(Program):
 
     def __init__(self, rank):
         super().__init__(rank)
-        self.optimizers = [torch.optim.AdamW(part.parameters(), 0.01) for part in (self.net.body, self.net.head)]
+        self.optimizers = [
+            torch.optim.AdamW(part.parameters(), 0.01) for part in (self.net.body, self.net.head)
+        ]
 
     def step(self, step):
         inputs, labels = self.batch()
@@ -199,7 +212,10 @@ def train(me, kind, late_steps, is_shared):
         me.barrier.wait(TIMEOUT)
     if GPU:
         GPU.seconds_per_copy = 0.004
-    with test_adapters.Warnings() as warnings, dpwa.Training(program.net, program.optimizers, math.inf) as training:
+    with (
+        test_adapters.Warnings() as warnings,
+        dpwa.Training(program.net, program.optimizers, math.inf) as training,
+    ):
         training.begin()
         for step in range(late_steps * me.rank - late_steps, MOST_STEPS):
             if me.rank == 0 and step == 0 and late_steps:
@@ -207,7 +223,9 @@ def train(me, kind, late_steps, is_shared):
             if step >= 0:
                 me.barrier.wait(TIMEOUT)
             if GPU:
-                GPU.work(0.025)  # so that the host runs ahead, and transfers are under way while it queues the next step
+                GPU.work(
+                    0.025
+                )  # so that the host runs ahead, and transfers are under way while it queues the next step
             if marked_at < step <= marked_at + MARKED_STEPS:
                 program.net.marker.detach().add_(me.rank / MARKED_STEPS)
             training.loss = program.step(step).detach()
@@ -223,7 +241,9 @@ def train(me, kind, late_steps, is_shared):
                 break
         has_shared, waits = is_shared(marker), staging.synchronize.call_count
     loss = statistics.mean(program.loss(step).item() for _ in range(20))
-    return End(loss, has_shared, [tensor.tolist() for tensor in program.net.parameters()], warnings, waits)
+    return End(
+        loss, has_shared, [tensor.tolist() for tensor in program.net.parameters()], warnings, waits
+    )
 
 
 @needs()
@@ -236,17 +256,27 @@ class Ways(InFolder):
         config.write_text(test_adapters.cluster(2, f"method: {self.method}\n{settings}"))
         team = Team(self, self.folder, config, 2)
         for rank in range(2):
-            team.start(rank, train, kind, late_steps, is_published if self.method == "sparse" else is_averaged)
+            team.start(
+                rank,
+                train,
+                kind,
+                late_steps,
+                is_published if self.method == "sparse" else is_averaged,
+            )
         ends = [team.result(rank) for rank in range(2)]
 
         self.assertEqual([True, True], [end.is_shared for end in ends])
         self.assertTrue(ends[0].weights == ends[1].weights, "the workers end with different models")
         self.assertLess(max(end.loss for end in ends), 0.55)
         saw_nan = [any("NaN" in line for line in end.warnings) for end in ends]
-        self.assertEqual([False, issubclass(kind, Diverging)], saw_nan, [end.warnings for end in ends])
+        self.assertEqual(
+            [False, issubclass(kind, Diverging)], saw_nan, [end.warnings for end in ends]
+        )
 
         # Page-locked memory that is read too early has NaNs, after which the engine would wait and copy again.
-        self.assertEqual([is_asynchronous] * 2, [end.waits == 0 for end in ends], [end.waits for end in ends])
+        self.assertEqual(
+            [is_asynchronous] * 2, [end.waits == 0 for end in ends], [end.waits for end in ends]
+        )
 
     def test_mixed_precision_with_fused_adam_channels_last_and_a_checkpoint(self):
         self.train(MixedPrecision)
@@ -279,7 +309,9 @@ class SparseWays(Ways):
     method = "sparse"
 
     # The method makes no difference to these.
-    test_a_compiled_model_and_step = test_a_gan_whose_critic_steps_between_the_passes_of_its_generator = None
+    test_a_compiled_model_and_step = (
+        test_a_gan_whose_critic_steps_between_the_passes_of_its_generator
+    ) = None
 
 
 @on_a_gpu
@@ -289,7 +321,9 @@ class OnTheGpu:
     def setUp(self):
         with contextlib.ExitStack() as stack:
             stack.enter_context(torch.device(DEVICE))
-            stack.enter_context(mock.patch.object(test_adapters, "DEFAULT", synchronous(test_adapters.DEFAULT)))
+            stack.enter_context(
+                mock.patch.object(test_adapters, "DEFAULT", synchronous(test_adapters.DEFAULT))
+            )
             self.addCleanup(stack.pop_all().close)
         super().setUp()
 
@@ -299,7 +333,9 @@ class Averaging(OnTheGpu, test_adapters.Averaging):
 
 
 class Optimizers(OnTheGpu, test_adapters.Optimizers):
-    test_a_late_worker_keeps_its_state_and_a_nan_resets_a_step_count_that_is_an_int = None  # the simulation has no sparse tensors
+    test_a_late_worker_keeps_its_state_and_a_nan_resets_a_step_count_that_is_an_int = (
+        None  # the simulation has no sparse tensors
+    )
 
 
 class Buffers(OnTheGpu, test_adapters.Buffers):

@@ -1,4 +1,5 @@
 """The end of a sparse run, after which only the saver has the final model: its files, its failure, and the next training."""
+
 import os
 import signal
 
@@ -60,13 +61,19 @@ class OnlyTheSaver(InFolder):
         _, (second, *flags), (third, *_) = self.team(3).run(die_while_saving, 0, 0, 0)
 
         self.assertEqual([False, True], flags)
-        saved, second, third = torch.load(self.folder / "model.pt"), torch.tensor(second), torch.tensor(third)
+        saved, second, third = (
+            torch.load(self.folder / "model.pt"),
+            torch.tensor(second),
+            torch.tensor(third),
+        )
         self.assertLess(saved.dist(third), second.dist(third))
 
     def test_a_second_training_starts_from_the_saved_weights(self):
         (first, again), (own, copied) = self.team(2).run(train_twice, 0, 0)
 
-        self.assertEqual([torch.load(self.folder / "model.pt").tolist()] * 3, [first, again, copied])
+        self.assertEqual(
+            [torch.load(self.folder / "model.pt").tolist()] * 3, [first, again, copied]
+        )
         self.assertNotEqual(first, own)
 
     @needs("transformers", "accelerate")
@@ -75,6 +82,8 @@ class OnlyTheSaver(InFolder):
         (_, saved, _), _ = self.team(2).run(train, *[Settings("trainer")] * 2)
         self.assert_saved(saved)
 
-        resumed = self.team(2).run(train, *[Settings("trainer", resumes=True, starts_alone=True)] * 2)
+        resumed = self.team(2).run(
+            train, *[Settings("trainer", resumes=True, starts_alone=True)] * 2
+        )
 
         self.assertEqual([saved] * 2, [weights for _, weights, _ in resumed])

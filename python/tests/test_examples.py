@@ -1,4 +1,5 @@
 """Runs each example with the command at its top, and checks the result that it promises."""
+
 import json
 import os
 import re
@@ -44,10 +45,23 @@ def await_checkpoints(*_, steps=itertools.count()):
 class Scripts(InFolder):
     def run_example(self, name, pattern, model, printing=2, hook=""):
         """Returns the result that the workers print, and checks that they have saved the model."""
-        (self.folder / name).write_text(BEGIN_TOGETHER.format(folder=tempfile.mkdtemp(dir=self.folder)) + hook + (EXAMPLES / name).read_text())
-        command = shlex.split(re.search(r"^    (dpwa run .*)", (EXAMPLES / name).read_text(), re.MULTILINE)[1])
-        run = subprocess.run([sys.executable, "-m", *command], cwd=self.folder, env=environment_in(self.folder), timeout=TIMEOUT, text=True,
-                             stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
+        (self.folder / name).write_text(
+            BEGIN_TOGETHER.format(folder=tempfile.mkdtemp(dir=self.folder))
+            + hook
+            + (EXAMPLES / name).read_text()
+        )
+        command = shlex.split(
+            re.search(r"^    (dpwa run .*)", (EXAMPLES / name).read_text(), re.MULTILINE)[1]
+        )
+        run = subprocess.run(
+            [sys.executable, "-m", *command],
+            cwd=self.folder,
+            env=environment_in(self.folder),
+            timeout=TIMEOUT,
+            text=True,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+        )
 
         self.assertEqual(0, run.returncode, run.stdout)
         self.assertTrue((self.folder / model).exists(), run.stdout)
@@ -56,14 +70,22 @@ class Scripts(InFolder):
         return results[0]
 
     def run_python(self, *arguments):
-        run = subprocess.run([sys.executable, *arguments], cwd=self.folder, timeout=TIMEOUT, text=True, stdout=subprocess.PIPE,
-                             stderr=subprocess.STDOUT)
+        run = subprocess.run(
+            [sys.executable, *arguments],
+            cwd=self.folder,
+            timeout=TIMEOUT,
+            text=True,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+        )
         self.assertEqual(0, run.returncode, run.stdout)
         return run.stdout
 
     @needs()
     def test_the_quick_start_runs(self):
-        self.assertEqual(code_of("quickstart.py"), first_block("tutorials/quickstart-pytorch.md", "python"))
+        self.assertEqual(
+            code_of("quickstart.py"), first_block("tutorials/quickstart-pytorch.md", "python")
+        )
         self.assertGreater(float(self.run_example("quickstart.py", ACCURACY, "model.pt")), 90)
 
     @needs()
@@ -76,7 +98,15 @@ class Scripts(InFolder):
         self.assertEqual(code_of("loop.py"), after)
 
         (self.folder / "train.py").write_text(before)
-        output = self.run_python("-m", "torch.distributed.run", "--master-port", str(free_ports(1)[0]), "--nproc-per-node", "2", "train.py")
+        output = self.run_python(
+            "-m",
+            "torch.distributed.run",
+            "--master-port",
+            str(free_ports(1)[0]),
+            "--nproc-per-node",
+            "2",
+            "train.py",
+        )
         self.assertGreater(float(re.search(ACCURACY, output)[1]), 90)
 
     @needs("matplotlib")
@@ -85,10 +115,20 @@ class Scripts(InFolder):
         blocks = re.findall(r"```python\n(.*?)```", page, re.DOTALL)
         self.assertEqual(code_of("elastic_gossip.py").split(), "".join(blocks).split())
 
-        losses = dict(re.findall(r"(\S+): final evaluation ([\d.]+)", self.run_python(str(EXAMPLES / "elastic_gossip.py"), "simulate")))
-        self.assertLess(float(losses["ElasticGossip"]), min(float(losses[name]) for name in ("NoGossip", "alone", "all-reduce")))
+        losses = dict(
+            re.findall(
+                r"(\S+): final evaluation ([\d.]+)",
+                self.run_python(str(EXAMPLES / "elastic_gossip.py"), "simulate"),
+            )
+        )
+        self.assertLess(
+            float(losses["ElasticGossip"]),
+            min(float(losses[name]) for name in ("NoGossip", "alone", "all-reduce")),
+        )
         self.assertTrue((self.folder / "curves.png").exists())
-        self.assertLess(float(self.run_example("elastic_gossip.py", r"Test loss: ([\d.]+)", "model.pt")), 0.4)
+        self.assertLess(
+            float(self.run_example("elastic_gossip.py", r"Test loss: ([\d.]+)", "model.pt")), 0.4
+        )
 
     @needs("safetensors")
     def test_the_remaining_code_blocks_of_the_guides_run(self):
@@ -96,10 +136,19 @@ class Scripts(InFolder):
 
     @needs("transformers")
     def test_the_trainer_example_runs(self):
-        self.assertLess(float(self.run_example("trainer.py", r"Test loss: ([\d.]+)", "out/model.safetensors", printing=1)), 2.15)
+        self.assertLess(
+            float(
+                self.run_example(
+                    "trainer.py", r"Test loss: ([\d.]+)", "out/model.safetensors", printing=1
+                )
+            ),
+            2.15,
+        )
 
     @needs("accelerate")
-    def test_the_diff_for_accelerate_keeps_the_checkpoints_and_resumes_from_those_that_it_wrote(self):
+    def test_the_diff_for_accelerate_keeps_the_checkpoints_and_resumes_from_those_that_it_wrote(
+        self,
+    ):
         before, after = sides_of_diff("guides/frameworks.md")
         self.assertEqual(code_of("with_accelerate.py"), after)
         self.assertGreater(float(re.search(ACCURACY, self.run_python("-c", before))[1]), 90)
@@ -107,7 +156,12 @@ class Scripts(InFolder):
         alone = sorted(checkpoints.iterdir())
         shutil.rmtree(checkpoints)
 
-        self.assertGreater(float(self.run_example("with_accelerate.py", ACCURACY, "model.pt", hook=AWAIT_CHECKPOINTS)), 90)
+        self.assertGreater(
+            float(
+                self.run_example("with_accelerate.py", ACCURACY, "model.pt", hook=AWAIT_CHECKPOINTS)
+            ),
+            90,
+        )
         *_, kept = written = sorted(checkpoints.iterdir())[:-2]
         self.assertLessEqual({*written}, {*alone})
         for path in checkpoints.iterdir():
@@ -116,7 +170,9 @@ class Scripts(InFolder):
         (self.folder / "model.pt").unlink()
 
         self.assertGreater(float(self.run_example("with_accelerate.py", ACCURACY, "model.pt")), 90)
-        self.assertEqual((kept, alone[-1]), (min(checkpoints.iterdir()), max(checkpoints.iterdir())))
+        self.assertEqual(
+            (kept, alone[-1]), (min(checkpoints.iterdir()), max(checkpoints.iterdir()))
+        )
         self.assertIn("32,000 of 32,000 read", self.output)
 
     @needs("lightning")
@@ -132,7 +188,11 @@ class Scripts(InFolder):
         # A folder with the name of a model takes the place of the Hub.
         save_tiny_model(self.folder / "HuggingFaceTB" / "SmolLM2-135M")
         shutil.copy(REPOSITORY / "docs" / "reference/protocol.md", self.folder / "book.txt")
-        before, after = self.run_example("lora.py", r"Test loss: ([\d.]+) before, ([\d.]+) after", "adapter/adapter_model.safetensors")
+        before, after = self.run_example(
+            "lora.py",
+            r"Test loss: ([\d.]+) before, ([\d.]+) after",
+            "adapter/adapter_model.safetensors",
+        )
 
         self.assertLess(float(after), float(before))
 
@@ -145,14 +205,26 @@ class FineTuning(InFolder):
         super().setUp()
         shutil.copy(EXAMPLES / "finetune.py", self.folder)
         (self.folder / "export.py").write_text(first_block("tutorials/fine-tuning.md", "python"))
-        self.page = (REPOSITORY / "docs/tutorials/fine-tuning.md").read_text("utf-8").replace(
-            "relay.example.com", f"127.0.0.1:{free_ports(1)[0]}")
+        self.page = (
+            (REPOSITORY / "docs/tutorials/fine-tuning.md")
+            .read_text("utf-8")
+            .replace("relay.example.com", f"127.0.0.1:{free_ports(1)[0]}")
+        )
 
     def start(self, beginning, options=""):
         """Starts the command of the page that begins with a text."""
-        command = re.sub("^dpwa", "python -m dpwa", re.search(f"^{beginning}.*", self.page, re.MULTILINE)[0])
-        process = subprocess.Popen(f"exec {command} {options}", shell=True, cwd=self.folder, env=environment_in(self.folder), text=True,
-                                   stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
+        command = re.sub(
+            "^dpwa", "python -m dpwa", re.search(f"^{beginning}.*", self.page, re.MULTILINE)[0]
+        )
+        process = subprocess.Popen(
+            f"exec {command} {options}",
+            shell=True,
+            cwd=self.folder,
+            env=environment_in(self.folder),
+            text=True,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+        )
         self.addCleanup(process.__exit__, None, None, None)
         self.addCleanup(process.terminate)
         return process
@@ -168,7 +240,11 @@ class FineTuning(InFolder):
         save_tiny_model(self.folder / "minilm", pad_token_id=0)
         (self.folder / "banking77").mkdir()
         for split, count in ("train", 800), ("test", 20):
-            rows = [f"{number} {intent},{intent}\n" for intent in ("card", "fee") for number in range(count)]
+            rows = [
+                f"{number} {intent},{intent}\n"
+                for intent in ("card", "fee")
+                for number in range(count)
+            ]
             (self.folder / f"banking77/{split}.csv").write_text("".join(["text,category\n", *rows]))
         options += " --model minilm --data banking77"
 
@@ -177,8 +253,18 @@ class FineTuning(InFolder):
         self.assertIn("Test accuracy: 100.0%", self.output_of("dpwa run", options))
         self.output_of("dpwa pull")
         self.assertIn("Test accuracy: 100.0%", self.output_of("python export.py", options))
-        self.assertEqual(*[(self.folder / name / "model.safetensors").read_bytes() for name in ("out", "intents")])
-        self.assertEqual("fee", pipeline("text-classification", str(self.folder / "intents"), device="cpu")("7 fee")[0]["label"])
+        self.assertEqual(
+            *[
+                (self.folder / name / "model.safetensors").read_bytes()
+                for name in ("out", "intents")
+            ]
+        )
+        self.assertEqual(
+            "fee",
+            pipeline("text-classification", str(self.folder / "intents"), device="cpu")("7 fee")[0][
+                "label"
+            ],
+        )
 
     def test_the_pulled_model_is_the_saved_one(self):
         self.follow("")
@@ -196,10 +282,16 @@ class FineTuning(InFolder):
 class Notebook(Kernels):
     def test_two_kernels_end_with_one_model(self):
         cells = json.loads((EXAMPLES / "notebook.ipynb").read_text())["cells"]
-        invitation, training = ("".join(cell["source"]) for cell in cells if cell["cell_type"] == "code")
+        invitation, training = (
+            "".join(cell["source"]) for cell in cells if cell["cell_type"] == "code"
+        )
         (_, first), (_, second) = self.kernel("first"), self.kernel("second")
-        first.execute(invitation.replace("invite=2", f"invite=2, address='127.0.0.1:{free_ports(1)[0]}'"))
-        second.execute(invitation.replace("dpwa.init(invite=2)", self.until(first, "dpwa.init[(].*[)]")[0]))
+        first.execute(
+            invitation.replace("invite=2", f"invite=2, address='127.0.0.1:{free_ports(1)[0]}'")
+        )
+        second.execute(
+            invitation.replace("dpwa.init(invite=2)", self.until(first, "dpwa.init[(].*[)]")[0])
+        )
         for client in (first, second):
             client.execute(BEGIN_TOGETHER.format(folder=str(self.folder)) + training)
 
@@ -211,17 +303,26 @@ class Notebook(Kernels):
 
 def environment_in(folder):
     """Returns the variables for a command that uses this Python, and neither the Hub nor the user's caches."""
-    return {**os.environ, "PATH": os.pathsep.join([os.path.dirname(sys.executable), os.environ["PATH"]]), "HF_HUB_OFFLINE": "1",
-            "XDG_DATA_HOME": str(folder), "HF_HOME": str(folder / "cache")}
+    return {
+        **os.environ,
+        "PATH": os.pathsep.join([os.path.dirname(sys.executable), os.environ["PATH"]]),
+        "HF_HUB_OFFLINE": "1",
+        "XDG_DATA_HOME": str(folder),
+        "HF_HOME": str(folder / "cache"),
+    }
 
 
 def first_block(page, language):
-    return (REPOSITORY / "docs" / page).read_text("utf-8").split(f"```{language}\n")[1].split("```")[0]
+    return (
+        (REPOSITORY / "docs" / page).read_text("utf-8").split(f"```{language}\n")[1].split("```")[0]
+    )
 
 
 def sides_of_diff(page):
     lines = first_block(page, "diff").splitlines()
-    return ("".join(line[1:] + "\n" for line in lines if not line.startswith(sign)) for sign in "+-")
+    return (
+        "".join(line[1:] + "\n" for line in lines if not line.startswith(sign)) for sign in "+-"
+    )
 
 
 def code_of(example):
@@ -236,8 +337,16 @@ def save_tiny_model(folder, **settings):
     letters = sorted(pre_tokenizers.ByteLevel.alphabet())
     tokenizer = Tokenizer(models.BPE({letter: number for number, letter in enumerate(letters)}, []))
     tokenizer.pre_tokenizer = pre_tokenizers.ByteLevel()
-    PreTrainedTokenizerFast(tokenizer_object=tokenizer, pad_token=letters[0]).save_pretrained(folder)
+    PreTrainedTokenizerFast(tokenizer_object=tokenizer, pad_token=letters[0]).save_pretrained(
+        folder
+    )
     torch.manual_seed(0)
-    config = LlamaConfig(vocab_size=len(letters), hidden_size=32, intermediate_size=64, num_hidden_layers=1, num_attention_heads=2,
-                         **settings)
+    config = LlamaConfig(
+        vocab_size=len(letters),
+        hidden_size=32,
+        intermediate_size=64,
+        num_hidden_layers=1,
+        num_attention_heads=2,
+        **settings,
+    )
     LlamaForCausalLM(config).save_pretrained(folder)

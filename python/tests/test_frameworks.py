@@ -1,4 +1,5 @@
 """The integrations with the real frameworks and the real launchers. tests/python.sh runs it."""
+
 import json
 import socket
 import subprocess
@@ -35,7 +36,7 @@ class FrameworkCases:
         self.assertEqual([False, False], [report["has_group"] for report in reports])
         self.assertEqual(480, len({row for report in reports for row in report["rows"]}))
         # Near the end, a worker helps with what it has not seen the other one read.
-        first, second = (set(report["rows"][:4 * 50]) for report in reports)
+        first, second = (set(report["rows"][: 4 * 50]) for report in reports)
         self.assertFalse(first & second)
         self.assertEqual(1, output.count("Samples: 480 of 480 read"), output)
         self.assertEqual(reports[0]["model"], reports[1]["model"])
@@ -48,8 +49,12 @@ class FrameworkCases:
 
     def test_all_resume_after_a_kill_and_the_survivor_of_a_second_kill_saves(self):
         options = "--epochs", 3, "--save-every", 10, *self.harder
-        self.train(DPWA_RUN, *options, "--in-step", 66, "--kill", "0:66", "1:66", survivors=[])  # halfway between two checkpoints
-        (report,), _ = self.train(DPWA_RUN, *options, "--in-step", 20, "--kill", "0:20", survivors=[1])
+        self.train(
+            DPWA_RUN, *options, "--in-step", 66, "--kill", "0:66", "1:66", survivors=[]
+        )  # halfway between two checkpoints
+        (report,), _ = self.train(
+            DPWA_RUN, *options, "--in-step", 20, "--kill", "0:20", survivors=[1]
+        )
 
         # Both had saved after 60 of 180 batches, so the schedule continues at two thirds of the rate.
         self.assertAlmostEqual(2 / 3, report["rates"][0] / 1e-3, delta=0.08)
@@ -62,26 +67,58 @@ class FrameworkCases:
         for file in self.folder.glob("progress*"):
             file.unlink()
         command = [*launcher, HERE / "programs.py", self.framework, *options]
-        run = subprocess.run(list(map(str, command)), cwd=self.folder, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=600)
-        self.assertEqual([f"report{worker}.json" for worker in survivors], sorted(file.name for file in self.folder.glob("report*")), run.stdout)
-        return [json.loads((self.folder / f"report{worker}.json").read_text()) for worker in survivors], run.stdout
+        run = subprocess.run(
+            list(map(str, command)),
+            cwd=self.folder,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
+            timeout=600,
+        )
+        self.assertEqual(
+            [f"report{worker}.json" for worker in survivors],
+            sorted(file.name for file in self.folder.glob("report*")),
+            run.stdout,
+        )
+        return [
+            json.loads((self.folder / f"report{worker}.json").read_text()) for worker in survivors
+        ], run.stdout
 
     def assert_saved(self, report):
         from programs import digest
         from safetensors.torch import load_file
 
-        path, = self.folder.glob(self.saved)
-        tensors = load_file(path) if path.suffix == ".safetensors" else torch.load(path, weights_only=False)
+        (path,) = self.folder.glob(self.saved)
+        tensors = (
+            load_file(path)
+            if path.suffix == ".safetensors"
+            else torch.load(path, weights_only=False)
+        )
         self.assertEqual(report["trained"], digest(tensors.get("state_dict", tensors).values()))
 
 
 @needs("transformers", "accelerate", "peft", "lightning")
 class Trainer(FrameworkCases, unittest.TestCase):
-    framework, saved, harder = "trainer", "out/*model.safetensors", ["--lora", "--bf16", "--accumulation", 2, "--best"]
+    framework, saved, harder = (
+        "trainer",
+        "out/*model.safetensors",
+        ["--lora", "--bf16", "--accumulation", 2, "--best"],
+    )
 
     def test_one_worker_stops_all_early_and_a_stream_is_sharded(self):
-        reports, _ = self.train(TORCHRUN, "--stream", "--steps", 100_000, "--best", "--stop-early", "--save-every", 30, "--in-step", 30)
-        first, second = (set(report["rows"][:4 * 20]) for report in reports)
+        reports, _ = self.train(
+            TORCHRUN,
+            "--stream",
+            "--steps",
+            100_000,
+            "--best",
+            "--stop-early",
+            "--save-every",
+            30,
+            "--in-step",
+            30,
+        )
+        first, second = (set(report["rows"][: 4 * 20]) for report in reports)
         self.assertFalse(first & second)
         self.assertLess(max(len(report["rates"]) for report in reports), 10_000)
         self.assert_saved(reports[0])
@@ -89,7 +126,11 @@ class Trainer(FrameworkCases, unittest.TestCase):
 
 @needs("transformers", "accelerate", "peft", "lightning")
 class Lightning(FrameworkCases, unittest.TestCase):
-    framework, saved, harder = "lightning", "final*.ckpt", ["--bf16", "--accumulation", 2, "--loader-workers", 1]
+    framework, saved, harder = (
+        "lightning",
+        "final*.ckpt",
+        ["--bf16", "--accumulation", 2, "--loader-workers", 1],
+    )
 
 
 @needs("transformers", "accelerate", "peft", "lightning")
@@ -109,12 +150,30 @@ class Loop(FrameworkCases, unittest.TestCase):
             home.mkdir()
             for name in ("progress0", "progress1"):  # only the test's own means to begin together
                 (home / name).symlink_to(self.folder / name)
-            torchrun = [*TORCHRUN[:3], "--nnodes", 2, "--node_rank", node, "--master_addr", "127.0.0.1", "--master_port", port]
-            command = list(map(str, [*torchrun, "--nproc_per_node", 1, HERE / "programs.py", self.framework]))
-            runs.append(subprocess.Popen(command, cwd=home, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True))
+            torchrun = [
+                *TORCHRUN[:3],
+                "--nnodes",
+                2,
+                "--node_rank",
+                node,
+                "--master_addr",
+                "127.0.0.1",
+                "--master_port",
+                port,
+            ]
+            command = list(
+                map(str, [*torchrun, "--nproc_per_node", 1, HERE / "programs.py", self.framework])
+            )
+            runs.append(
+                subprocess.Popen(
+                    command, cwd=home, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True
+                )
+            )
             self.addCleanup(runs[-1].kill)
         output = "".join(run.communicate(timeout=600)[0] for run in runs)
 
         self.assertEqual([0, 0], [run.returncode for run in runs], output)
-        first, second = (json.loads((home / f"report{node}.json").read_text()) for node, home in enumerate(homes))
+        first, second = (
+            json.loads((home / f"report{node}.json").read_text()) for node, home in enumerate(homes)
+        )
         self.assertEqual(first["model"], second["model"], output)

@@ -1,4 +1,5 @@
 """What depends on the kind of GPU, or on the moment at which CUDA starts. Each test has a process with simulated GPUs of its own."""
+
 import os
 import textwrap
 import unittest
@@ -7,12 +8,25 @@ from unittest import mock
 from devices import GPU
 from test_progress import run
 
-TORCHRUN = {"TORCHELASTIC_RUN_ID": "a", "RANK": "1", "LOCAL_RANK": "1", "WORLD_SIZE": "2", "LOCAL_WORLD_SIZE": "2"}
-MPIRUN = {"OMPI_COMM_WORLD_RANK": "1", "OMPI_COMM_WORLD_LOCAL_RANK": "1", "OMPI_COMM_WORLD_SIZE": "2", "OMPI_COMM_WORLD_LOCAL_SIZE": "2"}
+TORCHRUN = {
+    "TORCHELASTIC_RUN_ID": "a",
+    "RANK": "1",
+    "LOCAL_RANK": "1",
+    "WORLD_SIZE": "2",
+    "LOCAL_WORLD_SIZE": "2",
+}
+MPIRUN = {
+    "OMPI_COMM_WORLD_RANK": "1",
+    "OMPI_COMM_WORLD_LOCAL_RANK": "1",
+    "OMPI_COMM_WORLD_SIZE": "2",
+    "OMPI_COMM_WORLD_LOCAL_SIZE": "2",
+}
 
 
 def run_on(kind, gpus, program, **variables):
-    start = f"import simulated_gpu\ngpu = simulated_gpu.install({kind!r}, {gpus})\nimport torch, dpwa\n"
+    start = (
+        f"import simulated_gpu\ngpu = simulated_gpu.install({kind!r}, {gpus})\nimport torch, dpwa\n"
+    )
     with mock.patch.dict(os.environ):
         os.environ.pop("CUDA_VISIBLE_DEVICES", None)
         return run(start + textwrap.dedent(program), **variables)
@@ -38,7 +52,9 @@ class GpuOfAWorker(unittest.TestCase):
         self.assertEqual("on GPU 1 of 2", choice)
 
     def test_a_program_that_already_uses_its_own_gpu_gets_no_warning(self):
-        self.assertEqual(["on GPU 1 of 2"], self.choose("net = torch.nn.Linear(1, 1).to('cuda:1')", TORCHRUN))
+        self.assertEqual(
+            ["on GPU 1 of 2"], self.choose("net = torch.nn.Linear(1, 1).to('cuda:1')", TORCHRUN)
+        )
 
 
 @unittest.skipUnless(GPU, "needs DPWA_TEST_DEVICE=simulated")
@@ -73,7 +89,10 @@ class Forks(unittest.TestCase):
             try_in_child(lambda: torch.rand(1, generator=torch.manual_seed(0)))  # as in a worker of a DataLoader"""
         of_torch = "Cannot re-initialize CUDA in forked subprocess"
         of_driver = "CUDA error: initialization error"
-        self.assertEqual(["works", of_torch, of_torch, of_driver, of_driver, "works"], run_on("cuda", 1, program).splitlines())
+        self.assertEqual(
+            ["works", of_torch, of_torch, of_driver, of_driver, "works"],
+            run_on("cuda", 1, program).splitlines(),
+        )
 
 
 @unittest.skipUnless(GPU, "needs DPWA_TEST_DEVICE=simulated")

@@ -1,4 +1,5 @@
 """Workers that are process groups, with gloo and a process for each rank. islands.py is their program."""
+
 import dataclasses
 import json
 import math
@@ -31,16 +32,29 @@ def _in_rank(me, function, argument, name, rank, ranks, port):
     """Sets the variables that dpwa run and torchrun would."""
     os.environ["DPWA_NAME"] = name
     if ranks:
-        os.environ.update(RANK=str(rank), LOCAL_RANK=str(rank), WORLD_SIZE=str(ranks), LOCAL_WORLD_SIZE=str(ranks), GROUP_RANK="0",
-                          MASTER_ADDR="127.0.0.1", MASTER_PORT=str(port), TORCHELASTIC_RUN_ID=name)
+        os.environ.update(
+            RANK=str(rank),
+            LOCAL_RANK=str(rank),
+            WORLD_SIZE=str(ranks),
+            LOCAL_WORLD_SIZE=str(ranks),
+            GROUP_RANK="0",
+            MASTER_ADDR="127.0.0.1",
+            MASTER_PORT=str(port),
+            TORCHELASTIC_RUN_ID=name,
+        )
     return function(argument)
 
 
 class IslandCase(InFolder):
     def run_ranks(self, function, *workers):
         """Returns the result of a function in each rank. A worker is its number of ranks, and the function's argument."""
-        ranks = [(function, argument, f"w{number + 1}", rank, size, port)
-                 for number, ((size, argument), port) in enumerate(zip(workers, free_ports(len(workers)))) for rank in range(max(1, size))]
+        ranks = [
+            (function, argument, f"w{number + 1}", rank, size, port)
+            for number, ((size, argument), port) in enumerate(
+                zip(workers, free_ports(len(workers)))
+            )
+            for rank in range(max(1, size))
+        ]
         team = Team(self, self.folder, self.configure(len(workers)), len(ranks))
         for number, arguments in enumerate(ranks):
             team.start(number, _in_rank, *arguments)
@@ -53,7 +67,13 @@ class IslandCase(InFolder):
         """Returns the reports of all ranks."""
         for file in self.folder.glob("met-*"):
             file.unlink()
-        self.run_ranks(islands.train, *((one.ranks, dataclasses.replace(one, workers=len(workers), **common)) for one in workers))
+        self.run_ranks(
+            islands.train,
+            *(
+                (one.ranks, dataclasses.replace(one, workers=len(workers), **common))
+                for one in workers
+            ),
+        )
         return self.reports()
 
     def reports(self):
@@ -68,12 +88,28 @@ class IslandCase(InFolder):
         self.assert_read(SAMPLES, EPOCHS)
         for report in reports:
             summary = report["summary"]
-            self.assertEqual(("completed", EPOCHS * SAMPLES, 0), (summary.outcome, summary.samples_read, summary.samples_unread), summary)
-            self.assertEqual((reports[0]["weights"], reports[0].get("average")), (report["weights"], report.get("average")))
+            self.assertEqual(
+                ("completed", EPOCHS * SAMPLES, 0),
+                (summary.outcome, summary.samples_read, summary.samples_unread),
+                summary,
+            )
+            self.assertEqual(
+                (reports[0]["weights"], reports[0].get("average")),
+                (report["weights"], report.get("average")),
+            )
         self.assertEqual([True] + [False] * (ranks - 1), [report["is_main"] for report in reports])
-        self.assertEqual(len(summary.workers), len({report["random"] for report in reports}), "the ranks of an island were seeded alike")
-        self.assertEqual([saved], [path.name for path in (self.folder / "out").glob("*" + Path(saved).suffix)])
-        self.assertCountEqual(reports[0]["weights"], [one.tolist() for one in _tensors_in(self.folder / "out" / saved)])
+        self.assertEqual(
+            len(summary.workers),
+            len({report["random"] for report in reports}),
+            "the ranks of an island were seeded alike",
+        )
+        self.assertEqual(
+            [saved], [path.name for path in (self.folder / "out").glob("*" + Path(saved).suffix)]
+        )
+        self.assertCountEqual(
+            reports[0]["weights"],
+            [one.tolist() for one in _tensors_in(self.folder / "out" / saved)],
+        )
         self.assertNotRegex(self.output(), "(?i)different order|different parameters|not averaged")
 
     def assert_resumed(self, reports):
@@ -92,9 +128,11 @@ class IslandCase(InFolder):
 def _tensors_in(path):
     if path.suffix == ".safetensors":
         from safetensors.torch import load_file
+
         return load_file(path).values()
     if path.is_dir():
         from torch.distributed.checkpoint.format_utils import dcp_to_torch_save
+
         dcp_to_torch_save(path, path := path.parent.with_name("gathered"))
     saved = torch.load(path, weights_only=False)
     return saved["state_dict"].values() if isinstance(saved, dict) else saved
@@ -108,12 +146,23 @@ class Loop(IslandCase):
 
         self.assert_one_model(reports, 4)
         self.assertAlmostEqual(reports[0]["last_loss"], reports[2]["last_loss"], places=6)
-        self.assertEqual([True, True, False, False], [report["is_main_worker"] for report in reports])
-        self.assertEqual(["out/final.pt", "out/final.pt", None, None], [report["path"] for report in reports])
-        self.assertEqual((reports[0]["state"], reports[2]["state"]), (reports[1]["state"], reports[3]["state"]))
-        self.assertEqual([(1, devices.DEVICE == "cuda")] * 4, [(report["factor"], report["is_asynchronous"]) for report in reports])
+        self.assertEqual(
+            [True, True, False, False], [report["is_main_worker"] for report in reports]
+        )
+        self.assertEqual(
+            ["out/final.pt", "out/final.pt", None, None], [report["path"] for report in reports]
+        )
+        self.assertEqual(
+            (reports[0]["state"], reports[2]["state"]), (reports[1]["state"], reports[3]["state"])
+        )
+        self.assertEqual(
+            [(1, devices.DEVICE == "cuda")] * 4,
+            [(report["factor"], report["is_asynchronous"]) for report in reports],
+        )
         # The workers take their first batches in lockstep, and no two ranks read the same sample in them.
-        first = [word for file in self.folder.glob("samples*") for word in file.read_text().split()[:40]]
+        first = [
+            word for file in self.folder.glob("samples*") for word in file.read_text().split()[:40]
+        ]
         self.assertEqual(160, len(set(first)))
 
     def test_an_island_is_weighted_by_its_number_of_ranks(self):
@@ -142,15 +191,40 @@ class Loop(IslandCase):
 
         self.assert_one_model(reports, 2)
         # As with DistributedSampler, one sample fills up the last batch of each epoch.
-        self.assertEqual((EPOCHS * 61, EPOCHS * (SAMPLES + 1)), (reports[0]["steps"], self.samples().total()))
+        self.assertEqual(
+            (EPOCHS * 61, EPOCHS * (SAMPLES + 1)), (reports[0]["steps"], self.samples().total())
+        )
 
     def test_dpwa_run_restarts_an_island_whose_rank_has_died(self):
         island = Island(2, is_sharded=True, kill_at=15)
-        torchrun = [sys.executable, "-m", "torch.distributed.run", "--standalone", "--local-addr", "127.0.0.1", "--nproc-per-node", "2"]
-        command = [sys.executable, "-m", "dpwa", "run", "--workers", "2", "--restart", "on-failure", "--",
-                   *torchrun, islands.__file__, json.dumps(dataclasses.asdict(island))]
+        torchrun = [
+            sys.executable,
+            "-m",
+            "torch.distributed.run",
+            "--standalone",
+            "--local-addr",
+            "127.0.0.1",
+            "--nproc-per-node",
+            "2",
+        ]
+        command = [
+            sys.executable,
+            "-m",
+            "dpwa",
+            "run",
+            "--workers",
+            "2",
+            "--restart",
+            "on-failure",
+            "--",
+            *torchrun,
+            islands.__file__,
+            json.dumps(dataclasses.asdict(island)),
+        ]
         with open(self.folder / "output", "w") as output:
-            run = subprocess.Popen(command, cwd=self.folder, stdout=output, stderr=subprocess.STDOUT)
+            run = subprocess.Popen(
+                command, cwd=self.folder, stdout=output, stderr=subprocess.STDOUT
+            )
         self.addCleanup(run.terminate)
         self.assertEqual(0, run.wait(2 * TIMEOUT), self.output())
 
@@ -185,7 +259,9 @@ def _train_one_tensor(own):
                 optimizer.zero_grad()
                 model(signs).backward()
                 optimizer.step()
-            has_arrived = all([torch.equal(islands.whole(one).sign(), signs.cpu()) for one in net.parameters()])
+            has_arrived = all(
+                [torch.equal(islands.whole(one).sign(), signs.cpu()) for one in net.parameters()]
+            )
             Path(f"met-{turn}-{own}{dist.get_rank()}-{has_arrived}").touch()
             islands.wait_for(f"met-{turn}-*", 4)
             if not list(Path().glob(f"met-{turn}-*-False")):
@@ -202,7 +278,10 @@ class Sparse(IslandCase):
     test_a_nan_in_one_shard_is_replaced = Loop.test_a_nan_in_one_shard_is_replaced
 
     def test_each_update_reaches_its_element_in_every_replica_and_shard(self):
-        self.assertEqual([(True, devices.DEVICE == "cuda")] * 4, self.run_ranks(_train_one_tensor, (2, 0), (2, 1)))
+        self.assertEqual(
+            [(True, devices.DEVICE == "cuda")] * 4,
+            self.run_ranks(_train_one_tensor, (2, 0), (2, 1)),
+        )
 
 
 @needs("transformers", "accelerate", "lightning")
@@ -218,18 +297,24 @@ class Frameworks(IslandCase):
         # accelerate has no FSDP for CPUs.
         common = dict(framework="trainer", is_sharded=devices.DEVICE == "cuda")
         self.train(Island(2), Island(2), save_at=10, **common)
-        reports = self.train(Island(2), Island(1 if common["is_sharded"] else 0), resumes=True, **common)
+        reports = self.train(
+            Island(2), Island(1 if common["is_sharded"] else 0), resumes=True, **common
+        )
 
         self.assert_resumed(reports)
         self.assert_one_model(reports, 3, "model.safetensors")
 
     def test_lightning_with_ddp_beside_an_ordinary_worker(self):
-        self.assert_one_model(self.train(Island(2), Island(0), framework="lightning"), 3, "last.ckpt")
+        self.assert_one_model(
+            self.train(Island(2), Island(0), framework="lightning"), 3, "last.ckpt"
+        )
         self.assertEqual([], list(self.folder.glob("prepared-*-1")))
 
     def test_lightning_resumes_from_a_sharded_checkpoint(self):
         self.train(Island(2), Island(2), framework="lightning", is_sharded=True, save_at=10)
-        reports = self.train(Island(2), Island(1), framework="lightning", is_sharded=True, resumes=True)
+        reports = self.train(
+            Island(2), Island(1), framework="lightning", is_sharded=True, resumes=True
+        )
 
         self.assert_resumed(reports)
         self.assert_one_model(reports, 3, "last.ckpt")
@@ -248,7 +333,14 @@ def _make_mistakes(_):
 
     note(lambda: dpwa.Training(net, optimizer, 10))
     dist.init_process_group("gloo")
-    note(lambda: dpwa.join(net, optimizer, DataLoader(data, sampler=type("OwnSampler", (DistributedSampler,), {})(data)), 1))
+    note(
+        lambda: dpwa.join(
+            net,
+            optimizer,
+            DataLoader(data, sampler=type("OwnSampler", (DistributedSampler,), {})(data)),
+            1,
+        )
+    )
     note(lambda: dpwa.Training(net, optimizer, 10, name="w9"))
     training = dpwa.Training(net, optimizer, 10)
     for _ in range(6):
@@ -271,7 +363,9 @@ def _train_until_terminated(is_preempted):
         if is_preempted and training.steps_taken == 2 and dist.get_rank() == 1:
             signal.raise_signal(signal.SIGTERM)
         if is_preempted and training.steps_taken == 2 and dist.get_rank() == 0:
-            while not training.worker.status()["peers"][0]["isAlive"]:  # a worker that has heard of no peer ends the run instead
+            while not training.worker.status()["peers"][0][
+                "isAlive"
+            ]:  # a worker that has heard of no peer ends the run instead
                 time.sleep(0.005)
         if not is_preempted and training.steps_taken == 2:
             islands.wait_for("left")
@@ -287,12 +381,16 @@ def _read_a_random_stream_and_stop_in_validation(_):
 
     class Crops(torch.utils.data.IterableDataset):
         def __iter__(self):
-            return iter(lambda: int(torch.randint(10 ** 9, ())), None)
+            return iter(lambda: int(torch.randint(10**9, ())), None)
 
     dist.init_process_group("gloo")
     torch.manual_seed(1337 + dist.get_rank())
-    net = fully_shard(nn.Linear(1, 2), mesh=dist.device_mesh.init_device_mesh("cpu", (dist.get_world_size(),)))
-    loader = dpwa.join(net, torch.optim.SGD(net.parameters(), 0.001), DataLoader(Crops(), 4), steps=100)
+    net = fully_shard(
+        nn.Linear(1, 2), mesh=dist.device_mesh.init_device_mesh("cpu", (dist.get_world_size(),))
+    )
+    loader = dpwa.join(
+        net, torch.optim.SGD(net.parameters(), 0.001), DataLoader(Crops(), 4), steps=100
+    )
     first = next(iter(loader)).tolist()
     with torch.inference_mode():
         loader.stop()
@@ -313,21 +411,39 @@ class Ranks(IslandCase):
         self.assertEqual([("left", 3), ("left", 3), "completed"], [first, second, survivor[0]])
 
     @needs_fsdp2
-    def test_ranks_with_their_own_seeds_read_other_samples_of_a_stream_and_can_stop_in_inference_mode(self):
+    def test_ranks_with_their_own_seeds_read_other_samples_of_a_stream_and_can_stop_in_inference_mode(
+        self,
+    ):
         batches = self.run_ranks(_read_a_random_stream_and_stop_in_validation, (2, None), (2, None))
 
         self.assertEqual(16, len({sample for batch in batches for sample in batch}))
 
     def test_under_slurm_a_node_is_a_worker(self):
-        job = dict(SLURM_JOB_ID="7", SLURM_STEP_ID="0", SLURM_STEP_NODELIST="node[1-2]", SLURM_STEP_TASKS_PER_NODE="1(x2)",
-                   SLURM_NTASKS="2", SLURM_STEP_NUM_TASKS="2", SLURM_LOCALID="0")
-        ranks = self.run_ranks(_find_rank, *((3, dict(job, SLURM_PROCID=node, SLURM_NODEID=node)) for node in "01"))
+        job = dict(
+            SLURM_JOB_ID="7",
+            SLURM_STEP_ID="0",
+            SLURM_STEP_NODELIST="node[1-2]",
+            SLURM_STEP_TASKS_PER_NODE="1(x2)",
+            SLURM_NTASKS="2",
+            SLURM_STEP_NUM_TASKS="2",
+            SLURM_LOCALID="0",
+        )
+        ranks = self.run_ranks(
+            _find_rank, *((3, dict(job, SLURM_PROCID=node, SLURM_NODEID=node)) for node in "01")
+        )
 
-        self.assertEqual([((0, 2), True, "3"), *[((0, 2), False, "3")] * 2, *[((1, 2), False, "3")] * 3], ranks)
+        self.assertEqual(
+            [((0, 2), True, "3"), *[((0, 2), False, "3")] * 2, *[((1, 2), False, "3")] * 3], ranks
+        )
 
     def test_errors_are_raised_in_every_rank(self):
-        expected = ["2 ranks were launched as one worker .* but they have no process group", "OwnSampler shards the data", "w9",
-                    "rank 0 is trying to stop the run, but rank 1 is trying to take a step", "has left the ranks .* out of sync"]
+        expected = [
+            "2 ranks were launched as one worker .* but they have no process group",
+            "OwnSampler shards the data",
+            "w9",
+            "rank 0 is trying to stop the run, but rank 1 is trying to take a step",
+            "has left the ranks .* out of sync",
+        ]
         for errors in self.run_ranks(_make_mistakes, (2, None)):
             self.assertRegex("\n".join(errors), re.compile(".*\n.*".join(expected), re.DOTALL))
         self.assertEqual(1, self.output().count("ranks of this island have different parameters"))

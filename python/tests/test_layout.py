@@ -1,4 +1,5 @@
 """The structure of the package: its imports, and its declarations of the C interface."""
+
 import ast
 import graphlib
 import re
@@ -22,8 +23,15 @@ MODULES = {name_of(path): path for path in SOURCES.rglob("*.py")}
 def imports_of(node, package):
     """Yields the modules that a syntax tree imports when it runs, including inside functions."""
     if isinstance(node, ast.ImportFrom):
-        base = ".".join(filter(None, [package.rsplit(".", node.level - 1)[0] if node.level else "", node.module]))
-        yield from (f"{base}.{alias.name}" if f"{base}.{alias.name}" in MODULES else base for alias in node.names)
+        base = ".".join(
+            filter(
+                None, [package.rsplit(".", node.level - 1)[0] if node.level else "", node.module]
+            )
+        )
+        yield from (
+            f"{base}.{alias.name}" if f"{base}.{alias.name}" in MODULES else base
+            for alias in node.names
+        )
     elif isinstance(node, ast.Import):
         yield from (alias.name for alias in node.names)
     elif not (isinstance(node, ast.If) and ast.unparse(node.test) == "TYPE_CHECKING"):
@@ -32,15 +40,26 @@ def imports_of(node, package):
 
 
 def graph():
-    return {name: set(imports_of(ast.parse(path.read_text(encoding="utf-8")), name_of(path.with_name("__init__.py")))) & MODULES.keys()
-            for name, path in MODULES.items()}
+    return {
+        name: set(
+            imports_of(
+                ast.parse(path.read_text(encoding="utf-8")), name_of(path.with_name("__init__.py"))
+            )
+        )
+        & MODULES.keys()
+        for name, path in MODULES.items()
+    }
 
 
 class Imports(unittest.TestCase):
     def test_the_graph_has_every_kind_of_import(self):
         imports = graph()
-        self.assertLessEqual({"dpwa.launch", "dpwa.data", "dpwa._native.abi"}, imports["dpwa.training"])
-        self.assertIn("dpwa.integrations.transformers", imports["dpwa.integrations.auto"])  # inside a function
+        self.assertLessEqual(
+            {"dpwa.launch", "dpwa.data", "dpwa._native.abi"}, imports["dpwa.training"]
+        )
+        self.assertIn(
+            "dpwa.integrations.transformers", imports["dpwa.integrations.auto"]
+        )  # inside a function
 
     def test_no_modules_import_each_other(self):
         graphlib.TopologicalSorter(graph()).prepare()
@@ -49,27 +68,61 @@ class Imports(unittest.TestCase):
         parts = {}
         for name, imports in graph().items():
             part = name.split(".")[:2][-1]
-            parts.setdefault(part, set()).update({one.split(".")[:2][-1] for one in imports} - {part})
+            parts.setdefault(part, set()).update(
+                {one.split(".")[:2][-1] for one in imports} - {part}
+            )
         graphlib.TopologicalSorter(parts).prepare()
 
 
 class Callers(unittest.TestCase):
     def test_no_module_inspects_the_stack(self):
         """An answer that depends on who asks is wrong for the next caller."""
-        pattern = re.compile(r"\b(_getframe|currentframe|f_back|getouterframes|inspect\.stack|(extract|format|walk)_stack)\b")
-        self.assertEqual([], [name for name, path in MODULES.items() if pattern.search(path.read_text(encoding="utf-8"))])
+        pattern = re.compile(
+            r"\b(_getframe|currentframe|f_back|getouterframes|inspect\.stack|(extract|format|walk)_stack)\b"
+        )
+        self.assertEqual(
+            [],
+            [
+                name
+                for name, path in MODULES.items()
+                if pattern.search(path.read_text(encoding="utf-8"))
+            ],
+        )
 
 
 class Declarations(unittest.TestCase):
     def test_the_module_is_generated_from_the_current_header(self):
         generator = runpy.run_path(str(PROJECT / "generate_abi.py"))
-        self.assertEqual(generator["generate"](), generator["MODULE"].read_text(encoding="utf-8"), "run python/generate_abi.py")
+        self.assertEqual(
+            generator["generate"](),
+            generator["MODULE"].read_text(encoding="utf-8"),
+            "run python/generate_abi.py",
+        )
 
     def test_the_engine_exports_the_functions_of_the_header_with_the_same_parameters(self):
-        sizes = {"int": "c_int", "Recipients": "c_int", "long": "c_long", "float": "c_float", "double": "c_double"}
-        source = "".join(path.read_text(encoding="utf-8") for path in (PROJECT.parent / "src" / "Dpwa.Native").glob("Exports*.cs"))
-        exported = {name: ["pointer" if "*" in one else sizes[one.split()[0]] for one in parameters.split(",") if one]
-                    for name, parameters in re.findall(r'EntryPoint = "(\w+)"\)\][^(]*\(([^)]*)\)', source)}
-        declared = {name: [one.__name__ if one.__name__ in sizes.values() else "pointer" for one in parameters]
-                    for name, (_, parameters) in abi.FUNCTIONS.items()}
+        sizes = {
+            "int": "c_int",
+            "Recipients": "c_int",
+            "long": "c_long",
+            "float": "c_float",
+            "double": "c_double",
+        }
+        source = "".join(
+            path.read_text(encoding="utf-8")
+            for path in (PROJECT.parent / "src" / "Dpwa.Native").glob("Exports*.cs")
+        )
+        exported = {
+            name: [
+                "pointer" if "*" in one else sizes[one.split()[0]]
+                for one in parameters.split(",")
+                if one
+            ]
+            for name, parameters in re.findall(r'EntryPoint = "(\w+)"\)\][^(]*\(([^)]*)\)', source)
+        }
+        declared = {
+            name: [
+                one.__name__ if one.__name__ in sizes.values() else "pointer" for one in parameters
+            ]
+            for name, (_, parameters) in abi.FUNCTIONS.items()
+        }
         self.assertEqual(declared, exported)

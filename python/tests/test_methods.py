@@ -1,4 +1,5 @@
 """Methods that are written in Python: their blocks and their errors in virtual time, and on real workers."""
+
 import gc
 import traceback
 import unittest
@@ -51,12 +52,23 @@ def my_mistake(*_):
 
 
 class Simulated(unittest.TestCase):
-    def test_a_method_averages_through_a_kill_and_a_late_join_with_the_same_result_for_the_same_seed(self):
+    def test_a_method_averages_through_a_kill_and_a_late_join_with_the_same_result_for_the_same_seed(
+        self,
+    ):
         def run():
-            return dpwa.simulate(quadratic, [Halfway(), Scripted()], duration=20, outages=[(0, 0, 5), (1, 8, 12)], evaluate=square)
+            return dpwa.simulate(
+                quadratic,
+                [Halfway(), Scripted()],
+                duration=20,
+                outages=[(0, 0, 5), (1, 8, 12)],
+                evaluate=square,
+            )
 
         curves = run()
-        self.assertLess(curves["Halfway"].consensus_distance[-1], 0.7 * curves["Scripted"].consensus_distance[-1])
+        self.assertLess(
+            curves["Halfway"].consensus_distance[-1],
+            0.7 * curves["Scripted"].consensus_distance[-1],
+        )
         self.assertEqual(curves, run())
 
     def test_each_process_has_its_own_copy_which_is_reset_first(self):
@@ -74,15 +86,26 @@ class Simulated(unittest.TestCase):
         method = Counting()
         simulate(method, duration=10, outages=[(1, 3, 4)])
 
-        self.assertEqual((3, {3}, 4), (len({id(one[0]) for one in calls}), {one[1] for one in calls}, calls[-1][2]))
+        self.assertEqual(
+            (3, {3}, 4),
+            (len({id(one[0]) for one in calls}), {one[1] for one in calls}, calls[-1][2]),
+        )
         self.assertFalse(hasattr(method, "blocks"))
 
     def test_a_visit_gets_each_block_and_may_keep_its_weights(self):
         seen = {}
-        simulate(Scripted(lambda block, weights: seen.update({block.index: (block.tensor, block.length, block.workers, weights)})))
+        simulate(
+            Scripted(
+                lambda block, weights: seen.update(
+                    {block.index: (block.tensor, block.length, block.workers, weights)}
+                )
+            )
+        )
 
-        self.assertEqual([("first", 2500, 2, {0}), ("first", 2500, 2, {0}), ("second", 3, 2, {1})],
-                         [(*seen[index][:3], set(seen[index][3])) for index in range(3)])
+        self.assertEqual(
+            [("first", 2500, 2, {0}), ("first", 2500, 2, {0}), ("second", 3, 2, {1})],
+            [(*seen[index][:3], set(seen[index][3])) for index in range(3)],
+        )
 
     def test_a_method_can_update_selected_weights_and_anchor_values(self):
         anchors = []
@@ -108,18 +131,30 @@ class Simulated(unittest.TestCase):
 
         simulate(Scripted(lambda block, _: block.send_to_all(b"?"), receive), workers=3)
 
-        self.assertEqual({(f"w{one}", f"w{other}") for one in (1, 2, 3) for other in (1, 2, 3) if one != other}, answers)
+        self.assertEqual(
+            {(f"w{one}", f"w{other}") for one in (1, 2, 3) for other in (1, 2, 3) if one != other},
+            answers,
+        )
 
     def test_a_method_can_send_in_a_ring(self):
         edges = set()
-        simulate(Scripted(lambda block, _: block.send_to(block.names[(block.rank + 1) % len(block.names)], b""),
-                          lambda peer, block, _: edges.add((peer, block.rank))), workers=3)
+        simulate(
+            Scripted(
+                lambda block, _: block.send_to(
+                    block.names[(block.rank + 1) % len(block.names)], b""
+                ),
+                lambda peer, block, _: edges.add((peer, block.rank)),
+            ),
+            workers=3,
+        )
 
         self.assertEqual({("w1", 1), ("w2", 2), ("w3", 0)}, edges)
 
     def test_a_malformed_message_is_logged(self):
         with Warnings() as warnings:
-            simulate(Scripted(lambda block, _: block.send_to_all(b""), lambda *_: numpy.bool_(False)))
+            simulate(
+                Scripted(lambda block, _: block.send_to_all(b""), lambda *_: numpy.bool_(False))
+            )
 
         self.assertRegex("".join(warnings), "Simulating Scripted, at .* sent a malformed message")
 
@@ -128,12 +163,16 @@ class Simulated(unittest.TestCase):
         for error, text, visit in [
             (ValueError, "Expected \\d+ values, but got 2", lambda block, _: block.add([1, 2])),
             (ValueError, "NaN", lambda block, weights: block.set_anchor(weights + numpy.nan)),
-            (ValueError, "indices must be", lambda block, _: block.update([2 ** 32], 1, [0])),
+            (ValueError, "indices must be", lambda block, _: block.update([2**32], 1, [0])),
             (ValueError, "integer indices", lambda block, _: block.update([0.5], 1, [0])),
             (ValueError, "limit is 65536", lambda block, _: block.send_to_all(bytes(65537))),
             (TypeError, "must be bytes", lambda block, _: block.send_to_all("text")),
             (ValueError, "read-only", lambda _, weights: weights.fill(0)),
-            (RuntimeError, "only during the call", lambda block, _: kept.append(block) or kept[0].anchor),
+            (
+                RuntimeError,
+                "only during the call",
+                lambda block, _: kept.append(block) or kept[0].anchor,
+            ),
         ]:
             with self.subTest(text), self.assertRaisesRegex(error, text):
                 simulate(Scripted(visit))
@@ -145,8 +184,14 @@ class Simulated(unittest.TestCase):
 
 class Real(unittest.TestCase):
     def join(self, *methods):
-        config, self.weights = cluster(2, "timeout_ms: 60000\n"), numpy.zeros((2, 5000), numpy.float32)
-        self.workers = [DpwaNumpyAdapter(self.weights[i], f"w{i + 1}", config, method=method) for i, method in enumerate(methods)]
+        config, self.weights = (
+            cluster(2, "timeout_ms: 60000\n"),
+            numpy.zeros((2, 5000), numpy.float32),
+        )
+        self.workers = [
+            DpwaNumpyAdapter(self.weights[i], f"w{i + 1}", config, method=method)
+            for i, method in enumerate(methods)
+        ]
         for worker in self.workers:
             self.addCleanup(worker.close)
             worker.update_send()
@@ -164,7 +209,9 @@ class Real(unittest.TestCase):
         self.join(Halfway(), Halfway())
         self.train_until(lambda: self.weights[1].min() > 0.01)
 
-        self.assertEqual(["Halfway"] * 2, [worker.status()["decisions"]["method"] for worker in self.workers])
+        self.assertEqual(
+            ["Halfway"] * 2, [worker.status()["decisions"]["method"] for worker in self.workers]
+        )
         together(*(worker.final_merge for worker in self.workers))
         self.assertEqual(*self.weights.tolist())
 
@@ -177,7 +224,10 @@ class Real(unittest.TestCase):
             DpwaNumpyAdapter(numpy.zeros(1), "w1", cluster(1, ""), method="gossip")
 
     def test_an_exception_reaches_the_loop_with_its_traceback(self):
-        for method in Scripted(my_mistake), Scripted(lambda block, _: block.send_to_all(b""), my_mistake):
+        for method in (
+            Scripted(my_mistake),
+            Scripted(lambda block, _: block.send_to_all(b""), my_mistake),
+        ):
             self.join(Scripted(lambda block, _: block.send_to_all(b"")), method)
             try:
                 self.train_until(lambda: False)
@@ -192,7 +242,10 @@ class Real(unittest.TestCase):
         for other, name in (Scripted(), "Scripted"), (None, "ad-psgd"):
             with Warnings() as warnings:
                 self.join(Halfway(), other)
-                texts = [f"uses the method {name}, but this worker uses Halfway", f"uses the method Halfway, but this worker uses {name}"]
+                texts = [
+                    f"uses the method {name}, but this worker uses Halfway",
+                    f"uses the method Halfway, but this worker uses {name}",
+                ]
                 self.train_until(lambda: all(text in "".join(warnings) for text in texts))
             self.assertEqual({0}, set(self.weights[1]))
 
@@ -203,9 +256,13 @@ class Real(unittest.TestCase):
             workers.clear()
             gc.collect()
 
-        workers.append(DpwaNumpyAdapter(numpy.zeros(3), "w1", config, method=Scripted(receive=drop)))
+        workers.append(
+            DpwaNumpyAdapter(numpy.zeros(3), "w1", config, method=Scripted(receive=drop))
+        )
         workers[0].update_send()
-        with DpwaNumpyAdapter(numpy.zeros(3), "w2", config, method=Scripted(lambda block, _: block.send_to_all(b""))) as sender:
+        with DpwaNumpyAdapter(
+            numpy.zeros(3), "w2", config, method=Scripted(lambda block, _: block.send_to_all(b""))
+        ) as sender:
             self.workers, self.weights = [sender], numpy.zeros(1)
             sender.update_send()
             self.train_until(lambda: not workers and sender.step().outcome == "no_peer")

@@ -3,6 +3,7 @@
 With ``ddp_ranks``, the oracle is DDP.
 The programs count their samples themselves, and the summary is held against that count.
 """
+
 import functools
 import itertools
 import json
@@ -32,16 +33,23 @@ class OracleCases:
         self.compare(self.run_with_slow_rank_0, self.run_with_2_of_8, self.run_with_restart)
 
     def test_streamed_data_match_one_process(self):
-        self.compare(self.run_with_slow_rank_0, self.run_with_2_of_8, self.run_with_restart, is_streamed=True)
+        self.compare(
+            self.run_with_slow_rank_0, self.run_with_2_of_8, self.run_with_restart, is_streamed=True
+        )
 
     def test_with_ddp_ranks_the_steps_match_ddp(self):
         self.compare(self.run_with_2_of_8, ranks=2)
 
     def compare(self, *situations, is_streamed=False, ranks=1):
-        program = functools.partial(globals()[f"with_{self.framework}"], is_streamed=is_streamed, ranks=ranks)
+        program = functools.partial(
+            globals()[f"with_{self.framework}"], is_streamed=is_streamed, ranks=ranks
+        )
         self.team(ranks, is_oracle=True).run(program, *[Settings()] * ranks)
         oracle, self.ranks = Observed(self, ranks), ranks
-        self.assertEqual((dict.fromkeys(range(SAMPLES), EPOCHS), STEPS // LOG_EVERY), (oracle.samples, len(oracle.events(0, "log"))))
+        self.assertEqual(
+            (dict.fromkeys(range(SAMPLES), EPOCHS), STEPS // LOG_EVERY),
+            (oracle.samples, len(oracle.events(0, "log"))),
+        )
 
         for run in situations:
             with self.subTest(run.__name__):
@@ -73,7 +81,10 @@ class OracleCases:
     def assert_same_samples(self, oracle, ours, summaries, has_restart):
         self.assertEqual({}, oracle.samples - ours.samples)
         for summary in summaries:
-            self.assertEqual(("completed", oracle.samples.total(), 0), (summary.outcome, summary.samples_read, summary.samples_unread))
+            self.assertEqual(
+                ("completed", oracle.samples.total(), 0),
+                (summary.outcome, summary.samples_read, summary.samples_unread),
+            )
             # A killed worker has not reported its last batches.
             unreported = ours.samples.total() - summary.samples_read - summary.samples_read_twice
             self.assertIn(unreported, range(20 * BATCH * has_restart + 1))
@@ -81,7 +92,12 @@ class OracleCases:
     def assert_same_schedule(self, oracle, ours):
         expected = {position: rate for position, rate, _ in oracle.events(0, "step")}
         for position, rate, _ in ours.events(0, "step") + ours.events(1, "step"):
-            self.assertAlmostEqual(expected.get(position, 0), rate, delta=1.01 * RATE * self.ranks / STEPS, msg=f"at {position}")
+            self.assertAlmostEqual(
+                expected.get(position, 0),
+                rate,
+                delta=1.01 * RATE * self.ranks / STEPS,
+                msg=f"at {position}",
+            )
 
     def assert_same_events(self, oracle, ours, has_restart):
         epochs = oracle.events(0, "epoch")
@@ -112,8 +128,14 @@ class Observed:
         folder, out = test.folder, test.folder / "out"
         self.samples = test.samples()
         # If workers are absent at the end, a hidden file keeps them from overwriting the final model later.
-        self.files = sorted((path.name for path in out.iterdir() if path.suffix != ".dpwa"), key=lambda name: (len(name), name))
-        self._events = [list(map(json.loads, file.read_text().splitlines())) for file in sorted(folder.glob("events*"))]
+        self.files = sorted(
+            (path.name for path in out.iterdir() if path.suffix != ".dpwa"),
+            key=lambda name: (len(name), name),
+        )
+        self._events = [
+            list(map(json.loads, file.read_text().splitlines()))
+            for file in sorted(folder.glob("events*"))
+        ]
         shutil.rmtree(out)
         for file in *folder.glob("samples*"), *folder.glob("events*"):
             file.unlink()
@@ -134,7 +156,15 @@ def note(me, kind, value):
 
 def note_step(me, optimizer, step, epoch=None):
     """Notes the rate of the next step, and its position in the unit of the schedule."""
-    note(me, "step", [int(step + 1e-6) if epoch is None else int(epoch), optimizer.param_groups[0]["lr"], float(step)])
+    note(
+        me,
+        "step",
+        [
+            int(step + 1e-6) if epoch is None else int(epoch),
+            optimizer.param_groups[0]["lr"],
+            float(step),
+        ],
+    )
 
 
 def option(ranks):
@@ -143,7 +173,11 @@ def option(ranks):
 
 class Predictor(Net):
     def forward(self, number):
-        return super().forward(number) if self.training else self.layer((number[:, None] * torch.arange(1.0, 5)).sin())[:, 0]
+        return (
+            super().forward(number)
+            if self.training
+            else self.layer((number[:, None] * torch.arange(1.0, 5)).sin())[:, 0]
+        )
 
 
 class Stream(IterableDataset):
@@ -180,10 +214,21 @@ def with_trainer(me, settings, is_streamed, ranks):
 
     if not me.is_oracle:
         dpwa.init()
-    args = TrainingArguments("out", use_cpu=True, disable_tqdm=True, optim="sgd", learning_rate=RATE, per_device_train_batch_size=BATCH,
-                             num_train_epochs=EPOCHS, max_steps=STEPS if is_streamed else -1, logging_steps=LOG_EVERY // ranks,
-                             save_steps=2 * LOG_EVERY // ranks)
-    trainer = Trainer(Predictor(me, settings), args, train_dataset=data_of(is_streamed), callbacks=[Watch()])
+    args = TrainingArguments(
+        "out",
+        use_cpu=True,
+        disable_tqdm=True,
+        optim="sgd",
+        learning_rate=RATE,
+        per_device_train_batch_size=BATCH,
+        num_train_epochs=EPOCHS,
+        max_steps=STEPS if is_streamed else -1,
+        logging_steps=LOG_EVERY // ranks,
+        save_steps=2 * LOG_EVERY // ranks,
+    )
+    trainer = Trainer(
+        Predictor(me, settings), args, train_dataset=data_of(is_streamed), callbacks=[Watch()]
+    )
     trainer = trainer if me.is_oracle else prepare_trainer(trainer, **option(ranks))
     trainer.train()
     trainer.save_model()
@@ -210,7 +255,11 @@ def with_lightning(me, settings, is_streamed, ranks):
             self.net = Predictor(me, settings)
 
         def train_dataloader(self):
-            data = shards_of(trainer.global_rank, trainer.world_size) if is_streamed else data_of(is_streamed)
+            data = (
+                shards_of(trainer.global_rank, trainer.world_size)
+                if is_streamed
+                else data_of(is_streamed)
+            )
             return DataLoader(data, BATCH, shuffle=not is_streamed)
 
         def training_step(self, batch):
@@ -227,15 +276,37 @@ def with_lightning(me, settings, is_streamed, ranks):
 
         def configure_optimizers(self):
             optimizer = torch.optim.SGD(self.parameters(), RATE)
-            scheduler = StepLR(optimizer, 1, 0.5) if is_streamed else LinearLR(optimizer, 1, 0, trainer.estimated_stepping_batches)
-            return {"optimizer": optimizer, "lr_scheduler": {"scheduler": scheduler, "interval": "epoch" if is_streamed else "step"}}
+            scheduler = (
+                StepLR(optimizer, 1, 0.5)
+                if is_streamed
+                else LinearLR(optimizer, 1, 0, trainer.estimated_stepping_batches)
+            )
+            return {
+                "optimizer": optimizer,
+                "lr_scheduler": {
+                    "scheduler": scheduler,
+                    "interval": "epoch" if is_streamed else "step",
+                },
+            }
 
     world = dict(devices=ranks) if me.is_oracle else dict(strategy=DpwaStrategy(**option(ranks)))
-    trainer = L.Trainer(accelerator="cpu", max_epochs=EPOCHS, logger=Logger(), log_every_n_steps=LOG_EVERY // ranks, enable_progress_bar=False,
-                        enable_model_summary=False, callbacks=ModelCheckpoint("out", "{epoch}", save_top_k=-1), **world)
+    trainer = L.Trainer(
+        accelerator="cpu",
+        max_epochs=EPOCHS,
+        logger=Logger(),
+        log_every_n_steps=LOG_EVERY // ranks,
+        enable_progress_bar=False,
+        enable_model_summary=False,
+        callbacks=ModelCheckpoint("out", "{epoch}", save_top_k=-1),
+        **world,
+    )
     trainer.fit(module := Module())
     trainer.save_checkpoint("out/final")
-    note(me, "predictions", torch.cat(trainer.predict(module, DataLoader(data_of(False), 64))).tolist())
+    note(
+        me,
+        "predictions",
+        torch.cat(trainer.predict(module, DataLoader(data_of(False), 64))).tolist(),
+    )
     return None if me.is_oracle else trainer.strategy.training.summary
 
 
@@ -247,10 +318,18 @@ def with_accelerate(me, settings, is_streamed, ranks):
     accelerator, net = Accelerator(cpu=True), Predictor(me, settings)
     optimizer = torch.optim.SGD(net.parameters(), RATE)
     loader = DataLoader(data_of(is_streamed), BATCH, not is_streamed)
-    net, optimizer, loader, scheduler = accelerator.prepare(net, optimizer, loader, LinearLR(optimizer, 1, 0, STEPS))
+    net, optimizer, loader, scheduler = accelerator.prepare(
+        net, optimizer, loader, LinearLR(optimizer, 1, 0, STEPS)
+    )
     summary = train(me, net, optimizer, loader, scheduler, None, ranks)
     batches = accelerator.prepare(DataLoader(data_of(False), 64))
-    note(me, "predictions", torch.cat([accelerator.gather_for_metrics(net.eval()(**batch).detach()) for batch in batches]).tolist())
+    note(
+        me,
+        "predictions",
+        torch.cat(
+            [accelerator.gather_for_metrics(net.eval()(**batch).detach()) for batch in batches]
+        ).tolist(),
+    )
     return summary
 
 
@@ -258,10 +337,17 @@ def with_loop(me, settings, is_streamed, ranks):
     if is_ddp := me.is_oracle and ranks > 1:
         torch.distributed.init_process_group("gloo")
     net = Predictor(me, settings)
-    optimizer, data = torch.optim.SGD(net.parameters(), RATE), shards_of(me.rank, 1 if me.is_oracle else WORKERS) if is_streamed else data_of(False)
+    optimizer, data = (
+        torch.optim.SGD(net.parameters(), RATE),
+        shards_of(me.rank, 1 if me.is_oracle else WORKERS) if is_streamed else data_of(False),
+    )
     sampler = DistributedSampler(data) if is_ddp else None
     loader = DataLoader(data, BATCH, not (is_streamed or sampler), sampler)
-    scheduler = StepLR(optimizer, 1, 0.5) if is_streamed else LinearLR(optimizer, 1, 0, EPOCHS * len(loader))
+    scheduler = (
+        StepLR(optimizer, 1, 0.5)
+        if is_streamed
+        else LinearLR(optimizer, 1, 0, EPOCHS * len(loader))
+    )
     net = torch.nn.parallel.DistributedDataParallel(net) if is_ddp else net
     summary = train(me, net, optimizer, loader, scheduler, "epoch" if is_streamed else None, ranks)
     note(me, "predictions", net.eval()(torch.arange(SAMPLES)).tolist())
@@ -271,13 +357,26 @@ def with_loop(me, settings, is_streamed, ranks):
 def train(me, net, optimizer, loader, scheduler, interval, ranks):
     training, steps, every = None, 0, LOG_EVERY // ranks
     if not me.is_oracle:
-        loader = dpwa.join(net, optimizer, loader, EPOCHS, scheduler=scheduler, scheduler_interval=interval, ddp_ranks=ranks)
+        loader = dpwa.join(
+            net,
+            optimizer,
+            loader,
+            EPOCHS,
+            scheduler=scheduler,
+            scheduler_interval=interval,
+            ddp_ranks=ranks,
+        )
         training = loader.training
     os.makedirs("out", exist_ok=True)
     for epoch in range(training.epoch if training else 0, EPOCHS):
         for batch in loader:
             if not (training and training.done):
-                note_step(me, optimizer, training.clock if training else steps, (training.epoch if training else epoch) if interval else None)
+                note_step(
+                    me,
+                    optimizer,
+                    training.clock if training else steps,
+                    (training.epoch if training else epoch) if interval else None,
+                )
             optimizer.zero_grad()
             net(batch["number"])["loss"].backward()
             optimizer.step()

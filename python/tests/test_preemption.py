@@ -1,4 +1,5 @@
 """A preempted loop passes its unsent updates on when it closes. OutageTests.cs tests the engine's part."""
+
 import signal
 import time
 

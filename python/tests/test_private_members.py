@@ -1,4 +1,5 @@
 """The tables of the frameworks' private members are complete, and each member that is missing is named before the first step."""
+
 import ast
 import contextlib
 import importlib
@@ -19,28 +20,57 @@ from dpwa._frameworks import checks, private_members, versions
 
 # Names with an underscore that need no check, and why.
 HARMLESS = {
-    "_exit": "the standard library", "_make": "the standard library", "_replace": "the standard library",
+    "_exit": "the standard library",
+    "_make": "the standard library",
+    "_replace": "the standard library",
     "_asdict": "the standard library",
     "_mod": "a part of a name",
     "_cuda_getDeviceCount": "exists only with CUDA, and is called by dpwa.init(), before any step",
-    "_is_flat_param": "marks FSDP1, which is not supported", "_fsdp_flattened": "marks FSDP1, which is not supported",
+    "_is_flat_param": "marks FSDP1, which is not supported",
+    "_fsdp_flattened": "marks FSDP1, which is not supported",
     "_base_optimizer": "one of several names under which other people's wrappers keep an optimizer",
 }
 
 # The variables in which the integrations hold the objects of a framework.
-FOREIGN = {"torch", "trainer", "_trainer", "fit_loop", "epoch_loop", "loop", "_loop", "callback", "logger", "module", "net", "scheduler",
-           "optimizer", "tensor", "args", "state", "control", "accelerator"}
+FOREIGN = {
+    "torch",
+    "trainer",
+    "_trainer",
+    "fit_loop",
+    "epoch_loop",
+    "loop",
+    "_loop",
+    "callback",
+    "logger",
+    "module",
+    "net",
+    "scheduler",
+    "optimizer",
+    "tensor",
+    "args",
+    "state",
+    "control",
+    "accelerator",
+}
 
 PRIVATE = re.compile(r"_(?!dpwa_)[A-Za-z]\w*")
 
 
 def names_in_tables():
-    return {name for table in private_members.TABLES.values() for row in table for member in row.members for name in re.findall(r"\w+", member)}
+    return {
+        name
+        for table in private_members.TABLES.values()
+        for row in table
+        for member in row.members
+        for name in re.findall(r"\w+", member)
+    }
 
 
 def nodes_of_sources():
     sources = [path for name, path in MODULES.items() if name != private_members.__name__]
-    return [node for path in sources for node in ast.walk(ast.parse(path.read_text(encoding="utf-8")))]
+    return [
+        node for path in sources for node in ast.walk(ast.parse(path.read_text(encoding="utf-8")))
+    ]
 
 
 def last_name(node):
@@ -53,7 +83,11 @@ def own_names(nodes):
             yield node.name
         elif isinstance(node, ast.Name) and isinstance(node.ctx, ast.Store):
             yield node.id
-        elif isinstance(node, ast.Attribute) and isinstance(node.ctx, ast.Store) and last_name(node.value) == "self":
+        elif (
+            isinstance(node, ast.Attribute)
+            and isinstance(node.ctx, ast.Store)
+            and last_name(node.value) == "self"
+        ):
             yield node.attr
         elif isinstance(node, ast.arg):
             yield node.arg
@@ -63,9 +97,13 @@ def foreign_names(nodes):
     """Yields the names that Dpwa does not define itself, or that it imports, or reads from the object of a framework."""
     own = set(own_names(nodes))
     for node in nodes:
-        if isinstance(node, ast.Attribute) and (node.attr not in own or last_name(node.value) in FOREIGN):
+        if isinstance(node, ast.Attribute) and (
+            node.attr not in own or last_name(node.value) in FOREIGN
+        ):
             yield node.attr
-        elif isinstance(node, ast.Constant) and isinstance(node.value, str) and node.value not in own:
+        elif (
+            isinstance(node, ast.Constant) and isinstance(node.value, str) and node.value not in own
+        ):
             yield node.value
         elif isinstance(node, ast.keyword) and node.arg not in own:
             yield node.arg or ""
@@ -74,7 +112,9 @@ def foreign_names(nodes):
 
 
 def unlisted(nodes):
-    return set(filter(PRIVATE.fullmatch, foreign_names(nodes))) - names_in_tables() - HARMLESS.keys()
+    return (
+        set(filter(PRIVATE.fullmatch, foreign_names(nodes))) - names_in_tables() - HARMLESS.keys()
+    )
 
 
 class Tables(unittest.TestCase):
@@ -83,10 +123,16 @@ class Tables(unittest.TestCase):
 
     def test_the_search_finds_each_way_to_use_one(self):
         source = "from torch._a import b; x._b = 1; getattr(x, '_c'); vars(x).update(_d=1); self._e = trainer._e; self._own = y._own"
-        self.assertEqual({"_a", "_b", "_c", "_d", "_e"}, unlisted(list(ast.walk(ast.parse(source)))))
+        self.assertEqual(
+            {"_a", "_b", "_c", "_d", "_e"}, unlisted(list(ast.walk(ast.parse(source))))
+        )
 
     def test_each_listed_member_is_used(self):
-        text = "".join(path.read_text(encoding="utf-8") for name, path in MODULES.items() if name != private_members.__name__)
+        text = "".join(
+            path.read_text(encoding="utf-8")
+            for name, path in MODULES.items()
+            if name != private_members.__name__
+        )
         self.assertEqual(set(), names_in_tables() - set(re.findall(r"\w+", text)))
 
     @needs("transformers", "accelerate", "lightning")
@@ -95,11 +141,20 @@ class Tables(unittest.TestCase):
         from lightning.pytorch.strategies import DDPStrategy, SingleDeviceStrategy
         from transformers.trainer_callback import CallbackHandler
 
-        from dpwa.integrations import lightning, lightning_ranks, trainer_events
+        from dpwa.integrations.lightning import ranks, strategy
+        from dpwa.integrations.transformers import events
 
-        ours = lightning.DpwaStrategy, lightning_ranks.AllRanks, lightning_ranks.OneProcess, trainer_events.RunEvents
+        ours = strategy.DpwaStrategy, ranks.AllRanks, ranks.OneProcess, events.RunEvents
         theirs = {*dir(DDPStrategy()), *dir(SingleDeviceStrategy()), *dir(CallbackHandler)}
-        self.assertEqual([], [name for kind in ours for name in vars(kind) if PRIVATE.fullmatch(name) and name in theirs])
+        self.assertEqual(
+            [],
+            [
+                name
+                for kind in ours
+                for name in vars(kind)
+                if PRIVATE.fullmatch(name) and name in theirs
+            ],
+        )
 
 
 class Versions(unittest.TestCase):
@@ -108,25 +163,30 @@ class Versions(unittest.TestCase):
         project = (here.parent / "pyproject.toml").read_text()
         for package, (oldest, newest) in versions.TESTED.items():
             package = package.removeprefix("pytorch_")
-            self.assertLessEqual(set(re.findall(f'"{package}([<>=][^"]*)"', project)), {f">={oldest}"})
+            self.assertLessEqual(
+                set(re.findall(f'"{package}([<>=][^"]*)"', project)), {f">={oldest}"}
+            )
             self.assertIn(f"\n{package}=={oldest}.", (here / "requirements-oldest.txt").read_text())
             self.assertIn(f"\n{package}=={newest}.", (here / "requirements.txt").read_text())
 
     @needs()
     def test_an_untested_version_gets_one_line_and_trains(self):
         net = nn.Linear(1, 1)
-        with mock.patch.object(versions, "TESTED", {"torch": ("1.0", "1.1")}), mock.patch.object(versions, "_told", set()):
+        with (
+            mock.patch.object(versions, "TESTED", {"torch": ("1.0", "1.1")}),
+            mock.patch.object(versions, "_told", set()),
+        ):
             with self.assertLogs("dpwa", "INFO") as logs:
                 for _ in range(2):
                     dpwa.Training(net, torch.optim.SGD(net.parameters(), 0.1), steps=1).close()
-        line, = (line for line in logs.output if "not been tested" in line)
+        (line,) = (line for line in logs.output if "not been tested" in line)
         self.assertRegex(line, r"^INFO.*torch \S+ \(tested: 1.0 to 1.1\)")
 
 
 @needs("transformers", "accelerate", "datasets", "lightning")
 class Renames(InFolder):
     def check(self, package):
-        (failures, tried), = self.team(1).run(rename_each, package)
+        ((failures, tried),) = self.team(1).run(rename_each, package)
         self.assertEqual({}, failures)
         self.assertGreater(tried, 0)
 
@@ -144,8 +204,11 @@ class Renames(InFolder):
         self.check("lightning")
 
     def test_a_subclass_that_overrides_a_removed_method_does_not_hide_that(self):
-        error, = self.team(1).run(without_method, "_determine_best_metric")
-        self.assertRegex(error, r"transformers \S+, which lacks Trainer._determine_best_metric.*pip install 'transformers==5")
+        (error,) = self.team(1).run(without_method, "_determine_best_metric")
+        self.assertRegex(
+            error,
+            r"transformers \S+, which lacks Trainer._determine_best_metric.*pip install 'transformers==5",
+        )
 
 
 def without_method(me, name):
@@ -158,10 +221,14 @@ def without_method(me, name):
 
 def rename_each(me, package):
     """Runs a program for each member. A framework cannot work without its members, so the name changes on Dpwa's side, in the table."""
-    torch.distributed.init_process_group("gloo", store=torch.distributed.HashStore(), rank=0, world_size=1)
+    torch.distributed.init_process_group(
+        "gloo", store=torch.distributed.HashStore(), rank=0, world_size=1
+    )
     failures, tried = {}, 0
     for row in private_members.TABLES[package]:
-        if versions.release(importlib.import_module(package).__version__) < versions.release(row.since):
+        if versions.release(importlib.import_module(package).__version__) < versions.release(
+            row.since
+        ):
             continue
         program = program_with(package, row.owner)
         if (outcome := outcome_of(program)) != "stepped":
@@ -219,27 +286,50 @@ def program_with(package, owner):
 
     def with_wrapped_optimizer():
         net = Net()
-        with DpwaPyTorchAdapter(net, optimizer=LightningOptimizer(torch.optim.SGD(net.parameters(), 0.1))):
+        with DpwaPyTorchAdapter(
+            net, optimizer=LightningOptimizer(torch.optim.SGD(net.parameters(), 0.1))
+        ):
             net(0)["loss"].backward()
 
     special = {
-        "DTensor": lambda: with_loop(part=distribute_module(nn.Linear(1, 1), init_device_mesh("cpu", (1,))).requires_grad_(False)),
+        "DTensor": lambda: with_loop(
+            part=distribute_module(nn.Linear(1, 1), init_device_mesh("cpu", (1,))).requires_grad_(
+                False
+            )
+        ),
         "OptimizedModule": lambda: with_loop(part=torch.compile(nn.Linear(1, 1), backend="eager")),
         "ActivationWrapper": lambda: with_loop(part=checkpoint_wrapper(nn.Linear(1, 1))),
-        "SequentialLR": lambda: with_loop(schedule=lambda one: SequentialLR(one, [LinearLR(one), LinearLR(one)], [1])),
-        "ChainedScheduler": lambda: with_loop(schedule=lambda one: ChainedScheduler([LinearLR(one)])),
-        "IterableDataset": lambda: with_loop(DataLoader(datasets.Dataset.from_list(DATA).to_iterable_dataset())),
+        "SequentialLR": lambda: with_loop(
+            schedule=lambda one: SequentialLR(one, [LinearLR(one), LinearLR(one)], [1])
+        ),
+        "ChainedScheduler": lambda: with_loop(
+            schedule=lambda one: ChainedScheduler([LinearLR(one)])
+        ),
+        "IterableDataset": lambda: with_loop(
+            DataLoader(datasets.Dataset.from_list(DATA).to_iterable_dataset())
+        ),
         "DataLoaderAdapter": lambda: with_loop(Accelerator(cpu=True).prepare(DataLoader(DATA))),
-        "DistributedSamplerWrapper": lambda: with_loop(DataLoader(DATA, sampler=DistributedSamplerWrapper(range(8)))),
-        "_FabricDataLoader": lambda: with_loop(L.Fabric(accelerator="cpu").setup_dataloaders(DataLoader(DATA))),
+        "DistributedSamplerWrapper": lambda: with_loop(
+            DataLoader(DATA, sampler=DistributedSamplerWrapper(range(8)))
+        ),
+        "_FabricDataLoader": lambda: with_loop(
+            L.Fabric(accelerator="cpu").setup_dataloaders(DataLoader(DATA))
+        ),
         "LightningOptimizer": with_wrapped_optimizer,
-        "WeightAveraging": lambda: with_lightning(callbacks=[L.pytorch.callbacks.WeightAveraging()]),
+        "WeightAveraging": lambda: with_lightning(
+            callbacks=[L.pytorch.callbacks.WeightAveraging()]
+        ),
         "CSVLogger": lambda: with_lightning(logger=L.pytorch.loggers.CSVLogger(".")),
-        "TensorBoardLogger": lambda: with_lightning(logger=L.pytorch.loggers.TensorBoardLogger(".")),
+        "TensorBoardLogger": lambda: with_lightning(
+            logger=L.pytorch.loggers.TensorBoardLogger(".")
+        ),
     }
     if owner.endswith("Callback"):
         return lambda: with_trainer(tracker_without_service(owner))
-    return special.get(owner) or {"torch": with_loop, "transformers": with_trainer, "lightning": with_lightning}[package]
+    return (
+        special.get(owner)
+        or {"torch": with_loop, "transformers": with_trainer, "lightning": with_lightning}[package]
+    )
 
 
 def with_loop(loader=None, part=None, schedule=torch.optim.lr_scheduler.LinearLR):
@@ -247,7 +337,9 @@ def with_loop(loader=None, part=None, schedule=torch.optim.lr_scheduler.LinearLR
     optimizer = torch.optim.SGD(net.parameters(), 0.1)
     net.part = part
     loader = DataLoader(DATA) if loader is None else loader
-    for batch in dpwa.join(net, optimizer, loader, steps=8, scheduler=schedule(optimizer), scheduler_interval="step"):
+    for batch in dpwa.join(
+        net, optimizer, loader, steps=8, scheduler=schedule(optimizer), scheduler_interval="step"
+    ):
         net(**batch)["loss"].backward()
 
 
@@ -257,7 +349,9 @@ def with_trainer(*callbacks, kind=None):
     from dpwa.transformers import prepare_trainer
 
     args = TrainingArguments("out", use_cpu=True, report_to="none", disable_tqdm=True)
-    prepare_trainer((kind or Trainer)(Net(), args, train_dataset=DATA, callbacks=[*callbacks])).train()
+    prepare_trainer(
+        (kind or Trainer)(Net(), args, train_dataset=DATA, callbacks=[*callbacks])
+    ).train()
 
 
 def tracker_without_service(name):
@@ -265,9 +359,19 @@ def tracker_without_service(name):
 
     with contextlib.ExitStack() as patches:
         for service in "comet", "dvclive", "mlflow", "swanlab", "trackio", "wandb":
-            patches.enter_context(mock.patch.dict(sys.modules, {service: mock.MagicMock(Live=type("Live", (), {}))}))
-            patches.enter_context(mock.patch.object(integration_utils, f"is_{service}_available", lambda: True, create=True))
-        patches.enter_context(mock.patch.multiple(integration_utils, _is_comet_installed=True, _is_comet_recent_enough=True))
+            patches.enter_context(
+                mock.patch.dict(sys.modules, {service: mock.MagicMock(Live=type("Live", (), {}))})
+            )
+            patches.enter_context(
+                mock.patch.object(
+                    integration_utils, f"is_{service}_available", lambda: True, create=True
+                )
+            )
+        patches.enter_context(
+            mock.patch.multiple(
+                integration_utils, _is_comet_installed=True, _is_comet_recent_enough=True
+            )
+        )
         tracker = getattr(integration_utils, name)()
     tracker.setup = mock.Mock()
     return tracker
@@ -288,6 +392,13 @@ def with_lightning(logger=False, **options):
 
     module = Module()
     module.net = Net()
-    trainer = L.Trainer(strategy=DpwaStrategy(), accelerator="cpu", max_epochs=1, logger=logger, enable_progress_bar=False,
-                        enable_model_summary=False, **options)
+    trainer = L.Trainer(
+        strategy=DpwaStrategy(),
+        accelerator="cpu",
+        max_epochs=1,
+        logger=logger,
+        enable_progress_bar=False,
+        enable_model_summary=False,
+        **options,
+    )
     trainer.fit(module, DataLoader(DATA))

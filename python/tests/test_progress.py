@@ -1,4 +1,5 @@
 """One progress and one end, the rank of a worker, and the plain loop. tests/python.sh runs it."""
+
 import copy
 import json
 import math
@@ -31,8 +32,14 @@ def numpy_worker(name, config):
 
 def run(program, **variables):
     """Returns the output of a program in a new process."""
-    return subprocess.run([sys.executable, "-c", textwrap.dedent(program)], env={**os.environ, **variables}, check=True,
-                          stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True).stdout
+    return subprocess.run(
+        [sys.executable, "-c", textwrap.dedent(program)],
+        env={**os.environ, **variables},
+        check=True,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+        text=True,
+    ).stdout
 
 
 class CommonLoop(unittest.TestCase):
@@ -52,7 +59,7 @@ class CommonLoop(unittest.TestCase):
 
         def train(worker):
             self.assertFalse(worker.is_ending)
-            for _ in worker.steps(10 ** 9):
+            for _ in worker.steps(10**9):
                 if worker.step().outcome == "averaged" and worker is second:
                     worker.stop("it is good enough")
             self.assertTrue(worker.is_ending)
@@ -62,7 +69,10 @@ class CommonLoop(unittest.TestCase):
             results = together(lambda: train(first), lambda: train(second))
         self.assertEqual([(1, []), (1, [])], results)
         self.assertEqual(["w1", "w1"], [result.summary.saved_by for result in results])
-        self.assertEqual(("stopped", "w2", "it is good enough"), operator.attrgetter("outcome", "stopped_by", "stop_reason")(results[0].summary))
+        self.assertEqual(
+            ("stopped", "w2", "it is good enough"),
+            operator.attrgetter("outcome", "stopped_by", "stop_reason")(results[0].summary),
+        )
         self.assertEqual(results[0].summary, pickle.loads(pickle.dumps(results[0])).summary)
 
 
@@ -85,16 +95,28 @@ class Process(unittest.TestCase):
 class WorkerInfo(unittest.TestCase):
     def test_the_rank_is_known_without_a_model(self):
         self.assertEqual((1, 3, 0), dpwa.worker_info("w2", cluster(3)))
-        with mock.patch.dict(os.environ, RANK="5", WORLD_SIZE="2"), self.assertRaisesRegex(dpwa.ConfigurationError, "RANK is 5"):
+        with (
+            mock.patch.dict(os.environ, RANK="5", WORLD_SIZE="2"),
+            self.assertRaisesRegex(dpwa.ConfigurationError, "RANK is 5"),
+        ):
             dpwa.worker_info()
         self.assertEqual((0, 1, 0), dpwa.worker_info())
 
-    def test_init_hides_the_launcher_from_frameworks_but_not_from_the_engine_and_keeps_a_chosen_seed(self):
+    def test_init_hides_the_launcher_from_frameworks_but_not_from_the_engine_and_keeps_a_chosen_seed(
+        self,
+    ):
         program = """
             import os, torch, dpwa
             torch.manual_seed(7)
             print(tuple(dpwa.init()), tuple(dpwa.init()), "RANK" in os.environ, os.environ["CUDA_VISIBLE_DEVICES"], torch.initial_seed())"""
-        output = run(program, TORCHELASTIC_RUN_ID="a", RANK="3", WORLD_SIZE="4", LOCAL_RANK="1", CUDA_VISIBLE_DEVICES="4,6")
+        output = run(
+            program,
+            TORCHELASTIC_RUN_ID="a",
+            RANK="3",
+            WORLD_SIZE="4",
+            LOCAL_RANK="1",
+            CUDA_VISIBLE_DEVICES="4,6",
+        )
         self.assertEqual("(3, 4, 1) (3, 4, 1) False 6 7", output.strip())
 
     @unittest.skipUnless(torch.distributed.is_available(), "needs torch.distributed")
@@ -106,12 +128,23 @@ class WorkerInfo(unittest.TestCase):
                 torch.distributed.init_process_group("gloo", "file://{folder}/store", world_size=2, rank=RANK)
                 net = torch.nn.parallel.DistributedDataParallel(torch.nn.Linear(2, 2))
                 DpwaPyTorchAdapter(net, "w1", CONFIG).close()"""
-            programs = [program.replace("RANK", str(rank)).replace("CONFIG", repr(cluster(2 + 2 * rank))) for rank in range(2)]
+            programs = [
+                program.replace("RANK", str(rank)).replace("CONFIG", repr(cluster(2 + 2 * rank)))
+                for rank in range(2)
+            ]
             outputs = together(*(lambda text=text: run(text) for text in programs))
-        self.assertEqual([True, False], ["over all 2 workers" in output or "over all 4 workers" in output for output in outputs])
+        self.assertEqual(
+            [True, False],
+            [
+                "over all 2 workers" in output or "over all 4 workers" in output
+                for output in outputs
+            ],
+        )
 
 
-@unittest.skipUnless(hasattr(torch.optim.Optimizer, "register_state_dict_post_hook"), "needs PyTorch 2.1")
+@unittest.skipUnless(
+    hasattr(torch.optim.Optimizer, "register_state_dict_post_hook"), "needs PyTorch 2.1"
+)
 class Join(unittest.TestCase):
     def train(self, joins, epochs=3, first=0, saved=None, stop_after=None):
         torch.manual_seed(1)
@@ -138,7 +171,10 @@ class Join(unittest.TestCase):
             interrupted, saved = self.train(joins=True, stop_after=1)
             interrupted.training.close()
             resumed, (continued, *_) = self.train(joins=True, first=1, saved=saved)
-        self.assertEqual((True, True, True), (loader.training.done, resumed.training.done, loader.training.is_main))
+        self.assertEqual(
+            (True, True, True),
+            (loader.training.done, resumed.training.done, loader.training.is_main),
+        )
         self.assertTrue(torch.equal(expected["weight"], whole["weight"]))
         self.assertTrue(torch.equal(expected["weight"], continued["weight"]))
 
@@ -147,7 +183,14 @@ class Join(unittest.TestCase):
         optimizer = torch.optim.AdamW(net.parameters())
         scheduler = torch.optim.lr_scheduler.StepLR(optimizer, 1)
         with Warnings():
-            loader = dpwa.join(net, optimizer, DataLoader(torch.ones(10, 3), 4), 3, scheduler=scheduler, scheduler_interval="epoch")
+            loader = dpwa.join(
+                net,
+                optimizer,
+                DataLoader(torch.ones(10, 3), 4),
+                3,
+                scheduler=scheduler,
+                scheduler_interval="epoch",
+            )
 
         def epoch():
             return len([(net(batch).sum().backward(), optimizer.step()) for batch in loader])
@@ -166,11 +209,17 @@ class Join(unittest.TestCase):
                 net = nn.Linear(1, 1, bias=False)
                 net.weight.grad = torch.zeros(1, 1)
                 optimizers.append(torch.optim.Adam(net.parameters(), 1e-3))
-                self.addCleanup(dpwa.Training(net, optimizers[-1], math.inf, name=name, config_file=config).close)
-            optimizers[0].register_step_pre_hook(lambda optimizer, *_: factors.append(optimizer.param_groups[0]["lr"] / 1e-3))
+                self.addCleanup(
+                    dpwa.Training(
+                        net, optimizers[-1], math.inf, name=name, config_file=config
+                    ).close
+                )
+            optimizers[0].register_step_pre_hook(
+                lambda optimizer, *_: factors.append(optimizer.param_groups[0]["lr"] / 1e-3)
+            )
 
             # Without a plan, the ramp ends at step 2,000.
-            while len(factors) < 2200 or (factors[-1] < 1.41 and len(factors) < 10 ** 5):
+            while len(factors) < 2200 or (factors[-1] < 1.41 and len(factors) < 10**5):
                 for optimizer in optimizers:
                     optimizer.step()
         self.assertEqual(1, factors[0])
@@ -179,25 +228,62 @@ class Join(unittest.TestCase):
 
 
 class Documents(unittest.TestCase):
-    PAGES = ("tutorials/quickstart-pytorch", *(f"guides/{name}" for name in (
-        "coming-from-ddp", "pytorch-loop", "frameworks", "notebooks", "checkpoints", "gpus", "islands", "spot", "qlora")))
+    PAGES = (
+        "tutorials/quickstart-pytorch",
+        *(
+            f"guides/{name}"
+            for name in (
+                "coming-from-ddp",
+                "pytorch-loop",
+                "frameworks",
+                "notebooks",
+                "checkpoints",
+                "gpus",
+                "islands",
+                "spot",
+                "qlora",
+            )
+        ),
+    )
 
     def test_every_documented_python_line_is_in_a_tested_program(self):
         examples = REPOSITORY / "examples/pytorch"
-        programs = [REPOSITORY / f"python/tests/{name}.py" for name in ("programs", "guides", "test_relay", "qlora")]
+        programs = [
+            REPOSITORY / f"python/tests/{name}.py"
+            for name in ("programs", "guides", "test_relay", "qlora")
+        ]
         programs += examples.glob("*.py")
-        known = {code(line) for program in programs for line in program.read_text("utf-8").splitlines()}
-        known |= {code(line) for cell in json.loads((examples / "notebook.ipynb").read_text())["cells"] for line in cell["source"]}
+        known = {
+            code(line) for program in programs for line in program.read_text("utf-8").splitlines()
+        }
+        known |= {
+            code(line)
+            for cell in json.loads((examples / "notebook.ipynb").read_text())["cells"]
+            for line in cell["source"]
+        }
         known.add('dpwa.init("dpwa1-...")')  # test_examples.py runs it with a real token
         for page in ("README.md", "python/README.md", *(f"docs/{name}.md" for name in self.PAGES)):
             with self.subTest(page):
-                blocks = [text.split("```")[0] for text in (REPOSITORY / page).read_text("utf-8").split("```python\n")[1:]]
-                self.assertEqual(set(), {code(line) for block in blocks for line in block.splitlines()} - known)
-                self.assertTrue(blocks or page == "docs/guides/coming-from-ddp.md")  # test_examples.py runs both sides of its diff
+                blocks = [
+                    text.split("```")[0]
+                    for text in (REPOSITORY / page).read_text("utf-8").split("```python\n")[1:]
+                ]
+                self.assertEqual(
+                    set(), {code(line) for block in blocks for line in block.splitlines()} - known
+                )
+                self.assertTrue(
+                    blocks or page == "docs/guides/coming-from-ddp.md"
+                )  # test_examples.py runs both sides of its diff
 
 
 def code(line):
     """Returns a line without its comment, and without the arguments that only the tests pass."""
-    for own, usual in ((", **options.dpwa", ""), ("**options.dpwa", ""), ("**limit()", "epochs"), ("options.", ""), (", **settings", "")):
+    for own, usual in (
+        (", **options.dpwa", ""),
+        ("**options.dpwa", ""),
+        ("**limit()", "epochs"),
+        ("options.", ""),
+        (", **settings", ""),
+    ):
         line = line.replace(own, usual)
     return f"  {line}".split("  #")[0].strip()

@@ -1,4 +1,5 @@
 """The public names of the package. A change of this file is a change of the API, so review it as one."""
+
 import dataclasses
 import inspect
 import pkgutil
@@ -16,7 +17,7 @@ INDEX = Path(__file__).resolve().parents[2] / "docs" / "reference/python-api.md"
 # The members that each class adds to its base class.
 MEMBERS = {
     "Training": "begin clock close done epoch every finish is_main is_main_worker is_terminated loss metrics progress rank steps steps_taken "
-                "stop summary tokens worker world_size",
+    "stop summary tokens worker world_size",
     "loop.Loader": "finish stop training",
     "Worker": "batches close final_merge is_ending progress rank status step steps stop update_send update_wait weights_loaded world_size",
     "adapters.pytorch.DpwaPyTorchAdapter": "load_state_dict state_dict",
@@ -27,11 +28,11 @@ MEMBERS = {
     "ConfigurationError": "",
     "MergeResult": "has_final_model merged missing save summary",
     "RunSummary": "duration loss lr_factor merge_time missing_share outcome planned_samples samples_read samples_read_twice samples_unread "
-                  "saved_by saved_to stop_reason stopped_by text unit why_coverage_is_unknown workers",
+    "saved_by saved_to stop_reason stopped_by text unit why_coverage_is_unknown workers",
     "WorkerShare": "bytes_sent contribution host idle_time missing_steps name samples steps",
     "OneWayMethod": "name receive requires_common_model reset visit visit_interval",
     "WeightBlock": "add anchor budget index is_outlier length names random rank send_to send_to_all send_to_one set_anchor steps tensor "
-                   "update workers",
+    "update workers",
     "SimulatedWorker": "lr_factor progress rank scale_lr world_size",
     "LearningCurve": "bytes_sent consensus_distance evaluation loss merged method model steps time",
     "CurvePoint": "bytes_sent consensus_distance evaluation loss steps time",
@@ -50,7 +51,7 @@ PARAMETERS = {
     "is_main_process": "",
     "main_process_first": "",
     "simulate": "create_worker methods workers duration step_time speeds bandwidth latency message_loss outages pauses evaluate points seed "
-                "config",
+    "config",
 }
 
 
@@ -59,8 +60,14 @@ def public(names):
 
 
 def members_of(kind):
-    fields = [field.name for field in dataclasses.fields(kind)] if dataclasses.is_dataclass(kind) else getattr(kind, "_fields", [])
-    names = {*vars(kind), *re.findall(r"\bself\.(\w+)", inspect.getsource(kind))} - set(dir(kind.__base__))
+    fields = (
+        [field.name for field in dataclasses.fields(kind)]
+        if dataclasses.is_dataclass(kind)
+        else getattr(kind, "_fields", [])
+    )
+    names = {*vars(kind), *re.findall(r"\bself\.(\w+)", inspect.getsource(kind))} - set(
+        dir(kind.__base__)
+    )
     return sorted(public({*names, *fields}))
 
 
@@ -68,16 +75,24 @@ def members_of(kind):
 class PublicApi(unittest.TestCase):
     def test_the_package_and_its_index_list_the_same_names(self):
         names = {*MEMBERS, *PARAMETERS}
-        self.assertEqual(names, set(re.findall(r"^\| `dpwa\.([\w.]+)`", INDEX.read_text("utf-8"), re.MULTILINE)))
+        self.assertEqual(
+            names, set(re.findall(r"^\| `dpwa\.([\w.]+)`", INDEX.read_text("utf-8"), re.MULTILINE))
+        )
         self.assertEqual({name for name in names if "." not in name}, set(dpwa.__all__))
 
     def test_each_class_has_only_the_listed_members(self):
         for name, members in MEMBERS.items():
-            self.assertEqual(members.split(), members_of(pkgutil.resolve_name(f"dpwa.{name}")), name)
+            self.assertEqual(
+                members.split(), members_of(pkgutil.resolve_name(f"dpwa.{name}")), name
+            )
 
     def test_each_function_has_only_the_listed_parameters(self):
         for name, parameters in PARAMETERS.items():
-            self.assertEqual(parameters.split(), public(inspect.signature(pkgutil.resolve_name(f"dpwa.{name}")).parameters), name)
+            self.assertEqual(
+                parameters.split(),
+                public(inspect.signature(pkgutil.resolve_name(f"dpwa.{name}")).parameters),
+                name,
+            )
 
     def test_join_rejects_a_misspelled_option(self):
         net = torch.nn.Linear(1, 1)

@@ -2,6 +2,7 @@
 
 If DPWA_TEST_DATA has them, the pretrained stories260K learns Tiny Shakespeare. Otherwise, a random Llama learns our documentation.
 """
+
 import json
 import os
 import shutil
@@ -38,8 +39,14 @@ def create_base_and_tokens():
         return AutoTokenizer.from_pretrained("base").encode(text.read_text()[:200_000])
 
     print("\nThe base is random. Set DPWA_TEST_DATA for a pretrained one.")
-    config = LlamaConfig(vocab_size=256, hidden_size=64, intermediate_size=128, num_hidden_layers=2, num_attention_heads=4,
-                         initializer_range=0.1)
+    config = LlamaConfig(
+        vocab_size=256,
+        hidden_size=64,
+        intermediate_size=128,
+        num_hidden_layers=2,
+        num_attention_heads=4,
+        initializer_range=0.1,
+    )
     LlamaForCausalLM(config).save_pretrained("base")
     pages = sorted(Path(__file__).parents[2].glob("docs/guides/*.md"))
     return list(b"".join(page.read_bytes() for page in pages))
@@ -78,15 +85,19 @@ class Qlora(Machines):
         rows = torch.tensor(create_base_and_tokens()).unfold(0, LENGTH, LENGTH).unique(dim=0)
         rows = rows[torch.randperm(len(rows))]
         self.held_out = rows[:HELD_OUT]
-        torch.save(rows[HELD_OUT:HELD_OUT + SAMPLES], "rows.pt")
+        torch.save(rows[HELD_OUT : HELD_OUT + SAMPLES], "rows.pt")
 
     def train_alone(self):
         Path("alone").mkdir()
-        process = subprocess.run(PROGRAM, cwd="alone", capture_output=True, text=True, timeout=TIMEOUT)
+        process = subprocess.run(
+            PROGRAM, cwd="alone", capture_output=True, text=True, timeout=TIMEOUT
+        )
         self.assertEqual(0, process.returncode, process.stderr)
 
     def train_without_faults(self):
-        machines = {name: self.join("healthy", name, pauses=[0]) for name in ("healthy-1", "healthy-2")}
+        machines = {
+            name: self.join("healthy", name, pauses=[0]) for name in ("healthy-1", "healthy-2")
+        }
         self.release(0, *machines)
         for name, process in machines.items():
             log = self.await_success(name, process)
@@ -137,7 +148,7 @@ class Qlora(Machines):
         """Checks that a run has trained on every sample and saved one adapter, and returns the loss of that."""
         samples = self.samples(f"-{run}*")
         repeats = sum(samples.values()) - len(samples)
-        saved, = self.folder.glob(f"{run}*/adapter/adapter_model.safetensors")
+        (saved,) = self.folder.glob(f"{run}*/adapter/adapter_model.safetensors")
         loss = self.held_out_loss(saved.parent)
         print(f"{run}: held-out loss {loss:.3f}, {len(samples)} samples, {repeats} repeated")
         self.assertEqual(SAMPLES, len(samples))

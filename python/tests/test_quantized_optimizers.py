@@ -1,4 +1,5 @@
 """The optimizers of bitsandbytes and torchao. Those of bitsandbytes need the package: bash tests/python.sh --qlora."""
+
 import copy
 import importlib.util
 import unittest
@@ -12,7 +13,9 @@ import dpwa
 from dpwa._native import abi
 from dpwa.schedules._factor import StepRates
 
-needs_bitsandbytes = unittest.skipUnless(importlib.util.find_spec("bitsandbytes"), "needs bitsandbytes; see tests/python.sh --qlora")
+needs_bitsandbytes = unittest.skipUnless(
+    importlib.util.find_spec("bitsandbytes"), "needs bitsandbytes; see tests/python.sh --qlora"
+)
 
 
 def create_net():
@@ -26,7 +29,15 @@ def settings_during_ramp(optimizer):
     rates = StepRates([optimizer], is_scaled=True)
     optimizer.register_step_pre_hook(lambda *_: seen.append(dict(optimizer.param_groups[0])))
     for phase in torch.linspace(0, 1, 100).tolist():
-        rates.scale(abi.Scale(learning_rate=1 + phase, weight_decay=1 + phase, workers=16, beta1_phase=phase, beta2_power=2))
+        rates.scale(
+            abi.Scale(
+                learning_rate=1 + phase,
+                weight_decay=1 + phase,
+                workers=16,
+                beta1_phase=phase,
+                beta2_power=2,
+            )
+        )
         optimizer.step()
     return rates.kind, seen
 
@@ -91,7 +102,10 @@ class Torchao(Repairs):
             torch.testing.assert_close(seen[-1]["lr"], torch.tensor(0.002))
             self.assertAlmostEqual(decay, float(seen[-1]["weight_decay"]))
             self.assertEqual({is_adamw}, {torch.is_tensor(group["weight_decay"]) for group in seen})
-            self.assertEqual({(beta1, 0.999 ** 2) for beta1 in (0.9, 0.8, 0.7, 0.6, 0.5)}, {group["betas"] for group in seen})
+            self.assertEqual(
+                {(beta1, 0.999**2) for beta1 in (0.9, 0.8, 0.7, 0.6, 0.5)},
+                {group["betas"] for group in seen},
+            )
 
     def test_a_replacement_takes_a_lowered_learning_rate_as_a_tensor(self):
         net = create_net()
@@ -124,7 +138,9 @@ def bitsandbytes_optimizer(name, net, **options):
             state[key] += weight.grad.abs().max() if state[key].is_floating_point() else 1
         weight -= group["lr"] * weight.grad
 
-    optimizer = getattr(bitsandbytes.optim, name)(net.parameters(), lr=0.001, weight_decay=0.1, **options)
+    optimizer = getattr(bitsandbytes.optim, name)(
+        net.parameters(), lr=0.001, weight_decay=0.1, **options
+    )
     optimizer.update_step = update_step
     return optimizer
 
@@ -132,7 +148,17 @@ def bitsandbytes_optimizer(name, net, **options):
 @needs_bitsandbytes
 class Bitsandbytes(Repairs):
     def test_a_nan_resets_the_state_to_that_of_a_new_optimizer(self):
-        variants = [(name, {}) for name in ("AdamW8bit", "AdamW32bit", "PagedAdamW8bit", "Lion8bit", "AdEMAMix8bit", "RMSprop8bit")]
+        variants = [
+            (name, {})
+            for name in (
+                "AdamW8bit",
+                "AdamW32bit",
+                "PagedAdamW8bit",
+                "Lion8bit",
+                "AdEMAMix8bit",
+                "RMSprop8bit",
+            )
+        ]
         variants += [("LAMB", {}), ("Adam8bit", {"block_wise": False, "percentile_clipping": 5})]
         for name, options in variants:
             with self.subTest(name):
@@ -142,15 +168,24 @@ class Bitsandbytes(Repairs):
                 new = bitsandbytes_optimizer(name, net, **options)
                 for index, weight in enumerate(net.parameters()):
                     new.init_state(new.param_groups[0], weight, 0, index)
-                    torch.testing.assert_close(optimizer.state[weight], new.state[weight], rtol=0, atol=0)
+                    torch.testing.assert_close(
+                        optimizer.state[weight], new.state[weight], rtol=0, atol=0
+                    )
 
     def test_each_algorithm_is_scaled_as_its_kind(self):
         for name, options, expected in [
-                ("PagedAdamW8bit", {}, (abi.ADAM, 0.2)), ("Adam32bit", {}, (abi.ADAM, 0.2)), ("Lion8bit", {}, (abi.ADAPTIVE, 0.2)),
-                ("AdEMAMix8bit", {}, (abi.ADAPTIVE, 0.2)), ("RMSprop8bit", {}, (abi.ADAPTIVE, 0.1)),
-                ("SGD8bit", {"momentum": 0.9}, (abi.SGD, 0.1)), ("LARS", {"momentum": 0.9}, (abi.SGD, 0.1))]:
+            ("PagedAdamW8bit", {}, (abi.ADAM, 0.2)),
+            ("Adam32bit", {}, (abi.ADAM, 0.2)),
+            ("Lion8bit", {}, (abi.ADAPTIVE, 0.2)),
+            ("AdEMAMix8bit", {}, (abi.ADAPTIVE, 0.2)),
+            ("RMSprop8bit", {}, (abi.ADAPTIVE, 0.1)),
+            ("SGD8bit", {"momentum": 0.9}, (abi.SGD, 0.1)),
+            ("LARS", {"momentum": 0.9}, (abi.SGD, 0.1)),
+        ]:
             with self.subTest(name):
-                kind, seen = settings_during_ramp(bitsandbytes_optimizer(name, create_net(), **options))
+                kind, seen = settings_during_ramp(
+                    bitsandbytes_optimizer(name, create_net(), **options)
+                )
                 self.assertEqual(expected, (kind, seen[-1]["weight_decay"]))
 
     def test_a_checkpoint_resumes_the_run_unless_it_is_loaded_too_late(self):
@@ -177,7 +212,7 @@ class Bitsandbytes(Repairs):
     def test_packed_weights_are_neither_averaged_nor_compared_as_numbers(self):
         from bitsandbytes.nn import Linear4bit
 
-        from dpwa._fingerprints import of_weights
+        from dpwa._training.fingerprints import of_weights
 
         for storage in torch.uint8, torch.bfloat16:
             net = Linear4bit(64, 64, quant_type="nf4", quant_storage=storage).to("cpu")

@@ -1,4 +1,5 @@
 """``dpwa relay --keep`` and ``dpwa pull`` with an unchanged LoRA program. KeeperTests.cs tests the rules."""
+
 import os
 import re
 import shutil
@@ -64,8 +65,13 @@ class Machines(InFolder):
     def start(self, machine, *arguments):
         (self.folder / machine).mkdir(exist_ok=True)
         with open(self.folder / f"{machine}.log", "w") as log:
-            process = subprocess.Popen([sys.executable, "-m", "dpwa", *arguments], cwd=self.folder / machine, stdout=log, stderr=log,
-                                       env={**os.environ, "XDG_DATA_HOME": str(self.folder / machine)})
+            process = subprocess.Popen(
+                [sys.executable, "-m", "dpwa", *arguments],
+                cwd=self.folder / machine,
+                stdout=log,
+                stderr=log,
+                env={**os.environ, "XDG_DATA_HOME": str(self.folder / machine)},
+            )
         self.addCleanup(process.wait)
         self.addCleanup(process.terminate)
         return process
@@ -81,7 +87,11 @@ class Machines(InFolder):
     def pull(self, *source):
         from safetensors import safe_open
 
-        self.assertEqual(0, self.start("home", "pull", *source, "../model.safetensors").wait(TIMEOUT), Path("home.log").read_text())
+        self.assertEqual(
+            0,
+            self.start("home", "pull", *source, "../model.safetensors").wait(TIMEOUT),
+            Path("home.log").read_text(),
+        )
         with safe_open("model.safetensors", "pt") as file:
             return file.metadata()["dpwa.final"], float(file.metadata()["dpwa.progress"])
 
@@ -94,34 +104,75 @@ class Machines(InFolder):
 
 class KeepingRelay(Machines):
     @needs()
-    def test_a_program_joins_with_its_own_token_and_the_pulled_and_kept_files_have_its_weights(self):
+    def test_a_program_joins_with_its_own_token_and_the_pulled_and_kept_files_have_its_weights(
+        self,
+    ):
         token = self.new_token()
         self.start("relay", "relay", token, "--keep", "runs")
         self.await_line("relay", "listens")
 
-        subprocess.run([sys.executable, "-c", NETWORK, token], check=True, timeout=TIMEOUT,
-                       env={**os.environ, "XDG_DATA_HOME": str(self.folder)})
+        subprocess.run(
+            [sys.executable, "-c", NETWORK, token],
+            check=True,
+            timeout=TIMEOUT,
+            env={**os.environ, "XDG_DATA_HOME": str(self.folder)},
+        )
 
-        self.assertEqual(0, self.start("home", "pull", token, "--run", "own", "../pulled.safetensors").wait(TIMEOUT))
-        for file in "pulled.safetensors", min(Path("relay").rglob("*.safetensors"), key=lambda path: len(path.name)):
+        self.assertEqual(
+            0,
+            self.start("home", "pull", token, "--run", "own", "../pulled.safetensors").wait(
+                TIMEOUT
+            ),
+        )
+        for file in (
+            "pulled.safetensors",
+            min(Path("relay").rglob("*.safetensors"), key=lambda path: len(path.name)),
+        ):
             for ema, saved in enumerate(torch.load("saved.pt")):
                 exec(NETWORK, program := {})
                 dpwa.load_weights(file, program["net"], ema=bool(ema))
-                torch.testing.assert_close(program["net"].state_dict(), {**saved, "2.num_batches_tracked": torch.tensor(0)}, rtol=0, atol=0)
+                torch.testing.assert_close(
+                    program["net"].state_dict(),
+                    {**saved, "2.num_batches_tracked": torch.tensor(0)},
+                    rtol=0,
+                    atol=0,
+                )
         with self.assertRaisesRegex(ValueError, "lacks 2.bias"):
             dpwa.load_weights("pulled.safetensors", program["net"].requires_grad_())
 
     @unittest.skipUnless(shutil.which("systemd-analyze"), "needs systemd")
     def test_systemd_accepts_the_unit_of_the_guide(self):
-        guide, unit = Path(__file__).parents[2] / "docs/guides/spot.md", self.folder / "dpwa-relay.service"
-        unit.write_text(re.search(r"```ini\n(.*?)```", guide.read_text("utf-8"), re.S)[1].replace("/opt/dpwa/bin/dpwa", sys.executable))
-        verified = subprocess.run(["systemd-analyze", "verify", unit], capture_output=True, text=True)
-        self.assertEqual((0, False), (verified.returncode, unit.name in verified.stderr), verified.stderr)
+        guide, unit = (
+            Path(__file__).parents[2] / "docs/guides/spot.md",
+            self.folder / "dpwa-relay.service",
+        )
+        unit.write_text(
+            re.search(r"```ini\n(.*?)```", guide.read_text("utf-8"), re.S)[1].replace(
+                "/opt/dpwa/bin/dpwa", sys.executable
+            )
+        )
+        verified = subprocess.run(
+            ["systemd-analyze", "verify", unit], capture_output=True, text=True
+        )
+        self.assertEqual(
+            (0, False), (verified.returncode, unit.name in verified.stderr), verified.stderr
+        )
 
     @needs()
     def test_other_data_are_admitted_after_a_preemption_but_not_after_dpwa_stop(self):
         def train(target):
-            return self.start("machine", "run", "--no-pin", "--join", token, "--", sys.executable, "-c", EXPERIMENT, target)
+            return self.start(
+                "machine",
+                "run",
+                "--no-pin",
+                "--join",
+                token,
+                "--",
+                sys.executable,
+                "-c",
+                EXPERIMENT,
+                target,
+            )
 
         token = self.new_token()
         self.start("relay", "relay", token, "--keep", "kept")
@@ -143,12 +194,27 @@ class KeepingRelay(Machines):
         from safetensors.torch import load_file
 
         def train(name, target):
-            return self.start("machine", "run", "--no-pin", "--join", token, "--run", name, "--", sys.executable, "-c", EXPERIMENT, target)
+            return self.start(
+                "machine",
+                "run",
+                "--no-pin",
+                "--join",
+                token,
+                "--run",
+                name,
+                "--",
+                sys.executable,
+                "-c",
+                EXPERIMENT,
+                target,
+            )
 
         def assert_pulled():
             for name, target in ("one", 1), ("two-fixed", 2), ("three", 3):
                 self.assertEqual(("true", 1), self.pull(token, "--run", name))
-                self.assertAlmostEqual(target, load_file("model.safetensors")["bias"].item(), places=2)
+                self.assertAlmostEqual(
+                    target, load_file("model.safetensors")["bias"].item(), places=2
+                )
 
         token = self.new_token()
         relay = self.start("relay", "relay", token, "--keep", "kept")
@@ -160,7 +226,9 @@ class KeepingRelay(Machines):
         wrong.wait(TIMEOUT)
         self.assertEqual(1, train("two", "2").wait(TIMEOUT))
         self.await_line("machine", "differs from that run in its data")
-        self.assertEqual([0, 0], [train(*one).wait(TIMEOUT) for one in [("two-fixed", "2"), ("three", "3")]])
+        self.assertEqual(
+            [0, 0], [train(*one).wait(TIMEOUT) for one in [("two-fixed", "2"), ("three", "3")]]
+        )
         assert_pulled()
 
         relay.terminate()
@@ -172,12 +240,24 @@ class KeepingRelay(Machines):
         self.await_line("machine", "The run 'one' is already complete")
 
     @needs("transformers", "accelerate", "peft")
-    def test_a_new_machine_continues_the_schedule_and_pull_gives_the_best_model_that_train_has_returned(self):
+    def test_a_new_machine_continues_the_schedule_and_pull_gives_the_best_model_that_train_has_returned(
+        self,
+    ):
         from safetensors.torch import load_file
 
         token = self.new_token()
         # Another rank would write no checkpoints in its first seconds, while it still expects rank 0.
-        line = ["run", "--no-pin", "--names", "w1", "--join", token, "--", sys.executable, lora.__file__]
+        line = [
+            "run",
+            "--no-pin",
+            "--names",
+            "w1",
+            "--join",
+            token,
+            "--",
+            sys.executable,
+            lora.__file__,
+        ]
         plain, first = self.start("plain", "relay", token), self.start("first", *line, "--pause")
         worker = int(self.await_line("first", "paused in process"))
         self.assertEqual(("false", PAUSE_AT / STEPS), self.pull(token))
@@ -189,7 +269,9 @@ class KeepingRelay(Machines):
         os.kill(worker, signal.SIGKILL)
         first.wait(TIMEOUT)
 
-        self.assertEqual(1, self.start("second", *line, "--fail").wait(TIMEOUT), Path("second.log").read_text())
+        self.assertEqual(
+            1, self.start("second", *line, "--fail").wait(TIMEOUT), Path("second.log").read_text()
+        )
 
         self.await_line("second", "Its optimizer starts anew")
         rates = [float(word) for word in Path("second/rates").read_text().split()]
@@ -197,11 +279,15 @@ class KeepingRelay(Machines):
         self.assertEqual(("true", 1), self.pull(token))
         save_adapter(*base_and_config())
         best = load_file(f"second/out/checkpoint-{BEST_AT}/adapter_model.safetensors")
-        torch.testing.assert_close(load_file("adapter/adapter_model.safetensors"), best, rtol=0, atol=0)
+        torch.testing.assert_close(
+            load_file("adapter/adapter_model.safetensors"), best, rtol=0, atol=0
+        )
 
         # The program has failed before its save, so the same command finishes the job without a step.
         self.await_line("second", "run the same command again")
         self.assertEqual(0, self.start("third", *line).wait(TIMEOUT), Path("third.log").read_text())
         self.await_line("relay", "The run is complete")
-        torch.testing.assert_close(load_file("third/out/adapter_model.safetensors"), best, rtol=0, atol=0)
+        torch.testing.assert_close(
+            load_file("third/out/adapter_model.safetensors"), best, rtol=0, atol=0
+        )
         self.assertFalse(Path("third/rates").exists())

@@ -1,4 +1,5 @@
 """A replacement is a resume: whatever its source, the user gets what an undisturbed run gives. tests/python.sh runs a sample."""
+
 import base64
 import contextlib
 import copy
@@ -44,14 +45,29 @@ class Replacing(InFolder):
     def relay(self, folder, keeps=True, every=1):
         """Starts a relay. Returns a team with the configuration that ``dpwa run --join`` would write."""
         command, (port, *ports) = [sys.executable, "-m", "dpwa"], free_ports(3)
-        token = subprocess.run([*command, "token", "--workers", "2", f"127.0.0.1:{port}"], capture_output=True, text=True).stdout.strip()
+        token = subprocess.run(
+            [*command, "token", "--workers", "2", f"127.0.0.1:{port}"],
+            capture_output=True,
+            text=True,
+        ).stdout.strip()
         key = base64.urlsafe_b64decode(token[6:30])[:16]
         (folder / "key").touch(0o600)
         (folder / "key").write_text(key.hex())
-        (folder / "dpwa.yaml").write_text(json.dumps(dict(
-            cluster=f"training-{hashlib.sha256(key).hexdigest()[:12]}", cluster_key={"file": "key"}, outage_timeout_ms=0,
-            discovery={"gossip": 2, "seeds": [f"127.0.0.1:{port}"]}, policies={"stall_detection": "off", "outlier_filter": "off"},
-            workers=[dict(name=f"w{rank + 1}", host="127.0.0.1", port=own) for rank, own in enumerate(ports)])))
+        (folder / "dpwa.yaml").write_text(
+            json.dumps(
+                dict(
+                    cluster=f"training-{hashlib.sha256(key).hexdigest()[:12]}",
+                    cluster_key={"file": "key"},
+                    outage_timeout_ms=0,
+                    discovery={"gossip": 2, "seeds": [f"127.0.0.1:{port}"]},
+                    policies={"stall_detection": "off", "outlier_filter": "off"},
+                    workers=[
+                        dict(name=f"w{rank + 1}", host="127.0.0.1", port=own)
+                        for rank, own in enumerate(ports)
+                    ],
+                )
+            )
+        )
         self.log = folder / "relay.log"
         with self.log.open("w") as log:
             options = ["--keep", "kept", "--save-every", str(every)] if keeps else []
@@ -65,10 +81,21 @@ class Replacing(InFolder):
         until(lambda: condition() or not all(one.is_alive() for one in team.processes.values()))
         for rank, process in team.processes.items():
             if not process.is_alive():
-                self.fail((process.exitcode, team.result(rank), [path.read_text() for path in self.folder.rglob("output?")]))
+                self.fail(
+                    (
+                        process.exitcode,
+                        team.result(rank),
+                        [path.read_text() for path in self.folder.rglob("output?")],
+                    )
+                )
 
     def lose(self, team, ranks, kept=0):
-        until(lambda: max(map(int, re.findall(r"Saved .*\((\d+) steps", self.log.read_text())), default=0) >= kept)
+        until(
+            lambda: (
+                max(map(int, re.findall(r"Saved .*\((\d+) steps", self.log.read_text())), default=0)
+                >= kept
+            )
+        )
         for rank in ranks:
             until(lambda: f"w{rank + 1} connected" in self.log.read_text())
             team.processes[rank].kill()
@@ -81,6 +108,7 @@ class Table(Replacing):
 
     def play(self, framework, source, first, lost, replacements):
         """Returns the results of the workers that reach the end, by rank, and the names of the files."""
+
         def start(rank, machine, resumes):
             (folder / machine).mkdir()
             (folder / machine / "out").symlink_to(bucket)
@@ -109,23 +137,42 @@ class Table(Replacing):
     def check(self, framework, source, lost):
         if framework not in self.oracles:
             self.oracles[framework] = self.play(framework, "undisturbed", [0, 1], [], [])
-        (undisturbed, expected_files), (results, files) = self.oracles[framework], self.play(framework, source, *ROWS[source, lost])
+        (undisturbed, expected_files), (results, files) = (
+            self.oracles[framework],
+            self.play(framework, source, *ROWS[source, lost]),
+        )
         oracle, main = undisturbed[0], results[min(results)]
 
         # Lightning itself begins a new version of its log when it resumes.
-        self.assertEqual(expected_files, {name for name in files if source != "checkpoint" or "version_1" not in name})
+        self.assertEqual(
+            expected_files,
+            {name for name in files if source != "checkpoint" or "version_1" not in name},
+        )
         self.assertEqual((oracle["best"], True), (main["best"], str(BEST) in oracle["best"]))
-        self.assertEqual([[*range(EVERY, STEPS + 1, EVERY)]] * 2, [[step for step, _ in one["rates"]] for one in (oracle, main)])
+        self.assertEqual(
+            [[*range(EVERY, STEPS + 1, EVERY)]] * 2,
+            [[step for step, _ in one["rates"]] for one in (oracle, main)],
+        )
         for (_, expected), (_, rate) in zip(oracle["rates"][:-1], main["rates"]):
-            self.assertAlmostEqual(expected, rate, delta=RATE / TURN)  # the steps of w2 may be on their way
+            self.assertAlmostEqual(
+                expected, rate, delta=RATE / TURN
+            )  # the steps of w2 may be on their way
         self.assertLess(main["average"], main["limit"] + 0.001)
-        self.assertLess(max(results[rank]["start"] for rank in ROWS[source, lost][2]), 0.9 * oracle["start"])  # the anchor lacks a residual
-        self.assertEqual([main["summary"]] * len(results), [one["summary"] for one in results.values()])
+        self.assertLess(
+            max(results[rank]["start"] for rank in ROWS[source, lost][2]), 0.9 * oracle["start"]
+        )  # the anchor lacks a residual
+        self.assertEqual(
+            [main["summary"]] * len(results), [one["summary"] for one in results.values()]
+        )
         self.assertEqual(oracle["summary"][:2], main["summary"][:2])
 
 
 for framework, (source, lost) in itertools.product(("trainer", "lightning", "loop"), ROWS):
-    setattr(Table, f"test_{framework}_from_{source}_after_{lost}", lambda self, row=(framework, source, lost): self.check(*row))
+    setattr(
+        Table,
+        f"test_{framework}_from_{source}_after_{lost}",
+        lambda self, row=(framework, source, lost): self.check(*row),
+    )
 
 
 @needs()
@@ -135,7 +182,10 @@ class Experiments(Replacing):
         team.start(0, enter, {"stays": True})
         self.await_workers(team, (self.folder / "trained").exists)
         for change, verdict in [
-            ({"seed": 2}, "refused.*its frozen weights \\(base.weight.*--run NAME.*--continue-anyway"),
+            (
+                {"seed": 2},
+                "refused.*its frozen weights \\(base.weight.*--run NAME.*--continue-anyway",
+            ),
             ({"lr": 0.02}, "refused.*its learning rate \\(0.02 instead of 0.01"),
             ({"weight_decay": 0.1, "batch": 4}, "refused.*its weight decay"),
             ({"lr": 0.02, "batch": 16}, "^ContinuesOtherExperiment.*its learning rate"),
@@ -150,7 +200,13 @@ class Experiments(Replacing):
                 team.start(1, enter, change)
                 error, warnings = team.result(1)
                 team.processes[1].join(TIMEOUT)
-                self.assertRegex(error or "".join(re.findall("(?:ContinuesOtherExperiment|DividesOtherData).*", warnings)), verdict)
+                self.assertRegex(
+                    error
+                    or "".join(
+                        re.findall("(?:ContinuesOtherExperiment|DividesOtherData).*", warnings)
+                    ),
+                    verdict,
+                )
         self.assertTrue(team.processes[0].is_alive())
 
     def test_a_checkpoint_alone_tells_that_the_data_have_changed(self):
@@ -174,22 +230,31 @@ class Experiments(Replacing):
 
 @needs("transformers", "accelerate")
 class FromTheRelay(Replacing):
-    def test_records_that_are_newer_than_the_weights_neither_stop_the_run_early_nor_count_as_an_earlier_run(self):
+    def test_records_that_are_newer_than_the_weights_neither_stop_the_run_early_nor_count_as_an_earlier_run(
+        self,
+    ):
         team = self.relay(self.folder, every=3600)
         team.start(0, improve, 100)
         self.await_workers(team, (self.folder / "trained").exists)
         self.lose(team, [0])
         team.start(1, improve, None)
         self.assertEqual("completed", team.result(1)[0])
-        self.assertEqual({f"checkpoint-{step}" for step in range(10, STEPS + 1, 10)}, set(os.listdir(self.folder / "out")))
+        self.assertEqual(
+            {f"checkpoint-{step}" for step in range(10, STEPS + 1, 10)},
+            set(os.listdir(self.folder / "out")),
+        )
 
-    def test_a_rerun_gets_the_final_weights_and_leaves_frozen_copies_and_the_last_checkpoint_alone(self):
+    def test_a_rerun_gets_the_final_weights_and_leaves_frozen_copies_and_the_last_checkpoint_alone(
+        self,
+    ):
         team, last = self.relay(self.folder), self.folder / f"out/checkpoint-{STEPS}/optimizer.pt"
         team.run(improve, None)
         written = last.stat().st_mtime_ns
         self.lose(team, [0])
-        (outcome, error, are_copies_untouched), = team.run(improve, None)
-        self.assertEqual(("completed", True, written), (outcome, error < 0.1, last.stat().st_mtime_ns))
+        ((outcome, error, are_copies_untouched),) = team.run(improve, None)
+        self.assertEqual(
+            ("completed", True, written), (outcome, error < 0.1, last.stat().st_mtime_ns)
+        )
         self.assertTrue(are_copies_untouched)
 
 
@@ -211,31 +276,64 @@ def improve(me, lost_at):
     initial = net.weight.tolist()
     reference = copy.deepcopy(net)
     net.frozen = copy.deepcopy(net).requires_grad_(False)
-    args = TrainingArguments("out", use_cpu=True, report_to="none", optim="sgd", learning_rate=RATE, max_grad_norm=0, max_steps=STEPS,
-                             eval_strategy="steps", eval_steps=10, save_steps=10, metric_for_best_model="score")
-    trainer = Trainer(net, args, train_dataset=replaced.DATA, eval_dataset=replaced.DATA[:8],
-                      callbacks=[callback(on_step_begin=began), EarlyStoppingCallback(3)],
-                      compute_metrics=lambda _: {"score": int(trainer.state.global_step)})
+    args = TrainingArguments(
+        "out",
+        use_cpu=True,
+        report_to="none",
+        optim="sgd",
+        learning_rate=RATE,
+        max_grad_norm=0,
+        max_steps=STEPS,
+        eval_strategy="steps",
+        eval_steps=10,
+        save_steps=10,
+        metric_for_best_model="score",
+    )
+    trainer = Trainer(
+        net,
+        args,
+        train_dataset=replaced.DATA,
+        eval_dataset=replaced.DATA[:8],
+        callbacks=[callback(on_step_begin=began), EarlyStoppingCallback(3)],
+        compute_metrics=lambda _: {"score": int(trainer.state.global_step)},
+    )
     prepare_trainer(trainer).train()
-    return trainer.dpwa.summary.outcome, replaced.error_of(net), initial == reference.weight.tolist() == net.frozen.weight.tolist()
+    return (
+        trainer.dpwa.summary.outcome,
+        replaced.error_of(net),
+        initial == reference.weight.tolist() == net.frozen.weight.tolist(),
+    )
 
 
 @heard
 def enter(me, change):
     class Augmented(list):
         def __getitem__(self, number):
-            return dict(input=(torch.arange(64.0) * number).sin().to(dtype) * change.get("scale", 1), noise=os.urandom(4),
-                        label=(number + change.get("shift", 0)) % 4, path=f"{change.get('folder', 'data')}/{number}.png")
+            return dict(
+                input=(torch.arange(64.0) * number).sin().to(dtype) * change.get("scale", 1),
+                noise=os.urandom(4),
+                label=(number + change.get("shift", 0)) % 4,
+                path=f"{change.get('folder', 'data')}/{number}.png",
+            )
 
     torch.manual_seed(change.get("seed", 1))
     dtype = change.get("dtype", torch.float32)
-    net = nn.ModuleDict(dict(base=nn.Linear(64, 64).requires_grad_(False).to(dtype), head=nn.Linear(64, 4)))
+    net = nn.ModuleDict(
+        dict(base=nn.Linear(64, 64).requires_grad_(False).to(dtype), head=nn.Linear(64, 4))
+    )
     if levels := change.get("levels"):
         net.base.weight.copy_((net.base.weight * 8 * levels).round() / 8 / levels)
-    optimizer = torch.optim.AdamW(net.head.parameters(), change.get("lr", 0.01), weight_decay=change.get("weight_decay", 0))
+    optimizer = torch.optim.AdamW(
+        net.head.parameters(), change.get("lr", 0.01), weight_decay=change.get("weight_decay", 0)
+    )
     if change.get("resumes"):
         optimizer.load_state_dict(torch.load("trained"))
-    loader = dpwa.join(net, optimizer, DataLoader(Augmented(range(800)), change.get("batch", 8), shuffle=True), epochs=1)
+    loader = dpwa.join(
+        net,
+        optimizer,
+        DataLoader(Augmented(range(800)), change.get("batch", 8), shuffle=True),
+        epochs=1,
+    )
     try:
         loader.training.begin()
     except dpwa.ConfigurationError as error:
@@ -260,7 +358,9 @@ class Joiners(Replacing):
         return team.result(1)
 
     @needs()
-    def test_a_declared_average_and_the_step_size_are_handed_over_and_no_other_copy_is_written(self):
+    def test_a_declared_average_and_the_step_size_are_handed_over_and_no_other_copy_is_written(
+        self,
+    ):
         declared, others, step_size = self.join(with_copies)
         self.assertLess(declared, 0.1)
         self.assertGreater(min(others), 0.9)
@@ -276,7 +376,10 @@ class Joiners(Replacing):
 
     def assert_stale_copies_are_named(self, framework):
         _, warnings = self.join(with_callback_copies, framework)
-        self.assertEqual(["module", "by_name", "library"], re.findall(r"Copies\.(\w+) is a copy of the weights.*ema=", warnings))
+        self.assertEqual(
+            ["module", "by_name", "library"],
+            re.findall(r"Copies\.(\w+) is a copy of the weights.*ema=", warnings),
+        )
 
     @needs("transformers", "accelerate")
     def test_a_trainer_whose_checkpoint_has_vanished_takes_the_model_of_the_run(self):
@@ -285,7 +388,9 @@ class Joiners(Replacing):
     @needs("transformers", "accelerate")
     def test_a_trainer_whose_checkpoint_vanishes_while_it_loads_takes_the_model_of_the_run(self):
         self.assertLess(self.join(with_rotation_during_load), 0.1)
-        self.assertIn("continues from the run's model instead", (self.folder / "output1").read_text())
+        self.assertIn(
+            "continues from the run's model instead", (self.folder / "output1").read_text()
+        )
 
     @needs("lightning")
     def test_a_lightning_trainer_whose_checkpoint_has_vanished_takes_the_model_of_the_run(self):
@@ -299,7 +404,9 @@ class Joiners(Replacing):
     @needs("transformers", "accelerate")
     def test_a_start_hook_that_initializes_the_weights_does_not_erase_those_of_the_run(self):
         seen = self.join(with_start_hook, "reset_parameters")
-        self.assertEqual((True, True, True), (seen["start"] < 0.1, seen["step"] >= 40, seen["error"] < 0.1))
+        self.assertEqual(
+            (True, True, True), (seen["start"] < 0.1, seen["step"] >= 40, seen["error"] < 0.1)
+        )
         self.assertEqual(([10, 20, 30, 40], 3), (seen["log"][:4], seen["patience"]))
 
     @needs("transformers", "accelerate")
@@ -331,16 +438,26 @@ class Plain(nn.Linear):
         if self.steps > 48:
             Path("trained").touch()
             until(lambda: False)
-        return {"loss": sum((one - 1).square().sum() for one in self.parameters()) / 2, "logits": labels}
+        return {
+            "loss": sum((one - 1).square().sum() for one in self.parameters()) / 2,
+            "logits": labels,
+        }
 
 
 def with_copies(me):
     net = Plain(me)
     nn.init.zeros_(net.bias)
-    average, reference, shadow = copy.deepcopy(net), copy.deepcopy(net), {name: one.clone() for name, one in net.state_dict().items()}
+    average, reference, shadow = (
+        copy.deepcopy(net),
+        copy.deepcopy(net),
+        {name: one.clone() for name, one in net.state_dict().items()},
+    )
     declared = copy.deepcopy(net)
     optimizer = torch.optim.SGD([{"params": net.parameters(), "d": 1.0 if me.rank else 7.0}], RATE)
-    for batch in itertools.islice(dpwa.join(net, optimizer, DataLoader(replaced.DATA, 8), epochs=9, ema=declared), 2 if me.rank else None):
+    for batch in itertools.islice(
+        dpwa.join(net, optimizer, DataLoader(replaced.DATA, 8), epochs=9, ema=declared),
+        2 if me.rank else None,
+    ):
         optimizer.zero_grad()
         net(**batch)["loss"].backward()
         optimizer.step()
@@ -348,7 +465,10 @@ def with_copies(me):
             declared.state_dict()[name].lerp_(weight, 0.2)
             average.state_dict()[name].lerp_(weight, 0.001)
             shadow[name] = 0.999 * shadow[name] + 0.001 * weight
-    errors = [float((one - 1).abs().mean()) for one in (*average.state_dict().values(), *shadow.values(), reference.weight)]
+    errors = [
+        float((one - 1).abs().mean())
+        for one in (*average.state_dict().values(), *shadow.values(), reference.weight)
+    ]
     return replaced.error_of(declared), errors, optimizer.param_groups[0]["d"]
 
 
@@ -365,7 +485,9 @@ def train_in(framework, net, attributes=None, checkpoint=None):
         if framework == "trainer":
             plain_trainer(net, copies).train(checkpoint)
         else:
-            trainer = L.Trainer(strategy=DpwaStrategy(), accelerator="cpu", max_epochs=1, callbacks=[copies])
+            trainer = L.Trainer(
+                strategy=DpwaStrategy(), accelerator="cpu", max_epochs=1, callbacks=[copies]
+            )
             trainer.fit(lightning_module(net), DataLoader(replaced.DATA, 8), ckpt_path=checkpoint)
 
 
@@ -374,15 +496,29 @@ def plain_trainer(net, *callbacks):
 
     from dpwa.transformers import prepare_trainer
 
-    args = TrainingArguments("out", use_cpu=True, report_to="none", optim="sgd", learning_rate=RATE, max_grad_norm=0, save_steps=2)
+    args = TrainingArguments(
+        "out",
+        use_cpu=True,
+        report_to="none",
+        optim="sgd",
+        learning_rate=RATE,
+        max_grad_norm=0,
+        save_steps=2,
+    )
     return prepare_trainer(Trainer(net, args, train_dataset=replaced.DATA, callbacks=[*callbacks]))
 
 
 def lightning_module(net):
     import lightning as L
 
-    module = type("Module", (L.LightningModule,), dict(training_step=lambda _, batch: net(**batch),
-                                                       configure_optimizers=lambda _: torch.optim.SGD(net.parameters(), RATE)))()
+    module = type(
+        "Module",
+        (L.LightningModule,),
+        dict(
+            training_step=lambda _, batch: net(**batch),
+            configure_optimizers=lambda _: torch.optim.SGD(net.parameters(), RATE),
+        ),
+    )()
     module.net = net
     return module
 
@@ -391,9 +527,21 @@ def lightning_module(net):
 def with_callback_copies(me, framework):
     dpwa.init()
     net = Plain(me)
-    train_in(framework, net, dict(module=copy.deepcopy(net), by_name=copy.deepcopy(net.state_dict()),
-                                  library=types.SimpleNamespace(shadow_params=[one.detach().clone() for one in net.parameters()]),
-                                  model=net, views=net.state_dict(), teacher=nn.Linear(8, 8), zeros=torch.zeros(8)))
+    train_in(
+        framework,
+        net,
+        dict(
+            module=copy.deepcopy(net),
+            by_name=copy.deepcopy(net.state_dict()),
+            library=types.SimpleNamespace(
+                shadow_params=[one.detach().clone() for one in net.parameters()]
+            ),
+            model=net,
+            views=net.state_dict(),
+            teacher=nn.Linear(8, 8),
+            zeros=torch.zeros(8),
+        ),
+    )
 
 
 def with_vanished_checkpoint(me, framework):
@@ -407,7 +555,9 @@ def with_rotation_during_load(me):
     dpwa.init()
     net = Plain(me)
     trainer = plain_trainer(net)
-    create_optimizer = trainer.create_optimizer  # the Trainer calls it between the weights and the optimizer's state
+    create_optimizer = (
+        trainer.create_optimizer
+    )  # the Trainer calls it between the weights and the optimizer's state
 
     def rotate(*arguments):
         shutil.rmtree("out/checkpoint-2", ignore_errors=True)
@@ -439,14 +589,31 @@ def with_start_hook(me, action):
     dpwa.init()
     net, seen, stopping = Plain(me), {}, EarlyStoppingCallback(9)
     stopping.early_stopping_patience_counter = 0 if me.rank else 3
-    args = TrainingArguments(f"out{me.rank}", use_cpu=True, report_to="none", optim="sgd", learning_rate=RATE, max_grad_norm=0,
-                             logging_steps=10, eval_strategy="epoch", metric_for_best_model="loss")
-    trainer = Trainer(net, args, train_dataset=replaced.DATA, eval_dataset=replaced.DATA, callbacks=[callback(on_train_begin=began), stopping])
+    args = TrainingArguments(
+        f"out{me.rank}",
+        use_cpu=True,
+        report_to="none",
+        optim="sgd",
+        learning_rate=RATE,
+        max_grad_norm=0,
+        logging_steps=10,
+        eval_strategy="epoch",
+        metric_for_best_model="loss",
+    )
+    trainer = Trainer(
+        net,
+        args,
+        train_dataset=replaced.DATA,
+        eval_dataset=replaced.DATA,
+        callbacks=[callback(on_train_begin=began), stopping],
+    )
     try:
         prepare_trainer(trainer).train()
     except Reported:
         log = [int(entry["step"]) for entry in trainer.state.log_history]
-        return seen | dict(error=replaced.error_of(net), log=log, patience=stopping.early_stopping_patience_counter)
+        return seen | dict(
+            error=replaced.error_of(net), log=log, patience=stopping.early_stopping_patience_counter
+        )
 
 
 def with_callback_state(me):
@@ -455,9 +622,15 @@ def with_callback_state(me):
     from dpwa.lightning import DpwaStrategy
 
     state, net = {} if me.rank else STATE, Plain(me)
-    stateful = type("Stateful", (L.Callback,), dict(state_dict=lambda _: state, load_state_dict=lambda _, saved: state.update(saved)))
+    stateful = type(
+        "Stateful",
+        (L.Callback,),
+        dict(state_dict=lambda _: state, load_state_dict=lambda _, saved: state.update(saved)),
+    )
     module = lightning_module(net)
     try:
-        L.Trainer(strategy=DpwaStrategy(), accelerator="cpu", max_epochs=1, callbacks=[stateful()]).fit(module, DataLoader(replaced.DATA, 8))
+        L.Trainer(
+            strategy=DpwaStrategy(), accelerator="cpu", max_epochs=1, callbacks=[stateful()]
+        ).fit(module, DataLoader(replaced.DATA, 8))
     except Reported:
         return repr(state)

@@ -1,4 +1,5 @@
 """Each way to resume shows the engine the checkpoints beside the loaded one. RollbackTests.cs tests the rules."""
+
 import os
 import time
 from pathlib import Path
@@ -48,8 +49,16 @@ def with_trainer(net, checkpoint, **options):
 
     from dpwa.transformers import prepare_trainer
 
-    args = TrainingArguments("out", use_cpu=True, disable_tqdm=True, report_to="none", max_steps=STEPS, save_steps=EVERY,
-                             save_total_limit=2, **options)
+    args = TrainingArguments(
+        "out",
+        use_cpu=True,
+        disable_tqdm=True,
+        report_to="none",
+        max_steps=STEPS,
+        save_steps=EVERY,
+        save_total_limit=2,
+        **options,
+    )
     prepare_trainer(Trainer(net, args, train_dataset=DATA)).train(resume_from_checkpoint=checkpoint)
 
 
@@ -73,7 +82,9 @@ def with_lightning(net, checkpoint):
     module = Module()
     module.net = net
     saver = ModelCheckpoint("out", "{step}", every_n_train_steps=EVERY, save_top_k=-1)
-    trainer = L.Trainer(strategy=DpwaStrategy(), accelerator="cpu", max_epochs=1, callbacks=[saver], logger=False)
+    trainer = L.Trainer(
+        strategy=DpwaStrategy(), accelerator="cpu", max_epochs=1, callbacks=[saver], logger=False
+    )
     trainer.fit(module, DataLoader(DATA, 8), ckpt_path=checkpoint)
 
 
@@ -92,7 +103,11 @@ def with_loop(net, checkpoint):
     if checkpoint:
         for part, state in zip((net, optimizer), torch.load(checkpoint)):
             part.load_state_dict(state)
-    loop(net, optimizer, lambda step: torch.save([net.state_dict(), optimizer.state_dict()], f"{step}.pt"))
+    loop(
+        net,
+        optimizer,
+        lambda step: torch.save([net.state_dict(), optimizer.state_dict()], f"{step}.pt"),
+    )
 
 
 def loop(net, optimizer, save):
@@ -149,6 +164,11 @@ class Rollback(Replacing):
     def test_save_total_limit_spares_the_checkpoint_of_a_rollback(self):
         self.lose_run(with_trainer)
 
-        self.assertEqual("trained", self.resume(self.relay(self.folder), with_trainer, "out/checkpoint-20"))
+        self.assertEqual(
+            "trained", self.resume(self.relay(self.folder), with_trainer, "out/checkpoint-20")
+        )
 
-        self.assertEqual({"checkpoint-20", "checkpoint-100", "checkpoint-120"}, {one.name for one in self.folder.glob("out/checkpoint-*")})
+        self.assertEqual(
+            {"checkpoint-20", "checkpoint-100", "checkpoint-120"},
+            {one.name for one in self.folder.glob("out/checkpoint-*")},
+        )

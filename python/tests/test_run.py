@@ -1,4 +1,5 @@
 """One run of several workers: the samples that they read, its end, and the saving of its model. tests/python.sh runs it."""
+
 import os
 import signal
 import threading
@@ -34,7 +35,9 @@ class Loop(InFolder):
         self.assertEqual([([(1, 120)] * 4, True)] * 2, self.team(2).run(stop_and_go_on, None, None))
 
     def test_the_epoch_after_a_break_is_a_whole_one(self):
-        self.assertEqual([[100, 100, 120, 120]], self.team(1).run(train_with_limits, [100, 100, 1000, 1000]))
+        self.assertEqual(
+            [[100, 100, 120, 120]], self.team(1).run(train_with_limits, [100, 100, 1000, 1000])
+        )
 
     def test_skipped_batches_cause_one_warning_and_evaluations_none(self):
         self.assertEqual([(0, 1)] * 2, self.team(2).run(evaluate_and_skip, None, None))
@@ -44,7 +47,10 @@ class Loop(InFolder):
         self.assert_read(epochs=1)
 
     def test_finishing_an_unlimited_run_causes_no_warning(self):
-        self.assertEqual([False], self.team(1, world_size=2, settings="timeout_ms: 200\n").run(finish_unlimited, None))
+        self.assertEqual(
+            [False],
+            self.team(1, world_size=2, settings="timeout_ms: 200\n").run(finish_unlimited, None),
+        )
 
     def test_a_distributed_sampler_is_not_sharded_again(self):
         self.assertEqual(["completed"] * 2, self.team(2).run(train_with_sampler, None, None))
@@ -52,7 +58,7 @@ class Loop(InFolder):
         self.assertNotEqual(set(self.samples(0)), set(self.samples(1)))
 
     def test_a_worker_that_finishes_early_waits_and_a_second_training_is_another_run(self):
-        first, second = self.team(2).run(train_twice, 3, 10 ** 6)
+        first, second = self.team(2).run(train_twice, 3, 10**6)
 
         self.assertEqual(first, second)
         self.assertEqual([("completed", [True, True])] * 2, [result[:2] for result in first])
@@ -77,7 +83,9 @@ def joined(me, epochs=2, **options):
     """Returns the loader of a worker, and a function that trains on a batch."""
     net, data = Net(me, Settings()), [{"number": number} for number in range(960)]
     optimizer = torch.optim.SGD(net.parameters(), 0.01)
-    loader = DataLoader(data, 8, **{name: make(data) for name, make in options.items()} or {"shuffle": True})
+    loader = DataLoader(
+        data, 8, **{name: make(data) for name, make in options.items()} or {"shuffle": True}
+    )
 
     def step(batch):
         optimizer.zero_grad()
@@ -120,6 +128,7 @@ def train_with_limits(me, limits):
 def evaluate_and_skip(me, _):
     loader, step, _ = joined(me, epochs=100)
     with unittest.TestCase().assertLogs("dpwa", "WARNING") as logs:
+
         def warnings_after(every):
             list(loader)
             for count, batch in zip(range(9), loader):
@@ -174,7 +183,9 @@ def train_twice(me, limit):
         for _, batch in zip(range(limit), loader):
             step(batch)
         summary = loader.finish().summary
-        took_part = [worker.contribution in ("merged", "stale") for worker in summary.workers]  # the one that waits may fall far behind
+        took_part = [
+            worker.contribution in ("merged", "stale") for worker in summary.workers
+        ]  # the one that waits may fall far behind
         results.append((summary.outcome, took_part, net.layer.weight.tolist()))
     return results
 
@@ -193,7 +204,12 @@ def save_and_stay(me, _):
 
 
 def die_or_save(me, _):
-    return finished(me).save("final", lambda path: os.kill(os.getpid(), signal.SIGKILL) if me.rank == 0 else Path(path).write_text("model"))
+    return finished(me).save(
+        "final",
+        lambda path: (
+            os.kill(os.getpid(), signal.SIGKILL) if me.rank == 0 else Path(path).write_text("model")
+        ),
+    )
 
 
 class Adapter(InFolder):
@@ -201,7 +217,10 @@ class Adapter(InFolder):
 
     def workers(self, *sizes):
         config = cluster(len(sizes), DEFAULT)
-        workers = [DpwaNumpyAdapter(numpy.ones(size, numpy.float32), f"w{rank + 1}", config) for rank, size in enumerate(sizes)]
+        workers = [
+            DpwaNumpyAdapter(numpy.ones(size, numpy.float32), f"w{rank + 1}", config)
+            for rank, size in enumerate(sizes)
+        ]
         for worker in workers:
             self.addCleanup(worker.close)
         self.messages = Warnings()
@@ -226,18 +245,30 @@ class Adapter(InFolder):
 
     def test_workers_with_other_batch_sizes_read_all_samples(self):
         first, second = workers = self.workers(4, 4)
-        read, results = self.run_loops(workers, first.batches(1000, 32, epochs=1), second.batches(1000, 8, epochs=1, seed=1))
+        read, results = self.run_loops(
+            workers, first.batches(1000, 32, epochs=1), second.batches(1000, 8, epochs=1, seed=1)
+        )
 
-        self.assertEqual(set(range(1000)), {sample for batches in read for batch in batches for sample in batch})
+        self.assertEqual(
+            set(range(1000)), {sample for batches in read for batch in batches for sample in batch}
+        )
         summary = results[0].summary
-        self.assertEqual([sum(map(len, batches)) for batches in read], [share.samples for share in summary.workers])
-        self.assertEqual(("completed", 1000, "w1", 1.0), (summary.outcome, summary.samples_read, summary.saved_by, first.progress))
+        self.assertEqual(
+            [sum(map(len, batches)) for batches in read],
+            [share.samples for share in summary.workers],
+        )
+        self.assertEqual(
+            ("completed", 1000, "w1", 1.0),
+            (summary.outcome, summary.samples_read, summary.saved_by, first.progress),
+        )
         self.assertIn("1,000 of 1,000 read", str(summary))
 
     def test_a_worker_with_another_model_fails_and_nobody_waits_for_it(self):
         first, second = self.workers(4, 5)
         next(begun := first.steps(50))  # until then, w1 could still change its model
-        with self.assertRaisesRegex(dpwa.ConfigurationError, r"w1 .* another model: .*\[5\] here .*\[4\] there"):
+        with self.assertRaisesRegex(
+            dpwa.ConfigurationError, r"w1 .* another model: .*\[5\] here .*\[4\] there"
+        ):
             next(second.steps(50))
         _, (result,) = self.run_loops([first], begun)
 
@@ -261,7 +292,9 @@ class Adapter(InFolder):
 
         with self.assertRaisesRegex(FileNotFoundError, "wrote nothing there"):
             first.save(path, lambda _: None)
-        self.assertEqual(f"{path}.npy", second.save(path, lambda temporary: numpy.save(temporary, [1])))
+        self.assertEqual(
+            f"{path}.npy", second.save(path, lambda temporary: numpy.save(temporary, [1]))
+        )
         self.assertEqual([path.with_suffix(".npy")], list(self.folder.iterdir()))
 
     def test_a_worker_that_is_closed_has_not_saved(self):
@@ -269,7 +302,10 @@ class Adapter(InFolder):
         _, (_, second) = self.run_loops(workers, *(worker.steps(20) for worker in workers))
 
         workers[0].close()
-        self.assertEqual(str(self.folder / "final"), second.save(self.folder / "final", lambda path: Path(path).write_text("model")))
+        self.assertEqual(
+            str(self.folder / "final"),
+            second.save(self.folder / "final", lambda path: Path(path).write_text("model")),
+        )
 
     def test_each_save_fails_over_separately(self):
         workers = self.workers(4, 4)
@@ -279,4 +315,7 @@ class Adapter(InFolder):
         workers[0].close()
         for name in "model", "tokenizer":
             second.save(self.folder / name, lambda path: Path(path).write_text("w2"))
-        self.assertEqual({"model": "w1", "tokenizer": "w2"}, {path.name: path.read_text() for path in self.folder.iterdir()})
+        self.assertEqual(
+            {"model": "w1", "tokenizer": "w2"},
+            {path.name: path.read_text() for path in self.folder.iterdir()},
+        )

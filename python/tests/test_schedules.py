@@ -1,4 +1,5 @@
 """A schedule that still has its length from DDP."""
+
 import functools
 import math
 import unittest
@@ -27,8 +28,13 @@ DECLARED = {
     "linear": lambda optimizer, total: lr.LinearLR(optimizer, 1, 0, total),
     "polynomial": lr.PolynomialLR,
     "warmup, then cosine": lambda optimizer, total: lr.SequentialLR(
-        optimizer, [lr.LinearLR(optimizer, 0.1, 1, 40), lr.CosineAnnealingLR(optimizer, total - 40)], [40]),
-    "as in transformers": lambda optimizer, total: lr.LambdaLR(optimizer, functools.partial(cosine, num_training_steps=total)),
+        optimizer,
+        [lr.LinearLR(optimizer, 0.1, 1, 40), lr.CosineAnnealingLR(optimizer, total - 40)],
+        [40],
+    ),
+    "as in transformers": lambda optimizer, total: lr.LambdaLR(
+        optimizer, functools.partial(cosine, num_training_steps=total)
+    ),
 }
 FUNCTIONS = {
     "cosine function": function(lambda step, total: min((step + 1) / 40, cosine(step, total))),
@@ -56,7 +62,9 @@ class DdpLength(unittest.TestCase):
         """Returns the scheduler's steps for each global step, and the warnings."""
         optimizer = torch.optim.SGD([torch.zeros(1, requires_grad=True)], 1)
         with Warnings() as lines:
-            schedule = Schedule(create(optimizer, total), interval, RunLength(STEPS, 4, workers, 1), None)
+            schedule = Schedule(
+                create(optimizer, total), interval, RunLength(STEPS, 4, workers, 1), None
+            )
             schedule.begin(0, 0)
         return schedule.pace.rate, lines
 
@@ -71,7 +79,10 @@ class DdpLength(unittest.TestCase):
             for workers in (2, 8):
                 with self.subTest(name, workers=workers):
                     _, [line] = self.begin(create, STEPS, workers)
-                    self.assertIn(f"ends after about 192 steps, but the run will advance it by {STEPS * workers} steps", line)
+                    self.assertIn(
+                        f"ends after about 192 steps, but the run will advance it by {STEPS * workers} steps",
+                        line,
+                    )
 
     def test_a_decay_over_the_whole_run_gets_no_warning(self):
         for name, create in (DECLARED | FUNCTIONS).items():

@@ -1,4 +1,5 @@
 """The quick tests of the self-test. Those in selftest_runs.py run the whole command."""
+
 import os
 import tempfile
 import unittest
@@ -20,7 +21,9 @@ class Rules(unittest.TestCase):
         self.assertIsNone(find_problem(result(0.98, 0.95, 1), alone=result(1)))
 
     def test_a_good_final_model_does_not_hide_a_worker_without_updates(self):
-        self.assertIn("w2 lacks its peer's updates", find_problem(result(1, 1, 0.1), alone=result(1)))
+        self.assertIn(
+            "w2 lacks its peer's updates", find_problem(result(1, 1, 0.1), alone=result(1))
+        )
 
     def test_a_bad_final_model_fails(self):
         self.assertIn("final model is 60%", find_problem(result(0.6, 1, 1), alone=result(1)))
@@ -43,7 +46,10 @@ class Environment(unittest.TestCase):
             "--join dpwa1-a_B-3": "--join <token>",
             "adam, 3 MB/s, 1 / 2, docs/guides/gpus.md, https://pytorch.org/docs/": None,
         }
-        with mock.patch.dict(os.environ, HOME="/home/ada"), mock.patch("socket.gethostname", return_value="node7.example.org"):
+        with (
+            mock.patch.dict(os.environ, HOME="/home/ada"),
+            mock.patch("socket.gethostname", return_value="node7.example.org"),
+        ):
             for log, shown in expected.items():
                 self.assertEqual(shown or log, anonymize(log))
 
@@ -51,10 +57,15 @@ class Environment(unittest.TestCase):
 class Jobs(unittest.TestCase):
     def failure_of(self, code, method=None):
         """Runs some code in place of a program."""
-        with tempfile.TemporaryDirectory() as folder, mock.patch.dict(os.environ, PYTHONPATH=folder):
+        with (
+            tempfile.TemporaryDirectory() as folder,
+            mock.patch.dict(os.environ, PYTHONPATH=folder),
+        ):
             Path(folder, "sitecustomize.py").write_text(f"import os, signal\n{code}")
             with self.assertRaises(_job.Failure) as caught:
-                _job.Job(Path(folder, "job"), "devices", method=method).run(Result, lambda steps: None)
+                _job.Job(Path(folder, "job"), "devices", method=method).run(
+                    Result, lambda steps: None
+                )
         return caught.exception
 
     def test_a_failed_worker_ends_the_job_with_the_end_of_its_own_log(self):

@@ -1,4 +1,5 @@
 """The simulated GPU finds each kind of race, and none where the work is ordered. Other tests rely on both."""
+
 import contextlib
 import tempfile
 import threading
@@ -31,7 +32,9 @@ class SimulatedGpu(unittest.TestCase):
         self.values[4:].sum()
         self.values.view(torch.uint8)[24:].zero_()
 
-        with self.assert_race("aten::sum on stream 0 of device 0 reads memory that aten::add on stream .* may still write"):
+        with self.assert_race(
+            "aten::sum on stream 0 of device 0 reads memory that aten::add on stream .* may still write"
+        ):
             self.values[3:].sum()
         with self.assert_race("aten::copy_ .* writes memory that aten::sum .* may still read"):
             torch._foreach_copy_([self.values[5:6]], [self.values[7:]])
@@ -64,7 +67,9 @@ class SimulatedGpu(unittest.TestCase):
         self.values.add_(1)
         self.assertEqual([1] * 8, self.host.tolist())
         self.assertTrue(event.query())
-        self.assertEqual((before["synchronizations"], before["waits"]), (GPU.synchronizations, GPU.waits))
+        self.assertEqual(
+            (before["synchronizations"], before["waits"]), (GPU.synchronizations, GPU.waits)
+        )
 
     def test_the_target_of_a_copy_holds_nans_until_the_host_has_waited_for_its_stream(self):
         with torch.cuda.stream(self.side):

@@ -1,4 +1,5 @@
 """dpwa.simulate, and what the methods do with stragglers, slow links and outages. All of it runs in virtual time."""
+
 import math
 import random
 import signal
@@ -30,7 +31,9 @@ def square(weights):
 
 
 def classifier(worker, dtype=torch.float32):
-    net = nn.Sequential(nn.Linear(4, 16), nn.BatchNorm1d(16), nn.Dropout(0.1), nn.Linear(16, 2)).to(DEVICE, dtype)
+    net = nn.Sequential(nn.Linear(4, 16), nn.BatchNorm1d(16), nn.Dropout(0.1), nn.Linear(16, 2)).to(
+        DEVICE, dtype
+    )
     net[0].weight = nn.Parameter(net[0].weight.detach().t().contiguous().t())
     optimizer = torch.optim.AdamW(net.parameters())
 
@@ -46,7 +49,9 @@ def classifier(worker, dtype=torch.float32):
 
 def loss_of(net, inputs=None):
     inputs = torch.arange(400.0).view(100, 4).sin() if inputs is None else inputs
-    return nn.functional.cross_entropy(net(inputs.to(net[0].bias)).float(), (inputs.sum(1) > 0).long().to(DEVICE))
+    return nn.functional.cross_entropy(
+        net(inputs.to(net[0].bias)).float(), (inputs.sum(1) > 0).long().to(DEVICE)
+    )
 
 
 def unfreezing(net):
@@ -61,20 +66,38 @@ class Curves(unittest.TestCase):
         self.assertEqual(METHODS, list(curves))
         for name, curve in curves.items():
             self.assertEqual(list(range(11)), curve.time)
-            self.assertEqual((0, 1, 0), (curve.steps[0], curve.evaluation[0], curve.consensus_distance[0]))
-            self.assertEqual((0, square(curve.model)), (curve.merged.consensus_distance, curve.merged.evaluation))
+            self.assertEqual(
+                (0, 1, 0), (curve.steps[0], curve.evaluation[0], curve.consensus_distance[0])
+            )
+            self.assertEqual(
+                (0, square(curve.model)), (curve.merged.consensus_distance, curve.merged.evaluation)
+            )
             if name != "alone":
                 # Sparse gossip adds up the noise that it has published, and the merge averages only the rest.
                 bound = 0.85 if name == "sparse" else 0.7
-                self.assertLess(curve.merged.evaluation, bound * curves["alone"].merged.evaluation, name)
+                self.assertLess(
+                    curve.merged.evaluation, bound * curves["alone"].merged.evaluation, name
+                )
 
     def test_the_same_seed_gives_the_same_curves_and_the_script_keeps_its_random_numbers(self):
         def run(seed):
-            curves = dpwa.simulate(classifier, ["sparse", "ad-psgd"], duration=4, bandwidth=0.1, outages=[(1, 1, 2)], seed=seed, evaluate=loss_of)
+            curves = dpwa.simulate(
+                classifier,
+                ["sparse", "ad-psgd"],
+                duration=4,
+                bandwidth=0.1,
+                outages=[(1, 1, 2)],
+                seed=seed,
+                evaluate=loss_of,
+            )
             return curves, [curve.model[0].weight.tolist() for curve in curves.values()]
 
         def states():
-            return random.getstate(), numpy.random.get_state()[1].tolist(), torch.get_rng_state().tolist()
+            return (
+                random.getstate(),
+                numpy.random.get_state()[1].tolist(),
+                torch.get_rng_state().tolist(),
+            )
 
         before, first = states(), run(1)
         self.assertEqual(before, states())
@@ -83,8 +106,16 @@ class Curves(unittest.TestCase):
         self.assertNotEqual(first, run(2))
 
     def test_an_evaluation_that_draws_random_numbers_does_not_change_the_training(self):
-        few, many = (dpwa.simulate(quadratic, ["sparse"], duration=2, points=points, evaluate=lambda _: numpy.random.rand())["sparse"]
-                     for points in (1, 5))
+        few, many = (
+            dpwa.simulate(
+                quadratic,
+                ["sparse"],
+                duration=2,
+                points=points,
+                evaluate=lambda _: numpy.random.rand(),
+            )["sparse"]
+            for points in (1, 5)
+        )
 
         self.assertEqual(few.model.tolist(), many.model.tolist())
 
@@ -96,29 +127,54 @@ class Curves(unittest.TestCase):
                 nets.append(classifier(worker, dtype))
                 return nets[-1]
 
-            curve = dpwa.simulate(create, ["sparse"], workers=2, duration=10, evaluate=loss_of)["sparse"]
+            curve = dpwa.simulate(create, ["sparse"], workers=2, duration=10, evaluate=loss_of)[
+                "sparse"
+            ]
 
             self.assertLess(curve.merged.evaluation, curve.evaluation[0] / 2)
-            self.assertEqual(*([net[1].running_var.tolist(), net[0].weight.tolist(), net.training] for net, _ in nets))
+            self.assertEqual(
+                *(
+                    [net[1].running_var.tolist(), net[0].weight.tolist(), net.training]
+                    for net, _ in nets
+                )
+            )
 
     def test_frozen_weights_are_equal_in_all_workers(self):
         nets = []
-        dpwa.simulate(lambda _: (nets.append(nn.Sequential(nn.Linear(2, 2).requires_grad_(False), nn.Linear(2, 2))) or nets[-1], float),
-                      ["sparse", "alone"], duration=1, outages=[(1, 0, 0.5)])
+        dpwa.simulate(
+            lambda _: (
+                nets.append(nn.Sequential(nn.Linear(2, 2).requires_grad_(False), nn.Linear(2, 2)))
+                or nets[-1],
+                float,
+            ),
+            ["sparse", "alone"],
+            duration=1,
+            outages=[(1, 0, 0.5)],
+        )
 
         self.assertEqual([nets[0][0].weight.tolist()] * 6, [net[0].weight.tolist() for net in nets])
 
 
 class Machines(unittest.TestCase):
     def test_a_straggler_slows_only_an_all_reduce_down(self):
-        curves = dpwa.simulate(quadratic, ["sparse", "all-reduce", "alone"], duration=20, speeds=[0.25], latency=0)
+        curves = dpwa.simulate(
+            quadratic, ["sparse", "all-reduce", "alone"], duration=20, speeds=[0.25], latency=0
+        )
 
-        numpy.testing.assert_allclose([curve.steps[-1] for curve in curves.values()], [650, 200, 200], rtol=0.03)
+        numpy.testing.assert_allclose(
+            [curve.steps[-1] for curve in curves.values()], [650, 200, 200], rtol=0.03
+        )
 
     def test_the_bandwidth_limits_the_bytes_and_not_the_steps(self):
-        curve, unlimited = (dpwa.simulate(quadratic, ["gosgd"], duration=30, bandwidth=bandwidth)["gosgd"] for bandwidth in (0.2, None))
+        curve, unlimited = (
+            dpwa.simulate(quadratic, ["gosgd"], duration=30, bandwidth=bandwidth)["gosgd"]
+            for bandwidth in (0.2, None)
+        )
 
-        self.assertTrue(0 < curve.bytes_sent[-1] <= 4 * 30 * 25_000 < unlimited.bytes_sent[-1], (curve, unlimited))
+        self.assertTrue(
+            0 < curve.bytes_sent[-1] <= 4 * 30 * 25_000 < unlimited.bytes_sent[-1],
+            (curve, unlimited),
+        )
         self.assertGreater(curve.steps[-1], 1180)
 
     def test_a_worker_takes_no_step_in_its_outage_and_returns_with_the_model_of_its_peers(self):
@@ -127,7 +183,12 @@ class Machines(unittest.TestCase):
 
             def create(worker):
                 weights, step = quadratic(worker)
-                return weights, lambda: steps.append((worker.rank, 60 * worker.progress, square(weights))) or step()
+                return (
+                    weights,
+                    lambda: (
+                        steps.append((worker.rank, 60 * worker.progress, square(weights))) or step()
+                    ),
+                )
 
             dpwa.simulate(create, [method], workers=3, outages=[(0, 0, 30), (1, 40, None)])
 
@@ -141,11 +202,18 @@ class Machines(unittest.TestCase):
             return weights, lambda: numpy.add(weights, 0.01, out=weights)[0]
 
         # Alone, a worker gets to 3. Averaging with the sleeper would leave half of that, and an all-reduce waits for it.
-        curves = dpwa.simulate(create, ["ad-psgd", "sparse", "all-reduce"], workers=2, duration=30, pauses=[(1, 1, 28)])
-        numpy.testing.assert_allclose([curve.model[0] for curve in curves.values()], [3, 3, 0.3], rtol=0.1)
+        curves = dpwa.simulate(
+            create, ["ad-psgd", "sparse", "all-reduce"], workers=2, duration=30, pauses=[(1, 1, 28)]
+        )
+        numpy.testing.assert_allclose(
+            [curve.model[0] for curve in curves.values()], [3, 3, 0.3], rtol=0.1
+        )
 
     def test_the_configuration_applies_to_the_gossip_methods(self):
-        usual, rare = (dpwa.simulate(quadratic, ["ad-psgd"], duration=10, config=config)["ad-psgd"] for config in (None, "exchange_every: 10"))
+        usual, rare = (
+            dpwa.simulate(quadratic, ["ad-psgd"], duration=10, config=config)["ad-psgd"]
+            for config in (None, "exchange_every: 10")
+        )
 
         self.assertLess(rare.bytes_sent[-1], usual.bytes_sent[-1] / 4)
 
@@ -159,21 +227,46 @@ class Mistakes(unittest.TestCase):
             (ValueError, "number of workers", dict(workers=0)),
             (ValueError, "speeds", dict(speeds=[1] * 5)),
             (ValueError, "All workers are down", dict(workers=1, outages=[(0, 1, 2)])),
-            (ValueError, "All workers are down", dict(workers=2, outages=[(0, 0, 30), (1, 30, None)])),
+            (
+                ValueError,
+                "All workers are down",
+                dict(workers=2, outages=[(0, 0, 30), (1, 30, None)]),
+            ),
             (dpwa.ConfigurationError, "no_such_key", dict(config="no_such_key: 1")),
             (TypeError, "must return a model", dict(create_worker=lambda _: nn.Linear(1, 1))),
-            (ValueError, "share their weights", dict(create_worker=lambda _, net=nn.Linear(1, 1): (net, float))),  # noqa: B008
-            (ValueError, "'weight' is trained", dict(create_worker=lambda _: unfreezing(nn.Linear(1, 1)))),
+            (
+                ValueError,
+                "share their weights",
+                dict(create_worker=lambda _, net=nn.Linear(1, 1): (net, float)),  # noqa: B008
+            ),
+            (
+                ValueError,
+                "'weight' is trained",
+                dict(create_worker=lambda _: unfreezing(nn.Linear(1, 1))),
+            ),
             (TypeError, "list in rank order", dict(speeds={1: 0.5})),
-            (ValueError, "differs", dict(create_worker=lambda worker: (nn.Linear(1, 1 + worker.rank), float))),
+            (
+                ValueError,
+                "differs",
+                dict(create_worker=lambda worker: (nn.Linear(1, 1 + worker.rank), float)),
+            ),
         ]:
             with self.subTest(text), self.assertRaisesRegex(error, text):
                 dpwa.simulate(**{"create_worker": quadratic, "methods": ["sparse"], **options})
 
     def test_an_exception_or_an_interrupt_in_a_step_ends_the_simulation_at_once(self):
-        for error, fail in (ZeroDivisionError, lambda: 1 / 0), (KeyboardInterrupt, lambda: signal.raise_signal(signal.SIGINT)):
-            self.addCleanup(signal.signal, signal.SIGINT, signal.signal(signal.SIGINT, signal.default_int_handler))
+        for error, fail in (
+            (ZeroDivisionError, lambda: 1 / 0),
+            (KeyboardInterrupt, lambda: signal.raise_signal(signal.SIGINT)),
+        ):
+            self.addCleanup(
+                signal.signal,
+                signal.SIGINT,
+                signal.signal(signal.SIGINT, signal.default_int_handler),
+            )
             steps = []
             with self.assertRaises(error):
-                dpwa.simulate(lambda _: (numpy.zeros(3), lambda: steps.append(1) or fail()), ["sparse"])
+                dpwa.simulate(
+                    lambda _: (numpy.zeros(3), lambda: steps.append(1) or fail()), ["sparse"]
+                )
             self.assertEqual([1], steps)

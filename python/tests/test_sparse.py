@@ -1,4 +1,5 @@
 """Sparse gossip on the device of the tests: updates of single elements, and which tensors travel when."""
+
 import itertools
 import types
 import unittest
@@ -39,10 +40,17 @@ class Updates(unittest.TestCase):
 
     def assert_equal(self, expected, tensor):
         """A fused multiplication, or the addition of a difference, may change the last bit."""
-        torch.testing.assert_close(tensor.cpu(), expected, rtol=torch.finfo(expected.dtype).eps, atol=0)
+        torch.testing.assert_close(
+            tensor.cpu(), expected, rtol=torch.finfo(expected.dtype).eps, atol=0
+        )
 
     def test_tensors_of_any_dtype_and_strides_are_updated_together(self):
-        layouts = [lambda x: x, lambda x: x.transpose(0, 3), lambda x: x.contiguous(memory_format=torch.channels_last), lambda x: x[:, ::2]]
+        layouts = [
+            lambda x: x,
+            lambda x: x.transpose(0, 3),
+            lambda x: x.contiguous(memory_format=torch.channels_last),
+            lambda x: x[:, ::2],
+        ]
         cases = []
         for layout, dtype, start in itertools.product(layouts, DTYPES, (0, 7)):
             tensor = layout((1 + torch.rand(2, 3, 4, 5, dtype=torch.float64)).to(DEVICE, dtype))
@@ -57,9 +65,17 @@ class Updates(unittest.TestCase):
             whole = (1 + torch.rand(7, 5, dtype=torch.float64)).to(dtype)
             entries, expected = random_update(whole, start)
             bounds = (0, 3), (3, 6), (6, 7), (7, 7)
-            shards = [Shard(whole[begin:end].to(DEVICE, copy=True), 5 * begin, True, is_whole=False) for begin, end in bounds]
+            shards = [
+                Shard(whole[begin:end].to(DEVICE, copy=True), 5 * begin, True, is_whole=False)
+                for begin, end in bounds
+            ]
             self.apply([Update(shard, start, entries) for shard in shards])
-            torch.testing.assert_close(torch.cat([shard.values for shard in shards]).cpu(), expected, rtol=0, atol=2 * torch.finfo(dtype).eps)
+            torch.testing.assert_close(
+                torch.cat([shard.values for shard in shards]).cpu(),
+                expected,
+                rtol=0,
+                atol=2 * torch.finfo(dtype).eps,
+            )
 
     def test_updates_work_in_deterministic_mode_and_leave_it_on(self):
         tensor = torch.ones(10, device=DEVICE)
@@ -74,7 +90,10 @@ class Updates(unittest.TestCase):
 class Pairs(unittest.TestCase):
     def join(self, nets, settings=SPARSE, averages=((), ())):
         config = cluster(2, settings)
-        self.workers = [DpwaPyTorchAdapter(net, f"w{i + 1}", config, ema=ema) for i, (net, ema) in enumerate(zip(nets, averages))]
+        self.workers = [
+            DpwaPyTorchAdapter(net, f"w{i + 1}", config, ema=ema)
+            for i, (net, ema) in enumerate(zip(nets, averages))
+        ]
         for worker in self.workers:
             self.addCleanup(worker.close)
             worker.update_send()
@@ -94,24 +113,39 @@ class Pairs(unittest.TestCase):
         return together(*(worker.final_merge for worker in self.workers))
 
     def test_every_weight_reaches_the_peer_in_every_dtype_and_memory_format(self):
-        nets = [nn.ParameterList(torch.zeros(90, 50, dtype=dtype, device=DEVICE).t() for dtype in DTYPES) for _ in range(2)]
+        nets = [
+            nn.ParameterList(
+                torch.zeros(90, 50, dtype=dtype, device=DEVICE).t() for dtype in DTYPES
+            )
+            for _ in range(2)
+        ]
         signs = (2 * torch.randint(2, (50, 90)) - 1).to(DEVICE)
         self.join(nets)
 
         # Each worker trains two of the tensors.
-        self.train_until(lambda: all(torch.equal(one.sign().long(), signs) for net in nets for one in net),
-                         lambda rank: [one.add_(signs / 64) for one in list(nets[rank])[rank::2]])
+        self.train_until(
+            lambda: all(torch.equal(one.sign().long(), signs) for net in nets for one in net),
+            lambda rank: [one.add_(signs / 64) for one in list(nets[rank])[rank::2]],
+        )
 
         for worker in self.workers:
             decisions = worker.status()["decisions"]
-            self.assertEqual(("sparse", DEVICE == "cuda"), (decisions["method"], decisions["stagesAsynchronously"]))
+            self.assertEqual(
+                ("sparse", DEVICE == "cuda"),
+                (decisions["method"], decisions["stagesAsynchronously"]),
+            )
         shares = self.merge()[0].summary.workers
         self.assertEqual(*([one.tolist() for one in net] for net in nets))
         self.assertGreater(min(share.bytes_sent for share in shares), 2 * signs.numel())
 
-    def test_statistics_are_averaged_during_training_and_moving_averages_are_those_of_the_saver(self):
+    def test_statistics_are_averaged_during_training_and_moving_averages_are_those_of_the_saver(
+        self,
+    ):
         nets = [nn.BatchNorm1d(5000).to(DEVICE) for _ in range(2)]
-        averages = [types.SimpleNamespace(shadow_params=[torch.zeros_like(one) for one in net.parameters()]) for net in nets]
+        averages = [
+            types.SimpleNamespace(shadow_params=[torch.zeros_like(one) for one in net.parameters()])
+            for net in nets
+        ]
         self.join(nets, averages=[[one] for one in averages])
 
         def step(rank):
@@ -123,8 +157,12 @@ class Pairs(unittest.TestCase):
         steps = self.train_until(lambda: nets[0].running_var.min() > 2.9, step)
 
         self.assertLessEqual(nets[0].running_var.max(), 3)
-        self.assertEqual([{0}, {2 * steps}], [set(one.shadow_params[0].tolist()) for one in averages])
-        for worker in self.workers * 50:  # after steps without a connection, the merge would be dense
+        self.assertEqual(
+            [{0}, {2 * steps}], [set(one.shadow_params[0].tolist()) for one in averages]
+        )
+        for worker in (
+            self.workers * 50
+        ):  # after steps without a connection, the merge would be dense
             worker.step()
         self.merge()
         self.assertEqual([{0}] * 2, [set(one.shadow_params[0].tolist()) for one in averages])
@@ -135,4 +173,6 @@ class Pairs(unittest.TestCase):
 
         self.train_until(lambda: nets[1][0][-1] > 0, lambda rank: nets[rank][0][-1].add_(1 - rank))
 
-        self.assertEqual(["sparse"] * 2, [worker.status()["decisions"]["method"] for worker in self.workers])
+        self.assertEqual(
+            ["sparse"] * 2, [worker.status()["decisions"]["method"] for worker in self.workers]
+        )

@@ -1,4 +1,5 @@
 """Only the saver runs the rest of an unchanged script. StandbyTests.cs tests the rules, and this module the processes."""
+
 import logging
 import signal
 import sys
@@ -103,8 +104,12 @@ class Standby(IslandCase):
     method = "sparse\nfinal_model: saver"
 
     def assert_ended(self, team, codes, returned):
-        self.assertEqual(codes, [process.exitcode for process in team.processes.values()], self.output())
-        self.assertEqual(returned, sorted(int(file.name[-1]) for file in self.folder.glob("returned*")))
+        self.assertEqual(
+            codes, [process.exitcode for process in team.processes.values()], self.output()
+        )
+        self.assertEqual(
+            returned, sorted(int(file.name[-1]) for file in self.folder.glob("returned*"))
+        )
 
     def test_nobody_repeats_a_script_that_fails_and_its_model_is_kept(self):
         team = self.team(2)
@@ -116,7 +121,9 @@ class Standby(IslandCase):
     def test_the_next_worker_takes_over_from_a_saver_that_exits_in_its_sigterm_handler(self):
         team = self.team(3)
 
-        self.assertEqual([None, (True, True), None], team.run(end_with, "is preempted", "ends", "ends"))
+        self.assertEqual(
+            [None, (True, True), None], team.run(end_with, "is preempted", "ends", "ends")
+        )
         self.assert_ended(team, [0, 0, 0], returned=[0, 1])
 
     def test_sigterm_ends_a_worker_that_stands_by_without_the_scripts_handler(self):
@@ -135,8 +142,10 @@ class Standby(IslandCase):
         self.assertEqual(["returned", None, None], self.team(3).run(train_twice, 0, 0, 0))
 
         saved = torch.load(self.folder / "model.pt").tolist()
-        self.assertEqual([(True, "model.pt", saved), *[(False, None, saved)] * 2],
-                         [torch.load(self.folder / f"between{rank}") for rank in range(3)])
+        self.assertEqual(
+            [(True, "model.pt", saved), *[(False, None, saved)] * 2],
+            [torch.load(self.folder / f"between{rank}") for rank in range(3)],
+        )
 
     @needs_fsdp2
     @needs("safetensors")

@@ -1,4 +1,5 @@
 """Where a step of the training ends, and what Dpwa's hooks do in an optimizer's step."""
+
 import itertools
 import unittest
 from unittest import mock
@@ -27,11 +28,17 @@ ORDERS = {
 class SeveralOptimizers(unittest.TestCase):
     def begin(self, steps=100, loader=None, create_scheduler=lambda: None, **options):
         self.nets = [nn.Linear(1, 1) for _ in "gc"]
-        self.optimizers = dict(zip("gc", (torch.optim.SGD(net.parameters(), 1) for net in self.nets)))
+        self.optimizers = dict(
+            zip("gc", (torch.optim.SGD(net.parameters(), 1) for net in self.nets))
+        )
         self.scheduler, optimizers = create_scheduler(), [*self.optimizers.values()]
-        options.update(steps=steps, scheduler=self.scheduler, name="w1", config_file=cluster(1, DEFAULT))
+        options.update(
+            steps=steps, scheduler=self.scheduler, name="w1", config_file=cluster(1, DEFAULT)
+        )
         self.loader = loader and dpwa.join(self.nets, optimizers, loader, **options)
-        training = self.loader.training if loader else dpwa.Training(self.nets, optimizers, **options)
+        training = (
+            self.loader.training if loader else dpwa.Training(self.nets, optimizers, **options)
+        )
         self.addCleanup(training.close)
         return training
 
@@ -72,7 +79,12 @@ class SeveralOptimizers(unittest.TestCase):
         self.assertIn("has not been averaged", lines[0])
 
     def test_a_schedule_ends_with_the_run_although_an_optimizer_is_idle_in_every_other_step(self):
-        training = self.begin(steps=20, create_scheduler=lambda: torch.optim.lr_scheduler.LinearLR(self.optimizers["c"], 1, 0, 20))
+        training = self.begin(
+            steps=20,
+            create_scheduler=lambda: torch.optim.lr_scheduler.LinearLR(
+                self.optimizers["c"], 1, 0, 20
+            ),
+        )
         scheduler = self.scheduler
         for letters in itertools.cycle(["cg", "c"]):
             if training.done:
@@ -91,7 +103,10 @@ class SeveralOptimizers(unittest.TestCase):
         class Gan(lightning.LightningModule):
             def __init__(self):
                 super().__init__()
-                self.nets, self.automatic_optimization = nn.ModuleList(nn.Linear(1, 1) for _ in "gc"), False
+                self.nets, self.automatic_optimization = (
+                    nn.ModuleList(nn.Linear(1, 1) for _ in "gc"),
+                    False,
+                )
 
             def configure_optimizers(self):
                 return [torch.optim.SGD(net.parameters(), 1) for net in self.nets]
@@ -104,7 +119,9 @@ class SeveralOptimizers(unittest.TestCase):
                     generator.step()
 
         seen, strategy = [], DpwaStrategy(name="w1", config_file=cluster(1, DEFAULT))
-        trainer = lightning.Trainer(strategy=strategy, accelerator="cpu", max_epochs=1, barebones=True)
+        trainer = lightning.Trainer(
+            strategy=strategy, accelerator="cpu", max_epochs=1, barebones=True
+        )
         trainer.fit(Gan(), DataLoader(range(5)))
         strategy.training.close()
         self.assertEqual(([0, 1, 2, 3, 4], 5), (seen, strategy.training.steps_taken))
@@ -125,11 +142,15 @@ class Hooks(unittest.TestCase):
 
         training, optimizer = self.begin()
         step = torch.compile(optimizer.step, backend="eager")
-        with mock.patch.object(convert_frame, "_compile", wraps=convert_frame._compile) as compile_frame:
+        with mock.patch.object(
+            convert_frame, "_compile", wraps=convert_frame._compile
+        ) as compile_frame:
             for _ in range(3):
                 step()
 
-        packages = {call.args[1]["__name__"].partition(".")[0] for call in compile_frame.call_args_list}
+        packages = {
+            call.args[1]["__name__"].partition(".")[0] for call in compile_frame.call_args_list
+        }
         self.assertEqual((3, {"torch"}), (training.steps_taken, packages))
 
     def test_a_subclass_takes_one_step_at_a_time_also_after_an_exception(self):
@@ -138,8 +159,12 @@ class Hooks(unittest.TestCase):
                 super().step(closure)
 
         net = nn.Linear(1, 1)
-        _, optimizer = (kind(net.parameters(), 0.1) for kind in (torch.optim.SGD, Subclass))  # an instance gives its class the hooks
-        with dpwa.Training(net, optimizer, 100, name="w1", config_file=cluster(1, DEFAULT)) as training:
+        _, optimizer = (
+            kind(net.parameters(), 0.1) for kind in (torch.optim.SGD, Subclass)
+        )  # an instance gives its class the hooks
+        with dpwa.Training(
+            net, optimizer, 100, name="w1", config_file=cluster(1, DEFAULT)
+        ) as training:
             torch.optim.lr_scheduler.StepLR(optimizer, 1)  # wraps step() too
             self.assertRaises(ZeroDivisionError, optimizer.step, lambda: 1 / 0)
             optimizer.step()
@@ -154,6 +179,8 @@ class Hooks(unittest.TestCase):
 
     def test_a_step_that_is_captured_in_a_cuda_graph_is_rejected(self):
         _, optimizer = self.begin()
-        is_capturing = mock.patch.multiple(torch.cuda, is_initialized=lambda: True, is_current_stream_capturing=lambda: True)
+        is_capturing = mock.patch.multiple(
+            torch.cuda, is_initialized=lambda: True, is_current_stream_capturing=lambda: True
+        )
         with is_capturing, self.assertRaisesRegex(RuntimeError, "CUDA graph"):
             optimizer.step()

@@ -1,4 +1,5 @@
 """What libraries such as Unsloth and TRL, trackers and notebooks do with a Trainer."""
+
 import copy
 import functools
 import inspect
@@ -24,9 +25,19 @@ def create_trainer(me, kind=None, callbacks=(), settings=None, **options):
     from transformers import Trainer, TrainingArguments
 
     dpwa.init()
-    args = TrainingArguments("out", use_cpu=True, disable_tqdm=True, report_to="none", optim="sgd", num_train_epochs=1, **options)
+    args = TrainingArguments(
+        "out",
+        use_cpu=True,
+        disable_tqdm=True,
+        report_to="none",
+        optim="sgd",
+        num_train_epochs=1,
+        **options,
+    )
     data = [{"number": number} for number in range(SAMPLES)]
-    return (kind or Trainer)(Net(me, settings or Settings()), args, train_dataset=data, callbacks=[*callbacks])
+    return (kind or Trainer)(
+        Net(me, settings or Settings()), args, train_dataset=data, callbacks=[*callbacks]
+    )
 
 
 def prepare(trainer):
@@ -67,10 +78,12 @@ class Methods(InFolder):
         self.assertEqual([2], self.team(1).run(with_copy_and_partial, None))
 
     def test_dpwa_adds_only_attributes_with_its_own_name(self):
-        self.assertEqual([{"dpwa", "_dpwa_worker", "_dpwa_overrides"}], self.team(1).run(added_attributes, None))
+        self.assertEqual(
+            [{"dpwa", "_dpwa_worker", "_dpwa_overrides"}], self.team(1).run(added_attributes, None)
+        )
 
     def test_a_loop_of_its_own_is_refused_before_its_first_step(self):
-        error, = self.team(1).run(with_own_loop, None)
+        (error,) = self.team(1).run(with_own_loop, None)
         self.assertIn("Own.train() has a loop of its own", error)
         self.assertFalse(self.samples())
 
@@ -93,13 +106,27 @@ def with_bound_methods(me, way):
     trainer, calls = create_trainer(me), []
     if when == "after":
         prepare(trainer)
-    for name in "train", "_inner_training_loop", "get_train_dataloader", "training_step", "_save_checkpoint", "save_model":
+    for name in (
+        "train",
+        "_inner_training_loop",
+        "get_train_dataloader",
+        "training_step",
+        "_save_checkpoint",
+        "save_model",
+    ):
         if how == "wrap":
             setattr(trainer, name, noted(name, getattr(trainer, name)))
         elif how == "in class":
             setattr(type(trainer), name, noted(name, getattr(type(trainer), name)))
         else:
-            setattr(trainer, name, types.MethodType(noted(name, getattr(Trainer if how == "replace" else type(trainer), name)), trainer))
+            setattr(
+                trainer,
+                name,
+                types.MethodType(
+                    noted(name, getattr(Trainer if how == "replace" else type(trainer), name)),
+                    trainer,
+                ),
+            )
     if when == "before":
         prepare(trainer)
     trainer.train(resume_from_checkpoint=True)  # without Dpwa's train(), this needs a checkpoint
@@ -116,7 +143,9 @@ def with_rewritten_loop(me, resumes):
     names = dict(vars(sys.modules[Trainer.__module__]))
     exec(textwrap.dedent(inspect.getsource(Trainer._inner_training_loop)), names)
     Trainer._inner_training_loop = names["_inner_training_loop"]
-    prepare(create_trainer(me, callbacks=[callback(on_save=stop_after_save)], save_steps=40)).train(resumes)
+    prepare(create_trainer(me, callbacks=[callback(on_save=stop_after_save)], save_steps=40)).train(
+        resumes
+    )
 
 
 def with_copy_and_partial(me, _):
@@ -152,7 +181,9 @@ def with_own_loop_that_joins(me, _):
 
     class Own(Trainer):
         def train(self, resume_from_checkpoint=True):
-            loader = dpwa.join(self.model, self.create_optimizer(), self.get_train_dataloader(), steps=3)
+            loader = dpwa.join(
+                self.model, self.create_optimizer(), self.get_train_dataloader(), steps=3
+            )
             for batch in loader:
                 self.model(**batch)["loss"].backward()
                 self.optimizer.step()
@@ -168,7 +199,9 @@ class Trackers(InFolder):
         self.assertEqual([(["on_init_end", "on_train_begin"], ""), ([], "")], results)
 
     def test_without_a_tracker_the_next_rank_stands_in_and_nobody_warns(self):
-        results = self.team(2, settings="timeout_ms: 1000\n").run(with_busy_first_rank, False, False)
+        results = self.team(2, settings="timeout_ms: 1000\n").run(
+            with_busy_first_rank, False, False
+        )
         self.assertEqual(["", ""], [warnings for _, warnings in results])
         self.assertIn("This worker writes the checkpoints", (self.folder / "output1").read_text())
 
@@ -176,6 +209,7 @@ class Trackers(InFolder):
 @heard
 def with_busy_first_rank(me, has_tracker):
     """The first step of w1 lasts until w2 could become the main process, as if it compiled the model."""
+
     def opens(event):
         return lambda _, state, __: state.is_world_process_zero and opened.append(event)
 
@@ -191,8 +225,16 @@ def with_busy_first_rank(me, has_tracker):
     logging.getLogger("dpwa").addHandler(logging.StreamHandler())
     trainer_callbacks = [callback(on_step_end=stepped)]
     if has_tracker:
-        trainer_callbacks.append(callback(on_init_end=opens("on_init_end"), on_train_begin=opens("on_train_begin"), on_log=lambda *_: None))
-    trainer = prepare(create_trainer(me, callbacks=trainer_callbacks, settings=Settings(seconds_per_batch=0.02)))
+        trainer_callbacks.append(
+            callback(
+                on_init_end=opens("on_init_end"),
+                on_train_begin=opens("on_train_begin"),
+                on_log=lambda *_: None,
+            )
+        )
+    trainer = prepare(
+        create_trainer(me, callbacks=trainer_callbacks, settings=Settings(seconds_per_batch=0.02))
+    )
     trainer.train()
     return opened
 
@@ -237,10 +279,23 @@ class NotJoined(InFolder):
     def test_after_init_a_trainer_that_has_not_joined_names_the_remedy_before_its_first_step(self):
         from test_adapters import free_ports
 
-        variables = {**os.environ, "ADDRESS": f"127.0.0.1:{free_ports(1)[0]}", "XDG_DATA_HOME": str(self.folder / "data")}
-        run = subprocess.run([sys.executable, "-c", self.PROGRAM], cwd=self.folder, env=variables, capture_output=True, text=True, timeout=TIMEOUT)
+        variables = {
+            **os.environ,
+            "ADDRESS": f"127.0.0.1:{free_ports(1)[0]}",
+            "XDG_DATA_HOME": str(self.folder / "data"),
+        }
+        run = subprocess.run(
+            [sys.executable, "-c", self.PROGRAM],
+            cwd=self.folder,
+            env=variables,
+            capture_output=True,
+            text=True,
+            timeout=TIMEOUT,
+        )
         self.assertEqual(0, run.returncode, run.stderr)
         steps, errors = zip(*json.loads((self.folder / "outcomes").read_text()))
         self.assertEqual((0, 0, 2, 0, 2), steps)
-        for error, expected in zip(errors, ["strategy=DpwaStrategy", "prepare_trainer", "^$", "prepare_trainer", "^$"]):
+        for error, expected in zip(
+            errors, ["strategy=DpwaStrategy", "prepare_trainer", "^$", "prepare_trainer", "^$"]
+        ):
             self.assertRegex(error, expected)

@@ -1,4 +1,5 @@
 """A divided batch keeps the recipe's objective: its clipping, and its mean over tokens."""
+
 import contextlib
 import math
 import sys
@@ -66,7 +67,10 @@ class Estimates(unittest.TestCase):
 
     def test_a_loss_that_is_not_finite_is_left_out_of_the_log(self):
         tokens = WholeBatchTokens(SPLIT)
-        logged = [tokens.mean_loss(torch.tensor(total / tokens.count(2))).item() for total in (2, math.nan, 6)]
+        logged = [
+            tokens.mean_loss(torch.tensor(total / tokens.count(2))).item()
+            for total in (2, math.nan, 6)
+        ]
         self.assertEqual([1, 1, 2], logged)
 
     def test_sparse_gradients_are_scaled(self):
@@ -104,7 +108,10 @@ class Probe(nn.Module):
     def forward(self, kind, labels, **options):
         self.batches[-1] += 1
         per_token = (self.weight - self.weight.detach())[kind] + kind
-        return {"loss": (per_token * (labels != -100).sum()).sum() / options.get("num_items_in_batch", 1)}
+        return {
+            "loss": (per_token * (labels != -100).sum()).sum()
+            / options.get("num_items_in_batch", 1)
+        }
 
     def create_optimizer(self):
         optimizer = torch.optim.SGD(self.parameters(), 1e-4)
@@ -116,12 +123,15 @@ class Probe(nn.Module):
         self.batches.append(0)
 
     def late_gradient(self):
-        return torch.stack(self.gradients[-4 * SPLIT:]).mean(0).tolist()
+        return torch.stack(self.gradients[-4 * SPLIT :]).mean(0).tolist()
 
 
 def samples():
     """Three short samples and a long one take turns."""
-    batch = [{"kind": kind, "labels": torch.zeros(tokens, dtype=torch.long)} for kind, tokens in enumerate([1, 1, 1, 13])]
+    batch = [
+        {"kind": kind, "labels": torch.zeros(tokens, dtype=torch.long)}
+        for kind, tokens in enumerate([1, 1, 1, 13])
+    ]
     return batch * (SAMPLES // SPLIT)
 
 
@@ -146,7 +156,11 @@ def with_trainer(_, options):
         def compute_loss(self, model, inputs, num_items_in_batch=None):
             if "divisor" not in options:
                 return super().compute_loss(model, inputs, num_items_in_batch=num_items_in_batch)
-            divisors = {"a copy": self.copy, "args": self.args.gradient_accumulation_steps, "nothing": 1}
+            divisors = {
+                "a copy": self.copy,
+                "args": self.args.gradient_accumulation_steps,
+                "nothing": 1,
+            }
             return model(**inputs)["loss"] / divisors[options["divisor"]]
 
         def training_step(self, *arguments):
@@ -160,11 +174,31 @@ def with_trainer(_, options):
 
     dpwa.init()
     net = Probe()
-    args = TrainingArguments("out", use_cpu=True, disable_tqdm=True, save_strategy="no", report_to="none", logging_steps=1, num_train_epochs=2,
-                             per_device_train_batch_size=1, gradient_accumulation_steps=SPLIT, max_grad_norm=options.get("max_norm", 0))
-    trainer = Program(net, args, train_dataset=samples(), callbacks=[Grow()], optimizers=(net.create_optimizer(), None))
+    args = TrainingArguments(
+        "out",
+        use_cpu=True,
+        disable_tqdm=True,
+        save_strategy="no",
+        report_to="none",
+        logging_steps=1,
+        num_train_epochs=2,
+        per_device_train_batch_size=1,
+        gradient_accumulation_steps=SPLIT,
+        max_grad_norm=options.get("max_norm", 0),
+    )
+    trainer = Program(
+        net,
+        args,
+        train_dataset=samples(),
+        callbacks=[Grow()],
+        optimizers=(net.create_optimizer(), None),
+    )
     prepare_trainer(trainer).train()
-    return {"gradient": net.late_gradient(), "batches": net.batches, "log": trainer.state.log_history[-10:-2]}
+    return {
+        "gradient": net.late_gradient(),
+        "batches": net.batches,
+        "log": trainer.state.log_history[-10:-2],
+    }
 
 
 def with_lightning(_, options):
@@ -191,8 +225,15 @@ def with_lightning(_, options):
 
     net = Probe()
     clip = nn.utils.clip_grad_norm_
-    trainer = L.Trainer(strategy=DpwaStrategy(), accelerator="cpu", max_epochs=2, accumulate_grad_batches=SPLIT, barebones=True,
-                        gradient_clip_val=options.get("max_norm"), gradient_clip_algorithm=options.get("algorithm"))
+    trainer = L.Trainer(
+        strategy=DpwaStrategy(),
+        accelerator="cpu",
+        max_epochs=2,
+        accumulate_grad_batches=SPLIT,
+        barebones=True,
+        gradient_clip_val=options.get("max_norm"),
+        gradient_clip_algorithm=options.get("algorithm"),
+    )
     trainer.fit(Module(), DataLoader(samples()))
     assert nn.utils.clip_grad_norm_ is clip
     return {"gradient": net.late_gradient(), "batches": net.batches}
@@ -205,7 +246,9 @@ GRADIENT = torch.tensor([1, 1, 1, 13]) / 16
 class ObjectiveCases:
     def train(self, **options):
         """Runs one of four workers, so that the result does not depend on timing."""
-        result, = self.team(1, world_size=SPLIT, settings="timeout_ms: 300\n").run(type(self).program, options)
+        (result,) = self.team(1, world_size=SPLIT, settings="timeout_ms: 300\n").run(
+            type(self).program, options
+        )
         return result
 
     def assert_gradient(self, expected, result):
@@ -231,14 +274,19 @@ class Trainer(ObjectiveCases, InFolder):
     def test_all_tokens_weigh_the_same_and_the_log_is_that_of_one_process(self):
         result = self.train(max_norm=1)
         self.assert_gradient(GRADIENT, result)
-        self.assertEqual({(2.625, 0.82)}, {(round(entry["loss"], 3), round(entry["grad_norm"], 3)) for entry in result["log"]})
+        self.assertEqual(
+            {(2.625, 0.82)},
+            {(round(entry["loss"], 3), round(entry["grad_norm"], 3)) for entry in result["log"]},
+        )
 
     def test_a_loss_that_the_program_divides_itself_has_the_gradient_of_one_process(self):
         for divisor, scale in ("a copy", 4), ("args", 4), ("nothing", 16):
             with self.subTest(divisor):
                 result = self.train(divisor=divisor)
                 self.assert_gradient(scale * GRADIENT, result)
-                self.assertEqual({scale * 2.625}, {round(entry["loss"], 3) for entry in result["log"]})
+                self.assertEqual(
+                    {scale * 2.625}, {round(entry["loss"], 3) for entry in result["log"]}
+                )
 
 
 @needs("lightning")

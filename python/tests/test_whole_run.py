@@ -1,4 +1,5 @@
 """A script sees the run, not its worker, and the summary claims only what it has checked. test_oracle.py compares the usual cases."""
+
 import contextlib
 import itertools
 import logging
@@ -12,7 +13,15 @@ from pathlib import Path
 import torch
 from teams import RATE, TIMEOUT, InFolder, Net, Settings, needs
 from test_adapters import Warnings, cluster
-from test_scripts import NUMBERS, begin, heard, module_of, step, train_until_both_have_warned, trainer_of
+from test_scripts import (
+    NUMBERS,
+    begin,
+    heard,
+    module_of,
+    step,
+    train_until_both_have_warned,
+    trainer_of,
+)
 from torch import nn
 from torch.utils.data import DataLoader, Dataset, IterableDataset, RandomSampler
 
@@ -66,17 +75,29 @@ class Streams(InFolder):
     def test_the_summary_claims_no_coverage_of_a_stream_that_does_not_repeat_itself(self):
         for summary, _ in self.team(2).run(train_on_stream, *[("unrepeatable", 2)] * 2):
             self.assertIsNone(summary.samples_unread)
-            self.assertIn("coverage is unknown, because the stream is not the same each time", str(summary))
+            self.assertIn(
+                "coverage is unknown, because the stream is not the same each time", str(summary)
+            )
 
 
 def train_on_stream(me, arguments):
     """Resumes, and trains until a progress. Returns the summary and the number of decoded items."""
     import datasets
 
-    (kind, until), (net, optimizer) = arguments, begin(me, seconds_per_batch=0.005 * (1 + 2 * me.rank))
-    files = datasets.Dataset.from_list(NUMBERS + NUMBERS[:40] * (kind == "taken")).to_iterable_dataset(num_shards=4)
-    data = {"stateful": Stream(), "unrepeatable": Unrepeatable(), "shuffled": files.shuffle(0, buffer_size=50), "taken": files.take(960),
-            "processes": files}[kind]
+    (kind, until), (net, optimizer) = (
+        arguments,
+        begin(me, seconds_per_batch=0.005 * (1 + 2 * me.rank)),
+    )
+    files = datasets.Dataset.from_list(
+        NUMBERS + NUMBERS[:40] * (kind == "taken")
+    ).to_iterable_dataset(num_shards=4)
+    data = {
+        "stateful": Stream(),
+        "unrepeatable": Unrepeatable(),
+        "shuffled": files.shuffle(0, buffer_size=50),
+        "taken": files.take(960),
+        "processes": files,
+    }[kind]
     processes = dict(num_workers=2, multiprocessing_context="fork") if kind == "processes" else {}
     if os.path.exists("saved.pt"):
         for part, state in zip((net, optimizer), torch.load("saved.pt")):
@@ -110,7 +131,14 @@ class OneWorker(InFolder):
         net = nn.Linear(1, 1)
         self.optimizer = torch.optim.SGD(net.parameters(), RATE)
         with Warnings():
-            loader = dpwa.join(net, self.optimizer, loader, name="w1", config_file=cluster(2, "timeout_ms: 200\n"), **options)
+            loader = dpwa.join(
+                net,
+                self.optimizer,
+                loader,
+                name="w1",
+                config_file=cluster(2, "timeout_ms: 200\n"),
+                **options,
+            )
             with contextlib.closing(loader.training):
                 yield loader
 
@@ -126,14 +154,16 @@ class OneWorker(InFolder):
 
     def test_five_billion_samples_need_a_few_pages_and_do_not_wrap_around(self):
         for replacement in (False, True):
-            data = Positions(5 * 10 ** 9)
-            batch, peak = self.first_batch(DataLoader(data, 256, sampler=RandomSampler(data, replacement)))
+            data = Positions(5 * 10**9)
+            batch, peak = self.first_batch(
+                DataLoader(data, 256, sampler=RandomSampler(data, replacement))
+            )
             self.assertEqual(256, len(set(batch.tolist())))
-            self.assertGreater(batch.max(), 2 ** 32)
+            self.assertGreater(batch.max(), 2**32)
             self.assertLess(peak, 4e6)
 
     def test_epochs_after_an_early_stop_need_no_memory_either(self):
-        with self.joined(DataLoader(Positions(2 ** 50), 4, shuffle=True), epochs=2) as loader:
+        with self.joined(DataLoader(Positions(2**50), 4, shuffle=True), epochs=2) as loader:
             loader.stop()
             self.assertEqual(4, len(next(iter(loader))))
 
@@ -142,8 +172,8 @@ class OneWorker(InFolder):
             def __iter__(self):
                 return iter(range(self.count - 1, -1, -1))
 
-        batch, peak = self.first_batch(DataLoader(Positions(10 ** 10), 4, sampler=Backwards(10 ** 10)))
-        self.assertEqual([10 ** 10 - 1 - offset for offset in range(4)], batch.tolist())
+        batch, peak = self.first_batch(DataLoader(Positions(10**10), 4, sampler=Backwards(10**10)))
+        self.assertEqual([10**10 - 1 - offset for offset in range(4)], batch.tolist())
         self.assertLess(peak, 4e6)
 
     def read_all(self, stream, **options):
@@ -180,7 +210,12 @@ class OneWorker(InFolder):
             def __iter__(self):
                 return ({"number": number} for number in range(21))
 
-        numbers = self.read_all(Short(), collate_fn=lambda items: {"number": torch.tensor([item.pop("number") for item in items])})
+        numbers = self.read_all(
+            Short(),
+            collate_fn=lambda items: {
+                "number": torch.tensor([item.pop("number") for item in items])
+            },
+        )
         self.assertEqual(set(range(21)), numbers)
 
     def test_a_resume_without_a_few_samples_keeps_the_epochs_that_are_done(self):
@@ -198,23 +233,36 @@ class Counts(unittest.TestCase):
     def test_every_n_fires_once_for_the_multiples_that_a_step_has_passed(self):
         from dpwa.integrations.counters import moved
 
-        counts = list(itertools.accumulate([0.4, 2, 9.9, 10, 10.5, 11, 37, 37.5, 40], lambda count, clock: moved(count, clock, [10]), initial=0))
+        counts = list(
+            itertools.accumulate(
+                [0.4, 2, 9.9, 10, 10.5, 11, 37, 37.5, 40],
+                lambda count, clock: moved(count, clock, [10]),
+                initial=0,
+            )
+        )
         self.assertEqual([0, 0, 1, 9, 10, 10, 11, 30, 37, 40], counts)
         self.assertEqual([10, 30, 40], [count for count in counts[1:] if count % 10 == 0])
         self.assertEqual({int}, set(map(type, pickle.loads(pickle.dumps(counts)))))
         self.assertTrue(all(0 <= count % n < n for count in counts for n in (1, 2, 10)))
-        self.assertEqual(([30], 8), ([count for count in counts if count == 25], sum(count != 25 for count in counts[1:])))
+        self.assertEqual(
+            ([30], 8),
+            ([count for count in counts if count == 25], sum(count != 25 for count in counts[1:])),
+        )
 
     def test_short_periods_alternate_within_the_training_step_although_the_count_moves_by_two(self):
         from dpwa.integrations.counters import in_step, moved
 
-        self.assertEqual([1, 0, 1, 0], [in_step(moved(2 * own - 2, 2 * own), own) % 2 for own in range(1, 5)])
+        self.assertEqual(
+            [1, 0, 1, 0], [in_step(moved(2 * own - 2, 2 * own), own) % 2 for own in range(1, 5)]
+        )
 
 
 @needs("transformers", "accelerate", "lightning")
 class Frameworks(InFolder):
     def test_the_trainer_shows_one_process_and_the_epochs_the_loss_and_the_tokens_of_the_run(self):
-        (world, lines, logs, total), (other, *_) = self.team(2).run(log_with_trainer, Settings(follows=3), Settings(seconds_per_batch=0.005))
+        (world, lines, logs, total), (other, *_) = self.team(2).run(
+            log_with_trainer, Settings(follows=3), Settings(seconds_per_batch=0.005)
+        )
 
         self.assertEqual([(0, 1), (0, 1)], [world, other])
         self.assertLessEqual({"Num Epochs = 2", "Total optimization steps = 240"}, lines)
@@ -223,7 +271,9 @@ class Frameworks(InFolder):
         self.assertEqual((240, 8 * sum(own)), (logs[-1]["step"], logs[-1]["num_input_tokens_seen"]))
         self.assertAlmostEqual(own[1] / sum(own), total, delta=0.05)
 
-    def test_a_late_worker_of_lightning_starts_at_the_runs_epoch_with_the_layers_that_are_unfrozen_by_then(self):
+    def test_a_late_worker_of_lightning_starts_at_the_runs_epoch_with_the_layers_that_are_unfrozen_by_then(
+        self,
+    ):
         team = self.team(2)
         team.start(0, fit_with_backbone, [("meet", 250), ("meet", 251)])
         team.barrier.wait(TIMEOUT)
@@ -235,8 +285,10 @@ class Frameworks(InFolder):
 
     def test_a_rate_that_is_set_within_the_optimizers_closure_stays_set(self):
         # A worker that starts late would copy its peer's rate together with the model.
-        for steps, rate in self.team(2, settings="bootstrap: none\n").run(fit_and_set_rate, None, None):
-            self.assertAlmostEqual(RATE * 0.99 ** steps, rate)
+        for steps, rate in self.team(2, settings="bootstrap: none\n").run(
+            fit_and_set_rate, None, None
+        ):
+            self.assertAlmostEqual(RATE * 0.99**steps, rate)
 
     def test_rank_0_goes_first_although_it_arrives_last(self):
         self.assertEqual([True, True], self.team(2).run(prepare_data, None, None))
@@ -252,10 +304,23 @@ def log_with_trainer(me, settings):
     lines, handler = set(), logging.Handler()
     handler.emit = lambda record: lines.add(record.getMessage().strip())
     logging.getLogger("transformers").addHandler(handler)
-    trainer = trainer_of(me, Rank(me, settings), max_steps=-1, num_train_epochs=2, logging_steps=20, log_level="info", save_strategy="no",
-                         include_num_input_tokens_seen="all")
+    trainer = trainer_of(
+        me,
+        Rank(me, settings),
+        max_steps=-1,
+        num_train_epochs=2,
+        logging_steps=20,
+        log_level="info",
+        save_strategy="no",
+        include_num_input_tokens_seen="all",
+    )
     loss = trainer.train().training_loss
-    return (trainer.args.process_index, trainer.args.world_size), lines, trainer.state.log_history, loss
+    return (
+        (trainer.args.process_index, trainer.args.world_size),
+        lines,
+        trainer.state.log_history,
+        loss,
+    )
 
 
 @heard
@@ -267,9 +332,18 @@ def fit_with_backbone(me, events):
         seen[int(self.current_epoch)] = self.backbone.weight.requires_grad
         return self.net(**batch)["loss"] + self.backbone.weight.square().sum()
 
-    seen, (module, trainer) = {}, module_of(me, enable_checkpointing=False, callbacks=[BackboneFinetuning(1)])
-    module.net, module.backbone = Net(me, Settings(starts_alone=bool(events), events=events, seconds_per_batch=0.002)), nn.Linear(1, 1)
-    type(module).training_step, type(module).configure_optimizers = training_step, lambda self: torch.optim.SGD(self.net.parameters(), RATE)
+    seen, (module, trainer) = (
+        {},
+        module_of(me, enable_checkpointing=False, callbacks=[BackboneFinetuning(1)]),
+    )
+    module.net, module.backbone = (
+        Net(me, Settings(starts_alone=bool(events), events=events, seconds_per_batch=0.002)),
+        nn.Linear(1, 1),
+    )
+    type(module).training_step, type(module).configure_optimizers = (
+        training_step,
+        lambda self: torch.optim.SGD(self.net.parameters(), RATE),
+    )
     trainer.fit_loop.max_epochs = 3
     trainer.fit(module, DataLoader(NUMBERS, 8))
     return seen, module.backbone.weight.item()
@@ -282,7 +356,10 @@ def fit_and_set_rate(me, _):
 
     module, trainer = module_of(me, enable_checkpointing=False)
     type(module).on_train_start = lambda _: me.barrier.wait(TIMEOUT)
-    type(module).training_step, type(module).configure_optimizers = training_step, lambda self: torch.optim.AdamW(self.parameters(), RATE)
+    type(module).training_step, type(module).configure_optimizers = (
+        training_step,
+        lambda self: torch.optim.AdamW(self.parameters(), RATE),
+    )
     trainer.fit(module, DataLoader(NUMBERS, 8))
     return module.net.batches, trainer.optimizers[0].param_groups[0]["lr"]
 
@@ -290,7 +367,9 @@ def fit_and_set_rate(me, _):
 def prepare_data(me, _):
     dpwa.init()
     me.barrier.wait(TIMEOUT)
-    time.sleep(0.5 if me.rank == 0 else 0)  # without the rule, rank 1 would enter the block in this time
+    time.sleep(
+        0.5 if me.rank == 0 else 0
+    )  # without the rule, rank 1 would enter the block in this time
     with dpwa.main_process_first():
         if me.rank == 0:
             Path("vocabulary").touch()
@@ -327,7 +406,10 @@ class Checks(InFolder):
     def test_files_in_another_order_are_reported_and_the_summary_claims_no_coverage(self):
         for summary, warnings in self.team(2).run(train_with_difference, "order", "order"):
             self.assertIn("DividesOtherData", warnings)
-            self.assertEqual((None, "the workers' data differ"), (summary.samples_unread, summary.why_coverage_is_unknown))
+            self.assertEqual(
+                (None, "the workers' data differ"),
+                (summary.samples_unread, summary.why_coverage_is_unknown),
+            )
 
     def test_frozen_tensors_that_differ_get_a_warning(self):
         for _, warnings in self.team(2).run(train_with_difference, "frozen", "frozen"):
@@ -348,10 +430,20 @@ class Checks(InFolder):
                 return iter(self.dataset)
 
         net = nn.Linear(1, 1)
-        for loader, why in (Warm(range(8)), "keeps an iterator"), (Bypassing(range(8)), "do not come from Dpwa's sampler"), ([1], "not a DataLoader"):
+        for loader, why in (
+            (Warm(range(8)), "keeps an iterator"),
+            (Bypassing(range(8)), "do not come from Dpwa's sampler"),
+            ([1], "not a DataLoader"),
+        ):
             with Warnings(), self.assertRaisesRegex(TypeError, why):
-                batches = dpwa.join(net, torch.optim.SGD(net.parameters(), RATE), loader, epochs=1, name="w1",
-                                    config_file=cluster(2, "timeout_ms: 200\n"))
+                batches = dpwa.join(
+                    net,
+                    torch.optim.SGD(net.parameters(), RATE),
+                    loader,
+                    epochs=1,
+                    name="w1",
+                    config_file=cluster(2, "timeout_ms: 200\n"),
+                )
                 with batches.training:
                     next(iter(batches))
 
@@ -363,9 +455,19 @@ def train_with_difference(me, kind):
             return {"number": index, "labels": index + torch.rand(()) + os.urandom(1)[0]}
 
     net, optimizer = begin(me)
-    net.projection = nn.Parameter(torch.full((4,), float(kind == "frozen" and me.rank)), requires_grad=False)
-    data = Augmented(960) if kind == "noise" else NUMBERS[::-1] if kind == "order" and me.rank else NUMBERS
-    loader = dpwa.join(net, optimizer, DataLoader(data, 8, shuffle=True), steps=60 if kind == "noise" else 10 ** 9)
+    net.projection = nn.Parameter(
+        torch.full((4,), float(kind == "frozen" and me.rank)), requires_grad=False
+    )
+    data = (
+        Augmented(960)
+        if kind == "noise"
+        else NUMBERS[::-1]
+        if kind == "order" and me.rank
+        else NUMBERS
+    )
+    loader = dpwa.join(
+        net, optimizer, DataLoader(data, 8, shuffle=True), steps=60 if kind == "noise" else 10**9
+    )
     with loader.training as training:
         batches = iter(loader)
         train_until_both_have_warned(me, training, lambda: step(net, optimizer, next(batches)))

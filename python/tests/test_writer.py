@@ -1,4 +1,5 @@
 """The role of the worker that logs and writes checkpoints moves between workers, and its state with it."""
+
 import csv
 import json
 import os
@@ -13,8 +14,17 @@ from test_scripts import NUMBERS, heard, module_of, trainer_of
 from torch.utils.data import DataLoader
 
 # The highest loss counts as the best, so that the first checkpoint stays the best.
-BEST = dict(eval_strategy="steps", eval_steps=20, save_steps=20, logging_steps=20, load_best_model_at_end=True, max_steps=120,
-            metric_for_best_model="loss", greater_is_better=True, learning_rate=0.01)
+BEST = dict(
+    eval_strategy="steps",
+    eval_steps=20,
+    save_steps=20,
+    logging_steps=20,
+    load_best_model_at_end=True,
+    max_steps=120,
+    metric_for_best_model="loss",
+    greater_is_better=True,
+    learning_rate=0.01,
+)
 
 
 @needs("transformers", "accelerate")
@@ -22,20 +32,31 @@ class Trainer(InFolder):
     def test_a_replacement_continues_the_best_checkpoint_the_rotation_and_the_log(self):
         _, ((best, steps, printed), warnings) = self.team(2).run(train_in_turn, ".", ".")
         self.assertEqual(("out/checkpoint-20", [20, 40, 60, 80, 100, 120]), (best, steps))
-        self.assertEqual(["checkpoint-120", "checkpoint-20"], sorted(os.listdir(self.folder / "out")))
+        self.assertEqual(
+            ["checkpoint-120", "checkpoint-20"], sorted(os.listdir(self.folder / "out"))
+        )
         self.assertEqual([60, 80, 100, 120], printed)
         self.assertIn("also as candidates for the best model", warnings)
 
-    def test_a_best_checkpoint_on_another_disk_is_named_with_its_host_and_an_old_one_of_that_name_is_not_loaded(self):
+    def test_a_best_checkpoint_on_another_disk_is_named_with_its_host_and_an_old_one_of_that_name_is_not_loaded(
+        self,
+    ):
         (self.folder / "b/out/checkpoint-20").mkdir(parents=True)
         (self.folder / "b/out/checkpoint-20/trainer_state.json").write_text("{}")
         _, ((best, _, _), warnings) = self.team(2).run(train_in_turn, ".", "b")
         self.assertIsNone(best)
-        self.assertIn(f"out/checkpoint-20, was written on the host {socket.gethostname()}", warnings)
+        self.assertIn(
+            f"out/checkpoint-20, was written on the host {socket.gethostname()}", warnings
+        )
 
-    def test_a_replacement_whose_output_folder_has_another_name_says_where_the_earlier_checkpoints_are(self):
+    def test_a_replacement_whose_output_folder_has_another_name_says_where_the_earlier_checkpoints_are(
+        self,
+    ):
         _, (_, warnings) = self.team(2).run(train_into, "run-0900", "run-0901")
-        self.assertIn("up to step 40 are in a folder named run-0900, but this worker's output_dir is run-0901", warnings)
+        self.assertIn(
+            "up to step 40 are in a folder named run-0900, but this worker's output_dir is run-0901",
+            warnings,
+        )
 
     def test_a_worker_that_returns_from_a_long_evaluation_does_not_write_its_old_weights(self):
         self.team(2, settings="timeout_ms: 1000\n").run(evaluate_slowly, None, None)
@@ -43,7 +64,9 @@ class Trainer(InFolder):
         self.assertEqual((sorted(set(numbers)), False), (numbers, 20 in numbers))
 
     def test_the_writer_warns_if_its_checkpoint_vanishes(self):
-        (_, warnings), = self.team(1, world_size=2, settings="timeout_ms: 200\n").run(delete_checkpoints, None)
+        ((_, warnings),) = self.team(1, world_size=2, settings="timeout_ms: 200\n").run(
+            delete_checkpoints, None
+        )
         self.assertIn("out/checkpoint-10 has vanished", warnings)
 
     def test_the_rotation_removes_a_checkpoint_that_a_crash_has_left_incomplete(self):
@@ -51,7 +74,9 @@ class Trainer(InFolder):
         self.assertEqual(["checkpoint-30"], os.listdir(self.folder / "out"))
 
     def test_in_a_callback_only_the_main_worker_passes_a_test_for_rank_0(self):
-        self.assertEqual([(True, "abc", True), (False, "abc", True)], self.team(2).run(compare_rank, None, None))
+        self.assertEqual(
+            [(True, "abc", True), (False, "abc", True)], self.team(2).run(compare_rank, None, None)
+        )
 
     def test_a_callback_that_saves_and_stops_takes_out_only_its_worker(self):
         self.assertEqual(["left", "completed"], self.team(2).run(stop_on_notice, None, None))
@@ -61,7 +86,10 @@ class Trainer(InFolder):
 def callback(**events):
     from transformers import TrainerCallback
 
-    methods = {name: lambda _, args, state, control, act=act, **__: (act(args, state, control), control)[1] for name, act in events.items()}
+    methods = {
+        name: lambda _, args, state, control, act=act, **__: (act(args, state, control), control)[1]
+        for name, act in events.items()
+    }
     return type("Events", (TrainerCallback,), methods)()
 
 
@@ -92,12 +120,24 @@ def take_over(me, training):
 def train_in_turn(me, folder):
     os.chdir(folder)
     trainer, printed = trainer_of(me, in_turn(me), **BEST, save_total_limit=2), {}
-    trainer.add_callback(callback(on_step_begin=lambda *_: take_over(me, trainer.dpwa),
-                                  on_train_begin=lambda _, state, __: state.is_world_process_zero and printed.update(steps=set()),
-                                  on_log=lambda _, state, __: state.is_world_process_zero and printed["steps"].add(int(state.global_step))))
+    trainer.add_callback(
+        callback(
+            on_step_begin=lambda *_: take_over(me, trainer.dpwa),
+            on_train_begin=lambda _, state, __: (
+                state.is_world_process_zero and printed.update(steps=set())
+            ),
+            on_log=lambda _, state, __: (
+                state.is_world_process_zero and printed["steps"].add(int(state.global_step))
+            ),
+        )
+    )
     trainer.train()
     history = json.loads(Path("out/checkpoint-120/trainer_state.json").read_text())["log_history"]
-    return trainer.state.best_model_checkpoint, [entry["step"] for entry in history if "loss" in entry], sorted(printed["steps"])
+    return (
+        trainer.state.best_model_checkpoint,
+        [entry["step"] for entry in history if "loss" in entry],
+        sorted(printed["steps"]),
+    )
 
 
 @heard
@@ -110,6 +150,7 @@ def train_into(me, name):
 
 def evaluate_slowly(me, _):
     """The first evaluation of w1 lasts until w2 has written a checkpoint."""
+
     def evaluated(*_):
         if not me.rank and not me.event.is_set():
             me.event.set()
@@ -124,7 +165,9 @@ def evaluate_slowly(me, _):
         with open("written", "a") as file:
             print(state.global_step if args.should_save else "", file=file)
 
-    trainer = trainer_of(me, Net(me, Settings(starts_alone=True, seconds_per_batch=0.03 * me.rank)), **BEST)
+    trainer = trainer_of(
+        me, Net(me, Settings(starts_alone=True, seconds_per_batch=0.03 * me.rank)), **BEST
+    )
     trainer.add_callback(callback(on_evaluate=evaluated, on_step_begin=began, on_save=saved))
     trainer.train()
 
@@ -138,13 +181,25 @@ def delete_checkpoints(me, _):
 
 def rotate(me, _):
     trainer = trainer_of(me, max_steps=30, save_total_limit=1)
-    trainer.add_callback(callback(on_step_end=lambda _, state, __: state.global_step == 15 and os.mkdir("out/checkpoint-15")))
+    trainer.add_callback(
+        callback(
+            on_step_end=lambda _, state, __: (
+                state.global_step == 15 and os.mkdir("out/checkpoint-15")
+            )
+        )
+    )
     trainer.train()
 
 
 def compare_rank(me, _):
     trainer, seen = trainer_of(me, save_strategy="no"), []
-    trainer.add_callback(callback(on_step_begin=lambda args, *_: seen.append((args.process_index == 0, "abc"[args.process_index::args.world_size]))))
+    trainer.add_callback(
+        callback(
+            on_step_begin=lambda args, *_: seen.append(
+                (args.process_index == 0, "abc"[args.process_index :: args.world_size])
+            )
+        )
+    )
     trainer.train()
     return *seen[0], trainer.args.process_index == 0
 
@@ -167,9 +222,14 @@ def stop_on_notice(me, _):
 class Lightning(InFolder):
     def test_a_replacement_continues_the_checkpoints_and_the_log_in_their_folder(self):
         _, (best, guarded) = self.team(2).run(fit_in_turn, None, None)
-        folder, = (self.folder / "lightning_logs").iterdir()
-        self.assertEqual(["last.ckpt", "step=120.ckpt", "top-step=20.ckpt"], sorted(os.listdir(folder / "checkpoints")))
-        self.assertEqual(("top-step=20.ckpt", [False, True]), (Path(best).name, [guarded[0], guarded[-1]]))
+        (folder,) = (self.folder / "lightning_logs").iterdir()
+        self.assertEqual(
+            ["last.ckpt", "step=120.ckpt", "top-step=20.ckpt"],
+            sorted(os.listdir(folder / "checkpoints")),
+        )
+        self.assertEqual(
+            ("top-step=20.ckpt", [False, True]), (Path(best).name, [guarded[0], guarded[-1]])
+        )
         rows = csv.DictReader((folder / "metrics.csv").read_text().splitlines())
         self.assertEqual(list(range(19, 120, 20)), [int(row["step"]) for row in rows])
 
@@ -177,8 +237,13 @@ class Lightning(InFolder):
         self.team(2, world_size=8).run(fit_limited, None, None)
         self.assertEqual(set(range(320)), set(self.samples()))
 
-    def test_with_manual_optimization_2_of_8_workers_read_all_samples_and_count_the_steps_of_one_process(self):
-        self.assertEqual([(2, 2 * 2 * len(NUMBERS) // 8)] * 2, self.team(2, world_size=8).run(fit_manually, None, None))
+    def test_with_manual_optimization_2_of_8_workers_read_all_samples_and_count_the_steps_of_one_process(
+        self,
+    ):
+        self.assertEqual(
+            [(2, 2 * 2 * len(NUMBERS) // 8)] * 2,
+            self.team(2, world_size=8).run(fit_manually, None, None),
+        )
         self.assert_read(len(NUMBERS), epochs=4)  # each of the two optimizers reads each batch
 
 
@@ -193,7 +258,9 @@ def fit_in_turn(me, _):
     net, guarded = in_turn(me), []
     best = ModelCheckpoint(filename="top-{step}", monitor="step", every_n_train_steps=20)
     last = ModelCheckpoint(filename="{step}", every_n_train_steps=20, save_last=True)
-    module, trainer = module_of(me, callbacks=[best, last, LambdaCallback(on_train_batch_start=began)], log_every_n_steps=20)
+    module, trainer = module_of(
+        me, callbacks=[best, last, LambdaCallback(on_train_batch_start=began)], log_every_n_steps=20
+    )
     module.net, trainer.loggers = net, [CSVLogger(".")]
     trainer.fit(module, DataLoader(NUMBERS, 8))
     return best.best_model_path, guarded
@@ -209,7 +276,9 @@ def fit_manually(me, _):
     module, trainer = module_of(me, enable_checkpointing=False)
     module.automatic_optimization, trainer.fit_loop.max_epochs, kind = False, 2, type(module)
     kind.training_step, kind.on_train_start = training_step, lambda _: me.barrier.wait(TIMEOUT)
-    kind.configure_optimizers = lambda self: [torch.optim.SGD([one], 0.01) for one in self.parameters()]
+    kind.configure_optimizers = lambda self: [
+        torch.optim.SGD([one], 0.01) for one in self.parameters()
+    ]
     trainer.fit(module, DataLoader(NUMBERS, 8))
     return trainer.current_epoch, int(trainer.global_step)
 

@@ -1,7 +1,8 @@
 """Tries every command of an installed wheel in an environment without .NET, with two NumPy workers.
 
-    python3 python/tests/wheel_only.py FOLDER       the folder of `pip install --target FOLDER`
+python3 python/tests/wheel_only.py FOLDER       the folder of `pip install --target FOLDER`
 """
+
 import json
 import secrets
 import shutil
@@ -16,7 +17,7 @@ import urllib.request
 from pathlib import Path
 
 SITE = Path(sys.argv.pop(1)).resolve()
-TIMEOUT = 120       # only a test that hangs takes so long
+TIMEOUT = 120  # only a test that hangs takes so long
 
 WORKER = """
 import signal, sys, time, numpy
@@ -36,7 +37,9 @@ def until(condition):
     """Returns the first true result of a function."""
     deadline = time.monotonic() + TIMEOUT
     while not (result := condition()):
-        assert time.monotonic() < deadline, f"the condition in line {condition.__code__.co_firstlineno} was never true"
+        assert time.monotonic() < deadline, (
+            f"the condition in line {condition.__code__.co_firstlineno} was never true"
+        )
         time.sleep(0.1)
     return result
 
@@ -59,10 +62,21 @@ class WheelOnly(unittest.TestCase):
         tools.mkdir()
         for tool in ("sh", "setsid", "sleep"):
             (tools / tool).symlink_to(shutil.which(tool))
-        self.environment = {"PATH": f"{SITE / 'bin'}:{tools}", "PYTHONPATH": str(SITE), "HOME": str(self.folder)}
+        self.environment = {
+            "PATH": f"{SITE / 'bin'}:{tools}",
+            "PYTHONPATH": str(SITE),
+            "HOME": str(self.folder),
+        }
 
     def execute(self, *command, code=0):
-        result = subprocess.run(command, cwd=self.folder, env=self.environment, capture_output=True, text=True, timeout=TIMEOUT)
+        result = subprocess.run(
+            command,
+            cwd=self.folder,
+            env=self.environment,
+            capture_output=True,
+            text=True,
+            timeout=TIMEOUT,
+        )
         if code is not None:
             self.assertEqual(code, result.returncode, f"{command}\n{result.stdout}{result.stderr}")
         return result
@@ -71,16 +85,26 @@ class WheelOnly(unittest.TestCase):
         return json.loads(self.execute("dpwa", *arguments.split(), "--json", code=code).stdout)
 
     def start(self, *command):
-        process = subprocess.Popen(command, cwd=self.folder, env=self.environment, stdout=subprocess.PIPE, text=True)
+        process = subprocess.Popen(
+            command, cwd=self.folder, env=self.environment, stdout=subprocess.PIPE, text=True
+        )
         self.addCleanup(process.communicate, timeout=TIMEOUT)
         self.addCleanup(process.terminate)
         return process
 
     def configure(self):
         """Writes a configuration with two workers on free ports."""
-        with socket.create_server(("127.0.0.1", 0)) as first, socket.create_server(("127.0.0.1", 0)) as second:
-            nodes = [{"name": f"w{i + 1}", "host": "127.0.0.1", "port": s.getsockname()[1]} for i, s in enumerate((first, second))]
-        (self.folder / "dpwa.yaml").write_text(json.dumps({"nodes": nodes, "cluster_key": {"file": "cluster.key"}}))
+        with (
+            socket.create_server(("127.0.0.1", 0)) as first,
+            socket.create_server(("127.0.0.1", 0)) as second,
+        ):
+            nodes = [
+                {"name": f"w{i + 1}", "host": "127.0.0.1", "port": s.getsockname()[1]}
+                for i, s in enumerate((first, second))
+            ]
+        (self.folder / "dpwa.yaml").write_text(
+            json.dumps({"nodes": nodes, "cluster_key": {"file": "cluster.key"}})
+        )
         (self.folder / "cluster.key").touch(0o600)
         (self.folder / "cluster.key").write_text(secrets.token_hex(32))
 
@@ -89,22 +113,33 @@ class WheelOnly(unittest.TestCase):
 
     def test_a_run_is_watched_recorded_and_ended_by_a_signal(self):
         self.configure()
-        run = self.start("dpwa", "run", "--json", "--grace", "60", "--", sys.executable, "-c", WORKER)
+        run = self.start(
+            "dpwa", "run", "--json", "--grace", "60", "--", sys.executable, "-c", WORKER
+        )
         self.wait_for_exchanges()
         # The script has become the compiled command, which has not loaded the .NET of this machine.
         self.assertEqual(SITE / "dpwa" / "bin" / "dpwa", Path(f"/proc/{run.pid}/exe").resolve())
         self.assertNotIn("coreclr", Path(f"/proc/{run.pid}/maps").read_text())
 
         nodes = self.dpwa("status --timeout 60")["workers"]
-        self.assertEqual([("running", "ad-psgd")] * 2, [(node["state"], node["decisions"]["method"]) for node in nodes])
+        self.assertEqual(
+            [("running", "ad-psgd")] * 2,
+            [(node["state"], node["decisions"]["method"]) for node in nodes],
+        )
         self.assertTrue(self.dpwa("check --running --timeout 60")["ok"])
         self.assertEqual(2, self.dpwa("top --rounds 1 --timeout 60")["running"])
-        self.assertIn("2 of 2 workers running", self.execute("dpwa", "top", "--rounds", "1", "--timeout", "60").stdout)
+        self.assertIn(
+            "2 of 2 workers running",
+            self.execute("dpwa", "top", "--rounds", "1", "--timeout", "60").stdout,
+        )
         self.check_dashboard()
 
         run.terminate()
         last = json.loads(run.communicate(timeout=TIMEOUT)[0].splitlines()[-1])
-        self.assertEqual(("finished", ["stopped"] * 2), (last["event"], [worker["outcome"] for worker in last["workers"]]))
+        self.assertEqual(
+            ("finished", ["stopped"] * 2),
+            (last["event"], [worker["outcome"] for worker in last["workers"]]),
+        )
         self.assertEqual(128 + signal.SIGTERM, run.returncode)
 
     def check_dashboard(self):
@@ -113,10 +148,14 @@ class WheelOnly(unittest.TestCase):
         self.assertIn("js/main.js", read(url))
         self.assertIn("import", read(url + "js/main.js"))
         with get(url + "api/live") as live:
-            updates = (json.loads(line[len("data:"):]) for line in live if line.startswith(b"data:"))
+            updates = (
+                json.loads(line[len("data:") :]) for line in live if line.startswith(b"data:")
+            )
             update = until(lambda: (latest := next(updates))["cluster"]["running"] == 2 and latest)
         self.assertIsNone(update["notKept"])
-        self.assertEqual([update["run"]], [run["id"] for run in json.loads(read(url + "api/cluster"))["runs"]])
+        self.assertEqual(
+            [update["run"]], [run["id"] for run in json.loads(read(url + "api/cluster"))["runs"]]
+        )
         self.assertTrue(json.loads(read(f"{url}api/runs/{update['run']}?points=10"))["times"])
         until(lambda: 'dpwa_up{dpwa_worker="w2"} 1' in read(url + "metrics"))
         dashboard.terminate()
@@ -135,18 +174,25 @@ class WheelOnly(unittest.TestCase):
 
     def test_the_command_in_the_library_has_its_own_version_and_any_arguments(self):
         release = next(SITE.glob("dpwa-*.dist-info")).name.removeprefix("dpwa-").partition(".d")[0]
-        self.assertEqual(release, self.execute("dpwa", "--version").stdout.strip().partition("+")[0])
+        self.assertEqual(
+            release, self.execute("dpwa", "--version").stdout.strip().partition("+")[0]
+        )
         self.assertIn("'größer 😀'", self.execute("dpwa", "größer 😀", code=2).stderr)
 
     def test_the_command_starts_with_the_limited_address_space_of_a_login_node(self):
-        self.assertIn("dpwa1-", self.execute("sh", "-c", "ulimit -v 4000000; dpwa token --workers 2 127.0.0.1").stdout)
+        self.assertIn(
+            "dpwa1-",
+            self.execute("sh", "-c", "ulimit -v 4000000; dpwa token --workers 2 127.0.0.1").stdout,
+        )
 
     def test_the_module_runs_the_command_without_heavy_imports(self):
         result = self.execute(sys.executable, "-X", "importtime", "-m", "dpwa", "--help")
         self.assertIn("dashboard", result.stdout)
         self.assertNotIn("RuntimeWarning", result.stderr)
         self.assertNotRegex(result.stderr, r"(?m)\| +(torch|numpy)$")
-        maps = self.execute(sys.executable, "-c", "import dpwa.__main__; print(open('/proc/self/maps').read())").stdout
+        maps = self.execute(
+            sys.executable, "-c", "import dpwa.__main__; print(open('/proc/self/maps').read())"
+        ).stdout
         self.assertNotIn("libdpwa", maps)
 
 

@@ -1,4 +1,5 @@
 """The entry point of the ``dpwa`` command. It starts the compiled executable that is bundled with this package."""
+
 import os
 import signal
 import sys
@@ -11,9 +12,11 @@ def main() -> None:
     try:
         (_run_as_child if os.name == "nt" else _replace_process)([PROGRAM, *sys.argv[1:]])
     except OSError as error:
-        print(f"Cannot start {PROGRAM}: {error.strerror}. Install the package with pip: the command does not run from a clone or from "
-              "an unzipped wheel.",
-              file=sys.stderr)
+        print(
+            f"Cannot start {PROGRAM}: {error.strerror}. Install the package with pip: the command does not run from a clone or from "
+            "an unzipped wheel.",
+            file=sys.stderr,
+        )
         sys.exit(2)
 
 

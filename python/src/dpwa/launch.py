@@ -1,4 +1,5 @@
 """Sets up a process as a worker, before a model exists."""
+
 from __future__ import annotations
 
 import os
@@ -7,7 +8,14 @@ import sys
 from ._native import engine
 from ._patches import patch_frameworks
 from ._process import notebook
-from ._process.identity import WorkerInfo, begin_preparation, choose_island, has_process_group, is_island, worker_info
+from ._process.identity import (
+    WorkerInfo,
+    begin_preparation,
+    choose_island,
+    has_process_group,
+    is_island,
+    worker_info,
+)
 from .worker import close_finished
 
 MPIRUN = ("OMPI_COMM_WORLD_SIZE", "PMI_SIZE", "MV2_COMM_WORLD_SIZE")
@@ -16,11 +24,18 @@ MPIRUN = ("OMPI_COMM_WORLD_SIZE", "PMI_SIZE", "MV2_COMM_WORLD_SIZE")
 LAUNCHER = ("RANK", "LOCAL_RANK", "WORLD_SIZE", "LOCAL_WORLD_SIZE", "TORCHELASTIC_RUN_ID", *MPIRUN)
 
 # Without manual_seed(), PyTorch picks a random 64-bit seed, so a smaller seed was almost certainly set by the user.
-LARGEST_CHOSEN_SEED = 2 ** 32
+LARGEST_CHOSEN_SEED = 2**32
 
 
-def init(token: str | None = None, *, invite: int | None = None, address: str | None = None, run: str | None = None, wait: float = 300,
-         island: bool | None = None) -> WorkerInfo:
+def init(
+    token: str | None = None,
+    *,
+    invite: int | None = None,
+    address: str | None = None,
+    run: str | None = None,
+    wait: float = 300,
+    island: bool | None = None,
+) -> WorkerInfo:
     """Sets up this process as a worker. Use it in place of ``torch.distributed.init_process_group()``.
 
     Call it before you create a model, ``TrainingArguments`` or an ``Accelerator``. Calling it
@@ -70,7 +85,9 @@ def init(token: str | None = None, *, invite: int | None = None, address: str | 
 
     if token is not None or invite is not None:
         if island:
-            raise TypeError("An island cannot use the arguments token and invite. Start it with: dpwa run --join TOKEN -- torchrun ...")
+            raise TypeError(
+                "An island cannot use the arguments token and invite. Start it with: dpwa run --join TOKEN -- torchrun ..."
+            )
         choose_island(False)
         close_finished()
         notebook.enter(token, invite, address, run, wait)
@@ -95,22 +112,30 @@ def require_no_group_of_workers() -> None:
     import torch
 
     if has_process_group() and not is_island() and torch.distributed.get_world_size() > 1:
-        raise RuntimeError("A torch.distributed process group already exists, which would make the workers wait for each other in "
-                           "every step. Call dpwa.init() before TrainingArguments() or Accelerator(), and remove any call to "
-                           "init_process_group(). To use the whole process group as one worker instead, call dpwa.init(island=True).")
+        raise RuntimeError(
+            "A torch.distributed process group already exists, which would make the workers wait for each other in "
+            "every step. Call dpwa.init() before TrainingArguments() or Accelerator(), and remove any call to "
+            "init_process_group(). To use the whole process group as one worker instead, call dpwa.init(island=True)."
+        )
     init()
 
 
 def _shares_gpus() -> bool:
     """Returns whether all workers see all GPUs, as under torchrun and mpirun. ``dpwa run`` assigns GPUs itself."""
-    return "LOCAL_RANK" in os.environ or (any(name in os.environ for name in MPIRUN) and "DPWA_NAME" not in os.environ)
+    return "LOCAL_RANK" in os.environ or (
+        any(name in os.environ for name in MPIRUN) and "DPWA_NAME" not in os.environ
+    )
 
 
 def _choose_gpu(local_rank: int) -> None:
     """Restricts this worker to one GPU. Without a process group, frameworks would use the first GPU or all of them."""
     torch = sys.modules["torch"]
     visible = os.environ.get("CUDA_VISIBLE_DEVICES")
-    gpus = [str(index) for index in range(torch.cuda.device_count())] if visible is None else visible.split(",")
+    gpus = (
+        [str(index) for index in range(torch.cuda.device_count())]
+        if visible is None
+        else visible.split(",")
+    )
     if len(gpus) < 2:
         return
 
@@ -126,8 +151,14 @@ def _choose_gpu(local_rank: int) -> None:
         os.environ["CUDA_VISIBLE_DEVICES"] = visible
     index = local_rank % count
     torch.cuda.set_device(index)
-    if not torch.cuda.memory_allocated(index):  # memory on this GPU means that the script has selected it itself
-        engine.LOGGER.warning("CUDA was initialized before dpwa.init(), so this worker still sees all %d GPUs. The device \"cuda\" now "
-                              "refers to cuda:%d, but Trainer, accelerate and Lightning would put all workers on GPU 0. Call "
-                              "dpwa.init() before torch.cuda.is_available() and before importing bitsandbytes or peft, or launch with "
-                              "dpwa run.", count, index)
+    if not torch.cuda.memory_allocated(
+        index
+    ):  # memory on this GPU means that the script has selected it itself
+        engine.LOGGER.warning(
+            'CUDA was initialized before dpwa.init(), so this worker still sees all %d GPUs. The device "cuda" now '
+            "refers to cuda:%d, but Trainer, accelerate and Lightning would put all workers on GPU 0. Call "
+            "dpwa.init() before torch.cuda.is_available() and before importing bitsandbytes or peft, or launch with "
+            "dpwa run.",
+            count,
+            index,
+        )

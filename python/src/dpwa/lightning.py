@@ -1,4 +1,5 @@
 """The integration for PyTorch Lightning. It supports both the ``lightning`` and the ``pytorch_lightning`` package."""
-from .integrations.lightning import DpwaStrategy
+
+from .integrations.lightning.strategy import DpwaStrategy
 
 __all__ = ["DpwaStrategy"]

@@ -1,4 +1,5 @@
 """:func:`dpwa.join`, and the loader that it returns."""
+
 from __future__ import annotations
 
 import contextlib
@@ -25,8 +26,18 @@ USUAL_EARLY_STEPS = 8
 STEADY_STEPS = 8
 
 
-def join(model: torch.nn.Module | Sequence[torch.nn.Module], optimizer: Any, loader: Any, epochs: int | None = None, *,
-         steps: float | None = None, accumulation: int = 1, divide_data: bool | None = None, seed: int = 0, **options: Any) -> Loader:
+def join(
+    model: torch.nn.Module | Sequence[torch.nn.Module],
+    optimizer: Any,
+    loader: Any,
+    epochs: int | None = None,
+    *,
+    steps: float | None = None,
+    accumulation: int = 1,
+    divide_data: bool | None = None,
+    seed: int = 0,
+    **options: Any,
+) -> Loader:
     """Turns an existing PyTorch training loop into a worker, and returns the loader to iterate over.
 
     Replace your ``DataLoader`` with the returned loader, and call its :meth:`~dpwa.loop.Loader.finish` method after the
@@ -71,13 +82,24 @@ def join(model: torch.nn.Module | Sequence[torch.nn.Module], optimizer: Any, loa
     common_seed.end()
     whole = loader._feed.whole if isinstance(loader, Loader) else loader
     info = identity.worker_info(options.get("name"), options.get("config_file"))
-    divided = divide(whole, info, divide_data=divide_data, seed=seed, ddp_ranks=options.get("ddp_ranks"))
+    divided = divide(
+        whole, info, divide_data=divide_data, seed=seed, ddp_ranks=options.get("ddp_ranks")
+    )
     per_epoch = steps_per_epoch(divided, accumulation)
-    feed = Feed(divided, epochs=epochs, accumulation=accumulation, is_own=divide_data is False,
-                steps_after_pass=hasattr(whole, "base_dataloader"), steps_per_epoch=per_epoch, whole=whole)
+    feed = Feed(
+        divided,
+        epochs=epochs,
+        accumulation=accumulation,
+        is_own=divide_data is False,
+        steps_after_pass=hasattr(whole, "base_dataloader"),
+        steps_per_epoch=per_epoch,
+        whole=whole,
+    )
     if epochs is not None:
         if per_epoch is None and not feed.is_common_stream:
-            raise TypeError("Cannot compute the steps per epoch because the loader has no length. Pass steps instead of epochs.")
+            raise TypeError(
+                "Cannot compute the steps per epoch because the loader has no length. Pass steps instead of epochs."
+            )
         steps = epochs * (math.inf if per_epoch is None else per_epoch)
     return Loader(Training(model, optimizer, steps or 0, _feed=feed, **options))
 
@@ -95,11 +117,19 @@ class Loader:
 
     def __init__(self, training: Training) -> None:
         self.training = training
-        self._feed, self._position, self._schedules = training._feed, training._position, training._schedules
-        self._lookahead: int | None = None  #: the batches that the loop took before its very first step
+        self._feed, self._position, self._schedules = (
+            training._feed,
+            training._position,
+            training._schedules,
+        )
+        self._lookahead: int | None = (
+            None  #: the batches that the loop took before its very first step
+        )
         self._batches: Generator[Any, None, None] | None = None
         self._reader: object = None  #: identifies the loop that took the last batch
-        self._excess: list[int] = []  #: batch counts of the latest steps, while each exceeds the accumulation
+        self._excess: list[
+            int
+        ] = []  #: batch counts of the latest steps, while each exceeds the accumulation
         self._has_fallen_behind = False
         self._has_warned = False
 
@@ -109,7 +139,9 @@ class Loader:
         return getattr(self._feed.loader, name)
 
     def __setattr__(self, name: str, value: Any) -> None:
-        is_own = "_has_warned" not in vars(self) or name in vars(self)  # the constructor sets this attribute last
+        is_own = "_has_warned" not in vars(self) or name in vars(
+            self
+        )  # the constructor sets this attribute last
         if is_own:
             vars(self)[name] = value
         else:
@@ -136,7 +168,9 @@ class Loader:
             # After a break, start the next epoch here. Otherwise, it would consist only of the rest of this one.
             if training.steps_taken > steps:
                 per_epoch = self._feed.steps_per_epoch
-                self._end_epoch(math.ceil(position.clock) / per_epoch if per_epoch else position.metrics.epoch)
+                self._end_epoch(
+                    math.ceil(position.clock) / per_epoch if per_epoch else position.metrics.epoch
+                )
             raise
         finally:
             position.is_in_loop = was_in_loop
@@ -152,7 +186,9 @@ class Loader:
     def _end_epoch(self, position: float) -> None:
         if self._feed.epochs:
             self._position.loop_epoch = position
-            self._schedules.move_epoch(max(self._schedules.epoch + 1, self._position.epoch if self.training.done else 0))
+            self._schedules.move_epoch(
+                max(self._schedules.epoch + 1, self._position.epoch if self.training.done else 0)
+            )
 
     def _has_reached(self, epoch: float) -> bool:
         """Returns whether an epoch other than the last is over, which it is when less than one global step of it is left."""
@@ -160,7 +196,11 @@ class Loader:
         if not epochs or epoch >= epochs:
             return False
         position = self._position
-        return position.clock + 1 > epoch * per_epoch + 1e-6 if per_epoch else position.metrics.epoch >= epoch - 1e-9
+        return (
+            position.clock + 1 > epoch * per_epoch + 1e-6
+            if per_epoch
+            else position.metrics.epoch >= epoch - 1e-9
+        )
 
     def _catch_up(self) -> None:
         """Skips to the run's current epoch. Catching up with single-batch epochs could trigger the script's early stopping."""
@@ -168,14 +208,24 @@ class Loader:
         if training.epoch < counted + 1:
             return
         if training.steps_taken == 0:
-            LOGGER.warning("This worker is joining the run in epoch %d, so the last epochs of its loop will have no effect. If your "
-                           "schedule or your checkpoints depend on the epoch, start the loop at training.epoch.", training.epoch)
+            LOGGER.warning(
+                "This worker is joining the run in epoch %d, so the last epochs of its loop will have no effect. If your "
+                "schedule or your checkpoints depend on the epoch, start the loop at training.epoch.",
+                training.epoch,
+            )
         elif not self._has_fallen_behind:
             self._has_fallen_behind = True
-            takes_epoch = any(schedule.needs_arguments and not schedule.needs_metric for schedule in self._schedules.all)
+            takes_epoch = any(
+                schedule.needs_arguments and not schedule.needs_metric
+                for schedule in self._schedules.all
+            )
             level = logging.WARNING if takes_epoch else logging.INFO
-            tell(level, "This worker has fallen behind and skips to epoch %d of the run, so your loop's epoch counter is now too low. If "
-                 "you pass the epoch to a scheduler or compute the learning rate from it, use training.epoch instead.", training.epoch)
+            tell(
+                level,
+                "This worker has fallen behind and skips to epoch %d of the run, so your loop's epoch counter is now too low. If "
+                "you pass the epoch to a scheduler or compute the learning rate from it, use training.epoch instead.",
+                training.epoch,
+            )
 
     def _train_until(self, end: float) -> Generator[Any, None, bool]:
         """Yields at least one batch. Returns False after a pass without steps, such as an evaluation."""
@@ -191,10 +241,17 @@ class Loader:
                 if stepped_at or not self._is_usual_start(count):
                     self._check_batches(count - stepped_at)
                 stepped_at = count
-            if training.done or self._position.is_complete or (training.steps_taken > steps and self._has_reached(end)):
+            if (
+                training.done
+                or self._position.is_complete
+                or (training.steps_taken > steps and self._has_reached(end))
+            ):
                 break
             has_no_steps = training.steps_taken == steps and count >= accumulation
-            if has_no_steps and (count >= per_epoch or (self._feed.steps_per_epoch is None and self._feed.has_run_out())):
+            if has_no_steps and (
+                count >= per_epoch
+                or (self._feed.steps_per_epoch is None and self._feed.has_run_out())
+            ):
                 return False
         while self._feed.held and not training.done:
             yield from self._feed.release()
@@ -213,19 +270,28 @@ class Loader:
 
     def _check_batches(self, batches: int) -> None:
         """Reports steps that use too many batches."""
-        self._excess = [*self._excess[1 - STEADY_STEPS:], batches] if batches > self._feed.accumulation else []
+        self._excess = (
+            [*self._excess[1 - STEADY_STEPS :], batches]
+            if batches > self._feed.accumulation
+            else []
+        )
         if self._excess == [batches] * STEADY_STEPS and self._feed.epochs is not None:
-            raise ValueError(f"Each optimizer step uses {batches} batches, but accumulation is {self._feed.accumulation}, so epochs and "
-                             f"schedules would have the wrong length. Pass accumulation={batches}.")
+            raise ValueError(
+                f"Each optimizer step uses {batches} batches, but accumulation is {self._feed.accumulation}, so epochs and "
+                f"schedules would have the wrong length. Pass accumulation={batches}."
+            )
         if not self._excess or self._has_warned:
             return
         self._has_warned = True
-        LOGGER.warning("This worker fetched %d batches for one optimizer step, but `accumulation=%d`. If you use gradient "
-                       "accumulation, pass the number of batches per step as `accumulation=`. If your loop or a GradScaler skipped a "
-                       "step, the skipped batches count as unread. Do not skip batches after a "
-                       "resume: the loader already continues where the checkpoint ended. Do not compute a position from "
-                       "len(loader): a fast worker gets more batches than that.",
-                       batches, self._feed.accumulation)
+        LOGGER.warning(
+            "This worker fetched %d batches for one optimizer step, but `accumulation=%d`. If you use gradient "
+            "accumulation, pass the number of batches per step as `accumulation=`. If your loop or a GradScaler skipped a "
+            "step, the skipped batches count as unread. Do not skip batches after a "
+            "resume: the loader already continues where the checkpoint ended. Do not compute a position from "
+            "len(loader): a fast worker gets more batches than that.",
+            batches,
+            self._feed.accumulation,
+        )
 
     def _after_merge(self) -> Iterator[Any]:
         """Yields all data to an evaluation loop. A training loop gets one no-op step, because loops divide by their batch count."""
@@ -253,7 +319,10 @@ class Loader:
                 rates.remove()
             return
         rates, worker = training._rates, training.worker
-        steps, averages = rates.frozen_steps, [one.to("cpu", copy=True) for one in worker._local_averages()]
+        steps, averages = (
+            rates.frozen_steps,
+            [one.to("cpu", copy=True) for one in worker._local_averages()],
+        )
         try:
             yield rates
         finally:
@@ -265,7 +334,11 @@ class Loader:
         # Batches that another loop took without a step were only inspected or evaluated. An interrupt closes the
         # generator.
         is_abandoned = reader is not self._reader and self._feed.draws and self._feed.has_consumed
-        if self._batches is None or is_abandoned or getattr(self._batches, "gi_frame", None) is None:
+        if (
+            self._batches is None
+            or is_abandoned
+            or getattr(self._batches, "gi_frame", None) is None
+        ):
             if self._batches is not None:
                 self._batches.close()
                 self._feed.forget()
@@ -288,5 +361,7 @@ class Loader:
                 is_empty = False
                 yield batch
             if is_empty:
-                raise RuntimeError("The loader yielded no batches for this worker. Make sure that it is not empty and can be iterated "
-                                   "over more than once.")
+                raise RuntimeError(
+                    "The loader yielded no batches for this worker. Make sure that it is not empty and can be iterated "
+                    "over more than once."
+                )

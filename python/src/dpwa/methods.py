@@ -1,4 +1,5 @@
 """Gossip methods of your own. They compute on NumPy arrays; the rest of the package does not need NumPy."""
+
 from __future__ import annotations
 
 import abc
@@ -113,7 +114,13 @@ class WeightBlock:
 
     def __init__(self, call: abi.Call, random: Generator) -> None:
         self.index, self.length, self.tensor = call.index, call.length, call.tensor.decode()
-        self.workers, self.rank, self.steps, self.budget, self.random = call.workers, call.rank, call.steps, call.budget, random
+        self.workers, self.rank, self.steps, self.budget, self.random = (
+            call.workers,
+            call.rank,
+            call.steps,
+            call.budget,
+            random,
+        )
         self._engine: Any = engine.load()  #: None after the call
 
     @property
@@ -159,9 +166,19 @@ class WeightBlock:
 
         positions, (values, count) = numpy.asarray(indices), _floats(offsets)
         if positions.size != count or (count and positions.dtype.kind not in "iu"):
-            raise ValueError(f"Expected {count} integer indices, one for each offset, but got {positions.size} of {positions.dtype}.")
-        inside = positions.astype(numpy.int64).clip(-1, self.length).astype(numpy.int32)  # so that none wraps around into the block
-        self._call("update", (ctypes.c_int32 * count).from_buffer_copy(inside.tobytes()), scale, values, count)
+            raise ValueError(
+                f"Expected {count} integer indices, one for each offset, but got {positions.size} of {positions.dtype}."
+            )
+        inside = (
+            positions.astype(numpy.int64).clip(-1, self.length).astype(numpy.int32)
+        )  # so that none wraps around into the block
+        self._call(
+            "update",
+            (ctypes.c_int32 * count).from_buffer_copy(inside.tobytes()),
+            scale,
+            values,
+            count,
+        )
 
     def send_to_all(self, message: bytes | ndarray) -> None:
         """Sends a message of up to 64 KiB about this block to all peers. An array is sent as its bytes."""
@@ -182,7 +199,9 @@ class WeightBlock:
             ``False`` if that peer is not directly connected, so that the message is not sent.
         """
         if not isinstance(peer, str):
-            raise TypeError(f"A peer must be a name, but got {peer!r}. For a rank, pass block.names[rank].")
+            raise TypeError(
+                f"A peer must be a name, but got {peer!r}. For a rank, pass block.names[rank]."
+            )
         return self._send(abi.TO_NAMED, peer.encode(), message)
 
     def is_outlier(self, change: float) -> bool:
@@ -201,13 +220,17 @@ class WeightBlock:
         try:
             data, is_sent = memoryview(message).tobytes(), ctypes.c_int32()
         except TypeError:
-            raise TypeError(f"A message must be bytes or a NumPy array, but got {type(message).__name__}.") from None
+            raise TypeError(
+                f"A message must be bytes or a NumPy array, but got {type(message).__name__}."
+            ) from None
         self._call("send", recipients, peer, data, len(data), is_sent)
         return bool(is_sent.value)
 
     def _call(self, name: str, *arguments: Any) -> None:
         if self._engine is None:
-            raise RuntimeError("A block can be used only during the call of visit() or receive() that has passed it.")
+            raise RuntimeError(
+                "A block can be used only during the call of visit() or receive() that has passed it."
+            )
         if status := getattr(self._engine, f"dpwa_block_{name}")(*arguments):
             engine.raise_if_failed(status, self._engine.dpwa_error().decode())
 
@@ -221,40 +244,62 @@ class MethodCallback(Callback):
 
     def __init__(self, method: OneWayMethod, is_copied: bool = False) -> None:
         if not isinstance(method, OneWayMethod):
-            advice = f"Pass {method.__name__}() instead of the class." if isinstance(method, type) else f"Got {type(method).__name__}."
-            raise TypeError(f"A method must be a name, or an instance of a subclass of dpwa.OneWayMethod. {advice}")
-        if not (hasattr(method.visit_interval, "__index__") and 1 <= method.visit_interval < 2 ** 31):
-            raise ValueError(f"The visit_interval of {method.name} must be a positive integer, but is {method.visit_interval!r}.")
+            advice = (
+                f"Pass {method.__name__}() instead of the class."
+                if isinstance(method, type)
+                else f"Got {type(method).__name__}."
+            )
+            raise TypeError(
+                f"A method must be a name, or an instance of a subclass of dpwa.OneWayMethod. {advice}"
+            )
+        if not (hasattr(method.visit_interval, "__index__") and 1 <= method.visit_interval < 2**31):
+            raise ValueError(
+                f"The visit_interval of {method.name} must be a positive integer, but is {method.visit_interval!r}."
+            )
         import numpy.random  # noqa: F401 (fails here if NumPy is missing, and not in a thread of the engine)
 
         self._method, self._is_copied = method, is_copied
         self._methods: dict[int, OneWayMethod] = {}
         self._generators: dict[int, Generator] = {}
-        super().__init__(abi.Method(method.visit_interval, method.requires_common_model, name=method.name.encode()), "call",
-                         attempts=math.inf)
+        super().__init__(
+            abi.Method(
+                method.visit_interval, method.requires_common_model, name=method.name.encode()
+            ),
+            "call",
+            attempts=math.inf,
+        )
 
     def log_error(self) -> None:
         """Logs an exception of the method with its traceback, in place of :meth:`raise_error`."""
         try:
             self.raise_error()
         except Exception:
-            engine.LOGGER.exception("The method %s failed after this worker's last step.", self._method.name)
+            engine.LOGGER.exception(
+                "The method %s failed after this worker's last step.", self._method.name
+            )
 
     def _answer(self, request: abi.Method) -> None:
         request.answer = abi.DONE  # a call that has failed is not repeated
         call, instance = request.current, request.instance
         if instance not in self._methods:
-            self._methods[instance] = copy.deepcopy(self._method) if self._is_copied else self._method
+            self._methods[instance] = (
+                copy.deepcopy(self._method) if self._is_copied else self._method
+            )
         method = self._methods[instance]
         if call.event == abi.RESET:
             method.reset(call.length)
             return
 
-        block, data = WeightBlock(call, self._generator_of(instance, call.seed)), ctypes.string_at(call.data, call.bytes)
+        block, data = (
+            WeightBlock(call, self._generator_of(instance, call.seed)),
+            ctypes.string_at(call.data, call.bytes),
+        )
         try:
             if call.event == abi.VISIT:
                 method.visit(block, _array(data))
-            elif (is_valid := method.receive(call.peer.decode(), block, data)) is not None and not is_valid:
+            elif (
+                is_valid := method.receive(call.peer.decode(), block, data)
+            ) is not None and not is_valid:
                 request.answer = abi.REFUSED
         finally:
             block._engine = None

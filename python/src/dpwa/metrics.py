@@ -1,4 +1,5 @@
 """The totals of a whole run, for logging one curve."""
+
 from __future__ import annotations
 
 import math

@@ -1,4 +1,5 @@
 """The result of the final merge: a summary of the run, and the method that saves the model."""
+
 from __future__ import annotations
 
 import contextlib
@@ -141,9 +142,17 @@ class MergeResult(_Counts):
     def summary(self) -> RunSummary:
         """The summary of the run. Its ``saved_by`` and ``saved_to`` are filled in as soon as they are known."""
         values = self._merge.read()["summary"]
-        return RunSummary(**{**values, "workers": tuple(WorkerShare(**share) for share in values["workers"])})
+        return RunSummary(
+            **{**values, "workers": tuple(WorkerShare(**share) for share in values["workers"])}
+        )
 
-    def save(self, path: str | os.PathLike[str], write: Callable[[str], object], *, all_ranks: bool = False) -> str | None:
+    def save(
+        self,
+        path: str | os.PathLike[str],
+        write: Callable[[str], object],
+        *,
+        all_ranks: bool = False,
+    ) -> str | None:
         """Saves the final model from exactly one worker.
 
         Call it in every worker, before you close the worker. One worker calls ``write`` with a temporary path and then
@@ -194,7 +203,9 @@ class MergeResult(_Counts):
             _remove(temporary)
             raise
 
-    def _save_in_place(self, name: str, write: Callable[[], str | None], all_ranks: bool) -> str | None:
+    def _save_in_place(
+        self, name: str, write: Callable[[], str | None], all_ranks: bool
+    ) -> str | None:
         """Like :meth:`save`, for files that a framework names and rotates itself. ``write`` may return their path."""
         merge = self._collective if all_ranks else self._merge
         if not merge.await_turn(name):
@@ -226,7 +237,9 @@ class Merge:
         return result
 
     def read(self) -> dict[str, Any]:
-        return self._description or json.loads(read_text(engine.load().dpwa_merge_result, self.number))
+        return self._description or json.loads(
+            read_text(engine.load().dpwa_merge_result, self.number)
+        )
 
     def await_turn(self, path: str) -> bool:
         """Begins a save. Returns ``True`` if this worker must write it, and ``False`` once another worker has."""
@@ -248,7 +261,11 @@ class Merge:
     def confirm(self, path: str, temporary: str | None) -> str:
         """Moves what has been written to its path, tells the peers, and returns where it is."""
         suffix = "" if temporary is None else _appended_suffix(temporary)
-        return self._path(engine.load().dpwa_confirm_save, os.fsencode(path + suffix), temporary and os.fsencode(temporary + suffix))
+        return self._path(
+            engine.load().dpwa_confirm_save,
+            os.fsencode(path + suffix),
+            temporary and os.fsencode(temporary + suffix),
+        )
 
     def fail(self) -> None:
         """Tells the peers that the next worker must take over."""
@@ -268,10 +285,12 @@ def _appended_suffix(temporary: str) -> str:
         return ""
     written = sorted(glob.glob(glob.escape(temporary) + ".*"))
     if len(written) != 1:
-        raise FileNotFoundError("The function passed to save() must write one file or directory to the path that it receives "
-                                f"({temporary}), but it wrote {', '.join(written) or 'nothing there'}. To write several files, create "
-                                "a directory at that path.")
-    return written[0][len(temporary):]
+        raise FileNotFoundError(
+            "The function passed to save() must write one file or directory to the path that it receives "
+            f"({temporary}), but it wrote {', '.join(written) or 'nothing there'}. To write several files, create "
+            "a directory at that path."
+        )
+    return written[0][len(temporary) :]
 
 
 def _remove(path: str | None) -> None:

@@ -1,4 +1,5 @@
 """Trains your model with several methods in one process, on the virtual time and network of Dpwa's simulator."""
+
 from __future__ import annotations
 
 import contextlib
@@ -98,16 +99,32 @@ class LearningCurve:
     model: Any = field(repr=False, compare=False)
 
     def __str__(self) -> str:
-        result = f"loss {self.loss[-1]:.4g}" if math.isnan(self.merged.evaluation) else f"final evaluation {self.merged.evaluation:.4g}"
+        result = (
+            f"loss {self.loss[-1]:.4g}"
+            if math.isnan(self.merged.evaluation)
+            else f"final evaluation {self.merged.evaluation:.4g}"
+        )
         return f"{self.method}: {result} after {self.steps[-1]:,} steps, {self.bytes_sent[-1] / 1e6:,.1f} MB sent"
 
 
-def simulate(create_worker: Callable[[SimulatedWorker], tuple[Any, Callable[[], Any]]],
-             methods: Iterable[str | OneWayMethod] | Mapping[str, str | OneWayMethod], *, workers: int = 4, duration: float = 60,
-             step_time: float = 0.1, speeds: Sequence[float] = (), bandwidth: float | None = None, latency: float = 0.001,
-             message_loss: float = 0, outages: Iterable[tuple[int, float, float | None]] = (),
-             pauses: Iterable[tuple[int, float, float]] = (), evaluate: Callable[[Any], Any] | None = None, points: int = 20,
-             seed: int = 1, config: str | None = None) -> dict[str, LearningCurve]:
+def simulate(
+    create_worker: Callable[[SimulatedWorker], tuple[Any, Callable[[], Any]]],
+    methods: Iterable[str | OneWayMethod] | Mapping[str, str | OneWayMethod],
+    *,
+    workers: int = 4,
+    duration: float = 60,
+    step_time: float = 0.1,
+    speeds: Sequence[float] = (),
+    bandwidth: float | None = None,
+    latency: float = 0.001,
+    message_loss: float = 0,
+    outages: Iterable[tuple[int, float, float | None]] = (),
+    pauses: Iterable[tuple[int, float, float]] = (),
+    evaluate: Callable[[Any], Any] | None = None,
+    points: int = 20,
+    seed: int = 1,
+    config: str | None = None,
+) -> dict[str, LearningCurve]:
     """Trains your model with several methods in virtual time, and returns a learning curve for each.
 
     All workers run on the calling thread, with the same exchange code as in real training. Every worker of every method
@@ -156,33 +173,64 @@ def simulate(create_worker: Callable[[SimulatedWorker], tuple[Any, Callable[[], 
         for name, curve in curves.items():
             pyplot.plot(curve.time, curve.loss, label=name)
     """
-    if not (0 <= latency < 1e9 and (bandwidth is None or bandwidth > 0) and 0 < duration < 1e9 and 0 < step_time < 1e9 and points >= 1):
-        raise ValueError("The duration, step_time, bandwidth and points must be positive, and the latency at least 0.")
+    if not (
+        0 <= latency < 1e9
+        and (bandwidth is None or bandwidth > 0)
+        and 0 < duration < 1e9
+        and 0 < step_time < 1e9
+        and points >= 1
+    ):
+        raise ValueError(
+            "The duration, step_time, bandwidth and points must be positive, and the latency at least 0."
+        )
     if isinstance(speeds, Mapping) or not isinstance(config, (str, type(None))):
         raise TypeError("speeds must be a list in rank order, and config must be YAML text.")
     seed = operator.index(seed)
-    periods = [abi.Outage(rank, is_pause, start, math.inf if end is None else end)
-               for is_pause, listed in enumerate((outages, pauses)) for rank, start, end in listed]
-    settings = dict(workers=workers, points=points, seed=seed, duration=duration, step_time=step_time, latency=latency,
-                    bytes_per_second=0 if bandwidth in (None, math.inf) else bandwidth * 1e6 / 8, message_loss=message_loss,
-                    speeds=(ctypes.c_double * len(speeds))(*speeds), speed_count=len(speeds),
-                    outages=(abi.Outage * len(periods))(*periods), outage_count=len(periods), config=config.encode() if config else None)
+    periods = [
+        abi.Outage(rank, is_pause, start, math.inf if end is None else end)
+        for is_pause, listed in enumerate((outages, pauses))
+        for rank, start, end in listed
+    ]
+    settings = dict(
+        workers=workers,
+        points=points,
+        seed=seed,
+        duration=duration,
+        step_time=step_time,
+        latency=latency,
+        bytes_per_second=0 if bandwidth in (None, math.inf) else bandwidth * 1e6 / 8,
+        message_loss=message_loss,
+        speeds=(ctypes.c_double * len(speeds))(*speeds),
+        speed_count=len(speeds),
+        outages=(abi.Outage * len(periods))(*periods),
+        outage_count=len(periods),
+        config=config.encode() if config else None,
+    )
     curves = {}
     for name, method in _by_name(methods).items():
         with _seeded(seed):
-            curves[name] = _Trainers(abi.Simulation(**settings), create_worker, evaluate).run(name, method)
+            curves[name] = _Trainers(abi.Simulation(**settings), create_worker, evaluate).run(
+                name, method
+            )
     return curves
 
 
 class _Trainers(Callback):
     """Creates, trains and evaluates the models of one simulation when the engine asks for it."""
 
-    def __init__(self, simulation: abi.Simulation, create: Callable[..., Any], evaluate: Callable[[Any], Any] | None) -> None:
+    def __init__(
+        self,
+        simulation: abi.Simulation,
+        create: Callable[..., Any],
+        evaluate: Callable[[Any], Any] | None,
+    ) -> None:
         super().__init__(simulation, "call")
         self._create, self._evaluate = create, evaluate
         self._method: MethodCallback | None = None
         self._workers: dict[int, tuple[SimulatedWorker, SimulatedModel, Callable[[], Any]]] = {}
-        self._models: list[SimulatedModel] = []  #: including those of killed workers, whose memory the engine may still use
+        self._models: list[
+            SimulatedModel
+        ] = []  #: including those of killed workers, whose memory the engine may still use
         self._constants: dict[str, Any] = {}
         self._last_evaluated = 0
 
@@ -197,8 +245,12 @@ class _Trainers(Callback):
 
         *measured, merged = (_read(point) for point in points)
         columns: Any = map(list, zip(*measured))
-        model = self._workers[self._last_evaluated][1].load()  # the last request was for a running worker, after the merge
-        return LearningCurve(name, **dict(zip(CurvePoint._fields, columns)), merged=merged, model=model)
+        model = self._workers[self._last_evaluated][
+            1
+        ].load()  # the last request was for a running worker, after the merge
+        return LearningCurve(
+            name, **dict(zip(CurvePoint._fields, columns)), merged=merged, model=model
+        )
 
     def _answer(self, request: abi.Simulation) -> None:
         request.answer = abi.REFUSED  # a task that has failed ends the simulation
@@ -220,7 +272,9 @@ class _Trainers(Callback):
             engine.pass_messages()
             self._last_evaluated = request.rank
             if self._evaluate:
-                with _seeded(request.seed):  # so that the number of points does not change the training
+                with _seeded(
+                    request.seed
+                ):  # so that the number of points does not change the training
                     request.value = _number(self._workers[request.rank][1].evaluate(self._evaluate))
         request.answer = abi.DONE
 
@@ -228,15 +282,26 @@ class _Trainers(Callback):
         worker = SimulatedWorker(request.rank, request.world_size, request.progress)
         created = self._create(worker)
         if not (isinstance(created, tuple) and len(created) == 2 and callable(created[1])):
-            raise TypeError("create_worker must return a model, and a function that trains it on one batch and returns the loss.")
+            raise TypeError(
+                "create_worker must return a model, and a function that trains it on one batch and returns the loss."
+            )
         model = wrap_model(created[0])
         if any(model.addresses & other.addresses for other in self._models):
-            raise ValueError("Two simulated workers share their weights. Create a new model in each call of create_worker.")
+            raise ValueError(
+                "Two simulated workers share their weights. Create a new model in each call of create_worker."
+            )
         model.share_constants(self._constants)
         self._models.append(model)
         self._workers[worker.rank] = worker, model, created[1]
-        request.optimizer, request.ddp_ranks = worker._rates.kind if worker._rates else abi.UNSCALED, worker._ddp_ranks
-        request.tensors, request.memory, request.count = library.describe(model.tensors), model.memory, len(model.tensors)
+        request.optimizer, request.ddp_ranks = (
+            worker._rates.kind if worker._rates else abi.UNSCALED,
+            worker._ddp_ranks,
+        )
+        request.tensors, request.memory, request.count = (
+            library.describe(model.tensors),
+            model.memory,
+            len(model.tensors),
+        )
 
 
 def _read(point: abi.Point) -> CurvePoint:
@@ -250,13 +315,21 @@ def _by_name(methods: Any) -> dict[str, str | MethodCallback]:
     if isinstance(methods, (str, OneWayMethod)):
         methods = [methods]
     named: dict[str, str | MethodCallback] = {}
-    for label, method in methods.items() if isinstance(methods, Mapping) else ((None, one) for one in methods):
+    for label, method in (
+        methods.items() if isinstance(methods, Mapping) else ((None, one) for one in methods)
+    ):
         if isinstance(method, str) and method not in METHODS:
-            raise ValueError(f"Unknown method '{method}'. The available methods are {', '.join(METHODS)}.")
+            raise ValueError(
+                f"Unknown method '{method}'. The available methods are {', '.join(METHODS)}."
+            )
         checked = method if isinstance(method, str) else MethodCallback(method, is_copied=True)
-        name = str(label) if label is not None else method if isinstance(method, str) else method.name
+        name = (
+            str(label) if label is not None else method if isinstance(method, str) else method.name
+        )
         if name in named:
-            raise ValueError(f"Two methods have the name '{name}'. Pass a dictionary from the names of the curves to the methods.")
+            raise ValueError(
+                f"Two methods have the name '{name}'. Pass a dictionary from the names of the curves to the methods."
+            )
         named[name] = checked
     return named
 
@@ -269,8 +342,12 @@ def _seeded(seed: int) -> Iterator[None]:
         random.seed(seed)
         if numpy := sys.modules.get("numpy"):
             restore.callback(numpy.random.set_state, numpy.random.get_state())
-            numpy.random.seed(seed % 2 ** 32)
+            numpy.random.seed(seed % 2**32)
         if torch := sys.modules.get("torch"):
-            restore.enter_context(torch.random.fork_rng(range(torch.cuda.device_count()) if torch.cuda.is_initialized() else []))
+            restore.enter_context(
+                torch.random.fork_rng(
+                    range(torch.cuda.device_count()) if torch.cuda.is_initialized() else []
+                )
+            )
             torch.manual_seed(seed)
         yield

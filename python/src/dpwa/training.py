@@ -1,4 +1,5 @@
 """A training run that is driven by the steps of a PyTorch optimizer. The framework integrations are built on it."""
+
 from __future__ import annotations
 
 import atexit
@@ -13,20 +14,20 @@ from typing import Any
 import torch
 
 from . import launch
-from ._checks import Comparison
-from ._followers import enter_run
 from ._frameworks import tell_of_untested_versions
 from ._native.abi import FULL_SCALING, LIMITED_SCALING, MANUAL_SCALING, SCHEDULES, StepState
 from ._native.engine import LOGGER
 from ._native.signals import TerminationWatch
-from ._position import TOLERANCE, Position
 from ._process import common_seed, identity, machine
 from ._process.options import warn_of_ignored_variables
 from ._process.randomness import seed_all
-from ._resumption import Resumption
-from ._steps import Steps
+from ._training.checks import Comparison
+from ._training.resumption import Resumption
+from ._training.steps import Steps
+from ._training.weight_copies import enter_run
 from .adapters.pytorch import DpwaPyTorchAdapter
 from .data import Feed, workers_per_step
+from .data._position import TOLERANCE, Position
 from .islands._adapter import IslandAdapter
 from .islands._group import current_island
 from .metrics import Metrics
@@ -56,7 +57,9 @@ class Stage(enum.Enum):
 
     CREATED = enum.auto()  #: the script can still load a checkpoint
     TRAINING = enum.auto()
-    MERGING = enum.auto()  #: if the final merge is interrupted, the next use of the training continues it
+    MERGING = (
+        enum.auto()
+    )  #: if the final merge is interrupted, the next use of the training continues it
     MERGED = enum.auto()  #: optimizer steps have no effect
     RELEASED = enum.auto()  #: the hooks are removed, by finish(), or at any stage by close()
 
@@ -138,10 +141,24 @@ class Training:
             training.finish().save("model.pt", lambda path: torch.save(model.state_dict(), path))
     """
 
-    def __init__(self, model: torch.nn.Module | Sequence[torch.nn.Module], optimizer: Any, steps: float, *, scheduler: Any = None,
-                 scheduler_interval: Any = None, steps_done: int = 0, ddp_ranks: int | None = None, scale_lr: bool | None = None,
-                 ema: Any = None, name: str | None = None, config_file: str | os.PathLike[str] | None = None, _feed: Feed | None = None,
-                 _is_automatic: bool = False, **options: Any) -> None:
+    def __init__(
+        self,
+        model: torch.nn.Module | Sequence[torch.nn.Module],
+        optimizer: Any,
+        steps: float,
+        *,
+        scheduler: Any = None,
+        scheduler_interval: Any = None,
+        steps_done: int = 0,
+        ddp_ranks: int | None = None,
+        scale_lr: bool | None = None,
+        ema: Any = None,
+        name: str | None = None,
+        config_file: str | os.PathLike[str] | None = None,
+        _feed: Feed | None = None,
+        _is_automatic: bool = False,
+        **options: Any,
+    ) -> None:
         launch.require_no_group_of_workers()
         if not _is_automatic:
             warn_of_ignored_variables()
@@ -149,8 +166,10 @@ class Training:
         self._models = _listed(model)
         self._optimizers = optimizers = [_unwrap(one) for one in _listed(optimizer)]
         if not hasattr(getattr(torch, "compiler", None), "is_compiling"):
-            raise RuntimeError(f"PyTorch {torch.__version__} is too old for dpwa.Training and dpwa.join. Install 2.6 or later, or use "
-                               "DpwaPyTorchAdapter.")
+            raise RuntimeError(
+                f"PyTorch {torch.__version__} is too old for dpwa.Training and dpwa.join. Install 2.6 or later, or use "
+                "DpwaPyTorchAdapter."
+            )
         tell_of_untested_versions()
         self.rank, self.world_size, _ = info = identity.worker_info(name, config_file)
         self.loss: Any = None
@@ -158,10 +177,18 @@ class Training:
         self._stage = Stage.CREATED
         self._result: MergeResult | None = None
         self._has_entered = False  #: whether a worker with peers has the weights of the run
-        self._on_next: Any = None  #: set by _standby, and called when the script creates another Training
+        self._on_next: Any = (
+            None  #: set by _standby, and called when the script creates another Training
+        )
         self._is_main = identity.starts_run(info)
-        self._island, self._seed, self._process = current_island(), torch.initial_seed(), os.getpid()
-        self._feed = feed = _feed or Feed()  # dpwa.join and the integrations pass the link to their loader
+        self._island, self._seed, self._process = (
+            current_island(),
+            torch.initial_seed(),
+            os.getpid(),
+        )
+        self._feed = feed = (
+            _feed or Feed()
+        )  # dpwa.join and the integrations pass the link to their loader
         feed.workers_per_step = 0 if ddp_ranks is None else workers_per_step(ddp_ranks) * feed.split
         self._has_loader = _feed is not None
         self._position = Position(feed, steps)
@@ -174,23 +201,53 @@ class Training:
             if earlier._result or key == (name, config_file):
                 earlier.close()
         self._schedules = Schedules(optimizers, feed, self._position, self.world_size, _listed(ema))
-        adapter = functools.partial(IslandAdapter, self._island) if self._island.world else DpwaPyTorchAdapter
+        adapter = (
+            functools.partial(IslandAdapter, self._island)
+            if self._island.world
+            else DpwaPyTorchAdapter
+        )
         try:
             self._schedules.add_all(_listed(scheduler), scheduler_interval)
-            self.worker: DpwaPyTorchAdapter = adapter(model, name, config_file, same_start=True, optimizer=optimizers, ema=_listed(ema),
-                                                      **options)
+            self.worker: DpwaPyTorchAdapter = adapter(
+                model,
+                name,
+                config_file,
+                same_start=True,
+                optimizer=optimizers,
+                ema=_listed(ema),
+                **options,
+            )
         except BaseException:
             self._schedules.release()
             raise
-        self._resumption = Resumption(self.worker, optimizers[-1], feed, self._position, self._schedules, self.world_size, steps_done)
-        self._comparison = Comparison(self.worker, feed, self._models if self.world_size > 1 else [])
-        self._callbacks: Sequence[object] = ()  #: those of a framework, which may hold copies of the weights
+        self._resumption = Resumption(
+            self.worker,
+            optimizers[-1],
+            feed,
+            self._position,
+            self._schedules,
+            self.world_size,
+            steps_done,
+        )
+        self._comparison = Comparison(
+            self.worker, feed, self._models if self.world_size > 1 else []
+        )
+        self._callbacks: Sequence[
+            object
+        ] = ()  #: those of a framework, which may hold copies of the weights
         self._steps = Steps(optimizers, feed, self._end_step)
         self._is_scaled = not feed.is_own if scale_lr is None else scale_lr
-        self._rates = StepRates(optimizers, scale_lr is None or scale_lr, self._before_step, self._after_step)
-        self.worker._step_state = StepState(optimizer=self._rates.kind, scaling_mode=self._scaling_mode())
-        self._updates = [RepeatedUpdate(one, method, self._count_steps, minimum=int(feed.workers_per_step <= 1))
-                         for one in _listed(ema) if self.world_size * feed.split > 1 and (method := update_method(one))]
+        self._rates = StepRates(
+            optimizers, scale_lr is None or scale_lr, self._before_step, self._after_step
+        )
+        self.worker._step_state = StepState(
+            optimizer=self._rates.kind, scaling_mode=self._scaling_mode()
+        )
+        self._updates = [
+            RepeatedUpdate(one, method, self._count_steps, minimum=int(feed.workers_per_step <= 1))
+            for one in _listed(ema)
+            if self.world_size * feed.split > 1 and (method := update_method(one))
+        ]
         _open[name, config_file] = self
 
     def __enter__(self) -> Training:
@@ -280,7 +337,11 @@ class Training:
         After the final merge, it is ``True`` in the worker that saves the model. In an island, it is ``True`` only in
         the island's rank 0.
         """
-        return self._is_main and self._island.rank == 0 if self._result is None else self._result._merge.read()["saves"]
+        return (
+            self._is_main and self._island.rank == 0
+            if self._result is None
+            else self._result._merge.read()["saves"]
+        )
 
     @property
     def is_main_worker(self) -> bool:
@@ -336,10 +397,17 @@ class Training:
                 to save the model.
         """
         progress = self._position.progress if self._position.has_plan else 0
-        if self._stage is Stage.TRAINING and self.world_size > 1 and 0 < progress < NEARLY_DONE and not self.is_terminated:
-            LOGGER.warning("This worker has left its loop at %.0f%% of the run, and is idle while the others go on. If the loop has its "
-                           "own step counter, remove its break: a fast worker must take more steps. To stop all workers, call stop().",
-                           100 * progress)
+        if (
+            self._stage is Stage.TRAINING
+            and self.world_size > 1
+            and 0 < progress < NEARLY_DONE
+            and not self.is_terminated
+        ):
+            LOGGER.warning(
+                "This worker has left its loop at %.0f%% of the run, and is idle while the others go on. If the loop has its "
+                "own step counter, remove its break: a fast worker must take more steps. To stop all workers, call stop().",
+                100 * progress,
+            )
         result = self._merge()
         self._release()
         return result
@@ -381,7 +449,9 @@ class Training:
         """Continues from the checkpoint, or from a peer or the relay if that is ahead. Further calls do nothing."""
         # All ranks of an island must agree on this text.
         data = self._feed.describe() if self._island.size > 1 else ""
-        self._resumption.resume(f"train {self.steps} steps as worker {self.rank} of {self.world_size}{data}", will_train)
+        self._resumption.resume(
+            f"train {self.steps} steps as worker {self.rank} of {self.world_size}{data}", will_train
+        )
         if self._has_entered or self.world_size == 1:
             return
         if not is_described:
@@ -406,7 +476,10 @@ class Training:
         self._stage = Stage.TRAINING
         self._position.clock_before = self._position.clock
         self._resumption.begin()
-        self._schedules.copy(self.worker._take_state(SCHEDULES) if step.has_schedules else "", catch_up=self._schedules.begin)
+        self._schedules.copy(
+            self.worker._take_state(SCHEDULES) if step.has_schedules else "",
+            catch_up=self._schedules.begin,
+        )
         self._publish_schedules()
 
         # Reseed: a checkpoint gives all workers the same RNG state, and a restarted worker must not repeat its numbers.
@@ -418,8 +491,10 @@ class Training:
 
     def _before_step(self, optimizer: torch.optim.Optimizer) -> None:
         if torch.cuda.is_initialized() and torch.cuda.is_current_stream_capturing():
-            raise RuntimeError("optimizer.step() is being captured in a CUDA graph, but replaying the graph would bypass Dpwa. Capture "
-                               "only the forward and backward passes, and call optimizer.step() after each replay.")
+            raise RuntimeError(
+                "optimizer.step() is being captured in a CUDA graph, but replaying the graph would bypass Dpwa. Capture "
+                "only the forward and backward passes, and call optimizer.step() after each replay."
+            )
         self.begin()
         if self._stage is Stage.TRAINING:
             self._resumption.check_load()  # the load_state_dict() of bitsandbytes runs no hooks
@@ -431,8 +506,10 @@ class Training:
         if self._stage is Stage.TRAINING:
             self._steps.stepped(optimizer)
         elif optimizer is self._optimizers[-1] and self._rates.frozen_steps == USUAL_LATE_STEPS:
-            LOGGER.warning("optimizer.step() is still being called after the final merge, and these steps have no effect. Exit your "
-                           "loop when training.done is True. To continue training on this worker alone, call training.finish() first.")
+            LOGGER.warning(
+                "optimizer.step() is still being called after the final merge, and these steps have no effect. Exit your "
+                "loop when training.done is True. To continue training on this worker alone, call training.finish() first."
+            )
 
     def _end_step(self) -> None:
         self._comparison.stepped()
@@ -451,8 +528,12 @@ class Training:
         self._rates.scale(step.scale, step.relative_size if self._is_scaled else 1)
         self._position.move_to_step(step)
         # The main process may reach the end a moment earlier. Another one would start its loggers for nothing.
-        steps_left = (self.steps - self._position.clock) * (self._feed.workers_per_step / self.world_size or 1)
-        self._is_main = bool(step.is_main) and (self._is_main or self._stage is Stage.CREATED or steps_left > LAST_STEPS)
+        steps_left = (self.steps - self._position.clock) * (
+            self._feed.workers_per_step / self.world_size or 1
+        )
+        self._is_main = bool(step.is_main) and (
+            self._is_main or self._stage is Stage.CREATED or steps_left > LAST_STEPS
+        )
         self._schedules.move(ends_step=self._stage is Stage.TRAINING)
         return step
 
@@ -460,7 +541,11 @@ class Training:
         """After the merge, the moving averages of all workers must stay equal, unless one is stale."""
         is_stale = self._result is not None and self._result._merge.read()["has_stale_averages"]
         is_counted = self._position.has_plan and (self._stage is Stage.TRAINING or is_stale)
-        return (self.steps_taken, int(self._position.clock * self._schedules.stretch() + TOLERANCE)) if is_counted else None
+        return (
+            (self.steps_taken, int(self._position.clock * self._schedules.stretch() + TOLERANCE))
+            if is_counted
+            else None
+        )
 
     def _publish_schedules(self) -> None:
         if self.world_size > 1 and (state := self._schedules.changed_state()):
@@ -474,13 +559,17 @@ class Training:
             return self._result
         if self._stage is Stage.TRAINING:
             self._stage = Stage.MERGING
-        result = self.worker.final_merge(wait=None if self._position.has_plan else ENDLESS_WAIT, leaving=leaving)
+        result = self.worker.final_merge(
+            wait=None if self._position.has_plan else ENDLESS_WAIT, leaving=leaving
+        )
         if self._result:
             return self._result  # a signal handler has finished the training meanwhile
         self._result, self._stage = result, Stage.MERGED
         summary = self._result.summary
         if self._position.has_plan:
-            self._position.move_to_end(summary, self._island.lead("read the totals of the run", self.worker._position))
+            self._position.move_to_end(
+                summary, self._island.lead("read the totals of the run", self.worker._position)
+            )
             self._schedules.move(ends_step=False)
         self._leave(summary.outcome)
         self._rates.freeze(self._models)
@@ -496,7 +585,9 @@ class Training:
             if self.steps_taken and self.worker.status()["decisions"]["method"] == "sparse":
                 self._merge(leaving=True)
         except Exception as error:  # a signal handler may have interrupted another call
-            LOGGER.warning("This worker could not pass its last updates on before leaving: %s", error)
+            LOGGER.warning(
+                "This worker could not pass its last updates on before leaving: %s", error
+            )
 
     def _leave(self, outcome: str) -> None:
         self._resumption.end(outcome)
@@ -524,11 +615,22 @@ class Training:
 @atexit.register
 def _warn_of_unfinished() -> None:
     for training in list(_open.values()):
-        is_left_open = training.steps_taken and training._stage in (Stage.TRAINING, Stage.MERGING) and not training.is_terminated
-        if is_left_open and training.world_size > 1 and training._process == os.getpid() and not hasattr(sys, "last_value"):
-            LOGGER.warning("The script exited at %.0f%% of the run without calling finish(), so this worker's model was not merged "
-                           "with the others. Call finish() after your loop and before you save the model.",
-                           100 * training._position.progress)
+        is_left_open = (
+            training.steps_taken
+            and training._stage in (Stage.TRAINING, Stage.MERGING)
+            and not training.is_terminated
+        )
+        if (
+            is_left_open
+            and training.world_size > 1
+            and training._process == os.getpid()
+            and not hasattr(sys, "last_value")
+        ):
+            LOGGER.warning(
+                "The script exited at %.0f%% of the run without calling finish(), so this worker's model was not merged "
+                "with the others. Call finish() after your loop and before you save the model.",
+                100 * training._position.progress,
+            )
 
 
 def _listed(value: Any) -> list[Any]:
@@ -541,7 +643,9 @@ def _unwrap(optimizer: Any) -> Any:
     if isinstance(inner, torch.optim.Optimizer):
         return _unwrap(inner)
     if any(kind.__name__ == "CPUOffloadOptimizer" for kind in type(optimizer).__mro__):
-        raise TypeError("Dpwa cannot use torchao's CPUOffloadOptimizer, because each of its steps overwrites the model with a copy on the "
-                        "CPU, which would discard the other workers' updates. To save GPU memory, use torchao's AdamW8bit or AdamW4bit, "
-                        "or a paged optimizer of bitsandbytes.")
+        raise TypeError(
+            "Dpwa cannot use torchao's CPUOffloadOptimizer, because each of its steps overwrites the model with a copy on the "
+            "CPU, which would discard the other workers' updates. To save GPU memory, use torchao's AdamW8bit or AdamW4bit, "
+            "or a paged optimizer of bitsandbytes."
+        )
     return optimizer

@@ -1,4 +1,5 @@
 """:func:`dpwa.load_weights`."""
+
 from __future__ import annotations
 
 import os
@@ -11,8 +12,13 @@ from .adapters._names import as_module, named_tensors
 from .adapters.pytorch import describe_tensors
 
 
-def load_weights(path: str | os.PathLike[str], model: torch.nn.Module | Sequence[torch.nn.Module], *, ema: bool = False,
-                 strict: bool = True) -> None:
+def load_weights(
+    path: str | os.PathLike[str],
+    model: torch.nn.Module | Sequence[torch.nn.Module],
+    *,
+    ema: bool = False,
+    strict: bool = True,
+) -> None:
     """Loads a model from a file that Dpwa has written: by ``dpwa pull``, by a relay, as a rescue file, or as a checkpoint in C#.
 
     Most of these files lack frozen parameters and the buffers that workers do not exchange, which keep their values. So create the
@@ -35,9 +41,13 @@ def load_weights(path: str | os.PathLike[str], model: torch.nn.Module | Sequence
     tensors = named_tensors(as_module(model), with_tied=True)
     # Memory that the engine does not fill, such as that for a frozen base model, is never touched. Tied weights share theirs.
     hosts = {one: torch.empty(one.shape, dtype=one.dtype, device="cpu") for one in tensors.values()}
-    memory = (abi.Memory * len(tensors))(*(abi.Memory(hosts[one].data_ptr(), 0) for one in tensors.values()))
+    memory = (abi.Memory * len(tensors))(
+        *(abi.Memory(hosts[one].data_ptr(), 0) for one in tensors.values())
+    )
     listed = library.describe(describe_tensors(tensors))
-    engine.check(engine.load().dpwa_load_weights(os.fsencode(path), listed, len(listed), ema, strict, memory))
+    engine.check(
+        engine.load().dpwa_load_weights(os.fsencode(path), listed, len(listed), ema, strict, memory)
+    )
     for tensor, filled in zip(tensors.values(), memory):
         if filled.bytes:
             tensor.detach().copy_(hosts[tensor])

@@ -1,4 +1,5 @@
 """The framework-independent base class of all adapters."""
+
 from __future__ import annotations
 
 import ctypes
@@ -92,9 +93,17 @@ class Worker:
     _termination: signals.TerminationWatch | None = None  #: set by dpwa.Training
     _caller: int | None = None  #: the thread that is in the engine, and may be running the method
 
-    def __init__(self, tensors: Sequence[ModelTensor], name: str | None, config_file: str | os.PathLike[str] | None,
-                 include: Iterable[str] = (), exclude: Iterable[str] = (), include_frozen: bool = False, same_start: bool = False,
-                 method: str | OneWayMethod | None = None) -> None:
+    def __init__(
+        self,
+        tensors: Sequence[ModelTensor],
+        name: str | None,
+        config_file: str | os.PathLike[str] | None,
+        include: Iterable[str] = (),
+        exclude: Iterable[str] = (),
+        include_frozen: bool = False,
+        same_start: bool = False,
+        method: str | OneWayMethod | None = None,
+    ) -> None:
         self._loaded = engine.load()
         signals.reinstall()
         common_seed.diverge()
@@ -102,7 +111,11 @@ class Worker:
         self._process, self._is_closing = os.getpid(), False
         options = library.options(name, config_file, engine.environment())
         options.include, options.exclude = _lines(include).encode(), _lines(exclude).encode()
-        options.include_frozen, options.starts_from_first, options.ranks = include_frozen, same_start, self._ranks
+        options.include_frozen, options.starts_from_first, options.ranks = (
+            include_frozen,
+            same_start,
+            self._ranks,
+        )
         if isinstance(method, str):
             options.method = method.encode()
         elif method is not None:
@@ -115,8 +128,12 @@ class Worker:
         self._open(number, options, library.describe(tensors), len(tensors), uses, number)
         self._number = number.value
         self._last_merge = ctypes.c_int64()
-        self._merge_before: int | None = None  #: the id of the previous merge, while a merge is in progress
-        self._finalizer = weakref.finalize(self, _close, self._engine, self._number, self._process, self._method)
+        self._merge_before: int | None = (
+            None  #: the id of the previous merge, while a merge is in progress
+        )
+        self._finalizer = weakref.finalize(
+            self, _close, self._engine, self._number, self._process, self._method
+        )
         _close_at_exit_of_child(self._finalizer)
         self._names = [t.name for t, use in zip(tensors, uses) if use == abi.EXCHANGED]
         self._frozen_names = [t.name for t, use in zip(tensors, uses) if use == abi.FROZEN]
@@ -127,7 +144,9 @@ class Worker:
     @property
     def _engine(self) -> ctypes.CDLL:
         if os.getpid() != self._process:
-            raise RuntimeError("Cannot use this worker in a forked process. Only the process that created the worker can use it.")
+            raise RuntimeError(
+                "Cannot use this worker in a forked process. Only the process that created the worker can use it."
+            )
         return self._loaded
 
     def update_send(self, loss: Any = 0.0) -> None:
@@ -167,7 +186,9 @@ class Worker:
         Returns:
             The outcome of the exchange. A failed exchange is reported here and does not raise an exception.
         """
-        number = self._read_loss(loss, ends_step=True)  # only once, because reading a tensor on a GPU waits for the device
+        number = self._read_loss(
+            loss, ends_step=True
+        )  # only once, because reading a tensor on a GPU waits for the device
         result = self._update_wait(number)
         self.update_send(number)
         return result
@@ -221,12 +242,19 @@ class Worker:
         Yields:
             The global step, which is ``progress * steps`` rounded down. Use it to compute the learning rate.
         """
-        for _ in self._batches(create_plan(COUNTED, STEPS, min(steps, 2 ** 53), 0, 1)):
+        for _ in self._batches(create_plan(COUNTED, STEPS, min(steps, 2**53), 0, 1)):
             position = self._position()
             yield min(int(position.step + 1e-6), position.steps - 1)
 
-    def batches(self, samples: int, batch_size: int, *, epochs: float | None = None, steps: int | None = None,
-                seed: int = 0) -> Iterator[list[int]]:
+    def batches(
+        self,
+        samples: int,
+        batch_size: int,
+        *,
+        epochs: float | None = None,
+        steps: int | None = None,
+        seed: int = 0,
+    ) -> Iterator[list[int]]:
         """Yields the sample indices for each step, until the workers together have trained on all epochs.
 
         The dataset is reshuffled in each epoch and sharded among the workers. Fast workers take over the samples of
@@ -280,16 +308,22 @@ class Worker:
                 the checkpoint with its model.
         """
         if wait is not None and not 0 <= wait < float("inf"):
-            raise ValueError(f"wait must be a finite, non-negative number of seconds, but got {wait}.")
+            raise ValueError(
+                f"wait must be a finite, non-negative number of seconds, but got {wait}."
+            )
         seconds = -1.0 if wait is None else float(wait)
-        before = self._merge_before = self._last_merge.value if self._merge_before is None else self._merge_before
+        before = self._merge_before = (
+            self._last_merge.value if self._merge_before is None else self._merge_before
+        )
 
         # The merge may have completed just before an interrupt, or in a signal handler. Calling the engine again would
         # then start a new run.
         def merge(worker: int) -> int:
             if self._last_merge.value != before:
                 return abi.OK
-            return self._engine.dpwa_final_merge(worker, seconds, leaving or self._is_terminated, self._last_merge)
+            return self._engine.dpwa_final_merge(
+                worker, seconds, leaving or self._is_terminated, self._last_merge
+            )
 
         self._call(merge)
         self._merge_before = None
@@ -309,7 +343,9 @@ class Worker:
         _lingering.discard(self)
         _opened.discard(self)
         # A signal handler may call this during a call to the engine, which must return first.
-        self._is_closing = self._callback.is_running or (self._method is not None and self._caller == threading.get_ident())
+        self._is_closing = self._callback.is_running or (
+            self._method is not None and self._caller == threading.get_ident()
+        )
         if not self._is_closing:
             self._finalizer()
             self._free()
@@ -351,7 +387,9 @@ class Worker:
         except BaseException:
             is_interrupted.set()
             if results and results[0][0] == abi.OK:
-                self._engine.dpwa_close(number)  # the thread may have missed the flag; a second close does nothing
+                self._engine.dpwa_close(
+                    number
+                )  # the thread may have missed the flag; a second close does nothing
             raise
         raise_if_failed(*results[0])
 
@@ -373,18 +411,26 @@ class Worker:
     def _batches(self, plan: Plan) -> Iterator[list[int]]:
         self._begin_plan(plan)
         indices, count = (ctypes.c_int64 * plan.batch)(), ctypes.c_int32()
-        while batch := self._call(self._engine.dpwa_next_batch, indices, count, read=lambda: indices[:count.value]):
+        while batch := self._call(
+            self._engine.dpwa_next_batch, indices, count, read=lambda: indices[: count.value]
+        ):
             yield batch
 
     def _draw(self, count: int) -> Drawn:
         positions, batch = (ctypes.c_int64 * count)(), abi.Batch()
         check(self._engine.dpwa_draw(self._number, positions, count, batch))
-        return Drawn(positions[:batch.count], *(getattr(batch, name) for name in Drawn._fields[1:]))
+        return Drawn(
+            positions[: batch.count], *(getattr(batch, name) for name in Drawn._fields[1:])
+        )
 
     def _step(self, loss: Any, consumed: int, counted: int, tokens: int) -> abi.StepState:
         """Ends a step and starts the next. This takes one call to the engine, unless it has to wait or has log messages."""
         step = self._step_state
-        step.loss, step.consumed, step.counted = self._read_loss(loss, ends_step=True), step.consumed + consumed, step.counted + counted
+        step.loss, step.consumed, step.counted = (
+            self._read_loss(loss, ends_step=True),
+            step.consumed + consumed,
+            step.counted + counted,
+        )
         step.tokens += tokens
         self._call(self._engine.dpwa_step, step, is_quiet=lambda: not step.has_messages)
         return step
@@ -451,8 +497,13 @@ class Worker:
     def _load_state(self, state: str) -> None:
         check(self._engine.dpwa_load(self._number, str(state).encode()))
 
-    def _call(self, function: Any, *arguments: Any, read: Callable[[], Any] = lambda: None,
-              is_quiet: Callable[[], bool] = lambda: False) -> Any:
+    def _call(
+        self,
+        function: Any,
+        *arguments: Any,
+        read: Callable[[], Any] = lambda: None,
+        is_quiet: Callable[[], bool] = lambda: False,
+    ) -> Any:
         """Calls an engine function that may request tensors, repeats it while it is pending, and returns the result of ``read``."""
         try:
             status = abi.PENDING
@@ -467,7 +518,9 @@ class Worker:
                     if self._is_closing:
                         self.close()
             result = read() if status == abi.OK and is_quiet() else check(status, read)
-            if self._method and self._merge_before is None:  # in the final merge, an exception would cost the script its model
+            if (
+                self._method and self._merge_before is None
+            ):  # in the final merge, an exception would cost the script its model
                 self._method.raise_error()
             return result
         finally:
@@ -476,8 +529,14 @@ class Worker:
 
     def _read_result(self) -> UpdateResult:
         r = self._result
-        return UpdateResult(OUTCOMES[r.outcome], r.peer and r.peer.decode(), r.factor, r.bytes, r.reason and r.reason.decode(),
-                            bool(r.model_was_replaced))
+        return UpdateResult(
+            OUTCOMES[r.outcome],
+            r.peer and r.peer.decode(),
+            r.factor,
+            r.bytes,
+            r.reason and r.reason.decode(),
+            bool(r.model_was_replaced),
+        )
 
 
 def _number(loss: Any) -> float:
@@ -517,4 +576,5 @@ def _close_at_exit_of_child(close: weakref.finalize) -> None:
     multiprocessing = sys.modules.get("multiprocessing")
     if multiprocessing is not None and multiprocessing.parent_process() is not None:
         from multiprocessing.util import Finalize
+
         Finalize(None, close, exitpriority=0)

@@ -21,6 +21,7 @@ It raises an error for these races, however long the work takes:
 
 A wait or a successful query on any thread counts for all threads. So it can hide that another thread has not waited.
 """
+
 import ctypes
 import fcntl
 import hashlib
@@ -35,33 +36,54 @@ from pathlib import Path
 SETTINGS = [
     ("gpus", ctypes.c_int64),
     ("is_mps", ctypes.c_int64),
-    ("finds_races", ctypes.c_int64),                # 1 by default; a benchmark sets 0, which saves a copy of each transfer
-    ("is_capturing", ctypes.c_int64),               # 1 pretends that a CUDA graph is captured, so that the host must not wait
-    ("is_in_bad_fork", ctypes.c_int64),             # 1 in a process that was forked after the driver had started
-    ("bytes_per_second", ctypes.c_double),          # between the host and a device: 20 GB/s
-    ("device_bytes_per_second", ctypes.c_double),   # that kernels and copies read and write within a device: 1 TB/s
-    ("seconds_per_copy", ctypes.c_double),          # between the host and a device: 10 µs
+    (
+        "finds_races",
+        ctypes.c_int64,
+    ),  # 1 by default; a benchmark sets 0, which saves a copy of each transfer
+    (
+        "is_capturing",
+        ctypes.c_int64,
+    ),  # 1 pretends that a CUDA graph is captured, so that the host must not wait
+    (
+        "is_in_bad_fork",
+        ctypes.c_int64,
+    ),  # 1 in a process that was forked after the driver had started
+    ("bytes_per_second", ctypes.c_double),  # between the host and a device: 20 GB/s
+    (
+        "device_bytes_per_second",
+        ctypes.c_double,
+    ),  # that kernels and copies read and write within a device: 1 TB/s
+    ("seconds_per_copy", ctypes.c_double),  # between the host and a device: 10 µs
 ]
 
 COUNTERS = [
-    ("kernels", ctypes.c_int64),                    # with the copies within a device; a foreach operator counts for each tensor
+    (
+        "kernels",
+        ctypes.c_int64,
+    ),  # with the copies within a device; a foreach operator counts for each tensor
     ("copies_to_host", ctypes.c_int64),
     ("copies_to_device", ctypes.c_int64),
     ("bytes_to_host", ctypes.c_int64),
     ("bytes_to_device", ctypes.c_int64),
-    ("synchronizations", ctypes.c_int64),           # calls of the main thread that wait if the device is busy; independent of timing
-    ("waits", ctypes.c_int64),                      # those of them that had to wait
-    ("other_waits", ctypes.c_int64),                # the same for other threads, among them autograd's
+    (
+        "synchronizations",
+        ctypes.c_int64,
+    ),  # calls of the main thread that wait if the device is busy; independent of timing
+    ("waits", ctypes.c_int64),  # those of them that had to wait
+    ("other_waits", ctypes.c_int64),  # the same for other threads, among them autograd's
     ("device_bytes", ctypes.c_int64),
-    ("peak_device_bytes", ctypes.c_int64),          # torch.cuda.reset_peak_memory_stats() resets it
+    ("peak_device_bytes", ctypes.c_int64),  # torch.cuda.reset_peak_memory_stats() resets it
     ("pinned_bytes", ctypes.c_int64),
     ("races", ctypes.c_int64),
-    ("waited", ctypes.c_double),                    # seconds, like the rest
+    ("waited", ctypes.c_double),  # seconds, like the rest
     ("other_waited", ctypes.c_double),
-    ("busy", ctypes.c_double),                      # the work that was queued on default streams
-    ("idle", ctypes.c_double),                      # the gaps in that work, also those for events of other streams
-    ("emulated", ctypes.c_double),                  # what the main thread has spent in CPU kernels and copies that stand in for the device
-    ("emulated_cpu", ctypes.c_double),              # the same in CPU time, which other processes do not inflate
+    ("busy", ctypes.c_double),  # the work that was queued on default streams
+    ("idle", ctypes.c_double),  # the gaps in that work, also those for events of other streams
+    (
+        "emulated",
+        ctypes.c_double,
+    ),  # what the main thread has spent in CPU kernels and copies that stand in for the device
+    ("emulated_cpu", ctypes.c_double),  # the same in CPU time, which other processes do not inflate
 ]
 
 
@@ -86,13 +108,17 @@ class Gpu(ctypes.Structure):
 
     def assert_no_races(self):
         """Also fails for a race whose exception was caught, or was raised on another thread."""
-        assert not self.races, f"{self.races} races on the simulated GPU. The first: {self.first_race.decode()}"
+        assert not self.races, (
+            f"{self.races} races on the simulated GPU. The first: {self.first_race.decode()}"
+        )
 
 
 def install(kind="cuda", gpus=1):
     """Gives this process up to 8 devices of the kind "cuda", or one of the kind "mps"."""
     if "torch" in sys.modules:
-        raise RuntimeError("PyTorch asks only once whether it has CUDA, so install the device before you import it.")
+        raise RuntimeError(
+            "PyTorch asks only once whether it has CUDA, so install the device before you import it."
+        )
     if not 1 <= gpus <= 8:
         raise ValueError(f"The simulation has 1 to 8 GPUs, not {gpus}.")
     library = ctypes.CDLL(str(build()), ctypes.RTLD_GLOBAL)
@@ -100,6 +126,7 @@ def install(kind="cuda", gpus=1):
     gpu.library, gpu.is_mps, gpu.gpus = library, kind == "mps", gpus
 
     from . import bindings
+
     library.simulated_install()
     bindings.add_storages(gpu, kind)
     if kind == "cuda":
@@ -114,20 +141,40 @@ def install(kind="cuda", gpus=1):
 def build():
     """Returns the library. Compiles it once for each version of the sources and installation of PyTorch, in about half a minute."""
     folder, package = Path(__file__).parent, Path(importlib.util.find_spec("torch").origin).parent
-    sources = b"".join(path.read_bytes() for path in sorted([*folder.glob("*.h"), *folder.glob("*.cpp")]))
-    mark = hashlib.sha256(sources + f"{package} {importlib.metadata.version('torch')}".encode()).hexdigest()[:12]
+    sources = b"".join(
+        path.read_bytes() for path in sorted([*folder.glob("*.h"), *folder.glob("*.cpp")])
+    )
+    mark = hashlib.sha256(
+        sources + f"{package} {importlib.metadata.version('torch')}".encode()
+    ).hexdigest()[:12]
     library = Path(tempfile.gettempdir()) / f"simulated-gpu-{os.getuid()}" / f"{mark}.so"
     library.parent.mkdir(mode=0o700, exist_ok=True)
     if library.parent.stat().st_uid != os.getuid():
-        raise PermissionError(f"{library.parent} belongs to another user. Set TMPDIR to a folder of your own.")
+        raise PermissionError(
+            f"{library.parent} belongs to another user. Set TMPDIR to a folder of your own."
+        )
 
     with open(library.with_suffix(".lock"), "w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not library.exists():
             # pip keeps the headers in the package, and conda in the environment.
             headers = ["-isystem", package / "include", "-isystem", Path(sys.prefix, "include")]
-            libraries = [f"-L{package}/lib", "-lc10", "-ltorch_cpu", f"-Wl,-rpath,{(package / 'lib/libc10.so').resolve().parent}"]
+            libraries = [
+                f"-L{package}/lib",
+                "-lc10",
+                "-ltorch_cpu",
+                f"-Wl,-rpath,{(package / 'lib/libc10.so').resolve().parent}",
+            ]
             options = ["-std=c++20", "-O1", "-Wall", "-shared", "-fPIC", "-o", f"{library}.new"]
-            subprocess.run([os.environ.get("CXX", "c++"), *options, *headers, folder / "device.cpp", *libraries], check=True)
+            subprocess.run(
+                [
+                    os.environ.get("CXX", "c++"),
+                    *options,
+                    *headers,
+                    folder / "device.cpp",
+                    *libraries,
+                ],
+                check=True,
+            )
             os.replace(f"{library}.new", library)
     return library

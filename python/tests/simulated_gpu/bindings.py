@@ -1,4 +1,5 @@
 """The parts of torch.cuda and torch.mps that a CPU build lacks."""
+
 import ctypes
 import os
 import types
@@ -12,7 +13,11 @@ class Stream(torch.Stream):
         if identity:
             return super().__new__(cls, **identity)
         torch.cuda.init()
-        return super().__new__(cls, torch.device("cuda", torch.cuda._get_device_index(device, optional=True)), priority=priority)
+        return super().__new__(
+            cls,
+            torch.device("cuda", torch.cuda._get_device_index(device, optional=True)),
+            priority=priority,
+        )
 
 
 class Event:
@@ -29,10 +34,19 @@ def add_storages(gpu, kind):
     def load(storage, place):
         if not place.startswith(kind):
             return None
-        return torch.empty(0, dtype=torch.uint8, device=storage.device).set_(storage).to(place, copy=True).untyped_storage()
+        return (
+            torch.empty(0, dtype=torch.uint8, device=storage.device)
+            .set_(storage)
+            .to(place, copy=True)
+            .untyped_storage()
+        )
 
     def clone(storage):
-        return load(storage, str(storage.device)) if storage.device.type == kind else usual_clone(storage)
+        return (
+            load(storage, str(storage.device))
+            if storage.device.type == kind
+            else usual_clone(storage)
+        )
 
     def resize(storage, size):
         if storage.device.type != kind:
@@ -52,11 +66,17 @@ def add_mps():
 def add_cuda(gpu):
     """Supplies what torch.cuda needs from C, so that its own Python decides what is initialized when."""
     installed = gpu.gpus
-    properties = types.SimpleNamespace(name="simulated", major=8, minor=0, total_memory=16 << 30, multi_processor_count=64)
+    properties = types.SimpleNamespace(
+        name="simulated", major=8, minor=0, total_memory=16 << 30, multi_processor_count=64
+    )
 
     def listed():
         names = os.environ.get("CUDA_VISIBLE_DEVICES")
-        return list(range(installed)) if names is None else [int(name) for name in names.split(",") if name and 0 <= int(name) < installed]
+        return (
+            list(range(installed))
+            if names is None
+            else [int(name) for name in names.split(",") if name and 0 <= int(name) < installed]
+        )
 
     def start_driver():
         if gpu.visible is None:
@@ -87,7 +107,8 @@ def add_cuda(gpu):
         _cuda_getCurrentStream=current_stream,
         _cuda_getCurrentRawStream=lambda index: current_stream(index)[0],
         _cuda_getDefaultStream=lambda index: (0, *current_stream(index)[1:]),
-        _cuda_setStream=lambda **identity: accelerator.set_stream(torch.Stream(**identity)))
+        _cuda_setStream=lambda **identity: accelerator.set_stream(torch.Stream(**identity)),
+    )
     vars(torch.cuda).update(
         Stream=Stream,
         Event=Event,
@@ -95,7 +116,9 @@ def add_cuda(gpu):
         _queued_calls=[],
         _device_count_nvml=lambda: len(listed()),
         _exchange_device=exchange_device,
-        _maybe_exchange_device=lambda index: exchange_device(index),  # Dynamo refuses one function under two names
+        _maybe_exchange_device=lambda index: exchange_device(
+            index
+        ),  # Dynamo refuses one function under two names
         _get_device_properties=lambda _: properties,
         default_generators=[torch.Generator() for _ in range(installed)],
         is_bf16_supported=lambda *_, **__: True,
@@ -104,13 +127,19 @@ def add_cuda(gpu):
         memory_reserved=lambda device=None: gpu.device_bytes,
         max_memory_allocated=lambda device=None: gpu.peak_device_bytes,
         reset_peak_memory_stats=reset_peak,
-        mem_get_info=lambda device=None: (properties.total_memory - gpu.device_bytes, properties.total_memory))
+        mem_get_info=lambda device=None: (
+            properties.total_memory - gpu.device_bytes,
+            properties.total_memory,
+        ),
+    )
 
 
 def poison_forks(gpu):
     """Does what the fork handler of a CUDA build does, so that torch.cuda raises its own error in the child."""
     # torch::utils::set_requires_device_init(DeviceType, bool) has no Python binding in a CPU build.
-    set_requires_init = ctypes.CDLL(torch._C.__file__)["_ZN5torch5utils24set_requires_device_initEN3c1010DeviceTypeEb"]
+    set_requires_init = ctypes.CDLL(torch._C.__file__)[
+        "_ZN5torch5utils24set_requires_device_initEN3c1010DeviceTypeEb"
+    ]
 
     def after_fork():
         if gpu.visible is not None:
@@ -127,7 +156,14 @@ def replace_nccl():
     usual = c10d._new_process_group_helper
 
     def new_group(size, rank, ranks, backend, *arguments, **options):
-        return usual(size, rank, ranks, c10d.Backend("gloo") if "nccl" in backend else backend, *arguments, **options)
+        return usual(
+            size,
+            rank,
+            ranks,
+            c10d.Backend("gloo") if "nccl" in backend else backend,
+            *arguments,
+            **options,
+        )
 
     c10d.Backend.default_device_backend_map["cuda"] = "gloo"
     c10d._new_process_group_helper = new_group

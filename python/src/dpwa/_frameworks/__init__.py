@@ -1,4 +1,5 @@
 """What Dpwa needs from PyTorch and the frameworks: their private members, and the versions that it is tested with."""
+
 from .checks import require_members
 from .private_members import Moment
 from .versions import tell_of_untested_versions

@@ -1,4 +1,5 @@
 """Checks the objects of a program against the tables of private members. What a program does not use cannot fail it."""
+
 from __future__ import annotations
 
 import inspect
@@ -32,11 +33,15 @@ def _require(instance: object, kind: type, full_name: str, moment: Moment) -> No
         if row.owner != owner or release(installed(package)) < release(row.since):
             continue
         if row.moment <= moment:
-            missing += [f"{owner}.{member}" for member in row.members if not _has(instance, kind, member)]
+            missing += [
+                f"{owner}.{member}" for member in row.members if not _has(instance, kind, member)
+            ]
     if missing:
         oldest, newest = TESTED[package]
-        raise ConfigurationError(f"Dpwa cannot train with {package} {installed(package)}, which lacks {', '.join(missing)}. Upgrade Dpwa, "
-                                 f"or install a tested version, from {oldest} to {newest}: pip install '{package}=={newest}.*'")
+        raise ConfigurationError(
+            f"Dpwa cannot train with {package} {installed(package)}, which lacks {', '.join(missing)}. Upgrade Dpwa, "
+            f"or install a tested version, from {oldest} to {newest}: pip install '{package}=={newest}.*'"
+        )
 
 
 def _has(instance: object, kind: type, member: str) -> bool:

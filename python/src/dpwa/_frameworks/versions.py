@@ -1,4 +1,5 @@
 """The versions that the tests run with. Any other one gets a line in the log, and works if it has the members that Dpwa uses."""
+
 from __future__ import annotations
 
 import logging
@@ -40,5 +41,8 @@ def tell_of_untested_versions() -> None:
             _told.add(package)
             untested.append(f"{package} {version} (tested: {oldest} to {newest})")
     if untested:
-        tell(logging.INFO, "Dpwa has not been tested with %s. To check this installation, run: python -m dpwa.selftest",
-             ", ".join(untested))
+        tell(
+            logging.INFO,
+            "Dpwa has not been tested with %s. To check this installation, run: python -m dpwa.selftest",
+            ", ".join(untested),
+        )

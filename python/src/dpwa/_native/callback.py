@@ -1,4 +1,5 @@
 """Lets the engine call Python, and preserves the exceptions, which ctypes would print and discard."""
+
 from __future__ import annotations
 
 import ctypes
@@ -39,7 +40,9 @@ class Callback:
     def call(self, function: Any, *arguments: Any) -> int:
         """Calls a function of the engine, and then re-raises any exception from the callback."""
         if self.is_running:
-            return function(*arguments)  # the engine rejects the reentrant call with an error message
+            return function(
+                *arguments
+            )  # the engine rejects the reentrant call with an error message
         try:
             return function(*arguments)
         finally:
@@ -64,12 +67,16 @@ class Callback:
         self.request.answer = abi.DONE
         # The request keeps the generator alive, so the generator owns neither the request nor this object.
         view = type(self.request).from_address(ctypes.addressof(self.request))
-        self._generator: Any = _serve(view, weakref.WeakMethod(self._answer), self._errors, self._attempts)
+        self._generator: Any = _serve(
+            view, weakref.WeakMethod(self._answer), self._errors, self._attempts
+        )
         next(self._generator)
         setattr(self.request, self._member, abi.Callback(self._generator.send))
 
 
-def _serve(request: Any, answer: Callable[[], Any], errors: list[BaseException], attempts: float) -> Generator[None, Any, None]:
+def _serve(
+    request: Any, answer: Callable[[], Any], errors: list[BaseException], attempts: float
+) -> Generator[None, Any, None]:
     while True:
         try:
             while True:
@@ -81,4 +88,6 @@ def _serve(request: Any, answer: Callable[[], Any], errors: list[BaseException],
         except BaseException as error:
             if len(errors) < ATTEMPTS or not isinstance(error, Exception):
                 # Without this frame, because traceback.clear_frames() would close the generator.
-                errors.append(error.with_traceback(error.__traceback__ and error.__traceback__.tb_next))
+                errors.append(
+                    error.with_traceback(error.__traceback__ and error.__traceback__.tb_next)
+                )

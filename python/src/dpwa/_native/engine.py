@@ -1,4 +1,5 @@
 """Process-wide access to the engine: loading the library, its environment, its log messages and its errors."""
+
 from __future__ import annotations
 
 import contextlib
@@ -63,8 +64,10 @@ def load() -> ctypes.CDLL:
         else:
             _close_sockets_after_fork(_loaded)
     elif _loaded_by != os.getpid():
-        raise RuntimeError("Cannot use Dpwa in this process, because it was forked from a process that had already used Dpwa. Use "
-                           "multiprocessing's 'spawn' start method, or call Dpwa only after the fork.")
+        raise RuntimeError(
+            "Cannot use Dpwa in this process, because it was forked from a process that had already used Dpwa. Use "
+            "multiprocessing's 'spawn' start method, or call Dpwa only after the fork."
+        )
     return _loaded
 
 
@@ -80,7 +83,9 @@ def withhold(names: Iterable[str]) -> None:
 
 def environment() -> dict[str, str]:
     """Returns the variables that the engine sees."""
-    return {name: value for name, value in {**os.environ, **_hidden}.items() if name not in _withheld}
+    return {
+        name: value for name, value in {**os.environ, **_hidden}.items() if name not in _withheld
+    }
 
 
 def check(status: int, read: Callable[[], Any] = lambda: None) -> Any:
@@ -115,19 +120,27 @@ def pass_messages() -> None:
     """Passes the engine's log messages to Python's logging. Each record has an ``event_name``, such as ``PeerFailed``."""
     while message := load().dpwa_log():
         level, event, name, text = message.decode().split(" ", 3)
-        (tell if int(event) >= FIRST_DECISION else LOGGER.log)(int(level), "%s", text, extra={"event_name": name})
+        (tell if int(event) >= FIRST_DECISION else LOGGER.log)(
+            int(level), "%s", text, extra={"event_name": name}
+        )
 
 
 def tell(level: int, message: str, *arguments: Any, extra: dict[str, str] | None = None) -> None:
     """Logs a decision that affects the model. It is printed unless the script has chosen a logging level that hides it."""
     logger = LOGGER.logger
-    has_default_level = logger.level == logging.NOTSET and logging.root.level == logging.WARNING and not logging.root.manager.disable
+    has_default_level = (
+        logger.level == logging.NOTSET
+        and logging.root.level == logging.WARNING
+        and not logging.root.manager.disable
+    )
     if logger.disabled or LOGGER.is_muted or not has_default_level:
         LOGGER.log(level, message, *arguments, extra=extra)
         return
     # Nobody has chosen a level, so only the level is bypassed. Without handlers, Python uses lastResort, but only for warnings.
     with _without_bars():
-        record = logger.makeRecord(logger.name, level, __file__, 0, message, arguments, None, extra=extra)
+        record = logger.makeRecord(
+            logger.name, level, __file__, 0, message, arguments, None, extra=extra
+        )
         (logger if logger.hasHandlers() else logging.lastResort or logger).handle(record)
 
 

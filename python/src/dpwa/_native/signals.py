@@ -3,6 +3,7 @@
 Python does not know about the engine's SIGRTMIN handler. Code that restores all signal handlers, as Lightning does
 after each run, removes it, and the next garbage collection would then kill the process.
 """
+
 import ctypes
 import signal
 import sys
@@ -42,7 +43,10 @@ class TerminationWatch:
             signal.signal(signal.SIGTERM, self._handle)
 
     def remove(self) -> None:
-        if signal.getsignal(signal.SIGTERM) == self._handle and threading.current_thread() is threading.main_thread():
+        if (
+            signal.getsignal(signal.SIGTERM) == self._handle
+            and threading.current_thread() is threading.main_thread()
+        ):
             signal.signal(signal.SIGTERM, self._handler)
 
     def _handle(self, *arguments: object) -> None:

@@ -1,4 +1,5 @@
 """The callback through which the engine reads and writes ranges of the model's tensors."""
+
 from __future__ import annotations
 
 import ctypes
@@ -46,11 +47,20 @@ class StagingCallback(Callback):
 
     def set_buffers(self, addresses: Sequence[int], size: int) -> None:
         """Offers host buffers for asynchronous staging; a size of 0 withdraws them."""
-        self.request.buffers, self.request.buffer_bytes = (ctypes.c_void_p * abi.BUFFERS)(*addresses), size
+        self.request.buffers, self.request.buffer_bytes = (
+            (ctypes.c_void_p * abi.BUFFERS)(*addresses),
+            size,
+        )
 
     def _answer(self, request: abi.Staging) -> None:
         width, count = len(Range._fields), request.range_count
-        numbers = NUMBERS.from_buffer(request, abi.Staging.ranges.offset)[:width * count] if count else []
+        numbers = (
+            NUMBERS.from_buffer(request, abi.Staging.ranges.offset)[: width * count]
+            if count
+            else []
+        )
         ranges = list(map(Range, *(numbers[field::width] for field in range(width))))
-        is_done = self._copy()(Request(request.request, ranges, request.ticket, request.wants_buffers))
+        is_done = self._copy()(
+            Request(request.request, ranges, request.ticket, request.wants_buffers)
+        )
         request.answer = abi.DONE if is_done else abi.REFUSED

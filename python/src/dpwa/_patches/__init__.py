@@ -3,6 +3,7 @@
 Each framework has one module, which replaces only public members. The modules in ``integrations`` change how a
 trainer trains; these change only what a script sees, and stop a trainer that has not joined the run.
 """
+
 import sys
 
 from . import accelerate, lightning, transformers

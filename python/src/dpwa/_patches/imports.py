@@ -1,4 +1,5 @@
 """Runs a function directly after the import of a module."""
+
 from __future__ import annotations
 
 import importlib.util

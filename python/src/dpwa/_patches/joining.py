@@ -1,4 +1,5 @@
 """Stops a trainer that would train alone on all data, in a process that is a worker of a run."""
+
 import os
 
 from .._native.engine import ConfigurationError

@@ -1,4 +1,5 @@
 """Makes Fabric, the ranks of Lightning's Trainer and ``rank_zero_only`` follow the run's main process."""
+
 from __future__ import annotations
 
 import os
@@ -21,7 +22,9 @@ def patch(module: Any) -> None:
     fabric = module.Fabric
     rank_zero_only.rank = ranks.Rank(identity.is_main_process)  # type: ignore[attr-defined]
     fabric.is_global_zero = property(lambda _: identity.is_main_process())
-    fabric.print = lambda _, *values, **options: print(*values, **options) if identity.is_main_process() else None
+    fabric.print = lambda _, *values, **options: (
+        print(*values, **options) if identity.is_main_process() else None
+    )
     fabric.rank_zero_first = ranks.main_process_first
     wrap(fabric, "save", _save)
 
@@ -39,6 +42,7 @@ def _on_train_batch_start(call: Any, *arguments: object, **options: object) -> N
 
 def _save(save: Any, fabric: Any, path: Any, *args: Any, **kwargs: Any) -> None:
     """Writes in the main worker. After the final merge, the next worker steps in if that fails."""
+
     def write() -> str:
         save(fabric, path, *args, **kwargs)
         return os.fspath(path) if "://" in os.fspath(path) else os.path.abspath(path)

@@ -1,4 +1,5 @@
 """Replaces members of the frameworks' modules, classes and objects."""
+
 from __future__ import annotations
 
 import contextlib
@@ -10,7 +11,11 @@ from typing import Any, Callable
 def wrap(owner: Any, name: str, function: Callable[..., Any]) -> None:
     """Replaces a method with a function that receives the original as its first argument."""
     original = getattr(owner, name)
-    setattr(owner, name, functools.wraps(original)(lambda *args, **kwargs: function(original, *args, **kwargs)))
+    setattr(
+        owner,
+        name,
+        functools.wraps(original)(lambda *args, **kwargs: function(original, *args, **kwargs)),
+    )
 
 
 def wrapped(owner: Any, name: str, function: Callable[..., Any]) -> Any:

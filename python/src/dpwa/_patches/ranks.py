@@ -3,6 +3,7 @@
 Every worker has rank 0, so shards, seeds and device indices are right. But in a callback, and in a ``main_process_first()`` block, a
 comparison of the rank asks who writes. There, the rank of all workers but one compares as 1.
 """
+
 from __future__ import annotations
 
 import contextlib
@@ -55,6 +56,7 @@ class Rank(_Comparison, int):
 
 def patch(kind: type, *names: str) -> None:
     """Applies the rule to properties that return a rank."""
+
     def read(original: Any, owner: Any) -> int:
         return original.fget(owner) or (0 if _guard.is_open else Rank(lambda: _guard.is_open))
 

@@ -1,4 +1,5 @@
 """Makes transformers save and log in the run's main process, and keeps it from creating a process group."""
+
 from typing import Any
 
 from .._process import identity
@@ -25,7 +26,9 @@ def patch_trainer(module: Any) -> None:
     wrap(module.CallbackHandler, "on_train_begin", _on_train_begin)
 
 
-def _on_init_end(call: Any, handler: object, args: object, state: Any, *others: object, **options: object) -> object:
+def _on_init_end(
+    call: Any, handler: object, args: object, state: Any, *others: object, **options: object
+) -> object:
     """Some trackers open their run in this event, before ``prepare_trainer`` can be called."""
     state.is_world_process_zero = identity.is_main_process()
     return call(handler, args, state, *others, **options)

@@ -1,4 +1,5 @@
 """Ends the seed that the ``sitecustomize`` module of ``dpwa run`` has given to all workers for building the model."""
+
 import os
 import sys
 
@@ -19,5 +20,7 @@ def diverge() -> None:
     for module in map(sys.modules.get, ("random", "numpy.random")):
         if module and getattr(module.seed, "is_common", False):
             module.seed()
-    if (torch := sys.modules.get("torch")) and torch.initial_seed() == getattr(torch, "_dpwa_common_seed", None):
+    if (torch := sys.modules.get("torch")) and torch.initial_seed() == getattr(
+        torch, "_dpwa_common_seed", None
+    ):
         torch.seed()

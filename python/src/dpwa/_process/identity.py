@@ -1,4 +1,5 @@
 """The place of this process in the run: its worker's rank, its rank in an island, and whether it is the main process."""
+
 from __future__ import annotations
 
 import contextlib
@@ -12,8 +13,16 @@ from .._native import engine, library
 from . import machine
 
 # In an island, these variables describe the ranks of the island, not the workers of the run.
-TORCHRUN = ("RANK", "LOCAL_RANK", "WORLD_SIZE", "LOCAL_WORLD_SIZE", "MASTER_ADDR", "MASTER_PORT", "TORCHELASTIC_RUN_ID",
-            "TORCHELASTIC_ERROR_FILE")
+TORCHRUN = (
+    "RANK",
+    "LOCAL_RANK",
+    "WORLD_SIZE",
+    "LOCAL_WORLD_SIZE",
+    "MASTER_ADDR",
+    "MASTER_PORT",
+    "TORCHELASTIC_RUN_ID",
+    "TORCHELASTIC_ERROR_FILE",
+)
 
 _training: Training | None = None
 _is_island: bool | None = None  #: the choice made in init(), or None to detect it
@@ -46,7 +55,9 @@ class WorkerInfo(NamedTuple):
     local_rank: int
 
 
-def worker_info(name: str | None = None, config_file: str | os.PathLike[str] | None = None) -> WorkerInfo:
+def worker_info(
+    name: str | None = None, config_file: str | os.PathLike[str] | None = None
+) -> WorkerInfo:
     """Returns the rank and world size of this worker, without connecting to other workers.
 
     This is the counterpart of ``torch.distributed.get_rank()`` and ``get_world_size()``. You can call it before you
@@ -68,7 +79,11 @@ def worker_info(name: str | None = None, config_file: str | os.PathLike[str] | N
     if is_island():
         engine.withhold(TORCHRUN)
     numbers = [ctypes.c_int32() for _ in WorkerInfo._fields]
-    engine.check(engine.load().dpwa_worker_info(library.options(name, config_file, engine.environment()), *numbers))
+    engine.check(
+        engine.load().dpwa_worker_info(
+            library.options(name, config_file, engine.environment()), *numbers
+        )
+    )
     return WorkerInfo(*(number.value for number in numbers))
 
 
@@ -98,7 +113,9 @@ def is_first_on_machine() -> bool:
 def is_local_main_process() -> bool:
     """Returns ``True`` in the process that prepares this machine's files, and during a training in the main process."""
     is_training = _training is not None and _training._result is None
-    return is_main_process() or (not is_training and is_first_on_machine() and rank_in_island() == 0)
+    return is_main_process() or (
+        not is_training and is_first_on_machine() and rank_in_island() == 0
+    )
 
 
 def is_island() -> bool:
@@ -126,7 +143,10 @@ def has_process_group() -> bool:
 
 def begin_preparation() -> None:
     if _training is None and (info := worker_info()).world_size > 1:
-        machine.begin_preparation(is_first=bool(int(os.environ.get("DPWA_FIRST_ON_MACHINE", info.rank == 0))) and rank_in_island() == 0)
+        machine.begin_preparation(
+            is_first=bool(int(os.environ.get("DPWA_FIRST_ON_MACHINE", info.rank == 0)))
+            and rank_in_island() == 0
+        )
 
 
 @contextlib.contextmanager
@@ -160,6 +180,8 @@ def current_training() -> Training | None:
 def choose_island(is_wanted: bool) -> None:
     global _is_island
     if is_wanted and "LOCAL_RANK" in engine.environment().keys() - os.environ.keys():
-        raise RuntimeError("An earlier call to dpwa.init() has already made each rank a separate worker. To form an island, call "
-                           "dpwa.init(island=True) before anything else from Dpwa.")
+        raise RuntimeError(
+            "An earlier call to dpwa.init() has already made each rank a separate worker. To form an island, call "
+            "dpwa.init(island=True) before anything else from Dpwa."
+        )
     _is_island = is_wanted

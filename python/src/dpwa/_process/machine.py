@@ -1,4 +1,5 @@
 """File locks between the workers on one machine, which prepare their data before they are connected to each other."""
+
 from __future__ import annotations
 
 import atexit
@@ -30,7 +31,12 @@ def begin_preparation(is_first: bool) -> None:
     global _expects_until, _is_first, _has_begun, _folder
     if _has_begun:
         return
-    _expects_until, _is_first, _has_begun, _folder = time.monotonic() + TIME_TO_START, is_first, True, os.getcwd()
+    _expects_until, _is_first, _has_begun, _folder = (
+        time.monotonic() + TIME_TO_START,
+        is_first,
+        True,
+        os.getcwd(),
+    )
     if _is_first:
         _try_hold(_mark("preparing"))
 
@@ -91,7 +97,9 @@ def run_once(prepare: Callable[[], object]) -> None:
 
 
 def _mark(*key: object) -> Any:
-    return _lock("first", os.environ.get("DPWA_CONFIG"), os.environ.get("MASTER_PORT"), _folder, *key)
+    return _lock(
+        "first", os.environ.get("DPWA_CONFIG"), os.environ.get("MASTER_PORT"), _folder, *key
+    )
 
 
 def _try_hold(lock: Any) -> None:

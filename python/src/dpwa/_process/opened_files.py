@@ -3,6 +3,7 @@
 Dpwa sees only the contents of a loop's checkpoint, which is usually loaded before ``dpwa.join()``. An audit hook (PEP 578) learns its
 path without importing or patching PyTorch.
 """
+
 from __future__ import annotations
 
 import collections

@@ -1,4 +1,5 @@
 """The options of the integrations, and the environment variables that set them in a program without edits."""
+
 from __future__ import annotations
 
 import os
@@ -7,8 +8,19 @@ from typing import Any
 from .._native.engine import LOGGER, ConfigurationError
 
 # The keyword arguments of dpwa.join() that the framework does not determine, with a type if a variable DPWA_<NAME> sets them too.
-OPTIONS = {"ddp_ranks": int, "include": list, "exclude": list, "divide_data": bool, "divide_accumulation": bool, "scale_lr": bool,
-           "include_frozen": bool, "ema": None, "method": None, "name": None, "config_file": None}
+OPTIONS = {
+    "ddp_ranks": int,
+    "include": list,
+    "exclude": list,
+    "divide_data": bool,
+    "divide_accumulation": bool,
+    "scale_lr": bool,
+    "include_frozen": bool,
+    "ema": None,
+    "method": None,
+    "name": None,
+    "config_file": None,
+}
 
 
 def options() -> dict[str, Any]:
@@ -31,5 +43,8 @@ def options() -> dict[str, Any]:
 def warn_of_ignored_variables() -> None:
     for name, kind in OPTIONS.items():
         if kind and os.environ.get(variable := f"DPWA_{name.upper()}"):
-            LOGGER.warning("%s has no effect, because this program calls Dpwa itself. Use the arguments in "
-                           "docs/reference/frameworks.md#options instead.", variable)
+            LOGGER.warning(
+                "%s has no effect, because this program calls Dpwa itself. Use the arguments in "
+                "docs/reference/frameworks.md#options instead.",
+                variable,
+            )

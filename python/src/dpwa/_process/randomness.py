@@ -1,4 +1,5 @@
 """Seeds and swaps the global random number generators of PyTorch, Python and NumPy."""
+
 from __future__ import annotations
 
 import contextlib
@@ -12,7 +13,7 @@ import torch
 
 def seed_all(seed: int) -> None:
     """Seeds all generators, including those of the GPUs."""
-    torch.manual_seed(seed % 2 ** 32)
+    torch.manual_seed(seed % 2**32)
     _seed_host(seed)
 
 
@@ -34,7 +35,7 @@ class Generators:
         """Seeds the generators. Call it within :meth:`active`."""
         _seed_host(seed)
         for generator in self._others:
-            generator.manual_seed(seed % 2 ** 32)
+            generator.manual_seed(seed % 2**32)
 
     @contextlib.contextmanager
     def active(self) -> Iterator[None]:
@@ -49,7 +50,12 @@ class Generators:
 
     def _get_state(self) -> tuple[Any, ...]:
         numpy = sys.modules.get("numpy")
-        return torch.get_rng_state(), random.getstate(), numpy and numpy.random.get_state(), [one.get_state() for one in self._others]
+        return (
+            torch.get_rng_state(),
+            random.getstate(),
+            numpy and numpy.random.get_state(),
+            [one.get_state() for one in self._others],
+        )
 
     def _set_state(self, state: tuple[Any, ...]) -> None:
         torch.set_rng_state(state[0])
@@ -61,7 +67,7 @@ class Generators:
 
 
 def _seed_host(seed: int) -> None:
-    seed %= 2 ** 32
+    seed %= 2**32
     torch.default_generator.manual_seed(seed)
     random.seed(seed)
     if numpy := sys.modules.get("numpy"):

@@ -5,6 +5,7 @@ on a side stream. A correction is copied to the device on another side stream, a
 It is either added to whole ranges, or updates single elements.
 The engine decides which ranges go into which buffer; see ``dpwa_staging`` in dpwa.h.
 """
+
 from __future__ import annotations
 
 import itertools
@@ -45,7 +46,9 @@ class AsyncStaging:
 
     _arrivals: _Arrivals
 
-    def __init__(self, types: Sequence[torch.dtype], arrived: Callable[[int], None], is_island: bool = False) -> None:
+    def __init__(
+        self, types: Sequence[torch.dtype], arrived: Callable[[int], None], is_island: bool = False
+    ) -> None:
         self.is_active = False  #: whether the last step was staged asynchronously
         self.loss = math.nan  #: the loss of the previous step
         self._types, self._arrived, self._is_island = types, arrived, is_island
@@ -64,7 +67,10 @@ class AsyncStaging:
         self.is_active = False
         self._views.clear()
         if self._device is None and not self._is_closed and tensors and tensors[0].is_cuda:
-            if all(_fits(tensor, tensors[0].device, dtype) for tensor, dtype in zip(tensors, self._types)):
+            if all(
+                _fits(tensor, tensors[0].device, dtype)
+                for tensor, dtype in zip(tensors, self._types)
+            ):
                 self._try_to_allocate(tensors, count)
         return self.buffers(count) if self._accepts(dict(enumerate(tensors))) else ([], 0)
 
@@ -75,7 +81,10 @@ class AsyncStaging:
                 self._hosts.append(empty_bytes(len(self._read), "cpu", pin_memory=True))
         except RuntimeError as error:
             self._may_grow = False
-            LOGGER.warning("Dpwa could not pin more host memory for the updates of faster peers, so some steps wait for the GPU: %s", error)
+            LOGGER.warning(
+                "Dpwa could not pin more host memory for the updates of faster peers, so some steps wait for the GPU: %s",
+                error,
+            )
         return [host.data_ptr() for host in self._hosts], len(self._read)
 
     def end_step(self, loss: Any) -> None:
@@ -93,22 +102,30 @@ class AsyncStaging:
                 self._host_loss.copy_(loss.detach().reshape(()).float(), non_blocking=True)
             self._step_end = _record(torch.cuda.current_stream())
 
-    def queue(self, tensors: Mapping[int, torch.Tensor], ranges: Sequence[Range], ticket: int) -> bool:
+    def queue(
+        self, tensors: Mapping[int, torch.Tensor], ranges: Sequence[Range], ticket: int
+    ) -> bool:
         """Queues the reads and corrections of a step. Returns ``False`` if the model has changed its device or dtype."""
         self.is_active = self._accepts(tensors)
         if not self.is_active:
             return False
-        if ticket == self._last_ticket:  # an interrupted request is retried, but the engine may already have refilled its buffers
+        if (
+            ticket == self._last_ticket
+        ):  # an interrupted request is retried, but the engine may already have refilled its buffers
             return True
         self._views.follow(tensors)
         reads = [one for one in ranges if one.action == READ]
         is_sharded = any(is_distributed(tensors[one.tensor]) for one in reads)
         with torch.cuda.device(self._device):
             read = self._begin_read(reads, is_sharded)
-            for number, ((is_read, _), group) in enumerate(itertools.groupby(ranges, lambda one: (one.action == READ, one.buffer))):
+            for number, ((is_read, _), group) in enumerate(
+                itertools.groupby(ranges, lambda one: (one.action == READ, one.buffer))
+            ):
                 if is_read:
                     self._gather(list(group))
-                elif (ticket, number) > self._last_corrected:  # an interrupted request is retried, and must not correct twice
+                elif (
+                    (ticket, number) > self._last_corrected
+                ):  # an interrupted request is retried, and must not correct twice
                     try:
                         self._correct(list(group), (ticket, number))
                     finally:
@@ -131,23 +148,35 @@ class AsyncStaging:
 
     def _accepts(self, tensors: Mapping[int, torch.Tensor]) -> bool:
         is_open = self._device is not None and not self._is_closed
-        return is_open and all(_fits(tensor, self._device, self._types[index]) for index, tensor in tensors.items())
+        return is_open and all(
+            _fits(tensor, self._device, self._types[index]) for index, tensor in tensors.items()
+        )
 
     def _try_to_allocate(self, tensors: Sequence[torch.Tensor], count: int) -> None:
         model = sum(tensor.numel() * tensor.element_size() + PADDING for tensor in tensors)
         wanted = min(model, max(USUAL_BYTES - SAMPLE_BYTES, model // LARGE_PARTS)) + SAMPLE_BYTES
-        size = min(1 << (wanted - 1).bit_length(), MOST_BYTES)  # PyTorch rounds pinned allocations up to a power of two
+        size = min(
+            1 << (wanted - 1).bit_length(), MOST_BYTES
+        )  # PyTorch rounds pinned allocations up to a power of two
         device = tensors[0].device
         try:
             buffers = [empty_bytes(size, device) for _ in range(2)]
-            self._hosts = [empty_bytes(size, "cpu", pin_memory=True) for _ in range(count if self._is_leader else 0)]
-            self._host_loss = empty_bytes(4, "cpu", pin_memory=True).view(torch.float32)[0].fill_(math.nan)
+            self._hosts = [
+                empty_bytes(size, "cpu", pin_memory=True)
+                for _ in range(count if self._is_leader else 0)
+            ]
+            self._host_loss = (
+                empty_bytes(4, "cpu", pin_memory=True).view(torch.float32)[0].fill_(math.nan)
+            )
         except RuntimeError as error:
             if self._is_island:
                 raise  # falling back in one rank only would put the ranks out of sync
             self._is_closed = True
-            LOGGER.warning("Dpwa could not allocate buffers for asynchronous GPU transfers and falls back to synchronous copies, which "
-                           "slows down each step: %s", error)
+            LOGGER.warning(
+                "Dpwa could not allocate buffers for asynchronous GPU transfers and falls back to synchronous copies, which "
+                "slows down each step: %s",
+                error,
+            )
             return
         self._read, self._correction = buffers
         self._to_host, self._to_device = torch.cuda.Stream(device), torch.cuda.Stream(device)
@@ -157,7 +186,7 @@ class AsyncStaging:
 
     def _begin_read(self, reads: list[Range], is_sharded: bool) -> torch.Tensor:
         torch.cuda.current_stream().wait_event(self._read_sent)
-        read = self._read[:_end_of(reads)]
+        read = self._read[: _end_of(reads)]
         return read.zero_() if is_sharded else read
 
     def _gather(self, ranges: list[Range]) -> None:
@@ -168,12 +197,12 @@ class AsyncStaging:
         # The host buffer may hold this step's additions. The training stream has waited for their copy, so this waits for it too.
         self._to_host.wait_stream(torch.cuda.current_stream())
         with torch.cuda.stream(self._to_host):
-            host[:len(read)].copy_(read, non_blocking=True)
+            host[: len(read)].copy_(read, non_blocking=True)
         self._read_sent = _record(self._to_host)
         self._arrivals.expect(self._read_sent, ticket, self._read, self._correction)
 
     def _correct(self, ranges: list[Range], mark: tuple[int, int]) -> None:
-        correction = self._correction[:_end_of(ranges)]
+        correction = self._correction[: _end_of(ranges)]
         if self._is_leader:
             self._receive(correction, self._hosts[ranges[0].buffer])
         if self._is_island:
@@ -185,7 +214,9 @@ class AsyncStaging:
                 continue
             for live, packed in self._views.of(one, self._correction):
                 targets.append(live)
-                addends.append(torch.maximum(packed, live * -0.5) if one.action == ADD_TO_VARIANCE else packed)
+                addends.append(
+                    torch.maximum(packed, live * -0.5) if one.action == ADD_TO_VARIANCE else packed
+                )
         self._last_corrected = mark
         if targets:
             torch._foreach_add_(targets, addends)
@@ -195,7 +226,7 @@ class AsyncStaging:
     def _receive(self, correction: torch.Tensor, host: torch.Tensor) -> None:
         self._to_device.wait_event(self._correction_used)
         with torch.cuda.stream(self._to_device):
-            correction.copy_(host[:len(correction)], non_blocking=True)
+            correction.copy_(host[: len(correction)], non_blocking=True)
         torch.cuda.current_stream().wait_stream(self._to_device)
 
 
@@ -211,7 +242,10 @@ class _Views:
         """Clears the cached views if a tensor's memory has changed."""
         for index, tensor in tensors.items():
             local, old = getattr(tensor, "_local_tensor", tensor), self._shards.get(index)
-            if old is not None and (old.values.data_ptr(), old.values.stride()) == (local.data_ptr(), local.stride()):
+            if old is not None and (old.values.data_ptr(), old.values.stride()) == (
+                local.data_ptr(),
+                local.stride(),
+            ):
                 continue
             self._shards[index] = shard_of(tensor, self._is_leader)
             if old is not None:
@@ -223,13 +257,18 @@ class _Views:
         key = one.tensor, one.start, one.length, one.action, one.offset
         if (pairs := self._known.get(key)) is None:
             shard = self._shards[one.tensor]
-            flat = buffer[one.offset:one.offset + one.length].view(shard.values.dtype)
+            flat = buffer[one.offset : one.offset + one.length].view(shard.values.dtype)
             is_needed = shard.is_source or one.action != READ
-            pairs = self._known[key] = list(shard.pair(flat, one.start // flat.element_size())) if is_needed else []
+            pairs = self._known[key] = (
+                list(shard.pair(flat, one.start // flat.element_size())) if is_needed else []
+            )
         return pairs
 
     def update_of(self, one: Range, buffer: torch.Tensor) -> Update:
-        shard, entries = self._shards[one.tensor], buffer[one.offset:one.offset + one.length].view(torch.int32)
+        shard, entries = (
+            self._shards[one.tensor],
+            buffer[one.offset : one.offset + one.length].view(torch.int32),
+        )
         return Update(shard, one.start // shard.values.element_size(), entries.view(-1, 3))
 
     def clear(self) -> None:
@@ -242,7 +281,11 @@ class _Arrivals:
     def __init__(self, device: torch.device, arrived: Callable[[int], None]) -> None:
         self._expected: queue.SimpleQueue[Any] = queue.SimpleQueue()
         self._errors: list[Exception] = []
-        thread = threading.Thread(target=self._report, args=(device, arrived, self._expected, self._errors), name="dpwa-staging")
+        thread = threading.Thread(
+            target=self._report,
+            args=(device, arrived, self._expected, self._errors),
+            name="dpwa-staging",
+        )
         thread.daemon = True
         thread.start()
         self.close = weakref.finalize(self, self._stop, self._expected, thread)
@@ -256,7 +299,12 @@ class _Arrivals:
             raise self._errors[0]
 
     @staticmethod
-    def _report(device: torch.device, arrived: Callable[[int], None], expected: queue.SimpleQueue[Any], errors: list[Exception]) -> None:
+    def _report(
+        device: torch.device,
+        arrived: Callable[[int], None],
+        expected: queue.SimpleQueue[Any],
+        errors: list[Exception],
+    ) -> None:
         try:
             torch.cuda.set_device(device)
             for event, ticket, _ in iter(expected.get, None):

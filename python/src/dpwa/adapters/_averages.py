@@ -1,4 +1,5 @@
 """Moving averages of the weights (EMA). They follow the model, so sparse gossip spends no bandwidth on them before the final merge."""
+
 from __future__ import annotations
 
 import functools
@@ -34,19 +35,38 @@ class MovingAverages:
         for number, average in enumerate(averages):
             getters, suffix = _parameters_of(average), f".ema{number or ''}"
             matches = list(_matches(getters, net))
-            trained = {id(found[0]): found for _, found in matches if any(one.requires_grad for one in found)}
+            trained = {
+                id(found[0]): found
+                for _, found in matches
+                if any(one.requires_grad for one in found)
+            }
             if getters and all(id(get()) in own for get in getters):
                 self.names.update(own[id(get())] for get in getters)
                 for followed in trained.values() if len(trained) == 1 else ():
-                    self.sources.update((own[id(get())], own[id(one)]) for get, one in zip(getters, followed))
+                    self.sources.update(
+                        (own[id(get())], own[id(one)]) for get, one in zip(getters, followed)
+                    )
                 continue
             if not matches:
-                raise TypeError(f"The {type(average).__name__} passed as ema does not match the model or any of its submodules. Pass a "
-                                "module with the same parameter shapes, or an object that lists the parameters in shadow_params.")
+                raise TypeError(
+                    f"The {type(average).__name__} passed as ema does not match the model or any of its submodules. Pass a "
+                    "module with the same parameter shapes, or an object that lists the parameters in shadow_params."
+                )
             prefix, parameters = matches[0]
-            self.outside.update((own[id(one)] + suffix, get) for one, get in zip(parameters, getters) if one.requires_grad)
-            self.outside.update((f"{prefix}.{name}{suffix}".lstrip("."), get) for name, get in _statistics_of(average))
-            self.sources.update((name, name.removesuffix(suffix)) for name in self.outside if name.endswith(suffix) and len(trained) == 1)
+            self.outside.update(
+                (own[id(one)] + suffix, get)
+                for one, get in zip(parameters, getters)
+                if one.requires_grad
+            )
+            self.outside.update(
+                (f"{prefix}.{name}{suffix}".lstrip("."), get)
+                for name, get in _statistics_of(average)
+            )
+            self.sources.update(
+                (name, name.removesuffix(suffix))
+                for name in self.outside
+                if name.endswith(suffix) and len(trained) == 1
+            )
         self.names.update(self.outside)
 
 
@@ -57,9 +77,18 @@ def module_of(average: Any) -> torch.nn.Module | None:
 
 def _parameters_of(average: Any) -> list[Getter]:
     if hasattr(average, "shadow_params"):
-        return [functools.partial(_shadow, average, index) for index in range(len(average.shadow_params))]
+        return [
+            functools.partial(_shadow, average, index)
+            for index in range(len(average.shadow_params))
+        ]
     module = module_of(average)
-    return [] if module is None else [functools.partial(module.get_parameter, name) for name, _ in module.named_parameters()]
+    return (
+        []
+        if module is None
+        else [
+            functools.partial(module.get_parameter, name) for name, _ in module.named_parameters()
+        ]
+    )
 
 
 def _shadow(average: Any, index: int) -> torch.Tensor:
@@ -73,7 +102,9 @@ def _statistics_of(average: Any) -> Iterator[tuple[str, Getter]]:
                 yield plain_name(module, name), functools.partial(module.get_buffer, name)
 
 
-def _matches(getters: list[Getter], net: torch.nn.Module) -> Iterator[tuple[str, list[torch.nn.Parameter]]]:
+def _matches(
+    getters: list[Getter], net: torch.nn.Module
+) -> Iterator[tuple[str, list[torch.nn.Parameter]]]:
     """Yields the name and parameters of each module whose parameters, or trainable parameters, have the same shapes, outermost first."""
     shapes = [get().shape for get in getters]
     for prefix, module in net.named_modules() if shapes else ():

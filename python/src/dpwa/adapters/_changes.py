@@ -1,4 +1,5 @@
 """Detects changes to a PyTorch model that are not optimizer steps: loaded weights, and frozen parameters that change."""
+
 from __future__ import annotations
 
 import contextlib
@@ -25,18 +26,26 @@ class LoadHooks:
         after_load: Called once at the end of the outermost ``load_state_dict``, not after each submodule.
     """
 
-    def __init__(self, net: torch.nn.Module, averaged: Iterable[torch.Tensor], after_load: weakref.WeakMethod) -> None:
+    def __init__(
+        self, net: torch.nn.Module, averaged: Iterable[torch.Tensor], after_load: weakref.WeakMethod
+    ) -> None:
         self._after_load = after_load
         self._outermost: int | None = None
         self._is_loaded = False
         self._handles = []
         was_trained = {id(tensor): tensor.requires_grad for tensor in averaged}
         for module in net.modules():
-            own = {name: was_trained[id(p)] for name, p in module._parameters.items() if id(p) in was_trained}
+            own = {
+                name: was_trained[id(p)]
+                for name, p in module._parameters.items()
+                if id(p) in was_trained
+            }
             # TorchScript modules override both methods to raise an error, but they do run the hooks.
             begin = Hook(functools.partial(self._begin, own))
-            self._handles += [torch.nn.Module._register_load_state_dict_pre_hook(module, begin, with_module=True),
-                              torch.nn.Module.register_load_state_dict_post_hook(module, Hook(self._end))]
+            self._handles += [
+                torch.nn.Module._register_load_state_dict_pre_hook(module, begin, with_module=True),
+                torch.nn.Module.register_load_state_dict_post_hook(module, Hook(self._end)),
+            ]
 
     def take(self) -> bool:
         """Returns whether weights have been loaded since the last call."""
@@ -47,9 +56,19 @@ class LoadHooks:
         for handle in self._handles:
             handle.remove()
 
-    def _begin(self, own: dict[str, bool], module: torch.nn.Module, state: Mapping[str, Any], prefix: str, *_: Any) -> None:
+    def _begin(
+        self,
+        own: dict[str, bool],
+        module: torch.nn.Module,
+        state: Mapping[str, Any],
+        prefix: str,
+        *_: Any,
+    ) -> None:
         self._outermost = self._outermost or id(module)
-        if any(prefix + name in state and (was_trained or getattr(module, name).requires_grad) for name, was_trained in own.items()):
+        if any(
+            prefix + name in state and (was_trained or getattr(module, name).requires_grad)
+            for name, was_trained in own.items()
+        ):
             self._is_loaded = True
 
     def _end(self, module: torch.nn.Module, *_: Any) -> None:
@@ -76,9 +95,17 @@ class FrozenWatch:
         if not self._names:
             return []
         old = self._samples
-        self._samples = {n: sample_of(p) for n, p in named_parameters(self._net) if n in self._names and not p.requires_grad}
+        self._samples = {
+            n: sample_of(p)
+            for n, p in named_parameters(self._net)
+            if n in self._names and not p.requires_grad
+        }
         # A conversion to another dtype does not count as a change.
-        changed = [n for n, new in self._samples.items() if new and old.get(n) and new[0] == old[n][0] and new != old[n]]
+        changed = [
+            n
+            for n, new in self._samples.items()
+            if new and old.get(n) and new[0] == old[n][0] and new != old[n]
+        ]
         if changed or not self._samples:
             self._names.clear()
         return changed
@@ -109,7 +136,11 @@ class Hook:
 def sample_of(tensor: torch.Tensor) -> tuple[torch.dtype, str] | None:
     """Returns the dtype and some elements, as a string so that NaN equals NaN. Returns ``None`` if the tensor is unreadable."""
     tensor = getattr(tensor, "_local_tensor", tensor)  # of a DTensor
-    is_plain = type(tensor) in (torch.Tensor, torch.nn.Parameter) and tensor.layout == torch.strided and not tensor.is_meta
+    is_plain = (
+        type(tensor) in (torch.Tensor, torch.nn.Parameter)
+        and tensor.layout == torch.strided
+        and not tensor.is_meta
+    )
     if not is_plain or tensor.numel() == 0:
         return None
     indices = torch.arange(SAMPLES, device=tensor.device) * SPREAD % tensor.numel()

@@ -1,4 +1,5 @@
 """Strips wrapper prefixes from tensor names, so that workers can wrap, compile and shard the same model differently."""
+
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
@@ -15,7 +16,9 @@ WRAPPED = ("_orig_mod", "_checkpoint_wrapped_module")
 def unwrap(net: Any) -> torch.nn.Module:
     """Returns the model inside all wrappers."""
     if not isinstance(net, torch.nn.Module):
-        raise TypeError(f"Expected the model to be a torch.nn.Module, but got {type(net).__name__}.")
+        raise TypeError(
+            f"Expected the model to be a torch.nn.Module, but got {type(net).__name__}."
+        )
     while key := _wrapped_key(net):
         net = net._modules[key]
     return net
@@ -34,7 +37,9 @@ def named_tensors(net: torch.nn.Module, with_tied: bool = False) -> dict[str, to
     """Returns the parameters and the persistent buffers. A tied parameter has only its first name, unless ``with_tied`` is set."""
     tensors: dict[str, torch.Tensor] = dict(named_parameters(net))
     for prefix, module in net.named_modules():
-        for name, tensor in ({**module._parameters, **module._buffers} if with_tied else module._buffers).items():
+        for name, tensor in (
+            {**module._parameters, **module._buffers} if with_tied else module._buffers
+        ).items():
             if tensor is not None and name not in module._non_persistent_buffers_set:
                 tensors[plain_name(net, f"{prefix}.{name}" if prefix else name)] = tensor
     return tensors
@@ -65,4 +70,8 @@ def find(module: Any, path: Sequence[str]) -> torch.Tensor | None:
 
 
 def _wrapped_key(module: torch.nn.Module) -> str | None:
-    return "module" if isinstance(module, WRAPPERS) else next((key for key in WRAPPED if key in module._modules), None)
+    return (
+        "module"
+        if isinstance(module, WRAPPERS)
+        else next((key for key in WRAPPED if key in module._modules), None)
+    )

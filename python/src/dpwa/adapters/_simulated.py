@@ -1,4 +1,5 @@
 """Gives the simulator the weights of a model, in host memory that stays at one address."""
+
 from __future__ import annotations
 
 import sys
@@ -16,8 +17,12 @@ class SimulatedModel:
         if not tensors:
             raise ValueError("The model has no trainable floating-point weights.")
         self.model, self.tensors = model, tensors
-        self.memory = (abi.Memory * len(tensors))(*(abi.Memory(tensor.address, size) for tensor, size in zip(tensors, sizes)))
-        self.addresses = {tensor.address for tensor in tensors}  #: those of the script's own weights
+        self.memory = (abi.Memory * len(tensors))(
+            *(abi.Memory(tensor.address, size) for tensor, size in zip(tensors, sizes))
+        )
+        self.addresses = {
+            tensor.address for tensor in tensors
+        }  #: those of the script's own weights
 
     def load(self) -> Any:
         """Gives the model the engine's weights, and returns it."""
@@ -37,12 +42,22 @@ class _Arrays(SimulatedModel):
     def __init__(self, model: Any) -> None:
         from .numpy import _describe, _named
 
-        self._arrays = {name: array for name, array in _named(model).items() if array.size and array.dtype.kind == "f"}
-        super().__init__(model, _describe(self._arrays), [array.nbytes for array in self._arrays.values()])
+        self._arrays = {
+            name: array
+            for name, array in _named(model).items()
+            if array.size and array.dtype.kind == "f"
+        }
+        super().__init__(
+            model, _describe(self._arrays), [array.nbytes for array in self._arrays.values()]
+        )
 
     def store(self) -> None:
-        if isinstance(self.model, Mapping) and any(self.model.get(name) is not array for name, array in self._arrays.items()):
-            raise ValueError("The step has replaced an array of the model. Update the arrays in place, as in `weights -= change`.")
+        if isinstance(self.model, Mapping) and any(
+            self.model.get(name) is not array for name, array in self._arrays.items()
+        ):
+            raise ValueError(
+                "The step has replaced an array of the model. Update the arrays in place, as in `weights -= change`."
+            )
 
 
 class _Module(SimulatedModel):
@@ -51,15 +66,33 @@ class _Module(SimulatedModel):
     def __init__(self, model: Any) -> None:
         self._torch = sys.modules["torch"]
         kinds = {name: abi.PARAMETER for name, one in model.named_parameters() if one.requires_grad}
-        kinds.update({name: abi.STATISTIC for name, _ in model.named_buffers() if name.endswith(STATISTICS)})
+        kinds.update(
+            {name: abi.STATISTIC for name, _ in model.named_buffers() if name.endswith(STATISTICS)}
+        )
         self.model = model
-        live = {name: one for name, one in self._live().items() if name in kinds and one.is_floating_point() and one.numel()}
-        self._copies = {name: one.detach().to("cpu", copy=True).contiguous() for name, one in live.items()}
+        live = {
+            name: one
+            for name, one in self._live().items()
+            if name in kinds and one.is_floating_point() and one.numel()
+        }
+        self._copies = {
+            name: one.detach().to("cpu", copy=True).contiguous() for name, one in live.items()
+        }
         super().__init__(
             model,
-            [ModelTensor(name, kinds[name], str(one.dtype).removeprefix("torch."), one.shape, one.stride(), one.data_ptr())
-             for name, one in self._copies.items()],
-            [one.numel() * one.element_size() for one in self._copies.values()])
+            [
+                ModelTensor(
+                    name,
+                    kinds[name],
+                    str(one.dtype).removeprefix("torch."),
+                    one.shape,
+                    one.stride(),
+                    one.data_ptr(),
+                )
+                for name, one in self._copies.items()
+            ],
+            [one.numel() * one.element_size() for one in self._copies.values()],
+        )
         self.addresses = {one.data_ptr() for one in live.values()}
 
     def load(self) -> Any:
@@ -72,8 +105,10 @@ class _Module(SimulatedModel):
         live = self._live()
         for name, tensor in live.items():
             if name not in self._copies and tensor.requires_grad and tensor.numel():
-                raise ValueError(f"The parameter '{name}' is trained, but the simulation does not average it. It must be a real "
-                                 "floating-point tensor, and have requires_grad=True when create_worker returns.")
+                raise ValueError(
+                    f"The parameter '{name}' is trained, but the simulation does not average it. It must be a real "
+                    "floating-point tensor, and have requires_grad=True when create_worker returns."
+                )
         for name, values in self._copies.items():
             values.copy_(live[name].data)
 
@@ -103,5 +138,7 @@ def wrap_model(model: Any) -> SimulatedModel:
         return _Module(model)
     if isinstance(model, Mapping) or type(model).__module__ == "numpy":
         return _Arrays(model)
-    raise TypeError(f"A model must be a PyTorch module, a NumPy array or a dictionary of arrays, but got {type(model).__name__}. "
-                    "Put several modules into a ModuleList.")
+    raise TypeError(
+        f"A model must be a PyTorch module, a NumPy array or a dictionary of arrays, but got {type(model).__name__}. "
+        "Put several modules into a ModuleList."
+    )

@@ -1,4 +1,5 @@
 """Synchronous staging: host memory for tensors that the engine cannot average in place."""
+
 from __future__ import annotations
 
 import mmap
@@ -40,7 +41,9 @@ class Staging:
         self._staged: dict[int, torch.Tensor] = {}
         self._bounce: torch.Tensor | None = None
 
-    def load(self, tensors: Mapping[int, torch.Tensor], ranges: Sequence[Range]) -> dict[int, torch.Tensor]:
+    def load(
+        self, tensors: Mapping[int, torch.Tensor], ranges: Sequence[Range]
+    ) -> dict[int, torch.Tensor]:
         """Returns each tensor in host memory: the tensor itself, or a copy in which only the ranges are valid, until the next load."""
         # These references keep the memory alive while the engine uses it.
         self._loaded = tensors
@@ -49,13 +52,17 @@ class Staging:
             del self._hosts[index]
         self._release_except(ranges)
         for index in self._staged.keys() - self._hosts.keys() if self._is_leader else ():
-            self._hosts[index] = _mapped_bytes(self._staged[index].numel() * _size_of(self._types[index]))
+            self._hosts[index] = _mapped_bytes(
+                self._staged[index].numel() * _size_of(self._types[index])
+            )
         for pack, parts in self._packs(ranges):
             self._gather(pack, parts)
             if self._is_leader:
                 bounce = self._bounce_for(pack).copy_(pack)
                 for part in parts:
-                    self._hosts[part.tensor].narrow(0, part.start, part.length).copy_(bounce.narrow(0, part.offset, part.length))
+                    self._hosts[part.tensor].narrow(0, part.start, part.length).copy_(
+                        bounce.narrow(0, part.offset, part.length)
+                    )
         return {i: self._hosts.get(i, t) for i, t in tensors.items()} if self._is_leader else {}
 
     def store(self, ranges: Sequence[Range]) -> None:
@@ -64,7 +71,9 @@ class Staging:
             if self._is_leader:
                 bounce = self._bounce_for(pack)
                 for part in parts:
-                    bounce.narrow(0, part.offset, part.length).copy_(self._hosts[part.tensor].narrow(0, part.start, part.length))
+                    bounce.narrow(0, part.offset, part.length).copy_(
+                        self._hosts[part.tensor].narrow(0, part.start, part.length)
+                    )
                 pack.copy_(bounce)
             if self._is_island:
                 dist.broadcast(pack, 0)
@@ -90,10 +99,17 @@ class Staging:
             loaded: Counter[int] = Counter()
             for one in ranges:
                 loaded[one.tensor] += one.length
-            self._hosts = {index: host for index, host in self._hosts.items() if loaded[index] == len(host)}
+            self._hosts = {
+                index: host for index, host in self._hosts.items() if loaded[index] == len(host)
+            }
 
     def _is_in_place(self, index: int, tensor: torch.Tensor) -> bool:
-        return not self._is_island and tensor.is_cpu and tensor.is_contiguous() and tensor.dtype == self._types[index]
+        return (
+            not self._is_island
+            and tensor.is_cpu
+            and tensor.is_contiguous()
+            and tensor.dtype == self._types[index]
+        )
 
     def _gather(self, pack: torch.Tensor, parts: list[Range]) -> None:
         is_sharded = any(is_distributed(self._staged[part.tensor]) for part in parts)
@@ -104,11 +120,19 @@ class Staging:
         if is_sharded:
             dist.reduce(pack, 0)  # each byte is 0 in all ranks but one
 
-    def _pairs(self, pack: torch.Tensor, parts: list[Range], only_source: bool) -> Iterator[tuple[torch.Tensor, torch.Tensor]]:
+    def _pairs(
+        self, pack: torch.Tensor, parts: list[Range], only_source: bool
+    ) -> Iterator[tuple[torch.Tensor, torch.Tensor]]:
         for part in parts:
-            shard, packed = shard_of(self._staged[part.tensor], self._is_leader), pack.narrow(0, part.offset, part.length)
+            shard, packed = (
+                shard_of(self._staged[part.tensor], self._is_leader),
+                pack.narrow(0, part.offset, part.length),
+            )
             if shard.is_source or not only_source:
-                yield from shard.pair(packed.view(self._types[part.tensor]), part.start // _size_of(self._types[part.tensor]))
+                yield from shard.pair(
+                    packed.view(self._types[part.tensor]),
+                    part.start // _size_of(self._types[part.tensor]),
+                )
 
     def _packs(self, ranges: Sequence[Range]) -> Iterator[tuple[torch.Tensor, list[Range]]]:
         """Divides the staged ranges into packs, and yields the memory of each on its device."""
@@ -132,7 +156,12 @@ class Staging:
 
     def _device_for(self, tensor: torch.Tensor) -> torch.device:
         """Returns the device on which to pack a tensor. NCCL cannot send CPU tensors, such as offloaded parameters."""
-        needs_gpu = self._is_island and tensor.is_cpu and "nccl" in dist.get_backend() and "gloo" not in dist.get_backend()
+        needs_gpu = (
+            self._is_island
+            and tensor.is_cpu
+            and "nccl" in dist.get_backend()
+            and "gloo" not in dist.get_backend()
+        )
         return torch.device("cuda", torch.cuda.current_device()) if needs_gpu else tensor.device
 
     def _bounce_for(self, pack: torch.Tensor) -> torch.Tensor:
@@ -140,8 +169,10 @@ class Staging:
         if pack.is_cpu:
             return pack
         if self._bounce is None or len(self._bounce) < len(pack):
-            self._bounce = empty_bytes(1 << (len(pack) - 1).bit_length(), "cpu", pin_memory=pack.is_cuda)
-        return self._bounce[:len(pack)]
+            self._bounce = empty_bytes(
+                1 << (len(pack) - 1).bit_length(), "cpu", pin_memory=pack.is_cuda
+            )
+        return self._bounce[: len(pack)]
 
 
 def empty_bytes(count: int, device: torch.device | str, pin_memory: bool = False) -> torch.Tensor:
@@ -153,7 +184,9 @@ def empty_bytes(count: int, device: torch.device | str, pin_memory: bool = False
 def _mapped_bytes(count: int) -> torch.Tensor:
     """Returns memory that is released to the operating system when freed. The heap would retain most of a model-sized block."""
     with torch.inference_mode(False):
-        return torch.frombuffer(mmap.mmap(-1, max(1, count), access=mmap.ACCESS_COPY), dtype=torch.uint8)[:count]
+        return torch.frombuffer(
+            mmap.mmap(-1, max(1, count), access=mmap.ACCESS_COPY), dtype=torch.uint8
+        )[:count]
 
 
 def _size_of(dtype: torch.dtype) -> int:
@@ -165,4 +198,8 @@ def _with_lost_digits(rounded: torch.Tensor, tensor: torch.Tensor) -> torch.Tens
     new, old = rounded.to(tensor), tensor.to(rounded.dtype).to(tensor.dtype)
     lost = tensor - old
     # The rounding error of a much larger value, or of a NaN, is meaningless for the new value.
-    return torch.where(new == old, tensor, torch.where(lost.abs() <= new.abs() * torch.finfo(rounded.dtype).eps, new + lost, new))
+    return torch.where(
+        new == old,
+        tensor,
+        torch.where(lost.abs() <= new.abs() * torch.finfo(rounded.dtype).eps, new + lost, new),
+    )

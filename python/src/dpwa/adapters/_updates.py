@@ -1,4 +1,5 @@
 """Updates of single elements on a device, ``x[i] = scale * x[i] + offset``; see ``DPWA_UPDATE`` in dpwa.h."""
+
 from __future__ import annotations
 
 import contextlib
@@ -15,7 +16,9 @@ class Update(NamedTuple):
 
     shard: Shard
     start: int  #: the element of the whole tensor from which the indices count
-    entries: torch.Tensor  #: int32, with a row for each entry: the index, and the bits of the float32 scale and offset
+    entries: (
+        torch.Tensor
+    )  #: int32, with a row for each entry: the index, and the bits of the float32 scale and offset
 
 
 def apply_updates(updates: Sequence[Update]) -> None:
@@ -54,7 +57,10 @@ def _apply(updates: list[Update], dtype: torch.dtype, is_whole: bool) -> None:
 @contextlib.contextmanager
 def _allowing_put() -> Iterator[None]:
     """PyTorch's deterministic mode rejects ``put_``, because indices may repeat. Here, no element is changed twice."""
-    is_deterministic, only_warns = torch.are_deterministic_algorithms_enabled(), torch.is_deterministic_algorithms_warn_only_enabled()
+    is_deterministic, only_warns = (
+        torch.are_deterministic_algorithms_enabled(),
+        torch.is_deterministic_algorithms_warn_only_enabled(),
+    )
     try:
         torch._C._set_deterministic_algorithms(False)
         yield

@@ -1,4 +1,5 @@
 """The adapter for models that are stored in NumPy arrays."""
+
 from __future__ import annotations
 
 import os
@@ -42,8 +43,14 @@ class DpwaNumpyAdapter(Worker):
             worker.final_merge()
     """
 
-    def __init__(self, arrays: Mapping[str, numpy.ndarray] | numpy.ndarray, name: str | None = None,
-                 config_file: str | os.PathLike[str] | None = None, *, method: str | OneWayMethod | None = None) -> None:
+    def __init__(
+        self,
+        arrays: Mapping[str, numpy.ndarray] | numpy.ndarray,
+        name: str | None = None,
+        config_file: str | os.PathLike[str] | None = None,
+        *,
+        method: str | OneWayMethod | None = None,
+    ) -> None:
         self._arrays = _named(arrays)
         super().__init__(_describe(self._arrays), name, config_file, method=method)
         self.weights_loaded()
@@ -58,12 +65,25 @@ def _named(arrays: Mapping[str, numpy.ndarray] | numpy.ndarray) -> dict[str, num
     named = dict(arrays) if isinstance(arrays, Mapping) else {"parameters": arrays}
     for key, array in named.items():
         if not isinstance(array, numpy.ndarray):
-            raise TypeError(f"Expected '{key}' to be a NumPy array, but got {type(array).__name__}.")
+            raise TypeError(
+                f"Expected '{key}' to be a NumPy array, but got {type(array).__name__}."
+            )
         if not (array.flags.c_contiguous and array.flags.writeable):
-            raise ValueError(f"The array '{key}' must be C-contiguous and writeable, because it is averaged in place.")
+            raise ValueError(
+                f"The array '{key}' must be C-contiguous and writeable, because it is averaged in place."
+            )
     return named
 
 
 def _describe(arrays: Mapping[str, numpy.ndarray]) -> list[ModelTensor]:
-    return [ModelTensor(key, PARAMETER, a.dtype.name, a.shape, [s // a.itemsize for s in a.strides], a.ctypes.data)
-            for key, a in arrays.items()]
+    return [
+        ModelTensor(
+            key,
+            PARAMETER,
+            a.dtype.name,
+            a.shape,
+            [s // a.itemsize for s in a.strides],
+            a.ctypes.data,
+        )
+        for key, a in arrays.items()
+    ]

@@ -1,4 +1,5 @@
 """Hashes by which workers compare samples and tensors that should be equal."""
+
 from __future__ import annotations
 
 import dataclasses
@@ -27,16 +28,27 @@ class StableHash(NamedTuple):
     values: int = 0
 
 
-def stable_hash(first: Sequence[Fields], second: Sequence[Fields], must_vary: bool = False) -> StableHash:
+def stable_hash(
+    first: Sequence[Fields], second: Sequence[Fields], must_vary: bool = False
+) -> StableHash:
     """Hashes the fields that are equal in two reads of the same items, which leaves out whatever is augmented at random.
 
     Args:
         must_vary: Whether to leave out fields that are equal in all items, because they say nothing about the order.
     """
-    columns = {name: [item.get(name) for item in first] for name in sorted({name for item in first for name in item}, key=repr)}
-    stable = {name: column for name, column in columns.items()
-              if column == [item.get(name) for item in second] and not (must_vary and len(set(column)) == 1 < len(column))}
-    return StableHash(_crc(list(stable)) | 1, _crc(list(stable.values()))) if stable else StableHash()
+    columns = {
+        name: [item.get(name) for item in first]
+        for name in sorted({name for item in first for name in item}, key=repr)
+    }
+    stable = {
+        name: column
+        for name, column in columns.items()
+        if column == [item.get(name) for item in second]
+        and not (must_vary and len(set(column)) == 1 < len(column))
+    }
+    return (
+        StableHash(_crc(list(stable)) | 1, _crc(list(stable.values()))) if stable else StableHash()
+    )
 
 
 def combined(hashes: Sequence[StableHash]) -> StableHash:
@@ -63,7 +75,11 @@ def _is_plain_object(value: object) -> bool:
 
 def _unpacked(value: Any) -> Any:
     is_record = dataclasses.is_dataclass(value) and not isinstance(value, type)
-    return {field.name: getattr(value, field.name) for field in dataclasses.fields(value)} if is_record else value
+    return (
+        {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}
+        if is_record
+        else value
+    )
 
 
 def _fields(value: Any, path: tuple[Any, ...]) -> Iterator[tuple[tuple[Any, ...], int]]:
@@ -84,7 +100,9 @@ def _summary(value: Any) -> Any:
     """Returns some content of a value, without the last bits of floats and the folders of paths, in which machines may differ."""
     if isinstance(value, (str, os.PathLike)):
         text = os.fspath(value)
-        is_path = re.fullmatch(r"(\w+:)?/\S*|\S*\.[a-zA-Z]\w{1,7}", text) or os.path.exists(text[:4096])
+        is_path = re.fullmatch(r"(\w+:)?/\S*|\S*\.[a-zA-Z]\w{1,7}", text) or os.path.exists(
+            text[:4096]
+        )
         return text.replace("\\", "/").rpartition("/")[2] if is_path else text
     if isinstance(value, (bytes, int)):
         return value
@@ -96,19 +114,32 @@ def _summary(value: Any) -> Any:
         array = numpy.asarray(value)
         if array.dtype.kind not in "biuf":
             return None
-        spread = array.flat[numpy.arange(ELEMENTS if array.size else 0) * SPREAD % max(1, array.size)]
+        spread = array.flat[
+            numpy.arange(ELEMENTS if array.size else 0) * SPREAD % max(1, array.size)
+        ]
         return array.shape, _summary(torch.tensor(spread.tolist(), device="cpu"))
     return summary_of_tensor(value) if isinstance(value, torch.Tensor) else None
 
 
 def summary_of_tensor(tensor: torch.Tensor) -> Any:
     """Returns the shape and some rounded elements, or ``None`` if the tensor cannot be read."""
-    if type(tensor) not in (torch.Tensor, torch.nn.Parameter) or tensor.layout != torch.strided or tensor.is_meta or tensor.is_nested:
+    if (
+        type(tensor) not in (torch.Tensor, torch.nn.Parameter)
+        or tensor.layout != torch.strided
+        or tensor.is_meta
+        or tensor.is_nested
+    ):
         return None
-    indices = torch.arange(ELEMENTS if tensor.numel() else 0, device=tensor.device) * SPREAD % max(1, tensor.numel())
+    indices = (
+        torch.arange(ELEMENTS if tensor.numel() else 0, device=tensor.device)
+        * SPREAD
+        % max(1, tensor.numel())
+    )
     try:
         values = tensor.detach().reshape(-1)[indices].cpu()
-        return tuple(tensor.shape), (values.bfloat16() if values.is_floating_point() else values).tolist()
+        return tuple(tensor.shape), (
+            values.bfloat16() if values.is_floating_point() else values
+        ).tolist()
     except RuntimeError:  # not implemented for this type
         return None
 

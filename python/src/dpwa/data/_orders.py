@@ -1,4 +1,5 @@
 """The orders of indexed data: they map the positions that the engine draws to the indices of a dataset."""
+
 from __future__ import annotations
 
 import contextlib
@@ -22,7 +23,7 @@ from ._reader import Reader
 INSPECTED = 4096
 
 # The size of the largest permutation. Its values modulo a smaller size are independent draws.
-LARGEST = 2 ** 52
+LARGEST = 2**52
 
 
 class Order:
@@ -46,7 +47,9 @@ class Order:
 
     def hash(self) -> int:
         """Returns a hash that is equal in workers that have the same order."""
-        return zlib.crc32(repr(_plain(list(itertools.islice(self.one_pass(0, 0), INSPECTED)))).encode())
+        return zlib.crc32(
+            repr(_plain(list(itertools.islice(self.one_pass(0, 0), INSPECTED)))).encode()
+        )
 
 
 class ComputedOrder(Order):
@@ -58,16 +61,30 @@ class ComputedOrder(Order):
         seed_offset: Is added to the seed, so that workers whose "own" data are the same do not read them in the same order.
     """
 
-    def __init__(self, size: int, samples: int, shuffles: bool, replacement: bool, seed_offset: int) -> None:
-        self.samples, self._size, self.shuffles, self._replacement, self._seed_offset = samples, size, shuffles, replacement, seed_offset
+    def __init__(
+        self, size: int, samples: int, shuffles: bool, replacement: bool, seed_offset: int
+    ) -> None:
+        self.samples, self._size, self.shuffles, self._replacement, self._seed_offset = (
+            samples,
+            size,
+            shuffles,
+            replacement,
+            seed_offset,
+        )
 
     @staticmethod
     def of(sampler: Any, seed_offset: int) -> ComputedOrder | None:
         """Returns the order of a sampler, or ``None`` if it is not a standard one."""
         if type(sampler) is RandomSampler or type(sampler).__name__ == "SeedableRandomSampler":
-            return ComputedOrder(len(sampler.data_source), len(sampler), True, sampler.replacement, seed_offset)
-        if type(sampler) is SequentialSampler or (type(sampler) is DistributedSampler and sampler.num_replicas == 1):
-            return ComputedOrder(len(sampler), len(sampler), getattr(sampler, "shuffle", False), False, seed_offset)
+            return ComputedOrder(
+                len(sampler.data_source), len(sampler), True, sampler.replacement, seed_offset
+            )
+        if type(sampler) is SequentialSampler or (
+            type(sampler) is DistributedSampler and sampler.num_replicas == 1
+        ):
+            return ComputedOrder(
+                len(sampler), len(sampler), getattr(sampler, "shuffle", False), False, seed_offset
+            )
         return None
 
     def look_up(self, drawn: Drawn) -> list[int]:
@@ -76,16 +93,21 @@ class ComputedOrder(Order):
     def one_pass(self, seed: int, epoch: int) -> Iterator[int]:
         positions = range(epoch * self.samples, (epoch + 1) * self.samples)
         for start in range(0, self.samples, INSPECTED):
-            yield from self._indices(positions[start:start + INSPECTED], seed)
+            yield from self._indices(positions[start : start + INSPECTED], seed)
 
     def _indices(self, positions: Iterable[int], seed: int) -> list[int]:
         if not self.shuffles:
             return [position % self.samples for position in positions]
         if self._replacement:
-            return [index % self._size for index in _shuffled(list(positions), LARGEST, seed + self._seed_offset)]
+            return [
+                index % self._size
+                for index in _shuffled(list(positions), LARGEST, seed + self._seed_offset)
+            ]
         # An epoch with another number of samples than the dataset has takes the beginning of as many permutations as it needs.
         stride = math.ceil(self.samples / self._size) * self._size
-        spaced = [position // self.samples * stride + position % self.samples for position in positions]
+        spaced = [
+            position // self.samples * stride + position % self.samples for position in positions
+        ]
         return _shuffled(spaced, self._size, seed + self._seed_offset)
 
 
@@ -103,7 +125,12 @@ class SamplerOrder(Order):
         self._own_seed = next((one.initial_seed() for one in generators_of(whole)), None)
         self._reader: tuple[tuple[int, ...], Reader] | None = None
         if entries is whole:
-            runs = [len(list(run)) for _, run in itertools.groupby(map(_plain, itertools.islice(self.one_pass(0, 0), INSPECTED)))]
+            runs = [
+                len(list(run))
+                for _, run in itertools.groupby(
+                    map(_plain, itertools.islice(self.one_pass(0, 0), INSPECTED))
+                )
+            ]
             self.repeats = math.gcd(len(entries), *runs[:-1]) if len(runs) > 1 else 1
         self.samples = len(entries) // self.repeats
 
@@ -115,22 +142,32 @@ class SamplerOrder(Order):
         key = drawn.seed, drawn.first_batch, length
         if self._reader is None or self._reader[0] != key:
             self._reader = key, Reader(_Passes(functools.partial(self._sized_pass, *key)))
-        fresh, repeated = drawn.positions[:drawn.fresh], drawn.positions[drawn.fresh:]
+        fresh, repeated = drawn.positions[: drawn.fresh], drawn.positions[drawn.fresh :]
         read = functools.partial(self._reader[1].read, length=length)
         return read(fresh, drawn.first_unread) + read(repeated, min(repeated, default=0))
 
     def one_pass(self, seed: int, epoch: int, batch: int = 0) -> Iterator[Any]:
         if self._own_rank is not None:
             seed = seed + 1_000_003 * self._own_rank if self._own_seed is None else self._own_seed
-        settings = functools.partial(_settings, list(layers_of(self._whole)) if self._own_rank is None else [], seed, batch)
-        entries = read_with(Generators(seed + epoch, generators_of(self._whole)), self._entries, epoch, self._whole, settings)
+        settings = functools.partial(
+            _settings, list(layers_of(self._whole)) if self._own_rank is None else [], seed, batch
+        )
+        entries = read_with(
+            Generators(seed + epoch, generators_of(self._whole)),
+            self._entries,
+            epoch,
+            self._whole,
+            settings,
+        )
         return itertools.islice(entries, 0, len(self._entries), self.repeats)
 
     def _sized_pass(self, seed: int, batch: int, length: int, epoch: int) -> Iterator[Any]:
         """Yields exactly ``length`` entries. A sampler that packs samples may yield a few less."""
         first: list[Any] = []
         count = 0
-        for count, entry in enumerate(itertools.islice(self.one_pass(seed, epoch, batch), length), 1):  # noqa: B007
+        for count, entry in enumerate(  # noqa: B007
+            itertools.islice(self.one_pass(seed, epoch, batch), length), 1
+        ):
             if len(first) < INSPECTED:
                 first.append(entry)
             yield entry
@@ -147,7 +184,13 @@ class _Passes:
         return self._one_pass(epoch), 0
 
 
-def read_with(generators: Generators, sampler: Any, epoch: int, whole: Any, settings: Any = contextlib.nullcontext) -> Iterator[Any]:
+def read_with(
+    generators: Generators,
+    sampler: Any,
+    epoch: int,
+    whole: Any,
+    settings: Any = contextlib.nullcontext,
+) -> Iterator[Any]:
     """Iterates over a sampler in an epoch, with random numbers that all workers share and the script does not see."""
     entries = None
     while True:
@@ -173,7 +216,11 @@ def layers_of(sampler: Any) -> Iterator[Any]:
 
 def generators_of(sampler: Any) -> list[torch.Generator]:
     """Returns the generators that a sampler and those inside it draw from."""
-    return [one for layer in layers_of(sampler) if isinstance(one := getattr(layer, "generator", None), torch.Generator)]
+    return [
+        one
+        for layer in layers_of(sampler)
+        if isinstance(one := getattr(layer, "generator", None), torch.Generator)
+    ]
 
 
 def _shuffled(positions: list[int], size: int, seed: int) -> list[int]:
@@ -184,7 +231,13 @@ def _shuffled(positions: list[int], size: int, seed: int) -> list[int]:
 
 def _plain(item: Any) -> Any:
     """Converts indices to Python numbers, so that they can be compared."""
-    return item.tolist() if hasattr(item, "tolist") else [_plain(part) for part in item] if isinstance(item, (list, tuple)) else item
+    return (
+        item.tolist()
+        if hasattr(item, "tolist")
+        else [_plain(part) for part in item]
+        if isinstance(item, (list, tuple))
+        else item
+    )
 
 
 @contextlib.contextmanager
@@ -192,7 +245,7 @@ def _settings(samplers: Iterable[Any], seed: int, batch: int) -> Iterator[None]:
     """Temporarily gives samplers the seed and batch size of the worker that created the plan, so that all workers get one order."""
     with contextlib.ExitStack() as stack:
         for sampler in samplers:
-            settings = {"seed": seed % 2 ** 32, "initial_seed": seed % 2 ** 32}
+            settings = {"seed": seed % 2**32, "initial_seed": seed % 2**32}
             if type(sampler) is RandomSampler and sampler.generator is None:
                 # This makes it shuffle like in an island, where accelerate gives it a generator.
                 stack.callback(setattr, sampler, "generator", None)

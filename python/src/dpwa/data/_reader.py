@@ -1,4 +1,5 @@
 """Looks up positions in something that can only be read forward, such as a stream or a sampler."""
+
 from __future__ import annotations
 
 from collections.abc import Iterator
@@ -34,7 +35,9 @@ class Reader:
         self._kept: dict[int, Any] = {}
         self._pass: Iterator[Any] | None = None
         self._epoch, self._length = 0, UNKNOWN
-        self._first = self._start = self._next = 0  #: the positions of the first kept item, of this pass, and of the next item
+        self._first = self._start = self._next = (
+            0  #: the positions of the first kept item, of this pass, and of the next item
+        )
 
     def read(self, positions: list[int], first_unread: int, length: int) -> list[Any]:
         """Returns the items at some positions, and forgets those before ``first_unread``.
@@ -81,7 +84,9 @@ class Reader:
             self._length = count
             raise EndOfShard(count)
         if count == 0:
-            raise RuntimeError(f"The data have no items in epoch {self._epoch}. It must be possible to iterate over them more than once.")
+            raise RuntimeError(
+                f"The data have no items in epoch {self._epoch}. It must be possible to iterate over them more than once."
+            )
         self.has_differed |= count != length
         self._open(self._epoch + 1, self._next, 0)
 

@@ -1,4 +1,5 @@
 """The sampler of a divided loader."""
+
 from __future__ import annotations
 
 import itertools
@@ -55,8 +56,22 @@ class Share:
         next_pass: The source of the next pass, if that is a training pass.
     """
 
-    def __init__(self, whole: Any, order: Order, batching: Batching, info: WorkerInfo, seed: int, is_own: bool) -> None:
-        self.whole, self.order, self.batching, self.seed, self.is_own = whole, order, batching, seed, is_own
+    def __init__(
+        self,
+        whole: Any,
+        order: Order,
+        batching: Batching,
+        info: WorkerInfo,
+        seed: int,
+        is_own: bool,
+    ) -> None:
+        self.whole, self.order, self.batching, self.seed, self.is_own = (
+            whole,
+            order,
+            batching,
+            seed,
+            is_own,
+        )
         self.epoch = 0
         self.next_pass: Draws | None = None
         self._rank, self._shards = (0, 1) if is_own else (info.rank, info.world_size)
@@ -78,8 +93,14 @@ class Share:
     @property
     def draws_per_epoch(self) -> int | None:
         """The number of batches in an epoch, divided by :attr:`parts`, or ``None`` if it is unknown."""
-        batches = (math.floor if self.batching.drop_last else math.ceil)(self.order.samples / (self.batching.size or 1))
-        return math.ceil(batches / round(self.parts * self.batching.ranks, 6)) if self.order.samples else None
+        batches = (math.floor if self.batching.drop_last else math.ceil)(
+            self.order.samples / (self.batching.size or 1)
+        )
+        return (
+            math.ceil(batches / round(self.parts * self.batching.ranks, 6))
+            if self.order.samples
+            else None
+        )
 
     def __bool__(self) -> bool:
         return True
@@ -87,14 +108,23 @@ class Share:
     def __len__(self) -> int:
         if self.draws_per_epoch is None:
             raise TypeError("The stream has no length.")
-        return self.draws_per_epoch * self.order.repeats * (self.batching.ranks if self.batching.rank is None else 1)
+        return (
+            self.draws_per_epoch
+            * self.order.repeats
+            * (self.batching.ranks if self.batching.rank is None else 1)
+        )
 
     def __iter__(self) -> Iterator[Any]:
         draws, self.next_pass = self.next_pass, None
         ranks, rank = self.batching.ranks, self.batching.rank
-        for entries in itertools.islice(self._drawn(draws) if draws else self._fixed(), self.draws_per_epoch):
+        for entries in itertools.islice(
+            self._drawn(draws) if draws else self._fixed(), self.draws_per_epoch
+        ):
             for part in range(ranks) if rank is None else [rank]:
-                yield from itertools.repeat(entries[part] if self.batching.size is None else entries[part::ranks], self.order.repeats)
+                yield from itertools.repeat(
+                    entries[part] if self.batching.size is None else entries[part::ranks],
+                    self.order.repeats,
+                )
 
     def limit(self, batches: float) -> None:
         """Shortens each epoch to its first batches, if the order can be computed."""
@@ -120,12 +150,29 @@ class Share:
         epoch, self.epoch = self.epoch, self.epoch + 1
         others = [shard for shard in range(self._shards) if shard != self._rank]
         random.Random(epoch * self._shards + self._rank).shuffle(others)
-        shards = [self._rank, *others][:None if self.order.samples else math.ceil(self._shards / self.parts)]
-        own = (entry for shard in shards for entry in itertools.islice(self.order.one_pass(self.seed, epoch), shard, None, self._shards))
+        shards = [self._rank, *others][
+            : None if self.order.samples else math.ceil(self._shards / self.parts)
+        ]
+        own = (
+            entry
+            for shard in shards
+            for entry in itertools.islice(
+                self.order.one_pass(self.seed, epoch), shard, None, self._shards
+            )
+        )
         while entries := list(itertools.islice(own, self.samples_per_batch)):
             yield self._padded(entries)
 
     def _padded(self, entries: list[Any]) -> list[Any]:
         """Pads the short batch at the end of an epoch, as DistributedSampler does, so that all ranks get equal slices."""
-        missing = self.samples_per_batch - len(entries) if self.batching.drop_last else -len(entries) % self.batching.ranks
-        return entries + list(itertools.islice(itertools.cycle(self.order.one_pass(self.seed, 0)), missing)) if missing else entries
+        missing = (
+            self.samples_per_batch - len(entries)
+            if self.batching.drop_last
+            else -len(entries) % self.batching.ranks
+        )
+        return (
+            entries
+            + list(itertools.islice(itertools.cycle(self.order.one_pass(self.seed, 0)), missing))
+            if missing
+            else entries
+        )

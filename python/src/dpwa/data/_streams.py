@@ -1,4 +1,5 @@
 """The order of a stream: an item's position is its sample number, and the stream's end is the epoch's end."""
+
 from __future__ import annotations
 
 import collections
@@ -31,7 +32,12 @@ BOOKMARK_EVERY = 256
 RECENT_BATCHES = 8
 
 # With these steps, the shards of a Hugging Face stream together would not be the stream, and its sources cannot be reshuffled.
-POSITIONAL = {"SkipExamplesIterable", "TakeExamplesIterable", "RepeatExamplesIterable", "StepExamplesIterable"}
+POSITIONAL = {
+    "SkipExamplesIterable",
+    "TakeExamplesIterable",
+    "RepeatExamplesIterable",
+    "StepExamplesIterable",
+}
 
 
 class Bookmark(NamedTuple):
@@ -55,9 +61,13 @@ class StreamOrder(Order):
         shards: The number of parts into which the stream can be split without reading it.
     """
 
-    def __init__(self, stream: Any, samples: int, processes: dict[str, Any] | None, seed_offset: int = 0) -> None:
+    def __init__(
+        self, stream: Any, samples: int, processes: dict[str, Any] | None, seed_offset: int = 0
+    ) -> None:
         self.samples, self._processes, self._seed_offset = samples, processes, seed_offset
-        is_splittable = callable(getattr(stream, "shard", None)) and not POSITIONAL & _steps_of(stream)
+        is_splittable = callable(getattr(stream, "shard", None)) and not POSITIONAL & _steps_of(
+            stream
+        )
         self.shards = int(getattr(stream, "num_shards", 0)) if is_splittable else 0
         self._whole = Shard(stream, processes)
         self._readers: dict[str, Reader] = {}
@@ -78,7 +88,11 @@ class StreamOrder(Order):
         shard: Any = reader.source
         with shard.generators.active():
             items = reader.read(drawn.positions, drawn.first_unread, drawn.shard_length)
-        shard.forget_bookmarks(*divmod(drawn.first_unread, drawn.shard_length) if drawn.shard_length > 0 else (0, drawn.first_unread))
+        shard.forget_bookmarks(
+            *divmod(drawn.first_unread, drawn.shard_length)
+            if drawn.shard_length > 0
+            else (0, drawn.first_unread)
+        )
         self._has_differed |= reader.has_differed
         return items
 
@@ -90,7 +104,9 @@ class StreamOrder(Order):
         self._recent.rotate(len(items) - count)
         batch = itertools.islice(itertools.chain(items, itertools.cycle(self._recent)), count)
         # A collate function may modify its items, which may be needed again.
-        return [copy.copy(item) if isinstance(item, (MutableMapping, list)) else item for item in batch]
+        return [
+            copy.copy(item) if isinstance(item, (MutableMapping, list)) else item for item in batch
+        ]
 
     def one_pass(self, seed: int, epoch: int) -> Iterator[Any]:
         shard = self._whole.seeded(seed + self._seed_offset)
@@ -109,7 +125,11 @@ class StreamOrder(Order):
     def state(self) -> dict[str, Any]:
         """Returns what lets a resumed run continue without reading the stream from its beginning."""
         shards: dict[str, Any] = {key: reader.source for key, reader in self._readers.items()}
-        bookmarks = {key: shard.bookmarks[0] for key, shard in shards.items() if shard.bookmarks and _is_json(shard.bookmarks[0].state)}
+        bookmarks = {
+            key: shard.bookmarks[0]
+            for key, shard in shards.items()
+            if shard.bookmarks and _is_json(shard.bookmarks[0].state)
+        }
         return {"content": self.probed, "bookmarks": {**self._bookmarks, **bookmarks}}
 
     def resume(self, state: dict[str, Any]) -> bool:
@@ -127,7 +147,10 @@ class StreamOrder(Order):
     @functools.cached_property
     def probed(self) -> StableHash:
         """A hash of the fields that are equal in two reads of the first items."""
-        first, second = ([fields_of(item) for item in itertools.islice(self.one_pass(0, 0), PROBED)] for _ in range(2))
+        first, second = (
+            [fields_of(item) for item in itertools.islice(self.one_pass(0, 0), PROBED)]
+            for _ in range(2)
+        )
         if not first:
             raise ValueError("The stream has no items.")
         return stable_hash(first, second, must_vary=True)
@@ -137,7 +160,9 @@ class StreamOrder(Order):
         key = f"{drawn.seed} {drawn.shard}/{drawn.shards}"
         reader = self._readers.pop(key, None)
         if reader is None:
-            shard = self._shard(drawn.shard, drawn.shards).seeded(drawn.seed + self._seed_offset + 7_919 * drawn.shard)
+            shard = self._shard(drawn.shard, drawn.shards).seeded(
+                drawn.seed + self._seed_offset + 7_919 * drawn.shard
+            )
             shard.bookmarks = [Bookmark(*self._bookmarks[key])] if key in self._bookmarks else []
             reader = Reader(shard)
         self._readers = {**dict(list(self._readers.items())[-1:]), key: reader}
@@ -145,9 +170,15 @@ class StreamOrder(Order):
 
     def _shard(self, index: int, shards: int) -> Shard:
         if shards > max(1, self.shards):
-            raise RuntimeError(f"The run reads its stream in {shards} shards, but this worker's stream has {max(1, self.shards)}. Use the "
-                               "same stream on every worker, and the same as before if you resume.")
-        return self._whole if shards == 1 else Shard(self._whole.stream.shard(shards, index), self._processes)
+            raise RuntimeError(
+                f"The run reads its stream in {shards} shards, but this worker's stream has {max(1, self.shards)}. Use the "
+                "same stream on every worker, and the same as before if you resume."
+            )
+        return (
+            self._whole
+            if shards == 1
+            else Shard(self._whole.stream.shard(shards, index), self._processes)
+        )
 
 
 class Shard:
@@ -164,18 +195,31 @@ class Shard:
         """Returns a copy with its own random numbers."""
         shard = copy.copy(self)
         shard._initial_state = self._initial_state
-        shard._seed, shard.generators, shard.bookmarks = seed, Generators(seed, generators_of(self.stream)), []
+        shard._seed, shard.generators, shard.bookmarks = (
+            seed,
+            Generators(seed, generators_of(self.stream)),
+            [],
+        )
         return shard
 
     def open(self, epoch: int, offset: int) -> tuple[Iterator[Any], int]:
-        for bookmark in reversed([one for one in self.bookmarks if one.epoch == epoch and one.offset <= offset]):
+        for bookmark in reversed(
+            [one for one in self.bookmarks if one.epoch == epoch and one.offset <= offset]
+        ):
             items = self._iterate(self._prepared(epoch, bookmark.state))
             if (first := list(itertools.islice(items, 1))) and _hash_of(first[0]) == bookmark.item:
-                return itertools.chain(first, self._marking(items, epoch, bookmark.offset + 1)), bookmark.offset
+                return itertools.chain(
+                    first, self._marking(items, epoch, bookmark.offset + 1)
+                ), bookmark.offset
         self.bookmarks = [one for one in self.bookmarks if one.epoch < epoch]
 
         # skip() returns a stream in its first epoch, and divides its count among loader processes.
-        if offset and not epoch and not self._processes and callable(getattr(self.stream, "skip", None)):
+        if (
+            offset
+            and not epoch
+            and not self._processes
+            and callable(getattr(self.stream, "skip", None))
+        ):
             rest = copy.copy(self._prepared(epoch, self._initial_state)).skip(offset)
             items = iter(() if rest is None else rest)
             if first := list(itertools.islice(items, 1)):
@@ -196,10 +240,18 @@ class Shard:
         """The state at the beginning of a pass, or ``None`` if the stream's states cannot be used."""
         has_state = hasattr(self.stream, "state_dict") and hasattr(self.stream, "load_state_dict")
         # The state of a shuffled Hugging Face stream lacks its buffer.
-        if not has_state or self._processes or "BufferShuffledExamplesIterable" in _steps_of(self.stream):
+        if (
+            not has_state
+            or self._processes
+            or "BufferShuffledExamplesIterable" in _steps_of(self.stream)
+        ):
             return None
         # If the script has looked at some items, the state lies behind them, although a new iteration may not.
-        state, restored, firsts = copy.deepcopy(self.stream.state_dict()), copy.copy(self.stream), []
+        state, restored, firsts = (
+            copy.deepcopy(self.stream.state_dict()),
+            copy.copy(self.stream),
+            [],
+        )
         for stream in self.stream, restored:
             with Generators(0, generators_of(stream)).active():
                 if stream is restored:
@@ -221,7 +273,11 @@ class Shard:
         # Each tensor from another process holds a file descriptor, and many items are kept.
         groups = DataLoader(stream, GROUP, collate_fn=list, **self._processes)
         tree_map = torch.utils._pytree.tree_map
-        return (tree_map(lambda part: part.clone() if isinstance(part, torch.Tensor) else part, item) for group in groups for item in group)
+        return (
+            tree_map(lambda part: part.clone() if isinstance(part, torch.Tensor) else part, item)
+            for group in groups
+            for item in group
+        )
 
     def _marking(self, items: Iterator[Any], epoch: int, start: int) -> Iterator[Any]:
         state = None

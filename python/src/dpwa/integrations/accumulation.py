@@ -1,4 +1,5 @@
 """Decides into how many parts the workers divide a gradient accumulation. docs/concepts/recipes.md lists the cases that keep it."""
+
 from __future__ import annotations
 
 import contextlib
@@ -43,7 +44,9 @@ class DividedBatch:
             return self.clipping.clip(original, *arguments, **options)
 
         _replace_clipping(original, clip)
-        patches.callback(_replace_clipping, clip, original)  # this also finds the modules that were imported in the meantime
+        patches.callback(
+            _replace_clipping, clip, original
+        )  # this also finds the modules that were imported in the meantime
 
     def _divide(self, accumulation: int) -> None:
         self.whole = accumulation

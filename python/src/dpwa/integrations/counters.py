@@ -1,4 +1,5 @@
 """The step counter that a framework shows: the run's, which a step of this worker may advance by nothing or by many."""
+
 from __future__ import annotations
 
 from collections.abc import Sequence
@@ -35,14 +36,20 @@ class Count(int):
         return 0 if self // n > self.before // n else int(self) % n or 1
 
     def __eq__(self, other: object) -> bool:
-        return self.before < other < self or int(self) == other if type(other) is int else super().__eq__(other)
+        return (
+            self.before < other < self or int(self) == other
+            if type(other) is int
+            else super().__eq__(other)
+        )
 
     __ne__, __hash__ = object.__ne__, int.__hash__
 
     def __add__(self, other: Any) -> Any:
         if type(other) is not int:
             return int(self) + other
-        return Count(int(self) + other, self.before + other, None if self.own is None else self.own + other)
+        return Count(
+            int(self) + other, self.before + other, None if self.own is None else self.own + other
+        )
 
     def __sub__(self, other: Any) -> Any:
         return self + -other if type(other) is int else int(self) - other
@@ -73,12 +80,18 @@ def moved(before: int, reached: float, stops: Sequence[float | None] = ()) -> in
 
 def in_step(count: int, own: int) -> int:
     """Returns a counter as the training step sees it."""
-    return count if count == own and type(count) is int else Count(count, getattr(count, "before", count - 1), own)
+    return (
+        count
+        if count == own and type(count) is int
+        else Count(count, getattr(count, "before", count - 1), own)
+    )
 
 
 def make_plain(checkpoint: Any) -> None:
     """Replaces the counts in nested dictionaries and lists with ``int``, which is all that ``torch.load`` accepts by default."""
-    for key, value in list(checkpoint.items() if isinstance(checkpoint, dict) else enumerate(checkpoint)):
+    for key, value in list(
+        checkpoint.items() if isinstance(checkpoint, dict) else enumerate(checkpoint)
+    ):
         if isinstance(value, Count):
             checkpoint[key] = int(value)
         elif isinstance(value, (dict, list)):

@@ -1,4 +1,5 @@
 """Passes a framework's log and the state of its callbacks to the workers that join later. It is JSON, so nothing is unpickled."""
+
 from __future__ import annotations
 
 import base64
@@ -23,9 +24,13 @@ class History:
         parts: The name of each part, and the functions that save and load it.
     """
 
-    def __init__(self, training: Any, parts: Iterable[tuple[str, Callable[[], Any], Callable[[Any], Any]]]) -> None:
+    def __init__(
+        self, training: Any, parts: Iterable[tuple[str, Callable[[], Any], Callable[[Any], Any]]]
+    ) -> None:
         self._worker = training.worker
-        self._parts = {name: (save, load) for name, save, load in parts} if training.world_size > 1 else {}
+        self._parts = (
+            {name: (save, load) for name, save, load in parts} if training.world_size > 1 else {}
+        )
 
     def load(self) -> None:
         """Takes the state that has come from a peer or the relay. All ranks of an island must call it."""
@@ -35,7 +40,11 @@ class History:
                 if name in self._parts:
                     self._parts[name][1](_decode(state))
             except Exception as error:
-                LOGGER.warning("%s begins again in this worker, because it cannot load the state of the run: %r", name, error)
+                LOGGER.warning(
+                    "%s begins again in this worker, because it cannot load the state of the run: %r",
+                    name,
+                    error,
+                )
 
     def publish(self) -> None:
         states = {}
@@ -45,7 +54,11 @@ class History:
                     states[name] = _encode(save())
                 except TypeError:
                     del self._parts[name]  # saving it may copy a whole model
-        self._worker._notify("publish_state", HISTORY, pack({name: state for name, state in states.items() if state != {"dict": []}}))
+        self._worker._notify(
+            "publish_state",
+            HISTORY,
+            pack({name: state for name, state in states.items() if state != {"dict": []}}),
+        )
 
 
 def pack(value: Any) -> bytes:
@@ -63,11 +76,19 @@ def _encode(value: Any) -> Any:
         return {"tensor": [value.item()]} if torch.is_tensor(value) else _encode(value.item())
     if type(value) not in CONTAINERS.values():
         raise TypeError(type(value))
-    return {type(value).__name__: [_encode(part) for part in (value.items() if isinstance(value, dict) else value)]}
+    return {
+        type(value).__name__: [
+            _encode(part) for part in (value.items() if isinstance(value, dict) else value)
+        ]
+    }
 
 
 def _decode(value: Any) -> Any:
     if not isinstance(value, dict):
         return value
-    (kind, parts), = value.items()
-    return torch.tensor(parts[0], device="cpu") if kind == "tensor" else CONTAINERS[kind](map(_decode, parts))
+    ((kind, parts),) = value.items()
+    return (
+        torch.tensor(parts[0], device="cpu")
+        if kind == "tensor"
+        else CONTAINERS[kind](map(_decode, parts))
+    )

@@ -3,6 +3,7 @@
 Clipping and the mean over tokens are not linear, so applying them to each part would change the objective. The worker's last steps
 therefore stand in for the other parts. All values stay on their device, because reading one would make the step wait for the GPU.
 """
+
 from __future__ import annotations
 
 import math
@@ -51,7 +52,9 @@ class WholeBatchClipping:
     def __init__(self, model: torch.nn.Module, split: int) -> None:
         self._parameters = set(model.parameters())
         self._split = split
-        self.missing_scale = 1  #: the factor by which the gradients have yet to be multiplied in this step
+        self.missing_scale = (
+            1  #: the factor by which the gradients have yet to be multiplied in this step
+        )
         # A step may clip several groups of parameters, clip one twice, or read a norm by clipping at infinity. Each call has its history.
         self._calls: Counter[tuple[int, bool]] = Counter()
         self._squares: dict[tuple[int, bool, int], deque[Tensor]] = {}
@@ -59,8 +62,14 @@ class WholeBatchClipping:
     def begin_step(self) -> None:
         self._calls.clear()
 
-    def clip(self, clip_grad_norm: Callable[..., Tensor], parameters: Tensor | Iterable[Tensor], max_norm: float,
-             *arguments: object, **options: object) -> Tensor:
+    def clip(
+        self,
+        clip_grad_norm: Callable[..., Tensor],
+        parameters: Tensor | Iterable[Tensor],
+        max_norm: float,
+        *arguments: object,
+        **options: object,
+    ) -> Tensor:
         """Takes the place of ``torch.nn.utils.clip_grad_norm_``, which is the first argument. Returns the estimated norm."""
         group = [parameters] if isinstance(parameters, Tensor) else list(parameters)
         with_gradients = [one for one in group if one.grad is not None]

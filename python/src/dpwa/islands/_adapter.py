@@ -1,4 +1,5 @@
 """The adapter for an island. Every rank tracks its own part of the model, and rank 0 also runs the engine."""
+
 from __future__ import annotations
 
 import ctypes
@@ -49,9 +50,15 @@ class IslandWorker(Worker):
             Worker.__init__(self, tensors, *options)
             return self._names, self._frozen_names
 
-        model = zlib.crc32(repr([(one.name, one.type, tuple(one.shape), one.is_frozen) for one in tensors]).encode())
+        model = zlib.crc32(
+            repr(
+                [(one.name, one.type, tuple(one.shape), one.is_frozen) for one in tensors]
+            ).encode()
+        )
         self._ranks = self._island.size
-        self._names, self._frozen_names = self._island.lead(f"train {len(tensors)} tensors (hash {model:08x})", join)
+        self._names, self._frozen_names = self._island.lead(
+            f"train {len(tensors)} tensors (hash {model:08x})", join
+        )
         if self._island.rank > 0:
             # This rank's engine has no worker. It therefore never calls back, and closing does not wait for a failed
             # rank.
@@ -62,8 +69,10 @@ class IslandWorker(Worker):
     @property
     def _engine(self) -> ctypes.CDLL:
         if self._island.rank > 0:
-            raise RuntimeError("This method can only be called on rank 0 of an island (a process group that acts as one worker), but was "
-                               f"called on rank {self._island.rank}. Only rank 0 is connected to the other workers.")
+            raise RuntimeError(
+                "This method can only be called on rank 0 of an island (a process group that acts as one worker), but was "
+                f"called on rank {self._island.rank}. Only rank 0 is connected to the other workers."
+            )
         return super()._engine
 
     def weights_loaded(self) -> None:
@@ -87,18 +96,23 @@ class IslandWorker(Worker):
 
     def _agree(self, purpose: str) -> None:
         """Shares each rank's flags (weights loaded, SIGTERM received) with all ranks."""
-        flags = self._island.gather(purpose, LOADED * self._has_loaded | TERMINATED * super()._is_terminated)
+        flags = self._island.gather(
+            purpose, LOADED * self._has_loaded | TERMINATED * super()._is_terminated
+        )
         self._has_loaded = any(one & LOADED for one in flags)
         self._is_terminated = any(one & TERMINATED for one in flags)
 
     def _step(self, loss: Any, consumed: int, counted: int, tokens: int) -> StepState:
-        return self._exchange("take a step", lambda: Worker._step(self, loss, consumed, counted, tokens))
+        return self._exchange(
+            "take a step", lambda: Worker._step(self, loss, consumed, counted, tokens)
+        )
 
     def _after_merge(self, function: str) -> None:
         self._exchange("use the final model", lambda: Worker._after_merge(self, function))
 
     def _exchange(self, purpose: str, call: Callable[[], T]) -> T:
         """Runs a call that may transfer the model. It also broadcasts the worker's state, so any rank can write a checkpoint alone."""
+
         def run() -> tuple[T, str]:
             if self._has_loaded:
                 Worker.weights_loaded(self)
@@ -117,7 +131,9 @@ class IslandWorker(Worker):
         self._island.lead("begin the training", lambda: Worker._begin_plan(self, plan))
 
     def _draw(self, count: int) -> Drawn:
-        return self._island.lead(f"read a batch of {count} samples", lambda: Worker._draw(self, count))
+        return self._island.lead(
+            f"read a batch of {count} samples", lambda: Worker._draw(self, count)
+        )
 
     def _load_state(self, state: str) -> None:
         self._island.lead("resume", lambda: Worker._load_state(self, state))
@@ -133,7 +149,9 @@ class IslandWorker(Worker):
         return self._exchange("join the run", lambda: Worker._ask(self, function))
 
     def _take_state(self, part: int) -> str:
-        return self._island.lead("copy the state of the program", lambda: Worker._take_state(self, part))
+        return self._island.lead(
+            "copy the state of the program", lambda: Worker._take_state(self, part)
+        )
 
 
 class IslandAdapter(DpwaPyTorchAdapter, IslandWorker):
@@ -144,10 +162,17 @@ class IslandAdapter(DpwaPyTorchAdapter, IslandWorker):
 
     _is_island = True
 
-    def __init__(self, island: Island, net: Any, *arguments: Any, ema: Sequence[Any], **options: Any) -> None:
+    def __init__(
+        self, island: Island, net: Any, *arguments: Any, ema: Sequence[Any], **options: Any
+    ) -> None:
         self._island = island
-        roots = [*(net if isinstance(net, (list, tuple)) else [net]), *filter(lambda one: one is not None, map(module_of, ema))]
-        self._sharded: list[Any] = [one for root in roots for one in root.modules() if hasattr(type(one), "reshard")]
+        roots = [
+            *(net if isinstance(net, (list, tuple)) else [net]),
+            *filter(lambda one: one is not None, map(module_of, ema)),
+        ]
+        self._sharded: list[Any] = [
+            one for root in roots for one in root.modules() if hasattr(type(one), "reshard")
+        ]
         self._reshard()
         super().__init__(net, *arguments, ema=ema, **options)
 
@@ -197,9 +222,15 @@ class IslandAdapter(DpwaPyTorchAdapter, IslandWorker):
 
     def _compare_replicas(self) -> None:
         """Warns if the replicas differ. Peers receive only rank 0's copy, so the other ranks' updates would be lost."""
-        replicated = [one for one in self._present.values() if one.requires_grad and not is_distributed(one)]
-        digest = zlib.crc32(repr([sample_of(one) for one in replicated[-COMPARED_TENSORS:]]).encode())
+        replicated = [
+            one for one in self._present.values() if one.requires_grad and not is_distributed(one)
+        ]
+        digest = zlib.crc32(
+            repr([sample_of(one) for one in replicated[-COMPARED_TENSORS:]]).encode()
+        )
         if len(set(self._island.gather("take a step", digest))) > 1:
-            LOGGER.warning("The ranks of this island have different parameters. Only those of rank 0 are averaged, so the updates of "
-                           "the other ranks are lost. Wrap the model with DistributedDataParallel or fully_shard, and call the wrapped "
-                           "model.")
+            LOGGER.warning(
+                "The ranks of this island have different parameters. Only those of rank 0 are averaged, so the updates of "
+                "the other ranks are lost. Wrap the model with DistributedDataParallel or fully_shard, and call the wrapped "
+                "model."
+            )

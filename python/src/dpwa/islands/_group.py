@@ -3,6 +3,7 @@
 One rule prevents deadlocks in collectives: all ranks make the same calls, rank 0 executes them, and the other ranks
 serve its requests until it broadcasts the result. Only rank 0 makes decisions.
 """
+
 from __future__ import annotations
 
 import contextlib
@@ -72,11 +73,15 @@ class Island:
             purposes = [""] * self.size
             dist.all_gather_object(purposes, purpose, self._group)
             other = next(rank for rank, one in enumerate(purposes) if one != purposes[0])
-            raise RuntimeError(f"The ranks of this island are out of sync: rank 0 is trying to {purposes[0]}, but rank {other} is "
-                               f"trying to {purposes[other]}. All ranks must create the same Training, take the same steps and finish "
-                               "together.")
+            raise RuntimeError(
+                f"The ranks of this island are out of sync: rank 0 is trying to {purposes[0]}, but rank {other} is "
+                f"trying to {purposes[other]}. All ranks must create the same Training, take the same steps and finish "
+                "together."
+            )
 
-    def run(self, purpose: str, call: Callable[[], T], serve: Callable[[Any], object] = lambda _: None) -> T:
+    def run(
+        self, purpose: str, call: Callable[[], T], serve: Callable[[Any], object] = lambda _: None
+    ) -> T:
         """Like :meth:`lead`, for ranks that have already called :meth:`gather`. The other ranks pass each request to ``serve``."""
         if self.size == 1:
             return call()
@@ -96,8 +101,10 @@ class Island:
             yield
             return
         if self._running is None:
-            raise RuntimeError("In an island, only dpwa.Training can exchange the model, because all ranks must take part. Do not call "
-                               "the adapter's step methods directly.")
+            raise RuntimeError(
+                "In an island, only dpwa.Training can exchange the model, because all ranks must take part. Do not call "
+                "the adapter's step methods directly."
+            )
         self._require_intact()
         self._is_broken = True
         self._send(REQUEST, message)
@@ -126,8 +133,10 @@ class Island:
     def _in_step(self, purpose: str) -> Iterator[None]:
         """Guards a sequence of messages. An exception in the middle of one leaves the ranks permanently out of sync."""
         if self._running:
-            raise RuntimeError(f"This rank cannot {purpose} while it is waiting to {self._running}. Do not call Dpwa from a signal "
-                               "handler or another thread: set a flag in the handler, and prefetch with the DataLoader's num_workers.")
+            raise RuntimeError(
+                f"This rank cannot {purpose} while it is waiting to {self._running}. Do not call Dpwa from a signal "
+                "handler or another thread: set a flag in the handler, and prefetch with the DataLoader's num_workers."
+            )
         self._require_intact()
         self._running = purpose
         try:
@@ -140,34 +149,50 @@ class Island:
 
     def _require_intact(self) -> None:
         if self._is_broken:
-            raise RuntimeError("An earlier error or interrupt has left the ranks of this island out of sync. Restart all of its ranks.")
+            raise RuntimeError(
+                "An earlier error or interrupt has left the ranks of this island out of sync. Restart all of its ranks."
+            )
 
     def _send(self, kind: int, value: Any) -> None:
         text = pickle.dumps((kind, value))
-        message = bytearray(len(text).to_bytes(HEADER_BYTES, "little") + text).ljust(MESSAGE_BYTES, b"\0")
+        message = bytearray(len(text).to_bytes(HEADER_BYTES, "little") + text).ljust(
+            MESSAGE_BYTES, b"\0"
+        )
         self._broadcast(message[:MESSAGE_BYTES])
         self._broadcast(message[MESSAGE_BYTES:])
 
     def _receive(self) -> tuple[int, Any]:
         first = self._broadcast(bytearray(MESSAGE_BYTES))
         end = HEADER_BYTES + int.from_bytes(first[:HEADER_BYTES], "little")
-        return pickle.loads((first + self._broadcast(bytearray(max(0, end - MESSAGE_BYTES))))[HEADER_BYTES:end])
+        return pickle.loads(
+            (first + self._broadcast(bytearray(max(0, end - MESSAGE_BYTES))))[HEADER_BYTES:end]
+        )
 
     def _broadcast(self, buffer: bytearray) -> bytearray:
         if buffer:
-            self._wait(dist.broadcast(torch.frombuffer(buffer, dtype=torch.uint8), 0, self._group, async_op=True))
+            self._wait(
+                dist.broadcast(
+                    torch.frombuffer(buffer, dtype=torch.uint8), 0, self._group, async_op=True
+                )
+            )
         return buffer
 
     def _wait(self, work: Any, purpose: str | None = None) -> None:
         """Waits in short intervals, so that Python can handle signals. If ``purpose`` is given, it warns about a long wait."""
         began = time.monotonic()
         while not work.is_completed():
-            with contextlib.suppress(RuntimeError):  # the final wait() re-raises any error other than this timeout
+            with contextlib.suppress(
+                RuntimeError
+            ):  # the final wait() re-raises any error other than this timeout
                 work.wait(datetime.timedelta(milliseconds=engine.PIECE_MS))
             if purpose and time.monotonic() - began > WARNING_SECONDS:
-                engine.LOGGER.logger.warning("Rank %d of this island has been waiting for %d s to %s. Make sure that all ranks of the "
-                                             "island make the same call.",
-                                             self.rank, WARNING_SECONDS, purpose)
+                engine.LOGGER.logger.warning(
+                    "Rank %d of this island has been waiting for %d s to %s. Make sure that all ranks of the "
+                    "island make the same call.",
+                    self.rank,
+                    WARNING_SECONDS,
+                    purpose,
+                )
                 purpose = None
         work.wait()
 
@@ -183,10 +208,16 @@ def current_island() -> Island:
     """
     global _current
     world = dist.group.WORLD if identity.is_island() and identity.has_process_group() else None
-    if world is None and identity.is_island() and (ranks := int(os.environ.get("WORLD_SIZE", 1))) > 1:
-        raise RuntimeError(f"These {ranks} ranks were launched as one worker (an island), but they have no process group. Call "
-                           "init_process_group() first, and wrap the model with DistributedDataParallel or fully_shard. To run one "
-                           "worker per GPU instead, launch the script without torchrun.")
+    if (
+        world is None
+        and identity.is_island()
+        and (ranks := int(os.environ.get("WORLD_SIZE", 1))) > 1
+    ):
+        raise RuntimeError(
+            f"These {ranks} ranks were launched as one worker (an island), but they have no process group. Call "
+            "init_process_group() first, and wrap the model with DistributedDataParallel or fully_shard. To run one "
+            "worker per GPU instead, launch the script without torchrun."
+        )
     if world is not _current.world:
         _current = Island(world)
         engine.LOGGER.is_muted = _current.rank > 0

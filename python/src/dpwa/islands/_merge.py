@@ -1,4 +1,5 @@
 """The final merge within an island, where only rank 0 has a worker in its engine."""
+
 from __future__ import annotations
 
 from typing import Any, Callable
@@ -14,7 +15,9 @@ class CollectiveMerge(Merge):
         own: The engine's merge in rank 0, and ``None`` in the other ranks.
     """
 
-    def __init__(self, island: Island, own: Merge | None, description: dict[str, Any], worker: Any) -> None:
+    def __init__(
+        self, island: Island, own: Merge | None, description: dict[str, Any], worker: Any
+    ) -> None:
         self._island, self._own, self._description, self._worker = island, own, description, worker
 
     def await_turn(self, path: str) -> bool:
@@ -40,7 +43,9 @@ class CollectiveMerge(Merge):
 
     def _lead(self, purpose: str, method: Callable[..., Any], *arguments: Any) -> Any:
         own: Any = self._own
-        result, self._description = self._island.lead(purpose, lambda: (method(own, *arguments), own.read()))
+        result, self._description = self._island.lead(
+            purpose, lambda: (method(own, *arguments), own.read())
+        )
         return result
 
 

@@ -1,4 +1,5 @@
 """Keeps the time constant of a moving average, which would otherwise lag more with more workers."""
+
 from __future__ import annotations
 
 import functools
@@ -23,7 +24,9 @@ class RepeatedUpdate:
         minimum: The least number of repeats, which is 0 if a step of the recipe consists of several.
     """
 
-    def __init__(self, average: Any, name: str, steps: Callable[[], tuple[int, int] | None], minimum: int) -> None:
+    def __init__(
+        self, average: Any, name: str, steps: Callable[[], tuple[int, int] | None], minimum: int
+    ) -> None:
         self._average, self._name, self._steps, self._minimum = average, name, steps, minimum
         self._update = functools.partial(getattr(type(average), name), average)
         self._last: tuple[int, int] | None = None
@@ -33,17 +36,31 @@ class RepeatedUpdate:
         before, now = self._last, self._steps()
         self._last, result = now, None
         # An average that is not updated in every step, such as once per epoch, already follows the run.
-        repeats = max(self._minimum, now[1] - before[1]) if before and now and now[0] == before[0] + 1 else 1
+        repeats = (
+            max(self._minimum, now[1] - before[1])
+            if before and now and now[0] == before[0] + 1
+            else 1
+        )
         if repeats > MAX_REPEATS:
-            LOGGER.warning("The run has advanced by %d steps while this worker paused, and its moving average makes up for only %d. Near "
-                           "the end of a run, the saved average then lags behind the model.", repeats, MAX_REPEATS)
-        arguments, options = tuple(map(_reusable, arguments)), {name: _reusable(one) for name, one in options.items()}
+            LOGGER.warning(
+                "The run has advanced by %d steps while this worker paused, and its moving average makes up for only %d. Near "
+                "the end of a run, the saved average then lags behind the model.",
+                repeats,
+                MAX_REPEATS,
+            )
+        arguments, options = (
+            tuple(map(_reusable, arguments)),
+            {name: _reusable(one) for name, one in options.items()},
+        )
         for _ in range(min(MAX_REPEATS, repeats)):
             result = self._update(*arguments, **options)
         return result
 
     def __reduce__(self) -> Any:
-        return functools.partial, (self._update.func, self._average)  # a copy of the average is no part of the training
+        return functools.partial, (
+            self._update.func,
+            self._average,
+        )  # a copy of the average is no part of the training
 
     def remove(self) -> None:
         vars(self._average).pop(self._name, None)

@@ -1,4 +1,5 @@
 """Scales an optimizer's settings only for the duration of each step, so that schedulers, logs and checkpoints see the user's values."""
+
 from __future__ import annotations
 
 import ctypes
@@ -28,13 +29,20 @@ class StepRates:
         after: Is called after each step, when it has them again.
     """
 
-    def __init__(self, optimizers: Sequence[torch.optim.Optimizer], is_scaled: bool, before: Callable[[Any], None] = lambda _: None,
-                 after: Callable[[Any], None] = lambda _: None) -> None:
+    def __init__(
+        self,
+        optimizers: Sequence[torch.optim.Optimizer],
+        is_scaled: bool,
+        before: Callable[[Any], None] = lambda _: None,
+        after: Callable[[Any], None] = lambda _: None,
+    ) -> None:
         self.is_frozen = False
         self.frozen_steps = 0  #: steps that the last optimizer has taken since the model was frozen
         self._last, self._before, self._after = optimizers[-1], before, after
         kinds = [kind_of(one) if is_scaled else abi.UNSCALED for one in optimizers]
-        self.kind = abi.ADAM if abi.ADAM in kinds else kinds[-1]  #: the kind that the engine's scale is for
+        self.kind = (
+            abi.ADAM if abi.ADAM in kinds else kinds[-1]
+        )  #: the kind that the engine's scale is for
         self._kinds = dict(zip(optimizers, kinds))
         self._scale, self._size, self._has_told_size = abi.Scale(1, 1), 1.0, False
         self._changed: list[tuple[dict[str, Any], str, Any]] = []
@@ -52,21 +60,31 @@ class StepRates:
         self._scale, self._size = abi.Scale.from_buffer_copy(scale), size
         if self._size != 1 and not self._has_told_size:
             self._has_told_size = True
-            LOGGER.warning("This worker has %.2f times as many ranks as the average worker seen so far, so Dpwa also multiplies Adam's "
-                           "learning rate by %.2f and SGD's by %.2f. Pass scale_lr=False to disable this.", size, math.sqrt(size), size)
+            LOGGER.warning(
+                "This worker has %.2f times as many ranks as the average worker seen so far, so Dpwa also multiplies Adam's "
+                "learning rate by %.2f and SGD's by %.2f. Pass scale_lr=False to disable this.",
+                size,
+                math.sqrt(size),
+                size,
+            )
 
     def freeze(self, models: Sequence[torch.nn.Module]) -> None:
         """Makes further steps no-ops. Each one also restores the running statistics that the forward pass has changed."""
         self.is_frozen, self.frozen_steps = True, 0
-        self._statistics = [(buffer, buffer.clone()) for name, buffer in torch.nn.ModuleList(models).named_buffers()
-                            if name.endswith(STATISTICS)]
+        self._statistics = [
+            (buffer, buffer.clone())
+            for name, buffer in torch.nn.ModuleList(models).named_buffers()
+            if name.endswith(STATISTICS)
+        ]
 
     def remove(self) -> None:
         self._restore()
         for hook in self._hooks:
             hook.remove()
 
-    def _change(self, optimizer: torch.optim.Optimizer, arguments: tuple[Any, ...], options: dict[str, Any]) -> Any:
+    def _change(
+        self, optimizer: torch.optim.Optimizer, arguments: tuple[Any, ...], options: dict[str, Any]
+    ) -> Any:
         self._before(optimizer)
         self._apply(optimizer)
         closure = options.get("closure") or next(iter(arguments[1:]), None)
@@ -89,14 +107,20 @@ class StepRates:
     def _apply(self, optimizer: torch.optim.Optimizer) -> None:
         self._restore()  # in case the previous step raised an exception
         kind, scale = self._kinds[optimizer], self._scale
-        size = 1 if kind == abi.UNSCALED else self._size if kind == abi.SGD else math.sqrt(self._size)
+        size = (
+            1 if kind == abi.UNSCALED else self._size if kind == abi.SGD else math.sqrt(self._size)
+        )
         for group in optimizer.param_groups:
             if self.is_frozen:
                 self._multiply(group, "lr", 0)
                 if group.get("lr") is None:
-                    optimizer.zero_grad(set_to_none=True)  # this optimizer computes its own learning rate
+                    optimizer.zero_grad(
+                        set_to_none=True
+                    )  # this optimizer computes its own learning rate
             elif kind != abi.UNSCALED:
-                self._multiply(group, "lr", size * (scale.learning_rate if kind == self.kind else 1))
+                self._multiply(
+                    group, "lr", size * (scale.learning_rate if kind == self.kind else 1)
+                )
                 if kind == self.kind != abi.SGD and has_decoupled_decay(optimizer, group):
                     self._scale_decay(optimizer, group, scale.weight_decay / size)
                 if kind == abi.ADAM and (scale.beta1_phase or scale.beta2_power > 1):
@@ -107,7 +131,9 @@ class StepRates:
             self._changed.append((group, key, group[key]))
             group[key] = group[key] * factor
 
-    def _scale_decay(self, optimizer: torch.optim.Optimizer, group: dict[str, Any], factor: float) -> None:
+    def _scale_decay(
+        self, optimizer: torch.optim.Optimizer, group: dict[str, Any], factor: float
+    ) -> None:
         own = group.get("weight_decay")
         if not own:
             return
@@ -123,9 +149,14 @@ class StepRates:
         betas = (ctypes.c_double * len(own))(*map(float, own))
         engine.check(engine.load().dpwa_scale_betas(self._scale, betas))
         if torch.is_tensor(group["lr"]) and betas[0] < own[0]:
-            betas[0] = min(own[0], round(betas[0], 1))  # such a step is often compiled, and each new float would compile it again
+            betas[0] = min(
+                own[0], round(betas[0], 1)
+            )  # such a step is often compiled, and each new float would compile it again
         self._changed.append((group, "betas", own))
-        group["betas"] = tuple(torch.full_like(old, new) if torch.is_tensor(old) else new for old, new in zip(own, betas))
+        group["betas"] = tuple(
+            torch.full_like(old, new) if torch.is_tensor(old) else new
+            for old, new in zip(own, betas)
+        )
 
     def _stepped(self, optimizer: torch.optim.Optimizer) -> None:
         self._restore()

@@ -1,4 +1,5 @@
 """Drives learning rate schedules by the progress of the whole run instead of this worker's step count."""
+
 from __future__ import annotations
 
 import ctypes
@@ -44,11 +45,21 @@ class Schedule:
         idle: The steps or epochs of the run after which the script has not called ``step()``.
     """
 
-    def __init__(self, scheduler: Any, interval: str | None, length: RunLength, pace: Pace | None) -> None:
-        self.scheduler, self._step, self._length, self._is_in_framework = scheduler, scheduler.step, length, pace is not None
+    def __init__(
+        self, scheduler: Any, interval: str | None, length: RunLength, pace: Pace | None
+    ) -> None:
+        self.scheduler, self._step, self._length, self._is_in_framework = (
+            scheduler,
+            scheduler.step,
+            length,
+            pace is not None,
+        )
         parameters = inspect.signature(self._step).parameters
         self.needs_metric = "metrics" in parameters
-        self.needs_arguments = any(one.default is one.empty and one.kind == one.POSITIONAL_OR_KEYWORD for one in parameters.values())
+        self.needs_arguments = any(
+            one.default is one.empty and one.kind == one.POSITIONAL_OR_KEYWORD
+            for one in parameters.values()
+        )
         self.pace = None if self.needs_arguments else pace or _pace_of(scheduler, interval, length)
         if not self.is_restored:
             self.require_pace()
@@ -67,20 +78,37 @@ class Schedule:
 
     def require_pace(self) -> None:
         if self.pace is None and not self.needs_arguments:
-            declared, steps = declared_length(self.scheduler), self._length.steps * self._length.stretch
-            misfit = f" Its length is {declared:,.0f}, but the run has about {steps:,.0f} steps." if declared and steps else ""
-            raise TypeError(f"Dpwa cannot tell how often the {type(self.scheduler).__name__} is meant to be stepped, and workers take "
-                            'different numbers of steps. Pass scheduler_interval="epoch" if you call its step() once per epoch, "step" if '
-                            f'after each optimizer step, or "batch" if after each batch of a gradient accumulation.{misfit}')
+            declared, steps = (
+                declared_length(self.scheduler),
+                self._length.steps * self._length.stretch,
+            )
+            misfit = (
+                f" Its length is {declared:,.0f}, but the run has about {steps:,.0f} steps."
+                if declared and steps
+                else ""
+            )
+            raise TypeError(
+                f"Dpwa cannot tell how often the {type(self.scheduler).__name__} is meant to be stepped, and workers take "
+                'different numbers of steps. Pass scheduler_interval="epoch" if you call its step() once per epoch, "step" if '
+                f'after each optimizer step, or "batch" if after each batch of a gradient accumulation.{misfit}'
+            )
 
     def state(self) -> list[Any]:
-        pace = self.pace and [self.pace.is_by_epoch, self.pace.rate * (1 if self.pace.is_by_epoch else self._length.steps or 1)]
+        pace = self.pace and [
+            self.pace.is_by_epoch,
+            self.pace.rate * (1 if self.pace.is_by_epoch else self._length.steps or 1),
+        ]
         return [pace, self._taken, self.idle]
 
     def resume(self, state: list[Any]) -> None:
         """Resumes from a checkpoint. The scheduler has its saved length again, which may belong to a different world size."""
         pace, taken, self.idle = state
-        if pace and self.is_restored and not self.needs_arguments and not (self._is_function and self.pace):
+        if (
+            pace
+            and self.is_restored
+            and not self.needs_arguments
+            and not (self._is_function and self.pace)
+        ):
             self.pace = Pace(pace[0], pace[1] / (1 if pace[0] else self._length.steps or 1))
         if not hasattr(self.scheduler, "last_epoch") and hasattr(self.scheduler, "load_state_dict"):
             self._taken = taken
@@ -91,13 +119,22 @@ class Schedule:
         Loading restores the scheduler's old length, which under DDP covers only one rank's share of the data. That
         length is unknown, but the scheduler's position corresponds to ``steps_done``, which gives the pace.
         """
-        is_new = getattr(self.scheduler, "_step_count", None) == 1  # created with last_epoch=, so it has the script's length
-        is_stretched = self.pace and not self.pace.is_by_epoch and self._length.epochs and not self._is_in_framework
+        is_new = (
+            getattr(self.scheduler, "_step_count", None) == 1
+        )  # created with last_epoch=, so it has the script's length
+        is_stretched = (
+            self.pace
+            and not self.pace.is_by_epoch
+            and self._length.epochs
+            and not self._is_in_framework
+        )
         if is_stretched and self.is_restored and not self._is_function and not is_new:
             self.pace = Pace(False, self.scheduler.last_epoch / steps_done)
-            LOGGER.warning("Dpwa assumes that the scheduler's state was loaded from a checkpoint, and continues its schedule from step %d. "
-                           "If you have advanced a new scheduler by calling step(), remove those calls: the schedule would end too late.",
-                           self.scheduler.last_epoch)
+            LOGGER.warning(
+                "Dpwa assumes that the scheduler's state was loaded from a checkpoint, and continues its schedule from step %d. "
+                "If you have advanced a new scheduler by calling step(), remove those calls: the schedule would end too late.",
+                self.scheduler.last_epoch,
+            )
 
     def begin(self, clock: float, epoch: float) -> None:
         """Advances the scheduler to the position at which this worker enters the run."""
@@ -120,8 +157,13 @@ class Schedule:
 
     def move(self, position: float, expects_call: bool = True) -> None:
         if expects_call:
-            self.idle += self._last_move if self._calls_ahead < 0 and not self._is_in_framework else 0
-            self._last_move, self._calls_ahead = position - self._position, max(-1, self._calls_ahead - 1)
+            self.idle += (
+                self._last_move if self._calls_ahead < 0 and not self._is_in_framework else 0
+            )
+            self._last_move, self._calls_ahead = (
+                position - self._position,
+                max(-1, self._calls_ahead - 1),
+            )
         self._position = position
 
     def skip_to(self, position: float) -> None:
@@ -142,11 +184,20 @@ class Schedule:
 
     def _warn_of_ddp_length(self, length: float, stretch: float) -> None:
         """Warns if the scheduler will be stepped ``length`` times, but was created for only one worker's share of these steps."""
-        if min(stretch, self._length.stretch) >= 1.5 and length and ends_near(self.scheduler, length / self._length.stretch):
-            LOGGER.warning("The learning rate schedule ends after about %.0f steps, but the run will advance it by %.0f steps, because "
-                           "it counts the steps of all workers. The learning rate would reach its minimum at %.0f%% of the run. If you "
-                           "kept step counts from DDP, multiply the total and the warmup by %.0f.",
-                           length / self._length.stretch, length, 100 / self._length.stretch, self._length.stretch)
+        if (
+            min(stretch, self._length.stretch) >= 1.5
+            and length
+            and ends_near(self.scheduler, length / self._length.stretch)
+        ):
+            LOGGER.warning(
+                "The learning rate schedule ends after about %.0f steps, but the run will advance it by %.0f steps, because "
+                "it counts the steps of all workers. The learning rate would reach its minimum at %.0f%% of the run. If you "
+                "kept step counts from DDP, multiply the total and the warmup by %.0f.",
+                length / self._length.stretch,
+                length,
+                100 / self._length.stretch,
+                self._length.stretch,
+            )
 
     def _called(self, step: Callable[..., Any], *arguments: Any, **options: Any) -> Any:
         if any(value is not None for value in (*arguments, *options.values())):
@@ -156,12 +207,16 @@ class Schedule:
         self._calls_ahead = min(1, self._calls_ahead + 1)
         return self._advance()
 
-    def _update_by_clock(self, update: Callable[..., Any], num_updates: int, *arguments: Any, **options: Any) -> Any:
+    def _update_by_clock(
+        self, update: Callable[..., Any], num_updates: int, *arguments: Any, **options: Any
+    ) -> Any:
         """Replaces the step count that the script passes to a timm scheduler with the run's clock."""
         return update(int(self.clock * self._length.stretch), *arguments, **options)
 
     def _without_wrappers(self, state_dict: Callable[[], dict[str, Any]]) -> dict[str, Any]:
-        return {key: value for key, value in state_dict().items() if not isinstance(value, _Wrapper)}
+        return {
+            key: value for key, value in state_dict().items() if not isinstance(value, _Wrapper)
+        }
 
     def _count(self) -> int:
         if self._taken is None:
@@ -201,5 +256,9 @@ class _Wrapper:
 def _pace_of(scheduler: Any, interval: str | None, length: RunLength) -> Pace | None:
     is_by_epoch, rate = ctypes.c_int32(), ctypes.c_double()
     number = INTERVALS.index(interval) if interval else -1
-    engine.check(engine.load().dpwa_schedule_pace(number, declared_length(scheduler) or 0, *length, is_by_epoch, rate))
+    engine.check(
+        engine.load().dpwa_schedule_pace(
+            number, declared_length(scheduler) or 0, *length, is_by_epoch, rate
+        )
+    )
     return Pace(bool(is_by_epoch.value), rate.value) if rate.value else None

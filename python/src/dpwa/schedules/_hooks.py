@@ -1,4 +1,5 @@
 """Hooks that run once for each training step of an optimizer."""
+
 from __future__ import annotations
 
 import functools
@@ -12,13 +13,19 @@ import torch
 class StepHooks:
     """Calls ``before`` and ``after`` around a step. PyTorch's own hooks run again when a subclass calls ``super().step()``."""
 
-    def __init__(self, optimizer: Any, before: Callable[..., Any], after: Callable[..., Any]) -> None:
+    def __init__(
+        self, optimizer: Any, before: Callable[..., Any], after: Callable[..., Any]
+    ) -> None:
         self._optimizer, self._before, self._after = optimizer, before, after
         self._depth, self._is_training = 0, False
         # torch.compile(optimizer.step) would trace into Dpwa, and compile it again for each step.
-        self._handles = (optimizer.register_step_pre_hook(torch.compiler.disable(self._enter)),
-                         optimizer.register_step_post_hook(torch.compiler.disable(self._leave)))
-        steps = {inspect.unwrap(kind.step) for kind in type(optimizer).__mro__ if hasattr(kind, "step")}
+        self._handles = (
+            optimizer.register_step_pre_hook(torch.compiler.disable(self._enter)),
+            optimizer.register_step_post_hook(torch.compiler.disable(self._leave)),
+        )
+        steps = {
+            inspect.unwrap(kind.step) for kind in type(optimizer).__mro__ if hasattr(kind, "step")
+        }
         self._can_nest = len(steps - {torch.optim.Optimizer.step}) > 1
         self._step = step = optimizer.step
 
@@ -54,5 +61,14 @@ class StepHooks:
 def _only_creates_state(optimizer: torch.optim.Optimizer) -> bool:
     """Recognizes the step with which torch.distributed.checkpoint creates the state: it has no learning rate, and zero gradients."""
     groups = optimizer.param_groups
-    gradients = (getattr(one.grad, "_local_tensor", one.grad) for group in groups for one in group["params"] if one.grad is not None)
-    return not (optimizer.state or any(group.get("lr") for group in groups) or any(one.any() for one in gradients))
+    gradients = (
+        getattr(one.grad, "_local_tensor", one.grad)
+        for group in groups
+        for one in group["params"]
+        if one.grad is not None
+    )
+    return not (
+        optimizer.state
+        or any(group.get("lr") for group in groups)
+        or any(one.any() for one in gradients)
+    )

@@ -1,4 +1,5 @@
 """Recognizes the algorithm of an optimizer, without importing its package."""
+
 from __future__ import annotations
 
 from typing import Any
@@ -11,7 +12,16 @@ from .._native import abi
 SELF_TUNING = {"LBFGS", "Rprop", "Adadelta", "Mechanic", "d", "d0", "reps_rel"}
 
 # These settings show that an optimizer normalizes its gradient. Any other one gets the lower factor of SGD.
-NORMALIZING = {"betas", "beta2", "beta2_decay", "decay_rate", "lr_decay", "centered", "ns_steps", "use_muon"}
+NORMALIZING = {
+    "betas",
+    "beta2",
+    "beta2_decay",
+    "decay_rate",
+    "lr_decay",
+    "centered",
+    "ns_steps",
+    "use_muon",
+}
 
 # The optimizers of bitsandbytes all have betas, so only the name of the algorithm tells them apart. The others are adaptive.
 BITSANDBYTES_KINDS = {"adam": abi.ADAM, "momentum": abi.SGD, "lars": abi.SGD}
@@ -40,7 +50,10 @@ def has_decoupled_decay(optimizer: torch.optim.Optimizer, group: dict[str, Any])
     if is_torchao_adam(optimizer):
         return getattr(optimizer, "is_adamw", True)
     older = torch.optim.Adam, torch.optim.Adamax, torch.optim.Adagrad, torch.optim.RMSprop
-    return group.get("decoupled_weight_decay", isinstance(optimizer, torch.optim.AdamW) or not isinstance(optimizer, older))
+    return group.get(
+        "decoupled_weight_decay",
+        isinstance(optimizer, torch.optim.AdamW) or not isinstance(optimizer, older),
+    )
 
 
 def is_torchao_adam(optimizer: torch.optim.Optimizer) -> bool:

@@ -1,4 +1,5 @@
 """Finds the step at which a learning rate scheduler finishes its decay."""
+
 from __future__ import annotations
 
 import functools
@@ -19,7 +20,9 @@ def ends_near(scheduler: Any, step: float) -> bool:
         return False
     # Calling a callable object could change its state. PyTorch, too, treats only plain functions as stateless.
     function = scheduler.lr_lambdas[0]
-    if not inspect.isfunction(function.func if isinstance(function, functools.partial) else function):
+    if not inspect.isfunction(
+        function.func if isinstance(function, functools.partial) else function
+    ):
         return False
     try:
         if function(0) != function(0):  # it has state after all
@@ -41,9 +44,13 @@ def declared_length(scheduler: Any) -> float | None:
         return None if last is None else max(scheduler._milestones, default=0) + last
     if isinstance(scheduler, kinds.ChainedScheduler):
         return max(filter(None, map(declared_length, scheduler._schedulers)), default=None)
-    if isinstance(scheduler, kinds.LambdaLR):  # transformers passes its settings to functools.partial
+    if isinstance(
+        scheduler, kinds.LambdaLR
+    ):  # transformers passes its settings to functools.partial
         return getattr(scheduler.lr_lambdas[0], "keywords", {}).get("num_training_steps")
-    is_linear_decay = isinstance(scheduler, kinds.LinearLR) and scheduler.end_factor < scheduler.start_factor
+    is_linear_decay = (
+        isinstance(scheduler, kinds.LinearLR) and scheduler.end_factor < scheduler.start_factor
+    )
     if is_linear_decay or isinstance(scheduler, kinds.PolynomialLR):
         return scheduler.total_iters
     if isinstance(scheduler, kinds.OneCycleLR):

@@ -1,4 +1,5 @@
 """All learning rate schedules of a training."""
+
 from __future__ import annotations
 
 import contextlib
@@ -13,8 +14,8 @@ from torch.optim.lr_scheduler import LRScheduler
 
 from .._frameworks import require_members
 from .._native.engine import LOGGER
-from .._position import TOLERANCE, Position
 from ..data import Feed, steps_per_epoch
+from ..data._position import TOLERANCE, Position
 from ..islands._group import current_island
 from ._follow import INTERVALS, Pace, RunLength, Schedule
 
@@ -34,27 +35,51 @@ STEP_SIZES = ("d", "d_max")
 class Schedules:
     """The schedulers and schedule functions of a training, and the learning rates that go with a copy of the model."""
 
-    def __init__(self, optimizers: Sequence[torch.optim.Optimizer], feed: Feed, position: Position, world_size: int,
-                 averages: Sequence[Any]) -> None:
+    def __init__(
+        self,
+        optimizers: Sequence[torch.optim.Optimizer],
+        feed: Feed,
+        position: Position,
+        world_size: int,
+        averages: Sequence[Any],
+    ) -> None:
         self.all: list[Schedule] = []
         self.epoch = 0  #: the epochs that have ended or were skipped
         #: whether the script may still turn out to compute a schedule from its own step count
         self.may_be_local = world_size > 1 and position.has_plan
-        self._optimizers, self._feed, self._position, self._world_size = optimizers, feed, position, world_size
+        self._optimizers, self._feed, self._position, self._world_size = (
+            optimizers,
+            feed,
+            position,
+            world_size,
+        )
         #: the loader of dpwa.join ends its epochs itself, within a step of the run's
         self._has_loop_epochs = feed.whole is not None and bool(feed.epochs)
         self._functions: list[Callable[[float], float]] = []
         self._first_rates: list[float] = []
-        self._counters = [(one, name) for one in averages for name in COUNTERS if torch.is_tensor(getattr(one, name, None))]
+        self._counters = [
+            (one, name)
+            for one in averages
+            for name in COUNTERS
+            if torch.is_tensor(getattr(one, name, None))
+        ]
         self._counts: list[int] = []
-        self._versions: list[tuple[int, int]] = []  #: the identity and the version of each counter when it was read
+        self._versions: list[
+            tuple[int, int]
+        ] = []  #: the identity and the version of each counter when it was read
         self._published: Any = None
-        self._watched: list[tuple[Any, Any, list[int]]] = []  #: each scheduler, its first state, and its count after each step
+        self._watched: list[
+            tuple[Any, Any, list[int]]
+        ] = []  #: each scheduler, its first state, and its count after each step
 
     def add_all(self, schedulers: list[Any], intervals: Any) -> None:
-        intervals = intervals if isinstance(intervals, (list, tuple)) else [intervals] * len(schedulers)
+        intervals = (
+            intervals if isinstance(intervals, (list, tuple)) else [intervals] * len(schedulers)
+        )
         if len(intervals) != len(schedulers):
-            raise ValueError(f"There are {len(schedulers)} schedulers, but scheduler_interval has {len(intervals)} entries.")
+            raise ValueError(
+                f"There are {len(schedulers)} schedulers, but scheduler_interval has {len(intervals)} entries."
+            )
         for scheduler, interval in zip(schedulers, intervals):
             self.add(scheduler, interval)
 
@@ -65,45 +90,72 @@ class Schedules:
             TypeError: If it is neither, or if its interval is unclear.
         """
         if interval not in (None, *INTERVALS):
-            raise ValueError(f'The interval of a scheduler must be "step", "batch" or "epoch", but got {interval!r}.')
+            raise ValueError(
+                f'The interval of a scheduler must be "step", "batch" or "epoch", but got {interval!r}.'
+            )
         feed, stretch = self._feed, self.stretch()
         if type(scheduler).__name__ == "AcceleratedScheduler":
             if scheduler.step_with_optimizer:
                 # It steps the scheduler once for each process that Accelerate shows.
-                interval, stretch = interval or "step", stretch * (1 if scheduler.split_batches else current_island().size)
+                interval, stretch = (
+                    interval or "step",
+                    stretch * (1 if scheduler.split_batches else current_island().size),
+                )
             scheduler = scheduler.scheduler
         steps, per_epoch = self._position.known_steps or 0, feed.steps_per_epoch
-        length = RunLength(steps, feed.epochs or (steps / per_epoch if per_epoch else 0), stretch, feed.accumulation)
+        length = RunLength(
+            steps,
+            feed.epochs or (steps / per_epoch if per_epoch else 0),
+            stretch,
+            feed.accumulation,
+        )
         if interval == "epoch" and not length.epochs and not feed.is_common_stream:
-            raise TypeError("A scheduler that is stepped once per epoch needs a loader, so that Dpwa knows the run's epochs. Use "
-                            "dpwa.join(), or pass a function of the progress in place of the scheduler.")
+            raise TypeError(
+                "A scheduler that is stepped once per epoch needs a loader, so that Dpwa knows the run's epochs. Use "
+                "dpwa.join(), or pass a function of the progress in place of the scheduler."
+            )
 
         self.may_be_local = False
         if hasattr(scheduler, "step"):
             _require_members_of(scheduler)
             self.all.append(Schedule(scheduler, interval, length, pace))
             if self.all[-1].needs_metric and self._world_size > 1:
-                LOGGER.warning("The scheduler %s depends on a metric that each worker computes separately, so the workers' learning "
-                               "rates may diverge.", type(scheduler).__name__)
+                LOGGER.warning(
+                    "The scheduler %s depends on a metric that each worker computes separately, so the workers' learning "
+                    "rates may diverge.",
+                    type(scheduler).__name__,
+                )
             return
         if not callable(scheduler):
-            raise TypeError(f"The scheduler is a {type(scheduler).__name__}, which has no step() method. Pass a scheduler, or a "
-                            "function that maps the progress (0 to 1) to a multiplier of the initial learning rate.")
+            raise TypeError(
+                f"The scheduler is a {type(scheduler).__name__}, which has no step() method. Pass a scheduler, or a "
+                "function that maps the progress (0 to 1) to a multiplier of the initial learning rate."
+            )
         if length.epochs and not length.steps:
-            raise TypeError("A function of the progress needs the length of the run, but the stream has none. Pass steps instead of "
-                            "epochs.")
+            raise TypeError(
+                "A function of the progress needs the length of the run, but the stream has none. Pass steps instead of "
+                "epochs."
+            )
         self._functions.append(scheduler)
 
     def watch(self, owners: Iterable[Any]) -> None:
         """Looks for schedulers among the attributes of objects. Those that the script turns out to step in every step are added."""
-        found = {one for owner in owners for one in vars(owner).values() if isinstance(one, LRScheduler) and hasattr(one, "last_epoch")}
+        found = {
+            one
+            for owner in owners
+            for one in vars(owner).values()
+            if isinstance(one, LRScheduler) and hasattr(one, "last_epoch")
+        }
         _require_members_of(*found)
         parts = {part for one in found for part in getattr(one, "_schedulers", ())}
         self._watched = [(one, copy.deepcopy(one.state_dict()), []) for one in found - parts]
 
     def begin(self) -> None:
         """Enters the run, which may be ahead of the checkpoint."""
-        self.epoch = max(self._position.epoch, int(self._position.loop_epoch + TOLERANCE) if self._has_loop_epochs else 0)
+        self.epoch = max(
+            self._position.epoch,
+            int(self._position.loop_epoch + TOLERANCE) if self._has_loop_epochs else 0,
+        )
         for schedule in self.all:
             schedule.begin(self._position.clock, self.epoch)
 
@@ -114,9 +166,11 @@ class Schedules:
         self._first_rates.append(float(self._optimizers[-1].param_groups[0].get("lr") or 0))
         self.may_be_local = len(self._first_rates) < CHANGING_RATES
         if len(set(self._first_rates)) == CHANGING_RATES:
-            LOGGER.warning("The learning rate schedule follows this worker's own step count, but workers take different numbers of "
-                           "steps, so the schedule will not end when the run does. Pass scheduler= to dpwa.join() or dpwa.Training(), "
-                           "or compute the learning rate from training.progress.")
+            LOGGER.warning(
+                "The learning rate schedule follows this worker's own step count, but workers take different numbers of "
+                "steps, so the schedule will not end when the run does. Pass scheduler= to dpwa.join() or dpwa.Training(), "
+                "or compute the learning rate from training.progress."
+            )
 
     def move(self, ends_step: bool) -> None:
         """Moves to the position of the run, because a step has ended or the run has begun or ended."""
@@ -129,7 +183,9 @@ class Schedules:
                 schedule.move(position.clock, ends_step)
         for function in self._functions:
             for group in self._groups():
-                group["lr"] = group.setdefault("initial_lr", group["lr"]) * function(position.progress)
+                group["lr"] = group.setdefault("initial_lr", group["lr"]) * function(
+                    position.progress
+                )
         if not self._has_loop_epochs and position.epoch > self.epoch:
             self.move_epoch(position.epoch)
 
@@ -149,9 +205,17 @@ class Schedules:
         by_metric = [one.scheduler for one in self.all if one.needs_metric]
         has_own_rates = by_metric or not (self._functions or any(one.pace for one in self.all))
         rates = [rate / base for rate, base in self._rates()] if has_own_rates else []
-        states = [{key: value for key, value in vars(one).items() if isinstance(value, (int, float))} for one in by_metric]
-        state = {"rates": rates[:1] if len(set(rates)) == 1 else rates, "states": states, "idle": [one.idle for one in self.all],
-                 "counts": self._read_counts(), "sizes": [one[key] for one, key in self._sizes()]}
+        states = [
+            {key: value for key, value in vars(one).items() if isinstance(value, (int, float))}
+            for one in by_metric
+        ]
+        state = {
+            "rates": rates[:1] if len(set(rates)) == 1 else rates,
+            "states": states,
+            "idle": [one.idle for one in self.all],
+            "counts": self._read_counts(),
+            "sizes": [one[key] for one, key in self._sizes()],
+        }
         if state == self._published:
             return None
         self._published = state
@@ -162,9 +226,16 @@ class Schedules:
         state: Any = {}
         with contextlib.suppress(ValueError, TypeError, KeyError):
             read = json.loads(text)
-            idle, rates = [float(one) for one in read["idle"]], [float(one) for one in read["rates"]]
+            idle, rates = (
+                [float(one) for one in read["idle"]],
+                [float(one) for one in read["rates"]],
+            )
             if len(idle) == len(self.all) and all(0 <= one < math.inf for one in (*idle, *rates)):
-                state = {"idle": idle, "rates": rates, "states": [dict(one) for one in read["states"]]}
+                state = {
+                    "idle": idle,
+                    "rates": rates,
+                    "states": [dict(one) for one in read["states"]],
+                }
             for counter, count in zip(self._counters, read["counts"]):
                 getattr(*counter).fill_(count)
             for (group, key), size in zip(self._sizes(), read["sizes"]):
@@ -172,11 +243,21 @@ class Schedules:
         for schedule, idle in zip(self.all, state.get("idle", ())):
             schedule.idle = idle
         catch_up()
-        for scheduler, values in zip((one.scheduler for one in self.all if one.needs_metric), state.get("states", ())):
-            vars(scheduler).update({key: value for key, value in values.items() if isinstance(vars(scheduler).get(key), (int, float))})
+        for scheduler, values in zip(
+            (one.scheduler for one in self.all if one.needs_metric), state.get("states", ())
+        ):
+            vars(scheduler).update(
+                {
+                    key: value
+                    for key, value in values.items()
+                    if isinstance(vars(scheduler).get(key), (int, float))
+                }
+            )
         rates = state.get("rates", [])
         groups = [group for group in self._groups() if _has_readable_rate(group)]
-        for group, (_, base), rate in zip(groups, self._rates(), rates * len(groups) if len(rates) == 1 else rates):
+        for group, (_, base), rate in zip(
+            groups, self._rates(), rates * len(groups) if len(rates) == 1 else rates
+        ):
             if torch.is_tensor(group["lr"]):
                 group["lr"] = torch.full_like(group["lr"], base * rate)
             else:
@@ -202,7 +283,9 @@ class Schedules:
             return 1
         if not feed.steps_per_epoch:
             return feed.workers_per_step or self._world_size
-        return (steps_per_epoch(feed.whole, feed.accumulation) or feed.steps_per_epoch) / feed.steps_per_epoch
+        return (
+            steps_per_epoch(feed.whole, feed.accumulation) or feed.steps_per_epoch
+        ) / feed.steps_per_epoch
 
     def _read_counts(self) -> list[int]:
         """Reads the counters only after an update of an average, because a read waits for the GPU."""
@@ -216,12 +299,24 @@ class Schedules:
         return [group for optimizer in self._optimizers for group in optimizer.param_groups]
 
     def _sizes(self) -> list[tuple[dict[str, Any], str]]:
-        return [(group, key) for group in self._groups() for key in STEP_SIZES if isinstance(group.get(key), float)]
+        return [
+            (group, key)
+            for group in self._groups()
+            for key in STEP_SIZES
+            if isinstance(group.get(key), float)
+        ]
 
     def _rates(self) -> list[tuple[float, float]]:
         """Returns each group's rate and its initial one, because workers may start from different rates."""
-        return [(float(group["lr"]), float(group.get("initial_lr") or optimizer.defaults.get("lr") or 1))
-                for optimizer in self._optimizers for group in optimizer.param_groups if _has_readable_rate(group)]
+        return [
+            (
+                float(group["lr"]),
+                float(group.get("initial_lr") or optimizer.defaults.get("lr") or 1),
+            )
+            for optimizer in self._optimizers
+            for group in optimizer.param_groups
+            if _has_readable_rate(group)
+        ]
 
 
 def _has_readable_rate(group: dict[str, Any]) -> bool:
@@ -234,5 +329,9 @@ def _has_readable_rate(group: dict[str, Any]) -> bool:
 
 def _require_members_of(*schedulers: object) -> None:
     """Checks only PyTorch's own classes, because a subclass that overrides ``step()`` lacks some members in any version."""
-    plain = torch.optim.lr_scheduler.LambdaLR(torch.optim.SGD([torch.zeros(1, device="cpu")], lr=1), lambda _: 1)
-    require_members(plain, *(one for one in schedulers if type(one).__module__.startswith("torch.")))
+    plain = torch.optim.lr_scheduler.LambdaLR(
+        torch.optim.SGD([torch.zeros(1, device="cpu")], lr=1), lambda _: 1
+    )
+    require_members(
+        plain, *(one for one in schedulers if type(one).__module__.startswith("torch."))
+    )

@@ -1,4 +1,5 @@
 """The command ``python -m dpwa.selftest``: the order of its trainings, and its verdict."""
+
 from __future__ import annotations
 
 import argparse
@@ -14,15 +15,19 @@ from . import _machine, _report
 from ._job import Failure, Job
 from ._results import Devices, Result, find_problem
 
-DESCRIPTION = ("Checks in about two minutes that Dpwa trains correctly on this machine. It trains a tiny transformer alone and with two "
-               "workers, on the GPU if there is one, and also with QLoRA if peft and bitsandbytes are installed. It prints a report "
-               "that you can paste into an issue. It downloads nothing and sends nothing.")
+DESCRIPTION = (
+    "Checks in about two minutes that Dpwa trains correctly on this machine. It trains a tiny transformer alone and with two "
+    "workers, on the GPU if there is one, and also with QLoRA if peft and bitsandbytes are installed. It prints a report "
+    "that you can paste into an issue. It downloads nothing and sends nothing."
+)
 
 # The titles of the programs and methods in the report.
 PROGRAMS = {"transformer": "Loop", "qlora": "QLoRA"}
 METHODS = {"ad-psgd": "AD-PSGD", "sparse": "sparse"}
 
-STOP_SIGNALS = [number for number in signal.Signals if number.name in ("SIGINT", "SIGTERM", "SIGHUP")]
+STOP_SIGNALS = [
+    number for number in signal.Signals if number.name in ("SIGINT", "SIGTERM", "SIGHUP")
+]
 
 
 class SelfTest:
@@ -37,14 +42,18 @@ class SelfTest:
         _report.print_fact("Packages", _machine.describe_packages())
         _report.print_fact("System", _machine.describe_system())
         try:
-            devices = Job(self._folder / "devices", "devices").run(Devices, functools.partial(_report.show_progress, "PyTorch"))
+            devices = Job(self._folder / "devices", "devices").run(
+                Devices, functools.partial(_report.show_progress, "PyTorch")
+            )
         except Failure as failure:
             self._failures["loading PyTorch"] = failure
             return self._conclude("PyTorch fails even without Dpwa, so check its installation.")
         _report.print_fact("Device", _machine.describe_devices(devices))
 
         programs = list(PROGRAMS)
-        if missing := [package for package in ("peft", "bitsandbytes") if not _is_installed(package)]:
+        if missing := [
+            package for package in ("peft", "bitsandbytes") if not _is_installed(package)
+        ]:
             programs.remove("qlora")
             _report.print_fact("Skipped", f"QLoRA, which needs {' and '.join(missing)}")
         return self._conclude(self._train_all(programs, devices))
@@ -70,11 +79,19 @@ class SelfTest:
             return f"{' and '.join(broken)} failed even without Dpwa, so check your packages and your device first."
         return "Please open an issue, and paste this report into it."
 
-    def _train(self, program: str, devices: Devices, method: str | None = None, alone: Result | None = None) -> Result | None:
+    def _train(
+        self, program: str, devices: Devices, method: str | None = None, alone: Result | None = None
+    ) -> Result | None:
         """Runs one training, prints its row, and returns its result if it has passed."""
         variant = METHODS[method] if method else "alone"
         title = f"{PROGRAMS[program]}, {variant}"
-        job = Job(self._folder / f"{program}-{variant}", program, devices.kind, method=method, gpus=len(devices.gpus))
+        job = Job(
+            self._folder / f"{program}-{variant}",
+            program,
+            devices.kind,
+            method=method,
+            gpus=len(devices.gpus),
+        )
         result = None
         try:
             result = job.run(Result, functools.partial(_report.show_progress, title))
@@ -91,7 +108,9 @@ class SelfTest:
         for title, failure in self._failures.items():
             _report.print_failure(title, failure)
         has_passed = not self._failures
-        _report.print_verdict(f"in {time.monotonic() - self._start:.0f} s. {explanation}", has_passed)
+        _report.print_verdict(
+            f"in {time.monotonic() - self._start:.0f} s. {explanation}", has_passed
+        )
         return has_passed
 
 
@@ -129,7 +148,10 @@ def main() -> int:
         print("\nThe self-test was stopped, and has removed its files.", file=sys.stderr)
         return 128 + stopped.args[0]
     except OSError as error:
-        print(f"\nThe self-test cannot write its report or its temporary files: {error.strerror}.", file=sys.stderr)
+        print(
+            f"\nThe self-test cannot write its report or its temporary files: {error.strerror}.",
+            file=sys.stderr,
+        )
         return 2
     return 0 if has_passed else 1
 

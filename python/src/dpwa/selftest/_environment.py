@@ -1,4 +1,5 @@
 """Separates the self-test from the user's environment: no settings of a run get in, and no files or private names get out."""
+
 from __future__ import annotations
 
 import os
@@ -7,13 +8,45 @@ import socket
 from pathlib import Path
 
 # These would make a program part of the user's run or of a scheduler's job.
-IGNORED_PREFIXES = ("DPWA_", "ACCELERATE_", "FLUX_", "HOROVOD_", "JSM_", "LSB_", "MPI_", "MV2_", "OMPI_", "PMI_", "PMIX_", "SLURM_",
-                    "TORCHELASTIC_")
-IGNORED_NAMES = ("RANK", "LOCAL_RANK", "WORLD_SIZE", "LOCAL_WORLD_SIZE", "MASTER_ADDR", "MASTER_PORT", "JOB_COMPLETION_INDEX",
-                 "ALL_PROXY", "HTTPS_PROXY", "HF_TOKEN")
+IGNORED_PREFIXES = (
+    "DPWA_",
+    "ACCELERATE_",
+    "FLUX_",
+    "HOROVOD_",
+    "JSM_",
+    "LSB_",
+    "MPI_",
+    "MV2_",
+    "OMPI_",
+    "PMI_",
+    "PMIX_",
+    "SLURM_",
+    "TORCHELASTIC_",
+)
+IGNORED_NAMES = (
+    "RANK",
+    "LOCAL_RANK",
+    "WORLD_SIZE",
+    "LOCAL_WORLD_SIZE",
+    "MASTER_ADDR",
+    "MASTER_PORT",
+    "JOB_COMPLETION_INDEX",
+    "ALL_PROXY",
+    "HTTPS_PROXY",
+    "HF_TOKEN",
+)
 
 # The places where Dpwa and the libraries keep state and caches.
-FOLDERS = ("TMPDIR", "TEMP", "TMP", "XDG_DATA_HOME", "XDG_CACHE_HOME", "HF_HOME", "TORCHINDUCTOR_CACHE_DIR", "TRITON_CACHE_DIR")
+FOLDERS = (
+    "TMPDIR",
+    "TEMP",
+    "TMP",
+    "XDG_DATA_HOME",
+    "XDG_CACHE_HOME",
+    "HF_HOME",
+    "TORCHINDUCTOR_CACHE_DIR",
+    "TRITON_CACHE_DIR",
+)
 
 SETTINGS = {
     "HF_HUB_OFFLINE": "1",
@@ -28,7 +61,9 @@ SETTINGS = {
 }
 
 # The folders of an absolute path. Inner names may contain spaces, as in C:\Users\Ada Lovelace\.
-PARENT_FOLDERS = re.compile(r"""(?<![\w./\\])(?!//)(?:[A-Za-z]:)?[/\\]+(?:[^\s/\\"':,]+(?: [^\s/\\"':,]+){0,2}[/\\]+)+""")
+PARENT_FOLDERS = re.compile(
+    r"""(?<![\w./\\])(?!//)(?:[A-Za-z]:)?[/\\]+(?:[^\s/\\"':,]+(?: [^\s/\\"':,]+){0,2}[/\\]+)+"""
+)
 
 
 def create_environment(folder: Path, gpus: int) -> dict[str, str]:
@@ -39,11 +74,15 @@ def create_environment(folder: Path, gpus: int) -> dict[str, str]:
 
     # The program has another working directory.
     if paths := variables.get("PYTHONPATH"):
-        variables["PYTHONPATH"] = os.pathsep.join(os.path.abspath(path) for path in paths.split(os.pathsep))
+        variables["PYTHONPATH"] = os.pathsep.join(
+            os.path.abspath(path) for path in paths.split(os.pathsep)
+        )
 
     # A single Trainer would spread over all GPUs, and dpwa run detects only those of NVIDIA.
     if gpus:
-        visible = variables.get("CUDA_VISIBLE_DEVICES", ",".join(str(index) for index in range(gpus)))
+        visible = variables.get(
+            "CUDA_VISIBLE_DEVICES", ",".join(str(index) for index in range(gpus))
+        )
         variables["CUDA_VISIBLE_DEVICES"] = ",".join(visible.split(",")[:gpus])
     return variables
 
@@ -55,9 +94,15 @@ def anonymize(log: str) -> str:
 
     host = socket.gethostname()
     user = os.path.basename(os.path.expanduser("~"))
-    for name, placeholder in ((host, "<host>"), (host.partition(".")[0], "<host>"), (user, "<user>")):
+    for name, placeholder in (
+        (host, "<host>"),
+        (host.partition(".")[0], "<host>"),
+        (user, "<user>"),
+    ):
         if name:
-            log = re.sub(rf"(?<![\w<]){re.escape(name)}(?!\w)", placeholder, log, flags=re.IGNORECASE)
+            log = re.sub(
+                rf"(?<![\w<]){re.escape(name)}(?!\w)", placeholder, log, flags=re.IGNORECASE
+            )
     return log
 
 

@@ -1,4 +1,5 @@
 """Runs one program of the self-test in a folder of its own, alone or under ``dpwa run``."""
+
 from __future__ import annotations
 
 import json
@@ -33,14 +34,25 @@ class Failure(Exception):
 class Job:
     """A module of ``_programs`` with its arguments. With a method, it runs in two workers."""
 
-    def __init__(self, folder: Path, program: str, *arguments: str, method: str | None = None, gpus: int = 0) -> None:
+    def __init__(
+        self, folder: Path, program: str, *arguments: str, method: str | None = None, gpus: int = 0
+    ) -> None:
         self._folder = folder
         self._output = folder / "output.log"
         self._command = [sys.executable, "-m", f"{__package__}._programs.{program}", *arguments]
         processes = 1
         if method:
             processes = WORKERS
-            options = ["--workers", str(WORKERS), "--method", method, "--no-stagger", "--grace", "0", "--json"]
+            options = [
+                "--workers",
+                str(WORKERS),
+                "--method",
+                method,
+                "--no-stagger",
+                "--grace",
+                "0",
+                "--json",
+            ]
             self._command = [PROGRAM, "run", *options, "--", *self._command]
         self._variables = create_environment(folder, min(gpus, processes))
 
@@ -75,11 +87,19 @@ class Job:
         self._folder.mkdir()
         with self._output.open("wb") as output:
             try:
-                return subprocess.Popen(self._command, cwd=self._folder, env=self._variables, stdin=subprocess.DEVNULL, stdout=output,
-                                        stderr=subprocess.STDOUT)
+                return subprocess.Popen(
+                    self._command,
+                    cwd=self._folder,
+                    env=self._variables,
+                    stdin=subprocess.DEVNULL,
+                    stdout=output,
+                    stderr=subprocess.STDOUT,
+                )
             except OSError as error:
                 name = Path(self._command[0]).name
-                raise self.failure(f"Cannot start `{name}`: {error.strerror}. Reinstall the package with pip.") from error
+                raise self.failure(
+                    f"Cannot start `{name}`: {error.strerror}. Reinstall the package with pip."
+                ) from error
 
     def _wait(self, process: subprocess.Popen[bytes], show_steps: Callable[[int], None]) -> None:
         known_steps = 0
@@ -91,7 +111,9 @@ class Job:
                 known_steps = steps
                 deadline = time.monotonic() + STALL_SECONDS
             if time.monotonic() > deadline:
-                raise self.failure(f"The program hangs: after {steps} steps, it made no progress for {STALL_SECONDS} seconds.")
+                raise self.failure(
+                    f"The program hangs: after {steps} steps, it made no progress for {STALL_SECONDS} seconds."
+                )
             show_steps(steps)
             time.sleep(0.1)
         self._check_workers()
@@ -101,7 +123,9 @@ class Job:
         for event in self._events():
             if event.get("event") == "exited" and event.get("level") == "error":
                 worker = event["worker"]
-                raise self.failure(f"Worker {worker} {_describe_exit(int(event['exitCode']))}.", worker)
+                raise self.failure(
+                    f"Worker {worker} {_describe_exit(int(event['exitCode']))}.", worker
+                )
 
     def _events(self) -> list[dict[str, str]]:
         lines = self._output.read_text(encoding="utf-8", errors="replace").splitlines()

@@ -1,4 +1,5 @@
 """Describes the software and the hardware, without anything that identifies the machine."""
+
 from __future__ import annotations
 
 import os
@@ -9,7 +10,18 @@ from importlib import metadata
 
 from ._results import WORKERS, Devices
 
-PACKAGES = ("dpwa", "torch", "transformers", "accelerate", "peft", "bitsandbytes", "trl", "unsloth", "torchao", "lightning")
+PACKAGES = (
+    "dpwa",
+    "torch",
+    "transformers",
+    "accelerate",
+    "peft",
+    "bitsandbytes",
+    "trl",
+    "unsloth",
+    "torchao",
+    "lightning",
+)
 
 
 def describe_packages() -> str:
@@ -23,7 +35,9 @@ def describe_packages() -> str:
 
 
 def describe_system() -> str:
-    release = platform.release().partition("-")[0]  # the suffix of a custom kernel can name its owner
+    release = platform.release().partition("-")[
+        0
+    ]  # the suffix of a custom kernel can name its owner
     return f"Python {platform.python_version()}, {platform.system()} {release}, {platform.machine()}, {os.cpu_count()} CPUs"
 
 
@@ -50,7 +64,9 @@ def describe_devices(devices: Devices) -> str:
 def _nvidia_driver() -> str:
     command = ["nvidia-smi", "--query-gpu=driver_version", "--format=csv,noheader"]
     try:
-        versions = subprocess.run(command, capture_output=True, text=True, timeout=20, check=True).stdout
+        versions = subprocess.run(
+            command, capture_output=True, text=True, timeout=20, check=True
+        ).stdout
     except (OSError, subprocess.SubprocessError):
         return ""
     return versions.partition("\n")[0].strip()

@@ -1,4 +1,5 @@
 """Prints the report as Markdown that also reads well in a terminal of 80 columns."""
+
 from __future__ import annotations
 
 import os
@@ -16,13 +17,17 @@ RED = 31
 TEXT_COLUMNS = {"Training": 14, "Result": 6}
 NUMBER_COLUMNS = {"Accuracy": 8, "Peer": 4, "Step": 8, "RAM": 8, "GPU": 7}
 
-LEGEND = ("Each of two workers sees only half of the data. *Accuracy* is that of the saved model on all data. *Peer* is the lower "
-          "accuracy of the two on the other's half, before the final merge. *Step* is the median time, and *RAM* and *GPU* are the "
-          "peak memory of one process. The models are too small to show a speed-up.")
+LEGEND = (
+    "Each of two workers sees only half of the data. *Accuracy* is that of the saved model on all data. *Peer* is the lower "
+    "accuracy of the two on the other's half, before the final merge. *Step* is the median time, and *RAM* and *GPU* are the "
+    "peak memory of one process. The models are too small to show a speed-up."
+)
 
 
 def print_fact(name: str, text: str) -> None:
-    _print(textwrap.fill(f"- {name}: {text}", WIDTH, subsequent_indent="  ", break_on_hyphens=False))
+    _print(
+        textwrap.fill(f"- {name}: {text}", WIDTH, subsequent_indent="  ", break_on_hyphens=False)
+    )
 
 
 def print_paragraph(text: str) -> None:
@@ -89,13 +94,19 @@ def _format_numbers(result: Result | None) -> list[str]:
         return ["-"] * len(NUMBER_COLUMNS)
     from_peer = f"{min(result.from_peer):.0%}" if result.from_peer else "-"
     step = f"{result.step_seconds * 1000:.1f} ms"
-    return [f"{result.accuracy:.0%}", from_peer, step, _format_bytes(result.host_bytes), _format_bytes(result.gpu_bytes)]
+    return [
+        f"{result.accuracy:.0%}",
+        from_peer,
+        step,
+        _format_bytes(result.host_bytes),
+        _format_bytes(result.gpu_bytes),
+    ]
 
 
 def _format_bytes(count: int | None) -> str:
     if count is None:
         return "-"
-    return f"{count / 2 ** 20:.0f} MiB"
+    return f"{count / 2**20:.0f} MiB"
 
 
 def _colored(text: str, color: int) -> str:

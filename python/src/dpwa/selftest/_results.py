@@ -1,4 +1,5 @@
 """The results that the programs of the self-test report, and the rules that judge them."""
+
 from __future__ import annotations
 
 import json
@@ -33,7 +34,9 @@ class Result(NamedTuple):
     """The scores of a training's saved models, and the measurements of the process that has saved the final one."""
 
     accuracy: float
-    from_peer: list[float]  #: each worker's accuracy on its peer's data before the final merge; empty without Dpwa
+    from_peer: list[
+        float
+    ]  #: each worker's accuracy on its peer's data before the final merge; empty without Dpwa
     step_seconds: float
     host_bytes: int | None
     gpu_bytes: int | None
@@ -47,8 +50,10 @@ def find_problem(result: Result, alone: Result | None) -> str | None:
     """Returns the reason why the models of a training are wrong, if they are. ``alone`` is the same training without Dpwa."""
     for rank, accuracy in enumerate(result.from_peer):
         if accuracy < MINIMUM_FROM_PEER:
-            return (f"The model of w{rank + 1} lacks its peer's updates: its accuracy on the peer's data is {accuracy:.0%}, but should "
-                    f"be at least {MINIMUM_FROM_PEER:.0%}.")
+            return (
+                f"The model of w{rank + 1} lacks its peer's updates: its accuracy on the peer's data is {accuracy:.0%}, but should "
+                f"be at least {MINIMUM_FROM_PEER:.0%}."
+            )
     minimum = MINIMUM_ALONE if alone is None else alone.accuracy - MAXIMUM_GAP_TO_ALONE
     if result.accuracy < minimum:
         return f"The accuracy of the final model is {result.accuracy:.0%}, but should be at least {minimum:.0%}."

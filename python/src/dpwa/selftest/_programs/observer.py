@@ -1,4 +1,5 @@
 """Keeps the workers of a training in step, measures them, and scores the models that they have saved."""
+
 from __future__ import annotations
 
 import os
@@ -68,8 +69,12 @@ class Observer:
         accuracy = task.accuracy(load(FINAL_MODEL), rank=None)
         from_peer = []
         if self.rank is not None:
-            from_peer = [task.accuracy(load(_checkpoint(rank)), _peer_of(rank)) for rank in range(WORKERS)]
-        write_result(Result(accuracy, from_peer, statistics.median(self._durations), host_bytes, gpu_bytes))
+            from_peer = [
+                task.accuracy(load(_checkpoint(rank)), _peer_of(rank)) for rank in range(WORKERS)
+            ]
+        write_result(
+            Result(accuracy, from_peer, statistics.median(self._durations), host_bytes, gpu_bytes)
+        )
 
     def _wait_for_peer(self) -> None:
         """Waits until the peer has taken as many steps. Otherwise, a fast worker could finish the run before the other has started."""

@@ -2,6 +2,7 @@
 
 On ordinary data, a worker that receives nothing would still learn a good model, and the self-test could not fail.
 """
+
 from __future__ import annotations
 
 from typing import Callable
@@ -32,7 +33,9 @@ class Task:
 
     def loss(self, model: Model, batch: torch.Tensor, rank: int | None) -> torch.Tensor:
         tokens = _restrict(batch, rank)
-        return torch.nn.functional.cross_entropy(model(tokens).flatten(0, 1), self._answers[tokens].flatten())
+        return torch.nn.functional.cross_entropy(
+            model(tokens).flatten(0, 1), self._answers[tokens].flatten()
+        )
 
     @torch.no_grad()
     def accuracy(self, model: Model, rank: int | None) -> float:

@@ -1,4 +1,5 @@
 """Trains a tiny transformer in a plain PyTorch loop, on the device that its argument names."""
+
 import sys
 
 import torch
@@ -14,8 +15,15 @@ WIDTH = 64
 
 
 def create_model(device: str) -> nn.Module:
-    layers = [nn.TransformerEncoderLayer(WIDTH, 4, 2 * WIDTH, dropout=0, batch_first=True, norm_first=True) for _ in range(2)]
-    return nn.Sequential(nn.Embedding(TOKENS, WIDTH), *layers, nn.LayerNorm(WIDTH), nn.Linear(WIDTH, ANSWERS)).to(device)
+    layers = [
+        nn.TransformerEncoderLayer(
+            WIDTH, 4, 2 * WIDTH, dropout=0, batch_first=True, norm_first=True
+        )
+        for _ in range(2)
+    ]
+    return nn.Sequential(
+        nn.Embedding(TOKENS, WIDTH), *layers, nn.LayerNorm(WIDTH), nn.Linear(WIDTH, ANSWERS)
+    ).to(device)
 
 
 def main(device: str) -> None:

@@ -1,4 +1,5 @@
 """Lets only the saver run the rest of a script that believes that it runs alone. The engine's ``Saving`` has the rules."""
+
 from __future__ import annotations
 
 import contextlib
@@ -9,11 +10,11 @@ import sys
 import weakref
 from typing import Any
 
-from ._native.engine import LOGGER
-from ._native.signals import TerminationWatch
-from ._process import machine
-from .training import Training
-from .worker import _close_at_exit_of_child
+from .._native.engine import LOGGER
+from .._native.signals import TerminationWatch
+from .._process import machine
+from ..training import Training
+from ..worker import _close_at_exit_of_child
 
 
 def stand_by(training: Training) -> None:
@@ -28,9 +29,15 @@ def stand_by(training: Training) -> None:
         # The script's own handlers might save this worker's weights. Only the main thread can replace them.
         for number in () if training.is_main_worker else (signal.SIGINT, signal.SIGTERM):
             with contextlib.suppress(ValueError):
-                handlers.callback(signal.signal, number, signal.signal(number, signal.SIG_DFL) or signal.SIG_DFL)
+                handlers.callback(
+                    signal.signal, number, signal.signal(number, signal.SIG_DFL) or signal.SIG_DFL
+                )
         try:
-            code = 128 + signal.SIGTERM if training.is_terminated and not training.is_main_worker else merge.stand_by()
+            code = (
+                128 + signal.SIGTERM
+                if training.is_terminated and not training.is_main_worker
+                else merge.stand_by()
+            )
             if code >= 0:
                 exit_now(training, code)
             merge.take_final_model()
@@ -57,8 +64,10 @@ def keep_final_model(training: Training) -> None:
     training.worker._after_merge("keep_final_model")
     training.worker._free()
     if not training.is_main_worker:
-        LOGGER.warning("This worker now repeats the code between two trainings. If that appends to a file or uploads, guard it with the "
-                       "flag for the main process.")
+        LOGGER.warning(
+            "This worker now repeats the code between two trainings. If that appends to a file or uploads, guard it with the "
+            "flag for the main process."
+        )
         training._island.lead("follow the saver", lambda: bool(machine.followers_turn().acquire()))
 
 

@@ -1,4 +1,5 @@
 """Checks the first steps of a run for mistakes that would otherwise go unnoticed."""
+
 from __future__ import annotations
 
 import cmath
@@ -8,12 +9,12 @@ from typing import Any, Callable
 
 import torch
 
-from . import _fingerprints
-from ._native.abi import Fingerprint, Hashes
-from .adapters._changes import Hook
-from .adapters.pytorch import DpwaPyTorchAdapter
-from .data import Feed
-from .data._hashes import Fields, StableHash, fields_of, stable_hash
+from .._native.abi import Fingerprint, Hashes
+from ..adapters._changes import Hook
+from ..adapters.pytorch import DpwaPyTorchAdapter
+from ..data import Feed
+from ..data._hashes import Fields, StableHash, fields_of, stable_hash
+from . import fingerprints
 
 # The frozen tensors are read before the first step and after this one. Those that have changed by then are meant to.
 FROZEN_STEP = 2
@@ -28,7 +29,9 @@ HASHED_GRADIENTS = 32
 class Comparison:
     """Gives the engine the hashes by which the workers compare their batches, their data and their frozen tensors."""
 
-    def __init__(self, worker: DpwaPyTorchAdapter, feed: Feed, models: Sequence[torch.nn.Module]) -> None:
+    def __init__(
+        self, worker: DpwaPyTorchAdapter, feed: Feed, models: Sequence[torch.nn.Module]
+    ) -> None:
         self._worker, self._feed, self._steps = worker, feed, 0
         self._hashes = Hashes()
         self._frozen: Fields = {}
@@ -38,9 +41,14 @@ class Comparison:
 
     def describe(self, optimizers: Sequence[torch.optim.Optimizer]) -> None:
         """Samples the experiment as it is now. Call it before the worker enters the run."""
-        weights = _fingerprints.of_weights(self._worker._unaveraged(), self._worker._exchanged.values())
-        settings = [*_fingerprints.of_optimizers(optimizers), *_fingerprints.of_adapters(self._worker._net)]
-        self._set_fingerprints([*settings, *weights, *_fingerprints.of_batch(self._feed)])
+        weights = fingerprints.of_weights(
+            self._worker._unaveraged(), self._worker._exchanged.values()
+        )
+        settings = [
+            *fingerprints.of_optimizers(optimizers),
+            *fingerprints.of_adapters(self._worker._net),
+        ]
+        self._set_fingerprints([*settings, *weights, *fingerprints.of_batch(self._feed)])
         content = self._feed.sample()
         self._is_active = True
         self._publish(content_parts=content.parts, content=content.values)
@@ -55,7 +63,9 @@ class Comparison:
         self.batches.stepped()
         if self._steps == FROZEN_STEP:
             now = self._read_frozen()
-            changed = {key[0].partition(" (")[0].encode() for key, _ in now.items() - self._frozen.items()}
+            changed = {
+                key[0].partition(" (")[0].encode() for key, _ in now.items() - self._frozen.items()
+            }
             self._set_fingerprints([one for one in self._fingerprints if one.name not in changed])
             frozen: StableHash = stable_hash([self._frozen], [now])
             self._publish(frozen_parts=frozen.parts, frozen=frozen.values)
@@ -68,11 +78,18 @@ class Comparison:
 
     def _read_frozen(self) -> Fields:
         # The shape belongs to the name, because the shards of islands and the caches of a model may differ in size.
-        return fields_of({f"{name} {tuple(tensor.shape)}": tensor for name, tensor in self._worker._unaveraged().items()})
+        return fields_of(
+            {
+                f"{name} {tuple(tensor.shape)}": tensor
+                for name, tensor in self._worker._unaveraged().items()
+            }
+        )
 
     def _set_fingerprints(self, fingerprints: list[Fingerprint]) -> None:
         self._fingerprints = fingerprints
-        self._worker._notify("set_fingerprints", (Fingerprint * len(fingerprints))(*fingerprints), len(fingerprints))
+        self._worker._notify(
+            "set_fingerprints", (Fingerprint * len(fingerprints))(*fingerprints), len(fingerprints)
+        )
 
     def _publish(self, **hashes: int) -> None:
         for name, value in hashes.items():
@@ -94,7 +111,10 @@ class FirstBatches:
         self._hashes: list[int] = []
         self._has_loader = False
         self._models = models
-        self._hooks = [torch.nn.Module.register_forward_pre_hook(model, Hook(self._forward), with_kwargs=True) for model in models]
+        self._hooks = [
+            torch.nn.Module.register_forward_pre_hook(model, Hook(self._forward), with_kwargs=True)
+            for model in models
+        ]
 
     def observe(self, batch: Any) -> None:
         """Records a batch from the loader. It is more reliable than the model's inputs, which may be randomly augmented."""
@@ -113,12 +133,18 @@ class FirstBatches:
             self._hooks.pop().remove()
 
     def _forward(self, model: torch.nn.Module, arguments: Any, options: Any) -> None:
-        if not (torch.compiler.is_compiling() or self._has_loader) and model.training and torch.is_grad_enabled():
+        if (
+            not (torch.compiler.is_compiling() or self._has_loader)
+            and model.training
+            and torch.is_grad_enabled()
+        ):
             self._add((arguments, options))
 
     def _report_gradients(self, report: Callable[[int], None]) -> None:
         """Hashes the first gradients instead of a batch, which torch.compile hides. Equal weights and batches give equal gradients."""
-        gradients = [one.grad for model in self._models for one in model.parameters() if one.grad is not None]
+        gradients = [
+            one.grad for model in self._models for one in model.parameters() if one.grad is not None
+        ]
         values = list(_values_in(gradients[-HASHED_GRADIENTS:]))
         if any(any(part) and all(map(cmath.isfinite, part)) for part in values):
             report(hash_of(values))
@@ -141,8 +167,12 @@ def hash_of(batch: Any) -> int:
 
 def _values_in(batch: Any) -> Iterator[Any]:
     if isinstance(batch, torch.Tensor):
-        if type(batch) is torch.Tensor and batch.layout == torch.strided and not (batch.is_meta or batch.is_nested):
-            yield batch.detach().flatten()[::1 + batch.numel() // HASHED].tolist()
+        if (
+            type(batch) is torch.Tensor
+            and batch.layout == torch.strided
+            and not (batch.is_meta or batch.is_nested)
+        ):
+            yield batch.detach().flatten()[:: 1 + batch.numel() // HASHED].tolist()
     elif isinstance(batch, (Mapping, list, tuple)):
         for part in batch.values() if isinstance(batch, Mapping) else batch:
             yield from _values_in(part)

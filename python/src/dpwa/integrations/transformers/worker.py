@@ -1,4 +1,5 @@
 """The methods of a Hugging Face ``Trainer`` that behave differently in a worker, and the state that they share."""
+
 from __future__ import annotations
 
 import contextlib
@@ -11,22 +12,24 @@ from typing import Any
 import torch
 from transformers import Trainer, TrainingArguments
 
-from .._frameworks import Moment, require_members
-from .._native.engine import ConfigurationError
-from .._patches.members import replaced
-from .._process import identity
-from .._resumption import KEY, saved_data
-from ..data import Feed, length_of, workers_per_step
-from ..islands._group import current_island
-from ..worker import has_training_worker
-from .counters import in_step
+from ..._frameworks import Moment, require_members
+from ..._native.engine import ConfigurationError
+from ..._patches.members import replaced
+from ..._process import identity
+from ..._training.resumption import KEY, saved_data
+from ...data import Feed, length_of, workers_per_step
+from ...islands._group import current_island
+from ...worker import has_training_worker
+from ..counters import in_step
+from ..session import Session
+from .checkpoints import RUN, TrainerWriter, choose_checkpoint, has_vanished
+from .events import Passes, RunEvents
 from .overrides import Function, Overrides
-from .session import Session
-from .trainer_checkpoints import RUN, TrainerWriter, choose_checkpoint, has_vanished
-from .trainer_events import Passes, RunEvents
 
-OWN_LOOP = ("{}.train() has a loop of its own, which trains without the other workers. Add dpwa.join() to that loop, and remove any call "
-            "to prepare_trainer(). Under dpwa run, also set DPWA_AUTO=0.")
+OWN_LOOP = (
+    "{}.train() has a loop of its own, which trains without the other workers. Add dpwa.join() to that loop, and remove any call "
+    "to prepare_trainer(). Under dpwa run, also set DPWA_AUTO=0."
+)
 
 
 class TrainerWorker:
@@ -51,24 +54,28 @@ class TrainerWorker:
     def __init__(self, trainer: Trainer) -> None:
         self.trainer = trainer
         self._is_in_train = False
-        self._overrides = Overrides(trainer, reentrant={"train"}, functions={
-            "is_world_process_zero": self.is_world_process_zero,
-            "is_local_process_zero": self.is_local_process_zero,
-            "train": self.train,
-            "hyperparameter_search": self.hyperparameter_search,
-            "_inner_training_loop": self.inner_training_loop,
-            "get_train_dataloader": self.get_train_dataloader,
-            "set_initial_training_values": self.set_initial_training_values,
-            "get_total_train_batch_size": self.get_total_train_batch_size,
-            "_load_optimizer_and_scheduler": self.load_optimizer_and_scheduler,
-            "_load_rng_state": self.load_rng_state,
-            "training_step": self.training_step,
-            "_maybe_log_save_evaluate": self.maybe_log_save_evaluate,
-            "_determine_best_metric": self.determine_best_metric,
-            "_save_checkpoint": self.save_checkpoint,
-            "_save_optimizer_and_scheduler": self.save_optimizer_and_scheduler,
-            "save_model": self.save_model,
-        })
+        self._overrides = Overrides(
+            trainer,
+            reentrant={"train"},
+            functions={
+                "is_world_process_zero": self.is_world_process_zero,
+                "is_local_process_zero": self.is_local_process_zero,
+                "train": self.train,
+                "hyperparameter_search": self.hyperparameter_search,
+                "_inner_training_loop": self.inner_training_loop,
+                "get_train_dataloader": self.get_train_dataloader,
+                "set_initial_training_values": self.set_initial_training_values,
+                "get_total_train_batch_size": self.get_total_train_batch_size,
+                "_load_optimizer_and_scheduler": self.load_optimizer_and_scheduler,
+                "_load_rng_state": self.load_rng_state,
+                "training_step": self.training_step,
+                "_maybe_log_save_evaluate": self.maybe_log_save_evaluate,
+                "_determine_best_metric": self.determine_best_metric,
+                "_save_checkpoint": self.save_checkpoint,
+                "_save_optimizer_and_scheduler": self.save_optimizer_and_scheduler,
+                "save_model": self.save_model,
+            },
+        )
         trainer.dpwa = None
 
     def install(self) -> None:
@@ -98,7 +105,9 @@ class TrainerWorker:
     def has_lost_checkpoint(self) -> bool:
         """Returns whether the checkpoint to resume from is gone. All ranks of an island must call it."""
         checkpoint = self.checkpoint
-        return checkpoint is not None and current_island().lead("look for the checkpoint", lambda: has_vanished(checkpoint))
+        return checkpoint is not None and current_island().lead(
+            "look for the checkpoint", lambda: has_vanished(checkpoint)
+        )
 
     def _own_loop_error(self) -> ConfigurationError:
         return ConfigurationError(OWN_LOOP.format(type(self.trainer).__name__))
@@ -113,9 +122,11 @@ class TrainerWorker:
 
     def hyperparameter_search(self, original: Function, *args: object, **kwargs: object) -> object:
         if self.session.has_peers:
-            raise RuntimeError("hyperparameter_search is not supported with several workers, because each would choose different "
-                               "hyperparameters and average its trial with the others. Start one run for each trial instead, or search "
-                               "with a single worker.")
+            raise RuntimeError(
+                "hyperparameter_search is not supported with several workers, because each would choose different "
+                "hyperparameters and average its trial with the others. Start one run for each trial instead, or search "
+                "with a single worker."
+            )
         return original(*args, **kwargs)
 
     def train(self, original: Function, *args: object, **kwargs: object) -> object:
@@ -131,9 +142,13 @@ class TrainerWorker:
         wanted = args[0] if args else kwargs.get("resume_from_checkpoint")
         # Only rank 0 chooses: another worker may be writing to the directory, so the ranks could see different contents.
         folder = str(self.trainer.args.output_dir)
-        self.checkpoint = current_island().lead("choose a checkpoint", lambda: choose_checkpoint(wanted, folder))
+        self.checkpoint = current_island().lead(
+            "choose a checkpoint", lambda: choose_checkpoint(wanted, folder)
+        )
         if self._is_in_train:
-            return self._train_despite_rotation(train_from)  # from a wrapper of the program, which may have added a checkpoint
+            return self._train_despite_rotation(
+                train_from
+            )  # from a wrapper of the program, which may have added a checkpoint
 
         self.install()
         self.session.vanished_checkpoint = None
@@ -188,15 +203,25 @@ class TrainerWorker:
         self.loader = self.session.divide(loader, self.trainer.args.seed if seed is None else seed)
         return self.loader
 
-    def set_initial_training_values(self, original: Function, args: TrainingArguments, dataloader: object, *arguments: object,
-                                    **options: object) -> tuple[object, ...]:
+    def set_initial_training_values(
+        self,
+        original: Function,
+        args: TrainingArguments,
+        dataloader: object,
+        *arguments: object,
+        **options: object,
+    ) -> tuple[object, ...]:
         epochs, self.steps_per_epoch, *others = original(args, dataloader, *arguments, **options)
         self.passes = Passes(sys.maxsize)
         self.passes.epochs = epochs if length_of(dataloader) else None
         return (self.passes, self.steps_per_epoch, *others)
 
-    def get_total_train_batch_size(self, original: Function, *args: object, **kwargs: object) -> int:
-        return original(*args, **kwargs) * math.ceil((self.session.ddp_ranks or 1) / current_island().size)
+    def get_total_train_batch_size(
+        self, original: Function, *args: object, **kwargs: object
+    ) -> int:
+        return original(*args, **kwargs) * math.ceil(
+            (self.session.ddp_ranks or 1) / current_island().size
+        )
 
     def load_optimizer_and_scheduler(self, original: Function, checkpoint: str | None) -> None:
         original(checkpoint)
@@ -210,14 +235,23 @@ class TrainerWorker:
         if self.passes is not None:
             feed = Feed(**self.describe_feed(), is_own=self.session.has_own_data)
             feed.workers_per_step = workers_per_step(self.session.ddp_ranks or 1)
-            self.trainer.args.ignore_data_skip |= feed.will_draw(self.session.info.world_size, saved_data(optimizer), needs_position=True)
+            self.trainer.args.ignore_data_skip |= feed.will_draw(
+                self.session.info.world_size, saved_data(optimizer), needs_position=True
+            )
 
     def load_rng_state(self, original: Function, checkpoint: str | None) -> None:
         # Restoring it would give all workers the random numbers of the worker that wrote the checkpoint.
         if not self.session.has_peers:
             original(checkpoint)
 
-    def training_step(self, original: Function, model: torch.nn.Module, inputs: object, *args: object, **kwargs: object) -> torch.Tensor:
+    def training_step(
+        self,
+        original: Function,
+        model: torch.nn.Module,
+        inputs: object,
+        *args: object,
+        **kwargs: object,
+    ) -> torch.Tensor:
         trainer = self.trainer
         training = trainer.dpwa
         step = functools.partial(original, model, inputs, *args, **kwargs)
@@ -231,12 +265,16 @@ class TrainerWorker:
         training._feed.consume()
         training._comparison.batches.observe(inputs)
         divided = trainer.callback_handler.divided
-        with replaced(trainer.state, "global_step", in_step(trainer.state.global_step, training.steps_taken)):
+        with replaced(
+            trainer.state, "global_step", in_step(trainer.state.global_step, training.steps_taken)
+        ):
             loss = divided.train(step) if divided else step()
         training.loss = training.loss + loss
         return loss
 
-    def maybe_log_save_evaluate(self, original: Function, tr_loss: torch.Tensor, *args: object, **kwargs: object) -> None:
+    def maybe_log_save_evaluate(
+        self, original: Function, tr_loss: torch.Tensor, *args: object, **kwargs: object
+    ) -> None:
         trainer = self.trainer
         events = trainer.callback_handler
         # The Trainer divides this sum by the steps since its last log. At the end, it adds it to the mean of the whole training.
@@ -271,7 +309,13 @@ class TrainerWorker:
         if self.trainer.is_fsdp_enabled and self.trainer.is_world_process_zero():
             Path(output_dir, RUN).write_text(self.trainer.dpwa._resumption.state(), "utf-8")
 
-    def save_model(self, original: Function, output_dir: str | None = None, _internal_call: bool = False, **options: object) -> None:
+    def save_model(
+        self,
+        original: Function,
+        output_dir: str | None = None,
+        _internal_call: bool = False,
+        **options: object,
+    ) -> None:
         trainer = self.trainer
         is_final = trainer.dpwa is not None and trainer.dpwa.done
         if _internal_call or not is_final:
@@ -280,6 +324,10 @@ class TrainerWorker:
             return
 
         save = functools.partial(original, _internal_call=True, **options)
-        has_saved = trainer.dpwa._merge().save(output_dir or trainer.args.output_dir, save, all_ranks=trainer.is_fsdp_enabled)
+        has_saved = trainer.dpwa._merge().save(
+            output_dir or trainer.args.output_dir, save, all_ranks=trainer.is_fsdp_enabled
+        )
         if has_saved and trainer.args.push_to_hub:
-            trainer.push_to_hub(commit_message="Model save", revision=getattr(trainer.args, "hub_revision", None))
+            trainer.push_to_hub(
+                commit_message="Model save", revision=getattr(trainer.args, "hub_revision", None)
+            )

@@ -1,4 +1,5 @@
 """Turns a Hugging Face ``Trainer`` into a worker."""
+
 from __future__ import annotations
 
 import os
@@ -6,9 +7,9 @@ from typing import Any, TypeVar
 
 from transformers import Trainer
 
-from .._frameworks import require_members
-from .session import Session
-from .trainer_worker import TrainerWorker
+from ..._frameworks import require_members
+from ..session import Session
+from .worker import TrainerWorker
 
 T = TypeVar("T", bound=Trainer)
 

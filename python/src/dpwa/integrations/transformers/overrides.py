@@ -3,6 +3,7 @@
 A subclass is not enough, because libraries such as Unsloth also store methods in the object, before or after Dpwa has seen it. Those
 would hide the methods of any class, but they do not hide a descriptor that has ``__set__``.
 """
+
 from __future__ import annotations
 
 import functools
@@ -23,11 +24,15 @@ class Overrides:
     calls, unless its name is in ``reentrant``.
     """
 
-    def __init__(self, owner: object, functions: Mapping[str, Function], reentrant: set[str]) -> None:
+    def __init__(
+        self, owner: object, functions: Mapping[str, Function], reentrant: set[str]
+    ) -> None:
         vars(owner)[ATTRIBUTE] = self
         self._owner = owner
         self._reentrant = reentrant
-        self._functions = {name: function for name, function in functions.items() if hasattr(owner, name)}
+        self._functions = {
+            name: function for name, function in functions.items() if hasattr(owner, name)
+        }
         self._running: set[str] = set()
 
     def install(self) -> None:
@@ -36,9 +41,15 @@ class Overrides:
         if all(isinstance(vars(base).get(name), _Method) for name in self._functions):
             return
         methods = {name: _Method(base, name) for name in self._functions}
-        self._owner.__class__ = type(base.__name__, (base,), {**methods, "__module__": base.__module__, "__doc__": base.__doc__})
+        self._owner.__class__ = type(
+            base.__name__,
+            (base,),
+            {**methods, "__module__": base.__module__, "__doc__": base.__doc__},
+        )
 
-    def call(self, owner: object, name: str, method: Function, /, *args: object, **kwargs: object) -> object:
+    def call(
+        self, owner: object, name: str, method: Function, /, *args: object, **kwargs: object
+    ) -> object:
         if name in self._running - self._reentrant or owner is not self._owner:
             return method(*args, **kwargs)
 

@@ -1,4 +1,5 @@
 """Finds the complete checkpoints beside the one that the program has loaded. The engine decides whether the user wants a rollback."""
+
 from __future__ import annotations
 
 import contextlib
@@ -10,9 +11,9 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-from ._native import abi
-from ._process import opened_files
-from .worker import Worker
+from .._native import abi
+from .._process import opened_files
+from ..worker import Worker
 
 # The text of dpwa_save: a version, the clock, the step, and the run in Base64.
 ENGINE_STATE = r"\d [\d.E+-]+ \d+ [A-Za-z0-9+/=]{40,}"
@@ -32,7 +33,9 @@ class Checkpoint(NamedTuple):
     def for_engine(self) -> abi.Checkpoint:
         files = list(self.path.iterdir()) if self.path.is_dir() else [self.path]
         written_at = max((file.stat().st_mtime for file in files), default=0)
-        return abi.Checkpoint(self.path.name.encode(errors="replace"), self.state.encode(), self.steps, written_at)
+        return abi.Checkpoint(
+            self.path.name.encode(errors="replace"), self.state.encode(), self.steps, written_at
+        )
 
 
 def compare(worker: Worker, loaded: Checkpoint, other: Checkpoint) -> None:
@@ -59,7 +62,10 @@ def state_in(file: Path) -> str:
         if not file.is_file():
             return ""
         # Reading it by its descriptor keeps it out of the program's opened files.
-        with open(os.open(file, os.O_RDONLY | getattr(os, "O_BINARY", 0)), "rb") as stream, zipfile.ZipFile(stream) as archive:
+        with (
+            open(os.open(file, os.O_RDONLY | getattr(os, "O_BINARY", 0)), "rb") as stream,
+            zipfile.ZipFile(stream) as archive,
+        ):
             entry = next(one for one in archive.infolist() if one.filename.endswith("/data.pkl"))
             if entry.file_size > MAX_PICKLE:
                 return ""
@@ -93,7 +99,11 @@ def _is_complete(folder: Path, like: Path) -> bool:
 
 
 def _parts_of(folder: Path) -> set[str]:
-    return {_kind_of(file.name) for file in folder.iterdir() if file.suffix in PARTS and file.stat().st_size}
+    return {
+        _kind_of(file.name)
+        for file in folder.iterdir()
+        if file.suffix in PARTS and file.stat().st_size
+    }
 
 
 def _kind_of(name: str) -> str:

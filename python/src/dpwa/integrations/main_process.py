@@ -1,4 +1,5 @@
 """The role of the worker that logs and writes checkpoints, and the state that moves with it."""
+
 from __future__ import annotations
 
 import contextlib
@@ -26,27 +27,49 @@ class Writer:
     best_paths: Any
 
     def __init__(self, trainer: Any, session: Any) -> None:
-        self._trainer, self._session, self._training, self._lead = trainer, session, session.training, session.training._island.lead
-        self._initial: Any = {"progress": -1, "state": self._lead("list the checkpoints", lambda: self.state), "best": [], "last": 0}
+        self._trainer, self._session, self._training, self._lead = (
+            trainer,
+            session,
+            session.training,
+            session.training._island.lead,
+        )
+        self._initial: Any = {
+            "progress": -1,
+            "state": self._lead("list the checkpoints", lambda: self.state),
+            "best": [],
+            "last": 0,
+        }
         self._record = self._initial
         self._progress, self._has_role = 0.0, False
         self._last_file = ""
-        self._written: set[str] = set()  #: they need no stamp, which an asynchronous write or a callback may outdate
+        self._written: set[str] = (
+            set()
+        )  #: they need no stamp, which an asynchronous write or a callback may outdate
 
     def begin(self) -> None:
         """Takes the run's records, as a resume does. Even a worker that does not write needs the best metric, to stop early."""
         self._inherited = self._read()
         # The relay's weights may be older than its records. Their metrics would then use up the patience.
-        if self._session.has_peers and self._inherited["progress"] <= self._session.step / self._training.steps:
+        if (
+            self._session.has_peers
+            and self._inherited["progress"] <= self._session.step / self._training.steps
+        ):
             self.state = self._inherited["state"]
 
     def check(self) -> bool:
         """Returns whether this worker writes now. It loses the role if another has written this step or a later one meanwhile."""
         training, had_role, has_watched = self._training, self._has_role, self._progress > 0
-        self._progress, self._has_role = min(1, self._session.step / training.steps), training.is_main_worker
+        self._progress, self._has_role = (
+            min(1, self._session.step / training.steps),
+            training.is_main_worker,
+        )
         if self._has_role:
             record = self._read()
-            if record != self._record and record["progress"] >= self._progress and not training.done:
+            if (
+                record != self._record
+                and record["progress"] >= self._progress
+                and not training.done
+            ):
                 self._has_role = training._is_main = False
             elif record != self._record or not had_role:
                 self._adopt()
@@ -68,25 +91,45 @@ class Writer:
         """Returns the best checkpoints that are not on this machine's disk, and names their hosts."""
         if not self._has_role:
             self._adopt()
-        absent = self._lead("find the best checkpoints", lambda: [
-            (path, host) for path, (_, host, stamp) in zip(self.best_paths(), self._origins())
-            if stamp not in (None, stamp_of(path)) and not (path in self._written and os.path.exists(path))])
+        absent = self._lead(
+            "find the best checkpoints",
+            lambda: [
+                (path, host)
+                for path, (_, host, stamp) in zip(self.best_paths(), self._origins())
+                if stamp not in (None, stamp_of(path))
+                and not (path in self._written and os.path.exists(path))
+            ],
+        )
         for path, host in absent:
-            LOGGER.warning("The best checkpoint, %s, was written on %s, and is not on this disk. This worker keeps the final weights. To "
-                           "use the best ones, copy that checkpoint, or give all machines a shared folder.", path, host)
+            LOGGER.warning(
+                "The best checkpoint, %s, was written on %s, and is not on this disk. This worker keeps the final weights. To "
+                "use the best ones, copy that checkpoint, or give all machines a shared folder.",
+                path,
+                host,
+            )
         return [path for path, _ in absent]
 
     def _tell_of_takeover(self) -> None:
         # A slow upload or a long compilation is part of a healthy run.
         stands_in = self._training.worker._step_state.stands_in
-        level, reason = (logging.INFO, "is late or busy") if stands_in else (logging.WARNING, "has stopped")
-        tell(level, "This worker writes the checkpoints and logs from step %d on, because the main process %s. Any that were due in "
-             "between are missing, also as candidates for the best model.", self._session.step, reason)
+        level, reason = (
+            (logging.INFO, "is late or busy") if stands_in else (logging.WARNING, "has stopped")
+        )
+        tell(
+            level,
+            "This worker writes the checkpoints and logs from step %d on, because the main process %s. Any that were due in "
+            "between are missing, also as candidates for the best model.",
+            self._session.step,
+            reason,
+        )
 
     def _check_last_file(self) -> None:
         if self._last_file and not os.path.exists(self._last_file):
-            LOGGER.warning("The checkpoint %s has vanished. If the script cleans its output directory at the start, guard that with the "
-                           "flag for the main process, because every worker has rank 0.", self._last_file)
+            LOGGER.warning(
+                "The checkpoint %s has vanished. If the script cleans its output directory at the start, guard that with the "
+                "flag for the main process, because every worker has rank 0.",
+                self._last_file,
+            )
 
     def _adopt(self) -> None:
         """Takes the state of the worker that has written last."""
@@ -95,7 +138,9 @@ class Writer:
 
     def _origins(self, written: str = "") -> Iterator[list[Any]]:
         """Yields the name, the host and the stamp of each best checkpoint. The stamp is ``None`` if it cannot be checked."""
-        for path, known in zip(self.best_paths(), itertools.chain(self._record["best"], itertools.repeat([None]))):
+        for path, known in zip(
+            self.best_paths(), itertools.chain(self._record["best"], itertools.repeat([None]))
+        ):
             name = os.path.basename(path)
             if path == written or not path or "://" in path:
                 yield [name, f"the host {socket.gethostname()}", stamp_of(path) if path else None]
@@ -104,8 +149,14 @@ class Writer:
 
     def _send(self, written: str) -> Any:
         progress = max(self._progress, self._record["progress"])
-        text = pack({"progress": progress, "state": self.state, "best": list(self._origins(written)),
-                     "last": (written and stamp_of(written)) or self._record["last"]})
+        text = pack(
+            {
+                "progress": progress,
+                "state": self.state,
+                "best": list(self._origins(written)),
+                "last": (written and stamp_of(written)) or self._record["last"],
+            }
+        )
         self._training.worker._notify("publish_writer", progress, text)
         return unpack(text)
 
@@ -117,17 +168,28 @@ class Writer:
 def relative(path: str, folder: Any) -> str:
     """Returns the name of a checkpoint within an output folder. One that is elsewhere keeps its whole path."""
     prefix = os.path.join(folder, "")
-    return path.removeprefix(prefix) if path.startswith(prefix) or not path or "://" in path else os.path.abspath(path)
+    return (
+        path.removeprefix(prefix)
+        if path.startswith(prefix) or not path or "://" in path
+        else os.path.abspath(path)
+    )
 
 
 def locate(name: str, own: Any, earlier: Any) -> str:
     """Returns the path of a checkpoint in this worker's folder, unless it can only be read in that of the earlier writer."""
-    paths = [os.path.join(folder, name) if name and "://" not in name else name for folder in (own, earlier)]
+    paths = [
+        os.path.join(folder, name) if name and "://" not in name else name
+        for folder in (own, earlier)
+    ]
     return next(filter(os.path.exists, paths), paths[0])
 
 
 def stamp_of(checkpoint: str) -> int | None:
-    for path in Path(checkpoint), Path(checkpoint, "trainer_state.json"), Path(checkpoint, "meta.pt"):
+    for path in (
+        Path(checkpoint),
+        Path(checkpoint, "trainer_state.json"),
+        Path(checkpoint, "meta.pt"),
+    ):
         with contextlib.suppress(OSError), path.open("rb") as file:
             file.seek(max(0, path.stat().st_size - STAMPED))
             return zlib.crc32(file.read())

@@ -1,4 +1,5 @@
 """A strategy that turns a PyTorch Lightning ``Trainer`` into a worker."""
+
 from __future__ import annotations
 
 import contextlib
@@ -12,20 +13,20 @@ from typing import Any, Callable
 import torch
 from torch.utils.data import SequentialSampler
 
-from .. import launch
-from .._frameworks import Moment, require_members
-from .._native.engine import LOGGER, ConfigurationError
-from .._patches import ranks
-from .._patches.members import replaced, wrapped
-from .._process import identity
-from ..data import length_of, share_of
-from ..islands._group import current_island
-from ..schedules._follow import Pace
-from .counters import make_plain
-from .lightning_loops import RunLoops, averages_of
-from .lightning_ranks import AllRanks, OneProcess
-from .lightning_writer import LightningWriter, move_records
-from .session import Session
+from ... import launch
+from ..._frameworks import Moment, require_members
+from ..._native.engine import LOGGER, ConfigurationError
+from ..._patches import ranks
+from ..._patches.members import replaced, wrapped
+from ..._process import identity
+from ...data import length_of, share_of
+from ...islands._group import current_island
+from ...schedules._follow import Pace
+from ..counters import make_plain
+from ..session import Session
+from .loops import RunLoops, averages_of
+from .main_process import LightningWriter, move_records
+from .ranks import AllRanks, OneProcess
 
 # Callbacks that would make each worker train something different, with advice for the error message.
 REFUSED = {
@@ -34,8 +35,10 @@ REFUSED = {
     "StochasticWeightAveraging": "Use the WeightAveraging callback instead; Dpwa merges its average across workers.",
 }
 
-FIXED_SHARDS = ("With manual optimization that plans its steps, a changing accumulation or reloaded loaders, each worker counts its own "
-                "steps on a fixed shard, as with DDP. The shard of an absent worker is not read.")
+FIXED_SHARDS = (
+    "With manual optimization that plans its steps, a changing accumulation or reloaded loaders, each worker counts its own "
+    "steps on a fixed shard, as with DDP. The shard of an absent worker is not read."
+)
 
 #: ``lightning.pytorch`` or ``pytorch_lightning``, if the caller knows the class of the Trainer
 used_package: str | None = None
@@ -85,7 +88,11 @@ class DpwaStrategy:
         base = _base_for(strategy)
         require_members(base)
         self._session = Session(**options)
-        kinds: tuple[type, ...] = type(self), AllRanks if identity.is_island() else OneProcess, type(base)
+        kinds: tuple[type, ...] = (
+            type(self),
+            AllRanks if identity.is_island() else OneProcess,
+            type(base),
+        )
         self.__class__ = _derived(*kinds)
         vars(self).update(vars(base))
         self.training: Any = None
@@ -113,7 +120,9 @@ class DpwaStrategy:
         trainer = self.lightning_module.trainer
         if not trainer.training:
             return dataloader
-        is_for_ddp = identity.has_process_group() and trainer._accelerator_connector.use_distributed_sampler
+        is_for_ddp = (
+            identity.has_process_group() and trainer._accelerator_connector.use_distributed_sampler
+        )
         loader = self._session.divide(dataloader, self._seed)
         if share := share_of(loader):
             share.epoch = trainer.current_epoch
@@ -127,17 +136,26 @@ class DpwaStrategy:
             return
         require_members(*trainer.callbacks)  # by now, they include those of the module
         # A second fit() resumes an interrupted run. After a completed run, it trains for the increase in the limits.
-        last, self.training, self._has_ended = self.training if trainer.global_step > 0 and not trainer.ckpt_path else None, None, False
+        last, self.training, self._has_ended = (
+            self.training if trainer.global_step > 0 and not trainer.ckpt_path else None,
+            None,
+            False,
+        )
         self._state = last._resumption.state() if last and not last.done else None
         if last is None:
             self._epochs_before = self._steps_before = 0
         elif last.done:
             self._epochs_before, self._steps_before = trainer.current_epoch, trainer.global_step
         self._set_up_shards(trainer)
-        self._steps, self._limits = self._common_steps(trainer), (trainer.max_epochs or -1, trainer.max_steps)
+        self._steps, self._limits = (
+            self._common_steps(trainer),
+            (trainer.max_epochs or -1, trainer.max_steps),
+        )
         if math.isfinite(self._steps) and (trainer.ckpt_path or last):
             # A checkpoint of fewer workers may have a step beyond the Trainer's limits. They are restored with the run's step.
-            trainer.fit_loop.max_epochs = trainer.fit_loop.epoch_loop.max_steps = -1 if self._steps > 0 else 0
+            trainer.fit_loop.max_epochs = trainer.fit_loop.epoch_loop.max_steps = (
+                -1 if self._steps > 0 else 0
+            )
 
     def on_train_start(self) -> None:
         trainer, session = self.lightning_module.trainer, self._session
@@ -146,7 +164,10 @@ class DpwaStrategy:
         if training._position.has_plan and session.has_peers and not self.lr_scheduler_configs:
             training._schedules.watch([self.lightning_module, *trainer.callbacks])
         self._writer = LightningWriter(trainer, session)
-        session.begin(trainer.global_step - self._steps_before, has_tracker=any(map(_is_tracker, trainer.loggers)))
+        session.begin(
+            trainer.global_step - self._steps_before,
+            has_tracker=any(map(_is_tracker, trainer.loggers)),
+        )
         self._writer.begin()
         self._loops = RunLoops(trainer, session, self._steps_before, self._epochs_before)
         trainer.fit_loop.max_epochs, trainer.fit_loop.epoch_loop.max_steps = self._limits
@@ -160,7 +181,12 @@ class DpwaStrategy:
 
     def training_step(self, *args: Any) -> Any:
         # An optimizer such as LBFGS runs this several times for one batch.
-        feed, module, is_new, self._is_batch_new = self.training._feed, self.lightning_module, self._is_batch_new, False
+        feed, module, is_new, self._is_batch_new = (
+            self.training._feed,
+            self.lightning_module,
+            self._is_batch_new,
+            False,
+        )
         if is_new:
             feed.consume()
         output = self._loops.train(self._base.training_step, *args)
@@ -183,7 +209,9 @@ class DpwaStrategy:
         self._session.finish()
         self._has_ended = True
 
-    def save_checkpoint(self, checkpoint: dict[str, Any], filepath: Any, storage_options: Any = None) -> None:
+    def save_checkpoint(
+        self, checkpoint: dict[str, Any], filepath: Any, storage_options: Any = None
+    ) -> None:
         def write(path: Any) -> None:
             self._base.save_checkpoint(checkpoint, path, storage_options)
             if self._has_ended and "Async" in type(self._base.checkpoint_io).__name__:
@@ -191,7 +219,9 @@ class DpwaStrategy:
 
         make_plain(checkpoint)
         if self.training and isinstance(self, AllRanks) and "optimizer_states" in checkpoint:
-            checkpoint["dpwa"] = self.training._resumption.state()  # the loader of a sharded optimizer drops keys that it does not know
+            checkpoint["dpwa"] = (
+                self.training._resumption.state()
+            )  # the loader of a sharded optimizer drops keys that it does not know
         if self._has_ended:
             self.training._merge().save(filepath, write, all_ranks=True)
         elif self._session.is_main:
@@ -202,8 +232,13 @@ class DpwaStrategy:
 
     def load_checkpoint(self, *args: Any, **kwargs: Any) -> Any:
         checkpoint = self._base.load_checkpoint(*args, **kwargs)
-        for callback in self.lightning_module.trainer.checkpoint_callbacks if self.lightning_module else ():
-            move_records((checkpoint.get("callbacks") or {}).get(callback.state_key, {}), getattr(callback, "dirpath", None))
+        for callback in (
+            self.lightning_module.trainer.checkpoint_callbacks if self.lightning_module else ()
+        ):
+            move_records(
+                (checkpoint.get("callbacks") or {}).get(callback.state_key, {}),
+                getattr(callback, "dirpath", None),
+            )
         return checkpoint
 
     def on_exception(self, exception: BaseException) -> None:
@@ -217,7 +252,9 @@ class DpwaStrategy:
             self._loops = None
         self._base.teardown()
 
-    def _resume_start(self, load: Callable[..., None], checkpoint_path: Any = None, *args: Any, **kwargs: Any) -> None:
+    def _resume_start(
+        self, load: Callable[..., None], checkpoint_path: Any = None, *args: Any, **kwargs: Any
+    ) -> None:
         """Loads a checkpoint, unless the main process has replaced it with a newer one since the program has found it."""
         try:
             load(checkpoint_path, *args, **kwargs)
@@ -228,11 +265,15 @@ class DpwaStrategy:
         if all(loaded_by):
             return
         if any(loaded_by):
-            raise ConfigurationError(f"{checkpoint_path} was deleted while the ranks of this island loaded it. Start the worker again.")
+            raise ConfigurationError(
+                f"{checkpoint_path} was deleted while the ranks of this island loaded it. Start the worker again."
+            )
         self._session.vanished_checkpoint = str(checkpoint_path)
         load(None)
 
-    def _call_hooks(self, call: Callable[..., Any], trainer: Any, name: str, *args: Any, **kwargs: Any) -> Any:
+    def _call_hooks(
+        self, call: Callable[..., Any], trainer: Any, name: str, *args: Any, **kwargs: Any
+    ) -> Any:
         """Calls a hook of the callbacks or of the module. Those that may write a checkpoint first check the role."""
         if name in ("on_fit_start", "on_train_start"):
             return self._call_start_hooks(call, trainer, name, *args, **kwargs)
@@ -240,7 +281,9 @@ class DpwaStrategy:
             return call(trainer, name, *args, **kwargs)
         if name == "on_train_end":
             self._loops.remove()
-            self._session.end(self._writer.save_last, trainer.should_stop)  # one that has only reached its own limits waits for the others
+            self._session.end(
+                self._writer.save_last, trainer.should_stop
+            )  # one that has only reached its own limits waits for the others
             self._writer.end()
             self._loops = None
         elif name in ("on_train_batch_end", "on_validation_end", "on_train_epoch_end"):
@@ -255,14 +298,26 @@ class DpwaStrategy:
             self._session.is_leaving = trainer.should_stop and self._has_saved
         return output
 
-    def _call_start_hooks(self, call: Callable[..., Any], trainer: Any, name: str, *args: Any, **kwargs: Any) -> Any:
+    def _call_start_hooks(
+        self, call: Callable[..., Any], trainer: Any, name: str, *args: Any, **kwargs: Any
+    ) -> Any:
         """Calls them with the run's weights and step. Lightning restores a checkpoint's optimizer only after ``on_fit_start``."""
         loop = trainer.fit_loop
-        is_ready = loop._combined_loader is not None and self._steps > 0 and (name == "on_train_start" or not trainer.ckpt_path)
+        is_ready = (
+            loop._combined_loader is not None
+            and self._steps > 0
+            and (name == "on_train_start" or not trainer.ckpt_path)
+        )
         owners = trainer.callbacks if "callback" in call.__name__ else [self.lightning_module]
-        step = self._steps_before + self._session.enter_before(name, owners if is_ready else [], self._create_training, self._settings())
+        step = self._steps_before + self._session.enter_before(
+            name, owners if is_ready else [], self._create_training, self._settings()
+        )
         total = loop.epoch_loop.automatic_optimization.optim_progress.optimizer.step.total
-        with replaced(total, "completed", step) if step > trainer.global_step else contextlib.nullcontext():
+        with (
+            replaced(total, "completed", step)
+            if step > trainer.global_step
+            else contextlib.nullcontext()
+        ):
             return call(trainer, name, *args, **kwargs)
 
     def _settings(self) -> Any:
@@ -274,54 +329,97 @@ class DpwaStrategy:
         feed = self._describe_feed(trainer)
         # A checkpoint written without Dpwa may have had another world size, and so another number of steps per epoch.
         per_epoch = feed["epochs"] and feed["steps_per_epoch"]
-        done = trainer.global_step if self.lightning_module.automatic_optimization else trainer.fit_loop.epoch_loop._batches_that_stepped
+        done = (
+            trainer.global_step
+            if self.lightning_module.automatic_optimization
+            else trainer.fit_loop.epoch_loop._batches_that_stepped
+        )
         if per_epoch and not 0 <= done - trainer.current_epoch * per_epoch <= per_epoch:
             done = max(min(1, done), trainer.current_epoch * per_epoch)
         if self._state:
             self.optimizers[-1].param_groups[0]["dpwa"] = self._state
-        is_planned = self._is_regular and feed["is_read_fully"] and (feed["epochs"] or math.isfinite(self._steps))
+        is_planned = (
+            self._is_regular
+            and feed["is_read_fully"]
+            and (feed["epochs"] or math.isfinite(self._steps))
+        )
         feed["split"] = session.split(
-            feed["accumulation"], feed["loader"], (trainer.ckpt_path or self._state) and self.optimizers[-1],
+            feed["accumulation"],
+            feed["loader"],
+            (trainer.ckpt_path or self._state) and self.optimizers[-1],
             obstacle=None if is_planned else "it counts its own steps",
-            doubt=_why_clipping_keeps(trainer))
+            doubt=_why_clipping_keeps(trainer),
+        )
         training = session.create_training(
-            self.lightning_module, self.optimizers, self._steps, feed=feed, steps_done=done if trainer.ckpt_path else 0,
-            ema=averages_of(trainer), include_frozen="BaseFinetuning" in _callbacks_of(trainer))  # that callback will unfreeze layers
+            self.lightning_module,
+            self.optimizers,
+            self._steps,
+            feed=feed,
+            steps_done=done if trainer.ckpt_path else 0,
+            ema=averages_of(trainer),
+            include_frozen="BaseFinetuning" in _callbacks_of(trainer),
+        )  # that callback will unfreeze layers
         training._callbacks = trainer.callbacks
-        training._steps.is_manual = self._is_regular and not self.lightning_module.automatic_optimization
-        has_epochs = feed["steps_per_epoch"] or (training._feed.is_common_stream and session.has_peers)
+        training._steps.is_manual = (
+            self._is_regular and not self.lightning_module.automatic_optimization
+        )
+        has_epochs = feed["steps_per_epoch"] or (
+            training._feed.is_common_stream and session.has_peers
+        )
         for config in self.lr_scheduler_configs if training._position.has_plan else []:
             if config.interval == "step" or has_epochs:
-                training._schedules.add(config.scheduler, pace=Pace(config.interval == "epoch", 1 / config.frequency))
+                training._schedules.add(
+                    config.scheduler, pace=Pace(config.interval == "epoch", 1 / config.frequency)
+                )
 
     def _set_up_shards(self, trainer: Any) -> None:
         """Sets up the optimizers. They may ask for the loader's length, but only they show whether the shards must be fixed."""
         session, is_manual = self._session, not self.lightning_module.automatic_optimization
         given, all_ranks = session.ddp_ranks, session.info.world_size * self.world_size
-        is_changing = "GradientAccumulationScheduler" in _callbacks_of(trainer) or trainer.reload_dataloaders_every_n_epochs
+        is_changing = (
+            "GradientAccumulationScheduler" in _callbacks_of(trainer)
+            or trainer.reload_dataloaders_every_n_epochs
+        )
         session.ddp_ranks = all_ranks if is_manual or is_changing else given
         self._base.setup(trainer)
-        has_own_steps = self.lr_scheduler_configs or trainer.max_steps > 0 or trainer.fit_loop._combined_loader is not None
+        has_own_steps = (
+            self.lr_scheduler_configs
+            or trainer.max_steps > 0
+            or trainer.fit_loop._combined_loader is not None
+        )
         self._is_regular = not (is_changing or (is_manual and has_own_steps))
         if self._is_regular and is_manual:
             session.ddp_ranks = given
         elif not self._is_regular and session.has_peers and given != all_ranks:
             if trainer.max_steps > 0:
-                raise RuntimeError("Dpwa cannot count max_steps with manual optimization, a changing accumulation or reloaded loaders. Use "
-                                   "max_epochs, or divide max_steps by the number of workers and set DPWA_DDP_RANKS to that number.")
+                raise RuntimeError(
+                    "Dpwa cannot count max_steps with manual optimization, a changing accumulation or reloaded loaders. Use "
+                    "max_epochs, or divide max_steps by the number of workers and set DPWA_DDP_RANKS to that number."
+                )
             LOGGER.warning(FIXED_SHARDS)
 
     def _describe_feed(self, trainer: Any) -> dict[str, Any]:
         """The engine chooses the samples of a single loader that is read in full. Otherwise, each worker reads a fixed share."""
         loader, *others = trainer.fit_loop._combined_loader.flattened
-        batches, per_epoch, epochs = trainer.num_training_batches, _steps_per_epoch(trainer), self._limits[0] - self._epochs_before
+        batches, per_epoch, epochs = (
+            trainer.num_training_batches,
+            _steps_per_epoch(trainer),
+            self._limits[0] - self._epochs_before,
+        )
         if share := not others and self._session.has_peers and share_of(loader):
             share.limit(batches)
         # If a stream has no length, only the engine can find the ends of its epochs.
-        is_in_epochs = epochs * per_epoch == self._steps and (batches < math.inf or (share and self._is_regular))
-        return dict(loader=None if others else loader, parts=[loader, *others], epochs=epochs if is_in_epochs else None,
-                    accumulation=trainer.accumulate_grad_batches, is_read_fully=batches == (length_of(loader) or math.inf),
-                    steps_per_epoch=per_epoch if batches < math.inf else None)
+        is_in_epochs = epochs * per_epoch == self._steps and (
+            batches < math.inf or (share and self._is_regular)
+        )
+        return dict(
+            loader=None if others else loader,
+            parts=[loader, *others],
+            epochs=epochs if is_in_epochs else None,
+            accumulation=trainer.accumulate_grad_batches,
+            is_read_fully=batches == (length_of(loader) or math.inf),
+            steps_per_epoch=per_epoch if batches < math.inf else None,
+        )
 
     def _stepped(self) -> None:
         self._loops.stepped()
@@ -332,14 +430,20 @@ class DpwaStrategy:
         if self.training.done and self.training.summary.outcome != "completed":
             # The Trainer then validates the merged model and saves its last checkpoint. A complete run ends at its limits.
             trainer = self.lightning_module.trainer
-            trainer.should_stop, trainer.fit_loop.min_epochs, trainer.fit_loop.epoch_loop.min_steps = True, 0, None
+            (
+                trainer.should_stop,
+                trainer.fit_loop.min_epochs,
+                trainer.fit_loop.epoch_loop.min_steps,
+            ) = True, 0, None
             trainer.check_val_every_n_epoch = trainer.check_val_every_n_epoch and 1
 
     def _common_steps(self, trainer: Any) -> float:
         """Returns the global steps of the run. If they are unknown, each worker trains until it reaches the Trainer's limits."""
         if not self._is_regular or not 0 < trainer.estimated_stepping_batches < math.inf:
             return math.inf
-        epochs = trainer.max_epochs - self._epochs_before if (trainer.max_epochs or -1) > 0 else math.inf
+        epochs = (
+            trainer.max_epochs - self._epochs_before if (trainer.max_epochs or -1) > 0 else math.inf
+        )
         steps = trainer.max_steps - self._steps_before if trainer.max_steps > 0 else math.inf
         return min(steps, epochs * _steps_per_epoch(trainer)) if epochs > 0 else 0
 
@@ -354,23 +458,46 @@ class _Launcher:
         self.inner = inner  #: the launcher that starts the other ranks of an island
 
     def launch(self, function: Callable[..., Any], *args: Any, trainer: Any, **kwargs: Any) -> Any:
-        strategy, loop, call = self._strategy, trainer.fit_loop, sys.modules[f"{_package()}.trainer.call"]
-        require_members(trainer, call, *trainer.loggers, sys.modules.get(f"{_package()}.loggers.csv_logs"))
+        strategy, loop, call = (
+            self._strategy,
+            trainer.fit_loop,
+            sys.modules[f"{_package()}.trainer.call"],
+        )
+        require_members(
+            trainer, call, *trainer.loggers, sys.modules.get(f"{_package()}.loggers.csv_logs")
+        )
         strategy._session.vanished_checkpoint = None
         with contextlib.ExitStack() as patches:
             if strategy._session.has_peers:
                 for name in REFUSED.keys() & _callbacks_of(trainer):
-                    raise RuntimeError(f"{name} is not supported with several workers, because it would run separately in each of them. "
-                                       f"{REFUSED[name]}")
-                patches.enter_context(wrapped(trainer._data_connector, "prepare_data", strategy._prepare_data))
+                    raise RuntimeError(
+                        f"{name} is not supported with several workers, because it would run separately in each of them. "
+                        f"{REFUSED[name]}"
+                    )
+                patches.enter_context(
+                    wrapped(trainer._data_connector, "prepare_data", strategy._prepare_data)
+                )
                 if trainer.state.fn == "fit":
-                    patches.enter_context(wrapped(trainer._checkpoint_connector, "resume_start", strategy._resume_start))
+                    patches.enter_context(
+                        wrapped(
+                            trainer._checkpoint_connector, "resume_start", strategy._resume_start
+                        )
+                    )
             for name in "_call_callback_hooks", "_call_lightning_module_hook":
                 patches.enter_context(wrapped(call, name, strategy._call_hooks))
-            for owner, name in ((loop, "max_epochs"), (loop, "min_epochs"), (loop.epoch_loop, "max_steps"), (loop.epoch_loop, "min_steps"),
-                                (trainer, "check_val_every_n_epoch")):
+            for owner, name in (
+                (loop, "max_epochs"),
+                (loop, "min_epochs"),
+                (loop.epoch_loop, "max_steps"),
+                (loop.epoch_loop, "min_steps"),
+                (trainer, "check_val_every_n_epoch"),
+            ):
                 patches.callback(setattr, owner, name, getattr(owner, name))
-            return self.inner.launch(function, *args, trainer=trainer, **kwargs) if self.inner else function(*args, **kwargs)
+            return (
+                self.inner.launch(function, *args, trainer=trainer, **kwargs)
+                if self.inner
+                else function(*args, **kwargs)
+            )
 
     def kill(self, signum: Any) -> None:
         if self.inner:
@@ -378,7 +505,9 @@ class _Launcher:
 
 
 def _package() -> str:
-    is_older = "lightning" not in sys.modules and ("pytorch_lightning" in sys.modules or not importlib.util.find_spec("lightning"))
+    is_older = "lightning" not in sys.modules and (
+        "pytorch_lightning" in sys.modules or not importlib.util.find_spec("lightning")
+    )
     return used_package or ("pytorch_lightning" if is_older else "lightning.pytorch")
 
 
@@ -386,18 +515,30 @@ def _base_for(strategy: Any) -> Any:
     """Returns the Lightning strategy that ``DpwaStrategy`` extends."""
     strategies = importlib.import_module(f"{_package()}.strategies")
     if strategy is None:
-        return strategies.DDPStrategy() if identity.is_island() else strategies.SingleDeviceStrategy()
+        return (
+            strategies.DDPStrategy() if identity.is_island() else strategies.SingleDeviceStrategy()
+        )
     is_known = isinstance(strategy, (strategies.DDPStrategy, strategies.ModelParallelStrategy))
-    if not is_known or isinstance(strategy, strategies.DeepSpeedStrategy) or getattr(strategy, "_start_method", "popen") != "popen":
-        raise TypeError(f"An island cannot use the strategy {strategy!r}. Pass a DDPStrategy with the default start_method, or a "
-                        "ModelParallelStrategy with fully_shard.")
+    if (
+        not is_known
+        or isinstance(strategy, strategies.DeepSpeedStrategy)
+        or getattr(strategy, "_start_method", "popen") != "popen"
+    ):
+        raise TypeError(
+            f"An island cannot use the strategy {strategy!r}. Pass a DDPStrategy with the default start_method, or a "
+            "ModelParallelStrategy with fully_shard."
+        )
     launch.init(island=True)
     return strategy
 
 
 @functools.cache
 def _derived(kind: type, mixin: type, base: type) -> type:
-    return kind if issubclass(kind, mixin) else type(base)(kind.__name__, (kind, mixin, base), {"__module__": kind.__module__})
+    return (
+        kind
+        if issubclass(kind, mixin)
+        else type(base)(kind.__name__, (kind, mixin, base), {"__module__": kind.__module__})
+    )
 
 
 def _callbacks_of(trainer: Any) -> set[str]:
@@ -407,7 +548,9 @@ def _callbacks_of(trainer: Any) -> set[str]:
 
 def _is_tracker(logger: object) -> bool:
     """Returns whether another main process would open another run. The loggers that write files continue in the same folder."""
-    return not any(kind.__name__ in ("CSVLogger", "TensorBoardLogger") for kind in type(logger).__mro__)
+    return not any(
+        kind.__name__ in ("CSVLogger", "TensorBoardLogger") for kind in type(logger).__mro__
+    )
 
 
 def _why_clipping_keeps(trainer: Any) -> str | None:
@@ -422,4 +565,6 @@ def _why_clipping_keeps(trainer: Any) -> str | None:
 
 def _steps_per_epoch(trainer: Any) -> Any:
     batches = trainer.num_training_batches
-    return math.ceil(batches / trainer.accumulate_grad_batches) if math.isfinite(batches) else math.inf
+    return (
+        math.ceil(batches / trainer.accumulate_grad_batches) if math.isfinite(batches) else math.inf
+    )

@@ -1,4 +1,5 @@
 """Mixins for ``DpwaStrategy``, one for a single-process worker and one for an island. They override Lightning's strategy class."""
+
 from __future__ import annotations
 
 import contextlib
@@ -7,9 +8,9 @@ from typing import Any, Callable
 import torch
 from lightning_utilities.core.rank_zero import rank_zero_only
 
-from .._patches.members import replaced
-from .._patches.ranks import Rank
-from .._process import identity, machine
+from ..._patches.members import replaced
+from ..._patches.ranks import Rank
+from ..._process import identity, machine
 
 
 class OneProcess:
@@ -23,7 +24,9 @@ class OneProcess:
         base: Any = super()
         return self.parallel_devices[0] if self.parallel_devices else base.root_device
 
-    def all_gather(self, tensor: torch.Tensor, group: Any = None, sync_grads: bool = False) -> torch.Tensor:
+    def all_gather(
+        self, tensor: torch.Tensor, group: Any = None, sync_grads: bool = False
+    ) -> torch.Tensor:
         """A script for DDP has a process group of one rank, and expects a leading dimension for the ranks."""
         return tensor.unsqueeze(0) if identity.has_process_group() else tensor
 
@@ -60,5 +63,8 @@ class AllRanks:
 
     def _prepare_data(self, prepare: Callable[[], object]) -> None:
         # prepare_data contains a barrier, so whole islands take turns on a machine, not individual ranks.
-        with replaced(rank_zero_only, "rank", self.global_rank), machine.turn() if self.local_rank == 0 else contextlib.nullcontext():
+        with (
+            replaced(rank_zero_only, "rank", self.global_rank),
+            machine.turn() if self.local_rank == 0 else contextlib.nullcontext(),
+        ):
             prepare()

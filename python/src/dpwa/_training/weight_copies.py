@@ -2,6 +2,7 @@
 
 Dpwa writes only to what the program has declared: the model, its optimizers, and the moving averages in ``ema=``.
 """
+
 from __future__ import annotations
 
 import logging
@@ -9,17 +10,21 @@ from collections.abc import Iterable, Iterator, Sequence
 
 import torch
 
-from ._native.abi import STALE_AVERAGES
-from ._native.engine import LOGGER, tell
-from .adapters._averages import INNER
-from .adapters.pytorch import DpwaPyTorchAdapter
-from .data._hashes import summary_of_tensor
+from .._native.abi import STALE_AVERAGES
+from .._native.engine import LOGGER, tell
+from ..adapters._averages import INNER
+from ..adapters.pytorch import DpwaPyTorchAdapter
+from ..data._hashes import summary_of_tensor
 
 # The keys under which schedule-free optimizers and Lookahead keep the weights that they pull the model towards.
 OPTIMIZER_COPIES = ("z", "slow_buffer", "lookahead_slow_buff")
 
 
-def enter_run(worker: DpwaPyTorchAdapter, optimizers: Sequence[torch.optim.Optimizer], callbacks: Iterable[object]) -> None:
+def enter_run(
+    worker: DpwaPyTorchAdapter,
+    optimizers: Sequence[torch.optim.Optimizer],
+    callbacks: Iterable[object],
+) -> None:
     """Lets the engine enter the run. If that replaces the weights, it restarts their declared copies, and warns of the others."""
     undeclared = _find_undeclared_copies(worker, callbacks)
     received = worker._ask("enter")
@@ -31,12 +36,17 @@ def enter_run(worker: DpwaPyTorchAdapter, optimizers: Sequence[torch.optim.Optim
         _restart_averages(worker)
     for name, pairs in undeclared.items():
         if any(_sample(copy) != _sample(weight) for copy, weight in pairs):
-            LOGGER.warning("%s is a copy of the weights that this worker had before it received the run's. If it is a moving average, it "
-                           "is now stale: create it in on_train_begin or on_train_start, or pass it to Dpwa as ema=. A reference model "
-                           "needs no change.", name)
+            LOGGER.warning(
+                "%s is a copy of the weights that this worker had before it received the run's. If it is a moving average, it "
+                "is now stale: create it in on_train_begin or on_train_start, or pass it to Dpwa as ema=. A reference model "
+                "needs no change.",
+                name,
+            )
 
 
-def _copies_in(optimizers: Sequence[torch.optim.Optimizer]) -> Iterator[tuple[torch.Tensor, torch.Tensor]]:
+def _copies_in(
+    optimizers: Sequence[torch.optim.Optimizer],
+) -> Iterator[tuple[torch.Tensor, torch.Tensor]]:
     for optimizer in optimizers:
         for weight, state in optimizer.state.items():
             if not isinstance(state, dict):
@@ -49,10 +59,16 @@ def _copies_in(optimizers: Sequence[torch.optim.Optimizer]) -> Iterator[tuple[to
 def _restart_averages(worker: DpwaPyTorchAdapter) -> None:
     tensors = worker._tensors()
     sources = worker._averages.sources
-    pairs = [(tensors[average], tensors[weight]) for average, weight in sources.items() if weight in tensors]
+    pairs = [
+        (tensors[average], tensors[weight])
+        for average, weight in sources.items()
+        if weight in tensors
+    ]
     _restart(pairs, "The relay's moving average is out of date, so it")
     if worker._averages.names - sources.keys():
-        LOGGER.warning("The relay's moving average is out of date, and stays so because it matches no single trained submodule.")
+        LOGGER.warning(
+            "The relay's moving average is out of date, and stays so because it matches no single trained submodule."
+        )
 
 
 @torch.no_grad()
@@ -60,16 +76,24 @@ def _restart(pairs: list[tuple[torch.Tensor, torch.Tensor]], subject: str) -> No
     for copy, weight in pairs:
         copy.data.copy_(weight)
     if pairs:
-        tell(logging.INFO, "%s begins again from the weights that this worker has received.", subject)
+        tell(
+            logging.INFO, "%s begins again from the weights that this worker has received.", subject
+        )
 
 
-def _find_undeclared_copies(worker: DpwaPyTorchAdapter, callbacks: Iterable[object]) -> dict[str, list[tuple[torch.Tensor, torch.Tensor]]]:
+def _find_undeclared_copies(
+    worker: DpwaPyTorchAdapter, callbacks: Iterable[object]
+) -> dict[str, list[tuple[torch.Tensor, torch.Tensor]]]:
     """Returns the attributes of the callbacks that hold copies of trained weights, each with its pairs of a copy and a weight."""
     declared = worker._tensors().values()
     known = {id(tensor) for tensor in declared}
     trained = [tensor for tensor in declared if tensor.requires_grad]
     shapes = {weight.shape for weight in trained}
-    candidates = [(name, tensor) for name, tensor in _tensors_of(callbacks) if id(tensor) not in known and tensor.shape in shapes]
+    candidates = [
+        (name, tensor)
+        for name, tensor in _tensors_of(callbacks)
+        if id(tensor) not in known and tensor.shape in shapes
+    ]
     if not candidates:
         return {}
 
@@ -86,7 +110,11 @@ def _tensors_of(callbacks: Iterable[object]) -> Iterator[tuple[str, torch.Tensor
     for callback in callbacks:
         for attribute, value in getattr(callback, "__dict__", {}).items():
             for item in _items_of(value):
-                if isinstance(item, torch.Tensor) and not item.is_nested and not torch.nn.parameter.is_lazy(item):
+                if (
+                    isinstance(item, torch.Tensor)
+                    and not item.is_nested
+                    and not torch.nn.parameter.is_lazy(item)
+                ):
                     yield f"{type(callback).__name__}.{attribute}", item
 
 

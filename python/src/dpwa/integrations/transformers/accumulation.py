@@ -4,6 +4,7 @@ Only the Trainer's loop sees the smaller accumulation. The program computes each
 whether that divides by the token count, by the accumulation, by an earlier copy of it, or by nothing. A part then has 1/split of the
 gradient of a whole batch, and is multiplied by the split.
 """
+
 from __future__ import annotations
 
 import contextlib
@@ -15,9 +16,9 @@ from typing import Any, Callable
 import torch
 from transformers import Trainer
 
-from .._patches.members import replaced, wrapped
-from .accumulation import DividedBatch
-from .whole_batch import WholeBatchTokens, scale_gradients
+from ..._patches.members import replaced, wrapped
+from ..accumulation import DividedBatch
+from ..whole_batch import WholeBatchTokens, scale_gradients
 
 
 class TrainerAccumulation:
@@ -26,7 +27,9 @@ class TrainerAccumulation:
     def __init__(self, trainer: Trainer, split: int, patches: contextlib.ExitStack) -> None:
         self._trainer = trainer
         self._batch = DividedBatch(trainer.model, trainer.args.gradient_accumulation_steps, split)
-        self._tokens: WholeBatchTokens | None = None  #: None if the Trainer has not counted the tokens of the current step
+        self._tokens: WholeBatchTokens | None = (
+            None  #: None if the Trainer has not counted the tokens of the current step
+        )
         self._is_mean_over_tokens = False
         self._shows_whole = False
 
@@ -34,8 +37,12 @@ class TrainerAccumulation:
         patches.callback(lambda: self._show(self._batch.whole))
         self._batch.patch_clipping(patches)
         patches.enter_context(wrapped(trainer, "get_batch_samples", self._get_batch_samples))
-        patches.enter_context(replaced(Trainer, "compute_loss", self._watched(Trainer.compute_loss)))
-        if hasattr(trainer, "_run_epoch"):  # older versions compute the steps of an epoch from the current accumulation
+        patches.enter_context(
+            replaced(Trainer, "compute_loss", self._watched(Trainer.compute_loss))
+        )
+        if hasattr(
+            trainer, "_run_epoch"
+        ):  # older versions compute the steps of an epoch from the current accumulation
             patches.enter_context(wrapped(trainer, "_run_epoch", self._run_epoch))
 
     @contextlib.contextmanager
@@ -58,10 +65,14 @@ class TrainerAccumulation:
         trainer = self._trainer
         split = self._batch.split
         with self.showing_whole(), contextlib.ExitStack() as patches:
-            patches.enter_context(replaced(self._batch.clipping, "missing_scale", split))  # a subclass may clip in this step
+            patches.enter_context(
+                replaced(self._batch.clipping, "missing_scale", split)
+            )  # a subclass may clip in this step
             # Newer versions divide the loss by this number, which is smaller in the last step of an epoch.
             if batches := getattr(trainer, "current_gradient_accumulation_steps", None):
-                patches.enter_context(replaced(trainer, "current_gradient_accumulation_steps", batches * split))
+                patches.enter_context(
+                    replaced(trainer, "current_gradient_accumulation_steps", batches * split)
+                )
             loss = training_step()
 
         if trainer.accelerator.sync_gradients:  # the last batch of the part
@@ -78,6 +89,7 @@ class TrainerAccumulation:
 
     def _watched(self, compute_loss: Callable[..., Any]) -> Callable[..., Any]:
         """Notes whether the token count reaches the model. A loss of the program's own may ignore it, and is logged as it is."""
+
         @functools.wraps(compute_loss)
         def watch(trainer: Trainer, *arguments: object, **options: object) -> Any:
             if options.get("num_items_in_batch") is not None and trainer.compute_loss_func is None:
@@ -89,7 +101,9 @@ class TrainerAccumulation:
     def _show(self, accumulation: int) -> None:
         self._trainer.args.gradient_accumulation_steps = accumulation
 
-    def _get_batch_samples(self, get_batch_samples: Callable[..., Any], *arguments: object, **options: object) -> Any:
+    def _get_batch_samples(
+        self, get_batch_samples: Callable[..., Any], *arguments: object, **options: object
+    ) -> Any:
         self._batch.clipping.begin_step()
         self._is_mean_over_tokens = False
         batches, count = get_batch_samples(*arguments, **options)
@@ -100,5 +114,7 @@ class TrainerAccumulation:
         return batches, self._tokens.count(count)
 
     def _run_epoch(self, run_epoch: Callable[..., None], **options: Any) -> None:
-        options["num_update_steps_per_epoch"] = math.ceil(options["steps_in_epoch"] / self._batch.part)
+        options["num_update_steps_per_epoch"] = math.ceil(
+            options["steps_in_epoch"] / self._batch.part
+        )
         run_epoch(**options)

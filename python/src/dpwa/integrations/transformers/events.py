@@ -1,4 +1,5 @@
 """Gives a Trainer's callbacks and logs the steps, epochs and totals of the run."""
+
 from __future__ import annotations
 
 import contextlib
@@ -7,16 +8,16 @@ from typing import TYPE_CHECKING, Any
 
 from transformers.trainer_callback import CallbackHandler, ExportableState, TrainerCallback
 
-from .._frameworks import Moment, require_members
-from .._patches import ranks
-from .._patches.members import replaced
-from ..schedules._follow import Pace
-from .history import History
-from .trainer_accumulation import TrainerAccumulation
-from .trainer_checkpoints import TrainerWriter, with_later_ones
+from ..._frameworks import Moment, require_members
+from ..._patches import ranks
+from ..._patches.members import replaced
+from ...schedules._follow import Pace
+from ..history import History
+from .accumulation import TrainerAccumulation
+from .checkpoints import TrainerWriter, with_later_ones
 
 if TYPE_CHECKING:
-    from .trainer_worker import TrainerWorker
+    from .worker import TrainerWorker
 
 # A worker that joins late gets this many of the last log entries, or all if it can read the last checkpoint.
 MAX_LOG = 10_000
@@ -30,7 +31,11 @@ class Passes(int):
     epochs: int | None
 
     def __format__(self, specification: str) -> str:
-        return "unknown (the stream has no length)" if self.epochs is None else format(self.epochs, specification)
+        return (
+            "unknown (the stream has no length)"
+            if self.epochs is None
+            else format(self.epochs, specification)
+        )
 
 
 class RunEvents(CallbackHandler):
@@ -39,7 +44,9 @@ class RunEvents(CallbackHandler):
     is_in_dpwa_run = True  #: read by the check for Trainers that have not joined
     worker: TrainerWorker
     _published: int  #: the length of the log when it was last published
-    divided: TrainerAccumulation | None = None  #: while the Trainer's loop uses a part of the accumulation
+    divided: TrainerAccumulation | None = (
+        None  #: while the Trainer's loop uses a part of the accumulation
+    )
 
     def own_accumulation(self) -> Any:
         """Shows the program's accumulation within a block, for its callbacks and checkpoints."""
@@ -48,7 +55,9 @@ class RunEvents(CallbackHandler):
     def call_event(self, event: str, args: Any, state: Any, control: Any, **options: Any) -> Any:
         session = self.worker.session
         is_main = session.is_main
-        state.is_world_process_zero = state.is_local_process_zero = self.worker.trainer.is_world_process_zero()
+        state.is_world_process_zero = state.is_local_process_zero = (
+            self.worker.trainer.is_world_process_zero()
+        )
         if event in ("on_log", "on_save") and session.stands_by and not is_main:
             return control  # a program that runs alone has no reason to guard what it writes there
         if event in ("on_step_begin", "on_step_end") and session.is_mid_step:
@@ -67,13 +76,23 @@ class RunEvents(CallbackHandler):
         passes = worker.require_known_loop()
         require_members(trainer, *self.callbacks, moment=Moment.TRAIN_START)
         if worker.has_lost_checkpoint():
-            raise FileNotFoundError(f"{worker.checkpoint} was deleted while it was loaded.")  # the Trainer skips missing files in silence
+            raise FileNotFoundError(
+                f"{worker.checkpoint} was deleted while it was loaded."
+            )  # the Trainer skips missing files in silence
 
         state.num_train_epochs = passes.epochs or int(passes)
-        step = session.enter_before("on_train_begin", self.callbacks, self._create_training, self._settings())
-        with replaced(state, "global_step", step) if step > state.global_step else contextlib.nullcontext():
+        step = session.enter_before(
+            "on_train_begin", self.callbacks, self._create_training, self._settings()
+        )
+        with (
+            replaced(state, "global_step", step)
+            if step > state.global_step
+            else contextlib.nullcontext()
+        ):
             control = super().on_train_begin(args, state, control, **options)
-        training = self._training = trainer.dpwa = session.prepare(self._create_training, self._settings())
+        training = self._training = trainer.dpwa = session.prepare(
+            self._create_training, self._settings()
+        )
         if training._feed.split > 1:
             divided = TrainerAccumulation(trainer, training._feed.split, worker.patches)
             worker.patches.enter_context(replaced(self, "divided", divided))
@@ -94,7 +113,9 @@ class RunEvents(CallbackHandler):
         if hasattr(trainer, "_initial_num_input_tokens_seen"):  # not in older versions
             trainer._initial_num_input_tokens_seen = state.num_input_tokens_seen
         if session.shares_steps:
-            trainer._total_loss_scalar = self._logged.loss_sum / max(1, self._logged.loss_steps) * int(state.global_step)
+            trainer._total_loss_scalar = (
+                self._logged.loss_sum / max(1, self._logged.loss_steps) * int(state.global_step)
+            )
         return control
 
     def on_epoch_begin(self, args: Any, state: Any, control: Any, **options: Any) -> Any:
@@ -107,7 +128,9 @@ class RunEvents(CallbackHandler):
         return super().on_step_begin(args, state, control, **options)
 
     def on_pre_optimizer_step(self, args: Any, state: Any, control: Any, **options: Any) -> Any:
-        self._training.tokens += state.num_input_tokens_seen - self._tokens_before - self._training.metrics.tokens
+        self._training.tokens += (
+            state.num_input_tokens_seen - self._tokens_before - self._training.metrics.tokens
+        )
         if self.divided:
             self._training.loss = self.divided.loss_to_log(self._training.loss)
         return super().on_pre_optimizer_step(args, state, control, **options)
@@ -117,9 +140,13 @@ class RunEvents(CallbackHandler):
         before, epoch = session.step, int(self._epoch)
         session.stepped(self._stops(args, state))
         self._show(state)
-        trainer.current_flos += (trainer.current_flos - self._flos) * ((session.step - before) * self._training._feed.workers_per_step - 1)
+        trainer.current_flos += (trainer.current_flos - self._flos) * (
+            (session.step - before) * self._training._feed.workers_per_step - 1
+        )
         if self._training.done:
-            state.max_steps = int(session.step)  # makes the Trainer stop, and evaluate and save the merged model
+            state.max_steps = int(
+                session.step
+            )  # makes the Trainer stop, and evaluate and save the merged model
         self.worker.writer.check()
         control = super().on_step_end(args, state, control, **options)
         session.is_leaving = control.should_training_stop and control.should_save
@@ -128,7 +155,11 @@ class RunEvents(CallbackHandler):
         return control
 
     def on_epoch_end(self, args: Any, state: Any, control: Any, **options: Any) -> Any:
-        if self._training._feed.has_epochs and not self._is_epoch_over and not control.should_training_stop:
+        if (
+            self._training._feed.has_epochs
+            and not self._is_epoch_over
+            and not control.should_training_stop
+        ):
             return control
         self._is_in_epoch = self._is_epoch_over = False
         self.worker.is_after_epoch = True
@@ -148,16 +179,37 @@ class RunEvents(CallbackHandler):
     def _begin_history(self, state: Any) -> None:
         def extend(log: list[Any]) -> None:
             last = max((entry["step"] for entry in state.log_history), default=-1)
-            state.log_history += [entry for entry in log if last < entry["step"] <= self.worker.session.step]
+            state.log_history += [
+                entry for entry in log if last < entry["step"] <= self.worker.session.step
+            ]
 
-        callbacks = [(type(one).__name__, functools.partial(lambda own: own.state()["attributes"], one), vars(one).update)
-                     for one in self.callbacks if isinstance(one, ExportableState)]
-        self._history, self._published = History(self._training, [("The log", lambda: state.log_history[-MAX_LOG:], extend), *callbacks]), 0
+        callbacks = [
+            (
+                type(one).__name__,
+                functools.partial(lambda own: own.state()["attributes"], one),
+                vars(one).update,
+            )
+            for one in self.callbacks
+            if isinstance(one, ExportableState)
+        ]
+        self._history, self._published = (
+            History(
+                self._training,
+                [("The log", lambda: state.log_history[-MAX_LOG:], extend), *callbacks],
+            ),
+            0,
+        )
         self._history.load()
 
     def _settings(self) -> Any:
         trainer = self.worker.trainer
-        return trainer.model, trainer.optimizer, trainer.lr_scheduler, trainer.state.max_steps, trainer.args.gradient_accumulation_steps
+        return (
+            trainer.model,
+            trainer.optimizer,
+            trainer.lr_scheduler,
+            trainer.state.max_steps,
+            trainer.args.gradient_accumulation_steps,
+        )
 
     def _create_training(self) -> None:
         worker = self.worker
@@ -166,11 +218,19 @@ class RunEvents(CallbackHandler):
         state = trainer.state
         feed = worker.describe_feed()
         # A checkpoint written without Dpwa may have had another world size, and so another number of steps per epoch.
-        done = state.global_step if args.max_steps > 0 else round((state.epoch or 0) * worker.steps_per_epoch)
+        done = (
+            state.global_step
+            if args.max_steps > 0
+            else round((state.epoch or 0) * worker.steps_per_epoch)
+        )
         feed["is_on_policy"] = hasattr(trainer, "reward_funcs") or hasattr(trainer, "reward_model")
         obstacle = "the model generates its own data" if feed["is_on_policy"] else None
-        feed["split"] = worker.session.split(feed["accumulation"], worker.loader, done and trainer.optimizer, obstacle)
-        training = worker.session.create_training(trainer.model, trainer.optimizer, state.max_steps, feed=feed, steps_done=done)
+        feed["split"] = worker.session.split(
+            feed["accumulation"], worker.loader, done and trainer.optimizer, obstacle
+        )
+        training = worker.session.create_training(
+            trainer.model, trainer.optimizer, state.max_steps, feed=feed, steps_done=done
+        )
         training._callbacks = self.callbacks
         training._schedules.add(trainer.lr_scheduler, pace=Pace(False, 1))
         training._resumption.neighbors = with_later_ones(worker.checkpoint)
@@ -182,16 +242,24 @@ class RunEvents(CallbackHandler):
             self.worker.writer.end()
 
     def _show(self, state: Any) -> None:
-        step, metrics, per_epoch = self.worker.session.step, self._training.metrics, self._training._feed.steps_per_epoch
+        step, metrics, per_epoch = (
+            self.worker.session.step,
+            self._training.metrics,
+            self._training._feed.steps_per_epoch,
+        )
         self._epoch = step / per_epoch if per_epoch else metrics.epoch + 1e-9
         state.global_step, state.num_input_tokens_seen = step, self._tokens_before + metrics.tokens
         # Until the length of a stream is known, the Trainer shows the fraction of its steps as the epoch.
         state.epoch = self._epoch if per_epoch else metrics.epoch or step / self._training.steps
 
     def _stops(self, args: Any, state: Any) -> list[float | None]:
-        intervals = zip((args.save_strategy, args.eval_strategy, args.logging_strategy),
-                        (state.save_steps, state.eval_steps, state.logging_steps))
-        saves, evaluates, logs = (steps if strategy == "steps" else None for strategy, steps in intervals)
+        intervals = zip(
+            (args.save_strategy, args.eval_strategy, args.logging_strategy),
+            (state.save_steps, state.eval_steps, state.logging_steps),
+        )
+        saves, evaluates, logs = (
+            steps if strategy == "steps" else None for strategy, steps in intervals
+        )
         return [saves, evaluates, self._training._feed.steps_per_epoch, logs]
 
     def _start_loggers(self, *arguments: Any) -> None:

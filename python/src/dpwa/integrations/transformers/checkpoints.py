@@ -1,4 +1,5 @@
 """Manages the checkpoints in a Trainer's ``output_dir``, which different workers may write in turn."""
+
 from __future__ import annotations
 
 import itertools
@@ -9,12 +10,12 @@ import shutil
 from pathlib import Path
 from typing import Any, Callable
 
-from .. import _standby
-from .._native.engine import LOGGER
-from .._patches.members import replaced
-from .._rollback import Checkpoint, state_in
-from .session import Session
-from .writer import Writer, locate, stamp_of
+from ..._native.engine import LOGGER
+from ..._patches.members import replaced
+from ..._training.rollback import Checkpoint, state_in
+from .. import standby
+from ..main_process import Writer, locate, stamp_of
+from ..session import Session
 
 # The Trainer writes this file last.
 STATE = "trainer_state.json"
@@ -25,7 +26,11 @@ RUN = "dpwa_state.json"
 
 def list_checkpoints(folder: str | Path) -> list[Path]:
     """Returns the checkpoints in a directory from oldest to newest, including incomplete ones."""
-    found = [path for path in Path(folder).glob("checkpoint-*") if re.fullmatch(r"checkpoint-\d+", path.name) and path.is_dir()]
+    found = [
+        path
+        for path in Path(folder).glob("checkpoint-*")
+        if re.fullmatch(r"checkpoint-\d+", path.name) and path.is_dir()
+    ]
     return sorted(found, key=step_of)
 
 
@@ -47,15 +52,18 @@ def choose_checkpoint(wanted: Any, output_dir: str) -> str | None:
         return None
     found = list_checkpoints(output_dir if wanted is True else Path(wanted).parent)
     if wanted is not True:
-        found = found[:found.index(Path(wanted)) + 1] if Path(wanted) in found else []
+        found = found[: found.index(Path(wanted)) + 1] if Path(wanted) in found else []
     for checkpoint in reversed(found):
         if read_state(checkpoint) is not None:
             return str(checkpoint)
         LOGGER.warning("The checkpoint %s is incomplete and will be skipped.", checkpoint)
     if wanted is not True:
         return wanted
-    LOGGER.warning("No checkpoint was found in %s. This worker will copy the model from a peer if the run is under way, and otherwise "
-                   "start from the beginning.", output_dir)
+    LOGGER.warning(
+        "No checkpoint was found in %s. This worker will copy the model from a peer if the run is under way, and otherwise "
+        "start from the beginning.",
+        output_dir,
+    )
     return None
 
 
@@ -70,7 +78,11 @@ def with_later_ones(checkpoint: str | None) -> list[tuple[Checkpoint, Checkpoint
     loaded = _describe(Path(checkpoint).absolute()) if checkpoint else None
     if loaded is None:
         return []
-    later = [_describe(path) for path in list_checkpoints(loaded.path.parent) if step_of(path) > loaded.steps]
+    later = [
+        _describe(path)
+        for path in list_checkpoints(loaded.path.parent)
+        if step_of(path) > loaded.steps
+    ]
     return [(loaded, other) for other in later if other]
 
 
@@ -118,19 +130,28 @@ class TrainerWriter(Writer):
     def end(self) -> None:
         """Makes the final model the last checkpoint, and keeps the Trainer from loading a wrong best one."""
         trainer, session = self._trainer, self._session
-        saves = trainer.args.save_strategy in ("steps", "epoch") and not self._lead("find the last checkpoint", self._was_saved)
+        saves = trainer.args.save_strategy in ("steps", "epoch") and not self._lead(
+            "find the last checkpoint", self._was_saved
+        )
         session.end(lambda: saves and trainer._save_checkpoint(trainer.model, None))
         if self.absent_best():
             trainer.state.best_model_checkpoint = None
             if session.is_main:
                 self.publish()
             elif session.stands_by and trainer.args.load_best_model_at_end:
-                _standby.fail(self._training, "Without that checkpoint, this worker cannot follow the others into the next training.")
+                standby.fail(
+                    self._training,
+                    "Without that checkpoint, this worker cannot follow the others into the next training.",
+                )
 
     def _was_saved(self) -> bool:
         """Returns whether the program only runs again, and the last checkpoint exists. This worker has no optimizer state for it."""
         is_last = not self._training.steps_taken and self._number >= self._session.step
-        return is_last and stamp_of(str(self._folder / f"checkpoint-{self._number}")) == self._inherited["last"]
+        return (
+            is_last
+            and stamp_of(str(self._folder / f"checkpoint-{self._number}"))
+            == self._inherited["last"]
+        )
 
     def _rotate(self) -> None:
         """Keeps the newest and the best, like the Trainer, but by their numbers instead of their times."""
@@ -142,42 +163,68 @@ class TrainerWriter(Writer):
         older = [path for path in complete if path.name != best and step_of(path) < self._number]
         excess = max(0, len(complete) - self._trainer.args.save_total_limit)
         # An incomplete one is left from a crash if the rotation has passed it. Otherwise, a slow worker may be writing it.
-        passed = max(map(step_of, older[:excess + 1]), default=0)
-        for path in older[:excess] + [path for path in found if path not in complete and step_of(path) < passed]:
+        passed = max(map(step_of, older[: excess + 1]), default=0)
+        for path in older[:excess] + [
+            path for path in found if path not in complete and step_of(path) < passed
+        ]:
             shutil.rmtree(path, ignore_errors=True)
 
     def _move_earlier_run(self) -> None:
         """Keeps the checkpoints of an earlier run from being overwritten, deleted for ``save_total_limit``, or resumed by mistake."""
-        earlier, self._found = [path for path in self._found if step_of(path) > self._number and path.exists()], []
+        earlier, self._found = (
+            [path for path in self._found if step_of(path) > self._number and path.exists()],
+            [],
+        )
         if not earlier:
             return
         # The Trainer does not upload names that begin with an underscore.
-        folder = next(path for number in itertools.count(1) if not (path := self._folder / f"_earlier-run-{number}").exists())
+        folder = next(
+            path
+            for number in itertools.count(1)
+            if not (path := self._folder / f"_earlier-run-{number}").exists()
+        )
         folder.mkdir()
         for path in earlier:
             path.rename(folder / path.name)
-        LOGGER.warning("The output directory contains checkpoints from a previous run (latest: %s). This run is not resuming from them, "
-                       "so they have been moved to %s to avoid overwriting them.", earlier[-1], folder)
+        LOGGER.warning(
+            "The output directory contains checkpoints from a previous run (latest: %s). This run is not resuming from them, "
+            "so they have been moved to %s to avoid overwriting them.",
+            earlier[-1],
+            folder,
+        )
 
     @property
     def state(self) -> Any:
         own = self._trainer.state
-        return [self._folder.name, self._number, own.best_metric, own.best_global_step, *os.path.split(own.best_model_checkpoint or "")]
+        return [
+            self._folder.name,
+            self._number,
+            own.best_metric,
+            own.best_global_step,
+            *os.path.split(own.best_model_checkpoint or ""),
+        ]
 
     @state.setter
     def state(self, state: Any) -> None:
         own = self._trainer.state
         folder, self._number, own.best_metric, own.best_global_step, earlier, best = state
         if folder != self._folder.name and self._has_role:
-            LOGGER.warning("The checkpoints up to step %d are in a folder named %s, but this worker's output_dir is %s. To keep them in "
-                           "one place, give all workers the same name, without the time.", self._number, folder, self._folder)
+            LOGGER.warning(
+                "The checkpoints up to step %d are in a folder named %s, but this worker's output_dir is %s. To keep them in "
+                "one place, give all workers the same name, without the time.",
+                self._number,
+                folder,
+                self._folder,
+            )
         # The writer may have been lost after a checkpoint, but before it could tell. The Trainer also forgets a path that has moved.
         if own.best_global_step and (own.best_global_step == self._number or not best):
             found = read_state(self._folder / (name := f"checkpoint-{own.best_global_step}"))
             best = name if found and found.get("best_metric") == own.best_metric else best
         own.best_model_checkpoint = locate(best, self._trainer.args.output_dir, earlier) or None
         if last := read_state(self._folder / f"checkpoint-{self._number}"):
-            own.log_history = last["log_history"] + [entry for entry in own.log_history if entry["step"] > self._number]
+            own.log_history = last["log_history"] + [
+                entry for entry in own.log_history if entry["step"] > self._number
+            ]
 
     def best_paths(self) -> list[str]:
         return [self._trainer.state.best_model_checkpoint or ""]

@@ -1,0 +1,1 @@
+"""The parts of :class:`dpwa.Training`. Start with ``core``, which has the life of a run."""

@@ -1,0 +1,1 @@
+"""Turns a PyTorch Lightning ``Trainer`` into a worker. Start with ``strategy``."""
