@@ -17,11 +17,11 @@ from dpwa._process.identity import current_training
 
 
 def stand_by(training, keeps_model=False):
-    from dpwa import _standby  # it needs a newer PyTorch than the oldest that discovers these tests
+    from dpwa.integrations import standby  # it needs a newer PyTorch than the oldest that discovers these tests
 
-    _standby.stand_by(training)
+    standby.stand_by(training)
     if keeps_model:
-        _standby.keep_final_model(training)
+        standby.keep_final_model(training)
 
 
 def train(me, net):

@@ -1,17 +1,5 @@
 """ctypes declarations of the engine's C interface. Generated from dpwa.h by generate_abi.py; do not edit."""
-from ctypes import (
-    CFUNCTYPE,
-    POINTER,
-    Structure,
-    c_char_p,
-    c_double,
-    c_float,
-    c_int32,
-    c_int64,
-    c_uint8,
-    c_uint32,
-    c_void_p,
-)
+from ctypes import CFUNCTYPE, POINTER, Structure, c_char_p, c_double, c_float, c_int32, c_int64, c_uint8, c_uint32, c_void_p
 from typing import Any
 
 Callback = CFUNCTYPE(None, c_void_p)

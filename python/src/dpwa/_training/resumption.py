@@ -11,12 +11,12 @@ from typing import Any
 import torch
 
 from .._native.engine import LOGGER, tell
+from ..adapters._rollback import Checkpoint, compare, compare_neighbors
 from ..data import Feed
 from ..data._position import Position
 from ..islands._group import current_island
 from ..schedules._schedules import Schedules
 from ..worker import Worker
-from .rollback import Checkpoint, compare, compare_neighbors
 
 # The key in the optimizer's first parameter group. It survives load_state_dict(), even if that runs before dpwa.join().
 KEY = "dpwa"

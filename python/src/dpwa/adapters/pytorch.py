@@ -16,7 +16,6 @@ from .._native.abi import BUFFER, FOREIGN, MOVING_AVERAGE, OK, PARAMETER, STATE,
 from .._native.engine import LOGGER
 from .._native.library import ModelTensor
 from .._native.staging import Range, Request
-from .._training.rollback import compare_neighbors
 from ..methods import OneWayMethod
 from ..result import MergeResult
 from ..worker import Worker
@@ -25,6 +24,7 @@ from ._averages import MovingAverages
 from ._changes import FrozenWatch, LoadHooks
 from ._names import as_module, find, named_parameters, named_tensors, plain_name
 from ._optimizers import Optimizers
+from ._rollback import compare_neighbors
 from ._shards import shard_of
 from ._staging import Staging
 

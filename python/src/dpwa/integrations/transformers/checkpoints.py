@@ -12,7 +12,7 @@ from typing import Any, Callable
 
 from ..._native.engine import LOGGER
 from ..._patches.members import replaced
-from ..._training.rollback import Checkpoint, state_in
+from ...adapters._rollback import Checkpoint, state_in
 from .. import standby
 from ..main_process import Writer, locate, stamp_of
 from ..session import Session
