@@ -20,10 +20,8 @@ DEVICE = "cpu" if NAME == "cpu" else "cuda"
 GPU = simulated_gpu.install("cuda", gpus=2) if NAME == "simulated" else None
 
 # The processes that tests start need this module too.
-_FOLDER, _PATHS = (
-    str(Path(__file__).resolve().parent),
-    os.environ.get("PYTHONPATH", "").split(os.pathsep),
-)
+_FOLDER = str(Path(__file__).resolve().parent)
+_PATHS = os.environ.get("PYTHONPATH", "").split(os.pathsep)
 if _FOLDER not in _PATHS:
     os.environ["PYTHONPATH"] = os.pathsep.join(filter(None, [*_PATHS, _FOLDER]))
 

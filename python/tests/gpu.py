@@ -57,15 +57,15 @@ class Lines(unittest.TestResult):
 
     def __init__(self, path, is_summed):
         super().__init__()
-        self._path, self._is_summed, self.passed = path, is_summed, 0
+        self._path = path
+        self._is_summed = is_summed
+        self.passed = 0
 
     def startTest(self, test):
         super().startTest(test)
-        self._failed, self._skipped, self._began = (
-            len(self.failures + self.errors),
-            len(self.skipped),
-            time.monotonic(),
-        )
+        self._failed = len(self.failures + self.errors)
+        self._skipped = len(self.skipped)
+        self._began = time.monotonic()
 
     def stopTest(self, test):
         super().stopTest(test)

@@ -23,7 +23,10 @@ from torch.utils.data import DataLoader, DistributedSampler
 import dpwa
 from dpwa._process.identity import current_training, rank_in_island
 
-SAMPLES, EPOCHS, BATCH, RATE = 481, 2, 4, 0.02
+SAMPLES = 481
+EPOCHS = 2
+BATCH = 4
+RATE = 0.02
 
 
 @dataclass
@@ -61,9 +64,13 @@ class Net(nn.Module):
     def __init__(self, island):
         super().__init__()
         torch.manual_seed(1)
-        self.body, self.head = nn.Sequential(nn.Linear(4, 7), nn.Tanh()), nn.Linear(7, 1)
+        self.body = nn.Sequential(nn.Linear(4, 7), nn.Tanh())
+        self.head = nn.Linear(7, 1)
         self.body[0].bias.requires_grad_(False)
-        self.island, self.name, self.batches, self.notes = island, os.environ["DPWA_NAME"], 0, {}
+        self.island = island
+        self.name = os.environ["DPWA_NAME"]
+        self.batches = 0
+        self.notes = {}
         self.is_restarted = os.environ.get("DPWA_RESTART_COUNT", "0") != "0"
 
     def forward(self, number, labels=None):
@@ -76,7 +83,8 @@ class Net(nn.Module):
 
     def _before_batch(self, numbers):
         self.batches += 1
-        island, rank = self.island, rank_in_island()
+        island = self.island
+        rank = rank_in_island()
         if self.batches == 1:
             self.notes.update(
                 first_progress=current_training().progress, random=torch.rand(()).item()
@@ -110,7 +118,8 @@ def train(island):
         )
     if devices.DEVICE == "cuda":
         torch.cuda.set_device(rank_in_island() % torch.cuda.device_count())
-    net, data = Net(island), [{"number": number} for number in range(SAMPLES)]
+    net = Net(island)
+    data = [{"number": number} for number in range(SAMPLES)]
     if net.is_restarted:
         wait_for("ahead")
     training = globals()[f"_with_{island.framework}"](net, data, island)
@@ -242,10 +251,8 @@ def _with_accelerate(net, data, island):
     from accelerate import Accelerator
 
     accelerator = Accelerator(cpu=devices.DEVICE == "cpu")
-    optimizer, loader = (
-        torch.optim.SGD(net.parameters(), RATE),
-        DataLoader(data, BATCH, shuffle=True),
-    )
+    optimizer = torch.optim.SGD(net.parameters(), RATE)
+    loader = DataLoader(data, BATCH, shuffle=True)
     scheduler = torch.optim.lr_scheduler.LinearLR(optimizer, 1, 0, EPOCHS * len(loader))
     model, optimizer, loader, scheduler = accelerator.prepare(net, optimizer, loader, scheduler)
     loader = dpwa.join(model, optimizer, loader, EPOCHS, scheduler=scheduler)

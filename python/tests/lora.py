@@ -6,7 +6,9 @@ import threading
 
 import torch
 
-STEPS, PAUSE_AT, BEST_AT = 60, 30, 40
+STEPS = 60
+PAUSE_AT = 30
+BEST_AT = 40
 
 
 def base_and_config():

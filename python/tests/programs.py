@@ -98,7 +98,8 @@ def with_lightning():
                 "lr_scheduler": {"scheduler": scheduler, "interval": "step"},
             }
 
-    module, loader = Module(), create_loader()
+    module = Module()
+    loader = create_loader()
     settings = dict(
         accelerator="cpu",
         max_epochs=options.epochs,
@@ -129,7 +130,8 @@ def with_accelerate():
         gradient_accumulation_steps=options.accumulation,
         mixed_precision="bf16" if options.bf16 else "no",
     )
-    model, loader = create_model(), create_loader()
+    model = create_model()
+    loader = create_loader()
     optimizer, scheduler = create_optimizer(model, loader)
     model, optimizer, loader, scheduler = accelerator.prepare(model, optimizer, loader, scheduler)
     if not options.ddp:
@@ -159,9 +161,11 @@ def with_accelerate():
 
 
 def with_loop():
-    model, loader = create_model(), create_loader()
+    model = create_model()
+    loader = create_loader()
     optimizer, scheduler = create_optimizer(model, loader)
-    parts, epochs = (model, optimizer, scheduler), options.epochs
+    parts = (model, optimizer, scheduler)
+    epochs = options.epochs
     if options.steps:
         loader = dpwa.join(
             model, optimizer, loader, steps=options.steps, scheduler=scheduler, **options.dpwa
@@ -183,7 +187,8 @@ def with_loop():
 
 def with_ddp_loop():
     torch.distributed.init_process_group("gloo")
-    model, sampler = create_model(), DistributedSampler(train, seed=options.seed)
+    model = create_model()
+    sampler = DistributedSampler(train, seed=options.seed)
     loader = DataLoader(train, options.batch, sampler=sampler)
     optimizer, scheduler = create_optimizer(model, loader)
     wrapped = torch.nn.parallel.DistributedDataParallel(model)
@@ -262,7 +267,11 @@ class Probe:
     """Watches the batches of a model. It stands for machines of any speed, and for one that is killed."""
 
     def __init__(self):
-        self.rows, self.batches, self.rates, self.began, self.has_group = [], 0, [], 0.0, False
+        self.rows = []
+        self.batches = 0
+        self.rates = []
+        self.began = 0.0
+        self.has_group = False
         register_optimizer_step_pre_hook(
             lambda optimizer, *_: self.rates.append(optimizer.param_groups[0]["lr"])
         )
@@ -293,7 +302,8 @@ class Probe:
 
     @torch.no_grad()
     def report(self, model):
-        seconds, ids = time.time() - self.began, torch.stack([item["input_ids"] for item in test])
+        seconds = time.time() - self.began
+        ids = torch.stack([item["input_ids"] for item in test])
         Path(f"report{ME}.json").write_text(
             json.dumps(
                 {
@@ -350,7 +360,8 @@ if __name__ == "__main__":
     torch.set_num_threads(1)
     if options.seed:
         torch.manual_seed(options.seed)
-    (train, test), probe = read_text(), Probe()
+    train, test = read_text()
+    probe = Probe()
     programs = {
         "trainer": with_trainer,
         "lightning": with_lightning,

@@ -14,7 +14,12 @@ from torch.utils.data import DataLoader
 
 import dpwa
 
-STEPS, EVERY, BEST, LOST_AT, RATE, DECAY = 120, 20, 40, 70, 0.3, 0.97
+STEPS = 120
+EVERY = 20
+BEST = 40
+LOST_AT = 70
+RATE = 0.3
+DECAY = 0.97
 DATA = [{"labels": number} for number in range(8 * STEPS)]
 
 # w2 takes one of so many steps, which is too few for w1 to skip a checkpoint.
@@ -32,7 +37,9 @@ class Net(nn.Module):
         super().__init__()
         torch.manual_seed(1)
         self.layer = nn.Linear(8, 8)
-        self._rank, self._is_alone, self._shared = rank, is_alone, Path.cwd().parent
+        self._rank = rank
+        self._is_alone = is_alone
+        self._shared = Path.cwd().parent
 
     def forward(self, labels):
         if self.training:
@@ -77,7 +84,8 @@ def train(me, framework, machine, resumes, is_alone):
     os.chdir(machine)
     os.environ["DPWA_STARTS_RUN"] = str(int(machine == "first-0"))
     dpwa.init()
-    net, out = Net(me.rank, is_alone), Path("out").absolute()
+    net = Net(me.rank, is_alone)
+    out = Path("out").absolute()
     training, best, rates = globals()[f"_with_{framework}"](net, out, resumes)
     summary = training.summary
     return dict(
@@ -103,7 +111,8 @@ def _with_trainer(net, out, resumes):
 
     class Scored(Trainer):
         def evaluate(self, *_, **__):
-            net.last_error, self.control.should_evaluate = error_of(net.average), False
+            net.last_error = error_of(net.average)
+            self.control.should_evaluate = False
             return {"eval_loss": abs(self.state.global_step - BEST)}
 
     args = TrainingArguments(
@@ -193,7 +202,8 @@ def _with_lightning(net, out, resumes):
 
 
 def _with_loop(net, out, resumes):
-    parts = net, optimizer, scheduler = net, *_optimizer_of(net)
+    parts = (net, *_optimizer_of(net))
+    net, optimizer, scheduler = parts
     for part, state in zip(parts, torch.load(out / "last.pt") if resumes else ()):
         part.load_state_dict(state)
     loader = dpwa.join(

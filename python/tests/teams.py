@@ -23,7 +23,8 @@ from torch.utils.data import DataLoader
 
 import dpwa
 
-RATE, TIMEOUT = 0.01, int(os.environ.get("DPWA_TEST_TIMEOUT", 300))
+RATE = 0.01
+TIMEOUT = int(os.environ.get("DPWA_TEST_TIMEOUT", 300))
 
 #: the method of the teams, unless a test chooses one
 METHOD = os.environ.get("DPWA_TEST_METHOD", "auto")
@@ -52,7 +53,8 @@ def needs(*packages):
 
 
 class InFolder(unittest.TestCase):
-    framework, method = "loop", METHOD
+    framework = "loop"
+    method = METHOD
 
     def setUp(self):
         folder = tempfile.TemporaryDirectory()
@@ -167,14 +169,13 @@ class Team:
     """Workers w1, w2, … in one folder."""
 
     def __init__(self, test, folder, config, workers):
-        self._test, self._folder, self._config, self.processes, self._pipes = (
-            test,
-            folder,
-            config,
-            {},
-            {},
-        )
-        self.barrier, self.event = PROCESSES.Barrier(workers), PROCESSES.Event()
+        self._test = test
+        self._folder = folder
+        self._config = config
+        self.processes = {}
+        self._pipes = {}
+        self.barrier = PROCESSES.Barrier(workers)
+        self.event = PROCESSES.Event()
 
     def start(self, rank, function, *arguments):
         self._pipes[rank], pipe = PROCESSES.Pipe(duplex=False)
@@ -240,7 +241,10 @@ class Net(nn.Module):
     def __init__(self, me, settings):
         super().__init__()
         torch.manual_seed(1)
-        self.layer, self.me, self.settings, self.batches = nn.Linear(4, 1), me, settings, 0
+        self.layer = nn.Linear(4, 1)
+        self.me = me
+        self.settings = settings
+        self.batches = 0
 
     def forward(self, number, labels=None):
         if self.training and torch.is_grad_enabled():
@@ -276,7 +280,8 @@ def train(me, settings):
     """Returns the summary, the final weights, and the last learning rate as a part of the first."""
     devices.keep_one_gpu(me.rank)
     dpwa.init()
-    net, data = Net(me, settings), [{"number": number} for number in settings.samples]
+    net = Net(me, settings)
+    data = [{"number": number} for number in settings.samples]
     training, optimizer = globals()[f"_with_{settings.framework}"](net, data, settings)
     return (
         training.finish().summary,
@@ -399,11 +404,9 @@ def _with_accelerate(net, data, settings):
 
 
 def _with_loop(net, data, settings, accelerator=None):
-    loader, optimizer, signals = (
-        _loader(data, settings),
-        torch.optim.SGD(net.to(DEVICE).parameters(), RATE),
-        [],
-    )
+    loader = _loader(data, settings)
+    optimizer = torch.optim.SGD(net.to(DEVICE).parameters(), RATE)
+    signals = []
     scheduler = torch.optim.lr_scheduler.LinearLR(
         optimizer, 1, 0, settings.epochs * -(-len(loader) // settings.accumulation)
     )

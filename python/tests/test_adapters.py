@@ -44,10 +44,8 @@ FAR_AHEAD = 100
 
 # Below the ports that the system gives to connections, one of which could take a free port before its worker does.
 # Each process of pytest-xdist has its own residue class, so that two tests never choose the same port.
-_PROCESS, _PROCESSES = (
-    int(os.environ.get("PYTEST_XDIST_WORKER", "gw0")[2:]),
-    int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", 1)),
-)
+_PROCESS = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0")[2:])
+_PROCESSES = int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", 1))
 # The tests on the simulated GPU run beside those on the CPU, so they have their own range.
 _FIRST_PORTS = (3000, 8000) if os.environ.get("DPWA_TEST_DEVICE") == "simulated" else (10000, 20000)
 PORTS = itertools.count(
@@ -153,7 +151,8 @@ class WorkingDirectory(unittest.TestCase):
 class Averaging(unittest.TestCase):
     def exchange(self, settings, **options):
         """One exchange must give what PyTorch computes for the formula, bit for bit, in the same memory."""
-        mine, theirs = convolutional(1, **options), convolutional(2, **options)
+        mine = convolutional(1, **options)
+        theirs = convolutional(2, **options)
         expected = {
             name: (
                 0.3 * theirs.state_dict()[name] + (1 - 0.3) * tensor
@@ -196,7 +195,8 @@ class Averaging(unittest.TestCase):
 
     def test_numpy_and_pytorch_workers_exchange(self):
         config = cluster()
-        weight, net = numpy.full((2, 3), 1, numpy.float32), nn.Linear(3, 2, bias=False)
+        weight = numpy.full((2, 3), 1, numpy.float32)
+        net = nn.Linear(3, 2, bias=False)
         nn.init.constant_(net.weight, 2)
         with (
             DpwaNumpyAdapter({"weight": weight}, "w1", config) as w1,
@@ -214,10 +214,8 @@ class Averaging(unittest.TestCase):
         loss.detach.assert_called_once()
 
     def test_the_final_merge_gives_all_workers_the_same_model(self):
-        config, nets = (
-            cluster(settings=DEFAULT + "bootstrap: none\n"),
-            [convolutional(), convolutional()],
-        )
+        config = cluster(settings=DEFAULT + "bootstrap: none\n")
+        nets = [convolutional(), convolutional()]
         workers = [DpwaPyTorchAdapter(net, f"w{i + 1}", config) for i, net in enumerate(nets)]
 
         def work(worker, net):
@@ -368,7 +366,9 @@ class Optimizers(unittest.TestCase):
             optimizer.step()
             return 0
 
-        (net, optimizer), (peer, peers), config = create(1), create(2), cluster(settings=DEFAULT)
+        net, optimizer = create(1)
+        peer, peers = create(2)
+        config = cluster(settings=DEFAULT)
         step(net, optimizer)
         with DpwaPyTorchAdapter(
             peer, "w1", config + "fetch_probability: 0\n", optimizer=peers
@@ -499,7 +499,8 @@ class Selection(unittest.TestCase):
             self.elements(nn.Linear(2, 2), exclude=["head.*"])
         overlapping = nn.Module()
         memory = torch.zeros(6)
-        overlapping.a, overlapping.b = nn.Parameter(memory[:4]), nn.Parameter(memory[2:])
+        overlapping.a = nn.Parameter(memory[:4])
+        overlapping.b = nn.Parameter(memory[2:])
         with self.assertRaisesRegex(ValueError, "'a' and 'b' overlap"):
             self.elements(overlapping)
 
@@ -630,7 +631,8 @@ class Buffers(unittest.TestCase):
             net.bias = nn.Parameter(torch.tensor([value, -torch.inf, value, torch.inf]))
             return net
 
-        mine, theirs = masked(1.0), masked(3.0)
+        mine = masked(1.0)
+        theirs = masked(3.0)
         with Pair(mine, theirs) as pair:
             pair.average()
             self.assertEqual([2, -torch.inf, 2, torch.inf], mine.bias.tolist())
@@ -775,7 +777,8 @@ class Ranges(unittest.TestCase):
                 forms.items(), itertools.combinations(range(25), 2)
             ):
                 with self.subTest(name, start=start, end=end):
-                    net[0].data, written = form(), (start + end) // 2
+                    net[0].data = form()
+                    written = (start + end) // 2
                     worker._load([elements(0, 0, 24)])
                     host(worker, 0).fill_(-2)
                     worker._load([elements(0, start, end)])
@@ -797,10 +800,8 @@ class Ranges(unittest.TestCase):
             ]
         )
         with alone(net) as worker, mock.patch("dpwa.adapters._staging.PACK_BYTES", 16):
-            ranges, expected = (
-                [elements(0, 0, 15), elements(1, 0, 6)],
-                [(2 * tensor).tolist() for tensor in net],
-            )
+            ranges = [elements(0, 0, 15), elements(1, 0, 6)]
+            expected = [(2 * tensor).tolist() for tensor in net]
             worker._load(ranges)
             for index in range(2):
                 host(worker, index).mul_(2)
@@ -884,15 +885,11 @@ class Callbacks(unittest.TestCase):
     """Python handles signals inside the engine's callback too."""
 
     def setUp(self):
-        self.mine, self.theirs, config = (
-            filled(nn.Linear(2, 2), 1),
-            filled(nn.Linear(2, 2), 11),
-            cluster(),
-        )
-        self.worker, self.peer = (
-            DpwaPyTorchAdapter(self.mine, "w1", config),
-            DpwaPyTorchAdapter(self.theirs, "w2", config),
-        )
+        self.mine = filled(nn.Linear(2, 2), 1)
+        self.theirs = filled(nn.Linear(2, 2), 11)
+        config = cluster()
+        self.worker = DpwaPyTorchAdapter(self.mine, "w1", config)
+        self.peer = DpwaPyTorchAdapter(self.theirs, "w2", config)
         self.addCleanup(self.worker.close)
         self.addCleanup(self.peer.close)
         self.mine.double()
@@ -901,7 +898,8 @@ class Callbacks(unittest.TestCase):
 
     def during_store(self, action):
         """Ends the step, with an action in the middle of the first store."""
-        actions, store = [action], self.worker._store
+        actions = [action]
+        store = self.worker._store
 
         def disturbed(ranges):
             store(ranges[:1])
@@ -920,15 +918,14 @@ class Callbacks(unittest.TestCase):
     @unittest.skipUnless(sys.platform == "linux", "needs the C library")
     def test_a_signal_that_arrives_while_the_engine_works_is_raised_after_the_copy(self):
         # The C library's raise leaves the signal pending. Like the engine, map then calls back without any Python code in between.
-        callback, libc = self.worker._callback, ctypes.CDLL(None)
+        callback = self.worker._callback
+        libc = ctypes.CDLL(None)
         numbers = (ctypes.c_int64 * 6)(*elements(0, 0, 4))
         ranges = ctypes.cast(numbers, ctypes.POINTER(abi.Range))
-        (
-            callback.request.ranges,
-            callback.request.range_count,
-            callback.request.request,
-            callback.request.answer,
-        ) = ranges, 1, 0, 0
+        callback.request.ranges = ranges
+        callback.request.range_count = 1
+        callback.request.request = 0
+        callback.request.answer = 0
         calls = [
             functools.partial(libc["raise"], signal.SIGINT),
             functools.partial(callback.request.copy, None),
@@ -945,7 +942,8 @@ class Callbacks(unittest.TestCase):
         self.worker.step(1)
 
     def test_a_signal_handler_may_save_close_and_exit(self):
-        before, saved = self.worker.state_dict(), []
+        before = self.worker.state_dict()
+        saved = []
 
         def handler():
             saved.append(self.worker.state_dict())
@@ -1194,7 +1192,8 @@ class Checkpoints(unittest.TestCase):
         with DpwaPyTorchAdapter(nn.Linear(2, 2), "w1", cluster(1)) as saved:
             for _ in range(3):
                 saved.step(0)
-            state, clock = saved.state_dict(), saved.status()["clock"]
+            state = saved.state_dict()
+            clock = saved.status()["clock"]
             self.assertEqual(3, clock)
             saved.step(0)
             saved.load_state_dict(state)  # a roll-back
@@ -1239,7 +1238,8 @@ class Loading(unittest.TestCase):
         return told.call_count
 
     def test_a_pending_peer_update_is_not_added_to_loaded_weights(self):
-        mine, theirs = filled(nn.Linear(2, 2), 1), filled(nn.Linear(2, 2), 3)
+        mine = filled(nn.Linear(2, 2), 1)
+        theirs = filled(nn.Linear(2, 2), 3)
         with Pair(mine, theirs) as pair:
             pair.average(
                 meanwhile=lambda: theirs.load_state_dict(filled(nn.Linear(2, 2), 50).state_dict())
@@ -1248,7 +1248,8 @@ class Loading(unittest.TestCase):
 
     def test_the_initial_weights_are_those_of_the_last_load_before_the_training(self):
         for loaded, warnings in (1, 0), (2, 1):
-            mine, theirs = filled(nn.Linear(2, 2), 1), filled(nn.Linear(2, 2), 3)
+            mine = filled(nn.Linear(2, 2), 1)
+            theirs = filled(nn.Linear(2, 2), 3)
             with self.assertLogs("dpwa") as logs, Pair(mine, theirs) as pair:
                 theirs.load_state_dict(filled(nn.Linear(2, 2), loaded).state_dict())
                 filled(mine, 1.5)  # with step(), the first batch comes before the first call
@@ -1265,7 +1266,8 @@ class Loading(unittest.TestCase):
             theirs[:] = 50
             pair.w2.weights_loaded()
 
-        mine, theirs = numpy.full(2, 1.0), numpy.full(2, 3.0)
+        mine = numpy.full(2, 1.0)
+        theirs = numpy.full(2, 3.0)
         with Pair(mine, theirs, DpwaNumpyAdapter) as pair:
             pair.average(meanwhile=load)
         self.assertEqual((2, 50), (mine[0], theirs[0]))

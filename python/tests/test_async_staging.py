@@ -51,8 +51,10 @@ MUTANTS = {
 
 def run_steps(module):
     """Plays the engine for two steps that the host queues ahead. Returns what the reads have brought, and the model."""
-    weight, variance = torch.zeros(4, device="cuda"), torch.ones(2, device="cuda")
-    reads, both_queued = [], threading.Event()
+    weight = torch.zeros(4, device="cuda")
+    variance = torch.ones(2, device="cuda")
+    reads = []
+    both_queued = threading.Event()
 
     def arrived(ticket):
         if ticket > 0:
@@ -101,7 +103,8 @@ class Streams(unittest.TestCase):
         self.assertEqual(self.EXPECTED, run_steps(_async_staging))
 
     def test_a_job_of_sparse_gossip_reads_into_the_buffer_of_its_additions_after_its_updates(self):
-        weight, arrivals = torch.zeros(3, 2, device="cuda").t(), []
+        weight = torch.zeros(3, 2, device="cuda").t()
+        arrivals = []
         staging = _async_staging.AsyncStaging([torch.float32], arrivals.append)
         torch.cuda.synchronize()
         staging.offer([weight], count=4)
@@ -132,7 +135,8 @@ class Streams(unittest.TestCase):
     def test_each_mutant_is_caught(self):
         for name, (line, replacement) in MUTANTS.items():
             with self.subTest(name):
-                source, mutant = inspect.getsource(_async_staging), types.ModuleType("mutant")
+                source = inspect.getsource(_async_staging)
+                mutant = types.ModuleType("mutant")
                 self.assertEqual(1, source.count(line))
                 mutant.__package__ = _async_staging.__package__
                 exec(source.replace(line, replacement), vars(mutant))

@@ -265,15 +265,14 @@ def with_fabric(me, _):
     import lightning
 
     dpwa.init()
-    fabric, net = lightning.Fabric(accelerator="cpu", devices=1), Net(me, Settings())
+    fabric = lightning.Fabric(accelerator="cpu", devices=1)
+    net = Net(me, Settings())
     net, optimizer = fabric.setup(net, torch.optim.SGD(net.parameters(), 0.01))
     loader = fabric.setup_dataloaders(
         DataLoader([{"number": number} for number in range(960)], 8, shuffle=True)
     )
-    loader, ranks = (
-        dpwa.join(net, optimizer, loader, epochs=2),
-        (fabric.global_rank, fabric.world_size, fabric.is_global_zero),
-    )
+    loader = dpwa.join(net, optimizer, loader, epochs=2)
+    ranks = (fabric.global_rank, fabric.world_size, fabric.is_global_zero)
     fabric.save(f"before-{me.rank}.ckpt", {"model": net})
     fabric.print("printed", flush=True)
     for _ in range(2):

@@ -21,7 +21,11 @@ on_a_gpu = unittest.skipUnless(DEVICE == "cuda", "needs DPWA_TEST_DEVICE=simulat
 SETTINGS = "timeout_ms: 60000\npolicies: {outlier_filter: false}\n"
 
 # A training has its events, then moves one worker's marker by 1 in some steps, and then goes on until that is shared.
-EVENT, SECOND_EVENT, MARK, MARKED_STEPS, MOST_STEPS = 10, 20, 30, 20, 1000
+EVENT = 10
+SECOND_EVENT = 20
+MARK = 30
+MARKED_STEPS = 20
+MOST_STEPS = 1000
 TOLERANCE = 1e-4
 
 
@@ -53,7 +57,8 @@ class Program:
     """A plain loop. Each subclass changes a part of it."""
 
     def __init__(self, rank):
-        self.rank, self.net = rank, self.create_net()
+        self.rank = rank
+        self.net = self.create_net()
         self.optimizer = self.create_optimizer()
         self.optimizers = [self.optimizer]
 
@@ -207,7 +212,8 @@ def train(me, kind, late_steps, is_shared):
 
     :param late_steps: the steps that the second worker misses
     """
-    program, marked_at = kind(me.rank), math.inf
+    program = kind(me.rank)
+    marked_at = math.inf
     if me.rank == 1 and late_steps:
         me.barrier.wait(TIMEOUT)
     if GPU:
@@ -235,11 +241,13 @@ def train(me, kind, late_steps, is_shared):
                 continue
             marker = program.net.marker.detach()
             if marked_at > step:
-                marked_at, staging = step, training.worker._staging
+                marked_at = step
+                staging = training.worker._staging
                 staging.synchronize = mock.Mock(wraps=staging.synchronize)
             elif step > marked_at + MARKED_STEPS and all_agree(me, is_shared(marker)):
                 break
-        has_shared, waits = is_shared(marker), staging.synchronize.call_count
+        has_shared = is_shared(marker)
+        waits = staging.synchronize.call_count
     loss = statistics.mean(program.loss(step).item() for _ in range(20))
     return End(
         loss, has_shared, [tensor.tolist() for tensor in program.net.parameters()], warnings, waits
@@ -309,9 +317,8 @@ class SparseWays(Ways):
     method = "sparse"
 
     # The method makes no difference to these.
-    test_a_compiled_model_and_step = (
-        test_a_gan_whose_critic_steps_between_the_passes_of_its_generator
-    ) = None
+    test_a_compiled_model_and_step = None
+    test_a_gan_whose_critic_steps_between_the_passes_of_its_generator = None
 
 
 @on_a_gpu

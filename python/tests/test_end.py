@@ -39,7 +39,8 @@ def die_while_saving(me, _):
 
     net = new_net()
     result = fit(me, net, 0.01)
-    own, had_model = weights_of(net).tolist(), result.has_final_model
+    own = weights_of(net).tolist()
+    had_model = result.has_final_model
     me.barrier.wait(TIMEOUT)
     result.save("model.pt", write)
     return own, had_model, result.has_final_model
@@ -61,11 +62,9 @@ class OnlyTheSaver(InFolder):
         _, (second, *flags), (third, *_) = self.team(3).run(die_while_saving, 0, 0, 0)
 
         self.assertEqual([False, True], flags)
-        saved, second, third = (
-            torch.load(self.folder / "model.pt"),
-            torch.tensor(second),
-            torch.tensor(third),
-        )
+        saved = torch.load(self.folder / "model.pt")
+        second = torch.tensor(second)
+        third = torch.tensor(third)
         self.assertLess(saved.dist(third), second.dist(third))
 
     def test_a_second_training_starts_from_the_saved_weights(self):

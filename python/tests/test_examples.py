@@ -65,7 +65,8 @@ class Scripts(InFolder):
 
         self.assertEqual(0, run.returncode, run.stdout)
         self.assertTrue((self.folder / model).exists(), run.stdout)
-        results, self.output = re.findall(pattern, run.stdout), run.stdout
+        results = re.findall(pattern, run.stdout)
+        self.output = run.stdout
         self.assertEqual(results[:1] * printing, results, run.stdout)
         return results[0]
 
@@ -162,7 +163,8 @@ class Scripts(InFolder):
             ),
             90,
         )
-        *_, kept = written = sorted(checkpoints.iterdir())[:-2]
+        written = sorted(checkpoints.iterdir())[:-2]
+        kept = written[-1]
         self.assertLessEqual({*written}, {*alone})
         for path in checkpoints.iterdir():
             if path != kept:
@@ -285,7 +287,8 @@ class Notebook(Kernels):
         invitation, training = (
             "".join(cell["source"]) for cell in cells if cell["cell_type"] == "code"
         )
-        (_, first), (_, second) = self.kernel("first"), self.kernel("second")
+        _, first = self.kernel("first")
+        _, second = self.kernel("second")
         first.execute(
             invitation.replace("invite=2", f"invite=2, address='127.0.0.1:{free_ports(1)[0]}'")
         )

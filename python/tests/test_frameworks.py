@@ -99,11 +99,9 @@ class FrameworkCases:
 
 @needs("transformers", "accelerate", "peft", "lightning")
 class Trainer(FrameworkCases, unittest.TestCase):
-    framework, saved, harder = (
-        "trainer",
-        "out/*model.safetensors",
-        ["--lora", "--bf16", "--accumulation", 2, "--best"],
-    )
+    framework = "trainer"
+    saved = "out/*model.safetensors"
+    harder = ["--lora", "--bf16", "--accumulation", 2, "--best"]
 
     def test_one_worker_stops_all_early_and_a_stream_is_sharded(self):
         reports, _ = self.train(
@@ -126,26 +124,28 @@ class Trainer(FrameworkCases, unittest.TestCase):
 
 @needs("transformers", "accelerate", "peft", "lightning")
 class Lightning(FrameworkCases, unittest.TestCase):
-    framework, saved, harder = (
-        "lightning",
-        "final*.ckpt",
-        ["--bf16", "--accumulation", 2, "--loader-workers", 1],
-    )
+    framework = "lightning"
+    saved = "final*.ckpt"
+    harder = ["--bf16", "--accumulation", 2, "--loader-workers", 1]
 
 
 @needs("transformers", "accelerate", "peft", "lightning")
 class Accelerate(FrameworkCases, unittest.TestCase):
-    framework, saved, harder = "accelerate", "model*.pt", ["--bf16", "--accumulation", 2]
+    framework = "accelerate"
+    saved = "model*.pt"
+    harder = ["--bf16", "--accumulation", 2]
 
 
 @needs("transformers", "accelerate", "peft", "lightning")
 class Loop(FrameworkCases, unittest.TestCase):
-    framework, saved = "loop", "model*.pt"
+    framework = "loop"
+    saved = "model*.pt"
 
     def test_torchrun_on_two_machines_needs_no_shared_folder(self):
         with socket.create_server(("127.0.0.1", 0)) as free:
             port = free.getsockname()[1]
-        homes, runs = [self.folder / "first", self.folder / "second"], []
+        homes = [self.folder / "first", self.folder / "second"]
+        runs = []
         for node, home in enumerate(homes):
             home.mkdir()
             for name in ("progress0", "progress1"):  # only the test's own means to begin together

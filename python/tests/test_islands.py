@@ -250,7 +250,8 @@ def _train_one_tensor(own):
     dist.init_process_group("gloo")
     torch.manual_seed(0)
     signs = (2.0 * torch.randint(2, (7, 700)) - 1).to(devices.DEVICE)
-    net, mesh = Net(), dist.device_mesh.init_device_mesh(devices.DEVICE, (2,))
+    net = Net()
+    mesh = dist.device_mesh.init_device_mesh(devices.DEVICE, (2,))
     model = fully_shard(net, mesh=mesh) if own else nn.parallel.DistributedDataParallel(net)
     optimizer = torch.optim.SGD(net.parameters(), 0.01)
     with dpwa.Training(model, optimizer, math.inf) as training:
@@ -322,7 +323,9 @@ class Frameworks(IslandCase):
 
 def _make_mistakes(_):
     """Returns the errors."""
-    net, data, errors = nn.Linear(1, 1), torch.arange(64.0)[:, None], []
+    net = nn.Linear(1, 1)
+    data = torch.arange(64.0)[:, None]
+    errors = []
     optimizer = torch.optim.SGD(net.parameters(), 0.001)
 
     def note(function):

@@ -30,7 +30,8 @@ class Scripted(dpwa.OneWayMethod):
     """Calls functions, which the copies of a simulation share."""
 
     def __init__(self, visit=lambda *_: None, receive=lambda *_: None):
-        self._visit, self._receive = visit, receive
+        self._visit = visit
+        self._receive = receive
 
     def visit(self, block, weights):
         self._visit(block, weights)
@@ -184,10 +185,8 @@ class Simulated(unittest.TestCase):
 
 class Real(unittest.TestCase):
     def join(self, *methods):
-        config, self.weights = (
-            cluster(2, "timeout_ms: 60000\n"),
-            numpy.zeros((2, 5000), numpy.float32),
-        )
+        config = cluster(2, "timeout_ms: 60000\n")
+        self.weights = numpy.zeros((2, 5000), numpy.float32)
         self.workers = [
             DpwaNumpyAdapter(self.weights[i], f"w{i + 1}", config, method=method)
             for i, method in enumerate(methods)
@@ -250,7 +249,8 @@ class Real(unittest.TestCase):
             self.assertEqual({0}, set(self.weights[1]))
 
     def test_a_worker_can_be_collected_inside_its_method(self):
-        config, workers = cluster(2, ""), []
+        config = cluster(2, "")
+        workers = []
 
         def drop(*_):
             workers.clear()
@@ -263,6 +263,7 @@ class Real(unittest.TestCase):
         with DpwaNumpyAdapter(
             numpy.zeros(3), "w2", config, method=Scripted(lambda block, _: block.send_to_all(b""))
         ) as sender:
-            self.workers, self.weights = [sender], numpy.zeros(1)
+            self.workers = [sender]
+            self.weights = numpy.zeros(1)
             sender.update_send()
             self.train_until(lambda: not workers and sender.step().outcome == "no_peer")

@@ -20,7 +20,11 @@ from torch.utils.data import DataLoader, DistributedSampler, IterableDataset
 import dpwa
 
 # The steps of one process. Those of DDP are divided by its ranks.
-SAMPLES, EPOCHS, BATCH, WORKERS, LOG_EVERY = 640, 3, 8, 2, 40
+SAMPLES = 640
+EPOCHS = 3
+BATCH = 8
+WORKERS = 2
+LOG_EVERY = 40
 PER_EPOCH = SAMPLES // BATCH
 STEPS = EPOCHS * PER_EPOCH
 
@@ -45,7 +49,8 @@ class OracleCases:
             globals()[f"with_{self.framework}"], is_streamed=is_streamed, ranks=ranks
         )
         self.team(ranks, is_oracle=True).run(program, *[Settings()] * ranks)
-        oracle, self.ranks = Observed(self, ranks), ranks
+        oracle = Observed(self, ranks)
+        self.ranks = ranks
         self.assertEqual(
             (dict.fromkeys(range(SAMPLES), EPOCHS), STEPS // LOG_EVERY),
             (oracle.samples, len(oracle.events(0, "log"))),
@@ -53,7 +58,8 @@ class OracleCases:
 
         for run in situations:
             with self.subTest(run.__name__):
-                summaries, has_restart = run(program), run == self.run_with_restart
+                summaries = run(program)
+                has_restart = run == self.run_with_restart
                 ours = Observed(self, ranks)
                 self.assert_same_samples(oracle, ours, summaries, has_restart)
                 self.assert_same_schedule(oracle, ours)
@@ -109,7 +115,8 @@ class OracleCases:
 
     def assert_same_predictions(self, oracle, ours):
         """There is one for each sample, in order. Their values differ a little, because the workers average their steps."""
-        (expected,), (predicted,) = oracle.events(0, "predictions"), ours.events(0, "predictions")
+        (expected,) = oracle.events(0, "predictions")
+        (predicted,) = ours.events(0, "predictions")
         self.assertEqual([SAMPLES, SAMPLES], [len(expected), len(predicted)])
         self.assertGreater(torch.corrcoef(torch.tensor([expected, predicted]))[0, 1], 0.9)
 
@@ -125,7 +132,8 @@ class Observed:
 
     def __init__(self, test, ranks):
         self._ranks = ranks
-        folder, out = test.folder, test.folder / "out"
+        folder = test.folder
+        out = test.folder / "out"
         self.samples = test.samples()
         # If workers are absent at the end, a hidden file keeps them from overwriting the final model later.
         self.files = sorted(
@@ -315,7 +323,8 @@ def with_accelerate(me, settings, is_streamed, ranks):
 
     if not me.is_oracle:
         dpwa.init()
-    accelerator, net = Accelerator(cpu=True), Predictor(me, settings)
+    accelerator = Accelerator(cpu=True)
+    net = Predictor(me, settings)
     optimizer = torch.optim.SGD(net.parameters(), RATE)
     loader = DataLoader(data_of(is_streamed), BATCH, not is_streamed)
     net, optimizer, loader, scheduler = accelerator.prepare(
@@ -337,10 +346,8 @@ def with_loop(me, settings, is_streamed, ranks):
     if is_ddp := me.is_oracle and ranks > 1:
         torch.distributed.init_process_group("gloo")
     net = Predictor(me, settings)
-    optimizer, data = (
-        torch.optim.SGD(net.parameters(), RATE),
-        shards_of(me.rank, 1 if me.is_oracle else WORKERS) if is_streamed else data_of(False),
-    )
+    optimizer = torch.optim.SGD(net.parameters(), RATE)
+    data = shards_of(me.rank, 1 if me.is_oracle else WORKERS) if is_streamed else data_of(False)
     sampler = DistributedSampler(data) if is_ddp else None
     loader = DataLoader(data, BATCH, not (is_streamed or sampler), sampler)
     scheduler = (
@@ -355,7 +362,9 @@ def with_loop(me, settings, is_streamed, ranks):
 
 
 def train(me, net, optimizer, loader, scheduler, interval, ranks):
-    training, steps, every = None, 0, LOG_EVERY // ranks
+    training = None
+    steps = 0
+    every = LOG_EVERY // ranks
     if not me.is_oracle:
         loader = dpwa.join(
             net,

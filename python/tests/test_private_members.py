@@ -224,7 +224,8 @@ def rename_each(me, package):
     torch.distributed.init_process_group(
         "gloo", store=torch.distributed.HashStore(), rank=0, world_size=1
     )
-    failures, tried = {}, 0
+    failures = {}
+    tried = 0
     for row in private_members.TABLES[package]:
         if versions.release(importlib.import_module(package).__version__) < versions.release(
             row.since

@@ -203,7 +203,9 @@ class Join(unittest.TestCase):
         self.assertTrue(torch.equal(merged, net.weight))
 
     def test_the_adam_lr_factor_ramps_up_and_counts_only_active_workers(self):
-        config, optimizers, factors = cluster(4, "timeout_ms: 1000\n"), [], []
+        config = cluster(4, "timeout_ms: 1000\n")
+        optimizers = []
+        factors = []
         with Warnings():
             for name in "w1", "w2":
                 net = nn.Linear(1, 1, bias=False)

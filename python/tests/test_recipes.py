@@ -20,7 +20,10 @@ from dpwa.integrations.accumulation import choose_split
 from dpwa.schedules._factor import StepRates
 
 # An epoch has 83 batches, so its last step is short.
-SAMPLES, BATCH, WHOLE, EPOCHS = 166, 2, 8, 2
+SAMPLES = 166
+BATCH = 2
+WHOLE = 8
+EPOCHS = 2
 STEPS = EPOCHS * 11
 
 
@@ -29,7 +32,10 @@ class Probe(nn.Module):
 
     def __init__(self, me):
         super().__init__()
-        self.weight, self.me, self.batches, self.steps = nn.Parameter(torch.ones(1)), me, 0, []
+        self.weight = nn.Parameter(torch.ones(1))
+        self.me = me
+        self.batches = 0
+        self.steps = []
 
     def forward(self, number, labels=None):
         if not (self.steps or self.batches):
@@ -69,7 +75,9 @@ def with_trainer(me, options):
         reward_funcs = ()
 
     dpwa.init()
-    net, seen, resumes = Probe(me), [], options.pop("resumes", False)
+    net = Probe(me)
+    seen = []
+    resumes = options.pop("resumes", False)
     args = TrainingArguments(
         "out",
         use_cpu=True,
@@ -135,12 +143,10 @@ def with_lightning(me, options):
         def configure_gradient_clipping(self, optimizer, **_):
             nn.utils.clip_grad_value_(self.parameters(), 2)
 
-    net, seen, resumes, steps = (
-        Probe(me),
-        [],
-        options.pop("resumes", False),
-        options.pop("max_steps", -1),
-    )
+    net = Probe(me)
+    seen = []
+    resumes = options.pop("resumes", False)
+    steps = options.pop("max_steps", -1)
     module = Dependent() if options.pop("depends", False) else Module()
     trainer = L.Trainer(
         strategy=DpwaStrategy(**options),
@@ -242,7 +248,8 @@ class AccumulationCases:
 
 @needs("transformers", "accelerate")
 class Trainer(AccumulationCases, InFolder):
-    framework, mean_rate = "trainer", 0.5
+    framework = "trainer"
+    mean_rate = 0.5
 
     def assert_outputs(self, result):
         self.assertEqual([(step, WHOLE) for step in range(1, STEPS + 1)], result["seen"])
@@ -261,7 +268,8 @@ class Trainer(AccumulationCases, InFolder):
 
 @needs("lightning")
 class Lightning(AccumulationCases, InFolder):
-    framework, mean_rate = "lightning", 1
+    framework = "lightning"
+    mean_rate = 1
 
     def assert_outputs(self, result):
         self.assertEqual(
@@ -273,15 +281,13 @@ class Lightning(AccumulationCases, InFolder):
 def keep_averages(me, _):
     """Returns by how many steps the count of a moving average lags the recipe, and the count of one that is updated rarely."""
     net = nn.Linear(1, 1)
-    optimizer, often, rarely = (
-        torch.optim.SGD(net.parameters(), 0.01),
-        AveragedModel(net),
-        AveragedModel(net),
+    optimizer = torch.optim.SGD(net.parameters(), 0.01)
+    often = AveragedModel(net)
+    rarely = AveragedModel(net)
+    loader = dpwa.join(
+        net, optimizer, DataLoader(torch.rand(200, 1)), epochs=1, ema=[often, rarely]
     )
-    loader, lags = (
-        dpwa.join(net, optimizer, DataLoader(torch.rand(200, 1)), epochs=1, ema=[often, rarely]),
-        set(),
-    )
+    lags = set()
     for step, batch in enumerate(loader):
         if step < 60:
             me.barrier.wait(TIMEOUT)
@@ -303,7 +309,8 @@ class Shadow:
     """Counts the updates of its first parameter. Like the EMAModel of diffusers, it takes the parameters as an iterable."""
 
     def __init__(self, net):
-        self.shadow_params, self.updates = [one.detach().clone() for one in net.parameters()], 0
+        self.shadow_params = [one.detach().clone() for one in net.parameters()]
+        self.updates = 0
 
     def step(self, parameters):
         self.updates += bool(list(parameters))
@@ -312,7 +319,8 @@ class Shadow:
 def pause_until_the_end(me, _):
     """Rank 0 pauses after ten steps, until its peer has read all samples. Returns the updates of the average."""
     net = nn.Linear(1, 1)
-    optimizer, average = torch.optim.SGD(net.parameters(), 0.01), Shadow(net)
+    optimizer = torch.optim.SGD(net.parameters(), 0.01)
+    average = Shadow(net)
     loader = dpwa.join(
         net, optimizer, DataLoader(torch.rand(100, 1)), epochs=1, ema=average, method="sparse"
     )
@@ -348,7 +356,8 @@ class TimeConstants(InFolder):
 class Optimizers(unittest.TestCase):
     def settings_in_step(self, optimizer):
         """Returns the settings that a scaled step changes."""
-        own, seen = dict(optimizer.param_groups[0]), {}
+        own = dict(optimizer.param_groups[0])
+        seen = {}
         StepRates([optimizer], is_scaled=True).scale(
             abi.Scale(learning_rate=2, weight_decay=0.5, workers=16, beta1_phase=1, beta2_power=2)
         )
@@ -397,7 +406,8 @@ class Optimizers(unittest.TestCase):
     def test_lr_factor_also_applies_to_own_data_but_not_without_scaling(self):
         for options, factor in ({}, 0.5), ({"divide_data": False}, 0.5), ({"scale_lr": False}, 1):
             net = nn.Linear(1, 1, bias=False)
-            before, optimizer = net.weight.item(), torch.optim.SGD(net.parameters(), 0.1)
+            before = net.weight.item()
+            optimizer = torch.optim.SGD(net.parameters(), 0.1)
             loader = dpwa.join(
                 net,
                 optimizer,

@@ -142,10 +142,8 @@ class KeepingRelay(Machines):
 
     @unittest.skipUnless(shutil.which("systemd-analyze"), "needs systemd")
     def test_systemd_accepts_the_unit_of_the_guide(self):
-        guide, unit = (
-            Path(__file__).parents[2] / "docs/guides/spot.md",
-            self.folder / "dpwa-relay.service",
-        )
+        guide = Path(__file__).parents[2] / "docs/guides/spot.md"
+        unit = self.folder / "dpwa-relay.service"
         unit.write_text(
             re.search(r"```ini\n(.*?)```", guide.read_text("utf-8"), re.S)[1].replace(
                 "/opt/dpwa/bin/dpwa", sys.executable
@@ -258,7 +256,8 @@ class KeepingRelay(Machines):
             sys.executable,
             lora.__file__,
         ]
-        plain, first = self.start("plain", "relay", token), self.start("first", *line, "--pause")
+        plain = self.start("plain", "relay", token)
+        first = self.start("first", *line, "--pause")
         worker = int(self.await_line("first", "paused in process"))
         self.assertEqual(("false", PAUSE_AT / STEPS), self.pull(token))
         self.await_line("home", "from w1")

@@ -44,7 +44,8 @@ ROWS = {
 class Replacing(InFolder):
     def relay(self, folder, keeps=True, every=1):
         """Starts a relay. Returns a team with the configuration that ``dpwa run --join`` would write."""
-        command, (port, *ports) = [sys.executable, "-m", "dpwa"], free_ports(3)
+        command = [sys.executable, "-m", "dpwa"]
+        port, *ports = free_ports(3)
         token = subprocess.run(
             [*command, "token", "--workers", "2", f"127.0.0.1:{port}"],
             capture_output=True,
@@ -137,11 +138,10 @@ class Table(Replacing):
     def check(self, framework, source, lost):
         if framework not in self.oracles:
             self.oracles[framework] = self.play(framework, "undisturbed", [0, 1], [], [])
-        (undisturbed, expected_files), (results, files) = (
-            self.oracles[framework],
-            self.play(framework, source, *ROWS[source, lost]),
-        )
-        oracle, main = undisturbed[0], results[min(results)]
+        undisturbed, expected_files = self.oracles[framework]
+        results, files = self.play(framework, source, *ROWS[source, lost])
+        oracle = undisturbed[0]
+        main = results[min(results)]
 
         # Lightning itself begins a new version of its log when it resumes.
         self.assertEqual(
@@ -247,7 +247,8 @@ class FromTheRelay(Replacing):
     def test_a_rerun_gets_the_final_weights_and_leaves_frozen_copies_and_the_last_checkpoint_alone(
         self,
     ):
-        team, last = self.relay(self.folder), self.folder / f"out/checkpoint-{STEPS}/optimizer.pt"
+        team = self.relay(self.folder)
+        last = self.folder / f"out/checkpoint-{STEPS}/optimizer.pt"
         team.run(improve, None)
         written = last.stat().st_mtime_ns
         self.lose(team, [0])
@@ -429,7 +430,8 @@ class Reported(Exception):
 class Plain(nn.Linear):
     def __init__(self, me):
         super().__init__(8, 8)
-        self.steps, self.has_joined = 0, me.rank > 0
+        self.steps = 0
+        self.has_joined = me.rank > 0
 
     def forward(self, labels):
         self.steps += 1
@@ -447,11 +449,9 @@ class Plain(nn.Linear):
 def with_copies(me):
     net = Plain(me)
     nn.init.zeros_(net.bias)
-    average, reference, shadow = (
-        copy.deepcopy(net),
-        copy.deepcopy(net),
-        {name: one.clone() for name, one in net.state_dict().items()},
-    )
+    average = copy.deepcopy(net)
+    reference = copy.deepcopy(net)
+    shadow = {name: one.clone() for name, one in net.state_dict().items()}
     declared = copy.deepcopy(net)
     optimizer = torch.optim.SGD([{"params": net.parameters(), "d": 1.0 if me.rank else 7.0}], RATE)
     for batch in itertools.islice(
@@ -587,7 +587,9 @@ def with_start_hook(me, action):
         net.bias.requires_grad_(False) if action == "freeze" else net.reset_parameters()
 
     dpwa.init()
-    net, seen, stopping = Plain(me), {}, EarlyStoppingCallback(9)
+    net = Plain(me)
+    seen = {}
+    stopping = EarlyStoppingCallback(9)
     stopping.early_stopping_patience_counter = 0 if me.rank else 3
     args = TrainingArguments(
         f"out{me.rank}",
@@ -621,7 +623,8 @@ def with_callback_state(me):
 
     from dpwa.lightning import DpwaStrategy
 
-    state, net = {} if me.rank else STATE, Plain(me)
+    state = {} if me.rank else STATE
+    net = Plain(me)
     stateful = type(
         "Stateful",
         (L.Callback,),

@@ -81,7 +81,8 @@ def wait_until(holds):
 
 def joined(me, epochs=2, **options):
     """Returns the loader of a worker, and a function that trains on a batch."""
-    net, data = Net(me, Settings()), [{"number": number} for number in range(960)]
+    net = Net(me, Settings())
+    data = [{"number": number} for number in range(960)]
     optimizer = torch.optim.SGD(net.parameters(), 0.01)
     loader = DataLoader(
         data, 8, **{name: make(data) for name, make in options.items()} or {"shuffle": True}
@@ -244,7 +245,8 @@ class Adapter(InFolder):
         return zip(*together(*(lambda pair=pair: run(*pair) for pair in zip(workers, loops))))
 
     def test_workers_with_other_batch_sizes_read_all_samples(self):
-        first, second = workers = self.workers(4, 4)
+        workers = self.workers(4, 4)
+        first, second = workers
         read, results = self.run_loops(
             workers, first.batches(1000, 32, epochs=1), second.batches(1000, 8, epochs=1, seed=1)
         )

@@ -13,8 +13,10 @@ from devices import GPU
 @unittest.skipUnless(GPU, "needs DPWA_TEST_DEVICE=simulated")
 class SimulatedGpu(unittest.TestCase):
     def setUp(self):
-        self.values, self.host = torch.ones(8, device="cuda"), torch.zeros(8).pin_memory()
-        self.main, self.side = torch.cuda.current_stream(), torch.cuda.Stream()
+        self.values = torch.ones(8, device="cuda")
+        self.host = torch.zeros(8).pin_memory()
+        self.main = torch.cuda.current_stream()
+        self.side = torch.cuda.Stream()
         torch.cuda.synchronize()
         self.addCleanup(torch.cuda.synchronize)
 
@@ -55,7 +57,8 @@ class SimulatedGpu(unittest.TestCase):
             self.values[4:].add_(1)
 
     def test_a_wait_on_another_thread_orders_the_work_and_is_counted_apart(self):
-        before, event = GPU.counters(), torch.cuda.Event(blocking=True)
+        before = GPU.counters()
+        event = torch.cuda.Event(blocking=True)
         with torch.cuda.stream(self.side):
             GPU.work(0.05)
             self.host.copy_(self.values, non_blocking=True)

@@ -99,7 +99,8 @@ class Curves(unittest.TestCase):
                 torch.get_rng_state().tolist(),
             )
 
-        before, first = states(), run(1)
+        before = states()
+        first = run(1)
         self.assertEqual(before, states())
         torch.manual_seed(99)
         self.assertEqual(first, run(1))

@@ -81,7 +81,8 @@ def train_twice(me, _):
 def take_over_as_island(_):
     from torch.distributed.fsdp import fully_shard
 
-    info, net = dpwa.init(), new_net().cpu()
+    info = dpwa.init()
+    net = new_net().cpu()
     if info.rank == 1:
         dist.init_process_group("gloo")
         fully_shard(net, mesh=dist.device_mesh.init_device_mesh("cpu", (2,)))

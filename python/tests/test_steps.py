@@ -31,7 +31,8 @@ class SeveralOptimizers(unittest.TestCase):
         self.optimizers = dict(
             zip("gc", (torch.optim.SGD(net.parameters(), 1) for net in self.nets))
         )
-        self.scheduler, optimizers = create_scheduler(), [*self.optimizers.values()]
+        self.scheduler = create_scheduler()
+        optimizers = [*self.optimizers.values()]
         options.update(
             steps=steps, scheduler=self.scheduler, name="w1", config_file=cluster(1, DEFAULT)
         )
@@ -45,7 +46,8 @@ class SeveralOptimizers(unittest.TestCase):
     def assert_steps(self, training, iterations, expected):
         """The engine may write the model only where a step ends."""
         training.begin()
-        events, usual = [], training.worker._step
+        events = []
+        usual = training.worker._step
         training.worker._step = lambda *arguments: (events.append("|"), usual(*arguments))[1]
         for _, word in zip(iterations, expected.replace("|", "").split()):
             events.append(" ")
@@ -103,10 +105,8 @@ class SeveralOptimizers(unittest.TestCase):
         class Gan(lightning.LightningModule):
             def __init__(self):
                 super().__init__()
-                self.nets, self.automatic_optimization = (
-                    nn.ModuleList(nn.Linear(1, 1) for _ in "gc"),
-                    False,
-                )
+                self.nets = nn.ModuleList(nn.Linear(1, 1) for _ in "gc")
+                self.automatic_optimization = False
 
             def configure_optimizers(self):
                 return [torch.optim.SGD(net.parameters(), 1) for net in self.nets]
@@ -118,7 +118,8 @@ class SeveralOptimizers(unittest.TestCase):
                 if index >= 2:
                     generator.step()
 
-        seen, strategy = [], DpwaStrategy(name="w1", config_file=cluster(1, DEFAULT))
+        seen = []
+        strategy = DpwaStrategy(name="w1", config_file=cluster(1, DEFAULT))
         trainer = lightning.Trainer(
             strategy=strategy, accelerator="cpu", max_epochs=1, barebones=True
         )

@@ -103,7 +103,8 @@ def with_bound_methods(me, way):
         return call
 
     how, when = way
-    trainer, calls = create_trainer(me), []
+    trainer = create_trainer(me)
+    calls = []
     if when == "after":
         prepare(trainer)
     for name in (
@@ -156,7 +157,8 @@ def with_copy_and_partial(me, _):
 
 
 def added_attributes(me, _):
-    plain, prepared = create_trainer(me, max_steps=2), prepare(create_trainer(me, max_steps=2))
+    plain = create_trainer(me, max_steps=2)
+    prepared = prepare(create_trainer(me, max_steps=2))
     plain.train()
     prepared.train()
     return set(dir(prepared)) - set(dir(plain))

@@ -18,7 +18,8 @@ import dpwa
 from dpwa.integrations.accumulation import DividedBatch
 from dpwa.integrations.whole_batch import WholeBatchClipping, WholeBatchTokens, scale_gradients
 
-SPLIT, SAMPLES = 4, 192
+SPLIT = 4
+SAMPLES = 192
 
 
 @needs()

@@ -32,7 +32,9 @@ class Stream(IterableDataset):
     """Counts the items that it decodes. Like a reader of a file, it can tell and restore its position."""
 
     def __init__(self):
-        self.start = self.position = self.decoded = 0
+        self.start = 0
+        self.position = 0
+        self.decoded = 0
 
     def __iter__(self):
         for self.position in range(self.start + 1, 961):  # noqa: B020
@@ -84,10 +86,8 @@ def train_on_stream(me, arguments):
     """Resumes, and trains until a progress. Returns the summary and the number of decoded items."""
     import datasets
 
-    (kind, until), (net, optimizer) = (
-        arguments,
-        begin(me, seconds_per_batch=0.005 * (1 + 2 * me.rank)),
-    )
+    kind, until = arguments
+    net, optimizer = begin(me, seconds_per_batch=0.005 * (1 + 2 * me.rank))
     files = datasets.Dataset.from_list(
         NUMBERS + NUMBERS[:40] * (kind == "taken")
     ).to_iterable_dataset(num_shards=4)
@@ -279,7 +279,8 @@ class Frameworks(InFolder):
         team.barrier.wait(TIMEOUT)
         team.start(1, fit_with_backbone, [])
 
-        ((first, weight), warnings), ((late, same), _) = team.result(0), team.result(1)
+        (first, weight), warnings = team.result(0)
+        (late, same), _ = team.result(1)
         self.assertEqual(({0: False, 1: True, 2: True}, {2: True}, weight), (first, late, same))
         self.assertNotIn("No batch has come", warnings)
 
@@ -301,7 +302,8 @@ def log_with_trainer(me, settings):
         def forward(self, number, labels=None):
             return {"loss": 0 * super().forward(number)["loss"] + me.rank}
 
-    lines, handler = set(), logging.Handler()
+    lines = set()
+    handler = logging.Handler()
     handler.emit = lambda record: lines.add(record.getMessage().strip())
     logging.getLogger("transformers").addHandler(handler)
     trainer = trainer_of(
@@ -332,18 +334,14 @@ def fit_with_backbone(me, events):
         seen[int(self.current_epoch)] = self.backbone.weight.requires_grad
         return self.net(**batch)["loss"] + self.backbone.weight.square().sum()
 
-    seen, (module, trainer) = (
-        {},
-        module_of(me, enable_checkpointing=False, callbacks=[BackboneFinetuning(1)]),
+    seen = {}
+    module, trainer = module_of(me, enable_checkpointing=False, callbacks=[BackboneFinetuning(1)])
+    module.net = Net(
+        me, Settings(starts_alone=bool(events), events=events, seconds_per_batch=0.002)
     )
-    module.net, module.backbone = (
-        Net(me, Settings(starts_alone=bool(events), events=events, seconds_per_batch=0.002)),
-        nn.Linear(1, 1),
-    )
-    type(module).training_step, type(module).configure_optimizers = (
-        training_step,
-        lambda self: torch.optim.SGD(self.net.parameters(), RATE),
-    )
+    module.backbone = nn.Linear(1, 1)
+    type(module).training_step = training_step
+    type(module).configure_optimizers = lambda self: torch.optim.SGD(self.net.parameters(), RATE)
     trainer.fit_loop.max_epochs = 3
     trainer.fit(module, DataLoader(NUMBERS, 8))
     return seen, module.backbone.weight.item()
@@ -356,10 +354,8 @@ def fit_and_set_rate(me, _):
 
     module, trainer = module_of(me, enable_checkpointing=False)
     type(module).on_train_start = lambda _: me.barrier.wait(TIMEOUT)
-    type(module).training_step, type(module).configure_optimizers = (
-        training_step,
-        lambda self: torch.optim.AdamW(self.parameters(), RATE),
-    )
+    type(module).training_step = training_step
+    type(module).configure_optimizers = lambda self: torch.optim.AdamW(self.parameters(), RATE)
     trainer.fit(module, DataLoader(NUMBERS, 8))
     return module.net.batches, trainer.optimizers[0].param_groups[0]["lr"]
 
@@ -393,7 +389,8 @@ def train_to_plateau(me, events):
     scheduler = torch.optim.lr_scheduler.ReduceLROnPlateau(optimizer, factor=0.5, patience=0)
     loader = dpwa.join(net, optimizer, DataLoader(NUMBERS, 8), epochs=5, scheduler=scheduler)
     with loader.training as training:
-        epoch, first = training.epoch, (optimizer.param_groups[0]["lr"], scheduler.best)
+        epoch = training.epoch
+        first = (optimizer.param_groups[0]["lr"], scheduler.best)
         for _ in range(epoch, 5):
             for batch in loader:
                 step(net, optimizer, batch)

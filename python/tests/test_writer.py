@@ -119,7 +119,8 @@ def take_over(me, training):
 @heard
 def train_in_turn(me, folder):
     os.chdir(folder)
-    trainer, printed = trainer_of(me, in_turn(me), **BEST, save_total_limit=2), {}
+    trainer = trainer_of(me, in_turn(me), **BEST, save_total_limit=2)
+    printed = {}
     trainer.add_callback(
         callback(
             on_step_begin=lambda *_: take_over(me, trainer.dpwa),
@@ -192,7 +193,8 @@ def rotate(me, _):
 
 
 def compare_rank(me, _):
-    trainer, seen = trainer_of(me, save_strategy="no"), []
+    trainer = trainer_of(me, save_strategy="no")
+    seen = []
     trainer.add_callback(
         callback(
             on_step_begin=lambda args, *_: seen.append(
@@ -207,7 +209,8 @@ def compare_rank(me, _):
 def stop_on_notice(me, _):
     def stepped(_, __, control):
         if trainer.dpwa.steps_taken == 5 and not me.rank:
-            control.should_save = control.should_training_stop = True
+            control.should_save = True
+            control.should_training_stop = True
         if me.rank:
             me.event.wait(0.5)  # it must still train when w1 leaves
 
@@ -255,13 +258,15 @@ def fit_in_turn(me, _):
         guarded.append(trainer.global_rank == 0)
         take_over(me, trainer.strategy.training)
 
-    net, guarded = in_turn(me), []
+    net = in_turn(me)
+    guarded = []
     best = ModelCheckpoint(filename="top-{step}", monitor="step", every_n_train_steps=20)
     last = ModelCheckpoint(filename="{step}", every_n_train_steps=20, save_last=True)
     module, trainer = module_of(
         me, callbacks=[best, last, LambdaCallback(on_train_batch_start=began)], log_every_n_steps=20
     )
-    module.net, trainer.loggers = net, [CSVLogger(".")]
+    module.net = net
+    trainer.loggers = [CSVLogger(".")]
     trainer.fit(module, DataLoader(NUMBERS, 8))
     return best.best_model_path, guarded
 
@@ -274,8 +279,11 @@ def fit_manually(me, _):
             optimizer.step()
 
     module, trainer = module_of(me, enable_checkpointing=False)
-    module.automatic_optimization, trainer.fit_loop.max_epochs, kind = False, 2, type(module)
-    kind.training_step, kind.on_train_start = training_step, lambda _: me.barrier.wait(TIMEOUT)
+    module.automatic_optimization = False
+    trainer.fit_loop.max_epochs = 2
+    kind = type(module)
+    kind.training_step = training_step
+    kind.on_train_start = lambda _: me.barrier.wait(TIMEOUT)
     kind.configure_optimizers = lambda self: [
         torch.optim.SGD([one], 0.01) for one in self.parameters()
     ]

@@ -8,16 +8,17 @@ import time
 import torch
 from torch.utils.data import DataLoader
 
-SAMPLES, EPOCHS, RATE, NAME = 480, 2, 0.01, os.environ.get("DPWA_NAME")
+SAMPLES = 480
+EPOCHS = 2
+RATE = 0.01
+NAME = os.environ.get("DPWA_NAME")
 
 
 class Net(torch.nn.Module):
     def __init__(self):
         super().__init__()
-        self.layer, self.local = (
-            torch.nn.Linear(4, 1),
-            torch.nn.Parameter(torch.tensor([float(NAME[1])])),
-        )
+        self.layer = torch.nn.Linear(4, 1)
+        self.local = torch.nn.Parameter(torch.tensor([float(NAME[1])]))
 
     def forward(self, number, labels=None):
         with open(f"samples-{NAME}", "a") as file:

@@ -123,7 +123,9 @@ def install(kind="cuda", gpus=1):
         raise ValueError(f"The simulation has 1 to 8 GPUs, not {gpus}.")
     library = ctypes.CDLL(str(build()), ctypes.RTLD_GLOBAL)
     gpu = Gpu.in_dll(library, "simulated")
-    gpu.library, gpu.is_mps, gpu.gpus = library, kind == "mps", gpus
+    gpu.library = library
+    gpu.is_mps = kind == "mps"
+    gpu.gpus = gpus
 
     from . import bindings
 
@@ -140,7 +142,8 @@ def install(kind="cuda", gpus=1):
 
 def build():
     """Returns the library. Compiles it once for each version of the sources and installation of PyTorch, in about half a minute."""
-    folder, package = Path(__file__).parent, Path(importlib.util.find_spec("torch").origin).parent
+    folder = Path(__file__).parent
+    package = Path(importlib.util.find_spec("torch").origin).parent
     sources = b"".join(
         path.read_bytes() for path in sorted([*folder.glob("*.h"), *folder.glob("*.cpp")])
     )

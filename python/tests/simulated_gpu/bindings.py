@@ -29,7 +29,8 @@ class Event:
 
 def add_storages(gpu, kind):
     """torch.load and deepcopy create storages, and FSDP resizes them."""
-    usual_clone, usual_resize = torch.UntypedStorage.clone, torch.UntypedStorage.resize_
+    usual_clone = torch.UntypedStorage.clone
+    usual_resize = torch.UntypedStorage.resize_
 
     def load(storage, place):
         if not place.startswith(kind):
@@ -55,7 +56,8 @@ def add_storages(gpu, kind):
         return storage
 
     torch.serialization.register_package(0, lambda _: None, load)
-    torch.UntypedStorage.clone, torch.UntypedStorage.resize_ = clone, resize
+    torch.UntypedStorage.clone = clone
+    torch.UntypedStorage.resize_ = resize
 
 
 def add_mps():
