@@ -98,6 +98,10 @@ def body(item, page):
             sys.exit(f"The docstring of {item.path} has a section of the unsupported kind '{kind}'.")
 
 
+def is_documented(member):
+    return member.docstring and not member.name.startswith("_") and ":meta private:" not in member.docstring.value
+
+
 def page_of(name, item):
     """Yields the blocks of the page for a function or a class."""
     yield f"# {name.rpartition('.')[2]}"
@@ -107,7 +111,7 @@ def page_of(name, item):
     prefix = "class " if item.is_class else ""
     yield signature(prefix + name, constructor) if is_called else code(prefix + name)
     yield from body(item, name)
-    members = [one for one in item.members.values() if one.docstring and not one.name.startswith("_")]
+    members = [one for one in item.members.values() if is_documented(one)]
     for title, is_method in ("Properties", False), ("Methods", True):
         if chosen := [one for one in members if one.is_function == is_method]:
             yield f"## {title}"

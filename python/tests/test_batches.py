@@ -90,8 +90,8 @@ class Batches(unittest.TestCase):
             self.assertIn("Batches: 63 of 63 read", str(loader.training.summary))
 
     def test_a_sampler_has_the_length_that_the_run_has_agreed_on(self):
+        from dpwa._worker.core import Drawn
         from dpwa.data._orders import SamplerOrder
-        from dpwa.worker import Drawn
 
         for own in 20, 21:
             sampler = [[number] for number in range(own)]

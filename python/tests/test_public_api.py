@@ -38,6 +38,12 @@ MEMBERS = {
     "CurvePoint": "bytes_sent consensus_distance evaluation loss steps time",
 }
 
+# The members that only the package itself uses. Their docstrings say ":meta private:".
+INTERNAL = {
+    "Worker": ["core"],
+    "MergeResult": ["core"],
+}
+
 PARAMETERS = {
     "init": "token invite address run wait island",
     "load_weights": "path model ema strict",
@@ -82,9 +88,11 @@ class PublicApi(unittest.TestCase):
 
     def test_each_class_has_only_the_listed_members(self):
         for name, members in MEMBERS.items():
-            self.assertEqual(
-                members.split(), members_of(pkgutil.resolve_name(f"dpwa.{name}")), name
-            )
+            kind = pkgutil.resolve_name(f"dpwa.{name}")
+            internal = INTERNAL.get(name, [])
+            self.assertEqual(sorted(members.split() + internal), members_of(kind), name)
+            for member in internal:
+                self.assertIn(":meta private:", getattr(kind, member).__doc__)
 
     def test_each_function_has_only_the_listed_parameters(self):
         for name, parameters in PARAMETERS.items():

@@ -111,7 +111,7 @@ def in_turn(me):
 def take_over(me, training):
     """Lets w1 die when this worker has its state, and waits for the role."""
     if me.rank and not training.steps_taken:
-        until(training.worker._read_writer)
+        until(training.worker.core.read_main_state)
         me.barrier.wait(TIMEOUT)
         until(lambda: training.worker.status()["isMain"])
 
@@ -155,7 +155,7 @@ def evaluate_slowly(me, _):
     def evaluated(*_):
         if not me.rank and not me.event.is_set():
             me.event.set()
-            until(trainer.dpwa.worker._read_writer)
+            until(trainer.dpwa.worker.core.read_main_state)
 
     def began(*_):
         if me.rank:

@@ -321,13 +321,13 @@ class Loader:
         rates, worker = training._rates, training.worker
         steps, averages = (
             rates.frozen_steps,
-            [one.to("cpu", copy=True) for one in worker._local_averages()],
+            [one.to("cpu", copy=True) for one in worker.core.local_averages()],
         )
         try:
             yield rates
         finally:
             if rates.frozen_steps > steps and training._stage is Stage.MERGED:
-                for average, values in zip(worker._local_averages(), averages):
+                for average, values in zip(worker.core.local_averages(), averages):
                     average.copy_(values)
 
     def _next(self, reader: object) -> Any:

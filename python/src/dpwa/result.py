@@ -126,8 +126,15 @@ class MergeResult(_Counts):
         missing (list[str]): The names of the workers whose models are not in the average.
     """
 
-    _merge: Merge
-    _collective: Merge  #: used with all_ranks=True in an island
+    _core: MergeCore
+
+    @property
+    def core(self) -> MergeCore:
+        """The interface for the rest of the package. It is not part of the public API.
+
+        :meta private:
+        """
+        return self._core
 
     @property
     def has_final_model(self) -> bool:
@@ -136,15 +143,12 @@ class MergeResult(_Counts):
         With sparse gossip and shared data, that is ``True`` only in the worker that saves, and the others keep their
         own, nearly equal weights. To change that, set ``final_model: all`` in the configuration.
         """
-        return self._merge.read()["has_final_model"]
+        return self.core.local.read().has_final_model
 
     @property
     def summary(self) -> RunSummary:
         """The summary of the run. Its ``saved_by`` and ``saved_to`` are filled in as soon as they are known."""
-        values = self._merge.read()["summary"]
-        return RunSummary(
-            **{**values, "workers": tuple(WorkerShare(**share) for share in values["workers"])}
-        )
+        return self.core.local.read().summary
 
     def save(
         self,
@@ -186,9 +190,9 @@ class MergeResult(_Counts):
             # For a Hugging Face model, which is saved as a directory:
             # result.save("final-model", model.save_pretrained)
         """
-        merge, text = self._collective if all_ranks else self._merge, os.fspath(path)
+        merge, text = self.core.collective if all_ranks else self.core.local, os.fspath(path)
         if "://" in text:
-            return self._save_in_place(text, lambda: (write(text), text)[1], all_ranks)
+            return self.core.save_in_place(text, lambda: (write(text), text)[1], all_ranks)
         if not merge.await_turn(text):
             return None
         temporary = None
@@ -203,11 +207,29 @@ class MergeResult(_Counts):
             _remove(temporary)
             raise
 
-    def _save_in_place(
+
+class MergeState(NamedTuple):
+    """What the engine currently knows about a final merge."""
+
+    merged: int
+    missing: list[str]
+    saves: bool  #: whether this worker is the saver
+    has_final_model: bool
+    has_stale_averages: bool  #: whether its moving averages must make up for a pause
+    summary: RunSummary
+
+
+class MergeCore(NamedTuple):
+    """The two views of a final merge, which differ only in an island."""
+
+    local: Merge  #: for calls that one rank makes alone
+    collective: Merge  #: for calls that all ranks make
+
+    def save_in_place(
         self, name: str, write: Callable[[], str | None], all_ranks: bool
     ) -> str | None:
         """Like :meth:`save`, for files that a framework names and rotates itself. ``write`` may return their path."""
-        merge = self._collective if all_ranks else self._merge
+        merge = self.collective if all_ranks else self.local
         if not merge.await_turn(name):
             return None
         try:
@@ -224,7 +246,7 @@ class Merge:
     def __init__(self, number: int, worker: Any) -> None:
         # Keep the worker alive: collecting it would close it, and its peers would save the model instead.
         self.number, self._worker = number, worker
-        self._description: dict[str, Any] | None = None
+        self._description: MergeState | None = None
         weakref.finalize(self, _free, engine.load(), number, os.getpid()).atexit = False  # type: ignore[misc]
 
     def __getstate__(self) -> dict[str, Any]:
@@ -232,14 +254,17 @@ class Merge:
 
     def result(self, collective: Merge | None = None) -> MergeResult:
         values = self.read()
-        result = MergeResult(values["merged"], values["missing"])
-        result._merge, result._collective = self, collective or self
+        result = MergeResult(values.merged, values.missing)
+        result._core = MergeCore(self, collective or self)
         return result
 
-    def read(self) -> dict[str, Any]:
-        return self._description or json.loads(
-            read_text(engine.load().dpwa_merge_result, self.number)
-        )
+    def read(self) -> MergeState:
+        if self._description:
+            return self._description
+        values = json.loads(read_text(engine.load().dpwa_merge_result, self.number))
+        summary = values.pop("summary")
+        workers = tuple(WorkerShare(**share) for share in summary.pop("workers"))
+        return MergeState(**values, summary=RunSummary(**summary, workers=workers))
 
     def await_turn(self, path: str) -> bool:
         """Begins a save. Returns ``True`` if this worker must write it, and ``False`` once another worker has."""
@@ -252,7 +277,7 @@ class Merge:
 
     def take_final_model(self) -> None:
         """Computes the final model if this worker has kept its own weights. In an island, that needs all ranks."""
-        if not self.read()["has_final_model"] and self._worker._ranks == 1:
+        if not self.read().has_final_model and self._worker._ranks == 1:
             self._worker._after_merge("take_final_model")
 
     def temporary_for(self, path: str) -> str:

@@ -240,9 +240,8 @@ class Training:
         self._rates = StepRates(
             optimizers, scale_lr is None or scale_lr, self._before_step, self._after_step
         )
-        self.worker._step_state = StepState(
-            optimizer=self._rates.kind, scaling_mode=self._scaling_mode()
-        )
+        self.worker.core.step_state.optimizer = self._rates.kind
+        self.worker.core.step_state.scaling_mode = self._scaling_mode()
         self._updates = [
             RepeatedUpdate(one, method, self._count_steps, minimum=int(feed.workers_per_step <= 1))
             for one in _listed(ema)
@@ -340,13 +339,13 @@ class Training:
         return (
             self._is_main and self._island.rank == 0
             if self._result is None
-            else self._result._merge.read()["saves"]
+            else self._result.core.local.read().saves
         )
 
     @property
     def is_main_worker(self) -> bool:
         """Like :attr:`is_main`, but ``True`` in all ranks of the main island. Use it to write sharded checkpoints."""
-        return self._is_main if self._result is None else self._result._collective.read()["saves"]
+        return self._is_main if self._result is None else self._result.core.collective.read().saves
 
     @property
     def is_terminated(self) -> bool:
@@ -355,7 +354,7 @@ class Training:
         This requires a SIGTERM handler that was installed before the run started. In an island, it is ``True`` if any
         rank had received the signal by the last step.
         """
-        return self.worker._is_terminated
+        return self.worker.core.is_terminated
 
     @property
     def summary(self) -> RunSummary | None:
@@ -441,7 +440,7 @@ class Training:
         """Copies the run's model before a framework's start hooks, unless those still have to make this model fit the run."""
         if not self._has_entered:
             self._comparison.describe(self._optimizers)
-            if self.worker._ask("find_run"):
+            if self.worker.core.find_run():
                 self._enter(will_train=True, is_described=True)
         return self._has_entered
 
@@ -465,7 +464,7 @@ class Training:
             self._merge()
         if self._stage is not Stage.CREATED:
             return
-        self.worker._termination = self.worker._termination or TerminationWatch()
+        self.worker.core.termination = self.worker.core.termination or TerminationWatch()
         identity.set_training(self)
         machine.end_preparation()
         self._enter(will_train)
@@ -477,7 +476,7 @@ class Training:
         self._position.clock_before = self._position.clock
         self._resumption.begin()
         self._schedules.copy(
-            self.worker._take_state(SCHEDULES) if step.has_schedules else "",
+            self.worker.core.take_state(SCHEDULES) if step.has_schedules else "",
             catch_up=self._schedules.begin,
         )
         self._publish_schedules()
@@ -517,14 +516,14 @@ class Training:
         tokens, self.tokens = self.tokens, 0
         step = self._step(self.loss, *self._feed.end_step(), int(tokens))
         if step.has_schedules:
-            self._schedules.copy(self.worker._take_state(SCHEDULES))
+            self._schedules.copy(self.worker.core.take_state(SCHEDULES))
         if not step.continues:
             self._merge()
 
     def _step(self, loss: Any, consumed: int, counted: int, tokens: int) -> StepState:
         """Lets the engine end a step and start the next, and moves all parts to the new position of the run."""
         self._publish_schedules()
-        step = self.worker._step(loss, consumed, counted, tokens)
+        step = self.worker.core.step(loss, consumed, counted, tokens)
         self._rates.scale(step.scale, step.relative_size if self._is_scaled else 1)
         self._position.move_to_step(step)
         # The main process may reach the end a moment earlier. Another one would start its loggers for nothing.
@@ -539,7 +538,7 @@ class Training:
 
     def _count_steps(self) -> tuple[int, int] | None:
         """After the merge, the moving averages of all workers must stay equal, unless one is stale."""
-        is_stale = self._result is not None and self._result._merge.read()["has_stale_averages"]
+        is_stale = self._result is not None and self._result.core.local.read().has_stale_averages
         is_counted = self._position.has_plan and (self._stage is Stage.TRAINING or is_stale)
         return (
             (self.steps_taken, int(self._position.clock * self._schedules.stretch() + TOLERANCE))
@@ -549,7 +548,7 @@ class Training:
 
     def _publish_schedules(self) -> None:
         if self.world_size > 1 and (state := self._schedules.changed_state()):
-            self.worker._notify("publish_state", SCHEDULES, state.encode())
+            self.worker.core.publish_state(SCHEDULES, state.encode())
 
     def _merge(self, leaving: bool = False) -> MergeResult:
         """Performs the final merge, once. The last step of the run calls it. A ``leaving`` worker lets the others train on."""
@@ -568,12 +567,12 @@ class Training:
         summary = self._result.summary
         if self._position.has_plan:
             self._position.move_to_end(
-                summary, self._island.lead("read the totals of the run", self.worker._position)
+                summary, self._island.lead("read the totals of the run", self.worker.core.position)
             )
             self._schedules.move(ends_step=False)
         self._leave(summary.outcome)
         self._rates.freeze(self._models)
-        self.worker._linger()
+        self.worker.core.linger()
         return self._result
 
     def _hand_over(self) -> None:
@@ -594,8 +593,8 @@ class Training:
         self._steps.discard()
         self._feed.end()
         self._comparison.end()
-        if self.worker._termination:
-            self.worker._termination.remove()
+        if self.worker.core.termination:
+            self.worker.core.termination.remove()
         # Seed all workers alike again, because the next run may split its dataset at random.
         if self.world_size > 1 or self._island.size > 1:
             seed_all(self._seed + self.world_size)

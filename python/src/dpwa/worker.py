@@ -18,6 +18,7 @@ from ._native.engine import PIECE_MS, check, pass_messages, raise_if_failed, rea
 from ._native.library import ModelTensor, create_plan
 from ._native.staging import Range, Request, StagingCallback
 from ._process import common_seed
+from ._worker.core import Drawn, WorkerCore
 from .methods import MethodCallback, OneWayMethod
 from .result import Merge, MergeResult
 
@@ -62,19 +63,6 @@ class UpdateResult(NamedTuple):
     bytes: int
     reason: str | None
     model_was_replaced: bool
-
-
-class Drawn(NamedTuple):
-    """The samples that the engine has chosen for a batch."""
-
-    positions: list[int]  #: counted across all epochs
-    seed: int  #: the seed of the plan, the same in all workers
-    first_batch: int  #: the batch size of the worker that created the plan
-    fresh: int  #: the number of leading positions that the model has not trained on
-    shard: int  #: the part of a stream that the positions are in
-    shards: int
-    shard_length: int  #: -1 until a worker has reached its end; for divided data, the run's length of an epoch; otherwise, 0
-    first_unread: int  #: the first position that the model lacks
 
 
 class Worker:
@@ -134,7 +122,7 @@ class Worker:
         self._finalizer = weakref.finalize(
             self, _close, self._engine, self._number, self._process, self._method
         )
-        _close_at_exit_of_child(self._finalizer)
+        close_at_exit_of_child(self._finalizer)
         self._names = [t.name for t, use in zip(tensors, uses) if use == abi.EXCHANGED]
         self._frozen_names = [t.name for t, use in zip(tensors, uses) if use == abi.FROZEN]
         self._result = abi.Result()
@@ -148,6 +136,14 @@ class Worker:
                 "Cannot use this worker in a forked process. Only the process that created the worker can use it."
             )
         return self._loaded
+
+    @property
+    def core(self) -> WorkerCore:
+        """The interface for the rest of the package. It is not part of the public API.
+
+        :meta private:
+        """
+        return WorkerCore(self)
 
     def update_send(self, loss: Any = 0.0) -> None:
         """Starts an exchange with a random peer in the background.
@@ -417,6 +413,9 @@ class Worker:
             yield batch
 
     def _draw(self, count: int) -> Drawn:
+        return self._draw_alone(count)
+
+    def _draw_alone(self, count: int) -> Drawn:
         positions, batch = (ctypes.c_int64 * count)(), abi.Batch()
         check(self._engine.dpwa_draw(self._number, positions, count, batch))
         return Drawn(
@@ -571,7 +570,7 @@ def _close(loaded: ctypes.CDLL, number: int, process: int, method: MethodCallbac
             threading.Thread(target=lambda _: loaded.dpwa_close(number), args=[method]).start()
 
 
-def _close_at_exit_of_child(close: weakref.finalize) -> None:
+def close_at_exit_of_child(close: weakref.finalize) -> None:
     """Closes the worker in a multiprocessing child, which skips atexit. Otherwise, its peers would assume a crash."""
     multiprocessing = sys.modules.get("multiprocessing")
     if multiprocessing is not None and multiprocessing.parent_process() is not None:

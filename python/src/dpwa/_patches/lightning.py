@@ -49,6 +49,6 @@ def _save(save: Any, fabric: Any, path: Any, *args: Any, **kwargs: Any) -> None:
 
     training = identity.current_training()
     if training and training._result:
-        training._result._save_in_place("a checkpoint of Fabric", write, all_ranks=True)
+        training._result.core.save_in_place("a checkpoint of Fabric", write, all_ranks=True)
     elif identity.is_main_worker():
         write()

@@ -42,11 +42,11 @@ class Comparison:
     def describe(self, optimizers: Sequence[torch.optim.Optimizer]) -> None:
         """Samples the experiment as it is now. Call it before the worker enters the run."""
         weights = fingerprints.of_weights(
-            self._worker._unaveraged(), self._worker._exchanged.values()
+            self._worker.core.unaveraged(), self._worker.core.exchanged.values()
         )
         settings = [
             *fingerprints.of_optimizers(optimizers),
-            *fingerprints.of_adapters(self._worker._net),
+            *fingerprints.of_adapters(self._worker.core.net),
         ]
         self._set_fingerprints([*settings, *weights, *fingerprints.of_batch(self._feed)])
         content = self._feed.sample()
@@ -81,21 +81,19 @@ class Comparison:
         return fields_of(
             {
                 f"{name} {tuple(tensor.shape)}": tensor
-                for name, tensor in self._worker._unaveraged().items()
+                for name, tensor in self._worker.core.unaveraged().items()
             }
         )
 
     def _set_fingerprints(self, fingerprints: list[Fingerprint]) -> None:
         self._fingerprints = fingerprints
-        self._worker._notify(
-            "set_fingerprints", (Fingerprint * len(fingerprints))(*fingerprints), len(fingerprints)
-        )
+        self._worker.core.set_fingerprints(fingerprints)
 
     def _publish(self, **hashes: int) -> None:
         for name, value in hashes.items():
             setattr(self._hashes, name, value)
         if self._is_active:
-            self._worker._notify("describe_data", self._hashes)
+            self._worker.core.describe_data(self._hashes)
 
 
 class FirstBatches:

@@ -88,7 +88,7 @@ class Resumption:
         return json.dumps(
             {
                 **self._terms,
-                "worker": self._last_state or self._worker._save_state(),
+                "worker": self._last_state or self._worker.core.save_state(),
                 "steps": position.steps,
                 "world_size": self._world_size,
                 "progress": position.progress,
@@ -104,7 +104,7 @@ class Resumption:
         """Keeps the engine's state, so that :meth:`state` also works after the worker has been closed."""
         self._is_finished = outcome in ("completed", "finished", "stopped")
         with contextlib.suppress(RuntimeError):  # the script has closed the adapter
-            self._last_state = self._worker._save_state()
+            self._last_state = self._worker.core.save_state()
 
     def release(self) -> None:
         """Leaves the last state in the optimizer, so that a checkpoint after ``finish()`` resumes the run too."""
@@ -175,7 +175,7 @@ class Resumption:
                 position.steps if is_same_length else saved["steps"] / divisor
             )
         elif saved:
-            self._worker._load_state(saved["worker"])
+            self._worker.core.load_state(saved["worker"])
             if (
                 saved["world_size"] != self._world_size
                 and feed.epochs is None

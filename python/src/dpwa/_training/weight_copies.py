@@ -27,7 +27,7 @@ def enter_run(
 ) -> None:
     """Lets the engine enter the run. If that replaces the weights, it restarts their declared copies, and warns of the others."""
     undeclared = _find_undeclared_copies(worker, callbacks)
-    received = worker._ask("enter")
+    received = worker.core.enter()
     if not received:
         return
 
@@ -57,15 +57,15 @@ def _copies_in(
 
 
 def _restart_averages(worker: DpwaPyTorchAdapter) -> None:
-    tensors = worker._tensors()
-    sources = worker._averages.sources
+    tensors = worker.core.tensors()
+    sources = worker.core.averages.sources
     pairs = [
         (tensors[average], tensors[weight])
         for average, weight in sources.items()
         if weight in tensors
     ]
     _restart(pairs, "The relay's moving average is out of date, so it")
-    if worker._averages.names - sources.keys():
+    if worker.core.averages.names - sources.keys():
         LOGGER.warning(
             "The relay's moving average is out of date, and stays so because it matches no single trained submodule."
         )
@@ -85,7 +85,7 @@ def _find_undeclared_copies(
     worker: DpwaPyTorchAdapter, callbacks: Iterable[object]
 ) -> dict[str, list[tuple[torch.Tensor, torch.Tensor]]]:
     """Returns the attributes of the callbacks that hold copies of trained weights, each with its pairs of a copy and a weight."""
-    declared = worker._tensors().values()
+    declared = worker.core.tensors().values()
     known = {id(tensor) for tensor in declared}
     trained = [tensor for tensor in declared if tensor.requires_grad]
     shapes = {weight.shape for weight in trained}

@@ -22,6 +22,7 @@ from ..worker import Worker
 from ._async_staging import AsyncStaging
 from ._averages import MovingAverages
 from ._changes import FrozenWatch, LoadHooks
+from ._core import TorchCore
 from ._names import as_module, find, named_parameters, named_tensors, plain_name
 from ._optimizers import Optimizers
 from ._rollback import compare_neighbors
@@ -157,6 +158,14 @@ class DpwaPyTorchAdapter(Worker):
         )
         self._remove_hooks = weakref.finalize(self, self._hooks.remove)
         self.weights_loaded()
+
+    @property
+    def core(self) -> TorchCore:
+        """The interface for the rest of the package. It is not part of the public API.
+
+        :meta private:
+        """
+        return TorchCore(self)
 
     def update_send(self, loss: Any = 0.0) -> None:
         self._count_step()

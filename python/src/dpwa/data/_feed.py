@@ -17,8 +17,9 @@ from .._native.engine import LOGGER
 from .._native.library import create_plan
 from .._process.identity import WorkerInfo
 from .._process.randomness import Generators
+from .._worker.core import Drawn
 from ..islands._group import current_island
-from ..worker import Drawn, Worker
+from ..worker import Worker
 from ._hashes import SPREAD, StableHash, combined, fields_of, stable_hash
 from ._loaders import divide, innermost, install, length_of, processes_of, share_of
 from ._orders import INSPECTED, ComputedOrder, layers_of
@@ -110,7 +111,7 @@ class Feed:
         self.has_begun_pass, self._batches = True, 0
         self._are_last.clear()
         if self.draws and self._worker and self._share:
-            self._worker._notify("discard", self._take_consumed(), False)
+            self._worker.core.discard(self._take_consumed(), including_consumed=False)
             self._share.next_pass = self
 
     def consume(self) -> bool:
@@ -136,8 +137,7 @@ class Feed:
         """Records that the current step does not train on some consumed batches. A negative number takes that back."""
         self._in_step -= batches
         if self.draws and self._worker and self._share:
-            self._worker._notify(
-                "skip",
+            self._worker.core.skip(
                 int(batches / self._share.order.repeats) * self._share.samples_per_batch,
                 is_held,
             )
@@ -151,7 +151,7 @@ class Feed:
     def forget(self) -> None:
         """Records that the model did not train on the batches since the last step. Call :meth:`begin_pass` next."""
         if self._worker:
-            self._worker._notify("discard", self._take_consumed(), True)
+            self._worker.core.discard(self._take_consumed(), including_consumed=True)
         self.has_consumed, self._in_step, self.held = False, 0, []
 
     @property
@@ -240,7 +240,7 @@ class Feed:
                 "The stream begins with other samples than when the checkpoint was written. Dpwa skips the samples that the "
                 "run has read, so if your script skips them too, or restores the stream's state, remove that."
             )
-        worker._begin_plan(plan)
+        worker.core.begin_plan(plan)
         self._worker, self._plan = worker, plan
 
     def stream_state(self) -> Any:
@@ -378,7 +378,9 @@ class Feed:
         if self._worker is None:
             return None
         drawn = (
-            Worker._draw(self._worker, count) if self._is_dispatched else self._worker._draw(count)
+            self._worker.core.draw_alone(count)
+            if self._is_dispatched
+            else self._worker.core.draw(count)
         )
         self._has_drawn, self._is_exhausted = True, not drawn.fresh
         self._are_last.append(self._ends_epoch(drawn))
@@ -406,7 +408,7 @@ class Feed:
             if length >= 0
         ]
         if ends and self._worker:
-            self._worker._notify("shard_ended", min(ends))
+            self._worker.core.shard_ended(min(ends))
         return bool(ends)
 
 

@@ -16,7 +16,7 @@ from torch.utils.data import DistributedSampler, RandomSampler, SequentialSample
 
 from .._native import engine
 from .._process.randomness import Generators
-from ..worker import Drawn
+from .._worker.core import Drawn
 from ._reader import Reader
 
 # The number of leading items from which an order's structure and hash are computed.

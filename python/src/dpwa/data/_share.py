@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import Any, Protocol
 
 from .._process.identity import WorkerInfo
-from ..worker import Drawn
+from .._worker.core import Drawn
 from ._orders import ComputedOrder, Order
 from ._reader import EndOfShard
 from ._streams import StreamOrder

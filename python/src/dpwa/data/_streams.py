@@ -14,7 +14,7 @@ import torch
 from torch.utils.data import DataLoader
 
 from .._process.randomness import Generators
-from ..worker import Drawn
+from .._worker.core import Drawn
 from ._hashes import StableHash, fields_of, stable_hash
 from ._orders import Order, generators_of
 from ._reader import Reader

@@ -34,7 +34,7 @@ class History:
 
     def load(self) -> None:
         """Takes the state that has come from a peer or the relay. All ranks of an island must call it."""
-        text = self._worker._take_state(HISTORY)
+        text = self._worker.core.take_state(HISTORY)
         for name, state in unpack(text).items() if text else ():
             try:
                 if name in self._parts:
@@ -54,8 +54,7 @@ class History:
                     states[name] = _encode(save())
                 except TypeError:
                     del self._parts[name]  # saving it may copy a whole model
-        self._worker._notify(
-            "publish_state",
+        self._worker.core.publish_state(
             HISTORY,
             pack({name: state for name, state in states.items() if state != {"dict": []}}),
         )

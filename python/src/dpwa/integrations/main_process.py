@@ -111,7 +111,7 @@ class Writer:
 
     def _tell_of_takeover(self) -> None:
         # A slow upload or a long compilation is part of a healthy run.
-        stands_in = self._training.worker._step_state.stands_in
+        stands_in = self._training.worker.core.step_state.stands_in
         level, reason = (
             (logging.INFO, "is late or busy") if stands_in else (logging.WARNING, "has stopped")
         )
@@ -157,11 +157,11 @@ class Writer:
                 "last": (written and stamp_of(written)) or self._record["last"],
             }
         )
-        self._training.worker._notify("publish_writer", progress, text)
+        self._training.worker.core.publish_main_state(progress, text)
         return unpack(text)
 
     def _read(self) -> Any:
-        text = self._lead("read the writer's state", self._training.worker._read_writer)
+        text = self._lead("read the writer's state", self._training.worker.core.read_main_state)
         return unpack(text) if text else self._initial
 
 

@@ -174,7 +174,9 @@ class Session:
         ):
             return 0
         self._prepared, training = self._signature(settings), self.training
-        position = current_island().lead("read the position of the run", training.worker._position)
+        position = current_island().lead(
+            "read the position of the run", training.worker.core.position
+        )
         return int(
             position.progress * training.steps + 1e-6
             if training._position.known_steps
@@ -194,7 +196,7 @@ class Session:
                     one.requires_grad,
                     training._has_entered and one.requires_grad and sample_of(one),
                 )
-                for name, one in training.worker._tensors().items()
+                for name, one in training.worker.core.tensors().items()
             ],
         )
 
@@ -202,7 +204,7 @@ class Session:
         """Joins the run. The step of a checkpoint may be a little ahead of its ledger."""
         if self.vanished_checkpoint:
             self._enter_without_checkpoint()
-        self.training.worker._step_state.has_tracker = has_tracker
+        self.training.worker.core.step_state.has_tracker = has_tracker
         self.step = int(
             max(self.training.clock, min(resumed_step, self.training._resumption.clock)) + 1e-6
         )
@@ -216,7 +218,9 @@ class Session:
         training._enter(
             will_train=True
         )  # this also waits for a busy relay, and gives the reason for a refusal
-        position = current_island().lead("read the position of the run", training.worker._position)
+        position = current_island().lead(
+            "read the position of the run", training.worker.core.position
+        )
         if not was_found and position.step == 0:
             raise ConfigurationError(
                 f"Cannot resume: the checkpoint {self.vanished_checkpoint} does not exist or is incomplete, and no "
@@ -253,7 +257,7 @@ class Session:
         result = self.training._merge(self.is_leaving)
         self.stand_by()
         if self.has_peers:
-            save() if self.stands_by else result._save_in_place(
+            save() if self.stands_by else result.core.save_in_place(
                 "the last checkpoint", save, all_ranks=True
             )
 
@@ -272,5 +276,5 @@ class Session:
         if self.stands_by:
             standby.keep_final_model(self.training)
         else:
-            self.training.worker._after_merge("keep_final_model")
-            self.training.worker._free()
+            self.training.worker.core.keep_final_model()
+            self.training.worker.core.release_model()

@@ -14,7 +14,7 @@ from .._native.engine import LOGGER
 from .._native.signals import TerminationWatch
 from .._process import machine
 from ..training import Training
-from ..worker import _close_at_exit_of_child
+from ..worker import close_at_exit_of_child
 
 
 def stand_by(training: Training) -> None:
@@ -24,7 +24,7 @@ def stand_by(training: Training) -> None:
     """
     if training._on_next:
         return
-    merge, worker = training._merge()._collective, training.worker
+    merge, worker = training._merge().core.collective, training.worker
     with contextlib.ExitStack() as handlers:
         # The script's own handlers might save this worker's weights. Only the main thread can replace them.
         for number in () if training.is_main_worker else (signal.SIGINT, signal.SIGTERM):
@@ -41,7 +41,7 @@ def stand_by(training: Training) -> None:
             if code >= 0:
                 exit_now(training, code)
             merge.take_final_model()
-            if not training.is_main_worker and not merge.read()["has_final_model"]:
+            if not training.is_main_worker and not merge.read().has_final_model:
                 raise RuntimeError("it has not received the final model")
         except Exception as error:
             fail(training, f"This worker cannot run the rest of the program: {error}")
@@ -49,11 +49,11 @@ def stand_by(training: Training) -> None:
     def on_next() -> None:
         if at_exit.detach():
             machine.followers_turn().release()
-            worker._notify("release_standbys", True)
+            worker.core.release_standbys(trains_again=True)
 
     # Finalizers run in reverse order, so the worker is still open. This one also keeps the training alive.
     at_exit = weakref.finalize(worker, _on_exit, training)
-    _close_at_exit_of_child(at_exit)
+    close_at_exit_of_child(at_exit)
     training._on_next = on_next
     _watch(worker)
 
@@ -61,8 +61,8 @@ def stand_by(training: Training) -> None:
 def keep_final_model(training: Training) -> None:
     """Writes the saver's rescue file, or waits for a follower's turn. Call it in all ranks, once the script has its signal handlers."""
     _watch(training.worker)
-    training.worker._after_merge("keep_final_model")
-    training.worker._free()
+    training.worker.core.keep_final_model()
+    training.worker.core.release_model()
     if not training.is_main_worker:
         LOGGER.warning(
             "This worker now repeats the code between two trainings. If that appends to a file or uploads, guard it with the "
@@ -78,14 +78,14 @@ def fail(training: Training, message: object) -> None:
 
 
 def _watch(worker: Any) -> None:
-    if not worker._termination.has_come:
-        worker._termination = TerminationWatch()
+    if not worker.core.termination.has_come:
+        worker.core.termination = TerminationWatch()
 
 
 def _on_exit(training: Any) -> None:
     """A preempted saver releases nobody, so that the next worker takes over."""
-    if training._process == os.getpid() and not training.worker._termination.has_come:
-        training.worker._notify("release_standbys", False)
+    if training._process == os.getpid() and not training.worker.core.termination.has_come:
+        training.worker.core.release_standbys(trains_again=False)
 
 
 def exit_now(training: Training, code: int) -> None:

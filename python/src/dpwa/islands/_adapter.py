@@ -19,7 +19,7 @@ from ..adapters._averages import module_of
 from ..adapters._changes import sample_of
 from ..adapters._shards import is_distributed, problem_of
 from ..adapters.pytorch import DpwaPyTorchAdapter
-from ..result import MergeResult
+from ..result import MergeResult, MergeState
 from ..worker import Drawn, Worker
 from ._group import Island
 from ._merge import CollectiveMerge, PassiveMerge
@@ -85,9 +85,9 @@ class IslandWorker(Worker):
     def final_merge(self, *, wait: float | None = None, leaving: bool = False) -> MergeResult:
         own = None
 
-        def merge() -> dict[str, Any]:
+        def merge() -> MergeState:
             nonlocal own
-            own = Worker.final_merge(self, wait=wait, leaving=leaving)._merge
+            own = Worker.final_merge(self, wait=wait, leaving=leaving).core.local
             return own.read()
 
         description = self._exchange("merge the models", merge)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any, Callable
 
-from ..result import Merge
+from ..result import Merge, MergeState
 from ._group import Island
 
 
@@ -16,7 +16,7 @@ class CollectiveMerge(Merge):
     """
 
     def __init__(
-        self, island: Island, own: Merge | None, description: dict[str, Any], worker: Any
+        self, island: Island, own: Merge | None, description: MergeState, worker: Any
     ) -> None:
         self._island, self._own, self._description, self._worker = island, own, description, worker
 
@@ -24,7 +24,7 @@ class CollectiveMerge(Merge):
         return self._lead("save the final model", Merge.await_turn, path)
 
     def take_final_model(self) -> None:
-        if not self.read()["has_final_model"]:
+        if not self.read().has_final_model:
             self._worker._after_merge("take_final_model")
             self._lead("read the result", Merge.read)
 
@@ -55,8 +55,8 @@ class PassiveMerge(Merge):
     def __init__(self, collective: CollectiveMerge) -> None:
         self._collective, self._description = collective, None
 
-    def read(self) -> dict[str, Any]:
-        return self._description or {**self._collective.read(), "saves": False}
+    def read(self) -> MergeState:
+        return self._description or self._collective.read()._replace(saves=False)
 
     def await_turn(self, path: str) -> bool:
         return False

@@ -1,0 +1,1 @@
+"""The implementation of :class:`dpwa.Worker`, which does not depend on a framework."""
