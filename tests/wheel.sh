@@ -39,13 +39,12 @@ fi
 DPWA_LIBRARY=$work/site/dpwa/libdpwa.so timeout 300 "$python" -m unittest discover -s python/tests
 
 # Besides the examples, these use features of the compiled command that wheel_only.py does not: invitations and islands.
-DPWA_TEST_FRAMEWORKS=required timeout 900 "$present" -m pytest -q -p no:cacheprovider python/tests/test_{examples,notebook}.py \
-  python/tests/test_islands.py::Loop::test_dpwa_run_restarts_an_island_whose_rank_has_died
+DPWA_TEST_FRAMEWORKS=required timeout 900 "$present" -m pytest -q -p no:cacheprovider python/tests -m 'examples or wheel'
 
 # The self-test passes on both devices, and notices mutants. Its two workers share one of the simulated GPUs.
 timeout 900 "$present" -m pytest -q -p no:cacheprovider python/tests/selftest_runs.py
 DPWA_TEST_DEVICE=simulated CUDA_VISIBLE_DEVICES=1 timeout 900 "$present" -m pytest -q -p no:cacheprovider \
-  python/tests/selftest_runs.py::{Verdict,GpuScript}
+  python/tests/selftest_runs.py -m gpu
 
 # Under torchrun, the workers find each other without the dpwa command.
 example=$PWD/examples/pytorch/quickstart.py

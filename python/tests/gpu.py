@@ -26,6 +26,7 @@ BENCHMARK = [
     "10",
 ]
 
+# The sections of the report. They list names, not markers, because users run this without pytest.
 ADAPTER = [
     f"test_devices.{name}"
     for name in ("Averaging", "Optimizers", "Buffers", "ChangedModels", "Checkpoints", "Loading")

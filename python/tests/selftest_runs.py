@@ -13,6 +13,7 @@ import unittest
 from pathlib import Path
 
 import devices
+import markers
 
 TIMEOUT = 600
 HAS_QLORA = bool(importlib.util.find_spec("bitsandbytes"))
@@ -112,6 +113,8 @@ class AsUser(unittest.TestCase):
         return found
 
 
+@markers.qlora
+@markers.gpu
 class Verdict(AsUser):
     def assert_rows(self, report, with_dpwa):
         expected = []
@@ -152,6 +155,7 @@ class Interruption(AsUser):
         self.assertNotIn("Traceback", self.finish(process, exit_code=130))
 
 
+@markers.gpu
 @unittest.skipUnless(devices.GPU, "needs DPWA_TEST_DEVICE=simulated")
 class GpuScript(unittest.TestCase):
     def test_its_workers_train_although_importing_a_framework_initializes_cuda(self):

@@ -7,6 +7,7 @@ import threading
 import types
 import unittest
 
+import markers
 import torch
 from devices import GPU
 from test_adapters import cluster
@@ -16,6 +17,8 @@ import dpwa
 from dpwa._native.abi import ADD, ADD_TO_VARIANCE, READ, UPDATE
 from dpwa._native.staging import Range
 from dpwa.adapters import _async_staging
+
+pytestmark = markers.gpu_gate
 
 simulated = unittest.skipUnless(GPU, "needs DPWA_TEST_DEVICE=simulated")
 

@@ -7,6 +7,7 @@ import subprocess
 import sys
 from unittest import mock
 
+import markers
 import torch
 import unchanged
 from teams import TIMEOUT, InFolder, Net, Settings, needs, weights_in
@@ -14,6 +15,8 @@ from torch.utils.data import DataLoader
 
 import dpwa
 from dpwa.integrations import auto
+
+pytestmark = markers.versions
 
 ANNOUNCEMENT = "Dpwa was applied automatically"
 
@@ -74,6 +77,7 @@ class Unchanged(InFolder):
             ),
         )
 
+    @markers.slow
     @needs("transformers", "accelerate")
     def test_a_worker_that_starts_after_a_short_first_stage_follows_into_the_second(self):
         run = self.launch(unchanged.__file__, "stages", DPWA_STAGGER="1")
@@ -118,6 +122,7 @@ class Unchanged(InFolder):
         )
         self.assertNotRegex(run.stdout, "STEPPED|Traceback")
 
+    @markers.slow
     @needs("transformers", "accelerate")
     def test_a_program_that_also_calls_dpwa_joins_once(self):
         self.assert_one_training(
@@ -134,6 +139,7 @@ class Unchanged(InFolder):
         first_batch = [int(word) for word in (self.folder / "samples-w1").read_text().split()[:8]]
         self.assertGreater(max(first_batch) - min(first_batch), 64, "DDP would have shuffled")
 
+    @markers.slow
     @needs("lightning")
     def test_a_lightning_script_keeps_its_backend(self):
         program = """if True:

@@ -5,7 +5,10 @@ To run all of it with sparse gossip: DPWA_TEST_METHOD=sparse bash tests/python.s
 
 from dataclasses import replace
 
+import markers
 from teams import TIMEOUT, InFolder, Net, Settings, needs, train
+
+pytestmark = markers.versions
 
 
 class FrameworkCases:
@@ -108,19 +111,33 @@ def train_after_event(me, settings):
     return train(me, settings)
 
 
+@markers.gpu_gate
+@markers.slow
 @needs("transformers", "accelerate")
 class Trainer(FrameworkCases, InFolder):
     framework = "trainer"
 
 
+@markers.gpu
+@markers.slow
 @needs("lightning")
 class Lightning(FrameworkCases, InFolder):
     framework = "lightning"
 
+    @markers.gpu_gate
+    def test_a_run_resumes_with_more_workers(self):
+        super().test_a_run_resumes_with_more_workers()
 
+
+@markers.gpu
+@markers.slow
 @needs("accelerate")
 class Accelerate(FrameworkCases, InFolder):
     framework = "accelerate"
+
+    @markers.gpu_gate
+    def test_a_run_resumes_with_more_workers(self):
+        super().test_a_run_resumes_with_more_workers()
 
 
 @needs()
@@ -128,13 +145,19 @@ class Loop(FrameworkCases, InFolder):
     framework = "loop"
 
 
+@markers.gpu
 class SparseLoop(Loop):
     method = "sparse"
 
 
-class SparseTrainer(Trainer):
+@needs("transformers", "accelerate")
+class SparseTrainer(FrameworkCases, InFolder):
+    framework = "trainer"
     method = "sparse"
 
 
-class SparseLightning(Lightning):
+@markers.slow
+@needs("lightning")
+class SparseLightning(FrameworkCases, InFolder):
+    framework = "lightning"
     method = "sparse"

@@ -8,6 +8,7 @@ import unittest
 from dataclasses import dataclass
 from unittest import mock
 
+import markers
 import test_adapters
 import torch
 from devices import DEVICE, GPU
@@ -15,6 +16,8 @@ from teams import TIMEOUT, InFolder, Team, needs
 from torch import nn
 
 import dpwa
+
+pytestmark = markers.gpu
 
 on_a_gpu = unittest.skipUnless(DEVICE == "cuda", "needs DPWA_TEST_DEVICE=simulated or cuda")
 
@@ -286,6 +289,7 @@ class Ways(InFolder):
             [is_asynchronous] * 2, [end.waits == 0 for end in ends], [end.waits for end in ends]
         )
 
+    @markers.gpu_gate
     def test_mixed_precision_with_fused_adam_channels_last_and_a_checkpoint(self):
         self.train(MixedPrecision)
 
@@ -335,27 +339,33 @@ class OnTheGpu:
         super().setUp()
 
 
+@markers.gpu_gate
 class Averaging(OnTheGpu, test_adapters.Averaging):
     pass
 
 
+@markers.gpu_gate
 class Optimizers(OnTheGpu, test_adapters.Optimizers):
     test_a_late_worker_keeps_its_state_and_a_nan_resets_a_step_count_that_is_an_int = (
         None  # the simulation has no sparse tensors
     )
 
 
+@markers.gpu_gate
 class Buffers(OnTheGpu, test_adapters.Buffers):
     pass
 
 
+@markers.gpu_gate
 class ChangedModels(OnTheGpu, test_adapters.ChangedModels):
     pass
 
 
+@markers.gpu_gate
 class Checkpoints(OnTheGpu, test_adapters.Checkpoints):
     pass
 
 
+@markers.gpu_gate
 class Loading(OnTheGpu, test_adapters.Loading):
     test_a_forked_child_may_load = None  # CUDA does not work there

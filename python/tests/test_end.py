@@ -3,12 +3,15 @@
 import os
 import signal
 
+import markers
 import torch
 from devices import DEVICE
 from teams import TIMEOUT, InFolder, Settings, needs, train
 from torch import nn
 
 import dpwa
+
+pytestmark = markers.gpu
 
 
 def fit(me, net, rate, steps=200):

@@ -10,10 +10,13 @@ import sys
 import tempfile
 from pathlib import Path
 
+import markers
 import torch
 from teams import TIMEOUT, InFolder, needs
 from test_adapters import free_ports
 from test_notebook import Kernels
+
+pytestmark = markers.examples
 
 REPOSITORY = Path(__file__).resolve().parents[2]
 EXAMPLES = REPOSITORY / "examples" / "pytorch"

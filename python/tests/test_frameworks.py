@@ -8,8 +8,11 @@ import tempfile
 import unittest
 from pathlib import Path
 
+import markers
 import torch
 from teams import needs
+
+pytestmark = markers.versions
 
 HERE = Path(__file__).resolve().parent
 TORCHRUN = [sys.executable, "-m", "torch.distributed.run", "--standalone", "--nproc_per_node", "2"]
@@ -103,6 +106,7 @@ class Trainer(FrameworkCases, unittest.TestCase):
     saved = "out/*model.safetensors"
     harder = ["--lora", "--bf16", "--accumulation", 2, "--best"]
 
+    @markers.slow
     def test_one_worker_stops_all_early_and_a_stream_is_sharded(self):
         reports, _ = self.train(
             TORCHRUN,
@@ -121,7 +125,12 @@ class Trainer(FrameworkCases, unittest.TestCase):
         self.assertLess(max(len(report["rates"]) for report in reports), 10_000)
         self.assert_saved(reports[0])
 
+    @markers.slow
+    def test_all_resume_after_a_kill_and_the_survivor_of_a_second_kill_saves(self):
+        super().test_all_resume_after_a_kill_and_the_survivor_of_a_second_kill_saves()
 
+
+@markers.slow
 @needs("transformers", "accelerate", "peft", "lightning")
 class Lightning(FrameworkCases, unittest.TestCase):
     framework = "lightning"
@@ -129,6 +138,7 @@ class Lightning(FrameworkCases, unittest.TestCase):
     harder = ["--bf16", "--accumulation", 2, "--loader-workers", 1]
 
 
+@markers.slow
 @needs("transformers", "accelerate", "peft", "lightning")
 class Accelerate(FrameworkCases, unittest.TestCase):
     framework = "accelerate"
@@ -177,3 +187,7 @@ class Loop(FrameworkCases, unittest.TestCase):
             json.loads((home / f"report{node}.json").read_text()) for node, home in enumerate(homes)
         )
         self.assertEqual(first["model"], second["model"], output)
+
+    @markers.slow
+    def test_equal_workers_divide_an_epoch_and_save_one_merged_model_without_a_process_group(self):
+        super().test_equal_workers_divide_an_epoch_and_save_one_merged_model_without_a_process_group()

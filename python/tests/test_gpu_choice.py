@@ -5,8 +5,11 @@ import textwrap
 import unittest
 from unittest import mock
 
+import markers
 from devices import GPU
 from test_progress import run
+
+pytestmark = markers.gpu_gate
 
 TORCHRUN = {
     "TORCHELASTIC_RUN_ID": "a",

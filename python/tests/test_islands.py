@@ -15,6 +15,7 @@ from pathlib import Path
 
 import devices
 import islands
+import markers
 import torch
 import torch.distributed as dist
 from islands import BATCH, EPOCHS, SAMPLES, Island
@@ -141,6 +142,7 @@ def _tensors_in(path):
 @needs()
 @needs_fsdp2
 class Loop(IslandCase):
+    @markers.gpu
     def test_ddp_and_fsdp2_islands_train_one_model(self):
         reports = self.train(Island(2, is_sharded=True), Island(2), evaluates=True)
 
@@ -195,6 +197,8 @@ class Loop(IslandCase):
             (EPOCHS * 61, EPOCHS * (SAMPLES + 1)), (reports[0]["steps"], self.samples().total())
         )
 
+    @markers.wheel
+    @markers.slow
     def test_dpwa_run_restarts_an_island_whose_rank_has_died(self):
         island = Island(2, is_sharded=True, kill_at=15)
         torchrun = [
@@ -270,6 +274,8 @@ def _train_one_tensor(own):
         return has_arrived, training.worker._streams.is_active
 
 
+@markers.gpu
+@markers.slow
 @needs()
 @needs_fsdp2
 class Sparse(IslandCase):
@@ -278,6 +284,7 @@ class Sparse(IslandCase):
     test_ddp_and_fsdp2_islands_train_one_model = Loop.test_ddp_and_fsdp2_islands_train_one_model
     test_a_nan_in_one_shard_is_replaced = Loop.test_a_nan_in_one_shard_is_replaced
 
+    @markers.gpu_gate
     def test_each_update_reaches_its_element_in_every_replica_and_shard(self):
         self.assertEqual(
             [(True, devices.DEVICE == "cuda")] * 4,
@@ -294,6 +301,8 @@ class Frameworks(IslandCase):
         self.assert_one_model(reports, 3)
         self.assertLess(min(report["last_rate"] for report in reports), 0.1)
 
+    @markers.gpu
+    @markers.slow
     def test_the_trainer_resumes_with_different_island_sizes(self):
         # accelerate has no FSDP for CPUs.
         common = dict(framework="trainer", is_sharded=devices.DEVICE == "cuda")
@@ -311,6 +320,7 @@ class Frameworks(IslandCase):
         )
         self.assertEqual([], list(self.folder.glob("prepared-*-1")))
 
+    @markers.slow
     def test_lightning_resumes_from_a_sharded_checkpoint(self):
         self.train(Island(2), Island(2), framework="lightning", is_sharded=True, save_at=10)
         reports = self.train(

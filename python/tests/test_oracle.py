@@ -12,12 +12,15 @@ import shutil
 from dataclasses import replace
 from pathlib import Path
 
+import markers
 import torch
 from teams import RATE, TIMEOUT, InFolder, Net, Settings, needs
 from torch.optim.lr_scheduler import LinearLR, StepLR
 from torch.utils.data import DataLoader, DistributedSampler, IterableDataset
 
 import dpwa
+
+pytestmark = markers.versions
 
 # The steps of one process. Those of DDP are divided by its ranks.
 SAMPLES = 640
@@ -407,17 +410,49 @@ def train(me, net, optimizer, loader, scheduler, interval, ranks):
 class Trainer(OracleCases, InFolder):
     framework = "trainer"
 
+    @markers.slow
+    def test_streamed_data_match_one_process(self):
+        super().test_streamed_data_match_one_process()
+
+    @markers.slow
+    def test_with_ddp_ranks_the_steps_match_ddp(self):
+        super().test_with_ddp_ranks_the_steps_match_ddp()
+
 
 @needs("lightning", "datasets")
 class Lightning(OracleCases, InFolder):
     framework = "lightning"
+
+    @markers.slow
+    def test_streamed_data_match_one_process(self):
+        super().test_streamed_data_match_one_process()
+
+    @markers.slow
+    def test_with_ddp_ranks_the_steps_match_ddp(self):
+        super().test_with_ddp_ranks_the_steps_match_ddp()
 
 
 @needs("accelerate")
 class Accelerate(OracleCases, InFolder):
     framework = "accelerate"
 
+    @markers.slow
+    def test_indexed_data_match_one_process(self):
+        super().test_indexed_data_match_one_process()
+
+    @markers.slow
+    def test_streamed_data_match_one_process(self):
+        super().test_streamed_data_match_one_process()
+
 
 @needs("datasets")
 class Loop(OracleCases, InFolder):
     framework = "loop"
+
+    @markers.slow
+    def test_indexed_data_match_one_process(self):
+        super().test_indexed_data_match_one_process()
+
+    @markers.slow
+    def test_with_ddp_ranks_the_steps_match_ddp(self):
+        super().test_with_ddp_ranks_the_steps_match_ddp()

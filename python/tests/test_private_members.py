@@ -9,6 +9,7 @@ import unittest
 from pathlib import Path
 from unittest import mock
 
+import markers
 import torch
 from teams import InFolder, needs
 from test_layout import MODULES
@@ -17,6 +18,8 @@ from torch.utils.data import DataLoader
 
 import dpwa
 from dpwa._frameworks import checks, private_members, versions
+
+pytestmark = markers.versions
 
 # Names with an underscore that need no check, and why.
 HARMLESS = {
@@ -193,6 +196,7 @@ class Renames(InFolder):
     def test_torch(self):
         self.check("torch")
 
+    @markers.slow
     def test_transformers(self):
         self.check("transformers")
 
@@ -200,6 +204,7 @@ class Renames(InFolder):
         self.check("datasets")
         self.check("accelerate")
 
+    @markers.slow
     def test_lightning(self):
         self.check("lightning")
 

@@ -11,11 +11,14 @@ import subprocess
 import sys
 from pathlib import Path
 
+import markers
 import torch
 from teams import TIMEOUT
 from test_adapters import free_ports
 from test_quantized_optimizers import needs_bitsandbytes
 from test_relay import Machines
+
+pytestmark = markers.qlora
 
 PROGRAM = [sys.executable, str(Path(__file__).with_name("qlora.py"))]
 SAMPLES = 1280  # 80 steps

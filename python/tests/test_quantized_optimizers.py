@@ -4,6 +4,7 @@ import copy
 import importlib.util
 import unittest
 
+import markers
 import torch
 from teams import needs
 from test_adapters import Warnings, alone, train
@@ -12,6 +13,8 @@ from torch import nn
 import dpwa
 from dpwa._native import abi
 from dpwa.schedules._factor import StepRates
+
+pytestmark = markers.qlora
 
 needs_bitsandbytes = unittest.skipUnless(
     importlib.util.find_spec("bitsandbytes"), "needs bitsandbytes; see tests/python.sh --qlora"

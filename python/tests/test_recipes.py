@@ -7,6 +7,7 @@ import pickle
 import unittest
 from pathlib import Path
 
+import markers
 import torch
 from teams import TIMEOUT, InFolder, needs
 from test_adapters import cluster
@@ -246,6 +247,7 @@ class AccumulationCases:
         )
 
 
+@markers.versions
 @needs("transformers", "accelerate")
 class Trainer(AccumulationCases, InFolder):
     framework = "trainer"
@@ -266,6 +268,7 @@ class Trainer(AccumulationCases, InFolder):
             )
 
 
+@markers.versions
 @needs("lightning")
 class Lightning(AccumulationCases, InFolder):
     framework = "lightning"

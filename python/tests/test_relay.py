@@ -11,6 +11,7 @@ import unittest
 from pathlib import Path
 
 import lora
+import markers
 import torch
 from lora import BEST_AT, PAUSE_AT, STEPS, base_and_config
 from teams import TIMEOUT, InFolder, needs
@@ -156,6 +157,7 @@ class KeepingRelay(Machines):
             (0, False), (verified.returncode, unit.name in verified.stderr), verified.stderr
         )
 
+    @markers.slow
     @needs()
     def test_other_data_are_admitted_after_a_preemption_but_not_after_dpwa_stop(self):
         def train(target):
@@ -187,6 +189,7 @@ class KeepingRelay(Machines):
         self.assertEqual(1, train("3").wait(TIMEOUT))
         self.await_line("machine", "that run was stopped with Ctrl-C")
 
+    @markers.slow
     @needs("safetensors")
     def test_three_experiments_share_a_relay_and_a_corrected_one_needs_a_new_name(self):
         from safetensors.torch import load_file

@@ -15,6 +15,7 @@ import types
 import zipfile
 from pathlib import Path
 
+import markers
 import replaced
 import torch
 from replaced import BEST, EVERY, LOST_AT, RATE, STEPS, TURN
@@ -27,6 +28,8 @@ from torch.utils.data import DataLoader
 
 import dpwa
 from dpwa.data._hashes import fields_of
+
+pytestmark = markers.versions
 
 # The source and who is lost; the ranks that start, those that are lost, and their replacements. If all are lost, there is no peer.
 ROWS = {
@@ -167,12 +170,25 @@ class Table(Replacing):
         self.assertEqual(oracle["summary"][:2], main["summary"][:2])
 
 
+# The gate runs one row for each framework, and each from another source.
+GATE_ROWS = [
+    ("lightning", "peer", "main"),
+    ("trainer", "relay", "all"),
+    ("loop", "checkpoint", "all"),
+]
+
+
+def add_test_of_row(framework, source, lost):
+    def test(self):
+        self.check(framework, source, lost)
+
+    if (framework, source, lost) not in GATE_ROWS:
+        test = markers.slow(test)
+    setattr(Table, f"test_{framework}_from_{source}_after_{lost}", test)
+
+
 for framework, (source, lost) in itertools.product(("trainer", "lightning", "loop"), ROWS):
-    setattr(
-        Table,
-        f"test_{framework}_from_{source}_after_{lost}",
-        lambda self, row=(framework, source, lost): self.check(*row),
-    )
+    add_test_of_row(framework, source, lost)
 
 
 @needs()

@@ -4,6 +4,7 @@ import os
 import time
 from pathlib import Path
 
+import markers
 import torch
 from teams import TIMEOUT, needs
 from test_replacement import Replacing
@@ -149,9 +150,11 @@ class Rollback(Replacing):
     def test_trainer(self):
         self.check(with_trainer, "out/checkpoint-20", "out/checkpoint-40/trainer_state.json")
 
+    @markers.slow
     def test_trainer_without_optimizer_state(self):
         self.check(with_only_the_model, "out/checkpoint-20", "out/checkpoint-40/trainer_state.json")
 
+    @markers.slow
     def test_lightning(self):
         self.check(with_lightning, "out/step=20.ckpt", "out/step=40.ckpt")
 
@@ -161,6 +164,7 @@ class Rollback(Replacing):
     def test_loop(self):
         self.check(with_loop, "20.pt", "40.pt")
 
+    @markers.slow
     def test_save_total_limit_spares_the_checkpoint_of_a_rollback(self):
         self.lose_run(with_trainer)
 

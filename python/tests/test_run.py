@@ -7,6 +7,7 @@ import unittest
 from pathlib import Path
 from unittest import mock
 
+import markers
 import numpy
 import torch
 from teams import TIMEOUT, InFolder, Net, Settings, needs, train
@@ -15,6 +16,8 @@ from torch.utils.data import DataLoader, DistributedSampler
 
 import dpwa
 from dpwa.adapters.numpy import DpwaNumpyAdapter
+
+pytestmark = markers.versions
 
 
 @needs()
@@ -287,6 +290,7 @@ class Adapter(InFolder):
         self.assertEqual([path], list(path.parent.iterdir()))
         self.assertEqual(("w2", str(path)), (second.summary.saved_by, second.summary.saved_to))
 
+    @markers.slow
     def test_a_function_that_saves_may_append_a_suffix_but_must_write_something(self):
         workers = self.workers(4, 4)
         _, (first, second) = self.run_loops(workers, *(worker.steps(20) for worker in workers))

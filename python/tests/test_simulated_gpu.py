@@ -5,9 +5,12 @@ import tempfile
 import threading
 import unittest
 
+import markers
 import torch
 import torch.distributed as dist
 from devices import GPU
+
+pytestmark = markers.gpu_gate
 
 
 @unittest.skipUnless(GPU, "needs DPWA_TEST_DEVICE=simulated")

@@ -4,6 +4,7 @@ import itertools
 import types
 import unittest
 
+import markers
 import torch
 from devices import DEVICE, GPU
 from test_adapters import cluster, together
@@ -12,6 +13,8 @@ from torch import nn
 from dpwa.adapters._shards import Shard
 from dpwa.adapters._updates import Update, apply_updates
 from dpwa.adapters.pytorch import DpwaPyTorchAdapter
+
+pytestmark = markers.gpu_gate
 
 DTYPES = torch.float32, torch.float64, torch.bfloat16, torch.float16
 MOST_STEPS = 100_000

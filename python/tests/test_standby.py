@@ -17,7 +17,9 @@ from dpwa._process.identity import current_training
 
 
 def stand_by(training, keeps_model=False):
-    from dpwa.integrations import standby  # it needs a newer PyTorch than the oldest that discovers these tests
+    from dpwa.integrations import (
+        standby,  # it needs a newer PyTorch than the oldest that discovers these tests
+    )
 
     standby.stand_by(training)
     if keeps_model:

@@ -12,11 +12,14 @@ import textwrap
 import types
 from pathlib import Path
 
+import markers
 from teams import TIMEOUT, InFolder, Net, Settings, needs, weights_in
 from test_scripts import heard
 from test_writer import callback
 
 import dpwa
+
+pytestmark = markers.versions
 
 SAMPLES = 960
 
@@ -66,6 +69,7 @@ class Methods(InFolder):
     def test_methods_that_are_read_from_the_class_of_the_object_or_set_in_it_run_once(self):
         self.assert_one_training([("from class", "after"), ("in class", "after")])
 
+    @markers.slow
     def test_a_loop_that_is_compiled_anew_resumes_without_skipping_samples(self):
         self.team(2).run(with_rewritten_loop, None, None)
         for file in self.folder.glob("samples?"):
@@ -200,6 +204,7 @@ class Trackers(InFolder):
         results = self.team(2, settings="timeout_ms: 1000\n").run(with_busy_first_rank, True, True)
         self.assertEqual([(["on_init_end", "on_train_begin"], ""), ([], "")], results)
 
+    @markers.slow
     def test_without_a_tracker_the_next_rank_stands_in_and_nobody_warns(self):
         results = self.team(2, settings="timeout_ms: 1000\n").run(
             with_busy_first_rank, False, False
@@ -241,6 +246,7 @@ def with_busy_first_rank(me, has_tracker):
     return opened
 
 
+@markers.slow
 @needs("transformers", "accelerate", "lightning")
 class NotJoined(InFolder):
     PROGRAM = """if True:

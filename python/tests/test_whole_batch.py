@@ -7,6 +7,7 @@ import unittest
 from types import ModuleType
 from unittest import mock
 
+import markers
 import torch
 from devices import DEVICE, GPU
 from teams import InFolder, needs
@@ -22,6 +23,7 @@ SPLIT = 4
 SAMPLES = 192
 
 
+@markers.gpu_gate
 @needs()
 class Estimates(unittest.TestCase):
     def setUp(self):
@@ -268,6 +270,7 @@ class ObjectiveCases:
         self.assertEqual(2, result["batches"][-5])
 
 
+@markers.versions
 @needs("transformers", "accelerate")
 class Trainer(ObjectiveCases, InFolder):
     program = with_trainer
@@ -290,6 +293,7 @@ class Trainer(ObjectiveCases, InFolder):
                 )
 
 
+@markers.versions
 @needs("lightning")
 class Lightning(ObjectiveCases, InFolder):
     program = with_lightning

@@ -10,6 +10,7 @@ import tracemalloc
 import unittest
 from pathlib import Path
 
+import markers
 import torch
 from teams import RATE, TIMEOUT, InFolder, Net, Settings, needs
 from test_adapters import Warnings, cluster
@@ -26,6 +27,8 @@ from torch import nn
 from torch.utils.data import DataLoader, Dataset, IterableDataset, RandomSampler
 
 import dpwa
+
+pytestmark = markers.versions
 
 
 class Stream(IterableDataset):
