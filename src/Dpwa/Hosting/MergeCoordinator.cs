@@ -163,7 +163,7 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
         model.Parts.LastSaver = OtherSaver;
         model.Parts.Hashes.Initial = [];
         model.Supply.SetResult(null);
-        _heartbeats.AwaitSilent(false);
+        _heartbeats.Liveness.AwaitSilent(false);
         if (HasEndedRun)
         {
             _heartbeats.BeginNextRun();
@@ -274,7 +274,7 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
     {
         RecordView record = _heartbeats.ViewWithCounts();
         _result!.HasFinalModel = record.Self.HoldsModel;
-        FinalTotals totals = End.Result?.Totals ?? new(_heartbeats.Age, TimeSpan.Zero, worker.Loop.RecentLoss ?? double.NaN);
+        FinalTotals totals = End.Result?.Totals ?? new(_heartbeats.History.Age, TimeSpan.Zero, worker.Loop.RecentLoss ?? double.NaN);
         Ledger ledger = worker.Clock.LiveLedger(new());
         _result.Summary = Summaries.Of(record, _context.Peers.Names, ledger, End.Result, endedBy, totals.Duration) with
         {

@@ -45,7 +45,7 @@ internal sealed class RequestHandler(
         peer.Reached(stamp.Step, endpoint.Now);
         rejections.Heard(peer, stamp);
         if (_model is { Running: null } && heartbeats.Stamp.TrainsLike(stamp))
-            heartbeats.Count(stamp.Method);
+            heartbeats.Identity.CountVote(stamp.Method);
     }
 
     /// <inheritdoc/>
@@ -55,7 +55,7 @@ internal sealed class RequestHandler(
             : heartbeats.Stamp.Explain(RunStamp.Of(link), link.PeerName);
 
     /// <inheritdoc/>
-    public void Notified(Link link) => heartbeats.Received(link);
+    public void Notified(Link link) => heartbeats.Receiver.Received(link);
 
     /// <inheritdoc/>
     public ValueTask AnswerAsync(Link link)
@@ -102,7 +102,7 @@ internal sealed class RequestHandler(
             return RefusalReason.NotReady;
         if (type is MessageType.LayoutRequest or MessageType.ManifestRequest or MessageType.CircuitRequest)
             return null;
-        if (heartbeats.Admit(link) is { } otherRun)
+        if (heartbeats.Receiver.Admit(link) is { } otherRun)
             return otherRun;
         if (RunStamp.Of(link).Fingerprint != model.Parts.Replica.Layout.Fingerprint)
             return RefusalReason.OtherModel;

@@ -67,7 +67,7 @@ internal sealed class RescueCheckpoint(WorkerParts worker, IParameterSet model)
             file.Load([.. LiveTensor.Of(model)]);
             model.Store();
             RunCheckpoint.Import(state, worker.Clock, worker.Entry);
-            worker.Heartbeats.AwaitRestored();
+            worker.Heartbeats.History.AwaitRestored();
             worker.Endpoint.Log.Visible.ResumesAfterCutOff(Path.GetFullPath(File));
         }
         catch (DpwaCheckpointException e)

@@ -26,11 +26,10 @@ internal sealed class WorkerParts
         Waiter = waiter;
         bool hasRank = start.Shard.WorldSize > 1 || endpoint.IsAlone;
         Clock = new(endpoint.Incarnation, Ledger.CounterOf(hasRank ? start.Shard.Rank : null, endpoint.Id));
-        Heartbeats = new(endpoint, start.Shard.Rank, start.RunNumber, start.IsReturning, start.Host)
-        {
-            IsStarting = peer => start.Launcher?.HasMark(peer, WorkerMark.Preparing) is true,
-        };
-        Heartbeats.Backdate(start.Uptime);
+        Heartbeats = new(
+            endpoint, start.Shard.Rank, start.RunNumber, start.IsReturning, start.Host,
+            isStarting: peer => start.Launcher?.HasMark(peer, WorkerMark.Preparing) is true);
+        Heartbeats.History.Backdate(start.Uptime);
         Addresses = endpoint.Options.Discovery?.Gossip is null ? null : new(endpoint, transport: endpoint);
         Data = new(endpoint, Heartbeats, Clock);
         Watch = new(endpoint, Heartbeats, Data, start.Store);
@@ -82,7 +81,7 @@ internal sealed class WorkerParts
     /// <summary>Starts to send heartbeats, and to call the addresses of the token.</summary>
     public void Begin()
     {
-        Heartbeats.StartIfSmall();
+        Heartbeats.Sender.StartIfSmall();
         Seeds?.Start();
         Start.Launcher?.Mark(Endpoint.Name, WorkerMark.Joined);
         Start.Launcher?.Unmark(Endpoint.Name, WorkerMark.Preparing);
@@ -95,7 +94,7 @@ internal sealed class WorkerParts
     public ModelParts Bind(IParameterSet model, ISlotMemory? memory)
     {
         Endpoint.PayloadBytes = model.Layout.PayloadLength;
-        Heartbeats.Fingerprint = model.Layout.Fingerprint;
+        Heartbeats.Identity.Fingerprint = model.Layout.Fingerprint;
         return _handler.Model = new(new(Endpoint, transport: Endpoint, Heartbeats, Clock, model, memory, Start.IsRejoining)
         {
             Entry = Entry,
@@ -144,7 +143,7 @@ internal sealed class WorkerParts
         Model?.Running?.Close();
         if (!Endpoint.TryClose(Heartbeats.Close()))
             Endpoint.Connections.AbortBusy();
-        Heartbeats.Wake();
+        Heartbeats.Sender.Wake();
         Waiter.Changed();
     }
 }

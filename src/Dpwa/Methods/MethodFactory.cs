@@ -20,20 +20,21 @@ internal static class MethodFactory
         OneWayMethod? oneWay = options.Method == GossipMethods.GoSgd ? new GoSgd() : options.CustomMethod?.Invoke();
         if (oneWay is not null || options.Method == GossipMethods.Pull)
         {
-            parts.Heartbeats.Count(default, isFinal: true);
+            parts.Heartbeats.Identity.FixMethod(default);
             return oneWay is null ? new PullMethod(parts) : new OneWayHost(parts, oneWay);
         }
 
         if (options.Method != GossipMethods.Auto || !MayUseSparse(options))
             return Create(parts, options.Method == GossipMethods.Sparse);
-        parts.Heartbeats.Count(MethodVote.Proposed(PrefersSparse(options, parts.Replica.Layout), parts.Heartbeats.View.Self.Rank));
+        parts.Heartbeats.Identity.CountVote(
+            MethodVote.Proposed(PrefersSparse(options, parts.Replica.Layout), parts.Heartbeats.View.Self.Rank));
         return null;
     }
 
     /// <summary>Creates AD-PSGD or sparse gossip, which peers with <c>method: auto</c> then follow.</summary>
     public static IMethod Create(MethodParts parts, bool isSparse)
     {
-        parts.Heartbeats.Count(MethodVote.Fixed(isSparse), isFinal: true);
+        parts.Heartbeats.Identity.FixMethod(MethodVote.Fixed(isSparse));
         if (!isSparse)
             return new AdPsgdMethod(parts);
         return new OneWayHost(parts, new SparseGossip(parts.Replica.Layout.Elements, parts.Beta1Phase), sharesAnchor: true);

@@ -110,7 +110,7 @@ internal sealed class PeerContacts(
     private void LogFailure(PeerRecord peer, in Failure failure)
     {
         string name = context.NameOf(peer.Id);
-        if (peer.MayBeStarting(context.Now, failure) || heartbeats.IsStarting(name))
+        if (peer.MayBeStarting(context.Now, failure) || heartbeats.Liveness.IsStarting(name))
         {
             context.Log.PeerHasNotStarted(name, failure.Text);
         }

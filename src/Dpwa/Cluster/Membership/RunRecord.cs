@@ -43,9 +43,6 @@ internal sealed class RunRecord(WorkerEntry self, Func<long>? bytesSent = null, 
         TrainingTime = _before.Time + _own.Time,
     };
 
-    /// <summary>The time at which the first worker of the run was started, by this worker's clock.</summary>
-    public TimeSpan BeganAt { get; set; }
-
     public bool HasStepped => _own.Steps > 0;
 
     public long Ticks => _detector.Ticks;
@@ -164,16 +161,14 @@ internal sealed class RunRecord(WorkerEntry self, Func<long>? bytesSent = null, 
             _detector.Heard(peer);
     }
 
-    /// <summary>
-    /// Marks a restarted peer as training before its first heartbeat arrives. Returns true if the incarnation is new.
-    /// </summary>
-    public bool TryMarkRestarted(ulong peer, ulong incarnation)
+    /// <summary>Returns true if the record knows only an earlier process of a peer; otherwise, false.</summary>
+    public bool HasRestarted(ulong peer, ulong incarnation) => _peers.GetValueOrDefault(peer)?.Incarnation < incarnation;
+
+    /// <summary>Marks a peer that <see cref="HasRestarted"/> as training, before its first heartbeat arrives.</summary>
+    public void MarkRestarted(ulong peer)
     {
-        if (_peers.GetValueOrDefault(peer) is not { } old || incarnation <= old.Incarnation)
-            return false;
-        _peers[peer] = Restarted(old);
+        _peers[peer] = Restarted(_peers[peer]);
         _detector.Heard(peer);
-        return true;
     }
 
     /// <summary>Records a sign of life of an expected peer that has not reached this run yet.</summary>

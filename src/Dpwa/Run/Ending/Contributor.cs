@@ -121,7 +121,7 @@ internal sealed class Contributor(
             // The record of a large cluster lacks most workers. A peer in it that is busy is about to stop its updates.
             WorkerEntry? entry = Array.Find(heartbeats.View.Live, live => live.Id == peer.Id);
             bool isComing = failure.Kind == FailureKind.Busy && entry?.Stage == RunStage.Finished;
-            attempt = isComing || heartbeats.MayBeInOutage(peer.Id) ? 0 : attempt;
+            attempt = isComing || heartbeats.Liveness.MayBeInOutage(peer.Id) ? 0 : attempt;
 
             // A peer behind NAT connects by itself when it learns that this worker is the main process.
             int attempts = failure.IsConnectFailure && entry is null ? 0

@@ -80,13 +80,13 @@ internal sealed class RunEnd(
     public async Task RunAsync()
     {
         if (own.Residual is { } residual)
-            heartbeats.Pace(residual.UsualRate);
+            heartbeats.Sender.Pace(residual.UsualRate);
 
         // Preempted peers wait only two seconds for each other.
         for (TimeSpan limit = context.Now + TimeToSpread; method.IsSending && (!Request.IsLeaving || context.Now < limit);)
             await context.PauseAsync(ShortPause).ConfigureAwait(false);
         Apply(EndEvent.LoopEnded);
-        heartbeats.AwaitSilent(!Request.IsLeaving);
+        heartbeats.Liveness.AwaitSilent(!Request.IsLeaving);
 
         // Finishing triggers another connection attempt to dead peers. Give it time, because the network may have recovered.
         if (heartbeats.View.Gone.Any(peer => peer.Stage != RunStage.Left))
@@ -117,7 +117,7 @@ internal sealed class RunEnd(
         if (!ReferenceEquals(_wait?.Request, Request))
         {
             _wait = new(context, heartbeats, Request);
-            heartbeats.AwaitSilent(!_wait.Request.IsLeaving);
+            heartbeats.Liveness.AwaitSilent(!_wait.Request.IsLeaving);
         }
 
         RecordView record = Record;
@@ -194,7 +194,7 @@ internal sealed class RunEnd(
             var id = new FinalId(nonce ?? context.Nonce((ulong)clock.Step) | 1, Ledger.Progress, workers, Ledger.IsFull);
             final = Summaries.Describe(id, heartbeats.ViewWithCounts(), Ledger, verdicts, method) with
             {
-                Totals = new(heartbeats.Age, context.Now - _mergeBegan!.Value, Request.Loss ?? double.NaN),
+                Totals = new(heartbeats.History.Age, context.Now - _mergeBegan!.Value, Request.Loss ?? double.NaN),
             };
         }
 
@@ -228,7 +228,7 @@ internal sealed class RunEnd(
         if (id.IsComplete || ledger.IsFull)
             return id.IsComplete;
         double slack = _isLate && heartbeats.View.Stop is null ? 0
-            : Staleness.SlackOf(new(heartbeats.LiveWorkers, default), context.Options);
+            : Staleness.SlackOf(new(heartbeats.Liveness.LiveWorkers, default), context.Options);
         return (own.WasJudged && !_isLate) || id.Progress >= ledger.Progress * (1 - slack / Math.Max(1, ledger.Work));
     }
 }

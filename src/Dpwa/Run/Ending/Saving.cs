@@ -86,7 +86,7 @@ internal sealed class Saving(
         HasStandbys = true;
         if (Saves)
             return Returns;
-        heartbeats.AwaitSilent(true);
+        heartbeats.Liveness.AwaitSilent(true);
         context.Log.Once("stands by")?.StandsBy(Saver.Worker);
         if (!TryAwait(() => GoesOn || Has(Ended) || (IsSettled && !Record.AnyIs(RunStage.Main)), TimeSpan.MaxValue, limit))
             return null;

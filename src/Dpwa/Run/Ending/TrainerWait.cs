@@ -40,7 +40,7 @@ internal sealed class TrainerWait(WorkerContext context, Heartbeats heartbeats, 
         // A silent worker may be completing the run on the other side of an outage, and a lower rank is to save.
         skipsStragglers &= Elapsed >= context.Options.Timeout + StragglerSteps * request.Step;
         return trainers.All(peer =>
-            skipsStragglers && peer.Heartbeat > 0 && !heartbeats.MayBeInOutage(peer.Id) && record.Self.Precedes(peer));
+            skipsStragglers && peer.Heartbeat > 0 && !heartbeats.Liveness.MayBeInOutage(peer.Id) && record.Self.Precedes(peer));
     }
 
     /// <summary>Returns true if a preempted worker may leave the run to its peers; otherwise, false.</summary>

@@ -241,9 +241,9 @@ internal sealed class Download(
     /// <summary>Returns true if the peer is silent and may return. A copy does not wait if other peers could provide the model.</summary>
     private bool WaitsForOutage()
     {
-        bool isSilent = heartbeats.MayBeInOutage(peer.Id);
+        bool isSilent = heartbeats.Liveness.MayBeInOutage(peer.Id);
         bool hasOthers = isSilent && wanted.Purpose == FetchPurpose.Copy
-            && heartbeats.View.Live.Any(other => other.Heartbeat > 0 && !heartbeats.MayBeInOutage(other.Id));
+            && heartbeats.View.Live.Any(other => other.Heartbeat > 0 && !heartbeats.Liveness.MayBeInOutage(other.Id));
         _othersRespondSince = hasOthers ? _othersRespondSince ?? context.Now : null;
         if (isSilent && !hasOthers && heartbeats.View.Silent.Any(silent => silent.Id == peer.Id))
         {

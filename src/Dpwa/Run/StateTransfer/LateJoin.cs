@@ -143,7 +143,7 @@ internal sealed class LateJoin(
 
         if (kept.IsOrphaned && Judge(kept) is { } refusal)
             return (default, new() { Refusal = refusal });
-        heartbeats.SkipTo(kept.Offer.Run);
+        heartbeats.Identity.SkipTo(kept.Offer.Run);
         Response<ModelInfo> pong = await new Ping().SendAsync(transport, relay).ConfigureAwait(false);
         if (!pong.IsSuccess)
             return (pong.Failure, default);
@@ -159,7 +159,7 @@ internal sealed class LateJoin(
 
         // Waiting for the lower ranks, which are known to be gone, would cost checkpoints.
         if (kept is { IsOrphaned: true, Offer.IsFinal: false })
-            heartbeats.ForgetRestored();
+            heartbeats.History.ForgetRestored();
         return (failure, copied);
     }
 

@@ -15,7 +15,7 @@ internal sealed class ModelComparison(WorkerContext context, Heartbeats heartbea
     /// <summary>The steps of the smaller side, in multiples of a worker's slack, from which a swap replaces its model.</summary>
     private const int SlacksOfLongOutage = 4;
 
-    public ClusterPace Pace => new(heartbeats.LiveWorkers, policies.StepTime);
+    public ClusterPace Pace => new(heartbeats.Liveness.LiveWorkers, policies.StepTime);
 
     /// <summary>Decides whether an exchange is an average or a state transfer, and in which direction.</summary>
     public ExchangeAction Decide(

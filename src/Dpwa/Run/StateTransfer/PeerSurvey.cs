@@ -79,7 +79,7 @@ internal sealed class PeerSurvey(WorkerContext context, ITransport transport, He
             return null;
 
         // The method copies the model, so it cannot wait for the rest of the description.
-        heartbeats.Count(found.Stamp.Method.Saved);
+        heartbeats.Identity.CountVote(found.Stamp.Method.Saved);
         return found.IsOrphaned || own.Run.Meet(found.Stamp.Run, isKnown: false) is not null ? found : null;
     }
 }

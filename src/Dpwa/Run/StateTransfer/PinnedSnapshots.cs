@@ -56,7 +56,7 @@ internal sealed class PinnedSnapshots(WorkerContext context)
         {
             for (int i = 0; i < _kept.Count; i++)
             {
-                if (IsOlder(_kept[i], context.Deadline) && heartbeats.MayBeInOutage(_kept[i].Peer))
+                if (IsOlder(_kept[i], context.Deadline) && heartbeats.Liveness.MayBeInOutage(_kept[i].Peer))
                     _kept[i] = _kept[i] with { AskedAt = context.Now - context.Deadline };
             }
         }

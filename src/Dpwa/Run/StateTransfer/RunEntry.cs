@@ -36,7 +36,7 @@ internal sealed class RunEntry(WorkerContext context, ITransport transport, Hear
     /// <param name="isForCheckpoint">true to leave out what the program saves itself, and the identity of a run that cannot resume.</param>
     public RunDescription Describe(bool isForCheckpoint = false)
     {
-        var run = new RunDescription(heartbeats.Stamp, heartbeats.Counts(), Experiment.Published) { Origin = Rollback.Origin };
+        var run = new RunDescription(heartbeats.Stamp, heartbeats.History.Counts(), Experiment.Published) { Origin = Rollback.Origin };
 
         // A training that begins from the checkpoint of a final model is a new run, which may well have other data.
         if (!isForCheckpoint || run.Stamp.Run.Standing != RunStanding.Ended)
@@ -55,8 +55,8 @@ internal sealed class RunEntry(WorkerContext context, ITransport transport, Hear
     /// <param name="hasWeights">false if this worker keeps its own weights, and so its own schedules.</param>
     public void Apply(RunDescription run, bool isLive, bool hasWeights = true)
     {
-        heartbeats.Restore(run.Record);
-        heartbeats.Count(run.Stamp.Method.Saved);
+        heartbeats.History.Restore(run.Record);
+        heartbeats.Identity.CountVote(run.Stamp.Method.Saved);
         foreach (StableHash dataset in run.Datasets)
             data.Remember(dataset);
         Receive(ProgramPart.History, run.History);
@@ -66,7 +66,7 @@ internal sealed class RunEntry(WorkerContext context, ITransport transport, Hear
             Rollback.Origin = run.Origin;
         if (isLive)
             return;
-        heartbeats.Resume(run.Stamp.Run.IsResumable ? run.Stamp.Run.Value : 0, run.Record.Age);
+        heartbeats.History.Resume(run.Stamp.Run.IsResumable ? run.Stamp.Run.Value : 0, run.Record.Age);
         clock.Final = run.Record.Entries.Select(one => one.Entry.Announced).FirstOrDefault();
         if (run.Record.Stop is { } stop)
             heartbeats.Publish(stop);

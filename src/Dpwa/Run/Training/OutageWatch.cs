@@ -18,7 +18,7 @@ internal sealed class OutageWatch(WorkerContext context, Heartbeats heartbeats)
         bool hearsAnybody = false;
         foreach (WorkerEntry peer in record.Live)
         {
-            hearsAnybody |= peer.Heartbeat > 0 && !heartbeats.MayBeInOutage(peer.Id);
+            hearsAnybody |= peer.Heartbeat > 0 && !heartbeats.Liveness.MayBeInOutage(peer.Id);
             if (_away.Remove(peer.Id, out WorkerEntry? before) && before?.Incarnation == peer.Incarnation)
                 context.Log.Visible.Sometimes("returned", peer.Name)?.PeerReturned(peer.Name, CostOf(peer.Steps - before.Steps));
         }

@@ -43,7 +43,7 @@ internal sealed class RunWatch(WorkerContext context, Heartbeats heartbeats, Dat
 
     /// <summary>A relay learns only that a program has ended, which says nothing about a later run of this process.</summary>
     private string? EndedByAtRelay =>
-        heartbeats.EndedByAtRelay is { } worker && heartbeats.Id.Number == 1 && !heartbeats.View.HasLivePeer ? worker : null;
+        heartbeats.Liveness.EndedByAtRelay is { } worker && heartbeats.Id.Number == 1 && !heartbeats.View.HasLivePeer ? worker : null;
 
     /// <summary>
     /// Checks once whether a restarted worker's run has already ended. Call it after the worker has tried to reach its

@@ -175,9 +175,9 @@ internal sealed class TrainingLoop(WorkerContext context, Heartbeats heartbeats,
     {
         double assumed = Math.Min(1, clock.Version.Clock / AssumedSteps);
         if (Request is null || !Plan.Exists)
-            return Scaling.Next(kind, mode, assumed, heartbeats.Trainers, split: null);
+            return Scaling.Next(kind, mode, assumed, heartbeats.Liveness.Trainers, split: null);
         bool isLengthUnknown = HasNoLength && _position.Value < MinProgress;
-        return Scaling.Next(kind, mode, isLengthUnknown ? assumed : _position.Value, heartbeats.Trainers, Split);
+        return Scaling.Next(kind, mode, isLengthUnknown ? assumed : _position.Value, heartbeats.Liveness.Trainers, Split);
     }
 
     /// <summary>Logs the length of the run, as far as it is known, and what becomes of its recipe.</summary>
@@ -337,7 +337,7 @@ internal sealed class TrainingLoop(WorkerContext context, Heartbeats heartbeats,
             return;
         Ledger ledger = clock.SharedLedger(new());
         for (int rank = 0; rank < Ledger.Counters; rank++)
-            heartbeats.Recount(rank, ledger.Steps[rank], ledger.Plan.Exists ? ledger.Tallies[rank].Samples : 0);
+            heartbeats.History.Recount(rank, ledger.Steps[rank], ledger.Plan.Exists ? ledger.Tallies[rank].Samples : 0);
     }
 
     /// <summary>Updates the progress from the ledger.</summary>

@@ -1,0 +1,114 @@
+using Dpwa.Monitoring;
+using Dpwa.Transport;
+using Dpwa.Transport.Rpc;
+using Dpwa.Transport.Wire;
+
+namespace Dpwa.Cluster.Membership;
+
+/// <summary>Merges the records that peers send, and rejects peers that belong to a different run.</summary>
+/// <remarks>The worker's request handler calls it on the thread of the connection on which a message has arrived.</remarks>
+internal sealed class HeartbeatReceiver(RpcEndpoint endpoint, Heartbeats heartbeats, SharedRecord shared, HeartbeatPacing pacing)
+{
+    private PreviousRun? _previous;
+
+    /// <summary>Checks the sender of a link's last message. If it belongs to this run, the two agree on the run's ID.</summary>
+    /// <returns>The reason to reject the sender; null if it belongs to this run.</returns>
+    public RefusalReason? Admit(Link link)
+    {
+        Envelope message = link.Message.Envelope;
+        var theirs = RunStamp.Of(link);
+        lock (shared.Lock)
+        {
+            RunRecord record = shared.Current;
+            RefusalReason? refusal = heartbeats.Identity.Meet(theirs, record.Knows(message.Sender, message.Incarnation));
+            if (refusal is null && heartbeats.Liveness.IsTracking && record.HasRestarted(message.Sender, message.Incarnation))
+                MarkRestarted(message.Sender);
+
+            // In a sweep, a peer may still be in the previous trial. Wait for it, or it would never catch up with this worker.
+            bool isOneRunBehind = theirs.Run.Value != 0 && theirs.Run.NextNumber == heartbeats.Id.Number;
+            if (isOneRunBehind && message.Type != MessageType.Goodbye)
+                record.MarkComing(message.Sender);
+            if (refusal is RefusalReason.OtherModel or RefusalReason.OtherTerms)
+                Exclude(message.Sender);
+            return refusal;
+        }
+    }
+
+    /// <summary>Merges the record in the heartbeat or goodbye that has just arrived, and replies if the peer expects it.</summary>
+    /// <exception cref="TransportException">The record is invalid.</exception>
+    public void Received(Link link)
+    {
+        // The training thread may begin the next run at any time, so remember the run to which the sender was admitted.
+        RefusalReason? refusal;
+        RunRecord record;
+        lock (shared.Lock)
+        {
+            refusal = Admit(link);
+            record = shared.Current;
+        }
+
+        if (refusal is null)
+            MergeInto(record, link);
+        if (record.Saved is not null)
+            heartbeats.Publish(self => self with { KnownSaves = shared.Current.Saved?.Saves.Length ?? 0 });
+        if (refusal is not null)
+            LogRejection(link, refusal.Value);
+        if (link.Message.Type == MessageType.Heartbeat)
+        {
+            byte[] reply = refusal is null ? heartbeats.Sender.Encode(MessageType.HeartbeatReply) : ReplyToOtherRun(RunStamp.Of(link));
+            link.SendHeartbeat(reply, expectsReply: false);
+        }
+
+        if (pacing.HasUrgentChange)
+            heartbeats.Sender.Wake();
+        else
+            shared.NotifyChanged();
+    }
+
+    /// <summary>Keeps the last heartbeat of a run, for peers that still wait for that run to end. The caller holds the lock.</summary>
+    public void RememberRun(RunId id, byte[] lastHeartbeat) => _previous = new(id, lastHeartbeat);
+
+    // These two are methods so that Admit, which runs for every request, allocates no closure.
+    private void MarkRestarted(ulong peer) => shared.Edit(record => record.MarkRestarted(peer));
+
+    private void Exclude(ulong peer) => shared.Edit(record => record.Exclude(peer));
+
+    private void MergeInto(RunRecord record, Link link)
+    {
+        if (link.Message.Fields.Rest.IsEmpty)
+            return;
+        RecordMessage theirs = RecordFormat.TryDecode(link.Message.Fields.Rest)
+            ?? throw new TransportException(new(FailureKind.Protocol, $"{link.PeerName} sent an invalid heartbeat"));
+        heartbeats.Sender.Start();
+        shared.Edit(current =>
+        {
+            bool isUrgent = record.Merge(theirs);
+            if (isUrgent)
+                pacing.AddUrgentChange();
+            if (record == current)
+                heartbeats.History.MarkBegunBy(endpoint.Now - theirs.Age);
+        });
+    }
+
+    private byte[] ReplyToOtherRun(in RunStamp theirs)
+    {
+        lock (shared.Lock)
+        {
+            if (_previous?.Id.Meet(theirs.Run, isKnown: false) is not null)
+                return _previous.LastHeartbeat;
+        }
+
+        // The reply needs no record, because its stamp is enough for the peer to see why it was rejected.
+        return endpoint.Encode(new RawMessage(MessageType.HeartbeatReply), to: 0);
+    }
+
+    /// <summary>Logs a rejected peer. A peer with a different model is reported elsewhere, with the tensor that differs.</summary>
+    private void LogRejection(Link link, RefusalReason refusal)
+    {
+        Failure failure = MessageChecks.OfRefusal(link, refusal);
+        if (refusal != RefusalReason.OtherModel && !failure.IsNormal)
+            endpoint.Log.Visible.Once("other run", failure.Text)?.PeerIsInOtherRun(failure.Sentence);
+    }
+
+    private sealed record PreviousRun(RunId Id, byte[] LastHeartbeat);
+}
