@@ -475,7 +475,7 @@ int32_t dpwa_publish_state(int64_t worker, int32_t part, const char *state);
 /* Returns, once, the part that has arrived with a model; otherwise, NULL. */
 int32_t dpwa_take_state(int64_t worker, int32_t part, const char **state);
 
-/* Gossips what the next main worker must know about the checkpoints, as at most 4096 ASCII characters. progress is the position
+/* Gossips what the next main process must know about the checkpoints, as at most 4096 ASCII characters. progress is the position
  * of the last checkpoint, from 0 to 1. All workers keep the text with the greatest progress, and of those the latest. */
 int32_t dpwa_publish_writer(int64_t worker, double progress, const char *text);
 

@@ -42,7 +42,7 @@ public sealed class MergeResult
         internal set => _summary = value;
     }
 
-    /// <summary>Whether this worker is the main process, which saves the model.</summary>
+    /// <summary>Whether this worker is the saver.</summary>
     internal bool Saves => Saving?.Saves ?? false;
 
     /// <summary>Whether the run is complete if this worker's program succeeds: the model is saved, or that program saves it.</summary>

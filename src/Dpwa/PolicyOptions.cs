@@ -36,7 +36,7 @@ public sealed record PolicyOptions
     /// <summary>Whether a model that contains a NaN or an infinity is restored from the shared state (<c>nan_recovery</c>).</summary>
     public bool NanRecovery { get; init; } = true;
 
-    /// <summary>Whether a worker whose loop has stalled passes the role of the main worker on (<c>stall_detection</c>).</summary>
+    /// <summary>Whether a worker whose loop has stalled passes the role of the main process on (<c>stall_detection</c>).</summary>
     public bool StallDetection { get; init; } = true;
 
     /// <summary>Whether samples whose updates were lost on the way are read again (<c>repeat_lost_samples</c>).</summary>

@@ -38,7 +38,7 @@ public enum Contribution
     /// <summary>The worker failed or left before the end. Its earlier exchanges still contributed to the other models.</summary>
     Gone,
 
-    /// <summary>The worker was still training, or the main process could not reach it.</summary>
+    /// <summary>The worker was still training, or the saver could not reach it.</summary>
     NotCollected,
 
     /// <summary>The model was excluded because it was far behind the others.</summary>
@@ -150,7 +150,7 @@ public sealed record RunSummary
     /// <remarks>After a crash or a resume, it is a lower bound, because workers have not reported their last steps.</remarks>
     public long SamplesReadTwice { get; init; }
 
-    /// <summary>The time that the main process has taken to compute the final model after all workers had finished training.</summary>
+    /// <summary>The time that the saver has taken to compute the final model after all workers had finished training.</summary>
     public TimeSpan MergeTime { get; init; }
 
     /// <summary>

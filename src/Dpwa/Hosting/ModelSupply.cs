@@ -25,7 +25,7 @@ internal sealed class ModelSupply(MethodParts parts)
         {
             var offer = new ModelOffer(parts.Heartbeats.Id.Number, parts.Clock.Work);
             WorkerEntry self = parts.Heartbeats.View.Self;
-            if (_final is not { } final || self.Stage is not (RunStage.Main or RunStage.Resigned) || !self.HoldsModel)
+            if (_final is not { } final || self.Stage is not (RunStage.Saver or RunStage.Resigned) || !self.HoldsModel)
                 return parts.Replica.Newest is null || parts.Clock.Version.IsIncomplete ? default : offer;
 
             // The relay may have heard a few packets that this worker has missed, but the mean is better: it has the residuals.

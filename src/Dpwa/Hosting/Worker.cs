@@ -150,7 +150,7 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
         return NeedsModel && WaitForDiscovery(Options.Timeout, Options.Timeout) ? ResultOf(Steps.FindRunAsync(_block, limit)) : false;
     }
 
-    /// <summary>Tells the peers and the relay about the checkpoints, for the next main worker.</summary>
+    /// <summary>Tells the peers and the relay about the checkpoints, for the next main process.</summary>
     public void PublishWriter(WriterState state)
     {
         Parts.Heartbeats.Publish(state);

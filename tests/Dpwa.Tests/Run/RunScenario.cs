@@ -216,7 +216,7 @@ internal sealed record RunScenario
     /// <summary>Whether the faults must not lead to two final models.</summary>
     public bool HasOneModel { get; init; }
 
-    /// <summary>Whether two workers are killed, each just when the main worker enters a stage of the final merge.</summary>
+    /// <summary>Whether two workers are killed, each just when the saver enters a stage of the final merge.</summary>
     public bool KillsAtStages { get; init; }
 
     public bool HasFaults => Faults.Length + EndFaults.Length > 0 || KillsAtStages;

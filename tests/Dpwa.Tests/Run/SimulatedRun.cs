@@ -50,7 +50,7 @@ internal sealed class SimulatedRun : IDisposable
             _machines[_random.Next(_worldSize)].Slowdown = 100;
         (_shape, _hub) = (Choose(scenario.Shapes), _random.Next(_worldSize));
         _fatalStages = !Scenario.KillsAtStages ? []
-            : [.. _random.GetItems([(RunStage.Finished, false), (RunStage.Main, false), (RunStage.Main, true)], 2)];
+            : [.. _random.GetItems([(RunStage.Finished, false), (RunStage.Saver, false), (RunStage.Saver, true)], 2)];
 
         // A plan in steps is twice as long if the worker with the largest batches founds it.
         int padded = (int)(scenario.TransferSteps * StepTime.TotalSeconds * SlowBytesPerSecond / sizeof(float));
@@ -294,7 +294,7 @@ internal sealed class SimulatedRun : IDisposable
     {
         // The main process is the most interesting victim.
         SimulatedWorker[] running = [.. Running];
-        SimulatedWorker[] leaders = [.. running.Where(worker => Inside.RecordOf(worker.Dpwa).View.Self.Stage == RunStage.Main)];
+        SimulatedWorker[] leaders = [.. running.Where(worker => Inside.RecordOf(worker.Dpwa).View.Self.Stage == RunStage.Saver)];
         if (running.Length == 0)
             return;
         SimulatedWorker victim = Choose(leaders.Length > 0 ? leaders : running);

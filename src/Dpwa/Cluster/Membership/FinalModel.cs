@@ -30,7 +30,7 @@ internal readonly record struct FinalId(uint Nonce, double Progress, int Workers
     }
 }
 
-/// <summary>The description of a final model, which the main process announces in its entry of the record.</summary>
+/// <summary>The description of a final model, which the saver announces in its entry of the record.</summary>
 /// <param name="Id">Its identity.</param>
 /// <param name="Samples">The samples that were planned, and those that were read.</param>
 /// <param name="Shares">What it has of each worker, by ID. In a large cluster, those that are included in full are omitted.</param>

@@ -13,7 +13,7 @@ internal readonly record struct Evidence(bool HasHungUp, long? OpenTicks);
 /// </summary>
 /// <remarks>
 /// A large cluster keeps only the <see cref="RecordFormat.MaxEntries"/> entries that matter most for the final merge. All
-/// workers order the entries in the same way, so they keep the same ones and agree on the main process.
+/// workers order the entries in the same way, so they keep the same ones and agree on the saver.
 /// </remarks>
 /// <param name="self">This worker's first entry.</param>
 /// <param name="bytesSent">Returns the bytes that this worker has sent since its start.</param>
@@ -188,7 +188,7 @@ internal sealed class RunRecord(WorkerEntry self, Func<long>? bytesSent = null, 
     public HashSet<ulong> RecentlyHeard() =>
     [
         .. _peers.Values
-            .Where(peer => peer is { Heartbeat: > 0 } and not { Stage: RunStage.Main, HoldsModel: false })
+            .Where(peer => peer is { Heartbeat: > 0 } and not { Stage: RunStage.Saver, HoldsModel: false })
             .Select(peer => peer.Id)
             .Where(peer => _detector.SilenceOf(peer) <= FailureDetector.Usual),
     ];
@@ -328,8 +328,8 @@ internal sealed class RunRecord(WorkerEntry self, Func<long>? bytesSent = null, 
         }
     }
 
-    /// <summary>The main process matters most, then the workers that are furthest behind, then those that are next in line.</summary>
+    /// <summary>The saver matters most, then the workers that are furthest behind, then those that are next in line.</summary>
     private (bool, bool, bool, int, int, ulong) Importance(WorkerEntry peer) =>
-        (peer.Stage == RunStage.Main || peer.Announced is not null, IsLive(peer), peer.Heartbeat > 0,
+        (peer.Stage == RunStage.Saver || peer.Announced is not null, IsLive(peer), peer.Heartbeat > 0,
             -(int)peer.Stage, -peer.Rank, peer.Id);
 }

@@ -11,10 +11,10 @@ internal enum RunStage : byte
     /// <summary>The worker has taken its last step, and waits for a final model.</summary>
     Finished,
 
-    /// <summary>The worker is the main process: it averages, announces the final model, and returns to its program to save it.</summary>
-    Main,
+    /// <summary>The worker is the saver: it averages, announces the final model, and returns to its program to save it.</summary>
+    Saver,
 
-    /// <summary>The worker has accepted a final model, and has returned to its program. It can still replace the main process.</summary>
+    /// <summary>The worker has accepted a final model, and has returned to its program. It can still replace the saver.</summary>
     Standby,
 
     /// <summary>The worker has failed to save. It still gives out the final model.</summary>
@@ -68,7 +68,7 @@ internal sealed record WorkerEntry(string Name, int Rank)
 
     public RunStage Stage { get; init; }
 
-    /// <summary>The final model that the worker has computed or taken over as the main process, or null.</summary>
+    /// <summary>The final model that the worker has computed or taken over as the saver, or null.</summary>
     public FinalModel? Announced { get; init; }
 
     /// <summary>The <see cref="FinalId.Nonce"/> of the model with which the worker has ended the run, or 0.</summary>

@@ -9,7 +9,7 @@ using Dpwa.Transport.Wire;
 
 namespace Dpwa.Run.Ending;
 
-/// <summary>The main process's view of one peer: it fetches the peer's profile, and then its blocks.</summary>
+/// <summary>The saver's view of one peer: it fetches the peer's profile, and then its blocks.</summary>
 internal sealed class Contributor(
     WorkerContext context, ITransport transport, Heartbeats heartbeats, ParameterLayout layout, PeerRecord peer)
 {
@@ -123,7 +123,7 @@ internal sealed class Contributor(
             bool isComing = failure.Kind == FailureKind.Busy && entry?.Stage == RunStage.Finished;
             attempt = isComing || heartbeats.Liveness.MayBeInOutage(peer.Id) ? 0 : attempt;
 
-            // A peer behind NAT connects by itself when it learns that this worker is the main process.
+            // A peer behind NAT connects by itself when it learns that this worker is the saver.
             int attempts = failure.IsConnectFailure && entry is null ? 0
                 : failure.Kind == FailureKind.ConnectTimedOut ? MaxSilentAttempts
                 : MaxAttempts;

@@ -10,7 +10,7 @@ using Dpwa.Transport;
 
 namespace Dpwa.Run.Ending;
 
-/// <summary>Computes the final model in the main process: judges the peers, downloads their residuals or weights, and averages.</summary>
+/// <summary>Computes the final model in the saver: judges the peers, downloads their residuals or weights, and averages.</summary>
 internal sealed class FinalAverage(
     WorkerContext context, ITransport transport, Heartbeats heartbeats, Replica replica, ModelTransfer transfer, ProfileJudge judge,
     OwnContribution own)

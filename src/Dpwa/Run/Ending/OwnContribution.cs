@@ -4,7 +4,7 @@ using Dpwa.Transport.Wire;
 
 namespace Dpwa.Run.Ending;
 
-/// <summary>Serves this worker's last model to the main process. It does so until the worker leaves, in case of a successor.</summary>
+/// <summary>Serves this worker's last model to the saver. It does so until the worker leaves, in case of a successor.</summary>
 /// <param name="replica">The shared state.</param>
 /// <param name="residual">The residual; null if the method has none.</param>
 internal sealed class OwnContribution(Replica replica, Residual? residual)
@@ -16,7 +16,7 @@ internal sealed class OwnContribution(Replica replica, Residual? residual)
     /// <summary>The description of the model; null while that still changes.</summary>
     public ModelProfile? Profile => _profile;
 
-    /// <summary>Whether the main process has judged the model, so that the final model takes it into account.</summary>
+    /// <summary>Whether the saver has judged the model, so that the final model takes it into account.</summary>
     public bool WasJudged { get; private set; }
 
     /// <summary>Describes the shared state, which no longer changes. For a large model, a request could not wait for this.</summary>

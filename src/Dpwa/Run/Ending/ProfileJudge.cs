@@ -13,15 +13,15 @@ internal sealed class ProfileJudge(WorkerContext context, Replica replica, Model
 {
     private double Slack => Staleness.SlackOf(comparison.Pace, context.Options);
 
-    /// <summary>Returns the verdicts on the main process's model and on a peer's. At least one of them is merged.</summary>
-    /// <param name="main">The model of the main process.</param>
+    /// <summary>Returns the verdicts on the saver's model and on a peer's. At least one of them is merged.</summary>
+    /// <param name="saver">The model of the saver.</param>
     /// <param name="peer">The peer. This also decides whether its residual is enough.</param>
     /// <param name="voters">A few peers. If the two models are far apart, the one that more of them are close to is right.</param>
-    public (Contribution Own, Contribution Peer) Judge(OwnContribution main, Contributor peer, IEnumerable<Contributor> voters)
+    public (Contribution Own, Contribution Peer) Judge(OwnContribution saver, Contributor peer, IEnumerable<Contributor> voters)
     {
-        ModelProfile own = main.Profile!, theirs = peer.Profile!;
+        ModelProfile own = saver.Profile!, theirs = peer.Profile!;
         WorkerLog log = context.Log.Visible;
-        peer.SendsResidual = ShareAnchor(main, theirs) && !NeedsWeights(own.Ledger, theirs.Ledger);
+        peer.SendsResidual = ShareAnchor(saver, theirs) && !NeedsWeights(own.Ledger, theirs.Ledger);
         ExchangeAction action = Decide(own, theirs, peer.SendsResidual);
         OutlierEvidence evidence = comparison.EvidenceFor(theirs.Info, theirs.Info.Sender) with { Majority = Votes(theirs) - Votes(own) };
         CommitResult result = action == ExchangeAction.KeepOwn ? default : replica.JudgeFinal(own.DistanceTo(theirs), evidence);
@@ -37,7 +37,7 @@ internal sealed class ProfileJudge(WorkerContext context, Replica replica, Model
             return (Contribution.Outlier, Contribution.Merged);
         }
 
-        if (action == ExchangeAction.Adopt && ShareAnchor(main, theirs))
+        if (action == ExchangeAction.Adopt && ShareAnchor(saver, theirs))
             log.MergeStartsFromPeer(peer.Name);
         else
             decisions.Met(action, own.Info, theirs.Info, DiscardedWork.Of(own.Ledger, theirs.Ledger) with { Fate = "left out" });
@@ -52,10 +52,10 @@ internal sealed class ProfileJudge(WorkerContext context, Replica replica, Model
     }
 
     /// <summary>Returns true if the residual of either worker can be added to the other's anchor; otherwise, false.</summary>
-    public bool ShareAnchor(OwnContribution main, ModelProfile theirs)
+    public bool ShareAnchor(OwnContribution saver, ModelProfile theirs)
     {
-        ModelProfile own = main.Profile!;
-        if (!own.HasResidual || !theirs.HasResidual || main.Residual!.HasStaleAnchor)
+        ModelProfile own = saver.Profile!;
+        if (!own.HasResidual || !theirs.HasResidual || saver.Residual!.HasStaleAnchor)
             return false;
         bool hasSameStart = !own.Info.Version.InitialWeights.DifferFrom(theirs.Info.Version.InitialWeights);
         return hasSameStart && theirs.Ledger.WorkUnknownTo(own.Ledger) <= Slack;

@@ -32,9 +32,9 @@ internal sealed class RunEnd(
     public OwnContribution Own => own;
 
     /// <summary>The entry with the final model that this worker has accepted or made; null if there is none.</summary>
-    public WorkerEntry? Author { get; private set; }
+    public WorkerEntry? Announcement { get; private set; }
 
-    public FinalModel? Result => Author?.Announced;
+    public FinalModel? Result => Announcement?.Announced;
 
     /// <summary>The peers for which this worker has waited in vain in a save.</summary>
     public ulong[] TimedOut { get; set; } = [];
@@ -72,7 +72,7 @@ internal sealed class RunEnd(
     public RunStage Apply(EndEvent happened, RecordView? record = null)
     {
         RunStage next = EndRules.Next(record ?? Record, happened);
-        heartbeats.Publish(self => self with { Stage = next, Announced = next == RunStage.Main ? Result : self.Announced });
+        heartbeats.Publish(self => self with { Stage = next, Announced = next == RunStage.Saver ? Result : self.Announced });
         return next;
     }
 
@@ -100,14 +100,14 @@ internal sealed class RunEnd(
 
         // All peers need a dense mean, and a program may exit without closing its worker.
         TimeSpan until = context.Now + TimeToSpread;
-        while (method.Residual is null && Author?.Id == context.Id && heartbeats.View.AnyIs(RunStage.Finished) && context.Now < until)
+        while (method.Residual is null && Announcement?.Id == context.Id && heartbeats.View.AnyIs(RunStage.Finished) && context.Now < until)
             await context.PauseAsync(ShortPause).ConfigureAwait(false);
     }
 
-    /// <summary>Downloads the weights of the <see cref="Result"/>. If no peer has them, the main process averages again.</summary>
+    /// <summary>Downloads the weights of the <see cref="Result"/>. If no peer has them, the saver averages again.</summary>
     public async Task ObtainWeightsAsync()
     {
-        if (!await download.TryAsync(Result!).ConfigureAwait(false) && Record.Self.Stage == RunStage.Main)
+        if (!await download.TryAsync(Result!).ConfigureAwait(false) && Record.Self.Stage == RunStage.Saver)
             await MergeAsync(Result!.Id.Nonce, mayWrite: static () => true).ConfigureAwait(false);
     }
 
@@ -129,36 +129,36 @@ internal sealed class RunEnd(
     /// <summary>Accepts a peer's final model, or else makes one if that is due. Returns false if this worker has to wait.</summary>
     private async Task<bool> TryEndAsync()
     {
-        if (heartbeats.View.AnyIs(RunStage.Main) || !heartbeats.View.AnyIs(RunStage.Training))
+        if (heartbeats.View.AnyIs(RunStage.Saver) || !heartbeats.View.AnyIs(RunStage.Training))
             await FreezeAsync().ConfigureAwait(false);
-        WorkerEntry? author = AuthorIn(Record);
-        if (author is not null && await TryAcceptAsync(author).ConfigureAwait(false))
+        WorkerEntry? announcement = AnnouncementIn(Record);
+        if (announcement is not null && await TryAcceptAsync(announcement).ConfigureAwait(false))
             return true;
 
         RecordView record = Record;
-        if (AuthorIn(record)?.Id != author?.Id)
+        if (AnnouncementIn(record)?.Id != announcement?.Id)
             return false;
 
         // The model is saved, but out of reach.
         if (record.Saved is not null)
             return true;
         bool skipsStragglers = own.Residual is not null && !Request.IsNonIid && Ledger.IsFull;
-        if (_wait!.IsOver(record, skipsStragglers) && Apply(EndEvent.MergeIsDue, record) == RunStage.Main)
-            await MergeAsync(author?.Announced!.Id.Nonce, mayWrite: KeepsRole).ConfigureAwait(false);
+        if (_wait!.IsOver(record, skipsStragglers) && Apply(EndEvent.MergeIsDue, record) == RunStage.Saver)
+            await MergeAsync(announcement?.Announced!.Id.Nonce, mayWrite: KeepsRole).ConfigureAwait(false);
         return Result is not null;
 
-        bool KeepsRole() => Apply(EndEvent.MeanIsReady) == RunStage.Main;
+        bool KeepsRole() => Apply(EndEvent.MeanIsReady) == RunStage.Saver;
     }
 
-    /// <summary>Returns a peer that has announced a final model, preferably the present main process.</summary>
-    private static WorkerEntry? AuthorIn(RecordView record) =>
+    /// <summary>Returns a peer that has announced a final model, preferably the present saver.</summary>
+    private static WorkerEntry? AnnouncementIn(RecordView record) =>
         record.Live.OrderBy(peer => peer.Stage).Concat(record.Gone).FirstOrDefault(peer => peer.Announced is not null);
 
     /// <summary>Returns false if this worker needs weights that are lost, or that are an outlier.</summary>
-    private async Task<bool> TryAcceptAsync(WorkerEntry author)
+    private async Task<bool> TryAcceptAsync(WorkerEntry announcement)
     {
         await FreezeAsync().ConfigureAwait(false);
-        FinalModel final = author.Announced!;
+        FinalModel final = announcement.Announced!;
 
         // The saver would have to stay for the download of a slow receiver, whose link is the reason for its gaps.
         bool isFarBehind = !Ledger.IsAllRead && Ledger.Progress < FarBehind * final.Id.Progress;
@@ -166,14 +166,14 @@ internal sealed class RunEnd(
             || final.Shares.GetValueOrDefault(context.Id).Contribution is Contribution.Outlier or Contribution.Silent;
         if (needsWeights && !await download.TryAsync(final).ConfigureAwait(false))
         {
-            if (!Request.IsLeaving && !Record.Live.Any(peer => peer.Id == author.Id && peer.HoldsModel))
+            if (!Request.IsLeaving && !Record.Live.Any(peer => peer.Id == announcement.Id && peer.HoldsModel))
                 return false;
             context.Log.Visible.FinalModelNotDelivered();
         }
 
-        Author = author;
+        Announcement = announcement;
         heartbeats.Publish(self => self with { Accepted = final.Id.Nonce });
-        if (Apply(EndEvent.ResultArrived) == RunStage.Main)
+        if (Apply(EndEvent.ResultArrived) == RunStage.Saver)
             await ObtainWeightsAsync().ConfigureAwait(false);
         return true;
     }
@@ -200,11 +200,11 @@ internal sealed class RunEnd(
 
         if (final is null)
             return;
-        Author = Record.Self with { Announced = final };
+        Announcement = Record.Self with { Announced = final };
         heartbeats.Publish(self => self with { Announced = final, Accepted = final.Id.Nonce, HoldsModel = true });
     }
 
-    /// <summary>Ends the updates from peers, and lets the main process ask for the model.</summary>
+    /// <summary>Ends the updates from peers, and lets the saver ask for the model.</summary>
     private async Task FreezeAsync()
     {
         _mergeBegan ??= context.Now;

@@ -6,7 +6,7 @@ using Dpwa.Peers;
 namespace Dpwa.Run.Ending;
 
 /// <summary>
-/// This worker's part in saving the final model. For each save that the program asks for, the main process writes and then confirms
+/// This worker's part in saving the final model. For each save that the program asks for, the saver writes and then confirms
 /// it. The others wait for that confirmation, so the next one takes the role if the first fails, dies or exits.
 /// </summary>
 /// <remarks>
@@ -38,8 +38,8 @@ internal sealed class Saving(
     /// <summary>Occurs when a save is known to be done.</summary>
     public event Action? Confirmed;
 
-    /// <summary>Whether this worker is the main process.</summary>
-    public bool Saves => Record.Self.Stage == RunStage.Main;
+    /// <summary>Whether this worker is the saver.</summary>
+    public bool Saves => Record.Self.Stage == RunStage.Saver;
 
     /// <summary>Whether this worker must write the current save.</summary>
     public bool IsDue => Saves && !Has(_save);
@@ -60,7 +60,7 @@ internal sealed class Saving(
     /// <summary>The worker that has saved and the path, or else the worker that is to save.</summary>
     public (string Worker, string? Path) Saver => (_own ?? Record.Saved) is { } saved
         ? (saved.Worker, saved.Path is "" ? null : saved.Path)
-        : (EndRules.MainIn(Record) is { Stage: RunStage.Main } main ? main.Name : end.Author!.Name, null);
+        : (EndRules.SaverIn(Record) is { Stage: RunStage.Saver } saver ? saver.Name : end.Announcement!.Name, null);
 
     private RecordView Record => _last ?? end.Record;
 
@@ -88,7 +88,7 @@ internal sealed class Saving(
             return Returns;
         heartbeats.Liveness.AwaitSilent(true);
         context.Log.Once("stands by")?.StandsBy(Saver.Worker);
-        if (!TryAwait(() => GoesOn || Has(Ended) || (IsSettled && !Record.AnyIs(RunStage.Main)), TimeSpan.MaxValue, limit))
+        if (!TryAwait(() => GoesOn || Has(Ended) || (IsSettled && !Record.AnyIs(RunStage.Saver)), TimeSpan.MaxValue, limit))
             return null;
         if (Saves || GoesOn)
             return Returns;
@@ -147,7 +147,7 @@ internal sealed class Saving(
             heartbeats.Publish(saved);
     }
 
-    /// <summary>Waits until a peer has done the work, or this worker is the main process. Each peer ahead of it has a timeout.</summary>
+    /// <summary>Waits until a peer has done the work, or this worker is the saver. Each peer ahead of it has a timeout.</summary>
     private bool TryAwait(Func<bool> isDone, TimeSpan timeout, TimeSpan limit)
     {
         while (!Saves && !IsOver())
@@ -160,18 +160,18 @@ internal sealed class Saving(
                 break;
             }
 
-            WorkerEntry main = EndRules.MainIn(record);
-            _wait = _wait.Saver == main.Id ? _wait : (main.Id, context.Now + (main.HoldsModel ? default : context.Deadline));
-            if (end.Apply(EndEvent.SaveIsDue, record) == RunStage.Main)
+            WorkerEntry saver = EndRules.SaverIn(record);
+            _wait = _wait.Saver == saver.Id ? _wait : (saver.Id, context.Now + (saver.HoldsModel ? default : context.Deadline));
+            if (end.Apply(EndEvent.SaveIsDue, record) == RunStage.Saver)
             {
                 context.Log.Visible.StepsInAsSaver();
             }
             else if (IsLate())
             {
-                context.Log.Visible.SaverIsLate(main.Name, timeout.TotalMinutes);
-                end.TimedOut = [.. end.TimedOut, main.Id];
+                context.Log.Visible.SaverIsLate(saver.Name, timeout.TotalMinutes);
+                end.TimedOut = [.. end.TimedOut, saver.Id];
             }
-            else if (!block(() => IsOver() || isDone() || IsLate() || EndRules.MainIn(Record).Id != main.Id, limit))
+            else if (!block(() => IsOver() || isDone() || IsLate() || EndRules.SaverIn(Record).Id != saver.Id, limit))
             {
                 return false;
             }

@@ -3,7 +3,7 @@ using Dpwa.Run.Progress;
 
 namespace Dpwa.Run.Ending;
 
-/// <summary>Describes the final model in the main process, and builds the <see cref="RunSummary"/> from that in every worker.</summary>
+/// <summary>Describes the final model in the saver, and builds the <see cref="RunSummary"/> from that in every worker.</summary>
 internal static class Summaries
 {
     /// <summary>Returns the description of a mean, given its ledger and the verdicts on the workers that were asked.</summary>

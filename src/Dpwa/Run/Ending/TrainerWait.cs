@@ -57,7 +57,7 @@ internal sealed class TrainerWait(WorkerContext context, Heartbeats heartbeats, 
     /// <summary>Returns true if this worker has had no route to some peers for too long, and has nobody else to wait for.</summary>
     public bool IsStranded(RecordView record)
     {
-        bool isStuck = record is { CutOff: not [], Silent: [] } && TrainersIn(record) is [] && !record.AnyIs(RunStage.Main);
+        bool isStuck = record is { CutOff: not [], Silent: [] } && TrainersIn(record) is [] && !record.AnyIs(RunStage.Saver);
         _strandedAt = isStuck ? _strandedAt ?? Elapsed : null;
 
         // A worker that has a route to these peers may be about to report that they are dead.

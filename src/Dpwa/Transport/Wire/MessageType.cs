@@ -74,7 +74,7 @@ internal enum MessageType : byte
     WriterRequest = 31,
     Writer = 32,
 
-    /// <summary>Asks for the description of the receiver's last model, by which the main process judges it.</summary>
+    /// <summary>Asks for the description of the receiver's last model, by which the saver judges it.</summary>
     ProfileRequest = 33,
     Profile = 34,
 

@@ -66,18 +66,18 @@ internal sealed class MergeChecker(Evidence evidence)
     /// <summary>Returns how far the mean may be off in each value, because residuals are quantized and anchors differ.</summary>
     private double[] ErrorOfResiduals(int worker, int[] included, double[][] models)
     {
-        int main = evidence.Cluster[worker].Worker.Model!.End!.Author!.Rank;
+        int saver = evidence.Cluster[worker].Worker.Model!.End!.Announcement!.Rank;
 
-        // A main process that is left out, or says that it has missed updates, has copied one of the others.
-        bool hasCopied = !included.Contains(main) || evidence.Plan.Logs.Of(nameof(LogMessages.MergeStartsFromPeer)).Length > 0;
-        double[][] errors = [.. (hasCopied ? included : [main]).Select(owner => ErrorOfResiduals(main, owner, included, models))];
+        // A saver that is left out, or says that it has missed updates, has copied one of the others.
+        bool hasCopied = !included.Contains(saver) || evidence.Plan.Logs.Of(nameof(LogMessages.MergeStartsFromPeer)).Length > 0;
+        double[][] errors = [.. (hasCopied ? included : [saver]).Select(owner => ErrorOfResiduals(saver, owner, included, models))];
         return [.. errors[0].Select((_, i) => errors.Max(error => error[i]))];
     }
 
-    private double[] ErrorOfResiduals(int main, int owner, int[] included, double[][] models)
+    private double[] ErrorOfResiduals(int saver, int owner, int[] included, double[][] models)
     {
         double[] error = new double[_values.Count];
-        if (ResidualOf(main) is not { } own)
+        if (ResidualOf(saver) is not { } own)
             return error;
         var codec = new BlockCodec(_values.Layout);
         var request = new BlocksRequest(0, IsResidual: true, 0, _values.Layout.Blocks.Length, BlocksRequest.MaxBytes);
@@ -85,7 +85,7 @@ internal sealed class MergeChecker(Evidence evidence)
         {
             Snapshot model = evidence.Cluster[peer].Worker.Model!.Parts.Replica.Newest!;
             List<ReadOnlyMemory<byte>> sent = codec.TrySplit(request, codec.Encode(request, model, ResidualOf(peer)))!;
-            Residual? unquantized = peer == main ? evidence.Cluster[main].Worker.Model!.Method.Residual : null;
+            Residual? unquantized = peer == saver ? evidence.Cluster[saver].Worker.Model!.Method.Residual : null;
             foreach ((int index, Piece block) in _values.Layout.Blocks.Index().Where(one => one.Item.Tensor.Role != TensorRole.Statistic))
             {
                 (float[] mine, double[] theirs) = (new float[block.Count], new double[block.Count]);
@@ -102,11 +102,11 @@ internal sealed class MergeChecker(Evidence evidence)
             }
         }
 
-        // The copy has replaced the running statistics of the main process.
+        // The copy has replaced the running statistics of the saver.
         foreach ((int index, Piece block) in _values.Layout.Blocks.Index().Where(one => one.Item.Tensor.Role == TensorRole.Statistic))
         {
-            for (int i = 0, at = _values.FirstOf(index); i < block.Count && owner != main && included.Contains(main); i++, at++)
-                error[at] = Math.Abs(models[main][at] - included.Average(peer => models[peer][at])) / (included.Length - 1);
+            for (int i = 0, at = _values.FirstOf(index); i < block.Count && owner != saver && included.Contains(saver); i++, at++)
+                error[at] = Math.Abs(models[saver][at] - included.Average(peer => models[peer][at])) / (included.Length - 1);
         }
 
         return error;

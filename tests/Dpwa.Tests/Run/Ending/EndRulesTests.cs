@@ -11,35 +11,35 @@ public class EndRulesTests
     [Theory]
     [InlineData("Training", "LoopEnded", "Training", "Training", "Finished")]
     [InlineData("Finished", "MergeIsDue", "Finished", "Finished", "Finished")]
-    [InlineData("Finished", "MergeIsDue", "Training", "Finished", "Main")]
-    [InlineData("Finished", "MergeIsDue", "Main dead", "Finished", "Main")]
-    [InlineData("Finished", "MergeIsDue", "Standby", "Finished", "Main")]
-    [InlineData("Finished", "MergeIsDue", "Finished dead", "Main", "Finished")]
+    [InlineData("Finished", "MergeIsDue", "Training", "Finished", "Saver")]
+    [InlineData("Finished", "MergeIsDue", "Saver dead", "Finished", "Saver")]
+    [InlineData("Finished", "MergeIsDue", "Standby", "Finished", "Saver")]
+    [InlineData("Finished", "MergeIsDue", "Finished dead", "Saver", "Finished")]
     [InlineData("Finished", "MergeIsDue", "Finished dead cut-off", "Finished", "Finished")]
-    [InlineData("Main", "MeanIsReady", "Finished", "Finished", "Main")]
-    [InlineData("Main", "MeanIsReady", "Main", "Finished", "Finished")]
-    [InlineData("Main", "MeanIsReady", "Finished", "Main", "Main")]
-    [InlineData("Main", "MeanIsReady", "Finished", "Main announced", "Finished")]
-    [InlineData("Main", "MeanIsReady", "Finished", "Finished cut-off", "Finished")]
-    [InlineData("Finished", "ResultArrived", "Main announced", "Finished", "Standby")]
-    [InlineData("Finished", "ResultArrived", "Main announced dead", "Standby", "Main")]
-    [InlineData("Finished", "ResultArrived", "Main announced dead saved", "Standby", "Standby")]
+    [InlineData("Saver", "MeanIsReady", "Finished", "Finished", "Saver")]
+    [InlineData("Saver", "MeanIsReady", "Saver", "Finished", "Finished")]
+    [InlineData("Saver", "MeanIsReady", "Finished", "Saver", "Saver")]
+    [InlineData("Saver", "MeanIsReady", "Finished", "Saver announced", "Finished")]
+    [InlineData("Saver", "MeanIsReady", "Finished", "Finished cut-off", "Finished")]
+    [InlineData("Finished", "ResultArrived", "Saver announced", "Finished", "Standby")]
+    [InlineData("Finished", "ResultArrived", "Saver announced dead", "Standby", "Saver")]
+    [InlineData("Finished", "ResultArrived", "Saver announced dead saved", "Standby", "Standby")]
     [InlineData("Finished", "ResultArrived", "Left announced dead", "Standby", "Standby")]
-    [InlineData("Finished", "ResultArrived", "Standby", "Main announced dead", "Standby")]
-    [InlineData("Standby", "SaveIsDue", "Main", "Standby", "Standby")]
-    [InlineData("Standby", "SaveIsDue", "Main dead", "Standby", "Main")]
-    [InlineData("Standby", "SaveIsDue", "Resigned", "Standby", "Main")]
-    [InlineData("Standby", "SaveIsDue", "Training", "Standby", "Main")]
-    [InlineData("Standby", "SaveIsDue", "Resigned", "Main", "Standby")]
-    [InlineData("Standby", "SaveIsDue", "Standby", "Main dead", "Standby")]
-    [InlineData("Standby", "SaveIsDue", "Finished", "Main dead", "Standby")]
-    [InlineData("Resigned", "SaveIsDue", "Resigned", "Resigned", "Main")]
-    [InlineData("Resigned", "SaveIsDue", "Resigned", "Main", "Standby")]
-    [InlineData("Main", "SaveIsDue", "Standby", "Standby", "Main")]
-    [InlineData("Main", "SaveIsDue", "Main", "Standby", "Main")]
-    [InlineData("Main", "SaveIsDue", "Standby", "Main", "Standby")]
-    [InlineData("Main", "SaveFailed", "Standby", "Standby", "Resigned")]
-    [InlineData("Standby", "SaveFailed", "Main", "Standby", "Standby")]
+    [InlineData("Finished", "ResultArrived", "Standby", "Saver announced dead", "Standby")]
+    [InlineData("Standby", "SaveIsDue", "Saver", "Standby", "Standby")]
+    [InlineData("Standby", "SaveIsDue", "Saver dead", "Standby", "Saver")]
+    [InlineData("Standby", "SaveIsDue", "Resigned", "Standby", "Saver")]
+    [InlineData("Standby", "SaveIsDue", "Training", "Standby", "Saver")]
+    [InlineData("Standby", "SaveIsDue", "Resigned", "Saver", "Standby")]
+    [InlineData("Standby", "SaveIsDue", "Standby", "Saver dead", "Standby")]
+    [InlineData("Standby", "SaveIsDue", "Finished", "Saver dead", "Standby")]
+    [InlineData("Resigned", "SaveIsDue", "Resigned", "Resigned", "Saver")]
+    [InlineData("Resigned", "SaveIsDue", "Resigned", "Saver", "Standby")]
+    [InlineData("Saver", "SaveIsDue", "Standby", "Standby", "Saver")]
+    [InlineData("Saver", "SaveIsDue", "Saver", "Standby", "Saver")]
+    [InlineData("Saver", "SaveIsDue", "Standby", "Saver", "Standby")]
+    [InlineData("Saver", "SaveFailed", "Standby", "Standby", "Resigned")]
+    [InlineData("Standby", "SaveFailed", "Saver", "Standby", "Standby")]
     [InlineData("Training", "GaveUp", "Training", "Training", "Left")]
     [InlineData("Finished", "GaveUp", "Training", "Training", "Left")]
     [InlineData("Left", "Rejoined", "Training", "Training", "Training")]
@@ -50,14 +50,14 @@ public class EndRulesTests
     [Fact]
     public void Workers_with_the_same_record_never_take_the_role_together()
     {
-        string[] stages = ["Training", "Finished", "Main", "Main dead", "Standby"];
+        string[] stages = ["Training", "Finished", "Saver", "Saver dead", "Standby"];
         foreach (string[] workers in from a in stages from b in stages from c in stages select new[] { a, b, c })
         {
             foreach (EndEvent happened in Enum.GetValues<EndEvent>())
             {
                 int takers = workers.Where((stage, self) =>
-                    stage is not ("Main" or "Main dead") && EndRules.Next(RecordOf(self, workers), happened) == RunStage.Main).Count();
-                Assert.InRange(takers, 0, workers.Contains("Main") ? 0 : 1);
+                    stage is not ("Saver" or "Saver dead") && EndRules.Next(RecordOf(self, workers), happened) == RunStage.Saver).Count();
+                Assert.InRange(takers, 0, workers.Contains("Saver") ? 0 : 1);
             }
         }
     }

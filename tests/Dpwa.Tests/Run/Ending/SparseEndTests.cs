@@ -189,7 +189,7 @@ public sealed class SparseEndTests : IDisposable
         Assert.Empty(Save(fleet[1]));
     }
 
-    /// <summary>Only the last worker has a route to the main worker, and one of these two has missed 200 steps.</summary>
+    /// <summary>Only the last worker has a route to the saver, and one of these two has missed 200 steps.</summary>
     [Theory]
     [InlineData(0, 1)]
     [InlineData(3, 2)]

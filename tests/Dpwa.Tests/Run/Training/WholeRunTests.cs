@@ -4,7 +4,7 @@ using Dpwa.Tests.Support;
 
 namespace Dpwa.Tests.Run.Training;
 
-/// <summary>Tests a program's view of the whole run: its totals, its main worker, and the schedules that go with a copy.</summary>
+/// <summary>Tests a program's view of the whole run: its totals, its main process, and the schedules that go with a copy.</summary>
 public sealed class WholeRunTests
 {
     public static TheoryData<string> Methods => ["ad-psgd", "sparse"];
