@@ -83,13 +83,13 @@ internal sealed class PullCommand : DpwaCommand
         {
             try
             {
-                var seed = new SeedClient(self, address);
-                string name = await seed.GreetAsync();
+                var client = new RendezvousClient(self, address);
+                string name = await client.GreetAsync();
                 why = $"{Words.Run(self.Options.Run)} has none. Check --run. A relay with --keep gets a model after the first steps.";
                 if (await TryAsync(name, () => self.Host.ConnectAsync(address)) || name != Relay.Name)
                     continue;
                 foreach (string worker in Enumerable.Range(0, token.Workers).Select(WorkerNames.NameOf))
-                    await TryAsync(worker, () => seed.OpenCircuitAsync(worker));
+                    await TryAsync(worker, () => client.OpenCircuitAsync(worker));
             }
             catch (TransportException e)
             {

@@ -151,7 +151,7 @@ internal sealed class RelayCommand : DpwaCommand
             {
                 string run = relay.Endpoint.Options.Run, traffic = $"{Numbers.Bytes(relay.BytesForwarded)} forwarded";
                 HashSet<string> connected = known[run] = known.GetValueOrDefault(run) ?? [];
-                string[] now = relay.Switchboard.Connected;
+                string[] now = relay.CircuitBroker.Connected;
                 foreach (string name in connected.Except(now).ToList().Where(connected.Remove))
                     Say($"{name} disconnected ({connected.Count} of {workers} workers, {traffic}).", run);
                 foreach (string name in now.Where(connected.Add))

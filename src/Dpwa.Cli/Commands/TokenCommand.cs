@@ -57,10 +57,10 @@ internal sealed class TokenCommand : DpwaCommand
             && options.Workers.FirstOrDefault(RunningCluster.IsHere) is { } own)
         {
             IEnumerable<WorkerAddress> first = addresses.Select(address => address.Of(own)).DefaultIfEmpty(own);
-            IEnumerable<WorkerAddress> seeds = options.Discovery.Seeds.Select(seed => HostAndPort.TryParse(seed)!.Anyone)
-                .Where(seed => !OwnAddress.IsLoopback(seed.Host));
+            IEnumerable<WorkerAddress> rendezvous = options.Discovery.Seeds.Select(address => HostAndPort.TryParse(address)!.Anyone)
+                .Where(address => !OwnAddress.IsLoopback(address.Host));
             string key = SecretFile.ReadSecret(options.Locate(file), "the cluster key").Trim();
-            if (JoinToken.Of(key, workers, first.Concat(seeds)) is { } token) return token;
+            if (JoinToken.Of(key, workers, first.Concat(rendezvous)) is { } token) return token;
         }
 
         throw new LaunchException($"No run with a token is using {logs}. To create the token of a new run, pass --workers.");

@@ -149,7 +149,7 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
                 return true;
             bool isLeaving = End.Request.IsLeaving || StopSignal.Cancels(_result!.Cancellation);
             return (!Saving.IsNeeded || (isLeaving && IsSlow()))
-                && !model.Supply.IsAwaited(worker.Seeds?.Saved, givesUp: isLeaving && IsSlow() && worker.Seeds?.ReachableSince is null);
+                && !model.Supply.IsAwaited(worker.Relays?.Saved, givesUp: isLeaving && IsSlow() && worker.Relays?.ReachableSince is null);
         }
     }
 
@@ -260,7 +260,7 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
     {
         // A token belongs to one run, even if all its workers are replaced. A keeping relay admits nobody once that is saved.
         uint run = _context.Options.HasToken ? (uint)NameHash.Of(_context.Options.Scope) + _heartbeats.Id.Number : _heartbeats.Id.Value;
-        bool hasMetNobody = (_context.Peers.Count > 0 || worker.Start.Shard.WorldSize > 1) && worker.Seeds?.Saved is null
+        bool hasMetNobody = (_context.Peers.Count > 0 || worker.Start.Shard.WorldSize > 1) && worker.Relays?.Saved is null
             && _heartbeats.View.All.Count(one => one.Heartbeat > 0) == 1;
         var file = new ResultFile(_context.Name, run, hasMetNobody, NeedsNote, () => Block(static () => false, RunEnd.ShortPause));
         return new(_context, _heartbeats, End, file, Block);

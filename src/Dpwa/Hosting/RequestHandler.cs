@@ -25,7 +25,7 @@ internal sealed class RequestHandler(
     private volatile ModelParts? _model;
     private StatusForwarding? _forwarding;
 
-    public Hub Hub { get; } = new(endpoint);
+    public PeerRelay PeerRelay { get; } = new(endpoint);
 
     /// <summary>The parts that need the layout of the model; null until it is known.</summary>
     public ModelParts? Model { get => _model; set => _model = value; }
@@ -69,7 +69,7 @@ internal sealed class RequestHandler(
             MessageType.Offer or MessageType.StreamRequest => model!.Running?.AnswerAsync(link) ?? link.RefuseAsync(RefusalReason.Busy),
             MessageType.Fetch => model!.Parts.Server.AnswerAsync(link, FetchRequest.Read(link)),
             MessageType.MapRequest => MemorySharing.AnswerAsync(endpoint, link),
-            MessageType.CircuitRequest or MessageType.CallBackRequest => Hub.AnswerAsync(link),
+            MessageType.CircuitRequest or MessageType.CallBackRequest => PeerRelay.AnswerAsync(link),
             MessageType.ProfileRequest or MessageType.BlocksRequest when model!.End is { } end => end.Own.AnswerAsync(link),
             MessageType.LayoutRequest => link.AnswerAsync(new RawMessage(MessageType.Layout), model!.Parts.Replica.Layout.Encode()),
             MessageType.ManifestRequest when model!.Supply.Describe() is var manifest && (manifest.Offer.Run > 0 || link.Record is not null)

@@ -37,9 +37,9 @@ internal sealed class WorkerParts
         Rejections = new(endpoint, Heartbeats);
         Loop = new(endpoint, Heartbeats, Clock, Watch, start.Shard);
         if (endpoint.Options.HasToken)
-            endpoint.Dialer.Relays = Seeds = new(endpoint, Addresses!, Heartbeats, () => Model?.Supply.Offer ?? default);
+            endpoint.Dialer.Relays = Relays = new(endpoint, Addresses!, Heartbeats, () => Model?.Supply.Offer ?? default);
         endpoint.Owner = _handler = new(endpoint, Heartbeats, Clock, Addresses, Rejections);
-        endpoint.Dialer.ThroughHub = _handler.Hub.TryConnectAsync;
+        endpoint.Dialer.ThroughPeerRelay = _handler.PeerRelay.TryConnectAsync;
     }
 
     public RpcEndpoint Endpoint { get; }
@@ -57,7 +57,7 @@ internal sealed class WorkerParts
     public AddressGossip? Addresses { get; }
 
     /// <summary>The addresses of the token; null without one.</summary>
-    public Seeds? Seeds { get; }
+    public RendezvousSessions? Relays { get; }
 
     public DataCheck Data { get; }
 
@@ -82,7 +82,7 @@ internal sealed class WorkerParts
     public void Begin()
     {
         Heartbeats.Sender.StartIfSmall();
-        Seeds?.Start();
+        Relays?.Start();
         Start.Launcher?.Mark(Endpoint.Name, WorkerMark.Joined);
         Start.Launcher?.Unmark(Endpoint.Name, WorkerMark.Preparing);
         Start.Launcher?.Unmark(Endpoint.Name, WorkerMark.Ended);
@@ -98,7 +98,7 @@ internal sealed class WorkerParts
         return _handler.Model = new(new(Endpoint, transport: Endpoint, Heartbeats, Clock, model, memory, Start.IsRejoining)
         {
             Entry = Entry,
-            RelayHasModel = () => Seeds?.Saved is { Run: > 0 } || Endpoint.Options.HeldRank is { RelayHasModel: true }
+            RelayHasModel = () => Relays?.Saved is { Run: > 0 } || Endpoint.Options.HeldRank is { RelayHasModel: true }
                 || Start.Launcher?.HasMark(Endpoint.Name, WorkerMark.RelayHasModel) is true,
             PlannedWork = () => Loop.Request?.StepsOfAll(Endpoint.Peers.WorkerCount),
             Beta1Phase = () => Loop.Scaling.Beta1Phase,

@@ -81,7 +81,7 @@ internal sealed class WorkerQuery : IWorkerQuery
                 $"a different worker is listening at the address of {_address}: {greeting.Name}"));
     }
 
-    /// <summary>Sends a request for a rank to whoever listens at the address: a worker, a lobby or a relay.</summary>
+    /// <summary>Sends a request for a rank to whoever listens at the address: a worker, a rank server or a relay.</summary>
     /// <exception cref="TransportException">No member of the run answers; the failure has the details.</exception>
     public async Task<RankAnswer> AskAsync(RankRequest request, CancellationToken ct = default)
     {

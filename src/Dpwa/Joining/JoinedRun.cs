@@ -20,7 +20,7 @@ internal sealed class JoinedRun : IAsyncDisposable
     /// <summary>The time after which the state is written again. Otherwise, that of a long run would be deleted as unused.</summary>
     private static readonly TimeSpan RefreshEvery = TimeSpan.FromDays(1);
 
-    /// <summary>The time that the other machines need to learn from this one's lobby that the run starts.</summary>
+    /// <summary>The time that the other machines need to learn from this one's rank server that the run starts.</summary>
     private static readonly TimeSpan TimeToSpread = TimeSpan.FromSeconds(1);
 
     private readonly JoinRequest _request;
@@ -30,7 +30,7 @@ internal sealed class JoinedRun : IAsyncDisposable
     private readonly DpwaOptions _settings;
     private readonly RunContacts _contacts;
     private readonly LeaseKeeper _keeper;
-    private SocketHost? _lobby;
+    private SocketHost? _rankServerHost;
     private bool _goesAlone, _isGathering, _relayHadModel;
 
     private JoinedRun(JoinRequest request, JoinState saved, LocalAddresses local, DpwaOptions settings, Action<DpwaOptions>? writeConfig)
@@ -45,11 +45,11 @@ internal sealed class JoinedRun : IAsyncDisposable
             Policies = request.ContinuesAnyway ? settings.Policies with { ExperimentCheck = false } : settings.Policies,
             ClusterKey = new(saved.KeyFile),
             Tls = null,
-            Discovery = new() { Gossip = request.Token.Workers, Seeds = [.. local.Seeds.Select(seed => seed.Address)] },
+            Discovery = new() { Gossip = request.Token.Workers, Seeds = [.. local.Rendezvous.Select(address => address.Address)] },
             Workers = [],
             Source = null,
         };
-        _contacts = new(Operator.Of(_settings, _settings.Timeout), local.Seeds, () => Known);
+        _contacts = new(Operator.Of(_settings, _settings.Timeout), local.Rendezvous, () => Known);
         _keeper = new(_contacts);
     }
 
@@ -115,7 +115,7 @@ internal sealed class JoinedRun : IAsyncDisposable
             if (settings.Source is { } file)
                 joined.Notes.Add($"This run uses the settings in {file}, except for its workers and encryption.");
             if (saved.Record.IsFinished) await joined.ReopenAsync();
-            joined.OpenLobby();
+            joined.OpenRankServer();
             await joined.TakeRanksAsync(count, say, ct);
             return joined;
         }
@@ -134,9 +134,9 @@ internal sealed class JoinedRun : IAsyncDisposable
         await Gathering.WaitAsync(_keeper, _request.Token.Workers, _request.Wait, _isGathering, say, ct);
         if (ct.IsCancellationRequested) return;
         _keeper.Start();
-        if (_lobby is not null && _request.Wait != TimeSpan.Zero && Names.Count < _request.Token.Workers)
+        if (_rankServerHost is not null && _request.Wait != TimeSpan.Zero && Names.Count < _request.Token.Workers)
             await Task.Delay(TimeToSpread, ct).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-        await CloseLobbyAsync();
+        await CloseRankServerAsync();
     }
 
     /// <summary>
@@ -189,7 +189,7 @@ internal sealed class JoinedRun : IAsyncDisposable
     public async ValueTask DisposeAsync()
     {
         _keeper.Dispose();
-        await CloseLobbyAsync();
+        await CloseRankServerAsync();
         _saved.Dispose();
     }
 
@@ -197,7 +197,7 @@ internal sealed class JoinedRun : IAsyncDisposable
     /// <exception cref="DpwaJoinException">The run is over.</exception>
     private async Task ReopenAsync()
     {
-        RankReply[] replies = await _contacts.ProbeAsync(_contacts.Seeds);
+        RankReply[] replies = await _contacts.ProbeAsync(_contacts.Rendezvous);
         if (replies.All(reply => reply.Answer is null))
         {
             throw new DpwaJoinException("The run of this token has already ended: this machine's workers have finished, and "
@@ -208,15 +208,15 @@ internal sealed class JoinedRun : IAsyncDisposable
     }
 
     /// <summary>Answers at this machine's address in the token until its first worker does, so that machines can join meanwhile.</summary>
-    private void OpenLobby()
+    private void OpenRankServer()
     {
-        if (!_local.IsSeed) return;
-        _lobby = new(_settings, Lobby.Name);
-        var lobby = new Lobby(_settings, _lobby, isNew: _request.Invites && Names.Count == 0, isGathering: _request.Invites);
-        WorkerListener.Open(_lobby, _local.Of(Lobby.Name, 0), _settings, lobby.Endpoint.Log, lobby.Endpoint.Connections.AcceptedAsync);
+        if (!_local.HostsRendezvous) return;
+        _rankServerHost = new(_settings, RankServer.Name);
+        var server = new RankServer(_settings, _rankServerHost, isNew: _request.Invites && Names.Count == 0, isGathering: _request.Invites);
+        WorkerListener.Open(_rankServerHost, _local.Of(RankServer.Name, 0), _settings, server.Endpoint.Log, server.Endpoint.Connections.AcceptedAsync);
     }
 
-    private ValueTask CloseLobbyAsync() => Interlocked.Exchange(ref _lobby, null)?.DisposeAsync() ?? default;
+    private ValueTask CloseRankServerAsync() => Interlocked.Exchange(ref _rankServerHost, null)?.DisposeAsync() ?? default;
 
     private async Task TakeRanksAsync(int count, Action<string> say, CancellationToken ct)
     {

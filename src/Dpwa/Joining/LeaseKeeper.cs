@@ -25,7 +25,7 @@ internal sealed class LeaseKeeper : IDisposable
     public LeaseKeeper(RunContacts contacts)
     {
         _contacts = contacts;
-        foreach (WorkerAddress seed in contacts.Seeds) _ = RenewAsync(seed, _disposed.Token);
+        foreach (WorkerAddress address in contacts.Rendezvous) _ = RenewAsync(address, _disposed.Token);
     }
 
     public TimeProvider Time => _contacts.Time;
@@ -78,14 +78,14 @@ internal sealed class LeaseKeeper : IDisposable
     // The token source owns nothing, and the renewals may still read it.
     public void Dispose() => _disposed.Cancel();
 
-    private async Task RenewAsync(WorkerAddress seed, CancellationToken ct)
+    private async Task RenewAsync(WorkerAddress address, CancellationToken ct)
     {
-        using WorkerQuery query = _contacts.Open(seed);
+        using WorkerQuery query = _contacts.Open(address);
         while (!ct.IsCancellationRequested)
         {
             foreach (RankLease lease in _leases)
             {
-                RankReply reply = _replies[seed] = await RunContacts.AskAsync(query, seed, new(_action, lease.Rank, lease.Lease), ct);
+                RankReply reply = _replies[address] = await RunContacts.AskAsync(query, address, new(_action, lease.Rank, lease.Lease), ct);
                 Note(reply, lease);
                 if (reply.Answer is null) break;
             }

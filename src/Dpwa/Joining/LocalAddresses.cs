@@ -6,9 +6,9 @@ namespace Dpwa.Joining;
 
 /// <summary>The address of this machine's first worker, and the addresses of the token as this machine reaches them.</summary>
 /// <param name="First">The address of the first worker, without a name. The others have the following ports.</param>
-/// <param name="Seeds">The addresses of the token.</param>
-/// <param name="IsSeed">Whether one of them is that of the first worker, so that this machine admits the others.</param>
-internal sealed record LocalAddresses(WorkerAddress First, IReadOnlyList<WorkerAddress> Seeds, bool IsSeed)
+/// <param name="Rendezvous">The addresses of the token.</param>
+/// <param name="HostsRendezvous">Whether one of them is that of the first worker, so that this machine admits the others.</param>
+internal sealed record LocalAddresses(WorkerAddress First, IReadOnlyList<WorkerAddress> Rendezvous, bool HostsRendezvous)
 {
     private static readonly TimeSpan LookupTimeout = TimeSpan.FromSeconds(3);
 
@@ -19,10 +19,10 @@ internal sealed record LocalAddresses(WorkerAddress First, IReadOnlyList<WorkerA
     /// <exception cref="DpwaJoinException">The user has chosen a port that is in use.</exception>
     public static async Task<LocalAddresses> ChooseAsync(JoinRequest request, int count, int earlierPort)
     {
-        WorkerAddress[] seeds = [.. request.Token.Addresses.Select((seed, i) => i == 0 ? request.Via?.Of(seed) ?? seed : seed)];
+        WorkerAddress[] rendezvous = [.. request.Token.Addresses.Select((address, i) => i == 0 ? request.Via?.Of(address) ?? address : address)];
         WorkerAddress? own = request.Address is { } given
-            ? Array.Find(seeds, seed => given.Of(seed) == seed)
-            : await FindOwnAsync(seeds);
+            ? Array.Find(rendezvous, address => given.Of(address) == address)
+            : await FindOwnAsync(rendezvous);
         bool takesIt = own is not null && FreePorts.AreFree(IPAddress.Any, request.Port ?? own.Port, count);
         HostAndPort? address = takesIt ? new(own!.Host, own.Port) : request.Address;
 
@@ -32,7 +32,7 @@ internal sealed record LocalAddresses(WorkerAddress First, IReadOnlyList<WorkerA
 
         // The address of a router often works only from outside.
         var here = new WorkerAddress("", "127.0.0.1", port);
-        return new(first, [.. seeds.Select(seed => takesIt && seed == own ? here : seed).Distinct()], takesIt);
+        return new(first, [.. rendezvous.Select(address => takesIt && address == own ? here : address).Distinct()], takesIt);
     }
 
     /// <summary>Returns the first address that belongs to a network card of this machine. A loopback address may be a tunnel.</summary>

@@ -78,7 +78,7 @@ internal sealed class RankSearch(RunContacts contacts, TimeSpan? wait, Action<st
 
         // A machine must not train alone by mistake, unless its user does not want to wait at all.
         if (reached.Length > 0 || (mayGoAlone && _limit == TimeSpan.Zero)) return reached;
-        bool isHopeless = replies.Take(contacts.Seeds.Count).All(reply => reply.Failure is { IsAway: false, IsNormal: false });
+        bool isHopeless = replies.Take(contacts.Rendezvous.Count).All(reply => reply.Failure is { IsAway: false, IsNormal: false });
         if (IsOver || isHopeless) throw new DpwaJoinException($"Cannot join the run: {RunContacts.Explain(replies[0])}");
         if (!_hasSaidSilent) say($"Waiting up to {_limit.TotalSeconds:0} s (--wait) for the run: {RunContacts.Explain(replies[0])}");
         _hasSaidSilent = true;

@@ -9,18 +9,18 @@ internal sealed record RankReply(WorkerAddress From, RankAnswer? Answer, Failure
 
 /// <summary>The addresses at which a run assigns its ranks.</summary>
 /// <param name="me">The identity of this machine, with the run's options.</param>
-/// <param name="seeds">The addresses of the token.</param>
+/// <param name="rendezvous">The addresses of the token.</param>
 /// <param name="known">Returns the last known addresses of the other workers, which outlive those of the token.</param>
-internal sealed class RunContacts(Operator me, IReadOnlyList<WorkerAddress> seeds, Func<IEnumerable<WorkerAddress>> known)
+internal sealed class RunContacts(Operator me, IReadOnlyList<WorkerAddress> rendezvous, Func<IEnumerable<WorkerAddress>> known)
 {
     private const int MaxKnown = 16;
 
     public TimeProvider Time => me.Options.TimeProvider;
 
-    public IReadOnlyList<WorkerAddress> Seeds => seeds;
+    public IReadOnlyList<WorkerAddress> Rendezvous => rendezvous;
 
     /// <summary>The addresses of the token, followed by some of the workers.</summary>
-    public IEnumerable<WorkerAddress> All => seeds.Union(known().Take(MaxKnown).Select(worker => worker with { Name = "" }));
+    public IEnumerable<WorkerAddress> All => rendezvous.Union(known().Take(MaxKnown).Select(worker => worker with { Name = "" }));
 
     public static async Task<RankReply> AskAsync(WorkerQuery query, WorkerAddress address, RankRequest request, CancellationToken ct)
     {

@@ -16,10 +16,10 @@ namespace Dpwa.Keeping;
 /// after a gap, it copies again at intervals. Only <see cref="RunAsync"/> replaces the copy.
 /// </remarks>
 /// <param name="endpoint">The relay.</param>
-/// <param name="switchboard">Knows the workers, and calls them.</param>
+/// <param name="broker">Knows the workers, and calls them.</param>
 /// <param name="file">The checkpoint.</param>
 /// <param name="interval">The time between two saves, and the least time between two downloads.</param>
-internal sealed class Keeper(RpcEndpoint endpoint, Switchboard switchboard, KeptFile file, TimeSpan interval) : IKeeper
+internal sealed class Keeper(RpcEndpoint endpoint, CircuitBroker broker, KeptFile file, TimeSpan interval) : IKeeper
 {
     /// <summary>The pause after a download, in its durations, so that downloads take at most a fifth of one worker's upload.</summary>
     private const int PauseAfterDownload = 4;
@@ -90,7 +90,7 @@ internal sealed class Keeper(RpcEndpoint endpoint, Switchboard switchboard, Kept
     /// <summary>Loads the checkpoint, if there is one, and starts. Call it before the relay answers a worker.</summary>
     public static void Start(Relay relay, KeptFile file, TimeSpan interval)
     {
-        var keeper = new Keeper(relay.Endpoint, relay.Switchboard, file, interval);
+        var keeper = new Keeper(relay.Endpoint, relay.CircuitBroker, file, interval);
         keeper.Restore();
         keeper._savedUserStop = keeper._copy is { Manifest.WasStoppedByUser: true };
         if (keeper._savedUserStop)
@@ -114,7 +114,7 @@ internal sealed class Keeper(RpcEndpoint endpoint, Switchboard switchboard, Kept
     /// <summary>Sets <see cref="Manifest.WasStoppedByUser"/>, until a worker trains again.</summary>
     public void NoteUserStop()
     {
-        long work = (switchboard.Furthest?.Offer ?? Held).Work;
+        long work = (broker.Furthest?.Offer ?? Held).Work;
         lock (_lock)
             _workAtUserStop = work;
     }
@@ -136,7 +136,7 @@ internal sealed class Keeper(RpcEndpoint endpoint, Switchboard switchboard, Kept
             return link.AnswerAsync(new RawMessage(MessageType.Writer));
         }
 
-        bool isOrphaned = switchboard.Furthest?.Offer.Run != _copy?.Manifest.Offer.Run;
+        bool isOrphaned = broker.Furthest?.Offer.Run != _copy?.Manifest.Offer.Run;
         if (_copy is not { IsComplete: true } copy)
             return link.RefuseAsync(Saved != default ? RefusalReason.Busy : RefusalReason.NotReady);
         if (link.Message.Type == MessageType.Ping && Ping.Read(link).EndsDownload)
@@ -200,7 +200,7 @@ internal sealed class Keeper(RpcEndpoint endpoint, Switchboard switchboard, Kept
             _advanced = (Held, endpoint.Now);
 
         // The next workers may start from a checkpoint of their program.
-        Supplier? furthest = switchboard.Furthest;
+        Supplier? furthest = broker.Furthest;
         if (furthest is null)
             _follower.Stop();
         else if (_wasFollowing && !_follower.IsIntact)
@@ -233,7 +233,7 @@ internal sealed class Keeper(RpcEndpoint endpoint, Switchboard switchboard, Kept
     /// <summary>Saves the copy with the present description of the run, and then replaces it if that is wanted.</summary>
     private async ValueTask UpdateAsync(Supplier? worker, bool downloads)
     {
-        using ModelReader? reader = worker is null ? null : new(endpoint, worker.Name, worker.Timeout, () => switchboard.DialAsync(worker));
+        using ModelReader? reader = worker is null ? null : new(endpoint, worker.Name, worker.Timeout, () => broker.DialAsync(worker));
         Manifest? manifest = reader is null ? null : (await reader.DescribeAsync().ConfigureAwait(false)).Value;
         if (manifest is not null && _follower.IsIntact && !manifest.Offer.IsMerged && IsOf(_copy!.Manifest, manifest.Stamp))
             _copy.Manifest = _copy.Manifest with { Run = manifest.Run };
@@ -288,7 +288,7 @@ internal sealed class Keeper(RpcEndpoint endpoint, Switchboard switchboard, Kept
 
         void Arrived(long bytes, DownloadSource source) => _follower.Arrived(copy.Memory, source.Info!.Value, source.Ledger);
 
-        bool IsWanted() => switchboard.Furthest?.Offer is { } best && !(best.IsMerged && best.Supersedes(manifest.Offer));
+        bool IsWanted() => broker.Furthest?.Offer is { } best && !(best.IsMerged && best.Supersedes(manifest.Offer));
     }
 
     private ModelCopy MemoryFor(Manifest manifest)

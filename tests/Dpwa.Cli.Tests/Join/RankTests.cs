@@ -92,7 +92,7 @@ public sealed class RankTests
     [InlineData(false, "The run starts with 1 of 2 workers")]
     public void A_failed_lease_renewal_does_not_change_whether_a_machine_waits(bool isGathering, string expected)
     {
-        StartLobby(isGathering);
+        StartRankServer(isGathering);
 
         Task<int> joining = Join(_first, renewalsFail: true);
         _cluster.Run(AWhile);
@@ -119,7 +119,7 @@ public sealed class RankTests
     [Fact]
     public void A_machine_without_a_relay_admits_no_run_of_another_name()
     {
-        StartLobby(isGathering: false);
+        StartRankServer(isGathering: false);
 
         Assert.Contains("has no run of this name", Assert.Throws<DpwaJoinException>(() => RankOf(Join(Machine(1, "a")))).Message);
     }
@@ -135,7 +135,7 @@ public sealed class RankTests
     }
 
     private VirtualMachine Machine(int index, string run = "") =>
-        new(_cluster.Host(index) ?? _cluster.StartHost(index), Options with { Run = run }, seed: Addresses[Server] with { Name = "" });
+        new(_cluster.Host(index) ?? _cluster.StartHost(index), Options with { Run = run }, Addresses[Server] with { Name = "" });
 
     private RelayHost StartRelay()
     {
@@ -145,10 +145,10 @@ public sealed class RankTests
         return relay;
     }
 
-    private void StartLobby(bool isGathering)
+    private void StartRankServer(bool isGathering)
     {
         VirtualHost host = _cluster.StartHost(Server);
-        host.Accept = new Lobby(Options, host, isNew: true, isGathering).Endpoint.Connections.AcceptedAsync;
+        host.Accept = new RankServer(Options, host, isNew: true, isGathering).Endpoint.Connections.AcceptedAsync;
     }
 
     private Task<int> Join(VirtualMachine machine, bool renewalsFail = false) => Start(() => machine.JoinAsync(renewalsFail));

@@ -5,7 +5,7 @@ namespace Dpwa.Cli.Tests.Join;
 
 /// <summary>The part of <c>dpwa run --join</c> that gets and keeps a rank, on a virtual clock and network.</summary>
 /// <remarks>Its keeper is never disposed, because the cancelled renewals would leave the thread of the simulation.</remarks>
-internal sealed class VirtualMachine(VirtualHost host, DpwaOptions options, WorkerAddress seed)
+internal sealed class VirtualMachine(VirtualHost host, DpwaOptions options, WorkerAddress rendezvous)
 {
     public VirtualHost Host => host;
 
@@ -27,5 +27,5 @@ internal sealed class VirtualMachine(VirtualHost host, DpwaOptions options, Work
     }
 
     private RunContacts Contacts(string cluster) =>
-        new(new(host, Name: "", options with { Cluster = cluster, TimeProvider = host }), [seed], known: () => []);
+        new(new(host, Name: "", options with { Cluster = cluster, TimeProvider = host }), [rendezvous], known: () => []);
 }

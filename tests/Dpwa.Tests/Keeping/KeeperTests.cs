@@ -323,7 +323,7 @@ public sealed class KeeperTests
         using RelayedFleet fleet = Halfway();
         fleet.LoseAll();
         PollingWorker next = fleet.Start(0);
-        fleet.RunUntil(() => next.Dpwa.Worker.Parts.Seeds!.Saved is not null);
+        fleet.RunUntil(() => next.Dpwa.Worker.Parts.Relays!.Saved is not null);
         fleet.Cluster.Kill(fleet.RelayIndex);
         fleet.Cluster.Run(10 * Interval);
         Assert.Equal(0, next.StepsTaken);

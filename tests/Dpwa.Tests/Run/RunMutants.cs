@@ -26,7 +26,8 @@ internal static class RunMutants
         ["a copy has no grace"] = ("slow joiner", module =>
             Returns(Method(module, typeof(ModelHistory), "get_" + nameof(ModelHistory.Grace)), 0)),
         ["the schedule waits for exchanges"] = ("every 16", module => Returns(Method(module, typeof(SchedulePosition), "Remember"), null)),
-        ["a hub connects nobody"] = ("NAT, own data", module => Returns(Method(module, typeof(Dialer), "set_ThroughHub"), null)),
+        ["a peer relay connects nobody"] = ("NAT, own data", module =>
+            Returns(Method(module, typeof(Dialer), "set_ThroughPeerRelay"), null)),
         ["one peer's messages are dropped in silence"] = ("equal", DropsMessagesOfOnePeer),
         ["one peer's residual is dropped in silence"] = ("equal", DropsResidualOfOnePeer),
         ["the summary hides unsent updates"] = ("crash, leave", module =>

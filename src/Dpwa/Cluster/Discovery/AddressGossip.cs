@@ -49,20 +49,20 @@ internal sealed class AddressGossip(WorkerContext context, ITransport transport)
     private TimeSpan _pause = MinPause;
     private Failure _lastFailure = new(FailureKind.Unreachable, "no other worker has joined");
     private bool _hasMet, _hasFailed;
-    private int _seedsStarting = context.Options.Discovery!.Seeds.Count;
+    private int _untriedRendezvous = context.Options.Discovery!.Seeds.Count;
 
-    /// <summary>Whether the first attempts to reach a peer or a seed are still in progress.</summary>
+    /// <summary>Whether the first attempts to reach a peer or a rendezvous address are still in progress.</summary>
     public bool IsStarting
     {
         get
         {
             lock (_lock)
-                return !_hasMet && (_seedsStarting > 0 || (!_hasFailed && _asking.Count > 0));
+                return !_hasMet && (_untriedRendezvous > 0 || (!_hasFailed && _asking.Count > 0));
         }
     }
 
     /// <summary>Whether an address of the token has not been tried yet.</summary>
-    public bool AwaitsSeed => Volatile.Read(ref _seedsStarting) > 0;
+    public bool AwaitsRendezvous => Volatile.Read(ref _untriedRendezvous) > 0;
 
     /// <summary>The last failure to reach a peer; null once this worker has met one.</summary>
     private Failure? FailureToMeet
@@ -142,12 +142,12 @@ internal sealed class AddressGossip(WorkerContext context, ITransport transport)
         }
     }
 
-    /// <summary>Records the end of the first attempt to reach a seed.</summary>
-    public void SeedWasTried(in Failure failure)
+    /// <summary>Records the end of the first attempt to reach a rendezvous address.</summary>
+    public void RendezvousWasTried(in Failure failure)
     {
         lock (_lock)
         {
-            _seedsStarting--;
+            _untriedRendezvous--;
             _lastFailure = !failure.Exists ? _lastFailure : failure;
         }
     }

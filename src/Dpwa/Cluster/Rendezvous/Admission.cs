@@ -5,7 +5,7 @@ using Dpwa.Transport.Wire;
 
 namespace Dpwa.Cluster.Rendezvous;
 
-/// <summary>Answers the requests for ranks, in a worker, a lobby or a relay.</summary>
+/// <summary>Answers the requests for ranks, in a worker, a rank server or a relay.</summary>
 /// <param name="context">This side.</param>
 /// <param name="isNew">true if the run has just been created.</param>
 internal sealed class Admission(WorkerContext context, bool isNew = false)

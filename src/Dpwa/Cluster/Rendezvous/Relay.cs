@@ -6,11 +6,11 @@ using Dpwa.Transport.Wire;
 namespace Dpwa.Cluster.Rendezvous;
 
 /// <summary>
-/// A lobby that stays for the whole run, and connects workers that cannot reach each other, as TURN does (RFC 6062). It copies bytes
+/// A rank server that stays for the whole run, and connects workers that cannot reach each other, as TURN does (RFC 6062). It copies bytes
 /// without reading them, so heartbeats, exchanges, streams and transfers need no code for it, and a restart loses only connections.
-/// Only broadcasts take a shorter way, through the <see cref="BroadcastHub"/>.
+/// Only broadcasts take a shorter way, through the <see cref="BroadcastForwarder"/>.
 /// </summary>
-internal sealed class Relay : Lobby, IEndpointOwner
+internal sealed class Relay : RankServer, IEndpointOwner
 {
     /// <summary>The name in the certificate of every relay.</summary>
     public new const string Name = "relay";
@@ -19,25 +19,25 @@ internal sealed class Relay : Lobby, IEndpointOwner
     public static readonly ulong Id = NameHash.Of(Name);
 
     private readonly AddressGossip _addresses;
-    private readonly BroadcastHub _hub;
+    private readonly BroadcastForwarder _forwarder;
 
     /// <summary>Creates a relay. The caller then lets the endpoint accept connections.</summary>
     public Relay(DpwaOptions options, IHost host)
         : base(Name, options with { MaxConnections = Math.Max(options.MaxConnections, 4 * options.Discovery!.Gossip!.Value) }, host)
     {
         _addresses = new(Endpoint, transport: Endpoint);
-        _hub = new(Endpoint, (stream, broadcast) => Keeper?.Hear(stream, broadcast));
-        Switchboard = new(Endpoint, Admission);
-        Admission.Running = () => Switchboard.Connected;
+        _forwarder = new(Endpoint, (stream, broadcast) => Keeper?.Hear(stream, broadcast));
+        CircuitBroker = new(Endpoint, Admission);
+        Admission.Running = () => CircuitBroker.Connected;
         Admission.Saved = () => Keeper?.Saved;
     }
 
-    public Switchboard Switchboard { get; }
+    public CircuitBroker CircuitBroker { get; }
 
     /// <summary>Keeps the model; null if the relay only forwards.</summary>
     public IKeeper? Keeper { get; set; }
 
-    public long BytesForwarded => Endpoint.Upload.PayloadBytes + _hub.BytesForwarded;
+    public long BytesForwarded => Endpoint.Upload.PayloadBytes + _forwarder.BytesForwarded;
 
     /// <inheritdoc/>
     public void WriteStamp(ref WireWriter writer) => Keeper?.WriteStamp(ref writer);
@@ -46,11 +46,11 @@ internal sealed class Relay : Lobby, IEndpointOwner
     public override ValueTask AnswerAsync(Link link) => link.Message.Type switch
     {
         MessageType.AddressRequest when link.Record is not null => _addresses.AnswerAsync(link),
-        MessageType.CallsRequest when link.Record is not null => Switchboard.AnnounceCallsAsync(link),
+        MessageType.CallsRequest when link.Record is not null => CircuitBroker.AnnounceCallsAsync(link),
         MessageType.CircuitRequest when CircuitMessage.Read(link).Peer is not "" and var callee =>
-            Switchboard.CallAsync(link, NameHash.Of(callee)),
-        MessageType.CircuitRequest when link.Record is not null => Switchboard.AcceptAsync(link),
-        MessageType.StreamRequest when Switchboard.TimeoutOf(link.Peer) is { } timeout => _hub.AnswerAsync(link, timeout),
+            CircuitBroker.CallAsync(link, NameHash.Of(callee)),
+        MessageType.CircuitRequest when link.Record is not null => CircuitBroker.AcceptAsync(link),
+        MessageType.StreamRequest when CircuitBroker.TimeoutOf(link.Peer) is { } timeout => _forwarder.AnswerAsync(link, timeout),
         var type when Keeper is not null && !type.IsForAnyone() => Keeper.AnswerAsync(link),
         _ => base.AnswerAsync(link),
     };

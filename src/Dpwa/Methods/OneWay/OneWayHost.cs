@@ -298,7 +298,7 @@ internal sealed class OneWayHost : IMethod
         if (_stepsSinceFirstPacket == 0)
             return true;
 
-        // Only a direct stream is known to be open, so routes through a hub get a few steps.
+        // Only a direct stream is known to be open, so routes through another worker get a few steps.
         bool reachesAll = _runner.Workers > context.Peers.Count && context.Peers.Ids.All(id => _streams?.Neighbors.SendsTo(id) is true);
         return !reachesAll && _stepsSinceFirstPacket < Staleness.FewSteps;
     }

@@ -54,7 +54,7 @@ internal sealed class PeerSurvey(WorkerContext context, ITransport transport, He
             return new(peers, needsDescription ? await DescribeAsync(context.Peers.Record(best.Id)).ConfigureAwait(false) : null);
 
         // Another newcomer may have answered before the relay.
-        while (addresses is { AwaitsSeed: true } && context.Peers.Relay is not { Keeps: true } && context.Now < began + timeout)
+        while (addresses is { AwaitsRendezvous: true } && context.Peers.Relay is not { Keeps: true } && context.Now < began + timeout)
             await context.PauseAsync(RetryDelay).ConfigureAwait(false);
         return new(peers, context.Peers.Relay is { Keeps: true } relay ? await DescribeAsync(relay.Record).ConfigureAwait(false) : null);
     }

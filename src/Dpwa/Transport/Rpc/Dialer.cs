@@ -30,13 +30,13 @@ internal sealed class Dialer(WorkerContext context, IHost host)
     public Func<ValueTask<IDuplex>>? OnlyRoute { get; set; }
 
     /// <summary>Connects to a peer through another worker, or returns null.</summary>
-    public Func<PeerRecord, ValueTask<IDuplex?>>? ThroughHub { get; set; }
+    public Func<PeerRecord, ValueTask<IDuplex?>>? ThroughPeerRelay { get; set; }
 
     /// <summary>Like <see cref="ConnectAsync"/>, but after the last step, a peer behind NAT is called through another worker.</summary>
     public async ValueTask<IDuplex> CallAsync(PeerRecord peer, WorkerAddress[] addresses)
     {
-        bool needsHub = context.HasFinished && peer is { IsUnreachable: true, Route: not PeerRoute.Direct } && ThroughHub is not null;
-        return (needsHub ? await ThroughHub!(peer).ConfigureAwait(false) : null)
+        bool needsHub = context.HasFinished && peer is { IsUnreachable: true, Route: not PeerRoute.Direct } && ThroughPeerRelay is not null;
+        return (needsHub ? await ThroughPeerRelay!(peer).ConfigureAwait(false) : null)
             ?? await ConnectAsync(peer, addresses).ConfigureAwait(false);
     }
 

@@ -46,7 +46,7 @@ internal enum MessageType : byte
     StatusRequest = 17,
     Status = 18,
 
-    /// <summary>Asks the receiver to accept a circuit at the sender, which is a hub.</summary>
+    /// <summary>Asks the receiver to accept a circuit at the sender, which is a peer relay.</summary>
     CallBackRequest = 19,
     CallBack = 20,
 

@@ -50,9 +50,9 @@ internal sealed class TokenTarget : FuzzTarget
             return false;
         }
 
-        string[] seeds = [.. token.Addresses.Select(address => address.Address)];
-        new DpwaOptions { Cluster = token.Cluster, Discovery = new() { Gossip = token.Workers, Seeds = seeds } }.Validate();
-        ForPeople.Check(string.Join(' ', seeds));
+        string[] rendezvous = [.. token.Addresses.Select(address => address.Address)];
+        new DpwaOptions { Cluster = token.Cluster, Discovery = new() { Gossip = token.Workers, Seeds = rendezvous } }.Validate();
+        ForPeople.Check(string.Join(' ', rendezvous));
         Require(!token.ToString().Contains(token.Key, StringComparison.Ordinal), "a description shows the key");
         var again = JoinToken.Parse(token.Encode());
         Require((again.Key, again.Workers) == (token.Key, token.Workers), "a token changes when written");

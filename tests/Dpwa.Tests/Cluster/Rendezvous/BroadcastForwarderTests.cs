@@ -4,7 +4,7 @@ using Dpwa.Transport.Wire;
 
 namespace Dpwa.Tests.Cluster.Rendezvous;
 
-public sealed class BroadcastHubTests
+public sealed class BroadcastForwarderTests
 {
     private static readonly TimeSpan Window = TimeSpan.FromSeconds(10);
 

@@ -6,7 +6,7 @@ using Dpwa.Transport.Wire;
 namespace Dpwa.Cluster.Rendezvous;
 
 /// <summary>Makes those calls to an address of a token that need a connection of their own.</summary>
-internal sealed class SeedClient(RpcEndpoint endpoint, WorkerAddress address)
+internal sealed class RendezvousClient(RpcEndpoint endpoint, WorkerAddress address)
 {
     /// <summary>The address, if a relay answers there.</summary>
     public WorkerAddress AsRelay { get; } = address with { Name = Relay.Name };
@@ -24,16 +24,16 @@ internal sealed class SeedClient(RpcEndpoint endpoint, WorkerAddress address)
             : throw new TransportException(new(FailureKind.OtherCluster, $"{address} belongs to a different cluster"));
     }
 
-    /// <summary>Asks the relay or a <see cref="Hub"/> for a connection to a worker or, without a name, to whoever calls this one.</summary>
+    /// <summary>Asks the relay or a <see cref="PeerRelay"/> for a connection to a worker or, without a name, to whoever calls this one.</summary>
     /// <exception cref="TransportException">The relay cannot be reached, or has no connection to the peer.</exception>
-    public async ValueTask<IDuplex> OpenCircuitAsync(string peer = "", bool isHub = false)
+    public async ValueTask<IDuplex> OpenCircuitAsync(string peer = "", bool isPeerRelay = false)
     {
         var request = new CircuitMessage(MessageType.CircuitRequest, peer);
-        Envelope envelope = isHub
+        Envelope envelope = isPeerRelay
             ? endpoint.NewEnvelope(request.Type, NameHash.Of(address.Name)) with { Incarnation = 0 }
             : endpoint.NewEnvelope(request.Type, Relay.Id);
         (IDuplex duplex, Envelope answer, byte[] fields) =
-            await CallAsync(isHub ? address : AsRelay, envelope, request).ConfigureAwait(false);
+            await CallAsync(isPeerRelay ? address : AsRelay, envelope, request).ConfigureAwait(false);
         if (answer.Type == MessageType.Circuit)
             return new RelayedDuplex(duplex, new WireReader(fields).Text(), duplex.Dispose);
         duplex.Dispose();

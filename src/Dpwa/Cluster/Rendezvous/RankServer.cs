@@ -9,22 +9,22 @@ namespace Dpwa.Cluster.Rendezvous;
 /// <summary>
 /// A peer without a model that assigns ranks. It answers at an address of the token until the worker of that machine takes over.
 /// </summary>
-internal class Lobby : IEndpointOwner
+internal class RankServer : IEndpointOwner
 {
-    /// <summary>The name in the certificate of a lobby.</summary>
+    /// <summary>The name in the certificate of a rank server.</summary>
     public const string Name = "lobby";
 
-    /// <summary>Creates a lobby. The caller then lets the endpoint accept connections.</summary>
+    /// <summary>Creates a rank server. The caller then lets the endpoint accept connections.</summary>
     /// <param name="options">The run's options.</param>
     /// <param name="host">The network.</param>
     /// <param name="isNew">true if the run has just been created.</param>
     /// <param name="isGathering">true if the machines should wait for each other.</param>
-    public Lobby(DpwaOptions options, IHost host, bool isNew, bool isGathering)
+    public RankServer(DpwaOptions options, IHost host, bool isNew, bool isGathering)
         : this(Name, options, host, isNew, isGathering)
     {
     }
 
-    protected Lobby(string name, DpwaOptions options, IHost host, bool isNew = false, bool isGathering = false)
+    protected RankServer(string name, DpwaOptions options, IHost host, bool isNew = false, bool isGathering = false)
     {
         ulong incarnation = (ulong)host.Time.GetUtcNow().UtcTicks;
         var random = new Random((int)incarnation);

@@ -7,28 +7,28 @@ namespace Dpwa.Cluster.Rendezvous;
 
 /// <summary>
 /// Lets a worker that others can reach connect two of them as a <see cref="Relay"/> does, so that the calls of the final merge take the
-/// routes of the broadcasts. The hub has a connection to the callee, on which it asks that to call back.
+/// routes of the broadcasts. The peer relay has a connection to the callee, on which it asks that to call back.
 /// </summary>
-internal sealed class Hub(RpcEndpoint endpoint)
+internal sealed class PeerRelay(RpcEndpoint endpoint)
 {
-    private const int MaxHubs = 3;
+    private const int MaxCandidates = 3;
 
-    private readonly Switchboard _switchboard = new(endpoint, admission: null);
+    private readonly CircuitBroker _broker = new(endpoint, admission: null);
 
     /// <summary>Connects to a peer through one of the workers that this one has dialed. Returns null if none leads to it.</summary>
     public async ValueTask<IDuplex?> TryConnectAsync(PeerRecord peer)
     {
-        IEnumerable<PeerRecord> hubs = endpoint.ConnectedPeers.Distinct().Select(endpoint.Peers.Record).OfType<PeerRecord>();
-        foreach (PeerRecord hub in hubs.Where(one => one.Route == PeerRoute.Direct).OrderByDescending(one => one.HeardAt).Take(MaxHubs))
+        IEnumerable<PeerRecord> connected = endpoint.ConnectedPeers.Distinct().Select(endpoint.Peers.Record).OfType<PeerRecord>();
+        foreach (PeerRecord relay in connected.Where(one => one.Route == PeerRoute.Direct).OrderByDescending(one => one.HeardAt).Take(MaxCandidates))
         {
-            if (await TryOpenAsync(hub, endpoint.NameOf(peer.Id)).ConfigureAwait(false) is { } duplex)
+            if (await TryOpenAsync(relay, endpoint.NameOf(peer.Id)).ConfigureAwait(false) is { } duplex)
                 return duplex;
         }
 
         return null;
     }
 
-    /// <summary>Answers a request for a circuit as the hub, or a request to call back as the callee.</summary>
+    /// <summary>Answers a request for a circuit as the peer relay, or a request to call back as the callee.</summary>
     public ValueTask AnswerAsync(Link link)
     {
         if (endpoint.Peers.Record(link.Peer) is not { } sender)
@@ -40,34 +40,34 @@ internal sealed class Hub(RpcEndpoint endpoint)
 
         string name = CircuitMessage.Read(link).Peer;
         if (name is "")
-            return _switchboard.AcceptAsync(link);
+            return _broker.AcceptAsync(link);
         if (endpoint.Peers.Record(NameHash.Of(name)) is not { } callee || !endpoint.IsConnected(callee.Id))
             return link.RefuseAsync(RefusalReason.NotReady);
-        ValueTask call = _switchboard.CallAsync(link, callee.Id);
+        ValueTask call = _broker.CallAsync(link, callee.Id);
         endpoint.RunInBackground(() => endpoint.GetAsync(callee, new RawMessage(MessageType.CallBackRequest), maxBody: 0).AsTask());
         return call;
     }
 
-    /// <summary>The hub vouches for the caller's name, so a worker takes such calls only when it has finished training.</summary>
-    private ValueTask CallBackAsync(Link link, PeerRecord hub)
+    /// <summary>The peer relay vouches for the caller's name, so a worker takes such calls only when it has finished training.</summary>
+    private ValueTask CallBackAsync(Link link, PeerRecord relay)
     {
         if (!endpoint.HasFinished)
             return link.RefuseAsync(RefusalReason.NotReady);
         endpoint.Host.Run(async () =>
         {
-            if (await TryOpenAsync(hub, peer: "").ConfigureAwait(false) is { } duplex)
+            if (await TryOpenAsync(relay, peer: "").ConfigureAwait(false) is { } duplex)
                 await endpoint.Connections.AcceptedAsync(duplex).ConfigureAwait(false);
         });
         return link.AnswerAsync(new RawMessage(MessageType.CallBack));
     }
 
-    private async ValueTask<IDuplex?> TryOpenAsync(PeerRecord hub, string peer)
+    private async ValueTask<IDuplex?> TryOpenAsync(PeerRecord relay, string peer)
     {
-        foreach (WorkerAddress address in endpoint.Peers.AddressesOf(hub.Id))
+        foreach (WorkerAddress address in endpoint.Peers.AddressesOf(relay.Id))
         {
             try
             {
-                return await new SeedClient(endpoint, address).OpenCircuitAsync(peer, isHub: true).ConfigureAwait(false);
+                return await new RendezvousClient(endpoint, address).OpenCircuitAsync(peer, isPeerRelay: true).ConfigureAwait(false);
             }
             catch (TransportException)
             {

@@ -13,7 +13,7 @@ internal sealed record Supplier(string Name, TimeSpan Timeout, ModelOffer Offer)
 /// Pairs the connections of a relay. A worker opens one and <i>calls</i> a peer. The peer, which always has a request for its calls
 /// pending, hears of it, and opens a connection to <i>accept</i> it. The two then become a <see cref="Circuit"/>.
 /// </summary>
-internal sealed class Switchboard(RpcEndpoint endpoint, Admission? admission)
+internal sealed class CircuitBroker(RpcEndpoint endpoint, Admission? admission)
 {
     private readonly Lock _lock = new();
     private readonly Dictionary<ulong, Line> _lines = [];
@@ -47,8 +47,8 @@ internal sealed class Switchboard(RpcEndpoint endpoint, Admission? admission)
         }
     }
 
-    /// <summary>A <see cref="Hub"/> admits no workers, and tells the peer of a call itself.</summary>
-    private bool IsHub => admission is null;
+    /// <summary>A <see cref="PeerRelay"/> admits no workers, and tells the peer of a call itself.</summary>
+    private bool IsPeerRelay => admission is null;
 
     /// <summary>Returns the timeout of a worker; null if it has not asked for its calls yet.</summary>
     public TimeSpan? TimeoutOf(ulong worker)
@@ -136,7 +136,7 @@ internal sealed class Switchboard(RpcEndpoint endpoint, Admission? admission)
     {
         lock (_lock)
         {
-            if (IsHub)
+            if (IsPeerRelay)
                 _lines.TryAdd(callee, new() { Timeout = endpoint.Options.Timeout });
             if (!_lines.TryGetValue(callee, out Line? line) || !IsOpen(line))
                 return line is not null && HasHungUp(line) ? RefusalReason.Leaving : RefusalReason.NotReady;
@@ -157,7 +157,7 @@ internal sealed class Switchboard(RpcEndpoint endpoint, Admission? admission)
 
     private string NameOf(Link link) => link.Duplex.Identity ?? endpoint.NameOf(link.Peer);
 
-    private bool IsOpen(Line line) => IsHub || (!line.Link!.HasEnded && endpoint.Now < line.AskedAt + line.Timeout);
+    private bool IsOpen(Line line) => IsPeerRelay || (!line.Link!.HasEnded && endpoint.Now < line.AskedAt + line.Timeout);
 
     /// <summary>After an outage, a worker's last request arrives together with the end of the connection that it has given up.</summary>
     private static bool HasHungUp(Line line) =>

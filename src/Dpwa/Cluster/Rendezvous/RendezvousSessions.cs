@@ -7,50 +7,50 @@ using Dpwa.Transport.Rpc;
 namespace Dpwa.Cluster.Rendezvous;
 
 /// <summary>All addresses of a worker's token. Those at which a relay answers are its routes to peers that it cannot reach.</summary>
-internal sealed class Seeds : IRelays
+internal sealed class RendezvousSessions : IRelays
 {
     private readonly Lock _lock = new();
     private readonly RpcEndpoint _endpoint;
-    private readonly Seed[] _all;
-    private volatile Seed? _chosen;
+    private readonly RendezvousSession[] _all;
+    private volatile RendezvousSession? _chosen;
 
-    public Seeds(RpcEndpoint endpoint, AddressGossip addresses, Heartbeats heartbeats, Func<ModelOffer> offer)
+    public RendezvousSessions(RpcEndpoint endpoint, AddressGossip addresses, Heartbeats heartbeats, Func<ModelOffer> offer)
     {
         _endpoint = endpoint;
         _all =
         [
             .. from text in endpoint.Options.Discovery!.Seeds
-               select new Seed(endpoint, addresses, heartbeats, HostAndPort.TryParse(text)!.Anyone) { Offer = offer, Answered = Choose },
+               select new RendezvousSession(endpoint, addresses, heartbeats, HostAndPort.TryParse(text)!.Anyone) { Offer = offer, Answered = Choose },
         ];
     }
 
     /// <inheritdoc cref="Calls.Saved"/>
-    public ModelOffer? Saved => _chosen?.Saved ?? Array.Find(_all, static seed => seed.Saved is not null)?.Saved;
+    public ModelOffer? Saved => _chosen?.Saved ?? Array.Find(_all, static session => session.Saved is not null)?.Saved;
 
     /// <inheritdoc/>
-    public TimeSpan? ReachableSince => _all.Min(seed => seed.RelaysSince);
+    public TimeSpan? ReachableSince => _all.Min(session => session.RelaysSince);
 
     /// <inheritdoc/>
-    public bool HasMetWorker => Array.Exists(_all, static seed => seed.HasMetWorker);
+    public bool HasMetWorker => Array.Exists(_all, static session => session.HasMetWorker);
 
     /// <inheritdoc/>
-    public string? EndedBy => Array.Find(_all, static seed => seed.EndedBy is not null)?.EndedBy;
+    public string? EndedBy => Array.Find(_all, static session => session.EndedBy is not null)?.EndedBy;
 
     public void Start()
     {
-        foreach (Seed seed in _all)
-            _endpoint.RunInBackground(seed.RunAsync);
+        foreach (RendezvousSession session in _all)
+            _endpoint.RunInBackground(session.RunAsync);
     }
 
     /// <summary>Tries the relays in the order of the token, so that a second one carries nothing while the first works.</summary>
     public async ValueTask<IDuplex> ConnectAsync(WorkerAddress peer)
     {
         TransportException? failed = null;
-        foreach (Seed seed in _all.Where(seed => seed.RelaysSince is not null))
+        foreach (RendezvousSession session in _all.Where(session => session.RelaysSince is not null))
         {
             try
             {
-                return await seed.Client.OpenCircuitAsync(peer.Name).ConfigureAwait(false);
+                return await session.Client.OpenCircuitAsync(peer.Name).ConfigureAwait(false);
             }
             catch (TransportException e)
             {
@@ -66,10 +66,10 @@ internal sealed class Seeds : IRelays
     {
         lock (_lock)
         {
-            Seed seed = _chosen = _all.OrderBy(one => (one.RelaysSince is null, one.Saved is null)).First();
-            if (_endpoint.Peers.Relay is var (address, keeps) && address == seed.Client.AsRelay && keeps == seed.Saved.HasValue)
+            RendezvousSession session = _chosen = _all.OrderBy(one => (one.RelaysSince is null, one.Saved is null)).First();
+            if (_endpoint.Peers.Relay is var (address, keeps) && address == session.Client.AsRelay && keeps == session.Saved.HasValue)
                 return;
-            _endpoint.Peers.Relay = new(seed.Client.AsRelay, seed.Saved.HasValue);
+            _endpoint.Peers.Relay = new(session.Client.AsRelay, session.Saved.HasValue);
         }
 
         _endpoint.Connections.Drop(Relay.Id);

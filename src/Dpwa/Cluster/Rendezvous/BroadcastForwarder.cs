@@ -9,7 +9,7 @@ namespace Dpwa.Cluster.Rendezvous;
 
 /// <summary>Makes a relay a neighbor of all workers, which forwards their broadcasts as a worker does. So each is uploaded once.</summary>
 /// <remarks>It serves one run at a time. Workers that have already begun the next one use their circuits meanwhile.</remarks>
-internal sealed class BroadcastHub(RpcEndpoint relay, Action<Link, ReadOnlySpan<byte>> heard)
+internal sealed class BroadcastForwarder(RpcEndpoint relay, Action<Link, ReadOnlySpan<byte>> heard)
 {
     private readonly Lock _lock = new();
     private (string Method, ulong Fingerprint, byte Number) _run;

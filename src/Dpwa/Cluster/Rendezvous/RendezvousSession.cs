@@ -11,7 +11,7 @@ namespace Dpwa.Cluster.Rendezvous;
 /// Keeps a worker in touch with one address of its token. A relay or any worker may answer there, now or later, and another one after a
 /// restart.
 /// </summary>
-internal sealed class Seed(RpcEndpoint endpoint, AddressGossip addresses, Heartbeats heartbeats, WorkerAddress address)
+internal sealed class RendezvousSession(RpcEndpoint endpoint, AddressGossip addresses, Heartbeats heartbeats, WorkerAddress address)
 {
     private readonly Lock _lock = new();
     private ModelOffer? _saved;
@@ -21,7 +21,7 @@ internal sealed class Seed(RpcEndpoint endpoint, AddressGossip addresses, Heartb
     /// <summary>The worker that has answered last; 0 if none has.</summary>
     private ulong _worker;
 
-    public SeedClient Client { get; } = new(endpoint, address);
+    public RendezvousClient Client { get; } = new(endpoint, address);
 
     /// <summary>Returns the model that this worker can give out.</summary>
     public required Func<ModelOffer> Offer { get; init; }
@@ -91,7 +91,7 @@ internal sealed class Seed(RpcEndpoint endpoint, AddressGossip addresses, Heartb
         if (name == Relay.Name)
             return await StayWithRelayAsync().ConfigureAwait(false);
         _worker = NameHash.Of(name);
-        HasMetWorker |= name != Lobby.Name;
+        HasMetWorker |= name != RankServer.Name;
         if (endpoint.Peers.Record(_worker) is not { } peer)
             return default;
         endpoint.Peers.Confirm(address with { Name = name });
@@ -145,7 +145,7 @@ internal sealed class Seed(RpcEndpoint endpoint, AddressGossip addresses, Heartb
     private void Tried(in Failure failure)
     {
         if (!_wasTried)
-            addresses.SeedWasTried(failure);
+            addresses.RendezvousWasTried(failure);
         _wasTried = true;
     }
 
