@@ -87,7 +87,7 @@ class Net(nn.Module):
         rank = rank_in_island()
         if self.batches == 1:
             self.notes.update(
-                first_progress=current_training().progress, random=torch.rand(()).item()
+                first_progress=current_training().position.progress, random=torch.rand(()).item()
             )
         if self.is_restarted:
             Path("restarted").touch()
@@ -129,7 +129,7 @@ def train(island):
         summary=training.summary,
         is_main=training.is_main,
         is_main_worker=training.is_main_worker,
-        state=training._resumption.state(),
+        state=training.core.resumption.state(),
         steps=training.steps_taken,
     )
     devices.assert_no_races()
@@ -191,7 +191,7 @@ def _with_loop(net, data, island):
         )
     optimizer.register_step_pre_hook(
         lambda *_: net.notes.update(
-            factor=optimizer.param_groups[0]["lr"] / RATE / training._rates._scale.learning_rate
+            factor=optimizer.param_groups[0]["lr"] / RATE / training.core.rates._scale.learning_rate
             or net.notes["factor"]
         )
     )

@@ -40,6 +40,7 @@ MEMBERS = {
 
 # The members that only the package itself uses. Their docstrings say ":meta private:".
 INTERNAL = {
+    "Training": ["core"],
     "Worker": ["core"],
     "MergeResult": ["core"],
 }

@@ -115,10 +115,10 @@ class Torchao(Repairs):
         lowered = TorchaoAdam(net.parameters())
         with dpwa.Training(net, lowered, 10) as training:
             lowered.param_groups[0]["lr"].fill_(0.0001)
-            state = training._schedules.changed_state()
+            state = training.core.schedules.changed_state()
         new = TorchaoAdam(net.parameters())
         with dpwa.Training(net, new, 10) as training:
-            training._schedules.copy(state)
+            training.core.schedules.copy(state)
         torch.testing.assert_close(new.param_groups[0]["lr"], torch.tensor(0.0001))
 
     def test_offloading_is_refused_before_the_first_step(self):

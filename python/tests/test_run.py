@@ -156,7 +156,7 @@ def count_own_steps(me, _):
         elif count == len(loader):
             break
     me.event.set()
-    with mock.patch("dpwa.training.LOGGER") as logger:
+    with mock.patch("dpwa._training.core.LOGGER") as logger:
         loader.finish()
     return "own step counter" in str(logger.warning.call_args_list)
 
@@ -167,7 +167,7 @@ def finish_unlimited(*_):
     training = dpwa.Training(net, optimizer, float("inf"))
     for _ in range(5):
         optimizer.step()
-    with mock.patch("dpwa.training.LOGGER") as logger:
+    with mock.patch("dpwa._training.core.LOGGER") as logger:
         training.finish()
     return logger.warning.called
 

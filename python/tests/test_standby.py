@@ -65,8 +65,8 @@ def leave(me, _):
     for _ in range(5):
         optimizer.step()
         me.barrier.wait(TIMEOUT)
-    training._merge(leaving=True)
-    stand_by(training)
+    training.core.merge(leaving=True)
+    stand_by(training.core)
     return training.summary.outcome
 
 
@@ -98,7 +98,7 @@ def take_over_as_island(_):
         optimizer.step()
     if info.rank == 0:
         return training.close()  # without releasing the island, as after a preemption
-    stand_by(training, keeps_model=True)
+    stand_by(training.core, keeps_model=True)
     return training.is_main, training.is_main_worker, islands.whole(net.weight).tolist()
 
 

@@ -48,7 +48,7 @@ def _save(save: Any, fabric: Any, path: Any, *args: Any, **kwargs: Any) -> None:
         return os.fspath(path) if "://" in os.fspath(path) else os.path.abspath(path)
 
     training = identity.current_training()
-    if training and training._result:
-        training._result.core.save_in_place("a checkpoint of Fabric", write, all_ranks=True)
+    if training and training.result:
+        training.result.core.save_in_place("a checkpoint of Fabric", write, all_ranks=True)
     elif identity.is_main_worker():
         write()

@@ -31,7 +31,7 @@ _is_island: bool | None = None  #: the choice made in init(), or None to detect 
 class Training(Protocol):
     """The part of :class:`dpwa.Training` that decides on the main process."""
 
-    _result: Any
+    result: Any
 
     @property
     def is_main(self) -> bool: ...
@@ -112,7 +112,7 @@ def is_first_on_machine() -> bool:
 
 def is_local_main_process() -> bool:
     """Returns ``True`` in the process that prepares this machine's files, and during a training in the main process."""
-    is_training = _training is not None and _training._result is None
+    is_training = _training is not None and _training.result is None
     return is_main_process() or (
         not is_training and is_first_on_machine() and rank_in_island() == 0
     )

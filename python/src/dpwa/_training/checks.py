@@ -13,62 +13,72 @@ from .._native.abi import Fingerprint, Hashes
 from ..adapters._changes import Hook
 from ..adapters.pytorch import DpwaPyTorchAdapter
 from ..data import Feed
-from ..data._hashes import Fields, StableHash, fields_of, stable_hash
+from ..data._hashes import Fields, fields_of, stable_hash
 from . import fingerprints
 
-# The frozen tensors are read before the first step and after this one. Those that have changed by then are meant to.
+# The frozen tensors are read before the first step and after this one. Those that have changed by
+# then are meant to.
 FROZEN_STEP = 2
 
 # The number of elements of each input that are hashed.
 HASHED = 4096
 
-# The number of gradients that are hashed if no input is seen. Some may be zero, because layers are often initialized to zero.
+# The number of gradients that are hashed if no input is seen. Some may be zero, because layers are
+# often initialized to zero.
 HASHED_GRADIENTS = 32
 
 
-class Comparison:
-    """Gives the engine the hashes by which the workers compare their batches, their data and their frozen tensors."""
+class ConsistencyChecks:
+    """Lets the workers notice that they are not training the same experiment.
+
+    Workers with different datasets or base models would train without an error, and so would
+    workers that all read the same batches. This class only takes samples and hashes. The engine
+    gossips them, compares them, and warns or rejects a worker.
+
+    Args:
+        models: The models whose inputs are hashed; empty if this worker has no peers.
+    """
 
     def __init__(
         self, worker: DpwaPyTorchAdapter, feed: Feed, models: Sequence[torch.nn.Module]
     ) -> None:
-        self._worker, self._feed, self._steps = worker, feed, 0
+        self._engine = worker.core
+        self._feed = feed
+        self._steps = 0
         self._hashes = Hashes()
-        self._frozen: Fields = {}
+        self._frozen_at_start: Fields = {}
         self._fingerprints: list[Fingerprint] = []
         self._is_active = False
         self.batches = FirstBatches(models, lambda digest: self._publish(first_batches=digest))
 
-    def describe(self, optimizers: Sequence[torch.optim.Optimizer]) -> None:
+    def describe_experiment(self, optimizers: Sequence[torch.optim.Optimizer]) -> None:
         """Samples the experiment as it is now. Call it before the worker enters the run."""
-        weights = fingerprints.of_weights(
-            self._worker.core.unaveraged(), self._worker.core.exchanged.values()
+        engine = self._engine
+        self._set_fingerprints(
+            [
+                *fingerprints.of_optimizers(optimizers),
+                fingerprints.of_lora(engine.net),
+                *fingerprints.of_weights(engine.unaveraged(), engine.exchanged.values()),
+                fingerprints.of_batch(self._feed),
+            ]
         )
-        settings = [
-            *fingerprints.of_optimizers(optimizers),
-            *fingerprints.of_adapters(self._worker.core.net),
-        ]
-        self._set_fingerprints([*settings, *weights, *fingerprints.of_batch(self._feed)])
         content = self._feed.sample()
         self._is_active = True
         self._publish(content_parts=content.parts, content=content.values)
 
     def begin(self) -> None:
+        """Publishes the hashes that depend on the plan. Call it before the first step."""
         order, content = self._feed.hashes()
-        self._frozen, self._is_active = self._read_frozen(), True
+        self._frozen_at_start = self._read_frozen()
+        self._is_active = True
         self._publish(order=order, content_parts=content.parts, content=content.values)
 
     def stepped(self) -> None:
         self._steps += 1
         self.batches.stepped()
         if self._steps == FROZEN_STEP:
-            now = self._read_frozen()
-            changed = {
-                key[0].partition(" (")[0].encode() for key, _ in now.items() - self._frozen.items()
-            }
-            self._set_fingerprints([one for one in self._fingerprints if one.name not in changed])
-            frozen: StableHash = stable_hash([self._frozen], [now])
-            self._publish(frozen_parts=frozen.parts, frozen=frozen.values)
+            self._publish_frozen()
+        # A stream that differs between two reads cannot be compared, so its hash is withdrawn.
         if self._hashes.content_parts and self._feed.has_stream_differed():
             self._publish(content_parts=0, content=0)
 
@@ -76,24 +86,34 @@ class Comparison:
         self._is_active = False
         self.batches.remove()
 
-    def _read_frozen(self) -> Fields:
-        # The shape belongs to the name, because the shards of islands and the caches of a model may differ in size.
-        return fields_of(
-            {
-                f"{name} {tuple(tensor.shape)}": tensor
-                for name, tensor in self._worker.core.unaveraged().items()
-            }
-        )
+    def _publish_frozen(self) -> None:
+        """Publishes a hash of the tensors that are not averaged, and have stayed constant."""
+        now = self._read_frozen()
+        changed_names = set()
+        for path, _ in now.items() - self._frozen_at_start.items():
+            name, _, _shape = path[0].partition(" (")
+            changed_names.add(name.encode())
+        self._set_fingerprints([one for one in self._fingerprints if one.name not in changed_names])
 
-    def _set_fingerprints(self, fingerprints: list[Fingerprint]) -> None:
-        self._fingerprints = fingerprints
-        self._worker.core.set_fingerprints(fingerprints)
+        frozen = stable_hash([self._frozen_at_start], [now])
+        self._publish(frozen_parts=frozen.parts, frozen=frozen.values)
+
+    def _read_frozen(self) -> Fields:
+        # The shards of islands and the caches of a model may differ in size between workers. With
+        # the shape in the name, only tensors of equal size are compared.
+        tensors = self._engine.unaveraged()
+        return fields_of({f"{name} {tuple(one.shape)}": one for name, one in tensors.items()})
+
+    def _set_fingerprints(self, samples: list[Fingerprint]) -> None:
+        self._fingerprints = samples
+        self._engine.set_fingerprints(samples)
 
     def _publish(self, **hashes: int) -> None:
+        """Sets fields of ``dpwa_hashes``, and keeps the others."""
         for name, value in hashes.items():
             setattr(self._hashes, name, value)
         if self._is_active:
-            self._worker.core.describe_data(self._hashes)
+            self._engine.describe_data(self._hashes)
 
 
 class FirstBatches:
@@ -101,10 +121,12 @@ class FirstBatches:
 
     Args:
         models: The models, or none if this worker has no peers.
-        report: Receives the hash. It is not called if it sees two equal batches, as in full-batch training.
+        report: Receives the hash. It is not called if it sees two equal batches, as in full-batch
+            training.
     """
 
     def __init__(self, models: Sequence[torch.nn.Module], report: Callable[[int], None]) -> None:
+        #: ``None`` once there is nothing left to report.
         self._report: Callable[[int], None] | None = report if models else None
         self._hashes: list[int] = []
         self._has_loader = False
@@ -114,13 +136,13 @@ class FirstBatches:
             for model in models
         ]
 
-    def observe(self, batch: Any) -> None:
-        """Records a batch from the loader. It is more reliable than the model's inputs, which may be randomly augmented."""
+    def observe(self, batch: object) -> None:
+        """Records a batch from the loader, in place of the inputs, which may be augmented."""
         self._has_loader = True
         self._add(batch)
 
     def stepped(self) -> None:
-        """Removes the forward hooks once they are no longer needed. A hook cannot remove itself while it runs."""
+        """Removes the forward hooks when they are done. A running hook cannot remove itself."""
         if self._report is not None and not self._hashes:
             self._report_gradients(self._report)
         if self._report is None or self._has_loader:
@@ -130,16 +152,17 @@ class FirstBatches:
         while self._hooks:
             self._hooks.pop().remove()
 
-    def _forward(self, model: torch.nn.Module, arguments: Any, options: Any) -> None:
-        if (
-            not (torch.compiler.is_compiling() or self._has_loader)
-            and model.training
-            and torch.is_grad_enabled()
-        ):
+    def _forward(self, model: torch.nn.Module, arguments: object, options: object) -> None:
+        if torch.compiler.is_compiling() or self._has_loader:
+            return
+        if model.training and torch.is_grad_enabled():
             self._add((arguments, options))
 
     def _report_gradients(self, report: Callable[[int], None]) -> None:
-        """Hashes the first gradients instead of a batch, which torch.compile hides. Equal weights and batches give equal gradients."""
+        """Hashes the first gradients, because torch.compile has hidden the batch.
+
+        All workers start from equal weights, so equal gradients mean equal batches.
+        """
         gradients = [
             one.grad for model in self._models for one in model.parameters() if one.grad is not None
         ]
@@ -148,7 +171,7 @@ class FirstBatches:
             report(hash_of(values))
         self._report = None
 
-    def _add(self, batch: Any) -> None:
+    def _add(self, batch: object) -> None:
         if self._report is None:
             return
         self._hashes.append(hash_of(batch))
@@ -158,23 +181,31 @@ class FirstBatches:
             self._report = None
 
 
-def hash_of(batch: Any) -> int:
+def hash_of(batch: object) -> int:
     """Returns a hash of the tensors, numbers and strings in a sample or a batch."""
     return zlib.crc32(repr(list(_values_in(batch))).encode())
 
 
-def _values_in(batch: Any) -> Iterator[Any]:
+def _values_in(batch: object) -> Iterator[Any]:
     if isinstance(batch, torch.Tensor):
-        if (
-            type(batch) is torch.Tensor
-            and batch.layout == torch.strided
-            and not (batch.is_meta or batch.is_nested)
-        ):
-            yield batch.detach().flatten()[:: 1 + batch.numel() // HASHED].tolist()
-    elif isinstance(batch, (Mapping, list, tuple)):
-        for part in batch.values() if isinstance(batch, Mapping) else batch:
+        if _is_readable(batch):
+            stride = 1 + batch.numel() // HASHED
+            yield batch.detach().flatten()[::stride].tolist()
+    elif isinstance(batch, Mapping):
+        yield from _values_in(list(batch.values()))
+    elif isinstance(batch, (list, tuple)):
+        for part in batch:
             yield from _values_in(part)
     elif hasattr(batch, "__array_interface__") and hasattr(batch, "tobytes"):
-        yield batch.tobytes()[:HASHED] if str(getattr(batch, "dtype", "")) != "object" else None
+        # The bytes of an array of objects are addresses, which differ between processes.
+        has_objects = str(getattr(batch, "dtype", "")) == "object"
+        yield None if has_objects else batch.tobytes()[:HASHED]
     elif isinstance(batch, (str, bytes, int, float)):
         yield batch
+
+
+def _is_readable(tensor: torch.Tensor) -> bool:
+    """Returns whether a tensor is an ordinary, dense one that has values."""
+    if tensor.is_meta or tensor.is_nested:
+        return False
+    return type(tensor) is torch.Tensor and tensor.layout == torch.strided

@@ -1,16 +1,20 @@
-"""Samples of what defines an experiment: its optimizer, its frozen weights and its batch. The engine compares them with the run's."""
+"""Samples of what defines an experiment: its optimizer, its frozen weights and its batch.
+
+A worker that joins a run takes its model. If the user has meanwhile changed the script, that would
+silently continue the old experiment, so the engine first compares these samples with the run's.
+"""
 
 from __future__ import annotations
 
 import ctypes
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from typing import Any
 
 import torch
 
 from .._native import abi
 from ..data import Feed
 from ..data._hashes import ELEMENTS, summary_of_tensor
+from .recipe import as_list
 from .resumption import KEY
 
 # The number of frozen matrices that are sampled.
@@ -26,75 +30,74 @@ SETTINGS = {
 
 
 def of_optimizers(optimizers: Sequence[torch.optim.Optimizer]) -> Iterator[abi.Fingerprint]:
-    """Yields the initial settings. A checkpoint restores the groups as the schedules have left them, but not the defaults."""
+    """Yields the initial settings of the optimizers.
+
+    A checkpoint restores the parameter groups as the schedules have left them, so they are sampled
+    only in a fresh optimizer. The defaults never change.
+    """
     groups = [group for one in optimizers for group in one.param_groups]
     is_fresh = not any(one.state or one.param_groups[0].get(KEY) for one in optimizers)
     for key, (kind, name) in SETTINGS.items():
-        yield _create(
-            kind, name, _numbers(getattr(one, "defaults", {}).get(key) for one in optimizers)
-        )
+        defaults = [getattr(one, "defaults", {}).get(key) for one in optimizers]
+        yield _create(kind, name, _distinct_numbers(defaults))
         if is_fresh:
-            yield _create(
-                kind,
-                f"{name} by group",
-                _numbers(group.get(f"initial_{key}", group.get(key)) for group in groups),
-            )
+            by_group = [group.get(f"initial_{key}", group.get(key)) for group in groups]
+            yield _create(kind, f"{name} by group", _distinct_numbers(by_group))
 
 
 def of_weights(
     frozen: Mapping[str, torch.Tensor], trained: Iterable[torch.Tensor]
 ) -> Iterator[abi.Fingerprint]:
-    """Leaves out packed weights, and copies of the trained ones, such as a moving average, which each worker may initialize at random."""
+    """Yields a few values from the middle of some frozen matrices, which identify a base model."""
     matrices = [
-        (name, one)
-        for name, one in frozen.items()
-        if isinstance(one, torch.nn.Parameter) and one.dim() > 1
+        (name, tensor)
+        for name, tensor in frozen.items()
+        if isinstance(tensor, torch.nn.Parameter) and tensor.dim() > 1
     ]
-    copies = [None, *(summary_of_tensor(one) for one in trained if matrices and one.dim() > 1)]
-    for name, matrix in matrices[:: 1 + len(matrices) // MATRICES]:
-        if (
-            matrix.is_floating_point()
-            and matrix.element_size() > 1
-            and summary_of_tensor(matrix) not in copies
-        ):
-            start = matrix.numel() // (2 * ELEMENTS) * ELEMENTS
-            yield _create(
-                abi.FROZEN_WEIGHTS,
-                name,
-                matrix.detach().reshape(-1)[start : start + ELEMENTS].tolist(),
-            )
+    if not matrices:
+        return
+
+    trained_summaries = [summary_of_tensor(tensor) for tensor in trained if tensor.dim() > 1]
+    stride = 1 + len(matrices) // MATRICES
+    for name, matrix in matrices[::stride]:
+        is_quantized = not matrix.is_floating_point() or matrix.element_size() == 1
+        if is_quantized:
+            continue
+        # A frozen copy of a trained matrix, such as a moving average, is no base model. Each worker
+        # may have initialized it at random.
+        summary = summary_of_tensor(matrix)
+        if summary is None or summary in trained_summaries:
+            continue
+        start = matrix.numel() // (2 * ELEMENTS) * ELEMENTS
+        values = matrix.detach().reshape(-1)[start : start + ELEMENTS]
+        yield _create(abi.FROZEN_WEIGHTS, name, values.tolist())
 
 
-def of_adapters(net: torch.nn.Module) -> Iterator[abi.Fingerprint]:
-    """The scale of PEFT's LoRA layers changes what their weights mean."""
-    alphas = (
-        own.values()
-        for one in net.modules()
-        if isinstance(own := vars(one).get("lora_alpha"), dict)
-    )
-    yield _create(abi.SETTING, "lora_alpha", _numbers(map(list, alphas)))
+def of_lora(net: torch.nn.Module) -> abi.Fingerprint:
+    """Returns the scales of PEFT's LoRA layers, which change what their weights mean."""
+    alphas = []
+    for module in net.modules():
+        by_adapter = vars(module).get("lora_alpha")
+        if isinstance(by_adapter, dict):
+            alphas.append(list(by_adapter.values()))
+    return _create(abi.SETTING, "lora_alpha", _distinct_numbers(alphas))
 
 
-def of_batch(feed: Feed) -> Iterator[abi.Fingerprint]:
+def of_batch(feed: Feed) -> abi.Fingerprint:
+    """Returns the samples and the batches in one step of the recipe."""
     accumulation = feed.accumulation * feed.split
-    yield _create(
-        abi.BATCH,
-        "batch",
-        [sum(one.batch_size() for one in feed.parts or [feed]) * accumulation, accumulation],
-    )
+    batch_size = sum(one.batch_size() for one in feed.parts or [feed])
+    return _create(abi.BATCH, "batch", [batch_size * accumulation, accumulation])
 
 
-def _numbers(values: Iterable[Any]) -> list[float]:
-    parts = (
-        part
-        for value in values
-        for part in (value if isinstance(value, (list, tuple)) else [value])
-    )
-    return list(
-        dict.fromkeys(
-            float(one) for one in parts if isinstance(one, (int, float, torch.Tensor)) and one
-        )
-    )
+def _distinct_numbers(settings: Iterable[object]) -> list[float]:
+    """Returns the nonzero numbers in some settings, in order. A setting may be a tuple."""
+    numbers = []
+    for setting in settings:
+        for value in as_list(setting):
+            if isinstance(value, (int, float, torch.Tensor)) and value:
+                numbers.append(float(value))
+    return list(dict.fromkeys(numbers))
 
 
 def _create(kind: int, name: str, values: Sequence[float]) -> abi.Fingerprint:

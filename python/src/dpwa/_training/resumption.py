@@ -6,10 +6,11 @@ import contextlib
 import json
 import logging
 import weakref
-from typing import Any
+from typing import Any, TypedDict
 
 import torch
 
+from .._native.abi import Plan
 from .._native.engine import LOGGER, tell
 from ..adapters._rollback import Checkpoint, compare, compare_neighbors
 from ..data import Feed
@@ -17,139 +18,189 @@ from ..data._position import Position
 from ..islands._group import current_island
 from ..schedules._schedules import Schedules
 from ..worker import Worker
+from .recipe import Recipe
 
-# The key in the optimizer's first parameter group. It survives load_state_dict(), even if that runs before dpwa.join().
+# The key in the optimizer's first parameter group. It survives load_state_dict(), even if that runs
+# before dpwa.join().
 KEY = "dpwa"
 
-# The state that an ended Training has left in its optimizer. It is meant for checkpoints, and not for the next Training.
+# The state that an ended Training has left in its optimizer. It is meant for checkpoints, and not
+# for the next Training.
 _left_behind: weakref.WeakKeyDictionary[torch.optim.Optimizer, str] = weakref.WeakKeyDictionary()
 
 
-class Resumption:
-    """Adds the state of the run to the optimizer's ``state_dict()``, and continues from a state that the optimizer has loaded.
+class SavedRun(TypedDict):
+    """The state of a run in a checkpoint, where it is stored as JSON."""
 
-    Args:
-        steps_done: The steps per worker in a checkpoint that was written without Dpwa.
+    data: int | None  #: how the plan chooses samples, as a ``dpwa_data``; ``None`` without a plan
+    length: float | None  #: the epochs or steps of the plan
+    worker: str  #: the engine's state, with the ledger
+    steps: int  #: the length of the run in global steps
+    world_size: int
+    progress: float  #: from 0 to 1
+    epochs: float  #: the epoch of the script's loop
+    schedules: list[Any]
+    stream: Any
+    is_finished: bool
+    split: int  #: the parts into which the workers divide the gradient accumulation
+
+
+class Resumption:
+    """Saves the state of the run with the optimizer, and continues from a state that it has loaded.
+
+    Every script and framework already puts ``optimizer.state_dict()`` into its checkpoints. Dpwa
+    adds a :class:`SavedRun` to that, so they resume without further code.
+
+    Attributes:
+        clock: The global step that the loaded checkpoint showed, or 0. It may be a little ahead of
+            the checkpoint's ledger.
+        neighbors: The loaded checkpoint, paired with each later one. An integration that knows them
+            sets this. With ``None``, they are searched for.
     """
 
     def __init__(
         self,
         worker: Worker,
-        optimizer: torch.optim.Optimizer,
+        recipe: Recipe,
         feed: Feed,
         position: Position,
         schedules: Schedules,
         world_size: int,
-        steps_done: float,
     ) -> None:
-        self.clock = 0.0  #: the global step that the checkpoint showed, which may be a little ahead of its ledger
-        #: the loaded checkpoint with each later one, if the framework knows them; otherwise, they are searched for
+        self.clock = 0.0
         self.neighbors: list[tuple[Checkpoint, Checkpoint]] | None = None
-        self._worker, self._optimizer, self._feed, self._position, self._schedules = (
-            worker,
-            optimizer,
-            feed,
-            position,
-            schedules,
-        )
-        self._world_size, self._steps_done = world_size, steps_done
-        self._terms: dict[str, Any] = {}  #: empty until the engine has the plan
-        self._last_state: str | None = (
-            None  #: the engine's state at the end of this worker's training
-        )
-        self._has_begun = self._is_finished = False
-        self._first_progress = 0.0
+        self._worker = worker
+        self._optimizer = recipe.optimizers[-1]
+        self._steps_done = recipe.steps_done
+        self._feed = feed
+        self._position = position
+        self._schedules = schedules
+        self._world_size = world_size
+
+        self._has_resumed = False
+        self._plan_data: int | None = None
+        self._plan_length: float | None = None
+        #: The progress at which this worker has joined the run; ``None`` until then.
+        self._first_progress: float | None = None
+        #: The engine's state at the end of this worker's training.
+        self._last_state: str | None = None
+        self._is_finished = False
+
         # torch.distributed.checkpoint loads only the keys that the optimizer already has.
-        if optimizer.param_groups[0].setdefault(KEY, "") is _left_behind.pop(optimizer, None):
-            optimizer.param_groups[0][KEY] = ""
+        loaded = self._group.setdefault(KEY, "")
+        left_behind = _left_behind.pop(self._optimizer, None)
+        if loaded is left_behind:
+            self._group[KEY] = ""
         self._hooks = [
-            optimizer.register_state_dict_post_hook(
-                lambda _, saved: saved["param_groups"][0].update({KEY: self.state()})
-            ),
-            optimizer.register_load_state_dict_post_hook(lambda _: self.check_load()),
+            self._optimizer.register_state_dict_post_hook(lambda _, saved: self._add_to(saved)),
+            self._optimizer.register_load_state_dict_post_hook(lambda _: self.check_load()),
         ]
 
-    def resume(self, purpose: str, will_train: bool) -> None:
-        """Tells the engine the plan, and restores the ledger and the schedules. A retry after an interrupted start does nothing."""
-        if not self._terms:
-            # The loaders of sharded checkpoints may give the state to rank 0 only.
-            self._declare_plan(current_island().lead(purpose, lambda: self._choose(will_train)))
+    @property
+    def _group(self) -> dict[str, Any]:
+        """The parameter group with the state. Loading a checkpoint replaces the object."""
+        return self._optimizer.param_groups[0]
+
+    # Saving.
+
+    def state(self) -> str:
+        """Returns a :class:`SavedRun` as JSON. Before the run, that is the loaded one, or ""."""
+        if self._first_progress is None:
+            return self._group.get(KEY, "")
+        saved = SavedRun(
+            data=self._plan_data,
+            length=self._plan_length,
+            worker=self._last_state or self._worker.core.save_state(),
+            steps=self._position.steps,
+            world_size=self._world_size,
+            progress=self._position.progress,
+            epochs=self._position.loop_epoch,
+            schedules=[schedule.state() for schedule in self._schedules.all],
+            stream=self._feed.stream_state(),
+            is_finished=self._is_finished,
+            split=self._feed.split,
+        )
+        return json.dumps(saved)
+
+    def _add_to(self, state_dict: dict[str, Any]) -> None:
+        state_dict["param_groups"][0][KEY] = self.state()
 
     def begin(self) -> None:
         """Replaces the loaded state with that of the running worker."""
-        self._optimizer.param_groups[0].pop(KEY, None)
-        self._has_begun = True
+        self._group.pop(KEY, None)
         self._first_progress = self._position.progress
 
-    def state(self) -> str:
-        if not self._has_begun:
-            return self._optimizer.param_groups[0].get(KEY, "")
-        position = self._position
-        return json.dumps(
-            {
-                **self._terms,
-                "worker": self._last_state or self._worker.core.save_state(),
-                "steps": position.steps,
-                "world_size": self._world_size,
-                "progress": position.progress,
-                "epochs": position.loop_epoch,
-                "schedules": [schedule.state() for schedule in self._schedules.all],
-                "stream": self._feed.stream_state(),
-                "is_finished": self._is_finished,
-                "split": self._feed.split,
-            }
-        )
-
     def end(self, outcome: str) -> None:
-        """Keeps the engine's state, so that :meth:`state` also works after the worker has been closed."""
+        """Keeps the engine's state, so that :meth:`state` works after the worker has closed."""
         self._is_finished = outcome in ("completed", "finished", "stopped")
         with contextlib.suppress(RuntimeError):  # the script has closed the adapter
             self._last_state = self._worker.core.save_state()
 
     def release(self) -> None:
-        """Leaves the last state in the optimizer, so that a checkpoint after ``finish()`` resumes the run too."""
+        """Removes the hooks, and leaves the last state for a checkpoint after ``finish()``."""
         for hook in self._hooks:
             hook.remove()
         if self._last_state:
-            self._optimizer.param_groups[0][KEY] = _left_behind[self._optimizer] = self.state()
-        elif self._optimizer.param_groups[0].get(KEY) == "":
-            del self._optimizer.param_groups[0][KEY]
+            state = self.state()
+            self._group[KEY] = state
+            _left_behind[self._optimizer] = state
+        elif self._group.get(KEY) == "":
+            del self._group[KEY]
+
+    # Resuming.
 
     def check_load(self) -> None:
-        """Refuses a resume that comes too late. Once the run has advanced, a load is a roll-back, which keeps the run's progress."""
-        saved = _parse(self._optimizer.param_groups[0].pop(KEY, None)) if self._has_begun else None
-        if (
-            saved
-            and not saved["is_finished"]
-            and saved["progress"] > self._position.progress == self._first_progress
-        ):
+        """Refuses a checkpoint that was meant to resume the run, but is loaded after its start.
+
+        Once the run has advanced, a load is a rollback of the weights, which keeps the progress.
+        """
+        if self._first_progress is None:
+            return
+        saved = _parse(self._group.pop(KEY, None))
+        if saved is None or saved["is_finished"]:
+            return
+        progress = self._position.progress
+        if progress == self._first_progress and saved["progress"] > progress:
             raise RuntimeError(
-                "Cannot resume from this checkpoint, because the run has already started. Load it before the first batch, "
-                "and before you read training.epoch, clock or progress."
+                "Cannot resume from this checkpoint, because the run has already started. Load "
+                "it before the first batch, and before you read training.epoch, clock or "
+                "progress."
             )
 
-    def _choose(self, will_train: bool) -> dict[str, Any]:
-        """Returns the state to resume from, which is empty for a new run."""
+    def resume(self, purpose: str, will_train: bool) -> None:
+        """Gives the engine the plan, and restores the ledger and the schedules, once.
+
+        Args:
+            purpose: The text on which the ranks of an island must agree.
+            will_train: See :meth:`TrainingCore.begin`.
+        """
+        if self._has_resumed:
+            return
+        # The loaders of sharded checkpoints may give the state to rank 0 only.
+        saved = current_island().lead(purpose, lambda: self._choose(will_train))
+        if saved is None:
+            self._start_without_state()
+        else:
+            self._continue_from(saved)
+        self._has_resumed = True
+
+    def _choose(self, will_train: bool) -> SavedRun | None:
+        """Returns the state to resume from, or ``None`` for a new run."""
         saved = _parse(self.state())
         restored = [one.scheduler.last_epoch for one in self._schedules.all if one.is_restored]
         if saved is None:
-            state = _first_state(self._optimizer)
-            steps = max([int(state.get("step", 0)), *restored])
-            # SGD counts no steps, but creates its momentum in the first one.
-            if (steps or state.get("momentum_buffer") is not None) and not self._steps_done:
-                LOGGER.warning(
-                    "The optimizer or its scheduler has already taken %s steps, but no Dpwa state was loaded, so the run "
-                    "starts at step 0. To resume from a checkpoint that was written without Dpwa, pass steps_done= to "
-                    "dpwa.join() or dpwa.Training(). With torch.distributed.checkpoint, load the checkpoint after that call.",
-                    steps or "some",
-                )
-            return {}
-        if saved["is_finished"] and not (self._steps_done or not will_train or restored):
+            self._warn_of_earlier_steps(restored)
+            return None
+
+        # A script may load a finished run's optimizer as the start of its next training. If it also
+        # restores its step or its scheduler, it means the same run.
+        means_same_run = self._steps_done or restored or not will_train
+        if saved["is_finished"] and not means_same_run:
             tell(
                 logging.INFO,
                 "The optimizer state comes from a finished run, so this worker starts a new run.",
             )
-            return {}
+            return None
         tell(
             logging.INFO,
             "This worker resumes the run from its checkpoint, at %.0f%%.",
@@ -157,66 +208,104 @@ class Resumption:
         )
         return saved
 
-    def _declare_plan(self, saved: dict[str, Any]) -> None:
-        position, feed, steps_done = self._position, self._feed, self._steps_done
-        is_resumed = bool(saved or steps_done)
-        plan = (
-            feed.create_plan(position.known_steps, self._world_size, saved.get("data"), is_resumed)
-            if position.has_plan
-            else None
-        )
-        terms = {"data": plan and plan.data, "length": plan and plan.length}
-        is_same_length = saved.get("length") == terms["length"]
-
-        if saved.get("data") and plan and saved["data"] != plan.data:
-            # A single worker's checkpoint has only a sample count, so the new plan starts at the same fraction.
-            divisor = 1 if feed.workers_per_step else self._world_size
-            steps_done = saved["progress"] * (
-                position.steps if is_same_length else saved["steps"] / divisor
+    def _warn_of_earlier_steps(self, scheduler_steps: list[int]) -> None:
+        if self._steps_done:
+            return
+        state = _first_state(self._optimizer)
+        steps = max([int(state.get("step", 0)), *scheduler_steps])
+        # SGD counts no steps, but creates its momentum in the first one.
+        if steps or state.get("momentum_buffer") is not None:
+            LOGGER.warning(
+                "The optimizer or its scheduler has already taken %s steps, but no Dpwa state "
+                "was loaded, so the run starts at step 0. To resume from a checkpoint that was "
+                "written without Dpwa, pass steps_done= to dpwa.join() or dpwa.Training(). With "
+                "torch.distributed.checkpoint, load the checkpoint after that call.",
+                steps or "some",
             )
-        elif saved:
-            self._worker.core.load_state(saved["worker"])
-            if (
-                saved["world_size"] != self._world_size
-                and feed.epochs is None
-                and plan
-                and not feed.workers_per_step
-            ):
-                LOGGER.warning(
-                    "The checkpoint was saved with a world size of %d, and the run keeps its total number of samples. With "
-                    "a world size of %d, each worker therefore takes %.2g times as many of the remaining steps.",
-                    saved["world_size"],
-                    self._world_size,
-                    saved["world_size"] / self._world_size,
-                )
-        if self._world_size > 1:
-            self._compare_checkpoints(saved.get("worker"))
 
-        for schedule, state in zip(
-            self._schedules.all, saved.get("schedules", ()) if is_same_length else ()
-        ):
-            schedule.resume(state)
+    def _start_without_state(self) -> None:
+        """Starts at step 0, or at ``steps_done`` if a checkpoint was written without Dpwa."""
+        steps_done = self._steps_done
+        plan = self._create_plan(saved_data=None, is_resumed=bool(steps_done))
+        self._compare_checkpoints(None)
         for schedule in self._schedules.all:
             schedule.require_pace()
-            if steps_done and not saved:
+            if steps_done:
                 schedule.resume_without_state(steps_done)
+        self._begin_plan(plan, steps_done, stream_state=None, loop_epoch=0)
 
-        self.clock = (
-            saved["progress"] * position.steps
-            if saved and is_same_length and position.known_steps
-            else 0
+    def _continue_from(self, saved: SavedRun) -> None:
+        plan = self._create_plan(saved["data"], is_resumed=True)
+        steps_done: float = self._steps_done
+        if plan and saved["data"] and saved["data"] != plan.data:
+            # A single worker's checkpoint has only a count of samples, and no ledger that fits the
+            # new plan. That plan starts at the same fraction instead.
+            steps_done = saved["progress"] * self._steps_of(saved)
+        else:
+            self._worker.core.load_state(saved["worker"])
+            self._warn_of_other_world_size(saved["world_size"])
+        self._compare_checkpoints(saved["worker"])
+
+        # If the user has changed the length of the run, the saved positions no longer apply.
+        if saved["length"] == self._plan_length:
+            for schedule, state in zip(self._schedules.all, saved["schedules"]):
+                schedule.resume(state)
+            self.clock = saved["progress"] * (self._position.known_steps or 0)
+        for schedule in self._schedules.all:
+            schedule.require_pace()
+        self._begin_plan(plan, steps_done, saved["stream"], saved["epochs"])
+
+    def _create_plan(self, saved_data: int | None, is_resumed: bool) -> Plan | None:
+        if not self._position.has_plan:
+            return None
+        plan = self._feed.create_plan(
+            self._position.known_steps, self._world_size, saved_data, is_resumed
         )
+        self._plan_data = plan.data
+        self._plan_length = plan.length
+        return plan
+
+    def _steps_of(self, saved: SavedRun) -> float:
+        """Returns the length of a single worker's saved run in the global steps of this one."""
+        if saved["length"] == self._plan_length:
+            return self._position.steps
+        if self._feed.workers_per_step:
+            return saved["steps"]
+        return saved["steps"] / self._world_size
+
+    def _warn_of_other_world_size(self, saved_size: int) -> None:
+        if saved_size == self._world_size or not self._position.has_plan:
+            return
+        counts_steps_per_worker = self._feed.epochs is None and not self._feed.workers_per_step
+        if counts_steps_per_worker:
+            LOGGER.warning(
+                "The checkpoint was saved with a world size of %d, and the run keeps its total "
+                "number of samples. With a world size of %d, each worker therefore takes %.2g "
+                "times as many of the remaining steps.",
+                saved_size,
+                self._world_size,
+                saved_size / self._world_size,
+            )
+
+    def _begin_plan(
+        self,
+        plan: Plan | None,
+        steps_done: float,
+        stream_state: dict[str, Any] | None,
+        loop_epoch: float,
+    ) -> None:
+        feed = self._feed
         if plan:
             plan.steps_done = steps_done
-            feed.begin(self._worker, plan, saved.get("stream"))
+            feed.begin(self._worker, plan, stream_state)
         if feed.whole is not None:
-            position.loop_epoch = (
-                saved.get("epochs") or steps_done * (feed.epochs or 0) // position.steps
-            )
-        self._terms = terms
+            epochs_done = steps_done * (feed.epochs or 0) // self._position.steps
+            self._position.loop_epoch = loop_epoch or epochs_done
 
     def _compare_checkpoints(self, state: str | None) -> None:
-        """Lets the engine recognize a rollback."""
+        """Shows the engine later checkpoints. If the user has skipped one, this is a rollback."""
+        if self._world_size == 1:
+            return
         if self.neighbors is not None:
             for loaded, other in self.neighbors:
                 compare(self._worker, loaded, other)
@@ -226,18 +315,23 @@ class Resumption:
 
 def saved_split(optimizer: torch.optim.Optimizer) -> int:
     """Returns the split of the accumulation in a checkpoint that the optimizer has loaded."""
-    return (_parse(optimizer.param_groups[0].get(KEY)) or {}).get("split", 1)
+    saved = _parse(optimizer.param_groups[0].get(KEY))
+    return saved.get("split", 1) if saved else 1
 
 
 def saved_data(optimizer: torch.optim.Optimizer) -> int | None:
     """Returns the ``dpwa_data`` value in a checkpoint that the optimizer has loaded."""
-    return (_parse(optimizer.param_groups[0].get(KEY)) or {}).get("data")
+    saved = _parse(optimizer.param_groups[0].get(KEY))
+    return saved["data"] if saved else None
 
 
-def _parse(entry: object) -> dict[str, Any] | None:
-    return json.loads(entry) if entry and isinstance(entry, str) else None
+def _parse(entry: object) -> SavedRun | None:
+    if entry and isinstance(entry, str):
+        return json.loads(entry)
+    return None
 
 
 def _first_state(optimizer: torch.optim.Optimizer) -> dict[str, Any]:
-    state: Any = next(iter(optimizer.state.values()), {})
+    """Returns the state of the first weight. Some optimizers keep other objects in ``state``."""
+    state: object = next(iter(optimizer.state.values()), {})
     return state if isinstance(state, dict) else {}

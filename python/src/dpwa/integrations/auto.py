@@ -49,13 +49,13 @@ def _create_trainer(initialize: Any, trainer: Any, *args: Any, **kwargs: Any) ->
     if _applies():
         from .transformers import prepare_trainer
 
-        prepare_trainer(trainer, **options())._dpwa_worker.session.stands_by = True
+        prepare_trainer(trainer, **options())._dpwa_worker.session.is_unchanged_program = True
 
 
 def _create_lightning_trainer(package: str, initialize: Any, trainer: Any, **given: Any) -> None:
     if _applies():
         given.update(_lightning_arguments(package, given), num_nodes=1)
-        given["strategy"]._session.stands_by = True
+        given["strategy"]._session.is_unchanged_program = True
     initialize(trainer, **given)
 
 

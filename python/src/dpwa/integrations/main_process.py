@@ -31,7 +31,7 @@ class Writer:
             trainer,
             session,
             session.training,
-            session.training._island.lead,
+            session.training.core.island.lead,
         )
         self._initial: Any = {
             "progress": -1,
@@ -52,7 +52,7 @@ class Writer:
         # The relay's weights may be older than its records. Their metrics would then use up the patience.
         if (
             self._session.has_peers
-            and self._inherited["progress"] <= self._session.step / self._training.steps
+            and self._inherited["progress"] <= self._session.shown_step / self._training.steps
         ):
             self.state = self._inherited["state"]
 
@@ -60,7 +60,7 @@ class Writer:
         """Returns whether this worker writes now. It loses the role if another has written this step or a later one meanwhile."""
         training, had_role, has_watched = self._training, self._has_role, self._progress > 0
         self._progress, self._has_role = (
-            min(1, self._session.step / training.steps),
+            min(1, self._session.shown_step / training.steps),
             training.is_main_worker,
         )
         if self._has_role:
@@ -70,7 +70,8 @@ class Writer:
                 and record["progress"] >= self._progress
                 and not training.done
             ):
-                self._has_role = training._is_main = False
+                self._has_role = False
+                training.core.resign_as_main()
             elif record != self._record or not had_role:
                 self._adopt()
                 if training.rank and not had_role and (has_watched or record is not self._initial):
@@ -119,7 +120,7 @@ class Writer:
             level,
             "This worker writes the checkpoints and logs from step %d on, because the main process %s. Any that were due in "
             "between are missing, also as candidates for the best model.",
-            self._session.step,
+            self._session.shown_step,
             reason,
         )
 

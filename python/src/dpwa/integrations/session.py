@@ -3,68 +3,106 @@
 from __future__ import annotations
 
 import logging
-import signal
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Any, Callable
 
+import torch
+from torch.utils.data import DataLoader
+
 from .. import launch
+from .._native import abi
 from .._native.engine import ConfigurationError, tell
 from .._process import identity
 from .._process.options import OPTIONS
+from .._training.core import Stage, TrainingCore
 from .._training.resumption import saved_split
 from ..adapters._changes import sample_of
 from ..data import Feed, divide, workers_per_step
+from ..data._position import TOLERANCE
 from ..islands._group import current_island
-from ..training import Stage, Training
+from ..training import Training
 from . import standby
 from .accumulation import choose_split, why_loader_keeps
 from .counters import moved
 
+# A hook that is defined in one of these packages is not the program's own.
 FRAMEWORKS = ("transformers.", "lightning.", "pytorch_lightning.")
 
 
 class Session:
-    """The options of a framework's trainer, its current training, and the global step that it shows."""
+    """Connects a framework's trainer to one :class:`dpwa.Training` after another.
 
-    training: Any = None
-    _prepared: Any = None  #: what a training that has not begun was created for
-    stands_by = False  #: whether the program is unchanged, so that only the saver runs its rest
-    #: whether a callback has saved and stopped. It then expects a resume, as after a preemption notice, so the others train on.
-    is_leaving = False
-    is_mid_step = False  #: whether this worker's last step was a part of a divided one, which it has not completed
-    vanished_checkpoint: str | None = (
-        None  #: the checkpoint that the program has asked for, if it no longer exists
-    )
+    It holds the user's options for as long as the trainer lives. In each ``train()`` or ``fit()``,
+    an integration calls these methods, in this order:
 
-    def __init__(
-        self,
-        ddp_ranks: int | None = None,
-        divide_data: bool | None = None,
-        divide_accumulation: bool | None = None,
-        **options: Any,
-    ) -> None:
+    1. :meth:`divide`, when the framework asks for its loader.
+    2. :meth:`enter_before` each start hook, and :meth:`prepare` after the last. Both may call the
+       integration back, to :meth:`split` the accumulation and to :meth:`create_training`.
+    3. :meth:`begin`, and then :meth:`stepped` after each step.
+    4. :meth:`end` and :meth:`finish`, or :meth:`abort` after an exception.
+
+    Attributes:
+        last_training: The training that was created last, or ``None``.
+        is_unchanged_program: Whether ``dpwa run`` has applied the integration. Only the saver then
+            runs the rest of the program; see ``standby``.
+        shown_step: The global step for the framework's counters. It may be a ``Count``, which
+            compares in unusual ways, so compute with :attr:`step`.
+        is_mid_step: Whether this worker's last step was a part of a divided step, and has not
+            completed that.
+        is_leaving: Whether a callback has saved and stopped. It then expects a resume, as after a
+            preemption notice, so the other workers train on.
+        vanished_checkpoint: The checkpoint that the program has asked for, if it no longer exists.
+    """
+
+    def __init__(self, **options: Any) -> None:
         if unknown := options.keys() - OPTIONS:
             raise TypeError(
                 f"Unknown argument {unknown.pop()!r}. The options are {', '.join(sorted(OPTIONS))}."
             )
         launch.require_no_group_of_workers()
-        self.ddp_ranks, self._divide_data, self._options = ddp_ranks, divide_data, options
-        self._divide_accumulation = divide_accumulation
+        self.ddp_ranks: int | None = options.pop("ddp_ranks", None)
+        self._divide_data: bool | None = options.pop("divide_data", None)
+        self._divide_accumulation: bool | None = options.pop("divide_accumulation", None)
+        self._training_options = options
         self.info = identity.worker_info(options.get("name"), options.get("config_file"))
-        self.has_own_data = divide_data is False
+        self.has_own_data = self._divide_data is False
         self.has_peers = self.info.world_size > 1
+
+        self.last_training: Training | None = None
+        self.is_unchanged_program = False
+        self.shown_step = 0
+        self.is_mid_step = False
+        self.is_leaving = False
+        self.vanished_checkpoint: str | None = None
+        self._prepared_for: object = None
+
+    @property
+    def training(self) -> Training:
+        """The current training. It exists from :meth:`prepare` on."""
+        assert self.last_training is not None
+        return self.last_training
+
+    @property
+    def core(self) -> TrainingCore:
+        """The current training's interface for integrations."""
+        return self.training.core
+
+    @property
+    def step(self) -> int:
+        """The global step that the framework shows, as an ordinary number."""
+        return int(self.shown_step)
 
     @property
     def is_main(self) -> bool:
+        """Whether this worker is the main process. In an island, it is the same in all ranks."""
         return identity.is_main_worker(self.info)
 
-    @property
-    def shares_steps(self) -> bool:
-        """Whether the steps of this worker differ from those that the framework shows."""
-        return self.has_peers or self.training._feed.split > 1
+    # Before the training.
 
-    def divide(self, loader: Any, seed: int) -> Any:
-        self.ddp_ranks = current_island().size if self.ddp_ranks is None else self.ddp_ranks
+    def divide(self, loader: Iterable[Any], seed: int) -> DataLoader[Any]:
+        """Returns a loader like the given one that yields this worker's batches."""
+        if self.ddp_ranks is None:
+            self.ddp_ranks = current_island().size
         return divide(
             loader, self.info, divide_data=self._divide_data, seed=seed, ddp_ranks=self.ddp_ranks
         )
@@ -72,15 +110,19 @@ class Session:
     def split(
         self,
         accumulation: int,
-        loader: Any,
-        resumed: Any,
+        loader: Iterable[Any],
+        resumed: torch.optim.Optimizer | None,
         obstacle: str | None = None,
         doubt: str | None = None,
     ) -> int:
-        """Returns the number of steps into which the workers divide a step of the recipe, so that it keeps its steps in a row.
+        """Returns the number of steps into which the workers divide a step of the recipe.
+
+        N workers that each keep the whole accumulation take N times fewer steps in a row than one
+        process. Dividing it restores that number; see docs/concepts/recipes.md.
 
         Args:
-            resumed (Optimizer | None): The optimizer if the run resumes. Its moments belong to the split of its checkpoint.
+            resumed: The optimizer if the run resumes. Its moments belong to the split of its
+                checkpoint.
             obstacle: Why the accumulation cannot be divided.
             doubt: Why it is divided only if the user asks for that.
         """
@@ -98,19 +140,21 @@ class Session:
         if obstacle:
             tell(
                 logging.INFO,
-                "Each worker keeps the gradient accumulation of %d, because %s. %s does not override this.",
+                "Each worker keeps the gradient accumulation of %d, because %s. %s does not "
+                "override this.",
                 accumulation,
                 obstacle,
                 self._switch(True),
             )
             return 1
 
-        if self._options.get("scale_lr") is False:
+        if self._training_options.get("scale_lr") is False:
             doubt = "scale_lr is off"  # with absent workers, the additional steps need a lower rate
         if doubt and not self._divide_accumulation:
             tell(
                 logging.INFO,
-                "Each worker keeps the gradient accumulation of %d, because %s. To divide it anyway, set %s.",
+                "Each worker keeps the gradient accumulation of %d, because %s. To divide it "
+                "anyway, set %s.",
                 accumulation,
                 doubt,
                 self._switch(True),
@@ -119,8 +163,8 @@ class Session:
 
         tell(
             logging.INFO,
-            "Gradient accumulation: %d instead of %d on each worker, so the run has %d times the optimizer steps and up to "
-            "%d times the traffic. To keep it, set %s.",
+            "Gradient accumulation: %d instead of %d on each worker, so the run has %d times the "
+            "optimizer steps and up to %d times the traffic. To keep it, set %s.",
             accumulation // split,
             accumulation,
             split,
@@ -130,151 +174,199 @@ class Session:
         return split
 
     def _switch(self, divides: bool) -> str:
-        """Returns the setting for the accumulation in the form that this program can use."""
-        return (
-            f"DPWA_DIVIDE_ACCUMULATION={int(divides)}"
-            if self.stands_by
-            else f"divide_accumulation={divides}"
-        )
+        """Returns the setting for the accumulation in the form that suits this program."""
+        if self.is_unchanged_program:
+            return f"DPWA_DIVIDE_ACCUMULATION={int(divides)}"
+        return f"divide_accumulation={divides}"
 
-    def create_training(self, *arguments: Any, feed: dict[str, Any], **defaults: Any) -> Any:
-        self.training = Training(
-            *arguments,
-            _feed=Feed(**feed, is_own=self.has_own_data),
-            ddp_ranks=self.ddp_ranks,
-            _is_automatic=self.stands_by,
-            **defaults | self._options,
+    def create_training(
+        self,
+        model: torch.nn.Module,
+        optimizers: torch.optim.Optimizer | Sequence[torch.optim.Optimizer],
+        steps: float,
+        feed: Feed,
+        **defaults: Any,
+    ) -> Training:
+        """Creates the training. The user's options override the integration's ``defaults``."""
+        options = defaults | self._training_options
+        self.last_training = Training(
+            model, optimizers, steps, ddp_ranks=self.ddp_ranks, _feed=feed, **options
         )
-        return self.training
-
-    def prepare(self, create: Callable[[], None], settings: Any) -> Any:
-        """Creates the training, and again if a start hook has changed its settings or its model, or has overwritten the run's weights."""
-        is_current = (
-            self.training
-            and self.training._stage is Stage.CREATED
-            and self._prepared == self._signature(settings)
-        )
-        if not all(current_island().gather("begin the training", bool(is_current))):
-            create()
-            self._prepared = self._signature(settings)
-        return self.training
+        return self.last_training
 
     def enter_before(
-        self, hook: str, owners: Iterable[Any], create: Callable[[], None], settings: Any
+        self, hook: str, owners: Iterable[object], create: Callable[[], None], settings: object
     ) -> int:
-        """Gives a start hook of the program the weights of a run that is under way, as a resume does. Returns the run's step, or 0."""
-        modules = (getattr(getattr(one, hook, None), "__module__", None) or "" for one in owners)
-        has_own_hook = any(
-            current_island().gather(
-                "begin the training", not all(one.startswith(FRAMEWORKS) for one in modules)
-            )
-        )
-        if not (
-            self.has_peers and has_own_hook and self.prepare(create, settings)._enter_if_under_way()
-        ):
-            return 0
-        self._prepared, training = self._signature(settings), self.training
-        position = current_island().lead(
-            "read the position of the run", training.worker.core.position
-        )
-        return int(
-            position.progress * training.steps + 1e-6
-            if training._position.known_steps
-            else position.step
-        )
+        """Takes the weights of a run that is under way, before a start hook of the program runs.
 
-    def _signature(self, settings: Any) -> Any:
-        training = self.training
-        return (
-            settings,
-            [len(one.param_groups) for one in training._optimizers],
-            [
-                (
-                    name,
-                    one.shape,
-                    one.dtype,
-                    one.requires_grad,
-                    training._has_entered and one.requires_grad and sample_of(one),
-                )
-                for name, one in training.worker.core.tensors().items()
-            ],
-        )
+        Such a hook may copy the weights, for example into a moving average. In a worker that joins
+        late, it must see the run's weights, as it would after a resume.
+
+        Args:
+            hook: The name of the hook.
+            owners: The callbacks or modules on which the framework is about to call it.
+            create: As for :meth:`prepare`.
+            settings: As for :meth:`prepare`.
+
+        Returns:
+            The global step of the run, or 0 if this worker has not entered it.
+        """
+        has_own_hook = any(_is_own_hook(owner, hook) for owner in owners)
+        in_any_rank = any(current_island().gather("begin the training", has_own_hook))
+        if not (self.has_peers and in_any_rank):
+            return 0
+        training = self.prepare(create, settings)
+        has_entered = training.core.enter_if_under_way()
+        if not has_entered:
+            return 0
+
+        self._prepared_for = self._signature(settings)
+        position = self._read_position()
+        if training.core.position.known_steps:
+            return int(position.progress * training.steps + TOLERANCE)
+        return int(position.step)
+
+    def prepare(self, create: Callable[[], None], settings: object) -> Training:
+        """Returns a training that has not begun, and that fits the trainer as it is now.
+
+        :meth:`enter_before` may have created one. It is replaced if a start hook has since changed
+        the settings or the model, or has overwritten the run's weights.
+
+        Args:
+            create: Calls :meth:`create_training`.
+            settings: Everything that ``create`` depends on. It is compared with ``==``.
+        """
+        if not all(current_island().gather("begin the training", self._is_prepared(settings))):
+            create()
+            self._prepared_for = self._signature(settings)
+        return self.training
+
+    def _is_prepared(self, settings: object) -> bool:
+        if self.last_training is None or self.core.stage is not Stage.CREATED:
+            return False
+        return self._prepared_for == self._signature(settings)
+
+    def _signature(self, settings: object) -> object:
+        """Returns a value that changes when the training no longer fits the trainer."""
+        core = self.core
+        group_counts = [len(optimizer.param_groups) for optimizer in core.recipe.optimizers]
+        tensors: list[object] = []
+        for name, tensor in core.engine.tensors().items():
+            tensors.append((name, tensor.shape, tensor.dtype, tensor.requires_grad))
+            if core.has_entered and tensor.requires_grad:
+                tensors.append(sample_of(tensor))
+        return settings, group_counts, tensors
+
+    def _read_position(self) -> abi.Position:
+        return current_island().lead("read the position of the run", self.core.engine.position)
+
+    # The training.
 
     def begin(self, resumed_step: int, has_tracker: bool) -> None:
-        """Joins the run. The step of a checkpoint may be a little ahead of its ledger."""
+        """Joins the run.
+
+        Args:
+            resumed_step: The step that the framework has restored from its checkpoint, or 0.
+            has_tracker: Whether the program logs to a service such as Weights & Biases.
+        """
         if self.vanished_checkpoint:
             self._enter_without_checkpoint()
-        self.training.worker.core.step_state.has_tracker = has_tracker
-        self.step = int(
-            max(self.training.clock, min(resumed_step, self.training._resumption.clock)) + 1e-6
-        )
+        self.core.engine.step_state.has_tracker = has_tracker
+        run_step = self.training.clock  # the first read joins the run
+
+        # A checkpoint's step may be a little ahead of its ledger, and the counter must not go back.
+        checkpoint_step = min(resumed_step, self.core.resumption.clock)
+        self.shown_step = int(max(run_step, checkpoint_step) + TOLERANCE)
         self.is_mid_step = False
         self.stand_by()
 
     def _enter_without_checkpoint(self) -> None:
-        """Takes the run's model instead. If there is none, the path is probably wrong, and the run must not start from the beginning."""
-        training = self.training
-        was_found = training._enter_if_under_way()
-        training._enter(
-            will_train=True
-        )  # this also waits for a busy relay, and gives the reason for a refusal
-        position = current_island().lead(
-            "read the position of the run", training.worker.core.position
-        )
+        """Takes the run's model in place of a checkpoint that has vanished.
+
+        If the run has no model, the path is probably wrong, and it must not start from step 0.
+        """
+        was_found = self.core.enter_if_under_way()
+        self.core.enter()  # this also waits for a busy relay, and gives the reason for a refusal
+        position = self._read_position()
         if not was_found and position.step == 0:
             raise ConfigurationError(
-                f"Cannot resume: the checkpoint {self.vanished_checkpoint} does not exist or is incomplete, and no "
-                "peer or relay has a model of this experiment. Check the path. If only one machine has the "
-                "checkpoint, start that one first."
+                f"Cannot resume: the checkpoint {self.vanished_checkpoint} does not exist or is "
+                "incomplete, and no peer or relay has a model of this experiment. Check the "
+                "path. If only one machine has the checkpoint, start that one first."
             )
         tell(
             logging.INFO,
-            "The checkpoint %s does not exist here, or no longer does. This worker continues from the run's model instead.",
+            "The checkpoint %s does not exist here, or no longer does. This worker continues "
+            "from the run's model instead.",
             self.vanished_checkpoint,
         )
         self.vanished_checkpoint = None
 
-    def stepped(self, intervals: list[Any]) -> None:
-        before, self.step = (
-            self.step,
-            moved(self.step, self.training.clock, () if self.training.done else intervals),
-        )
-        self.is_mid_step = (
-            self.training._feed.split > 1
-            and int(self.step) == int(before)
-            and not self.training.done
-        )
-        self.stand_by()
+    def stepped(self, intervals: Sequence[float | None]) -> None:
+        """Moves :attr:`shown_step` to the run's position, after a step of this worker.
+
+        Args:
+            intervals: The steps between checkpoints, evaluations and logs, the most important
+                first. The counter stops at their multiples.
+        """
+        before = self.step
+        clock = self.training.clock
+        if self.training.done:
+            self.shown_step = moved(before, clock)
+            self.is_mid_step = False
+            self.stand_by()
+        else:
+            self.shown_step = moved(before, clock, intervals)
+            self.is_mid_step = self.core.feed.split > 1 and self.step == before
+
+    # The end.
 
     def stand_by(self) -> None:
-        if self.stands_by and self.training.done:
-            standby.stand_by(self.training)
+        """Once the run of an unchanged program has ended, this returns only in the saver."""
+        if self.is_unchanged_program and self.training.done:
+            standby.stand_by(self.core)
 
-    def end(self, save: Callable[[], Any], is_stopped: bool = True) -> None:
-        """Ends the run if a callback has stopped the trainer, and lets the saver write the last checkpoint."""
+    def end(self, save: Callable[[], object], is_stopped: bool = True) -> None:
+        """Performs the final merge if that is still due, and writes the last checkpoint.
+
+        Args:
+            save: Writes the checkpoint if this worker is the saver.
+            is_stopped: Whether to stop an incomplete run for all workers, as early stopping does.
+        """
         if is_stopped and not self.is_leaving:
             self.training.stop("its Trainer stopped early")
-        result = self.training._merge(self.is_leaving)
+        result = self.core.merge(self.is_leaving)
         self.stand_by()
-        if self.has_peers:
-            save() if self.stands_by else result.core.save_in_place(
-                "the last checkpoint", save, all_ranks=True
-            )
-
-    def abort(self, error: BaseException) -> None:
-        """Leaves the run. In a rejected or preempted worker, an unchanged program must not handle the error, because it might save."""
-        if not (training := self.training):
+        if not self.has_peers:
             return
-        if self.stands_by and isinstance(error, ConfigurationError):
-            standby.fail(training, error)
-        if self.stands_by and training.is_terminated and not training.is_main_worker:
-            standby.exit_now(training, 128 + signal.SIGTERM)
-        training.close()
+        if self.is_unchanged_program:
+            save()  # if this fails, the workers that stand by learn it from the exit
+        else:
+            result.core.save_in_place("the last checkpoint", save, all_ranks=True)
 
     def finish(self) -> None:
+        """Removes Dpwa's hooks, just before ``train()`` or ``fit()`` returns."""
         self.training.finish()
-        if self.stands_by:
-            standby.keep_final_model(self.training)
+        if self.is_unchanged_program:
+            standby.keep_final_model(self.core)
         else:
-            self.training.worker.core.keep_final_model()
-            self.training.worker.core.release_model()
+            self.core.engine.keep_final_model()
+            self.core.engine.release_model()
+
+    def abort(self, error: BaseException) -> None:
+        """Leaves the run after an exception."""
+        if self.last_training is None:
+            return
+        # An unchanged program might catch the error and save. A worker that was rejected or
+        # preempted does not have the run's model, so it exits here.
+        if self.is_unchanged_program:
+            if isinstance(error, ConfigurationError):
+                standby.fail(self.core, error)
+            standby.exit_if_preempted(self.core)
+        self.training.close()
+
+
+def _is_own_hook(owner: object, hook: str) -> bool:
+    method = getattr(owner, hook, None)
+    module = getattr(method, "__module__", None) or ""
+    return not module.startswith(FRAMEWORKS)

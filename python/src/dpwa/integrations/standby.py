@@ -1,4 +1,15 @@
-"""Lets only the saver run the rest of a script that believes that it runs alone. The engine's ``Saving`` has the rules."""
+"""Lets only the saver run the rest of an unchanged script.
+
+Such a script believes that it runs alone, so after ``train()`` it evaluates, saves and uploads
+without a guard. The other workers therefore *stand by* inside ``train()``, until one of three
+things happens:
+
+- The saver's script ends. They exit without returning.
+- The saver is lost. The next worker returns in its place.
+- The saver starts another training. All return with its weights, and follow it there.
+
+The engine's ``Saving`` class decides which. This module handles the process: signals and exits.
+"""
 
 from __future__ import annotations
 
@@ -8,88 +19,125 @@ import os
 import signal
 import sys
 import weakref
-from typing import Any
+from collections.abc import Iterator
+from typing import NoReturn
 
 from .._native.engine import LOGGER
 from .._native.signals import TerminationWatch
 from .._process import machine
-from ..training import Training
+from .._training.core import TrainingCore
 from ..worker import close_at_exit_of_child
 
+# The exit code by which shells report a process that SIGTERM has ended.
+TERMINATED = 128 + signal.SIGTERM
 
-def stand_by(training: Training) -> None:
-    """Returns in the saver, in a worker that replaces it, and in all workers if it trains again. Otherwise, it ends the process.
+
+def stand_by(training: TrainingCore) -> None:
+    """Returns if this worker is to run the rest of the script. Otherwise, it ends the process.
 
     Call it in all ranks, directly after the final merge. Further calls do nothing.
     """
-    if training._on_next:
+    if training.on_next_training:
         return
-    merge, worker = training._merge().core.collective, training.worker
-    with contextlib.ExitStack() as handlers:
-        # The script's own handlers might save this worker's weights. Only the main thread can replace them.
-        for number in () if training.is_main_worker else (signal.SIGINT, signal.SIGTERM):
-            with contextlib.suppress(ValueError):
-                handlers.callback(
-                    signal.signal, number, signal.signal(number, signal.SIG_DFL) or signal.SIG_DFL
-                )
-        try:
-            code = (
-                128 + signal.SIGTERM
-                if training.is_terminated and not training.is_main_worker
-                else merge.stand_by()
-            )
-            if code >= 0:
-                exit_now(training, code)
-            merge.take_final_model()
-            if not training.is_main_worker and not merge.read().has_final_model:
-                raise RuntimeError("it has not received the final model")
-        except Exception as error:
-            fail(training, f"This worker cannot run the rest of the program: {error}")
+    training.merge()
+    if training.is_main_worker:
+        _wait_for_turn(training)
+    else:
+        with _default_signal_handlers():
+            _wait_for_turn(training)
+    _release_others_later(training)
+    _watch_termination(training)
 
-    def on_next() -> None:
-        if at_exit.detach():
+
+def _wait_for_turn(training: TrainingCore) -> None:
+    merge = training.merge().core.collective
+    try:
+        exit_if_preempted(training)
+        exit_code = merge.stand_by()
+        if exit_code >= 0:
+            exit_now(training, exit_code)
+        merge.take_final_model()
+        if not training.is_main_worker and not merge.read().has_final_model:
+            raise RuntimeError("it has not received the final model")
+    except Exception as error:
+        fail(training, f"This worker cannot run the rest of the program: {error}")
+
+
+@contextlib.contextmanager
+def _default_signal_handlers() -> Iterator[None]:
+    """Suspends the script's handlers, which might save this worker's weights as the model."""
+    with contextlib.ExitStack() as restore:
+        for number in (signal.SIGINT, signal.SIGTERM):
+            with contextlib.suppress(ValueError):  # only the main thread can replace them
+                previous = signal.signal(number, signal.SIG_DFL)
+                restore.callback(signal.signal, number, previous or signal.SIG_DFL)
+        yield
+
+
+def _release_others_later(training: TrainingCore) -> None:
+    """Tells the waiting workers when this script exits or trains again, whichever comes first."""
+
+    def on_exit() -> None:
+        # A preempted saver releases nobody, so that the next worker takes over.
+        if not training.is_forked and not _has_received_sigterm(training):
+            training.engine.release_standbys(trains_again=False)
+
+    def on_next_training() -> None:
+        was_pending = finalizer.detach()
+        if was_pending:
             machine.followers_turn().release()
-            worker.core.release_standbys(trains_again=True)
+            training.engine.release_standbys(trains_again=True)
 
-    # Finalizers run in reverse order, so the worker is still open. This one also keeps the training alive.
-    at_exit = weakref.finalize(worker, _on_exit, training)
-    close_at_exit_of_child(at_exit)
-    training._on_next = on_next
-    _watch(worker)
+    # Finalizers run in reverse order, so the worker is still open. This one also keeps the training
+    # alive.
+    finalizer = weakref.finalize(training.worker, on_exit)
+    close_at_exit_of_child(finalizer)
+    training.on_next_training = on_next_training
 
 
-def keep_final_model(training: Training) -> None:
-    """Writes the saver's rescue file, or waits for a follower's turn. Call it in all ranks, once the script has its signal handlers."""
-    _watch(training.worker)
-    training.worker.core.keep_final_model()
-    training.worker.core.release_model()
+def keep_final_model(training: TrainingCore) -> None:
+    """Writes the saver's rescue checkpoint. A worker that follows the saver waits for its turn.
+
+    Call it in all ranks, once the framework has restored the script's signal handlers.
+    """
+    _watch_termination(training)
+    training.engine.keep_final_model()
+    training.engine.release_model()
     if not training.is_main_worker:
         LOGGER.warning(
-            "This worker now repeats the code between two trainings. If that appends to a file or uploads, guard it with the "
-            "flag for the main process."
+            "This worker now repeats the code between two trainings. If that appends to a file "
+            "or uploads, guard it with the flag for the main process."
         )
-        training._island.lead("follow the saver", lambda: bool(machine.followers_turn().acquire()))
+        training.island.lead("follow the saver", lambda: bool(machine.followers_turn().acquire()))
 
 
-def fail(training: Training, message: object) -> None:
+def _watch_termination(training: TrainingCore) -> None:
+    """Watches for SIGTERM again, which the end of the training has stopped."""
+    if not _has_received_sigterm(training):
+        training.engine.termination = TerminationWatch()
+
+
+def _has_received_sigterm(training: TrainingCore) -> bool:
+    """Asks this process only. An island's ``is_terminated`` is as old as its last step."""
+    watch = training.engine.termination
+    assert watch is not None
+    return watch.has_come
+
+
+def exit_if_preempted(training: TrainingCore) -> None:
+    """Ends a worker that has received SIGTERM, unless it is the one that may save."""
+    if training.is_terminated and not training.is_main_worker:
+        exit_now(training, TERMINATED)
+
+
+def fail(training: TrainingCore, message: object) -> NoReturn:
     """Ends the process of a worker that has no trained model."""
     LOGGER.error("%s", message)
     exit_now(training, 1)
 
 
-def _watch(worker: Any) -> None:
-    if not worker.core.termination.has_come:
-        worker.core.termination = TerminationWatch()
-
-
-def _on_exit(training: Any) -> None:
-    """A preempted saver releases nobody, so that the next worker takes over."""
-    if training._process == os.getpid() and not training.worker.core.termination.has_come:
-        training.worker.core.release_standbys(trains_again=False)
-
-
-def exit_now(training: Training, code: int) -> None:
-    """Exits without the script's ``finally`` blocks and exit handlers, which might save this worker's weights."""
+def exit_now(training: TrainingCore, code: int) -> NoReturn:
+    """Exits without the script's ``finally`` blocks and exit handlers, which might save."""
     try:
         training.close()
         sys.stdout.flush()

@@ -33,16 +33,21 @@ class RunLoops:
             steps_before,
             epochs_before,
         )
-        self._loop, self._per_epoch = trainer.fit_loop.epoch_loop, training._feed.steps_per_epoch
-        self._is_manual = training._steps.is_manual
+        self._loop, self._per_epoch = (
+            trainer.fit_loop.epoch_loop,
+            training.core.feed.steps_per_epoch,
+        )
+        self._is_manual = training.core.boundaries.is_manual
         self._total = (
             self._loop.manual_optimization.optim_step_progress
             if self._is_manual
             else self._loop.automatic_optimization.optim_progress.optimizer.step
         ).total
         # The counters are left alone if the run has no plan, or only this worker.
-        self._is_shown = training._position.has_plan and (session.has_peers or training._feed.draws)
-        self._has_epochs = self._is_shown and training._feed.has_epochs
+        self._is_shown = training.core.position.has_plan and (
+            session.has_peers or training.core.feed.draws
+        )
+        self._has_epochs = self._is_shown and training.core.feed.has_epochs
         self._is_validation_due = False
         self._index, self._own_batches, self._own_steps = -1, 0, 0
         self._step_losses: list[torch.Tensor] = []
@@ -101,7 +106,7 @@ class RunLoops:
         self._session.stepped(self._stops())
         if not self._is_shown:
             return
-        self._set_step(self._session.step - 1)
+        self._set_step(self._session.shown_step - 1)
         if self._has_epochs:
             is_over = self._run_epoch() > self._epoch
             self._set_batches(
@@ -119,7 +124,7 @@ class RunLoops:
         patches.enter_context(wrapped(self._loop, "advance", self._advance))
         patches.enter_context(wrapped(self._loop, "_should_check_val_fx", self._should_validate))
         patches.enter_context(wrapped(trainer._logger_connector, "log_metrics", self._log_metrics))
-        if (split := self._training._feed.split) > 1:
+        if (split := self._training.core.feed.split) > 1:
             self._batch = DividedBatch(
                 trainer.lightning_module, trainer.accumulate_grad_batches, split
             )
@@ -150,18 +155,18 @@ class RunLoops:
 
     @property
     def _step(self) -> int:
-        return int(self._session.step)
+        return int(self._session.shown_step)
 
     def _on_run_start(self, start: Callable[[Any], None], fetcher: Any) -> None:
         """Starts an epoch of the Trainer with batches that the engine chooses."""
-        self._training._feed.begin_pass()
+        self._training.core.feed.begin_pass()
         start(fetcher)
-        if (share := share_of(self._training._feed.loader)) and share.next_pass:
+        if (share := share_of(self._training.core.feed.loader)) and share.next_pass:
             # The Trainer may keep an iterator that it has created, and that has prefetched, before the training began.
             iter(fetcher)
         self._epoch_began = self._training.metrics
         if self._is_shown:
-            self._set_step(self._session.step)
+            self._set_step(self._session.shown_step)
         if self._has_epochs:
             self._epoch = self._run_epoch()
             self._epoch_start = self._epoch * self._per_epoch if self._per_epoch else self._step
@@ -170,10 +175,10 @@ class RunLoops:
 
     def _advance(self, advance: Callable[[Any], None], fetcher: Any) -> None:
         if self._has_epochs and fetcher.done:
-            self._training._feed.begin_pass()  # a fast worker needs more than one pass for an epoch of the run
+            self._training.core.feed.begin_pass()  # a fast worker needs more than one pass for an epoch of the run
             iter(fetcher)
         self._is_validation_due = False
-        if self._training._feed.split > 1:
+        if self._training.core.feed.split > 1:
             self._skip_other_parts()
         advance(fetcher)
         if self._has_epochs and self._run_epoch() > self._epoch + 1:

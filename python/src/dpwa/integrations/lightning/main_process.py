@@ -53,7 +53,7 @@ class LightningWriter(Writer):
     def publish_history(self, is_due: bool) -> None:
         # In an island, a state_dict() may be a collective, so the ranks must not follow their clocks.
         if is_due or (
-            self._training._island.size == 1
+            self._training.core.island.size == 1
             and time.monotonic() > self._published_at + HISTORY_EVERY
         ):
             self._history.publish()

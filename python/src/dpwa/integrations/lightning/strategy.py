@@ -19,7 +19,7 @@ from ..._native.engine import LOGGER, ConfigurationError
 from ..._patches import ranks
 from ..._patches.members import replaced, wrapped
 from ..._process import identity
-from ...data import length_of, share_of
+from ...data import Feed, length_of, share_of
 from ...islands._group import current_island
 from ...schedules._follow import Pace
 from ..counters import make_plain
@@ -141,7 +141,7 @@ class DpwaStrategy:
             None,
             False,
         )
-        self._state = last._resumption.state() if last and not last.done else None
+        self._state = last.core.resumption.state() if last and not last.done else None
         if last is None:
             self._epochs_before = self._steps_before = 0
         elif last.done:
@@ -161,8 +161,8 @@ class DpwaStrategy:
         trainer, session = self.lightning_module.trainer, self._session
         require_members(trainer, moment=Moment.TRAIN_START)
         training = self.training = session.prepare(self._create_training, self._settings())
-        if training._position.has_plan and session.has_peers and not self.lr_scheduler_configs:
-            training._schedules.watch([self.lightning_module, *trainer.callbacks])
+        if training.core.position.has_plan and session.has_peers and not self.lr_scheduler_configs:
+            training.core.schedules.watch([self.lightning_module, *trainer.callbacks])
         self._writer = LightningWriter(trainer, session)
         session.begin(
             trainer.global_step - self._steps_before,
@@ -175,14 +175,14 @@ class DpwaStrategy:
 
     def on_train_batch_start(self, batch: Any, *_: Any, **__: Any) -> None:
         self._is_batch_new, self._has_saved = True, False
-        self.training._steps.end_iteration()
+        self.training.core.boundaries.end_iteration()
         self._follow_training()
-        self.training._comparison.batches.observe(batch)
+        self.training.core.observe_batch(batch)
 
     def training_step(self, *args: Any) -> Any:
         # An optimizer such as LBFGS runs this several times for one batch.
         feed, module, is_new, self._is_batch_new = (
-            self.training._feed,
+            self.training.core.feed,
             self.lightning_module,
             self._is_batch_new,
             False,
@@ -192,14 +192,14 @@ class DpwaStrategy:
         output = self._loops.train(self._base.training_step, *args)
         if is_new and output is None and module.automatic_optimization:
             feed.skip()
-        if self.training._steps.is_manual and not self.training.done:
-            self.training._steps.end()  # each batch is a step of the run, however many optimizers it steps
+        if self.training.core.boundaries.is_manual and not self.training.done:
+            self.training.core.boundaries.end()  # each batch is a step of the run, however many optimizers it steps
             self._stepped()
         return output
 
     def optimizer_step(self, *args: Any, **kwargs: Any) -> Any:
         output = self._base.optimizer_step(*args, **kwargs)
-        if not self.training._steps.is_manual:
+        if not self.training.core.boundaries.is_manual:
             self._stepped()
         return output
 
@@ -220,10 +220,10 @@ class DpwaStrategy:
         make_plain(checkpoint)
         if self.training and isinstance(self, AllRanks) and "optimizer_states" in checkpoint:
             checkpoint["dpwa"] = (
-                self.training._resumption.state()
+                self.training.core.resumption.state()
             )  # the loader of a sharded optimizer drops keys that it does not know
         if self._has_ended:
-            self.training._merge().save(filepath, write, all_ranks=True)
+            self.training.core.merge().save(filepath, write, all_ranks=True)
         elif self._session.is_main:
             write(filepath)
             if self._loops:
@@ -354,21 +354,21 @@ class DpwaStrategy:
             self.lightning_module,
             self.optimizers,
             self._steps,
-            feed=feed,
+            feed=Feed(**feed, is_own=session.has_own_data),
             steps_done=done if trainer.ckpt_path else 0,
             ema=averages_of(trainer),
             include_frozen="BaseFinetuning" in _callbacks_of(trainer),
         )  # that callback will unfreeze layers
-        training._callbacks = trainer.callbacks
-        training._steps.is_manual = (
+        training.core.callbacks = trainer.callbacks
+        training.core.boundaries.is_manual = (
             self._is_regular and not self.lightning_module.automatic_optimization
         )
         has_epochs = feed["steps_per_epoch"] or (
-            training._feed.is_common_stream and session.has_peers
+            training.core.feed.is_common_stream and session.has_peers
         )
-        for config in self.lr_scheduler_configs if training._position.has_plan else []:
+        for config in self.lr_scheduler_configs if training.core.position.has_plan else []:
             if config.interval == "step" or has_epochs:
-                training._schedules.add(
+                training.core.schedules.add(
                     config.scheduler, pace=Pace(config.interval == "epoch", 1 / config.frequency)
                 )
 

@@ -138,15 +138,15 @@ class TrainerWriter(Writer):
             trainer.state.best_model_checkpoint = None
             if session.is_main:
                 self.publish()
-            elif session.stands_by and trainer.args.load_best_model_at_end:
+            elif session.is_unchanged_program and trainer.args.load_best_model_at_end:
                 standby.fail(
-                    self._training,
+                    self._training.core,
                     "Without that checkpoint, this worker cannot follow the others into the next training.",
                 )
 
     def _was_saved(self) -> bool:
         """Returns whether the program only runs again, and the last checkpoint exists. This worker has no optimizer state for it."""
-        is_last = not self._training.steps_taken and self._number >= self._session.step
+        is_last = not self._training.steps_taken and self._number >= self._session.shown_step
         return (
             is_last
             and stamp_of(str(self._folder / f"checkpoint-{self._number}"))
@@ -157,7 +157,7 @@ class TrainerWriter(Writer):
         """Keeps the newest and the best, like the Trainer, but by their numbers instead of their times."""
         best = Path(self._trainer.state.best_model_checkpoint or "").name
         # After a rollback, replacements run the same command, which names that checkpoint.
-        chosen = {loaded.path.resolve() for loaded, _ in self._training._resumption.neighbors}
+        chosen = {loaded.path.resolve() for loaded, _ in self._training.core.resumption.neighbors}
         found = [path for path in list_checkpoints(self._folder) if path.resolve() not in chosen]
         complete = [path for path in found if (path / STATE).exists()]
         older = [path for path in complete if path.name != best and step_of(path) < self._number]

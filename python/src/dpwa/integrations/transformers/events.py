@@ -11,6 +11,7 @@ from transformers.trainer_callback import CallbackHandler, ExportableState, Trai
 from ..._frameworks import Moment, require_members
 from ..._patches import ranks
 from ..._patches.members import replaced
+from ...data import Feed
 from ...schedules._follow import Pace
 from ..history import History
 from .accumulation import TrainerAccumulation
@@ -58,7 +59,7 @@ class RunEvents(CallbackHandler):
         state.is_world_process_zero = state.is_local_process_zero = (
             self.worker.trainer.is_world_process_zero()
         )
-        if event in ("on_log", "on_save") and session.stands_by and not is_main:
+        if event in ("on_log", "on_save") and session.is_unchanged_program and not is_main:
             return control  # a program that runs alone has no reason to guard what it writes there
         if event in ("on_step_begin", "on_step_end") and session.is_mid_step:
             return control  # so that a callback's moving average keeps its time constant
@@ -93,14 +94,14 @@ class RunEvents(CallbackHandler):
         training = self._training = trainer.dpwa = session.prepare(
             self._create_training, self._settings()
         )
-        if training._feed.split > 1:
-            divided = TrainerAccumulation(trainer, training._feed.split, worker.patches)
+        if training.core.feed.split > 1:
+            divided = TrainerAccumulation(trainer, training.core.feed.split, worker.patches)
             worker.patches.enter_context(replaced(self, "divided", divided))
         worker.writer = TrainerWriter(trainer, session)
         session.begin(state.global_step, has_tracker=any(map(_is_tracker, self.callbacks)))
         self._begin_history(state)
         worker.writer.begin()
-        args.ignore_data_skip |= training._feed.draws  # the engine knows which samples remain
+        args.ignore_data_skip |= training.core.feed.draws  # the engine knows which samples remain
         if training.done and hasattr(trainer, "_run_epoch"):
             worker.patches.enter_context(replaced(trainer, "_run_epoch", self._skip_epoch))
 
@@ -112,14 +113,14 @@ class RunEvents(CallbackHandler):
         trainer._globalstep_last_logged = state.global_step
         if hasattr(trainer, "_initial_num_input_tokens_seen"):  # not in older versions
             trainer._initial_num_input_tokens_seen = state.num_input_tokens_seen
-        if session.shares_steps:
+        if session.core.shares_steps:
             trainer._total_loss_scalar = (
                 self._logged.loss_sum / max(1, self._logged.loss_steps) * int(state.global_step)
             )
         return control
 
     def on_epoch_begin(self, args: Any, state: Any, control: Any, **options: Any) -> Any:
-        self._training._feed.begin_pass()
+        self._training.core.feed.begin_pass()
         control.should_epoch_stop, was_in_epoch, self._is_in_epoch = False, self._is_in_epoch, True
         return control if was_in_epoch else super().on_epoch_begin(args, state, control, **options)
 
@@ -137,15 +138,15 @@ class RunEvents(CallbackHandler):
 
     def on_step_end(self, args: Any, state: Any, control: Any, **options: Any) -> Any:
         trainer, session = self.worker.trainer, self.worker.session
-        before, epoch = session.step, int(self._epoch)
+        before, epoch = session.shown_step, int(self._epoch)
         session.stepped(self._stops(args, state))
         self._show(state)
         trainer.current_flos += (trainer.current_flos - self._flos) * (
-            (session.step - before) * self._training._feed.workers_per_step - 1
+            (session.shown_step - before) * self._training.core.feed.workers_per_step - 1
         )
         if self._training.done:
             state.max_steps = int(
-                session.step
+                session.shown_step
             )  # makes the Trainer stop, and evaluate and save the merged model
         self.worker.writer.check()
         control = super().on_step_end(args, state, control, **options)
@@ -156,7 +157,7 @@ class RunEvents(CallbackHandler):
 
     def on_epoch_end(self, args: Any, state: Any, control: Any, **options: Any) -> Any:
         if (
-            self._training._feed.has_epochs
+            self._training.core.feed.has_epochs
             and not self._is_epoch_over
             and not control.should_training_stop
         ):
@@ -180,7 +181,7 @@ class RunEvents(CallbackHandler):
         def extend(log: list[Any]) -> None:
             last = max((entry["step"] for entry in state.log_history), default=-1)
             state.log_history += [
-                entry for entry in log if last < entry["step"] <= self.worker.session.step
+                entry for entry in log if last < entry["step"] <= self.worker.session.shown_step
             ]
 
         callbacks = [
@@ -229,11 +230,15 @@ class RunEvents(CallbackHandler):
             feed["accumulation"], worker.loader, done and trainer.optimizer, obstacle
         )
         training = worker.session.create_training(
-            trainer.model, trainer.optimizer, state.max_steps, feed=feed, steps_done=done
+            trainer.model,
+            trainer.optimizer,
+            state.max_steps,
+            feed=Feed(**feed, is_own=worker.session.has_own_data),
+            steps_done=done,
         )
-        training._callbacks = self.callbacks
-        training._schedules.add(trainer.lr_scheduler, pace=Pace(False, 1))
-        training._resumption.neighbors = with_later_ones(worker.checkpoint)
+        training.core.callbacks = self.callbacks
+        training.core.schedules.add(trainer.lr_scheduler, pace=Pace(False, 1))
+        training.core.resumption.neighbors = with_later_ones(worker.checkpoint)
 
     def _skip_epoch(self, **_: Any) -> None:
         """Ends a run that has no steps left. The Trainer would take one, which changes running statistics."""
@@ -243,9 +248,9 @@ class RunEvents(CallbackHandler):
 
     def _show(self, state: Any) -> None:
         step, metrics, per_epoch = (
-            self.worker.session.step,
+            self.worker.session.shown_step,
             self._training.metrics,
-            self._training._feed.steps_per_epoch,
+            self._training.core.feed.steps_per_epoch,
         )
         self._epoch = step / per_epoch if per_epoch else metrics.epoch + 1e-9
         state.global_step, state.num_input_tokens_seen = step, self._tokens_before + metrics.tokens
@@ -260,7 +265,7 @@ class RunEvents(CallbackHandler):
         saves, evaluates, logs = (
             steps if strategy == "steps" else None for strategy, steps in intervals
         )
-        return [saves, evaluates, self._training._feed.steps_per_epoch, logs]
+        return [saves, evaluates, self._training.core.feed.steps_per_epoch, logs]
 
     def _start_loggers(self, *arguments: Any) -> None:
         """Begins the training again for the callbacks that log, which have opened nothing while another worker was the main one."""

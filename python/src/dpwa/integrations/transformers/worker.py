@@ -171,12 +171,12 @@ class TrainerWorker:
         if not checkpoint or not self.session.has_peers:
             return train_from(checkpoint)
         if not self.has_lost_checkpoint():
-            earlier = self.session.training
+            earlier = self.session.last_training
             try:
                 return train_from(checkpoint)
             except Exception:
                 # The other ranks of an island may have loaded it, and would not begin again.
-                can_retry = self.session.training is earlier and current_island().size == 1
+                can_retry = self.session.last_training is earlier and current_island().size == 1
                 if not (can_retry and has_vanished(checkpoint)):
                     raise
         self.session.vanished_checkpoint = checkpoint
@@ -262,8 +262,8 @@ class TrainerWorker:
 
         if training.steps_taken == 0:
             require_members(trainer, moment=Moment.FIRST_BATCH)
-        training._feed.consume()
-        training._comparison.batches.observe(inputs)
+        training.core.feed.consume()
+        training.core.observe_batch(inputs)
         divided = trainer.callback_handler.divided
         with replaced(
             trainer.state, "global_step", in_step(trainer.state.global_step, training.steps_taken)
@@ -280,7 +280,7 @@ class TrainerWorker:
         # The Trainer divides this sum by the steps since its last log. At the end, it adds it to the mean of the whole training.
         steps = int(trainer.state.global_step) - int(trainer._globalstep_last_logged)
         is_due = trainer.control.should_log or trainer.control.should_training_stop
-        if steps > 0 and is_due and self.session.shares_steps:
+        if steps > 0 and is_due and self.session.core.shares_steps:
             loss = events.take_loss()
             if math.isfinite(loss):
                 tr_loss.fill_(loss * steps)
@@ -307,7 +307,7 @@ class TrainerWorker:
     def save_optimizer_and_scheduler(self, original: Function, output_dir: str) -> None:
         original(output_dir)
         if self.trainer.is_fsdp_enabled and self.trainer.is_world_process_zero():
-            Path(output_dir, RUN).write_text(self.trainer.dpwa._resumption.state(), "utf-8")
+            Path(output_dir, RUN).write_text(self.trainer.dpwa.core.resumption.state(), "utf-8")
 
     def save_model(
         self,
@@ -324,7 +324,7 @@ class TrainerWorker:
             return
 
         save = functools.partial(original, _internal_call=True, **options)
-        has_saved = trainer.dpwa._merge().save(
+        has_saved = trainer.dpwa.core.merge().save(
             output_dir or trainer.args.output_dir, save, all_ranks=trainer.is_fsdp_enabled
         )
         if has_saved and trainer.args.push_to_hub:
