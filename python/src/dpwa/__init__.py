@@ -1,12 +1,12 @@
-"""Data-parallel training in which each worker averages its model with random peers in the background."""
+"""Data-parallel training in which each worker averages with random peers in the background."""
 
 from importlib import import_module, metadata
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from ._native.engine import ConfigurationError
-from ._process import (
-    opened_files as _opened_files,  # noqa: F401 (it must see the checkpoints that are loaded before dpwa.join)
-)
+
+# This installs a hook, which must see the checkpoints that are loaded before dpwa.join().
+from ._process import opened_files as _opened_files  # noqa: F401
 from ._process.identity import WorkerInfo, is_main_process, main_process_first, worker_info
 from .launch import init
 from .methods import OneWayMethod, WeightBlock
@@ -45,12 +45,13 @@ __all__ = [
 ]
 
 
-def __getattr__(name: str) -> Any:
-    # Imported lazily, because these need PyTorch and the rest of the package does not.
-    if name in ("Training", "join", "load_weights"):
-        return getattr(
-            import_module(".weights" if name == "load_weights" else ".loop", __name__), name
-        )
+# These need PyTorch, and the rest of the package does not, so they are imported on first use.
+_LAZY_MODULES = {"Training": ".training", "join": ".loop", "load_weights": ".weights"}
+
+
+def __getattr__(name: str) -> object:
+    if name in _LAZY_MODULES:
+        return getattr(import_module(_LAZY_MODULES[name], __name__), name)
     if name == "__version__":
         return metadata.version(__name__)
     raise AttributeError(f"module 'dpwa' has no attribute '{name}'")

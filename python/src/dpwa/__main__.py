@@ -1,4 +1,4 @@
-"""The entry point of the ``dpwa`` command. It starts the compiled executable that is bundled with this package."""
+"""The entry point of the ``dpwa`` command, which starts the executable in this package."""
 
 import os
 import signal
@@ -9,19 +9,20 @@ from ._native import PROGRAM
 
 def main() -> None:
     """Runs the command with the arguments of this process, and exits with its exit code."""
+    start = _run_as_child if os.name == "nt" else _replace_process
     try:
-        (_run_as_child if os.name == "nt" else _replace_process)([PROGRAM, *sys.argv[1:]])
+        start([PROGRAM, *sys.argv[1:]])
     except OSError as error:
         print(
-            f"Cannot start {PROGRAM}: {error.strerror}. Install the package with pip: the command does not run from a clone or from "
-            "an unzipped wheel.",
+            f"Cannot start {PROGRAM}: {error.strerror}. Install the package with pip: the command "
+            "does not run from a clone or from an unzipped wheel.",
             file=sys.stderr,
         )
         sys.exit(2)
 
 
 def _replace_process(command: list[str]) -> None:
-    """Replaces this process with the command, so that the command receives signals and owns the terminal."""
+    """Replaces this process with the command, which then receives signals and owns the terminal."""
     # Python ignores these signals, and the command and its workers would inherit that.
     for number in (signal.SIGPIPE, signal.SIGXFSZ):
         signal.signal(number, signal.SIG_DFL)

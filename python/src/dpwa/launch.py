@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import sys
 
 from ._native import engine
 from ._patches import patch_frameworks
@@ -20,10 +19,12 @@ from .worker import close_finished
 
 MPIRUN = ("OMPI_COMM_WORLD_SIZE", "PMI_SIZE", "MV2_COMM_WORLD_SIZE")
 
-# Frameworks create a process group and wrap the model in DistributedDataParallel when they see these variables.
+# Frameworks create a process group and wrap the model in DistributedDataParallel when they see
+# these variables.
 LAUNCHER = ("RANK", "LOCAL_RANK", "WORLD_SIZE", "LOCAL_WORLD_SIZE", "TORCHELASTIC_RUN_ID", *MPIRUN)
 
-# Without manual_seed(), PyTorch picks a random 64-bit seed, so a smaller seed was almost certainly set by the user.
+# Without manual_seed(), PyTorch picks a random 64-bit seed, so a smaller seed was almost certainly
+# set by the user.
 LARGEST_CHOSEN_SEED = 2**32
 
 
@@ -36,41 +37,49 @@ def init(
     wait: float = 300,
     island: bool | None = None,
 ) -> WorkerInfo:
-    """Sets up this process as a worker. Use it in place of ``torch.distributed.init_process_group()``.
+    """Sets up this process as a worker, in place of ``torch.distributed.init_process_group()``.
 
     Call it before you create a model, ``TrainingArguments`` or an ``Accelerator``. Calling it
     again has no further effect. It does three things:
 
-    - It removes the variables of ``torchrun`` and ``mpirun`` (``RANK``, ``WORLD_SIZE`` and so on) from ``os.environ``.
-      Otherwise, frameworks would create a process group and wrap your model in ``DistributedDataParallel``.
-    - If the launcher has made several GPUs visible, it keeps one for this worker, which appears as ``cuda:0``.
-    - If there are several workers and you have not seeded PyTorch, it calls ``torch.manual_seed(0)``, so that all
-      workers create the same initial weights.
+    - It removes the variables of ``torchrun`` and ``mpirun`` (``RANK``, ``WORLD_SIZE`` and so on)
+      from ``os.environ``. Otherwise, frameworks would create a process group and wrap your model in
+      ``DistributedDataParallel``.
+    - If the launcher has made several GPUs visible, it keeps one for this worker, which appears as
+      ``cuda:0``.
+    - If there are several workers and you have not seeded PyTorch, it calls
+      ``torch.manual_seed(0)``, so that all workers create the same initial weights.
 
-    An *island* is a process group that acts as a single worker and uses DDP or FSDP2 between its ranks. In an island,
-    this function leaves the environment and the GPUs unchanged, and you create the process group as usual.
+    An *island* is a process group that acts as a single worker and uses DDP or FSDP2 between its
+    ranks. In an island, this function leaves the environment and the GPUs unchanged, and you create
+    the process group as usual.
 
-    In a notebook, or in any other process that was started without a launcher, pass ``invite`` on the first machine and
-    ``token`` on the others. The call then blocks until all workers have joined.
+    In a notebook, or in any other process that was started without a launcher, pass ``invite`` on
+    the first machine and ``token`` on the others. The call then blocks until all workers have
+    joined.
 
     Args:
         token: The token of a run to join, as with ``dpwa run --join``.
-        invite: The world size of a new run. Starts that run and prints its token, as with ``dpwa run --invite``.
-        address: The ``host`` or ``host:port`` at which other workers can reach this machine. Used only with ``token``
-            or ``invite``. Default: the address of this machine's network interface.
+        invite: The world size of a new run. Starts that run and prints its token, as with
+            ``dpwa run --invite``.
+        address: The ``host`` or ``host:port`` at which other workers can reach this machine. Used
+            only with ``token`` or ``invite``. Default: the address of this machine's network
+            interface.
         run: The name of the run, if several share the ``token``, as with ``dpwa run --run``.
-        wait: How long to wait for the other workers, in seconds. Workers that miss this timeout can still join later.
-            Used only with ``token`` or ``invite``.
-        island: Whether all ranks of this ``torchrun`` form one worker. Default: ``True`` if ``dpwa run`` started the
-            ``torchrun``.
+        wait: How long to wait for the other workers, in seconds. Workers that miss this timeout can
+            still join later. Used only with ``token`` or ``invite``.
+        island: Whether all ranks of this ``torchrun`` form one worker. Default: ``True`` if
+            ``dpwa run`` started the ``torchrun``.
 
     Returns:
         The rank, world size and local rank of this worker.
 
     Raises:
-        ConfigurationError: If the configuration or the token is invalid, or the run is unreachable or has no free rank.
+        ConfigurationError: If the configuration or the token is invalid, or the run is unreachable
+            or has no free rank.
         TypeError: If you combine ``token``, ``invite`` or ``island=True`` with each other.
-        RuntimeError: If you pass ``island=True`` after an earlier call has made each rank a separate worker.
+        RuntimeError: If you pass ``island=True`` after an earlier call has made each rank a
+            separate worker.
 
     Example::
 
@@ -86,7 +95,8 @@ def init(
     if token is not None or invite is not None:
         if island:
             raise TypeError(
-                "An island cannot use the arguments token and invite. Start it with: dpwa run --join TOKEN -- torchrun ..."
+                "An island cannot use the arguments token and invite. Start it with: dpwa run "
+                "--join TOKEN -- torchrun ..."
             )
         choose_island(False)
         close_finished()
@@ -94,6 +104,7 @@ def init(
         _choose_gpu(0)
     elif island is not None:
         choose_island(island)
+
     found = worker_info()
     if not is_island():
         if found.world_size > 1 and _shares_gpus():
@@ -108,40 +119,49 @@ def init(
 
 
 def require_no_group_of_workers() -> None:
-    """Calls :func:`init`, or raises an error if a process group already spans several workers."""
+    """Calls :func:`init`, or raises an error if a process group spans several workers."""
     import torch
 
     if has_process_group() and not is_island() and torch.distributed.get_world_size() > 1:
         raise RuntimeError(
-            "A torch.distributed process group already exists, which would make the workers wait for each other in "
-            "every step. Call dpwa.init() before TrainingArguments() or Accelerator(), and remove any call to "
-            "init_process_group(). To use the whole process group as one worker instead, call dpwa.init(island=True)."
+            "A torch.distributed process group already exists, which would make the workers wait "
+            "for each other in every step. Call dpwa.init() before TrainingArguments() or "
+            "Accelerator(), and remove any call to init_process_group(). To use the whole "
+            "process group as one worker instead, call dpwa.init(island=True)."
         )
     init()
 
 
 def _shares_gpus() -> bool:
-    """Returns whether all workers see all GPUs, as under torchrun and mpirun. ``dpwa run`` assigns GPUs itself."""
-    return "LOCAL_RANK" in os.environ or (
-        any(name in os.environ for name in MPIRUN) and "DPWA_NAME" not in os.environ
-    )
+    """Returns whether all workers see all GPUs, as under torchrun and mpirun."""
+    if "LOCAL_RANK" in os.environ:
+        return True
+    if "DPWA_NAME" in os.environ:
+        return False  # dpwa run has assigned the GPUs
+    return any(name in os.environ for name in MPIRUN)
 
 
 def _choose_gpu(local_rank: int) -> None:
-    """Restricts this worker to one GPU. Without a process group, frameworks would use the first GPU or all of them."""
-    torch = sys.modules["torch"]
+    """Restricts this worker to one GPU.
+
+    Without a process group, frameworks would use the first GPU in every worker, or all of them.
+    """
+    import torch
+
+    from ._frameworks.torch_internals import cuda_device_count
+
     visible = os.environ.get("CUDA_VISIBLE_DEVICES")
-    gpus = (
-        [str(index) for index in range(torch.cuda.device_count())]
-        if visible is None
-        else visible.split(",")
-    )
+    if visible is None:
+        gpus = [str(index) for index in range(torch.cuda.device_count())]
+    else:
+        gpus = visible.split(",")
     if len(gpus) < 2:
         return
 
-    # The driver reads this variable only once, at initialization. If it still counts several GPUs, we were too late.
+    # The driver reads this variable only once, at initialization. If it still counts several GPUs,
+    # we were too late.
     os.environ["CUDA_VISIBLE_DEVICES"] = gpus[local_rank % len(gpus)]
-    count = torch._C._cuda_getDeviceCount() if torch.cuda.is_available() else 0
+    count = cuda_device_count() if torch.cuda.is_available() else 0
     if count < 2:
         return
 
@@ -151,14 +171,13 @@ def _choose_gpu(local_rank: int) -> None:
         os.environ["CUDA_VISIBLE_DEVICES"] = visible
     index = local_rank % count
     torch.cuda.set_device(index)
-    if not torch.cuda.memory_allocated(
-        index
-    ):  # memory on this GPU means that the script has selected it itself
+    # If this GPU already has tensors, the script has selected it itself.
+    if not torch.cuda.memory_allocated(index):
         engine.LOGGER.warning(
-            'CUDA was initialized before dpwa.init(), so this worker still sees all %d GPUs. The device "cuda" now '
-            "refers to cuda:%d, but Trainer, accelerate and Lightning would put all workers on GPU 0. Call "
-            "dpwa.init() before torch.cuda.is_available() and before importing bitsandbytes or peft, or launch with "
-            "dpwa run.",
+            "CUDA was initialized before dpwa.init(), so this worker still sees all %d GPUs. The "
+            'device "cuda" now refers to cuda:%d, but Trainer, accelerate and Lightning would put '
+            "all workers on GPU 0. Call dpwa.init() before torch.cuda.is_available() and before "
+            "importing bitsandbytes or peft, or launch with dpwa run.",
             count,
             index,
         )

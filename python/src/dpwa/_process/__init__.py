@@ -1,1 +1,1 @@
-"""State that belongs to the whole process: its rank, its machine's locks, its launcher and its random number generators."""
+"""State of the whole process: its rank, its options, its locks and its random number generators."""

@@ -1,4 +1,9 @@
-"""Ends the seed that the ``sitecustomize`` module of ``dpwa run`` has given to all workers for building the model."""
+"""Ends the seed that ``dpwa run`` has given to all workers.
+
+A script without a seed would split its dataset differently in each worker. The launcher's
+``sitecustomize`` module therefore seeds each generator alike when its module is imported. Once the
+training starts, the workers need different random numbers again.
+"""
 
 import os
 import sys
@@ -7,20 +12,19 @@ SWITCH = "DPWA_COMMON_SEED"
 
 
 def end() -> None:
-    """Keeps the seed from later imports. The caller gives this worker its own random numbers."""
+    """Stops the seeding of modules that are imported later. The caller reseeds the others."""
     if "DPWA_NAME" in os.environ:
         os.environ[SWITCH] = "0"
 
 
 def diverge() -> None:
-    """Seeds each generator at random that the program has not seeded itself, as it would be without Dpwa."""
+    """Reseeds at random each generator that the program has not seeded itself."""
     if os.environ.get(SWITCH) == "0":
         return
     end()
     for module in map(sys.modules.get, ("random", "numpy.random")):
         if module and getattr(module.seed, "is_common", False):
             module.seed()
-    if (torch := sys.modules.get("torch")) and torch.initial_seed() == getattr(
-        torch, "_dpwa_common_seed", None
-    ):
+    torch = sys.modules.get("torch")
+    if torch and torch.initial_seed() == getattr(torch, "_dpwa_common_seed", None):
         torch.seed()

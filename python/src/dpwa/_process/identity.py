@@ -1,4 +1,4 @@
-"""The place of this process in the run: its worker's rank, its rank in an island, and whether it is the main process."""
+"""The place of this process in the run: its ranks, and whether it is the main process."""
 
 from __future__ import annotations
 
@@ -7,10 +7,13 @@ import ctypes
 import os
 import sys
 from collections.abc import Iterator
-from typing import Any, NamedTuple, Protocol
+from typing import TYPE_CHECKING, NamedTuple
 
 from .._native import engine, library
 from . import machine
+
+if TYPE_CHECKING:
+    from .._training.core import TrainingCore
 
 # In an island, these variables describe the ranks of the island, not the workers of the run.
 TORCHRUN = (
@@ -24,30 +27,19 @@ TORCHRUN = (
     "TORCHELASTIC_ERROR_FILE",
 )
 
-_training: Training | None = None
+_training: TrainingCore | None = None
 _is_island: bool | None = None  #: the choice made in init(), or None to detect it
 
 
-class Training(Protocol):
-    """The part of :class:`dpwa.Training` that decides on the main process."""
-
-    result: Any
-
-    @property
-    def is_main(self) -> bool: ...
-
-    @property
-    def is_main_worker(self) -> bool: ...
-
-
 class WorkerInfo(NamedTuple):
-    """The rank and world size of a worker, as returned by :func:`dpwa.init` and :func:`dpwa.worker_info`.
+    """The rank and world size of a worker, from :func:`dpwa.init` and :func:`dpwa.worker_info`.
 
     Attributes:
-        rank: The rank of this worker, from 0 to ``world_size - 1``. With the default names, ``w1`` has rank 0.
+        rank: The rank of this worker, from 0 to ``world_size - 1``. With the default names, ``w1``
+            has rank 0.
         world_size: The number of workers in the run. An island counts as one worker.
-        local_rank: The rank among the workers on this machine, starting at 0. It is always 0 under ``dpwa run``, which
-            makes only one GPU visible to each worker.
+        local_rank: The rank among the workers on this machine, starting at 0. It is always 0 under
+            ``dpwa run``, which makes only one GPU visible to each worker.
     """
 
     rank: int
@@ -60,21 +52,24 @@ def worker_info(
 ) -> WorkerInfo:
     """Returns the rank and world size of this worker, without connecting to other workers.
 
-    This is the counterpart of ``torch.distributed.get_rank()`` and ``get_world_size()``. You can call it before you
-    have a model, for example to choose the files that this worker reads. A script that was started without a launcher
-    and without a configuration file has rank 0 and world size 1.
+    This is the counterpart of ``torch.distributed.get_rank()`` and ``get_world_size()``. You can
+    call it before you have a model, for example to choose the files that this worker reads. A
+    script that was started without a launcher and without a configuration file has rank 0 and world
+    size 1.
 
     Args:
-        name: The name of this worker in the configuration. Default: taken from the launcher's environment variables.
-        config_file: The path of the configuration file. Default: ``$DPWA_CONFIG``, or else ``dpwa.yaml``.
+        name: The name of this worker in the configuration. Default: taken from the launcher's
+            environment variables.
+        config_file: The path of the configuration file. Default: ``$DPWA_CONFIG``, or else
+            ``dpwa.yaml``.
 
     Returns:
-        The rank, world size and local rank that a :class:`dpwa.Training` or an adapter with the same arguments will
-            have.
+        The rank, world size and local rank that a :class:`dpwa.Training` or an adapter with the
+            same arguments will have.
 
     Raises:
-        ConfigurationError: If the configuration is invalid, or the launcher's environment variables contradict each
-            other.
+        ConfigurationError: If the configuration is invalid, or the launcher's environment variables
+            contradict each other.
     """
     if is_island():
         engine.withhold(TORCHRUN)
@@ -88,43 +83,63 @@ def worker_info(
 
 
 def is_main_process() -> bool:
-    """Returns ``True`` in the one process that should write checkpoints, save the model and upload it.
+    """Returns ``True`` in the one process that should write checkpoints, and save the model.
 
-    Use it where a DDP script tests ``rank == 0``. Until training starts, it is the worker that starts the run: rank 0,
-    unless that replaces a lost one. After that, the result is :attr:`dpwa.Training.is_main`, so the next rank takes
-    over if rank 0 fails or hangs. In an island, only the island's rank 0 can be the main process.
+    Use it where a DDP script tests ``rank == 0``. Until training starts, it is the worker that
+    starts the run: rank 0, unless that replaces a lost one. After that, the result is
+    :attr:`dpwa.Training.is_main`, so the next rank takes over if rank 0 fails or hangs. In an
+    island, only the island's rank 0 can be the main process.
     """
-    return _training.is_main if _training else is_main_worker() and rank_in_island() == 0
+    if _training:
+        return _training.is_main
+    return is_main_worker() and rank_in_island() == 0
 
 
 def is_main_worker(info: WorkerInfo | None = None) -> bool:
-    """Like :func:`is_main_process`, but returns ``True`` in every rank of the main process's island."""
-    return _training.is_main_worker if _training else starts_run(info or worker_info())
+    """Like :func:`is_main_process`, but ``True`` in every rank of the main process's island."""
+    if _training:
+        return _training.is_main_worker
+    return starts_run(info or worker_info())
 
 
 def starts_run(info: WorkerInfo) -> bool:
-    return info.world_size == 1 or bool(int(os.environ.get("DPWA_STARTS_RUN", info.rank == 0)))
+    """Returns whether a worker starts the run. A launcher knows if rank 0 is only a replacement."""
+    if info.world_size == 1:
+        return True
+    return _launcher_flag("DPWA_STARTS_RUN", default=info.rank == 0)
 
 
 def is_first_on_machine() -> bool:
-    return bool(int(os.environ.get("DPWA_FIRST_ON_MACHINE") or worker_info().local_rank == 0))
+    """Returns whether this worker prepares the files of its machine."""
+    from_launcher = os.environ.get("DPWA_FIRST_ON_MACHINE")
+    if from_launcher:
+        return bool(int(from_launcher))
+    return worker_info().local_rank == 0
+
+
+def _launcher_flag(variable: str, default: bool) -> bool:
+    return bool(int(os.environ.get(variable, default)))
 
 
 def is_local_main_process() -> bool:
-    """Returns ``True`` in the process that prepares this machine's files, and during a training in the main process."""
-    is_training = _training is not None and _training.result is None
-    return is_main_process() or (
-        not is_training and is_first_on_machine() and rank_in_island() == 0
-    )
+    """Returns ``True`` in the main process, and outside a training in each machine's first one."""
+    if is_main_process():
+        return True
+    if _training is not None and _training.result is None:
+        return False
+    return is_first_on_machine() and rank_in_island() == 0
 
 
 def is_island() -> bool:
-    """Returns whether the ranks of this process group form one worker. Works before the group is initialized."""
+    """Returns whether the ranks of this process group form one worker, even before it exists."""
     if _is_island is not None:
         return _is_island
-    # If a launcher has named the worker from outside, all ranks have the same name.
-    is_named = bool(os.environ.get("DPWA_NAME")) and os.environ.get("DPWA_ISLAND") != "0"
-    return is_named and (has_process_group() or {"LOCAL_RANK", "WORLD_SIZE"} <= os.environ.keys())
+    # When dpwa run starts a torchrun, all of its ranks inherit one DPWA_NAME, and so are one
+    # worker.
+    if not os.environ.get("DPWA_NAME") or os.environ.get("DPWA_ISLAND") == "0":
+        return False
+    is_under_torchrun = {"LOCAL_RANK", "WORLD_SIZE"} <= os.environ.keys()
+    return is_under_torchrun or has_process_group()
 
 
 def rank_in_island() -> int:
@@ -142,46 +157,50 @@ def has_process_group() -> bool:
 
 
 def begin_preparation() -> None:
-    if _training is None and (info := worker_info()).world_size > 1:
-        machine.begin_preparation(
-            is_first=bool(int(os.environ.get("DPWA_FIRST_ON_MACHINE", info.rank == 0)))
-            and rank_in_island() == 0
-        )
+    """Decides whether this process goes first in :func:`main_process_first`."""
+    if _training is not None:
+        return
+    info = worker_info()
+    if info.world_size > 1:
+        is_first = _launcher_flag("DPWA_FIRST_ON_MACHINE", default=info.rank == 0)
+        machine.preparation.begin(is_first and rank_in_island() == 0)
 
 
 @contextlib.contextmanager
 def main_process_first() -> Iterator[None]:
-    """A context manager that lets a machine's first worker run a block, and then its other workers, one at a time.
+    """Lets a machine's first worker run a ``with`` block, and then its others, one at a time.
 
-    Use it to download or preprocess a dataset: the first worker fills the cache, and the others then read from it. If
-    that worker has failed, whichever arrives first takes its place. The workers must have the
-    same user and working directory.
+    Use it to download or preprocess a dataset: the first worker fills the cache, and the others
+    then read from it. If that worker has failed, whichever arrives first takes its place. The
+    workers must have the same user and working directory.
 
     Example::
 
         with dpwa.main_process_first():
             data = MNIST("data", download=True)
     """
-    with machine.after_first():
+    with machine.preparation.after_first():
         yield
 
 
-def set_training(training: Training) -> None:
+def set_training(training: TrainingCore) -> None:
     """Registers the training that :func:`is_main_process` consults."""
     global _training
     _training = training
 
 
-def current_training() -> Training | None:
+def current_training() -> TrainingCore | None:
     """Returns the training that has started last."""
     return _training
 
 
 def choose_island(is_wanted: bool) -> None:
+    """Overrides :func:`is_island`."""
     global _is_island
-    if is_wanted and "LOCAL_RANK" in engine.environment().keys() - os.environ.keys():
+    hidden_variables = engine.environment().keys() - os.environ.keys()
+    if is_wanted and "LOCAL_RANK" in hidden_variables:
         raise RuntimeError(
-            "An earlier call to dpwa.init() has already made each rank a separate worker. To form an island, call "
-            "dpwa.init(island=True) before anything else from Dpwa."
+            "An earlier call to dpwa.init() has already made each rank a separate worker. To "
+            "form an island, call dpwa.init(island=True) before anything else from Dpwa."
         )
     _is_island = is_wanted

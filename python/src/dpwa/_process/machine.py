@@ -1,88 +1,126 @@
-"""File locks between the workers on one machine, which prepare their data before they are connected to each other."""
+"""Orders the workers of one machine while they prepare their data.
+
+Scripts download and cache data before they train, and with DDP, a barrier lets rank 0 go first.
+Dpwa's workers are not connected yet at that point, so they use file locks. A lock that is held
+serves as a flag, which the operating system clears if its process dies.
+"""
 
 from __future__ import annotations
 
 import atexit
 import contextlib
+import enum
 import functools
 import hashlib
+import itertools
 import os
 import sys
 import tempfile
 import time
 from collections.abc import Iterator
-from typing import Any, Callable
+from typing import TYPE_CHECKING, Callable
 
-# One lock for each preparation that this process has completed. Holding it until exit marks the work as done.
-_prepared: list[Any] = []
-_calls = _blocks = 0
+if TYPE_CHECKING:
+    from filelock import BaseFileLock
 
 # How long after its own start a worker expects the first one to appear on this machine, in seconds.
 TIME_TO_START = 10
 
-# The time until which this worker expects it, or None if this worker does not prepare.
-_expects_until: float | None = None
-_is_first = _has_begun = False
-_folder = ""  #: the working directory at the start
+
+class _Role(enum.Enum):
+    UNKNOWN = enum.auto()  #: this process has no peers, or has not called dpwa.init()
+    FIRST = enum.auto()
+    FOLLOWER = enum.auto()
+    TRAINING = enum.auto()  #: the preparation is over
 
 
-def begin_preparation(is_first: bool) -> None:
-    """Starts the part of a script before the training, in which one worker goes first. It holds a lock to show that it is there."""
-    global _expects_until, _is_first, _has_begun, _folder
-    if _has_begun:
-        return
-    _expects_until, _is_first, _has_begun, _folder = (
-        time.monotonic() + TIME_TO_START,
-        is_first,
-        True,
-        os.getcwd(),
-    )
-    if _is_first:
-        _try_hold(_mark("preparing"))
+class Preparation:
+    """The part of a script before its training, in which one worker of each machine goes first.
+
+    That worker holds the flag "preparing" throughout, and a flag for each block that it has
+    completed. All workers run the same script, so they identify a block by its number.
+    """
+
+    def __init__(self) -> None:
+        self.folder = ""  #: the working directory at the start, which the script may change
+        self._role = _Role.UNKNOWN
+        self._blocks = 0
+        self._began_at = 0.0
+        self._has_seen_first = False
+
+    def begin(self, is_first: bool) -> None:
+        """Sets the role of this worker. Further calls do nothing."""
+        if self._role is not _Role.UNKNOWN:
+            return
+        self.folder = os.getcwd()
+        self._began_at = time.monotonic()
+        if is_first:
+            self._role = _Role.FIRST
+            _try_hold(self._flag("preparing"))
+        else:
+            self._role = _Role.FOLLOWER
+
+    def end(self) -> None:
+        """Stops the others from waiting for blocks that this worker has not run."""
+        if self._role is _Role.FIRST:
+            self._flag("preparing").release(force=True)
+        if self._role is not _Role.UNKNOWN:
+            self._role = _Role.TRAINING
+
+    @contextlib.contextmanager
+    def after_first(self) -> Iterator[None]:
+        """Runs a block after the first worker has run it, and in one worker at a time."""
+        self._blocks += 1
+        done = self._flag("done", self._blocks)
+        role = self._role  # the block may start the training
+        if role is _Role.FOLLOWER:
+            self._wait_for(done)
+        with turn():
+            yield
+        if role is _Role.FIRST:
+            _try_hold(done)
+
+    def _wait_for(self, done: BaseFileLock) -> None:
+        while not _is_held(done):
+            if _is_held(self._flag("preparing")):
+                self._has_seen_first = True
+            elif self._has_seen_first:
+                return  # it has died, or already trains
+            elif time.monotonic() >= self._began_at + TIME_TO_START:
+                return  # it is on another machine, or was gone before this worker started
+            time.sleep(0.05)
+
+    def _flag(self, *key: object) -> BaseFileLock:
+        run = (os.environ.get("DPWA_CONFIG"), os.environ.get("MASTER_PORT"))
+        return _lock("first", *run, self.folder, *key)
 
 
-def end_preparation() -> None:
-    global _expects_until
-    if _is_first and _expects_until is not None:
-        _mark("preparing").release(force=True)
-    _expects_until = None
+preparation = Preparation()
+
+# The numbers that identify the calls of run_once() across workers.
+_call_numbers = itertools.count(1)
 
 
-@contextlib.contextmanager
-def after_first() -> Iterator[None]:
-    """Runs a block after the first worker has run its own, unless that worker is on another machine, has died or already trains."""
-    global _blocks, _expects_until
-    _blocks += 1
-    done, expects_until = _mark("done", _blocks), _expects_until
-    while expects_until is not None and not _is_first and not _is_held(done):
-        is_there = _is_held(_mark("preparing"))
-        expects_until = _expects_until = 0 if is_there else expects_until
-        if not is_there and time.monotonic() >= expects_until:
-            break
-        time.sleep(0.05)
-    with turn():
-        yield
-    if _is_first and expects_until is not None:
-        _try_hold(done)
-
-
-def turn() -> Any:
-    """Returns a reentrant lock that is shared by the workers that were started in this directory."""
+def turn() -> BaseFileLock:
+    """Returns a reentrant lock that the workers in this working directory share."""
     return _lock("turn", os.getcwd())
 
 
-def followers_turn() -> Any:
-    """Returns the lock under which workers repeat the code between two trainings, so that its plain writes do not collide."""
-    return _lock("follow", _folder)
+def followers_turn() -> BaseFileLock:
+    """Returns the lock under which workers repeat the code between two trainings in turn."""
+    return _lock("follow", preparation.folder)
 
 
 def run_once(prepare: Callable[[], object]) -> None:
-    """Runs a function in one worker of this machine, while the others wait. If it fails, the next worker runs it."""
+    """Runs a function in one worker of this machine, while the others wait.
+
+    If it fails, the next worker runs it.
+    """
     from filelock import Timeout
 
-    global _calls
-    _calls += 1
-    done = _lock("done", os.getcwd(), _calls, os.environ.get("DPWA_CONFIG"), *sys.argv)
+    # The worker that succeeds holds this lock until it exits, which tells the others to skip it.
+    number = next(_call_numbers)
+    done = _lock("done", os.getcwd(), number, os.environ.get("DPWA_CONFIG"), *sys.argv)
     with turn():
         try:
             done.acquire(timeout=0)
@@ -93,22 +131,15 @@ def run_once(prepare: Callable[[], object]) -> None:
         except BaseException:
             done.release()
             raise
-        _prepared.append(done)
 
 
-def _mark(*key: object) -> Any:
-    return _lock(
-        "first", os.environ.get("DPWA_CONFIG"), os.environ.get("MASTER_PORT"), _folder, *key
-    )
-
-
-def _try_hold(lock: Any) -> None:
-    """Takes a lock until exit. Another run in the same directory may have it, and is not waited for."""
+def _try_hold(lock: BaseFileLock) -> None:
+    """Takes a lock until exit, unless another run in the same directory has it."""
     with contextlib.suppress(TimeoutError):
         lock.acquire(timeout=1)
 
 
-def _is_held(lock: Any) -> bool:
+def _is_held(lock: BaseFileLock) -> bool:
     """Waits a moment for the lock, because other workers take it briefly for the same test."""
     try:
         with lock.acquire(timeout=0.2, poll_interval=0.01):
@@ -118,7 +149,8 @@ def _is_held(lock: Any) -> bool:
 
 
 @functools.cache
-def _lock(*key: object) -> Any:
+def _lock(*key: object) -> BaseFileLock:
+    """Returns the lock for a key. The cache keeps it alive, and so keeps it held."""
     from filelock import FileLock  # PyTorch depends on it
 
     digest = hashlib.sha256(repr((os.path.expanduser("~"), key)).encode()).hexdigest()[:16]
@@ -127,6 +159,5 @@ def _lock(*key: object) -> Any:
 
 @atexit.register
 def _forget_locks() -> None:
-    """The finalizer of a lock prints a traceback if it runs after Python has torn down its module."""
-    _prepared.clear()
+    """Finalizes the locks now. After Python has torn down their module, that prints a traceback."""
     _lock.cache_clear()

@@ -1,7 +1,7 @@
 """Remembers the files that the program may have loaded as checkpoints.
 
-Dpwa sees only the contents of a loop's checkpoint, which is usually loaded before ``dpwa.join()``. An audit hook (PEP 578) learns its
-path without importing or patching PyTorch.
+Dpwa sees only the contents of a loop's checkpoint, which is usually loaded before ``dpwa.join()``.
+An audit hook (PEP 578) learns its path without importing or patching PyTorch.
 """
 
 from __future__ import annotations

@@ -6,7 +6,7 @@ import contextlib
 import random
 import sys
 from collections.abc import Iterator, Sequence
-from typing import Any
+from typing import Any, NamedTuple
 
 import torch
 
@@ -17,8 +17,15 @@ def seed_all(seed: int) -> None:
     _seed_host(seed)
 
 
+class _State(NamedTuple):
+    pytorch: torch.Tensor
+    python: tuple[Any, ...]
+    numpy: object  #: ``None`` if NumPy had not been imported
+    others: list[torch.Tensor]
+
+
 class Generators:
-    """A separate state of the CPU generators, for code that must draw the same random numbers in all workers.
+    """A separate state of the CPU generators, for code that must draw alike in all workers.
 
     Args:
         others: Further generators that the code draws from, such as a sampler's.
@@ -39,7 +46,7 @@ class Generators:
 
     @contextlib.contextmanager
     def active(self) -> Iterator[None]:
-        """Runs a block with this state, without affecting the random numbers that the script draws."""
+        """Runs a block with this state, without affecting the script's random numbers."""
         own = self._get_state()
         self._set_state(self._state)
         try:
@@ -48,21 +55,21 @@ class Generators:
             self._state = self._get_state()
             self._set_state(own)
 
-    def _get_state(self) -> tuple[Any, ...]:
+    def _get_state(self) -> _State:
         numpy = sys.modules.get("numpy")
-        return (
+        return _State(
             torch.get_rng_state(),
             random.getstate(),
-            numpy and numpy.random.get_state(),
+            numpy.random.get_state() if numpy else None,
             [one.get_state() for one in self._others],
         )
 
-    def _set_state(self, state: tuple[Any, ...]) -> None:
-        torch.set_rng_state(state[0])
-        random.setstate(state[1])
-        if state[2]:
-            sys.modules["numpy"].random.set_state(state[2])
-        for generator, own in zip(self._others, state[3]):
+    def _set_state(self, state: _State) -> None:
+        torch.set_rng_state(state.pytorch)
+        random.setstate(state.python)
+        if state.numpy:
+            sys.modules["numpy"].random.set_state(state.numpy)
+        for generator, own in zip(self._others, state.others):
             generator.set_state(own)
 
 

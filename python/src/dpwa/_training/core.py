@@ -250,7 +250,7 @@ class TrainingCore:
         if self.engine.termination is None:
             self.engine.termination = TerminationWatch()
         identity.set_training(self)
-        machine.end_preparation()
+        machine.preparation.end()
         self.enter(will_train)
         if self.has_peers or self.feed.draws:
             self._checks.begin()

@@ -326,7 +326,7 @@ class Session:
         if self.is_unchanged_program and self.training.done:
             standby.stand_by(self.core)
 
-    def end(self, save: Callable[[], object], is_stopped: bool = True) -> None:
+    def end(self, save: Callable[[], str | None], is_stopped: bool = True) -> None:
         """Performs the final merge if that is still due, and writes the last checkpoint.
 
         Args:
