@@ -13,8 +13,8 @@ from typing import Any
 import torch
 
 from ..._patches.members import replaced
-from ..history import History
-from ..main_process import Writer, locate, relative
+from ..history import History, HistoryPart
+from ..main_process import MainProcessRole, locate, relative
 
 # Within an epoch, the state of the callbacks is published at this interval, in seconds, because reading it may wait for the device.
 HISTORY_EVERY = 1
@@ -23,7 +23,7 @@ HISTORY_EVERY = 1
 MAX_BEST = 16
 
 
-class LightningWriter(Writer):
+class LightningWriter(MainProcessRole[Any]):
     """The paths and scores of each ``ModelCheckpoint``, and the version of each logger."""
 
     def __init__(self, trainer: Any, session: Any) -> None:
@@ -38,16 +38,17 @@ class LightningWriter(Writer):
         self._history = History(
             session.training,
             [
-                ("The metrics", lambda: dict(metrics), metrics.update),
-                *((key, one.state_dict, one.load_state_dict) for key, one in owners.items()),
+                HistoryPart("The metrics", lambda: dict(metrics), metrics.update),
+                *(HistoryPart(key, one.state_dict, one.load_state_dict) for key, one in owners.items()),
             ],
         )
-        super().__init__(trainer, session)
+        self._trainer = trainer
+        super().__init__(session)
 
     def begin(self) -> None:
         self._history.load()
         super().begin()
-        if self.check():
+        if self.update_role():
             self.publish()  # the folders of the logs
 
     def publish_history(self, is_due: bool) -> None:
@@ -61,11 +62,11 @@ class LightningWriter(Writer):
 
     def save_last(self) -> str | None:
         """Saves the merged model as the latest checkpoint of each ``ModelCheckpoint``, and returns the last file."""
-        if not self.check():
+        if not self.update_role():
             return None
-        trainer, absent, self._has_ended = self._trainer, self.absent_best(), True
+        trainer, absent, self._has_ended = self._trainer, self.report_absent_best(), True
         # A program that only runs again has no optimizer state to save.
-        was_saved = not self._training.steps_taken and self._inherited["progress"] >= self._progress
+        was_saved = not self._training.steps_taken and self._inherited.progress >= self._progress
         for callback in self._callbacks:
             candidates, has_lost_best = (
                 callback._monitor_candidates(trainer),
@@ -91,17 +92,15 @@ class LightningWriter(Writer):
 
     def end(self) -> None:
         if not self._has_ended:
-            self.absent_best()
+            self.report_absent_best()
 
-    @property
-    def state(self) -> Any:
+    def export_state(self) -> Any:
         return [
             [_records_of(one) for one in self._callbacks],
             [vars(one).get("_version") for one in self._trainer.loggers],
         ]
 
-    @state.setter
-    def state(self, state: Any) -> None:
+    def import_state(self, state: Any) -> None:
         for callback, (earlier, best_name, last_name, best) in zip(self._callbacks, state[0]):
             # By default, the checkpoints are in the folder of the first logger's version, which this worker continues.
             folder = callback.dirpath = self._with_version_of(str(callback.dirpath), earlier)

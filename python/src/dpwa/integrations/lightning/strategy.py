@@ -287,7 +287,7 @@ class DpwaStrategy:
             self._writer.end()
             self._loops = None
         elif name in ("on_train_batch_end", "on_validation_end", "on_train_epoch_end"):
-            self._writer.check()
+            self._writer.update_role()
         if name in ("on_train_batch_start", "on_train_batch_end"):
             args = (*args[:-1], self._loops.index_in_hook(args[-1]))
         with ranks.guard(self.training.is_main_worker):

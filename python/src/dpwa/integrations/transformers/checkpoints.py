@@ -14,7 +14,7 @@ from ..._native.engine import LOGGER
 from ..._patches.members import replaced
 from ...adapters._rollback import Checkpoint, state_in
 from .. import standby
-from ..main_process import Writer, locate, stamp_of
+from ..main_process import MainProcessRole, locate, stamp_of
 from ..session import Session
 
 # The Trainer writes this file last.
@@ -97,18 +97,19 @@ def _describe(checkpoint: Path) -> Checkpoint | None:
     return Checkpoint(checkpoint, state, int(trainer_state.get("global_step", 0)))
 
 
-class TrainerWriter(Writer):
+class TrainerWriter(MainProcessRole[Any]):
     """The number of the last checkpoint, the best one, and the log up to there."""
 
     def __init__(self, trainer: Any, session: Session) -> None:
         self._folder = Path(trainer.args.output_dir)
         self._number, self._found = int(trainer.state.global_step), list_checkpoints(self._folder)
-        super().__init__(trainer, session)
+        self._trainer = trainer
+        super().__init__(session)
 
     def claim(self) -> bool:
         """Checks the role, and keeps the step from falling below the last checkpoint's, as it does in a worker with larger batches."""
         state = self._trainer.state
-        if not self.check():
+        if not self.update_role():
             return False
         step = int(state.global_step)
         if step < self._number or step == self._number == state.best_global_step:
@@ -124,7 +125,7 @@ class TrainerWriter(Writer):
         with replaced(trainer.args, "save_total_limit", None):
             save()
         self.publish(os.path.join(trainer.args.output_dir, f"checkpoint-{self._number}"))
-        if self.check() and (trainer.args.save_total_limit or 0) > 0:
+        if self.update_role() and (trainer.args.save_total_limit or 0) > 0:
             self._lead("delete old checkpoints", self._rotate)
 
     def end(self) -> None:
@@ -134,7 +135,7 @@ class TrainerWriter(Writer):
             "find the last checkpoint", self._was_saved
         )
         session.end(lambda: saves and trainer._save_checkpoint(trainer.model, None))
-        if self.absent_best():
+        if self.report_absent_best():
             trainer.state.best_model_checkpoint = None
             if session.is_main:
                 self.publish()
@@ -150,7 +151,7 @@ class TrainerWriter(Writer):
         return (
             is_last
             and stamp_of(str(self._folder / f"checkpoint-{self._number}"))
-            == self._inherited["last"]
+            == self._inherited.last
         )
 
     def _rotate(self) -> None:
@@ -193,8 +194,7 @@ class TrainerWriter(Writer):
             folder,
         )
 
-    @property
-    def state(self) -> Any:
+    def export_state(self) -> Any:
         own = self._trainer.state
         return [
             self._folder.name,
@@ -204,8 +204,7 @@ class TrainerWriter(Writer):
             *os.path.split(own.best_model_checkpoint or ""),
         ]
 
-    @state.setter
-    def state(self, state: Any) -> None:
+    def import_state(self, state: Any) -> None:
         own = self._trainer.state
         folder, self._number, own.best_metric, own.best_global_step, earlier, best = state
         if folder != self._folder.name and self._has_role:

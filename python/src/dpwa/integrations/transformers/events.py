@@ -13,7 +13,7 @@ from ..._patches import ranks
 from ..._patches.members import replaced
 from ...data import Feed
 from ...schedules._follow import Pace
-from ..history import History
+from ..history import History, HistoryPart
 from .accumulation import TrainerAccumulation
 from .checkpoints import TrainerWriter, with_later_ones
 
@@ -148,7 +148,7 @@ class RunEvents(CallbackHandler):
             state.max_steps = int(
                 session.shown_step
             )  # makes the Trainer stop, and evaluate and save the merged model
-        self.worker.writer.check()
+        self.worker.writer.update_role()
         control = super().on_step_end(args, state, control, **options)
         session.is_leaving = control.should_training_stop and control.should_save
         self._is_epoch_over = int(self._epoch) > epoch
@@ -185,7 +185,7 @@ class RunEvents(CallbackHandler):
             ]
 
         callbacks = [
-            (
+            HistoryPart(
                 type(one).__name__,
                 functools.partial(lambda own: own.state()["attributes"], one),
                 vars(one).update,
@@ -196,7 +196,7 @@ class RunEvents(CallbackHandler):
         self._history, self._published = (
             History(
                 self._training,
-                [("The log", lambda: state.log_history[-MAX_LOG:], extend), *callbacks],
+                [HistoryPart("The log", lambda: state.log_history[-MAX_LOG:], extend), *callbacks],
             ),
             0,
         )
