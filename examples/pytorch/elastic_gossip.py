@@ -1,10 +1,14 @@
-"""A gossip method of your own, in the simulator and on real workers. This is the program of docs/tutorials/your-own-method.md.
+"""A gossip method of your own, in the simulator and on real workers.
+
+This is the program of docs/tutorials/your-own-method.md.
 
     python elastic_gossip.py simulate
     dpwa run --workers 2 -- python elastic_gossip.py train
 
-Expected: a plot in curves.png; and a test loss below 0.4, the same in both workers, with the merged model in model.pt.
+Expected: a plot in curves.png; and a test loss below 0.4, the same in both workers, with the merged
+model in model.pt.
 """
+
 import sys
 
 import numpy
@@ -13,7 +17,11 @@ from torch import nn
 
 import dpwa
 
-ALPHA, OFFER, REPLY = 0.25, b"o", b"r"
+ALPHA = 0.25
+
+# The first byte of a message tells its kind.
+OFFER = b"o"
+REPLY = b"r"
 
 
 class ElasticGossip(dpwa.OneWayMethod):
@@ -45,7 +53,8 @@ targets = (inputs @ torch.randn(32, 10)).argmax(dim=1)
 
 def create_model():
     model = nn.Sequential(nn.Linear(32, 256), nn.ReLU(), nn.Linear(256, 10))
-    return model, torch.optim.SGD(model.parameters(), lr=0.1)
+    optimizer = torch.optim.SGD(model.parameters(), lr=0.1)
+    return model, optimizer
 
 
 def loss_of(model, batch=slice(50_000, None)):  # by default, the test set
@@ -54,7 +63,8 @@ def loss_of(model, batch=slice(50_000, None)):  # by default, the test set
 
 def train(model, optimizer, batch):
     optimizer.zero_grad()
-    (loss := loss_of(model, batch)).backward()
+    loss = loss_of(model, batch)
+    loss.backward()
     optimizer.step()
     return loss
 
@@ -71,11 +81,24 @@ if sys.argv[1:] == ["simulate"]:
 
     def create_worker(worker):
         model, optimizer = create_model()
-        return model, lambda: train(model, optimizer, torch.randint(50_000, (8,)))
+
+        def step():
+            batch = torch.randint(50_000, (8,))
+            return train(model, optimizer, batch)
+
+        return model, step
 
     methods = [ElasticGossip(), NoGossip(), "sparse", "all-reduce", "alone"]
-    curves = dpwa.simulate(create_worker, methods, evaluate=loss_of,
-                           workers=4, speeds=[0.5], bandwidth=2, outages=[(3, 20, 30)], duration=60)
+    curves = dpwa.simulate(
+        create_worker,
+        methods,
+        evaluate=loss_of,
+        workers=4,
+        speeds=[0.5],
+        bandwidth=2,
+        outages=[(3, 20, 30)],
+        duration=60,
+    )
     for name, curve in curves.items():
         print(curve)
         pyplot.plot(curve.time, curve.evaluation, label=name)

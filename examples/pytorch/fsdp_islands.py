@@ -1,9 +1,14 @@
-"""Trains a small classifier on two islands of two ranks each. FSDP2 shards the model within an island, and Dpwa averages between them.
+r"""Trains a small classifier on two islands of two ranks each.
 
-    dpwa run --workers 2 --gpus-per-worker 2 -- torchrun --standalone --nproc-per-node 2 fsdp_islands.py
+FSDP2 shards the model within an island, and Dpwa averages between them.
 
-Expected: a test accuracy above 90 %, the same in both workers, and the merged model in model.pt. Without GPUs, it runs on the CPU.
+    dpwa run --workers 2 --gpus-per-worker 2 -- \
+        torchrun --standalone --nproc-per-node 2 fsdp_islands.py
+
+Expected: a test accuracy above 90 %, the same in both workers, and the merged model in model.pt.
+Without GPUs, it runs on the CPU.
 """
+
 import os
 
 import torch
@@ -35,16 +40,19 @@ loader = dpwa.join(model, optimizer, loader, epochs=EPOCHS)
 for _ in range(loader.training.epoch, EPOCHS):
     for inputs, targets in loader:
         optimizer.zero_grad()
-        nn.functional.cross_entropy(model(inputs.to(device)), targets.to(device)).backward()
+        loss = nn.functional.cross_entropy(model(inputs.to(device)), targets.to(device))
+        loss.backward()
         optimizer.step()
 result = loader.finish()
 
 # All ranks gather the weights, and one rank of one island saves them.
-weights = get_model_state_dict(model, options=StateDictOptions(full_state_dict=True, cpu_offload=True))
+options = StateDictOptions(full_state_dict=True, cpu_offload=True)
+weights = get_model_state_dict(model, options=options)
 result.save("model.pt", lambda path: torch.save(weights, path))
 
 with torch.no_grad():
     predictions = model(points[8000:].to(device)).argmax(dim=1).cpu()
 if dist.get_rank() == 0:
-    print(f"Test accuracy: {(predictions == labels[8000:]).float().mean():.1%}")
+    accuracy = (predictions == labels[8000:]).float().mean()
+    print(f"Test accuracy: {accuracy:.1%}")
 dist.destroy_process_group()

@@ -1,10 +1,13 @@
-"""Trains a small classifier in a plain loop, with a scheduler and checkpoints. docs/guides/coming-from-ddp.md has its DDP version.
+"""Trains a small classifier in a plain loop, with a scheduler and checkpoints.
+
+docs/guides/coming-from-ddp.md has its DDP version.
 
     dpwa run --workers 2 -- python loop.py
 
 Expected: a test accuracy above 90 %, the same in both workers, and the merged model in model.pt.
 The script resumes from checkpoint.pt if that file exists, so delete it to train from scratch.
 """
+
 import os
 
 import torch
@@ -50,4 +53,5 @@ for epoch in range(loader.training.epoch, EPOCHS):
 loader.finish().save("model.pt", lambda path: torch.save(model.state_dict(), path))
 
 predictions = model(points[8000:].to(device)).argmax(dim=1).cpu()
-print(f"Test accuracy: {(predictions == labels[8000:]).float().mean():.1%}")
+accuracy = (predictions == labels[8000:]).float().mean()
+print(f"Test accuracy: {accuracy:.1%}")

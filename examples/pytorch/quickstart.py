@@ -1,9 +1,12 @@
-"""Trains a small classifier on generated data. This is the program of docs/tutorials/quickstart-pytorch.md.
+"""Trains a small classifier on generated data.
+
+This is the program of docs/tutorials/quickstart-pytorch.md.
 
     dpwa run --workers 2 -- python quickstart.py
 
 Expected: a test accuracy above 90 %, the same in both workers, and the merged model in model.pt.
 """
+
 import torch
 from torch import nn
 from torch.utils.data import DataLoader, TensorDataset
@@ -44,4 +47,5 @@ result = loader.finish()
 result.save("model.pt", lambda path: torch.save(model.state_dict(), path))
 
 predictions = model(features[100_000:].to(device)).argmax(dim=1).cpu()
-print(f"Test accuracy: {(predictions == labels[100_000:]).float().mean():.1%}")
+accuracy = (predictions == labels[100_000:]).float().mean()
+print(f"Test accuracy: {accuracy:.1%}")

@@ -1,10 +1,13 @@
-"""Trains a small classifier with Hugging Face's Accelerate, with gradient accumulation, a schedule and checkpoints.
+"""Trains a small classifier with Hugging Face's Accelerate.
+
+It uses gradient accumulation, a learning rate schedule and checkpoints.
 
     dpwa run --workers 2 -- python with_accelerate.py
 
-Expected: a test accuracy above 90 %, the same in both workers, and the merged model in model.pt. If you interrupt it, the
-same command resumes.
+Expected: a test accuracy above 90 %, the same in both workers, and the merged model in model.pt. If
+you interrupt it, the same command resumes.
 """
+
 from pathlib import Path
 
 import torch
@@ -14,7 +17,9 @@ from torch.utils.data import DataLoader, TensorDataset
 
 import dpwa
 
-EPOCHS, ACCUMULATION, SAVE_EVERY = 4, 2, 100
+EPOCHS = 4
+ACCUMULATION = 2
+SAVE_EVERY = 100
 
 dpwa.init()  # before you create the Accelerator
 accelerator = Accelerator(gradient_accumulation_steps=ACCUMULATION)
@@ -29,11 +34,19 @@ model = nn.Sequential(nn.Linear(2, 64), nn.ReLU(), nn.Linear(64, 2))
 optimizer = torch.optim.AdamW(model.parameters(), lr=0.01)
 scheduler = torch.optim.lr_scheduler.LinearLR(optimizer, 1, 0, EPOCHS * steps_per_epoch)
 model, optimizer, loader, scheduler = accelerator.prepare(model, optimizer, loader, scheduler)
-loader = dpwa.join(model, optimizer, loader, epochs=EPOCHS, accumulation=ACCUMULATION,
-                   scheduler=scheduler, ddp_ranks=1)
+loader = dpwa.join(
+    model,
+    optimizer,
+    loader,
+    epochs=EPOCHS,
+    accumulation=ACCUMULATION,
+    scheduler=scheduler,
+    ddp_ranks=1,
+)
 
 # Accelerate writes the random states last, so a checkpoint that has them is complete.
-if saved := sorted(Path("checkpoints").glob("*/random_states_0.pkl")):
+saved = sorted(Path("checkpoints").glob("*/random_states_0.pkl"))
+if saved:
     accelerator.load_state(saved[-1].parent)
 
 for _ in range(loader.training.epoch, EPOCHS):
@@ -50,4 +63,5 @@ for _ in range(loader.training.epoch, EPOCHS):
 
 loader.finish().save("model.pt", lambda path: torch.save(accelerator.get_state_dict(model), path))
 predictions = model(points[8000:].to(accelerator.device)).argmax(dim=1).cpu()
-print(f"Test accuracy: {(predictions == labels[8000:]).float().mean():.1%}")
+accuracy = (predictions == labels[8000:]).float().mean()
+print(f"Test accuracy: {accuracy:.1%}")

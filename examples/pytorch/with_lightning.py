@@ -4,6 +4,7 @@
 
 Expected: a test accuracy above 90 %, the same in both workers, and the merged model in model.ckpt.
 """
+
 import lightning as L
 import torch
 from torch import nn
@@ -31,7 +32,15 @@ labels = (points.prod(dim=1) > 0).long()
 loader = DataLoader(TensorDataset(points[:8000], labels[:8000]), batch_size=32, shuffle=True)
 
 model = Classifier()
-trainer = L.Trainer(strategy=DpwaStrategy(), max_epochs=4, logger=False, enable_checkpointing=False)
+trainer = L.Trainer(
+    strategy=DpwaStrategy(),
+    max_epochs=4,
+    logger=False,
+    enable_checkpointing=False,
+)
 trainer.fit(model, loader)
 trainer.save_checkpoint("model.ckpt")
-print(f"Test accuracy: {(model.layers(points[8000:]).argmax(dim=1) == labels[8000:]).float().mean():.1%}")
+
+predictions = model.layers(points[8000:]).argmax(dim=1)
+accuracy = (predictions == labels[8000:]).float().mean()
+print(f"Test accuracy: {accuracy:.1%}")

@@ -1,4 +1,6 @@
-"""Installs the simulated GPU before any test imports torch, and fails each test in which it finds a race."""
+"""Installs the simulated GPU before any test imports torch, and fails each test in which it finds a
+race.
+"""
 
 import os
 import signal
@@ -9,7 +11,8 @@ import pytest
 # A background job of a shell ignores Ctrl-C, and the tests that send it would wait forever.
 signal.signal(signal.SIGINT, signal.default_int_handler)
 
-# The workers of many tests wait for each other, and a staggered start would load the frameworks twice in a row.
+# The workers of many tests wait for each other, and a staggered start would load the frameworks
+# twice in a row.
 os.environ.setdefault("DPWA_STAGGER", "0")
 
 

@@ -1,4 +1,6 @@
-"""The device on which the tests train. DPWA_TEST_DEVICE chooses it: "cpu" (the default), "cuda", or "simulated" for two simulated GPUs.
+"""The device on which the tests train.
+
+DPWA_TEST_DEVICE chooses it: "cpu" (the default), "cuda", or "simulated" for two simulated GPUs.
 
 A program of a test imports this before torch. For pytest's own process, conftest.py does.
 """
@@ -46,7 +48,10 @@ def keep_one_gpu(rank):
 
 
 def environment_of_programs(folder, code=""):
-    """Returns variables that give the tests' device to programs that do not import this module. Each process also runs some code."""
+    """Returns variables that give the tests' device to programs that do not import this module.
+
+    Each process also runs some code.
+    """
     variables = dict(os.environ, PYTHONPATH=f"{folder}{os.pathsep}{os.environ['PYTHONPATH']}")
     if NAME == "cpu":
         variables["CUDA_VISIBLE_DEVICES"] = ""

@@ -1,7 +1,8 @@
-"""Saves a quarter of the time that each process of a test needs to import PyTorch and a framework, and to exit.
+"""Saves a quarter of the time that each process of a test needs to import PyTorch and a framework,
+and to exit.
 
-The garbage collector would scan their million objects many times. tests/python.sh installs this file as ``sitecustomize``, while
-tests/wheel.sh runs with Python's defaults.
+The garbage collector would scan their million objects many times. tests/python.sh installs this
+file as ``sitecustomize``, while tests/wheel.sh runs with Python's defaults.
 """
 
 import atexit

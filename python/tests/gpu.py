@@ -1,4 +1,7 @@
-"""Runs the tests and the benchmark that matter on a GPU, and prints a report in Markdown. tests/gpu.sh runs it."""
+"""Runs the tests and the benchmark that matter on a GPU, and prints a report in Markdown.
+
+tests/gpu.sh runs it.
+"""
 
 import devices
 
@@ -48,13 +51,16 @@ ISLANDS = [
     )
 ]
 
-# The seconds after which a part counts as hanging, and the lines of a failure's output that the report has.
+# The seconds after which a part counts as hanging, and the lines of a failure's output that the
+# report has.
 TIMEOUT = 900
 SHOWN_LINES = 30
 
 
 class Lines(unittest.TestResult):
-    """Appends a line of the report to a file when a test ends, so that a later crash does not lose it."""
+    """Appends a line of the report to a file when a test ends, so that a later crash does not lose
+    it.
+    """
 
     def __init__(self, path, is_summed):
         super().__init__()
@@ -87,8 +93,12 @@ class Lines(unittest.TestResult):
 
 
 def run_tests(path, *names):
-    """One part of the report, in a process of its own. The adapter's tests are too many for a line each."""
-    # On a user's machine, any import may initialize CUDA. So nothing forks its workers here, not even with simulated GPUs.
+    """One part of the report, in a process of its own.
+
+    The adapter's tests are too many for a line each.
+    """
+    # On a user's machine, any import may initialize CUDA. So nothing forks its workers here, not
+    # even with simulated GPUs.
     os.environ["DPWA_TEST_START_METHOD"] = "spawn"
     is_summed = list(names) == ADAPTER
     result = Lines(path, is_summed)
@@ -107,7 +117,9 @@ def quoted(text):
 
 
 def run(*arguments):
-    """Returns the exit code of a Python program, or None if it hangs, and what it has written to its two streams."""
+    """Returns the exit code of a Python program, or None if it hangs, and what it has written to
+    its two streams.
+    """
     with tempfile.TemporaryFile("w+") as output, tempfile.TemporaryFile("w+") as errors:
         process = subprocess.Popen(
             [sys.executable, *arguments], stdout=output, stderr=errors, start_new_session=True
@@ -156,13 +168,8 @@ def report_benchmark():
 def report_selftest():
     """Its report also names the versions and the devices."""
     with tempfile.TemporaryDirectory() as folder:
-        return (
-            subprocess.call(
-                [sys.executable, "-m", "dpwa.selftest"],
-                env=devices.environment_of_programs(Path(folder)),
-            )
-            == 0
-        )
+        variables = devices.environment_of_programs(Path(folder))
+        return subprocess.call([sys.executable, "-m", "dpwa.selftest"], env=variables) == 0
 
 
 def main():
@@ -186,14 +193,16 @@ def main():
         print("\n### Islands\n\n- skipped (needs two GPUs)")
     results.append(report_benchmark())
 
-    verdict = (
-        "Nothing has failed"
-        if all(results)
-        else f"**{results.count(False)} of {len(results)} parts have FAILED**"
-    )
+    if all(results):
+        verdict = "Nothing has failed"
+    else:
+        verdict = f"**{results.count(False)} of {len(results)} parts have FAILED**"
     print(f"\n{verdict}, in {time.monotonic() - began:.0f} s.")
     sys.exit(not all(results))
 
 
 if __name__ == "__main__":
-    run_tests(*sys.argv[1:]) if sys.argv[1:] else main()
+    if sys.argv[1:]:
+        run_tests(*sys.argv[1:])
+    else:
+        main()

@@ -1,7 +1,11 @@
-"""The Python blocks of the guides that are in no example. test_examples.py runs this program in an empty folder.
+"""The Python blocks of the guides that are in no example.
 
-The class Documents in test_progress.py checks that each line of a guide's block is a line of a program that is run.
+test_examples.py runs this program in an empty folder.
+
+The class Documents in test_progress.py checks that each line of a guide's block is a line of a
+program that is run.
 """
+
 # ruff: noqa: B007
 import collections
 import copy
@@ -27,7 +31,8 @@ def create():
     model = nn.Linear(2, 1)
     optimizer = torch.optim.AdamW(model.parameters(), lr=0.01)
     loader = DataLoader(dataset, batch_size=8, shuffle=True)
-    return model, optimizer, loader, torch.optim.lr_scheduler.CosineAnnealingLR(optimizer, EPOCHS * len(loader))
+    scheduler = torch.optim.lr_scheduler.CosineAnnealingLR(optimizer, EPOCHS * len(loader))
+    return model, optimizer, loader, scheduler
 
 
 def compute_loss(model, batch):
@@ -63,19 +68,22 @@ def plain_loop():
 
 def one_curve():
     model, optimizer, loader, _ = create()
-    loader, writer = dpwa.join(model, optimizer, loader, steps=30), mock.Mock()
+    loader = dpwa.join(model, optimizer, loader, steps=30)
+    writer = mock.Mock()
     training = loader.training
     logged = training.metrics
     for batch in loader:
         optimizer.zero_grad()
-        training.loss = loss = compute_loss(model, batch)
+        loss = compute_loss(model, batch)
+        training.loss = loss
         loss.backward()
         optimizer.step()
         if step := training.every(10):
             if training.is_main:
                 writer.add_scalar("loss", training.metrics.loss_since(logged), step)
             logged = training.metrics
-    assert [(True, 10), (True, 20), (True, 30)] == [(call.args[1] > 0, call.args[2]) for call in writer.add_scalar.call_args_list]
+    points = [(call.args[1] > 0, call.args[2]) for call in writer.add_scalar.call_args_list]
+    assert points == [(True, 10), (True, 20), (True, 30)]
 
 
 def accumulation_and_mixed_precision(device="cpu"):
@@ -99,7 +107,8 @@ def accumulation_and_mixed_precision(device="cpu"):
 
 def divided_batch():
     model, *_ = create()
-    d, max_norm = 4, 1.0
+    d = 4
+    max_norm = 1.0
     squares = collections.deque(maxlen=d)
 
     def clip_whole_batch():
@@ -111,7 +120,8 @@ def divided_batch():
     for gradient in math.inf, 0.0, 0.0, 0.0, 8.0:
         model.bias.grad = torch.tensor([gradient])
         clip_whole_batch()
-    assert math.isclose(model.bias.grad.item(), 4, rel_tol=1e-4)  # the mean of the last four has the norm 2
+    # The mean of the last four has the norm 2.
+    assert math.isclose(model.bias.grad.item(), 4, rel_tol=1e-4)
 
 
 def early_stopping():
@@ -192,7 +202,9 @@ def best_model():
     loader = dpwa.join(model, optimizer, loader, epochs=EPOCHS, scheduler=scheduler)
 
     def save_if_best(loss):
-        best = torch.load("best.pt", map_location="cpu")["loss"] if os.path.exists("best.pt") else math.inf
+        best = math.inf
+        if os.path.exists("best.pt"):
+            best = torch.load("best.pt", map_location="cpu")["loss"]
         if loss < best:
             temporary = f"best.{loader.training.rank}.tmp"
             torch.save({"model": model.state_dict(), "loss": loss}, temporary)
@@ -221,7 +233,8 @@ def adapter_checkpoint():
             worker.step(loss)
         result = worker.final_merge()
         result.save("model.pt", lambda path: torch.save(model.state_dict(), path))
-        for name, state in copy.deepcopy({name: part.state_dict() for name, part in parts.items()}).items():
+        checkpoint = copy.deepcopy({name: part.state_dict() for name, part in parts.items()})
+        for name, state in checkpoint.items():
             parts[name].load_state_dict(state)
 
 
@@ -229,7 +242,9 @@ def original_library():
     from dpwa.adapters.pytorch import DpwaPyTorchAdapter
 
     net, optimizer, batches, _ = create()
-    name, config_file, loss = None, None, 0.0
+    name = None
+    config_file = None
+    loss = 0.0
 
     def train(batch):
         train_step(net, optimizer, batch)
@@ -248,7 +263,9 @@ def safetensors_file():
     from safetensors.torch import load_file
 
     model = nn.Linear(2, 1)
-    safetensors.torch.save_file({**model.state_dict(), "dpwa.sha256": torch.zeros(32, dtype=torch.uint8)}, "w1.safetensors")
+    safetensors.torch.save_file(
+        {**model.state_dict(), "dpwa.sha256": torch.zeros(32, dtype=torch.uint8)}, "w1.safetensors"
+    )
     tensors = load_file("w1.safetensors")
     model.load_state_dict({k: v for k, v in tensors.items() if not k.startswith("dpwa.")})
 
@@ -272,8 +289,9 @@ def island():
     if found := sorted(glob.glob("checkpoint-*/.metadata")):
         loaded = state()
         dcp.load(loaded, checkpoint_id=os.path.dirname(found[-1]))
-        set_state_dict(model, optimizer, model_state_dict=loaded["model"],
-                       optim_state_dict=loaded["optimizer"])
+        set_state_dict(
+            model, optimizer, model_state_dict=loaded["model"], optim_state_dict=loaded["optimizer"]
+        )
         assert loader.training.epoch == 1
 
     for epoch in range(loader.training.epoch, EPOCHS):
@@ -308,12 +326,25 @@ def with_fabric():
 
 
 if __name__ == "__main__":
-    for guide in (plain_loop, one_curve, accumulation_and_mixed_precision, divided_batch, early_stopping, without_a_loader,
-                  preemption_and_resume, best_model, adapter_checkpoint, original_library, safetensors_file):
+    for guide in (
+        plain_loop,
+        one_curve,
+        accumulation_and_mixed_precision,
+        divided_batch,
+        early_stopping,
+        without_a_loader,
+        preemption_and_resume,
+        best_model,
+        adapter_checkpoint,
+        original_library,
+        safetensors_file,
+    ):
         guide()
     if importlib.util.find_spec("lightning"):
         with_fabric()
-    torch.distributed.init_process_group("gloo", store=torch.distributed.HashStore(), rank=0, world_size=1)
+    torch.distributed.init_process_group(
+        "gloo", store=torch.distributed.HashStore(), rank=0, world_size=1
+    )
     dpwa.init(island=True)
     island()
     island()  # resumes

@@ -1,6 +1,8 @@
-"""The PyTorch half of MixedClusterTests: learns the classes 5 to 9 itself, and the others from a TorchSharp worker.
+"""The PyTorch half of MixedClusterTests: learns the classes 5 to 9 itself, and the others from a
+TorchSharp worker.
 
-Trains on a batch for each line of its input."""
+Trains on a batch for each line of its input.
+"""
 
 import hashlib
 import sys

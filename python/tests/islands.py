@@ -1,6 +1,8 @@
-"""The program of one rank in test_islands.py: a small training in four frameworks, with DDP or FSDP2.
+"""The program of one rank in test_islands.py: a small training in four frameworks, with DDP or
+FSDP2.
 
-The ranks meet through files, so that it also runs as a script under torchrun. It then gets its settings as JSON.
+The ranks meet through files, so that it also runs as a script under torchrun. It then gets its
+settings as JSON.
 """
 
 import devices
@@ -59,7 +61,10 @@ def whole(tensor):
 
 
 class Net(nn.Module):
-    """No number of ranks divides its rows evenly, and one rank has nothing of its head. It notes the samples that it trains on."""
+    """No number of ranks divides its rows evenly, and one rank has nothing of its head.
+
+    It notes the samples that it trains on.
+    """
 
     def __init__(self, island):
         super().__init__()

@@ -1,4 +1,7 @@
-"""A LoRA program that does not mention Dpwa, for test_relay.py. With --pause, it stops halfway until it is killed."""
+"""A LoRA program that does not mention Dpwa, for test_relay.py.
+
+With --pause, it stops halfway until it is killed.
+"""
 
 import os
 import sys

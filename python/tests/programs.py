@@ -1,6 +1,8 @@
-"""One training in four frameworks, with the lines of docs/guides/frameworks.md: a tiny Llama learns the characters of a text.
+"""One training in four frameworks, with the lines of docs/guides/frameworks.md: a tiny Llama learns
+the characters of a text.
 
-test_frameworks.py and the benchmarks start it with a launcher. Each worker writes a report into the current folder.
+test_frameworks.py and the benchmarks start it with a launcher. Each worker writes a report into the
+current folder.
 """
 
 import argparse
@@ -248,9 +250,8 @@ def read_text():
             )
         )
     )
-    rows = rows[torch.randperm(len(rows), generator=torch.Generator().manual_seed(0))][
-        : options.samples + 128
-    ]
+    order = torch.randperm(len(rows), generator=torch.Generator().manual_seed(0))
+    rows = rows[order][: options.samples + 128]
     items = [{"input_ids": row, "labels": row} for row in rows]
     return Stream(items[128:]) if options.stream else items[128:], items[:128]
 
@@ -264,7 +265,10 @@ class Stream(IterableDataset):
 
 
 class Probe:
-    """Watches the batches of a model. It stands for machines of any speed, and for one that is killed."""
+    """Watches the batches of a model.
+
+    It stands for machines of any speed, and for one that is killed.
+    """
 
     def __init__(self):
         self.rows = []

@@ -1,6 +1,9 @@
-"""The job of docs/guides/qlora.md, which does not use Dpwa. test_qlora.py prepares its model and data in the parent folder.
+"""The job of docs/guides/qlora.md, which does not use Dpwa.
 
-The arguments are steps of the run. At each, the program waits until the test creates a file such as ../release-20.
+test_qlora.py prepares its model and data in the parent folder.
+
+The arguments are steps of the run. At each, the program waits until the test creates a file such as
+../release-20.
 """
 
 import logging
@@ -29,9 +32,8 @@ def load_base(model_name):
 
 
 def create_trainer(base, dataset):
-    model = get_peft_model(
-        base, LoraConfig(r=8, lora_alpha=16, target_modules="all-linear", task_type="CAUSAL_LM")
-    )
+    lora_config = LoraConfig(r=8, lora_alpha=16, target_modules="all-linear", task_type="CAUSAL_LM")
+    model = get_peft_model(base, lora_config)
     settings = dict(
         num_train_epochs=1,
         learning_rate=2e-3,

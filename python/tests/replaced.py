@@ -1,4 +1,7 @@
-"""One program in three frameworks, for test_replacement.py. Its workers take turns, so that a loss always happens at the same step."""
+"""One program in three frameworks, for test_replacement.py.
+
+Its workers take turns, so that a loss always happens at the same step.
+"""
 
 import copy
 import csv
@@ -31,7 +34,10 @@ def turns(folder):
 
 
 class Net(nn.Module):
-    """Its weights move to 1. It has a moving average that Dpwa is not told about, which it creates when the training begins."""
+    """Its weights move to 1.
+
+    It has a moving average that Dpwa is not told about, which it creates when the training begins.
+    """
 
     def __init__(self, rank, is_alone):
         super().__init__()
@@ -49,10 +55,10 @@ class Net(nn.Module):
 
     def started(self):
         self.first_error = error_of(self.layer)
-        vars(self)["average"] = copy.deepcopy(self.layer).requires_grad_(
-            False
-        )  # no part of the model
-        # The error of an average that begins at the received weights. This worker's number of steps varies.
+        # No part of the model.
+        vars(self)["average"] = copy.deepcopy(self.layer).requires_grad_(False)
+        # The error of an average that begins at the received weights. This worker's number of steps
+        # varies.
         self.limit = self.first_error
 
     def stepped(self, step):

@@ -1,4 +1,7 @@
-"""Runs ``python -m dpwa.selftest`` as a user does. That takes minutes, so pytest collects this file only by name, as in tests/wheel.sh."""
+"""Runs ``python -m dpwa.selftest`` as a user does.
+
+That takes minutes, so pytest collects this file only by name, as in tests/wheel.sh.
+"""
 
 import contextlib
 import importlib.util
@@ -30,7 +33,8 @@ def find_spec(name, *arguments, usual=PathFinder.find_spec):
 PathFinder.find_spec = find_spec
 """
 
-# The engine receives and counts all updates, and the final merge works. But what a step writes to the weights of w2 is undone.
+# The engine receives and counts all updates, and the final merge works. But what a step writes to
+# the weights of w2 is undone.
 DROPS_UPDATES = """
 import os
 if os.environ.get("DPWA_RANK") == "1":
@@ -106,9 +110,8 @@ class AsUser(unittest.TestCase):
         found = []
         for process in Path("/proc").glob("[0-9]*"):
             with contextlib.suppress(OSError):
-                if (process / "cwd").readlink().is_relative_to(self.home) and b"dpwa.selftest" in (
-                    process / "cmdline"
-                ).read_bytes():
+                is_ours = (process / "cwd").readlink().is_relative_to(self.home)
+                if is_ours and b"dpwa.selftest" in (process / "cmdline").read_bytes():
                     found.append(process.name)
         return found
 

@@ -1,4 +1,6 @@
-"""Workers in processes of their own, and one small training in four frameworks, which notes each sample that it trains on."""
+"""Workers in processes of their own, and one small training in four frameworks, which notes each
+sample that it trains on.
+"""
 
 import collections
 import contextlib
@@ -29,8 +31,9 @@ TIMEOUT = int(os.environ.get("DPWA_TEST_TIMEOUT", 300))
 #: the method of the teams, unless a test chooses one
 METHOD = os.environ.get("DPWA_TEST_METHOD", "auto")
 
-# The test's own process has the engine's threads, so it cannot fork. A fork server saves time, because it imports the frameworks only
-# once. However, they import torchao or bitsandbytes if those are installed, which can initialize CUDA, and then no child can use it.
+# The test's own process has the engine's threads, so it cannot fork. A fork server saves time,
+# because it imports the frameworks only once. However, they import torchao or bitsandbytes if those
+# are installed, which can initialize CUDA, and then no child can use it.
 START_METHOD = os.environ.get(
     "DPWA_TEST_START_METHOD", "spawn" if devices.NAME == "cuda" else "forkserver"
 )
@@ -63,14 +66,16 @@ class InFolder(unittest.TestCase):
 
     def configure(self, workers, settings=""):
         config = self.folder / "dpwa.yaml"
-        policies = (
-            "" if self.method == "sparse" else "policies: {outlier_filter: false}\n"
-        )  # users with real models get the former
+        # Sparse gossip keeps the default policies, because users with real models get those.
+        policies = "" if self.method == "sparse" else "policies: {outlier_filter: false}\n"
         config.write_text(cluster(workers, f"method: {self.method}\n{policies}{settings}"))
         return config
 
     def team(self, workers, is_oracle=False, settings="", world_size=None):
-        """Returns some or all workers of a run of Dpwa. An oracle is one plain process, or the ranks of a job of torchrun."""
+        """Returns some or all workers of a run of Dpwa.
+
+        An oracle is one plain process, or the ranks of a job of torchrun.
+        """
         ddp = dict(
             WORLD_SIZE=workers,
             LOCAL_WORLD_SIZE=workers,
@@ -79,11 +84,12 @@ class InFolder(unittest.TestCase):
             GLOO_SOCKET_IFNAME="lo",
             TORCHELASTIC_RUN_ID="test",
         )
-        config = (
-            (ddp if workers > 1 else {})
-            if is_oracle
-            else self.configure(world_size or workers, settings)
-        )
+        if not is_oracle:
+            config = self.configure(world_size or workers, settings)
+        elif workers > 1:
+            config = ddp
+        else:
+            config = {}
         return Team(self, self.folder, config, workers)
 
     def samples(self, rank="*"):
@@ -112,7 +118,10 @@ class InFolder(unittest.TestCase):
             self.assertLess(rate, 0.05)
 
     def assert_saved(self, weights):
-        """There is one output folder. Its final model and the framework's last checkpoint have these weights."""
+        """There is one output folder.
+
+        Its final model and the framework's last checkpoint have these weights.
+        """
         out = self.folder / "out"
         self.assertEqual([out], [path for path in self.folder.iterdir() if path.is_dir()])
         (final,) = (
@@ -161,7 +170,8 @@ class Settings:
         0  #: a lower bound, for rules of the engine that depend on the step time
     )
     stop_at: int = 0  #: the step after which it stops early
-    #: an event, and the batch before which it happens: "kill", "terminate", or "meet" for a barrier of all workers
+    #: an event, and the batch before which it happens: "kill", "terminate", or "meet" for a barrier
+    #: of all workers
     events: tuple = ()
 
 
@@ -236,7 +246,9 @@ def _work(pipe, rank, folder, config, barrier, event, function, arguments):
 
 
 class Net(nn.Module):
-    """Appends the numbers of its training samples to a file, so that those of a killed worker are known too."""
+    """Appends the numbers of its training samples to a file, so that those of a killed worker are
+    known too.
+    """
 
     def __init__(self, me, settings):
         super().__init__()
@@ -269,7 +281,9 @@ class Net(nn.Module):
             print(*numbers, file=file)
 
     def _is_due(self):
-        """The other worker takes at least its share of the 240 batches, so it cannot wait for this one before."""
+        """The other worker takes at least its share of the 240 batches, so it cannot wait for this
+        one before.
+        """
         other = Path(f"samples{1 - self.me.rank}")
         taken = len(other.read_text().splitlines()) if other.exists() else 0
         follows = self.settings.follows

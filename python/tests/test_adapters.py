@@ -1,4 +1,7 @@
-"""The Python package against PyTorch's own arithmetic, and against wrong use. tests/python.sh runs it."""
+"""The Python package against PyTorch's own arithmetic, and against wrong use.
+
+tests/python.sh runs it.
+"""
 
 import copy
 import ctypes
@@ -36,14 +39,16 @@ from dpwa.adapters.pytorch import DpwaPyTorchAdapter
 # With a pull, update_wait waits for the exchange, so a test knows its result.
 PULL = "method: dpwa\nconstant: {value: 0.3}\ndivergence_threshold: 0\nfetch_probability: 1\ntimeout_ms: 20000\n"
 
-# The default method. Tests fill models with any numbers, and wait for exchanges however long they take.
+# The default method. Tests fill models with any numbers, and wait for exchanges however long they
+# take.
 DEFAULT = "timeout_ms: 60000\npolicies: {outlier_filter: false}\n"
 
 # A new worker copies the model of a peer that has taken this many steps.
 FAR_AHEAD = 100
 
-# Below the ports that the system gives to connections, one of which could take a free port before its worker does.
-# Each process of pytest-xdist has its own residue class, so that two tests never choose the same port.
+# Below the ports that the system gives to connections, one of which could take a free port before
+# its worker does. Each process of pytest-xdist has its own residue class, so that two tests never
+# choose the same port.
 _PROCESS = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0")[2:])
 _PROCESSES = int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", 1))
 # The tests on the simulated GPU run beside those on the CPU, so they have their own range.
@@ -88,7 +93,10 @@ def together(*calls):
 
 
 def line_of(record):
-    """Returns the text of a log record. If it has an event, that comes first, as in "PeerFailed: ..."."""
+    """Returns the text of a log record.
+
+    If it has an event, that comes first, as in "PeerFailed: ...".
+    """
     return (
         f"{record.event_name}: {record.getMessage()}"
         if hasattr(record, "event_name")
@@ -97,7 +105,9 @@ def line_of(record):
 
 
 class Warnings(logging.Handler):
-    """Collects warnings, except that the workers start from different weights, as they do in most tests."""
+    """Collects warnings, except that the workers start from different weights, as they do in most
+    tests.
+    """
 
     def __enter__(self):
         self.lines = []
@@ -150,7 +160,9 @@ class WorkingDirectory(unittest.TestCase):
 
 class Averaging(unittest.TestCase):
     def exchange(self, settings, **options):
-        """One exchange must give what PyTorch computes for the formula, bit for bit, in the same memory."""
+        """One exchange must give what PyTorch computes for the formula, bit for bit, in the same
+        memory.
+        """
         mine = convolutional(1, **options)
         theirs = convolutional(2, **options)
         expected = {
@@ -509,7 +521,8 @@ class Pair:
     """Two workers with the default method. The first one starts the exchanges."""
 
     def __init__(self, mine, theirs, adapter=DpwaPyTorchAdapter, **options):
-        # On a busy machine, w1 takes many steps while it waits for an exchange. That must not make the weights of w2 stale.
+        # On a busy machine, w1 takes many steps while it waits for an exchange. That must not make
+        # the weights of w2 stale.
         config = cluster(settings=DEFAULT + "bootstrap: none\n")
         self.w1 = adapter(mine, "w1", config, **options)
         self.w2 = adapter(theirs, "w2", config + "fetch_probability: 0\n", **options)
@@ -522,7 +535,10 @@ class Pair:
         self.w2.close()
 
     def average(self, meanwhile=lambda: None):
-        """Returns when both have averaged. The second worker's step ends after the exchange and after `meanwhile`."""
+        """Returns when both have averaged.
+
+        The second worker's step ends after the exchange and after `meanwhile`.
+        """
         before = self._exchanges()
         self.w2.update_send()
         self.w1.update_send()
@@ -641,7 +657,9 @@ class Buffers(unittest.TestCase):
 
 
 class ChangedModels(unittest.TestCase):
-    """A model that changes after its adapter was made never ends the training, and a warning names once what is not averaged."""
+    """A model that changes after its adapter was made never ends the training, and a warning names
+    once what is not averaged.
+    """
 
     def setUp(self):
         self.mine, self.theirs = (
@@ -762,7 +780,10 @@ def host(worker, tensor):
 
 
 class Ranges(unittest.TestCase):
-    """The tests ask for ranges as the engine does. Tensors of another type or order are staged like those on a device."""
+    """The tests ask for ranges as the engine does.
+
+    Tensors of another type or order are staged like those on a device.
+    """
 
     def test_only_the_requested_ranges_are_copied(self):
         values = torch.arange(24.0).view(2, 3, 4)
@@ -917,7 +938,8 @@ class Callbacks(unittest.TestCase):
 
     @unittest.skipUnless(sys.platform == "linux", "needs the C library")
     def test_a_signal_that_arrives_while_the_engine_works_is_raised_after_the_copy(self):
-        # The C library's raise leaves the signal pending. Like the engine, map then calls back without any Python code in between.
+        # The C library's raise leaves the signal pending. Like the engine, map then calls back
+        # without any Python code in between.
         callback = self.worker._callback
         libc = ctypes.CDLL(None)
         numbers = (ctypes.c_int64 * 6)(*elements(0, 0, 4))
@@ -1346,9 +1368,8 @@ class Messages(unittest.TestCase):
         printed = self.printed("")
         self.assertIn(decision, printed)
         for listening in re.findall("INFO:dpwa:Listening (.*)", records):
-            self.assertNotIn(
-                re.sub(r"\d", "", listening), re.sub(r"\d", "", printed)
-            )  # the ports differ
+            # The ports differ.
+            self.assertNotIn(re.sub(r"\d", "", listening), re.sub(r"\d", "", printed))
         self.assertIn(f"INFO:dpwa:{decision}", self.printed("logging.basicConfig()"))
         self.assertNotIn(decision, self.printed("logging.getLogger('dpwa').setLevel('WARNING')"))
 

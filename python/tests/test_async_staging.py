@@ -1,4 +1,6 @@
-"""Asynchronous staging on the simulated GPU: no step waits, and each wait between streams is needed."""
+"""Asynchronous staging on the simulated GPU: no step waits, and each wait between streams is
+needed.
+"""
 
 import contextlib
 import inspect
@@ -53,7 +55,10 @@ MUTANTS = {
 
 
 def run_steps(module):
-    """Plays the engine for two steps that the host queues ahead. Returns what the reads have brought, and the model."""
+    """Plays the engine for two steps that the host queues ahead.
+
+    Returns what the reads have brought, and the model.
+    """
     weight = torch.zeros(4, device="cuda")
     variance = torch.ones(2, device="cuda")
     reads = []

@@ -255,12 +255,8 @@ class Fabric(InFolder):
         self.assertEqual(
             ["before-0", "final-0"], sorted(path.stem for path in self.folder.glob("*.ckpt"))
         )
-        self.assertEqual(
-            weights,
-            torch.load(self.folder / "final-0.ckpt", weights_only=False)["model"][
-                "layer.weight"
-            ].tolist(),
-        )
+        checkpoint = torch.load(self.folder / "final-0.ckpt", weights_only=False)
+        self.assertEqual(weights, checkpoint["model"]["layer.weight"].tolist())
         self.assertEqual(
             [True, False],
             ["printed" in (self.folder / f"output{rank}").read_text() for rank in (0, 1)],

@@ -1,4 +1,7 @@
-"""The batches that a worker gets, and how the summary counts them. The worker's peer is absent, so all results are exact."""
+"""The batches that a worker gets, and how the summary counts them.
+
+The worker's peer is absent, so all results are exact.
+"""
 
 import itertools
 import unittest

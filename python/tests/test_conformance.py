@@ -1,6 +1,7 @@
 """One list of checks for the Trainer, Lightning, accelerate and a plain loop.
 
-To run all of it with sparse gossip: DPWA_TEST_METHOD=sparse bash tests/python.sh python/tests/test_conformance.py
+To run all of it with sparse gossip: DPWA_TEST_METHOD=sparse bash tests/python.sh
+python/tests/test_conformance.py
 """
 
 from dataclasses import replace

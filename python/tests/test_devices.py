@@ -1,4 +1,7 @@
-"""The ways in which programs train on a GPU. Two workers must learn, share their progress, and end with the same model."""
+"""The ways in which programs train on a GPU.
+
+Two workers must learn, share their progress, and end with the same model.
+"""
 
 import contextlib
 import io
@@ -23,7 +26,8 @@ on_a_gpu = unittest.skipUnless(DEVICE == "cuda", "needs DPWA_TEST_DEVICE=simulat
 
 SETTINGS = "timeout_ms: 60000\npolicies: {outlier_filter: false}\n"
 
-# A training has its events, then moves one worker's marker by 1 in some steps, and then goes on until that is shared.
+# A training has its events, then moves one worker's marker by 1 in some steps, and then goes on
+# until that is shared.
 EVENT = 10
 SECOND_EVENT = 20
 MARK = 30
@@ -90,7 +94,9 @@ class Program:
 
 
 class MixedPrecision(Program):
-    """Fused Adam with a GradScaler that skips the first steps, channels_last, and a checkpoint that is loaded."""
+    """Fused Adam with a GradScaler that skips the first steps, channels_last, and a checkpoint that
+    is loaded.
+    """
 
     def create_net(self):
         return Net().to(DEVICE, memory_format=torch.channels_last)
@@ -116,7 +122,9 @@ class MixedPrecision(Program):
 
 
 class AllOnTheGpu(Program):
-    """A model in bfloat16, with capturable Adam, a rate that is a tensor, and the GPU as the default device."""
+    """A model in bfloat16, with capturable Adam, a rate that is a tensor, and the GPU as the
+    default device.
+    """
 
     def create_net(self):
         torch.set_default_device(DEVICE)
@@ -162,7 +170,9 @@ class Moving(Program):
 
 
 class Gan(Program):
-    """The order of a GAN: the head steps between the forward and the backward pass of the body, and is listed last."""
+    """The order of a GAN: the head steps between the forward and the backward pass of the body, and
+    is listed last.
+    """
 
     def __init__(self, rank):
         super().__init__(rank)
@@ -201,12 +211,17 @@ def all_agree(me, is_true):
 
 
 def is_averaged(marker):
-    """If a correction is lost, added twice or computed from other values, the markers do not meet in the middle."""
+    """If a correction is lost, added twice or computed from other values, the markers do not meet
+    in the middle.
+    """
     return bool((marker - 0.5).abs().max() < TOLERANCE)
 
 
 def is_published(marker):
-    """Sparse gossip adds up the workers' progress, so both markers approach 1. Quantization may overshoot by a quarter."""
+    """Sparse gossip adds up the workers' progress, so both markers approach 1.
+
+    Quantization may overshoot by a quarter.
+    """
     return bool(marker.mean() > 0.6 and marker.min() >= 0 and marker.max() < 1.3)
 
 
@@ -232,9 +247,9 @@ def train(me, kind, late_steps, is_shared):
             if step >= 0:
                 me.barrier.wait(TIMEOUT)
             if GPU:
-                GPU.work(
-                    0.025
-                )  # so that the host runs ahead, and transfers are under way while it queues the next step
+                # So that the host runs ahead, and transfers are under way while it queues the next
+                # step.
+                GPU.work(0.025)
             if marked_at < step <= marked_at + MARKED_STEPS:
                 program.net.marker.detach().add_(me.rank / MARKED_STEPS)
             training.loss = program.step(step).detach()
@@ -284,7 +299,8 @@ class Ways(InFolder):
             [False, issubclass(kind, Diverging)], saw_nan, [end.warnings for end in ends]
         )
 
-        # Page-locked memory that is read too early has NaNs, after which the engine would wait and copy again.
+        # Page-locked memory that is read too early has NaNs, after which the engine would wait and
+        # copy again.
         self.assertEqual(
             [is_asynchronous] * 2, [end.waits == 0 for end in ends], [end.waits for end in ends]
         )
@@ -327,7 +343,10 @@ class SparseWays(Ways):
 
 @on_a_gpu
 class OnTheGpu:
-    """Runs tests of the adapter with their tensors on the GPU. They expect each effect in its own step, so the staging is synchronous."""
+    """Runs tests of the adapter with their tensors on the GPU.
+
+    They expect each effect in its own step, so the staging is synchronous.
+    """
 
     def setUp(self):
         with contextlib.ExitStack() as stack:

@@ -1,4 +1,6 @@
-"""The end of a sparse run, after which only the saver has the final model: its files, its failure, and the next training."""
+"""The end of a sparse run, after which only the saver has the final model: its files, its failure,
+and the next training.
+"""
 
 import os
 import signal

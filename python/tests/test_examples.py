@@ -22,8 +22,10 @@ REPOSITORY = Path(__file__).resolve().parents[2]
 EXAMPLES = REPOSITORY / "examples" / "pytorch"
 
 ACCURACY = r"Test accuracy: ([\d.]+)%"
+LOSS = r"Test loss: ([\d.]+)"
 
-# The trainings are so short that, on a busy machine, one worker could complete them before the other has started.
+# The trainings are so short that, on a busy machine, one worker could complete them before the
+# other has started.
 BEGIN_TOGETHER = """
 import pathlib, time, dpwa
 from torch.optim.optimizer import register_optimizer_step_pre_hook
@@ -48,14 +50,11 @@ def await_checkpoints(*_, steps=itertools.count()):
 class Scripts(InFolder):
     def run_example(self, name, pattern, model, printing=2, hook=""):
         """Returns the result that the workers print, and checks that they have saved the model."""
-        (self.folder / name).write_text(
-            BEGIN_TOGETHER.format(folder=tempfile.mkdtemp(dir=self.folder))
-            + hook
-            + (EXAMPLES / name).read_text()
-        )
-        command = shlex.split(
-            re.search(r"^    (dpwa run .*)", (EXAMPLES / name).read_text(), re.MULTILINE)[1]
-        )
+        source = (EXAMPLES / name).read_text()
+        begin_together = BEGIN_TOGETHER.format(folder=tempfile.mkdtemp(dir=self.folder))
+        (self.folder / name).write_text(begin_together + hook + source)
+        unwrapped = source.replace("\\\n", "")
+        command = shlex.split(re.search(r"^    (dpwa run .*)", unwrapped, re.MULTILINE)[1])
         run = subprocess.run(
             [sys.executable, "-m", *command],
             cwd=self.folder,
@@ -119,20 +118,14 @@ class Scripts(InFolder):
         blocks = re.findall(r"```python\n(.*?)```", page, re.DOTALL)
         self.assertEqual(code_of("elastic_gossip.py").split(), "".join(blocks).split())
 
-        losses = dict(
-            re.findall(
-                r"(\S+): final evaluation ([\d.]+)",
-                self.run_python(str(EXAMPLES / "elastic_gossip.py"), "simulate"),
-            )
-        )
+        output = self.run_python(str(EXAMPLES / "elastic_gossip.py"), "simulate")
+        losses = dict(re.findall(r"(\S+): final evaluation ([\d.]+)", output))
         self.assertLess(
             float(losses["ElasticGossip"]),
             min(float(losses[name]) for name in ("NoGossip", "alone", "all-reduce")),
         )
         self.assertTrue((self.folder / "curves.png").exists())
-        self.assertLess(
-            float(self.run_example("elastic_gossip.py", r"Test loss: ([\d.]+)", "model.pt")), 0.4
-        )
+        self.assertLess(float(self.run_example("elastic_gossip.py", LOSS, "model.pt")), 0.4)
 
     @needs("safetensors")
     def test_the_remaining_code_blocks_of_the_guides_run(self):
@@ -140,14 +133,8 @@ class Scripts(InFolder):
 
     @needs("transformers")
     def test_the_trainer_example_runs(self):
-        self.assertLess(
-            float(
-                self.run_example(
-                    "trainer.py", r"Test loss: ([\d.]+)", "out/model.safetensors", printing=1
-                )
-            ),
-            2.15,
-        )
+        loss = self.run_example("trainer.py", LOSS, "out/model.safetensors", printing=1)
+        self.assertLess(float(loss), 2.15)
 
     @needs("accelerate")
     def test_the_diff_for_accelerate_keeps_the_checkpoints_and_resumes_from_those_that_it_wrote(
@@ -160,12 +147,10 @@ class Scripts(InFolder):
         alone = sorted(checkpoints.iterdir())
         shutil.rmtree(checkpoints)
 
-        self.assertGreater(
-            float(
-                self.run_example("with_accelerate.py", ACCURACY, "model.pt", hook=AWAIT_CHECKPOINTS)
-            ),
-            90,
+        accuracy = self.run_example(
+            "with_accelerate.py", ACCURACY, "model.pt", hook=AWAIT_CHECKPOINTS
         )
+        self.assertGreater(float(accuracy), 90)
         written = sorted(checkpoints.iterdir())[:-2]
         kept = written[-1]
         self.assertLessEqual({*written}, {*alone})
@@ -204,7 +189,10 @@ class Scripts(InFolder):
 
 @needs("transformers", "datasets", "peft")
 class FineTuning(InFolder):
-    """Follows the tutorial on one machine, with a tiny model. benchmarks/spot/tutorial.py runs it at full size."""
+    """Follows the tutorial on one machine, with a tiny model.
+
+    benchmarks/spot/tutorial.py runs it at full size.
+    """
 
     def setUp(self):
         super().setUp()
@@ -235,7 +223,8 @@ class FineTuning(InFolder):
         return process
 
     def output_of(self, beginning, options="", exit_code=0):
-        output, _ = (process := self.start(beginning, options)).communicate(timeout=TIMEOUT)
+        process = self.start(beginning, options)
+        output, _ = process.communicate(timeout=TIMEOUT)
         self.assertEqual(exit_code, process.returncode, output)
         return output
 
@@ -264,12 +253,8 @@ class FineTuning(InFolder):
                 for name in ("out", "intents")
             ]
         )
-        self.assertEqual(
-            "fee",
-            pipeline("text-classification", str(self.folder / "intents"), device="cpu")("7 fee")[0][
-                "label"
-            ],
-        )
+        classify = pipeline("text-classification", str(self.folder / "intents"), device="cpu")
+        self.assertEqual("fee", classify("7 fee")[0]["label"])
 
     def test_the_pulled_model_is_the_saved_one(self):
         self.follow("")
@@ -308,7 +293,9 @@ class Notebook(Kernels):
 
 
 def environment_in(folder):
-    """Returns the variables for a command that uses this Python, and neither the Hub nor the user's caches."""
+    """Returns the variables for a command that uses this Python, and neither the Hub nor the user's
+    caches.
+    """
     return {
         **os.environ,
         "PATH": os.pathsep.join([os.path.dirname(sys.executable), os.environ["PATH"]]),
@@ -319,9 +306,8 @@ def environment_in(folder):
 
 
 def first_block(page, language):
-    return (
-        (REPOSITORY / "docs" / page).read_text("utf-8").split(f"```{language}\n")[1].split("```")[0]
-    )
+    text = (REPOSITORY / "docs" / page).read_text("utf-8")
+    return text.split(f"```{language}\n")[1].split("```")[0]
 
 
 def sides_of_diff(page):
@@ -333,7 +319,7 @@ def sides_of_diff(page):
 
 def code_of(example):
     """Returns an example without the docstring at its top."""
-    return (EXAMPLES / example).read_text().split('"""\n', 1)[1]
+    return (EXAMPLES / example).read_text().split('"""\n\n', 1)[1]
 
 
 def save_tiny_model(folder, **settings):

@@ -20,7 +20,10 @@ DPWA_RUN = [sys.executable, "-m", "dpwa", "run", "--workers", "2", "--", sys.exe
 
 
 class FrameworkCases:
-    """What every integration promises. The data have 480 samples, so two workers take 60 batches of 4 in an epoch."""
+    """What every integration promises.
+
+    The data have 480 samples, so two workers take 60 batches of 4 in an epoch.
+    """
 
     framework: str
     #: the file with the final model
@@ -52,14 +55,14 @@ class FrameworkCases:
 
     def test_all_resume_after_a_kill_and_the_survivor_of_a_second_kill_saves(self):
         options = "--epochs", 3, "--save-every", 10, *self.harder
-        self.train(
-            DPWA_RUN, *options, "--in-step", 66, "--kill", "0:66", "1:66", survivors=[]
-        )  # halfway between two checkpoints
+        # Halfway between two checkpoints.
+        self.train(DPWA_RUN, *options, "--in-step", 66, "--kill", "0:66", "1:66", survivors=[])
         (report,), _ = self.train(
             DPWA_RUN, *options, "--in-step", 20, "--kill", "0:20", survivors=[1]
         )
 
-        # Both had saved after 60 of 180 batches, so the schedule continues at two thirds of the rate.
+        # Both had saved after 60 of 180 batches, so the schedule continues at two thirds of the
+        # rate.
         self.assertAlmostEqual(2 / 3, report["rates"][0] / 1e-3, delta=0.08)
         # The survivor takes its own 120 batches, and about 100 that the other has left.
         self.assertAlmostEqual(230, len(report["rows"]) / 4, delta=20)

@@ -1,4 +1,7 @@
-"""What depends on the kind of GPU, or on the moment at which CUDA starts. Each test has a process with simulated GPUs of its own."""
+"""What depends on the kind of GPU, or on the moment at which CUDA starts.
+
+Each test has a process with simulated GPUs of its own.
+"""
 
 import os
 import textwrap

@@ -1,4 +1,7 @@
-"""Workers that are process groups, with gloo and a process for each rank. islands.py is their program."""
+"""Workers that are process groups, with gloo and a process for each rank.
+
+islands.py is their program.
+"""
 
 import dataclasses
 import json
@@ -48,7 +51,10 @@ def _in_rank(me, function, argument, name, rank, ranks, port):
 
 class IslandCase(InFolder):
     def run_ranks(self, function, *workers):
-        """Returns the result of a function in each rank. A worker is its number of ranks, and the function's argument."""
+        """Returns the result of a function in each rank.
+
+        A worker is its number of ranks, and the function's argument.
+        """
         ranks = [
             (function, argument, f"w{number + 1}", rank, size, port)
             for number, ((size, argument), port) in enumerate(
@@ -114,10 +120,11 @@ class IslandCase(InFolder):
         self.assertNotRegex(self.output(), "(?i)different order|different parameters|not averaged")
 
     def assert_resumed(self, reports):
-        """All ranks resume at the samples that the saved model contains, which depend on the exchanges that had finished.
+        """All ranks resume at the samples that the saved model contains, which depend on the
+        exchanges that had finished.
 
-        They include the 10 steps of the two ranks that saved. The progress at that time is an upper bound, because it
-        also extrapolates the peer's work.
+        They include the 10 steps of the two ranks that saved. The progress at that time is an upper
+        bound, because it also extrapolates the peer's work.
         """
         resumed = reports[0]["first_progress"]
         self.assertGreaterEqual(resumed + 1e-6, 10 * 2 * BATCH / (EPOCHS * SAMPLES))
@@ -161,7 +168,8 @@ class Loop(IslandCase):
             [(1, devices.DEVICE == "cuda")] * 4,
             [(report["factor"], report["is_asynchronous"]) for report in reports],
         )
-        # The workers take their first batches in lockstep, and no two ranks read the same sample in them.
+        # The workers take their first batches in lockstep, and no two ranks read the same sample in
+        # them.
         first = [
             word for file in self.folder.glob("samples*") for word in file.read_text().split()[:40]
         ]
@@ -240,7 +248,9 @@ class Loop(IslandCase):
 
 
 def _train_one_tensor(own):
-    """Moves one of two tensors in the direction of random signs, until both islands have those signs in both tensors."""
+    """Moves one of two tensors in the direction of random signs, until both islands have those
+    signs in both tensors.
+    """
     from torch.distributed.fsdp import fully_shard
 
     class Net(nn.Module):
@@ -376,9 +386,8 @@ def _train_until_terminated(is_preempted):
         if is_preempted and training.steps_taken == 2 and dist.get_rank() == 1:
             signal.raise_signal(signal.SIGTERM)
         if is_preempted and training.steps_taken == 2 and dist.get_rank() == 0:
-            while not training.worker.status()["peers"][0][
-                "isAlive"
-            ]:  # a worker that has heard of no peer ends the run instead
+            # A worker that has heard of no peer ends the run instead.
+            while not training.worker.status()["peers"][0]["isAlive"]:
                 time.sleep(0.005)
         if not is_preempted and training.steps_taken == 2:
             islands.wait_for("left")

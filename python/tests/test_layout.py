@@ -57,9 +57,8 @@ class Imports(unittest.TestCase):
         self.assertLessEqual(
             {"dpwa.launch", "dpwa.data", "dpwa._native.abi"}, imports["dpwa.training"] | imports["dpwa._training.core"]
         )
-        self.assertIn(
-            "dpwa.integrations.transformers", imports["dpwa.integrations.auto"]
-        )  # inside a function
+        # Inside a function.
+        self.assertIn("dpwa.integrations.transformers", imports["dpwa.integrations.auto"])
 
     def test_no_modules_import_each_other(self):
         graphlib.TopologicalSorter(graph()).prepare()

@@ -1,4 +1,6 @@
-"""Methods that are written in Python: their blocks and their errors in virtual time, and on real workers."""
+"""Methods that are written in Python: their blocks and their errors in virtual time, and on real
+workers.
+"""
 
 import gc
 import traceback

@@ -1,4 +1,5 @@
-"""One process is the oracle: each program runs alone and under Dpwa, and must read, schedule, call back, log, write and predict the same.
+"""One process is the oracle: each program runs alone and under Dpwa, and must read, schedule, call
+back, log, write and predict the same.
 
 With ``ddp_ranks``, the oracle is DDP.
 The programs count their samples themselves, and the summary is held against that count.
@@ -31,7 +32,8 @@ LOG_EVERY = 40
 PER_EPOCH = SAMPLES // BATCH
 STEPS = EPOCHS * PER_EPOCH
 
-# A step must take longer than an exchange usually does, or the run would be over before the workers have heard of each other.
+# A step must take longer than an exchange usually does, or the run would be over before the workers
+# have heard of each other.
 USUAL = Settings(seconds_per_batch=0.005)
 
 
@@ -117,28 +119,36 @@ class OracleCases:
         self.assert_fired(oracle.files, ours.files, ours.longest_step(0))
 
     def assert_same_predictions(self, oracle, ours):
-        """There is one for each sample, in order. Their values differ a little, because the workers average their steps."""
+        """There is one for each sample, in order.
+
+        Their values differ a little, because the workers average their steps.
+        """
         (expected,) = oracle.events(0, "predictions")
         (predicted,) = ours.events(0, "predictions")
         self.assertEqual([SAMPLES, SAMPLES], [len(expected), len(predicted)])
         self.assertGreater(torch.corrcoef(torch.tensor([expected, predicted]))[0, 1], 0.9)
 
     def assert_fired(self, expected, seen, longest_step):
-        """A worker fires once for the multiples that the run passes in one of its steps, which are several only on a stalling machine."""
+        """A worker fires once for the multiples that the run passes in one of its steps, which are
+        several only on a stalling machine.
+        """
         if longest_step > LOG_EVERY:
             expected = [one for one in expected if one in seen or one == expected[-1]]
         self.assertEqual(expected, seen)
 
 
 class Observed:
-    """The samples, events and files that the programs have left in the folder, which is emptied for the next run."""
+    """The samples, events and files that the programs have left in the folder, which is emptied for
+    the next run.
+    """
 
     def __init__(self, test, ranks):
         self._ranks = ranks
         folder = test.folder
         out = test.folder / "out"
         self.samples = test.samples()
-        # If workers are absent at the end, a hidden file keeps them from overwriting the final model later.
+        # If workers are absent at the end, a hidden file keeps them from overwriting the final
+        # model later.
         self.files = sorted(
             (path.name for path in out.iterdir() if path.suffix != ".dpwa"),
             key=lambda name: (len(name), name),
@@ -350,7 +360,10 @@ def with_loop(me, settings, is_streamed, ranks):
         torch.distributed.init_process_group("gloo")
     net = Predictor(me, settings)
     optimizer = torch.optim.SGD(net.parameters(), RATE)
-    data = shards_of(me.rank, 1 if me.is_oracle else WORKERS) if is_streamed else data_of(False)
+    if is_streamed:
+        data = shards_of(me.rank, 1 if me.is_oracle else WORKERS)
+    else:
+        data = data_of(False)
     sampler = DistributedSampler(data) if is_ddp else None
     loader = DataLoader(data, BATCH, not (is_streamed or sampler), sampler)
     scheduler = (
@@ -382,13 +395,10 @@ def train(me, net, optimizer, loader, scheduler, interval, ranks):
     os.makedirs("out", exist_ok=True)
     for epoch in range(training.epoch if training else 0, EPOCHS):
         for batch in loader:
-            if not (training and training.done):
-                note_step(
-                    me,
-                    optimizer,
-                    training.clock if training else steps,
-                    (training.epoch if training else epoch) if interval else None,
-                )
+            if not training:
+                note_step(me, optimizer, steps, epoch if interval else None)
+            elif not training.done:
+                note_step(me, optimizer, training.clock, training.epoch if interval else None)
             optimizer.zero_grad()
             net(batch["number"])["loss"].backward()
             optimizer.step()

@@ -1,4 +1,7 @@
-"""A preempted loop passes its unsent updates on when it closes. OutageTests.cs tests the engine's part."""
+"""A preempted loop passes its unsent updates on when it closes.
+
+OutageTests.cs tests the engine's part.
+"""
 
 import signal
 import time
@@ -19,7 +22,10 @@ WEIGHT_OF = torch.arange(SAMPLES) * 997 % WEIGHTS
 
 
 def train(me, is_preempted):
-    """Each sample trains one weight. Returns the last samples of a preempted worker, or else those in the final model."""
+    """Each sample trains one weight.
+
+    Returns the last samples of a preempted worker, or else those in the final model.
+    """
     signal.signal(signal.SIGTERM, lambda *_: None)
     model = nn.Embedding.from_pretrained(torch.ones(WEIGHTS, 1), freeze=False)
     optimizer = torch.optim.SGD(model.parameters(), 0.01)

@@ -1,4 +1,6 @@
-"""The tables of the frameworks' private members are complete, and each member that is missing is named before the first step."""
+"""The tables of the frameworks' private members are complete, and each member that is missing is
+named before the first step.
+"""
 
 import ast
 import contextlib
@@ -97,7 +99,9 @@ def own_names(nodes):
 
 
 def foreign_names(nodes):
-    """Yields the names that Dpwa does not define itself, or that it imports, or reads from the object of a framework."""
+    """Yields the names that Dpwa does not define itself, or that it imports, or reads from the
+    object of a framework.
+    """
     own = set(own_names(nodes))
     for node in nodes:
         if isinstance(node, ast.Attribute) and (
@@ -225,7 +229,10 @@ def without_method(me, name):
 
 
 def rename_each(me, package):
-    """Runs a program for each member. A framework cannot work without its members, so the name changes on Dpwa's side, in the table."""
+    """Runs a program for each member.
+
+    A framework cannot work without its members, so the name changes on Dpwa's side, in the table.
+    """
     torch.distributed.init_process_group(
         "gloo", store=torch.distributed.HashStore(), rank=0, world_size=1
     )

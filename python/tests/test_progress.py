@@ -273,9 +273,8 @@ class Documents(unittest.TestCase):
                 self.assertEqual(
                     set(), {code(line) for block in blocks for line in block.splitlines()} - known
                 )
-                self.assertTrue(
-                    blocks or page == "docs/guides/coming-from-ddp.md"
-                )  # test_examples.py runs both sides of its diff
+                # test_examples.py runs both sides of its diff.
+                self.assertTrue(blocks or page == "docs/guides/coming-from-ddp.md")
 
 
 def code(line):

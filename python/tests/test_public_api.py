@@ -1,4 +1,7 @@
-"""The public names of the package. A change of this file is a change of the API, so review it as one."""
+"""The public names of the package.
+
+A change of this file is a change of the API, so review it as one.
+"""
 
 import dataclasses
 import inspect

@@ -1,6 +1,8 @@
-"""An unchanged QLoRA program with real bitsandbytes, through a relay and in one process: bash tests/python.sh --qlora.
+"""An unchanged QLoRA program with real bitsandbytes, through a relay and in one process: bash
+tests/python.sh --qlora.
 
-If DPWA_TEST_DATA has them, the pretrained stories260K learns Tiny Shakespeare. Otherwise, a random Llama learns our documentation.
+If DPWA_TEST_DATA has them, the pretrained stories260K learns Tiny Shakespeare. Otherwise, a random
+Llama learns our documentation.
 """
 
 import json
@@ -25,7 +27,8 @@ SAMPLES = 1280  # 80 steps
 HELD_OUT = 128
 LENGTH = 32
 
-# A run must achieve this part of one process's improvement. Half of the data gives 0.87, or 0.92 with the random base.
+# A run must achieve this part of one process's improvement. Half of the data gives 0.87, or 0.92
+# with the random base.
 MIN_GAIN = 0.96
 
 
@@ -56,7 +59,9 @@ def create_base_and_tokens():
 
 
 def is_warning(line):
-    """Recognizes a warning of the launcher, or of Dpwa in a worker, among the lines of ``dpwa run --json``."""
+    """Recognizes a warning of the launcher, or of Dpwa in a worker, among the lines of ``dpwa run
+    --json``.
+    """
     event = json.loads(line)
     if event["event"] == "output":
         return "WARNING dpwa" in line or "ERROR dpwa" in line
@@ -109,7 +114,10 @@ class Qlora(Machines):
         self.assertNotIn(" 0 B forwarded", self.await_line("relay", "disconnected"))
 
     def train_with_a_replacement(self):
-        """Kills the worker that has started the run. The survivor waits for the replacement, which it would otherwise outrun."""
+        """Kills the worker that has started the run.
+
+        The survivor waits for the replacement, which it would otherwise outrun.
+        """
         lost = self.join("replaced", "replaced-1", pauses=[1, 30])
         self.await_line("replaced-1", "This machine runs w1")
         survivor = self.join("replaced", "replaced-2", pauses=[0, 2, 40])
@@ -129,7 +137,8 @@ class Qlora(Machines):
     def join(self, run, machine, pauses):
         for step in pauses:
             Path(f"release-{step}").unlink(missing_ok=True)
-        # The machine announces a closed port, as if it were behind NAT, so the relay has to forward its updates.
+        # The machine announces a closed port, as if it were behind NAT, so the relay has to forward
+        # its updates.
         network = ["--address", "127.0.0.1:1", "--port", str(free_ports(1)[0])]
         options = ["--json", "--no-pin", "--join", self.token, "--run", run, *network]
         return self.start(machine, "run", *options, "--", *PROGRAM, *map(str, pauses))
@@ -148,7 +157,9 @@ class Qlora(Machines):
         return log
 
     def evaluate(self, run, most_repeats):
-        """Checks that a run has trained on every sample and saved one adapter, and returns the loss of that."""
+        """Checks that a run has trained on every sample and saved one adapter, and returns the loss
+        of that.
+        """
         samples = self.samples(f"-{run}*")
         repeats = sum(samples.values()) - len(samples)
         (saved,) = self.folder.glob(f"{run}*/adapter/adapter_model.safetensors")
@@ -166,5 +177,6 @@ class Qlora(Machines):
         model = load_base("base")
         if adapter:
             model = PeftModel.from_pretrained(model, adapter)
-        # In evaluation mode, bitsandbytes repacks the weights on some CPUs, which not all shapes allow. The model has no dropout.
+        # In evaluation mode, bitsandbytes repacks the weights on some CPUs, which not all shapes
+        # allow. The model has no dropout.
         return model.train()(input_ids=self.held_out, labels=self.held_out).loss.item()

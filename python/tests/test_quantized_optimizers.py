@@ -1,4 +1,7 @@
-"""The optimizers of bitsandbytes and torchao. Those of bitsandbytes need the package: bash tests/python.sh --qlora."""
+"""The optimizers of bitsandbytes and torchao.
+
+Those of bitsandbytes need the package: bash tests/python.sh --qlora.
+"""
 
 import copy
 import importlib.util
@@ -27,7 +30,9 @@ def create_net():
 
 
 def settings_during_ramp(optimizer):
-    """Returns the kind of an optimizer, and its settings in 100 steps during which all factors change."""
+    """Returns the kind of an optimizer, and its settings in 100 steps during which all factors
+    change.
+    """
     seen = []
     rates = StepRates([optimizer], is_scaled=True)
     optimizer.register_step_pre_hook(lambda *_: seen.append(dict(optimizer.param_groups[0])))
@@ -131,7 +136,10 @@ class Torchao(Repairs):
 
 
 def bitsandbytes_optimizer(name, net, **options):
-    """Returns the real optimizer. Only its kernel, which needs a GPU, is replaced by one that changes all state except the tables."""
+    """Returns the real optimizer.
+
+    Only its kernel, which needs a GPU, is replaced by one that changes all state except the tables.
+    """
     import bitsandbytes
 
     def update_step(group, weight, *_):

@@ -1,4 +1,6 @@
-"""What becomes of a recipe on several workers: its accumulation, its learning rate and its time constants."""
+"""What becomes of a recipe on several workers: its accumulation, its learning rate and its time
+constants.
+"""
 
 import copy
 import json
@@ -29,7 +31,10 @@ STEPS = EPOCHS * 11
 
 
 class Probe(nn.Module):
-    """The loss has the gradient 1, so that a step shows whether it was the mean of its batches. It alternates between 0 and 2."""
+    """The loss has the gradient 1, so that a step shows whether it was the mean of its batches.
+
+    It alternates between 0 and 2.
+    """
 
     def __init__(self, me):
         super().__init__()
@@ -205,9 +210,8 @@ class AccumulationCases:
         self.assertEqual((batches, 1), tuple(map(max, zip(*steps))))
         for result in results:
             self.assertEqual((result["planned"], WHOLE), result["seen"][-1])
-            self.assertIn(
-                result["planned"], (STEPS, STEPS - EPOCHS)
-            )  # transformers 4.51 does not count the short steps
+            # Transformers 4.51 does not count the short steps.
+            self.assertIn(result["planned"], (STEPS, STEPS - EPOCHS))
             self.assertEqual("completed", result["summary"].outcome)
 
     def test_three_workers_divide_an_accumulation_of_eight_by_four_and_the_program_sees_its_own_steps(
@@ -282,7 +286,9 @@ class Lightning(AccumulationCases, InFolder):
 
 
 def keep_averages(me, _):
-    """Returns by how many steps the count of a moving average lags the recipe, and the count of one that is updated rarely."""
+    """Returns by how many steps the count of a moving average lags the recipe, and the count of one
+    that is updated rarely.
+    """
     net = nn.Linear(1, 1)
     optimizer = torch.optim.SGD(net.parameters(), 0.01)
     often = AveragedModel(net)
@@ -309,7 +315,10 @@ def keep_averages(me, _):
 
 
 class Shadow:
-    """Counts the updates of its first parameter. Like the EMAModel of diffusers, it takes the parameters as an iterable."""
+    """Counts the updates of its first parameter.
+
+    Like the EMAModel of diffusers, it takes the parameters as an iterable.
+    """
 
     def __init__(self, net):
         self.shadow_params = [one.detach().clone() for one in net.parameters()]
@@ -320,7 +329,10 @@ class Shadow:
 
 
 def pause_until_the_end(me, _):
-    """Rank 0 pauses after ten steps, until its peer has read all samples. Returns the updates of the average."""
+    """Rank 0 pauses after ten steps, until its peer has read all samples.
+
+    Returns the updates of the average.
+    """
     net = nn.Linear(1, 1)
     optimizer = torch.optim.SGD(net.parameters(), 0.01)
     average = Shadow(net)

@@ -1,4 +1,7 @@
-"""``dpwa relay --keep`` and ``dpwa pull`` with an unchanged LoRA program. KeeperTests.cs tests the rules."""
+"""``dpwa relay --keep`` and ``dpwa pull`` with an unchanged LoRA program.
+
+KeeperTests.cs tests the rules.
+"""
 
 import os
 import re
@@ -34,7 +37,8 @@ loader.finish()
 """
 
 
-# It joins with the token in its argument, and has tied and frozen weights, a counter and a moving average.
+# It joins with the token in its argument, and has tied and frozen weights, a counter and a moving
+# average.
 NETWORK = """
 import copy, sys, torch, dpwa
 net = torch.nn.Sequential(torch.nn.Embedding(3, 2), torch.nn.Linear(2, 3), torch.nn.BatchNorm1d(3))
@@ -247,7 +251,8 @@ class KeepingRelay(Machines):
         from safetensors.torch import load_file
 
         token = self.new_token()
-        # Another rank would write no checkpoints in its first seconds, while it still expects rank 0.
+        # Another rank would write no checkpoints in its first seconds, while it still expects rank
+        # 0.
         line = [
             "run",
             "--no-pin",
@@ -285,7 +290,8 @@ class KeepingRelay(Machines):
             load_file("adapter/adapter_model.safetensors"), best, rtol=0, atol=0
         )
 
-        # The program has failed before its save, so the same command finishes the job without a step.
+        # The program has failed before its save, so the same command finishes the job without a
+        # step.
         self.await_line("second", "run the same command again")
         self.assertEqual(0, self.start("third", *line).wait(TIMEOUT), Path("third.log").read_text())
         self.await_line("relay", "The run is complete")

@@ -1,4 +1,7 @@
-"""A replacement is a resume: whatever its source, the user gets what an undisturbed run gives. tests/python.sh runs a sample."""
+"""A replacement is a resume: whatever its source, the user gets what an undisturbed run gives.
+
+tests/python.sh runs a sample.
+"""
 
 import base64
 import contextlib
@@ -31,7 +34,8 @@ from dpwa.data._hashes import fields_of
 
 pytestmark = markers.versions
 
-# The source and who is lost; the ranks that start, those that are lost, and their replacements. If all are lost, there is no peer.
+# The source and who is lost; the ranks that start, those that are lost, and their replacements. If
+# all are lost, there is no peer.
 ROWS = {
     ("peer", "main"): ([0, 1], [0], [0]),
     ("peer", "other"): ([0, 1], [1], [1]),
@@ -46,7 +50,10 @@ ROWS = {
 
 class Replacing(InFolder):
     def relay(self, folder, keeps=True, every=1):
-        """Starts a relay. Returns a team with the configuration that ``dpwa run --join`` would write."""
+        """Starts a relay.
+
+        Returns a team with the configuration that ``dpwa run --join`` would write.
+        """
         command = [sys.executable, "-m", "dpwa"]
         port, *ports = free_ports(3)
         token = subprocess.run(
@@ -111,7 +118,9 @@ class Table(Replacing):
     oracles = {}
 
     def play(self, framework, source, first, lost, replacements):
-        """Returns the results of the workers that reach the end, by rank, and the names of the files."""
+        """Returns the results of the workers that reach the end, by rank, and the names of the
+        files.
+        """
 
         def start(rank, machine, resumes):
             (folder / machine).mkdir()
@@ -157,13 +166,13 @@ class Table(Replacing):
             [[step for step, _ in one["rates"]] for one in (oracle, main)],
         )
         for (_, expected), (_, rate) in zip(oracle["rates"][:-1], main["rates"]):
-            self.assertAlmostEqual(
-                expected, rate, delta=RATE / TURN
-            )  # the steps of w2 may be on their way
+            # The steps of w2 may be on their way.
+            self.assertAlmostEqual(expected, rate, delta=RATE / TURN)
         self.assertLess(main["average"], main["limit"] + 0.001)
+        # The anchor lacks a residual.
         self.assertLess(
             max(results[rank]["start"] for rank in ROWS[source, lost][2]), 0.9 * oracle["start"]
-        )  # the anchor lacks a residual
+        )
         self.assertEqual(
             [main["summary"]] * len(results), [one["summary"] for one in results.values()]
         )
@@ -571,9 +580,8 @@ def with_rotation_during_load(me):
     dpwa.init()
     net = Plain(me)
     trainer = plain_trainer(net)
-    create_optimizer = (
-        trainer.create_optimizer
-    )  # the Trainer calls it between the weights and the optimizer's state
+    # The Trainer calls it between the weights and the optimizer's state.
+    create_optimizer = trainer.create_optimizer
 
     def rotate(*arguments):
         shutil.rmtree("out/checkpoint-2", ignore_errors=True)

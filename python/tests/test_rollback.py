@@ -1,4 +1,7 @@
-"""Each way to resume shows the engine the checkpoints beside the loaded one. RollbackTests.cs tests the rules."""
+"""Each way to resume shows the engine the checkpoints beside the loaded one.
+
+RollbackTests.cs tests the rules.
+"""
 
 import os
 import time

@@ -1,4 +1,7 @@
-"""One run of several workers: the samples that they read, its end, and the saving of its model. tests/python.sh runs it."""
+"""One run of several workers: the samples that they read, its end, and the saving of its model.
+
+tests/python.sh runs it.
+"""
 
 import os
 import signal
@@ -187,9 +190,8 @@ def train_twice(me, limit):
         for _, batch in zip(range(limit), loader):
             step(batch)
         summary = loader.finish().summary
-        took_part = [
-            worker.contribution in ("merged", "stale") for worker in summary.workers
-        ]  # the one that waits may fall far behind
+        # The one that waits may fall far behind.
+        took_part = [worker.contribution in ("merged", "stale") for worker in summary.workers]
         results.append((summary.outcome, took_part, net.layer.weight.tolist()))
     return results
 

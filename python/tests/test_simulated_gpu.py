@@ -1,4 +1,7 @@
-"""The simulated GPU finds each kind of race, and none where the work is ordered. Other tests rely on both."""
+"""The simulated GPU finds each kind of race, and none where the work is ordered.
+
+Other tests rely on both.
+"""
 
 import contextlib
 import tempfile

@@ -1,4 +1,7 @@
-"""dpwa.simulate, and what the methods do with stragglers, slow links and outages. All of it runs in virtual time."""
+"""dpwa.simulate, and what the methods do with stragglers, slow links and outages.
+
+All of it runs in virtual time.
+"""
 
 import math
 import random
@@ -16,7 +19,10 @@ METHODS = ["auto", "ad-psgd", "sparse", "gosgd", "dpwa", "all-reduce", "alone"]
 
 
 def quadratic(worker):
-    """A noisy quadratic with the optimum 0. The ranks start from different weights, which the simulation must replace."""
+    """A noisy quadratic with the optimum 0.
+
+    The ranks start from different weights, which the simulation must replace.
+    """
     weights = numpy.full(5000, 1.0 + worker.rank, numpy.float32)
 
     def step():
@@ -73,7 +79,8 @@ class Curves(unittest.TestCase):
                 (0, square(curve.model)), (curve.merged.consensus_distance, curve.merged.evaluation)
             )
             if name != "alone":
-                # Sparse gossip adds up the noise that it has published, and the merge averages only the rest.
+                # Sparse gossip adds up the noise that it has published, and the merge averages only
+                # the rest.
                 bound = 0.85 if name == "sparse" else 0.7
                 self.assertLess(
                     curve.merged.evaluation, bound * curves["alone"].merged.evaluation, name
@@ -128,9 +135,8 @@ class Curves(unittest.TestCase):
                 nets.append(classifier(worker, dtype))
                 return nets[-1]
 
-            curve = dpwa.simulate(create, ["sparse"], workers=2, duration=10, evaluate=loss_of)[
-                "sparse"
-            ]
+            curves = dpwa.simulate(create, ["sparse"], workers=2, duration=10, evaluate=loss_of)
+            curve = curves["sparse"]
 
             self.assertLess(curve.merged.evaluation, curve.evaluation[0] / 2)
             self.assertEqual(
@@ -202,7 +208,8 @@ class Machines(unittest.TestCase):
             weights = numpy.zeros(100, numpy.float32)
             return weights, lambda: numpy.add(weights, 0.01, out=weights)[0]
 
-        # Alone, a worker gets to 3. Averaging with the sleeper would leave half of that, and an all-reduce waits for it.
+        # Alone, a worker gets to 3. Averaging with the sleeper would leave half of that, and an
+        # all-reduce waits for it.
         curves = dpwa.simulate(
             create, ["ad-psgd", "sparse", "all-reduce"], workers=2, duration=30, pauses=[(1, 1, 28)]
         )

@@ -1,4 +1,6 @@
-"""Sparse gossip on the device of the tests: updates of single elements, and which tensors travel when."""
+"""Sparse gossip on the device of the tests: updates of single elements, and which tensors travel
+when.
+"""
 
 import itertools
 import types
@@ -22,7 +24,9 @@ SPARSE = "method: sparse\nfinal_model: all\ntransport: tcp\ntimeout_ms: 60000\np
 
 
 def random_update(tensor, start=0):
-    """Returns entries for half of the elements from ``start`` in a random order, and the tensor that they must give."""
+    """Returns entries for half of the elements from ``start`` in a random order, and the tensor
+    that they must give.
+    """
     indices = torch.randperm(tensor.numel() - start)[::2]
     scales, offsets = torch.rand(2, len(indices))
     expected = tensor.flatten().to(torch.promote_types(tensor.dtype, torch.float32), copy=True)
@@ -163,9 +167,8 @@ class Pairs(unittest.TestCase):
         self.assertEqual(
             [{0}, {2 * steps}], [set(one.shadow_params[0].tolist()) for one in averages]
         )
-        for worker in (
-            self.workers * 50
-        ):  # after steps without a connection, the merge would be dense
+        # After steps without a connection, the merge would be dense.
+        for worker in self.workers * 50:
             worker.step()
         self.merge()
         self.assertEqual([{0}] * 2, [set(one.shadow_params[0].tolist()) for one in averages])

@@ -1,4 +1,7 @@
-"""Only the saver runs the rest of an unchanged script. StandbyTests.cs tests the rules, and this module the processes."""
+"""Only the saver runs the rest of an unchanged script.
+
+StandbyTests.cs tests the rules, and this module the processes.
+"""
 
 import logging
 import signal

@@ -12,7 +12,8 @@ from torch.utils.data import DataLoader
 
 import dpwa
 
-# Each word is an iteration of a GAN, and each letter a step of its generator or its critic. A bar is the end of a step of the training.
+# Each word is an iteration of a GAN, and each letter a step of its generator or its critic. A bar
+# is the end of a step of the training.
 ORDERS = {
     "the usual order": "cg| cg| cg|",
     "the generator first": "gc| gc| gc|",
@@ -160,9 +161,8 @@ class Hooks(unittest.TestCase):
                 super().step(closure)
 
         net = nn.Linear(1, 1)
-        _, optimizer = (
-            kind(net.parameters(), 0.1) for kind in (torch.optim.SGD, Subclass)
-        )  # an instance gives its class the hooks
+        # An instance gives its class the hooks.
+        _, optimizer = (kind(net.parameters(), 0.1) for kind in (torch.optim.SGD, Subclass))
         with dpwa.Training(
             net, optimizer, 100, name="w1", config_file=cluster(1, DEFAULT)
         ) as training:

@@ -215,7 +215,9 @@ class Trackers(InFolder):
 
 @heard
 def with_busy_first_rank(me, has_tracker):
-    """The first step of w1 lasts until w2 could become the main process, as if it compiled the model."""
+    """The first step of w1 lasts until w2 could become the main process, as if it compiled the
+    model.
+    """
 
     def opens(event):
         return lambda _, state, __: state.is_world_process_zero and opened.append(event)

@@ -97,9 +97,11 @@ class Estimates(unittest.TestCase):
 
 
 class Probe(nn.Module):
-    """Has a weight for each of four kinds of sample, and records their gradients and the batches of each step.
+    """Has a weight for each of four kinds of sample, and records their gradients and the batches of
+    each step.
 
-    A token has the gradient 1 for the weight of its kind, and its kind as the loss. So any four successive samples form the same batch.
+    A token has the gradient 1 for the weight of its kind, and its kind as the loss. So any four
+    successive samples form the same batch.
     """
 
     def __init__(self):

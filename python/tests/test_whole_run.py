@@ -1,4 +1,7 @@
-"""A script sees the run, not its worker, and the summary claims only what it has checked. test_oracle.py compares the usual cases."""
+"""A script sees the run, not its worker, and the summary claims only what it has checked.
+
+test_oracle.py compares the usual cases.
+"""
 
 import contextlib
 import itertools
@@ -32,7 +35,10 @@ pytestmark = markers.versions
 
 
 class Stream(IterableDataset):
-    """Counts the items that it decodes. Like a reader of a file, it can tell and restore its position."""
+    """Counts the items that it decodes.
+
+    Like a reader of a file, it can tell and restore its position.
+    """
 
     def __init__(self):
         self.start = 0
@@ -130,7 +136,10 @@ class Positions(Dataset):
 class OneWorker(InFolder):
     @contextlib.contextmanager
     def joined(self, loader, **options):
-        """A worker whose peer never comes. Unlike a single worker, it lets the engine choose its samples."""
+        """A worker whose peer never comes.
+
+        Unlike a single worker, it lets the engine choose its samples.
+        """
         net = nn.Linear(1, 1)
         self.optimizer = torch.optim.SGD(net.parameters(), RATE)
         with Warnings():
@@ -330,7 +339,9 @@ def log_with_trainer(me, settings):
 
 @heard
 def fit_with_backbone(me, events):
-    """Returns whether the backbone was trainable, for each epoch in which this worker has trained, and its last weight."""
+    """Returns whether the backbone was trainable, for each epoch in which this worker has trained,
+    and its last weight.
+    """
     from lightning.pytorch.callbacks import BackboneFinetuning
 
     def training_step(self, batch):
@@ -366,9 +377,8 @@ def fit_and_set_rate(me, _):
 def prepare_data(me, _):
     dpwa.init()
     me.barrier.wait(TIMEOUT)
-    time.sleep(
-        0.5 if me.rank == 0 else 0
-    )  # without the rule, rank 1 would enter the block in this time
+    # Without the rule, rank 1 would enter the block in this time.
+    time.sleep(0.5 if me.rank == 0 else 0)
     with dpwa.main_process_first():
         if me.rank == 0:
             Path("vocabulary").touch()
@@ -458,13 +468,12 @@ def train_with_difference(me, kind):
     net.projection = nn.Parameter(
         torch.full((4,), float(kind == "frozen" and me.rank)), requires_grad=False
     )
-    data = (
-        Augmented(960)
-        if kind == "noise"
-        else NUMBERS[::-1]
-        if kind == "order" and me.rank
-        else NUMBERS
-    )
+    if kind == "noise":
+        data = Augmented(960)
+    elif kind == "order" and me.rank:
+        data = NUMBERS[::-1]
+    else:
+        data = NUMBERS
     loader = dpwa.join(
         net, optimizer, DataLoader(data, 8, shuffle=True), steps=60 if kind == "noise" else 10**9
     )

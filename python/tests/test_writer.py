@@ -1,4 +1,6 @@
-"""The role of the worker that logs and writes checkpoints moves between workers, and its state with it."""
+"""The role of the worker that logs and writes checkpoints moves between workers, and its state with
+it.
+"""
 
 import csv
 import json

@@ -1,4 +1,7 @@
-"""Training programs that do not mention Dpwa, for test_auto.py. The argument chooses one. Each notes its samples and its last rate."""
+"""Training programs that do not mention Dpwa, for test_auto.py.
+
+The argument chooses one. Each notes its samples and its last rate.
+"""
 
 import json
 import os

@@ -1,25 +1,32 @@
-"""A simulated GPU for a CPU build of PyTorch on Linux. For PyTorch and all its users, the tensors are really on "cuda" or "mps".
+"""A simulated GPU for a CPU build of PyTorch on Linux.
+
+For PyTorch and all its users, the tensors are really on "cuda" or "mps".
 
     import simulated_gpu
     gpu = simulated_gpu.install("cuda", gpus=2)     # before "import torch"; the first call compiles device.cpp
     gpu.work(0.1)                                   # returns at once; the current stream is busy for 100 ms
     print(gpu.counters())
 
-It has streams, events, page-locked memory, asynchronous copies, collectives (gloo stands in for NCCL), the check that tensors are
-on one device, and CUDA's rule that CUDA_VISIBLE_DEVICES is read once. It lacks graphs, cuDNN, Triton, operators without a CPU kernel,
-and real speeds. Streams do not slow each other down, and random numbers come from the CPU's generator. A process that has run a
+It has streams, events, page-locked memory, asynchronous copies, collectives (gloo stands in for
+NCCL), the check that tensors are on one device, and CUDA's rule that CUDA_VISIBLE_DEVICES is read
+once. It lacks graphs, cuDNN, Triton, operators without a CPU kernel, and real speeds. Streams do
+not slow each other down, and random numbers come from the CPU's generator. A process that has run a
 backward pass cannot run one in a forked child.
 
-As with CUDA, a child cannot use the device if it was forked after the driver had started. Even torch.cuda.is_available() starts the
-driver, while torch.cuda.device_count() does not.
+As with CUDA, a child cannot use the device if it was forked after the driver had started. Even
+torch.cuda.is_available() starts the driver, while torch.cuda.device_count() does not.
 
 It raises an error for these races, however long the work takes:
 
-- Two streams use the same bytes, one of them writes, and neither an event nor a wait of the host orders them.
-- A tensor is freed while another stream than its own may use it, or is used there before its own stream has reached its allocation.
-- The host changes page-locked memory before it has waited for a copy from or to it. If it reads the target too early, it gets NaNs.
+- Two streams use the same bytes, one of them writes, and neither an event nor a wait of the host
+  orders them.
+- A tensor is freed while another stream than its own may use it, or is used there before its own
+  stream has reached its allocation.
+- The host changes page-locked memory before it has waited for a copy from or to it. If it reads the
+  target too early, it gets NaNs.
 
-A wait or a successful query on any thread counts for all threads. So it can hide that another thread has not waited.
+A wait or a successful query on any thread counts for all threads. So it can hide that another
+thread has not waited.
 """
 
 import ctypes
@@ -36,39 +43,27 @@ from pathlib import Path
 SETTINGS = [
     ("gpus", ctypes.c_int64),
     ("is_mps", ctypes.c_int64),
-    (
-        "finds_races",
-        ctypes.c_int64,
-    ),  # 1 by default; a benchmark sets 0, which saves a copy of each transfer
-    (
-        "is_capturing",
-        ctypes.c_int64,
-    ),  # 1 pretends that a CUDA graph is captured, so that the host must not wait
-    (
-        "is_in_bad_fork",
-        ctypes.c_int64,
-    ),  # 1 in a process that was forked after the driver had started
+    # 1 by default; a benchmark sets 0, which saves a copy of each transfer
+    ("finds_races", ctypes.c_int64),
+    # 1 pretends that a CUDA graph is captured, so that the host must not wait
+    ("is_capturing", ctypes.c_int64),
+    # 1 in a process that was forked after the driver had started
+    ("is_in_bad_fork", ctypes.c_int64),
     ("bytes_per_second", ctypes.c_double),  # between the host and a device: 20 GB/s
-    (
-        "device_bytes_per_second",
-        ctypes.c_double,
-    ),  # that kernels and copies read and write within a device: 1 TB/s
+    # that kernels and copies read and write within a device: 1 TB/s
+    ("device_bytes_per_second", ctypes.c_double),
     ("seconds_per_copy", ctypes.c_double),  # between the host and a device: 10 µs
 ]
 
 COUNTERS = [
-    (
-        "kernels",
-        ctypes.c_int64,
-    ),  # with the copies within a device; a foreach operator counts for each tensor
+    # with the copies within a device; a foreach operator counts for each tensor
+    ("kernels", ctypes.c_int64),
     ("copies_to_host", ctypes.c_int64),
     ("copies_to_device", ctypes.c_int64),
     ("bytes_to_host", ctypes.c_int64),
     ("bytes_to_device", ctypes.c_int64),
-    (
-        "synchronizations",
-        ctypes.c_int64,
-    ),  # calls of the main thread that wait if the device is busy; independent of timing
+    # calls of the main thread that wait if the device is busy; independent of timing
+    ("synchronizations", ctypes.c_int64),
     ("waits", ctypes.c_int64),  # those of them that had to wait
     ("other_waits", ctypes.c_int64),  # the same for other threads, among them autograd's
     ("device_bytes", ctypes.c_int64),
@@ -79,10 +74,8 @@ COUNTERS = [
     ("other_waited", ctypes.c_double),
     ("busy", ctypes.c_double),  # the work that was queued on default streams
     ("idle", ctypes.c_double),  # the gaps in that work, also those for events of other streams
-    (
-        "emulated",
-        ctypes.c_double,
-    ),  # what the main thread has spent in CPU kernels and copies that stand in for the device
+    # what the main thread has spent in CPU kernels and copies that stand in for the device
+    ("emulated", ctypes.c_double),
     ("emulated_cpu", ctypes.c_double),  # the same in CPU time, which other processes do not inflate
 ]
 
@@ -92,7 +85,8 @@ class Gpu(ctypes.Structure):
 
     _fields_ = [*SETTINGS, *COUNTERS, ("first_race", ctypes.c_char * 400)]
 
-    #: the GPUs of the machine that this process sees; None until the driver has read CUDA_VISIBLE_DEVICES
+    #: the GPUs of the machine that this process sees; None until the driver has read
+    #: CUDA_VISIBLE_DEVICES
     visible = None
 
     def work(self, seconds):
@@ -141,7 +135,11 @@ def install(kind="cuda", gpus=1):
 
 
 def build():
-    """Returns the library. Compiles it once for each version of the sources and installation of PyTorch, in about half a minute."""
+    """Returns the library.
+
+    Compiles it once for each version of the sources and installation of PyTorch, in about half a
+    minute.
+    """
     folder = Path(__file__).parent
     package = Path(importlib.util.find_spec("torch").origin).parent
     sources = b"".join(

@@ -66,7 +66,9 @@ def add_mps():
 
 
 def add_cuda(gpu):
-    """Supplies what torch.cuda needs from C, so that its own Python decides what is initialized when."""
+    """Supplies what torch.cuda needs from C, so that its own Python decides what is initialized
+    when.
+    """
     installed = gpu.gpus
     properties = types.SimpleNamespace(
         name="simulated", major=8, minor=0, total_memory=16 << 30, multi_processor_count=64
@@ -111,6 +113,7 @@ def add_cuda(gpu):
         _cuda_getDefaultStream=lambda index: (0, *current_stream(index)[1:]),
         _cuda_setStream=lambda **identity: accelerator.set_stream(torch.Stream(**identity)),
     )
+    # Dynamo refuses one function under two names.
     vars(torch.cuda).update(
         Stream=Stream,
         Event=Event,
@@ -118,9 +121,7 @@ def add_cuda(gpu):
         _queued_calls=[],
         _device_count_nvml=lambda: len(listed()),
         _exchange_device=exchange_device,
-        _maybe_exchange_device=lambda index: exchange_device(
-            index
-        ),  # Dynamo refuses one function under two names
+        _maybe_exchange_device=lambda index: exchange_device(index),
         _get_device_properties=lambda _: properties,
         default_generators=[torch.Generator() for _ in range(installed)],
         is_bf16_supported=lambda *_, **__: True,
@@ -137,7 +138,9 @@ def add_cuda(gpu):
 
 
 def poison_forks(gpu):
-    """Does what the fork handler of a CUDA build does, so that torch.cuda raises its own error in the child."""
+    """Does what the fork handler of a CUDA build does, so that torch.cuda raises its own error in
+    the child.
+    """
     # torch::utils::set_requires_device_init(DeviceType, bool) has no Python binding in a CPU build.
     set_requires_init = ctypes.CDLL(torch._C.__file__)[
         "_ZN5torch5utils24set_requires_device_initEN3c1010DeviceTypeEb"

@@ -16,9 +16,10 @@ from ._job import Failure, Job
 from ._results import Devices, Result, find_problem
 
 DESCRIPTION = (
-    "Checks in about two minutes that Dpwa trains correctly on this machine. It trains a tiny transformer alone and with two "
-    "workers, on the GPU if there is one, and also with QLoRA if peft and bitsandbytes are installed. It prints a report "
-    "that you can paste into an issue. It downloads nothing and sends nothing."
+    "Checks in about two minutes that Dpwa trains correctly on this machine. It trains a tiny "
+    "transformer alone and with two workers, on the GPU if there is one, and also with QLoRA if "
+    "peft and bitsandbytes are installed. It prints a report that you can paste into an issue. "
+    "It downloads nothing and sends nothing."
 )
 
 # The titles of the programs and methods in the report.
@@ -31,6 +32,12 @@ STOP_SIGNALS = [
 
 
 class SelfTest:
+    """Trains each program alone and then with each method, and prints the report meanwhile.
+
+    The training without Dpwa tells a broken installation from a fault of Dpwa. It also sets the
+    accuracy that the workers must approach.
+    """
+
     def __init__(self, folder: Path) -> None:
         self._folder = folder
         self._start = time.monotonic()
@@ -42,18 +49,16 @@ class SelfTest:
         _report.print_fact("Packages", _machine.describe_packages())
         _report.print_fact("System", _machine.describe_system())
         try:
-            devices = Job(self._folder / "devices", "devices").run(
-                Devices, functools.partial(_report.show_progress, "PyTorch")
-            )
+            job = Job(self._folder / "devices", "devices")
+            devices = job.run(Devices, functools.partial(_report.show_progress, "PyTorch"))
         except Failure as failure:
             self._failures["loading PyTorch"] = failure
             return self._conclude("PyTorch fails even without Dpwa, so check its installation.")
         _report.print_fact("Device", _machine.describe_devices(devices))
 
         programs = list(PROGRAMS)
-        if missing := [
-            package for package in ("peft", "bitsandbytes") if not _is_installed(package)
-        ]:
+        missing = [package for package in ("peft", "bitsandbytes") if not _is_installed(package)]
+        if missing:
             programs.remove("qlora")
             _report.print_fact("Skipped", f"QLoRA, which needs {' and '.join(missing)}")
         return self._conclude(self._train_all(programs, devices))
@@ -74,9 +79,15 @@ class SelfTest:
         if not self._failures:
             if devices.gpus:
                 return "Dpwa trains correctly on this machine's GPU."
-            return "Dpwa trains correctly on this machine's CPU. No GPU was tested; if you have one, check its driver with nvidia-smi."
+            return (
+                "Dpwa trains correctly on this machine's CPU. No GPU was tested; if you have "
+                "one, check its driver with nvidia-smi."
+            )
         if len(self._failures) == len(broken):
-            return f"{' and '.join(broken)} failed even without Dpwa, so check your packages and your device first."
+            return (
+                f"{' and '.join(broken)} failed even without Dpwa, so check your packages and "
+                "your device first."
+            )
         return "Please open an issue, and paste this report into it."
 
     def _train(
@@ -108,9 +119,8 @@ class SelfTest:
         for title, failure in self._failures.items():
             _report.print_failure(title, failure)
         has_passed = not self._failures
-        _report.print_verdict(
-            f"in {time.monotonic() - self._start:.0f} s. {explanation}", has_passed
-        )
+        seconds = time.monotonic() - self._start
+        _report.print_verdict(f"in {seconds:.0f} s. {explanation}", has_passed)
         return has_passed
 
 

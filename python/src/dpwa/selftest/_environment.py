@@ -1,4 +1,7 @@
-"""Separates the self-test from the user's environment: no settings of a run get in, and no files or private names get out."""
+"""Separates the self-test from the user's environment.
+
+No settings of a run get in, and no files or private names get out.
+"""
 
 from __future__ import annotations
 
@@ -67,7 +70,10 @@ PARENT_FOLDERS = re.compile(
 
 
 def create_environment(folder: Path, gpus: int) -> dict[str, str]:
-    """Returns the variables for a program that writes only to a folder, and uses the first GPUs. With 0, it sees all of them."""
+    """Returns the variables for a program that writes only to a folder, and uses the first GPUs.
+
+    If ``gpus`` is 0, the program sees all GPUs.
+    """
     variables = {name: value for name, value in os.environ.items() if not _is_ignored(name.upper())}
     variables.update(SETTINGS)
     variables.update(dict.fromkeys(FOLDERS, str(folder)))
@@ -80,15 +86,17 @@ def create_environment(folder: Path, gpus: int) -> dict[str, str]:
 
     # A single Trainer would spread over all GPUs, and dpwa run detects only those of NVIDIA.
     if gpus:
-        visible = variables.get(
-            "CUDA_VISIBLE_DEVICES", ",".join(str(index) for index in range(gpus))
-        )
+        indices = ",".join(str(index) for index in range(gpus))
+        visible = variables.get("CUDA_VISIBLE_DEVICES", indices)
         variables["CUDA_VISIBLE_DEVICES"] = ",".join(visible.split(",")[:gpus])
     return variables
 
 
 def anonymize(log: str) -> str:
-    """Removes tokens, folders and the names of the user and the host. A path within an installed package stays."""
+    """Removes tokens, folders and the names of the user and the host.
+
+    A path within an installed package stays.
+    """
     log = re.sub(r"\b(dpwa1-[\w-]+|hf_[A-Za-z0-9]{20,})", "<token>", log)
     log = PARENT_FOLDERS.sub(_shorten_folders, log)
 
@@ -100,9 +108,8 @@ def anonymize(log: str) -> str:
         (user, "<user>"),
     ):
         if name:
-            log = re.sub(
-                rf"(?<![\w<]){re.escape(name)}(?!\w)", placeholder, log, flags=re.IGNORECASE
-            )
+            whole_word = rf"(?<![\w<]){re.escape(name)}(?!\w)"
+            log = re.sub(whole_word, placeholder, log, flags=re.IGNORECASE)
     return log
 
 

@@ -14,7 +14,8 @@ from .._native import PROGRAM
 from ._environment import anonymize, create_environment
 from ._results import PROGRESS_SUFFIX, RESULT_FILE, WORKERS
 
-# A job counts as hanging after this time without a step. Its imports alone can take minutes on a network drive.
+# A job counts as hanging after this time without a step. Its imports alone can take minutes on a
+# network drive.
 STALL_SECONDS = 300
 
 STOP_SECONDS = 20
@@ -43,21 +44,16 @@ class Job:
         processes = 1
         if method:
             processes = WORKERS
-            options = [
-                "--workers",
-                str(WORKERS),
-                "--method",
-                method,
-                "--no-stagger",
-                "--grace",
-                "0",
-                "--json",
-            ]
+            options = ["--workers", str(WORKERS), "--method", method]
+            options += ["--no-stagger", "--grace", "0", "--json"]
             self._command = [PROGRAM, "run", *options, "--", *self._command]
         self._variables = create_environment(folder, min(gpus, processes))
 
     def run(self, record: Callable[..., Record], show_steps: Callable[[int], None]) -> Record:
-        """Returns the record that the program has written, or raises a :class:`Failure`. No process outlives this call."""
+        """Returns the record that the program has written, or raises a :class:`Failure`.
+
+        No process outlives this call.
+        """
         process = self._start()
         try:
             self._wait(process, show_steps)
@@ -112,20 +108,23 @@ class Job:
                 deadline = time.monotonic() + STALL_SECONDS
             if time.monotonic() > deadline:
                 raise self.failure(
-                    f"The program hangs: after {steps} steps, it made no progress for {STALL_SECONDS} seconds."
+                    f"The program hangs: after {steps} steps, it made no progress for "
+                    f"{STALL_SECONDS} seconds."
                 )
             show_steps(steps)
             time.sleep(0.1)
         self._check_workers()
 
     def _check_workers(self) -> None:
-        """Fails with the first worker that does. The launcher would keep the other one running, which waits for its peer."""
+        """Raises a failure as soon as one worker has failed.
+
+        The launcher would keep the other one running, which waits for its peer.
+        """
         for event in self._events():
             if event.get("event") == "exited" and event.get("level") == "error":
                 worker = event["worker"]
-                raise self.failure(
-                    f"Worker {worker} {_describe_exit(int(event['exitCode']))}.", worker
-                )
+                ending = _describe_exit(int(event["exitCode"]))
+                raise self.failure(f"Worker {worker} {ending}.", worker)
 
     def _events(self) -> list[dict[str, str]]:
         lines = self._output.read_text(encoding="utf-8", errors="replace").splitlines()
@@ -133,7 +132,10 @@ class Job:
 
 
 def _parse_event(line: str) -> dict[str, str]:
-    """Parses a line of ``dpwa run --json``. Any other line becomes an event that has only a text."""
+    """Parses a line of ``dpwa run --json``.
+
+    Any other line becomes an event that has only a text.
+    """
     if not line.startswith("{"):
         return {"text": line}
     try:
@@ -149,7 +151,10 @@ def _describe_exit(code: int) -> str:
 
 
 def _stop(process: subprocess.Popen[bytes]) -> None:
-    """Gives the launcher time to end its workers, which would otherwise write to the folder while it is deleted."""
+    """Ends a process, and gives a launcher time to end its workers.
+
+    They would otherwise write to the folder while it is deleted.
+    """
     process.terminate()
     try:
         process.wait(STOP_SECONDS)

@@ -35,10 +35,12 @@ def describe_packages() -> str:
 
 
 def describe_system() -> str:
-    release = platform.release().partition("-")[
-        0
-    ]  # the suffix of a custom kernel can name its owner
-    return f"Python {platform.python_version()}, {platform.system()} {release}, {platform.machine()}, {os.cpu_count()} CPUs"
+    # The suffix of a custom kernel can name its owner.
+    release = platform.release().partition("-")[0]
+    return (
+        f"Python {platform.python_version()}, {platform.system()} {release}, "
+        f"{platform.machine()}, {os.cpu_count()} CPUs"
+    )
 
 
 def describe_devices(devices: Devices) -> str:
@@ -46,7 +48,10 @@ def describe_devices(devices: Devices) -> str:
     if not devices.gpus:
         if driver:
             build = devices.toolkit or "the CPU"
-            return f"CPU. **PyTorch finds no GPU**, although NVIDIA's driver {driver} is installed. It was built for {build}."
+            return (
+                f"CPU. **PyTorch finds no GPU**, although NVIDIA's driver {driver} is installed. "
+                f"It was built for {build}."
+            )
         return "CPU, because PyTorch finds no GPU"
 
     parts = [f"{count} x {gpu}" for gpu, count in Counter(devices.gpus).items()]
@@ -64,9 +69,7 @@ def describe_devices(devices: Devices) -> str:
 def _nvidia_driver() -> str:
     command = ["nvidia-smi", "--query-gpu=driver_version", "--format=csv,noheader"]
     try:
-        versions = subprocess.run(
-            command, capture_output=True, text=True, timeout=20, check=True
-        ).stdout
+        process = subprocess.run(command, capture_output=True, text=True, timeout=20, check=True)
     except (OSError, subprocess.SubprocessError):
         return ""
-    return versions.partition("\n")[0].strip()
+    return process.stdout.partition("\n")[0].strip()

@@ -13,14 +13,16 @@ WIDTH = 80
 GREEN = 32
 RED = 31
 
-# The title and the width of each column. The widths are fixed, because each row appears as soon as its training ends.
+# The title and the width of each column. The widths are fixed, because each row appears as soon as
+# its training ends.
 TEXT_COLUMNS = {"Training": 14, "Result": 6}
 NUMBER_COLUMNS = {"Accuracy": 8, "Peer": 4, "Step": 8, "RAM": 8, "GPU": 7}
 
 LEGEND = (
-    "Each of two workers sees only half of the data. *Accuracy* is that of the saved model on all data. *Peer* is the lower "
-    "accuracy of the two on the other's half, before the final merge. *Step* is the median time, and *RAM* and *GPU* are the "
-    "peak memory of one process. The models are too small to show a speed-up."
+    "Each of two workers sees only half of the data. *Accuracy* is that of the saved model on "
+    "all data. *Peer* is the lower accuracy of the two on the other's half, before the final "
+    "merge. *Step* is the median time, and *RAM* and *GPU* are the peak memory of one process. "
+    "The models are too small to show a speed-up."
 )
 
 

@@ -16,7 +16,8 @@ WORKERS = 2
 # The steps of all workers together.
 STEPS = 400
 
-# Healthy models reach about 100 %. Without its peer's updates, a model knows half of all answers, and guesses the peer's.
+# Healthy models reach about 100 %. Without its peer's updates, a model knows half of all answers,
+# and guesses the peer's.
 MINIMUM_ALONE = 0.9
 MAXIMUM_GAP_TO_ALONE = 0.1
 MINIMUM_FROM_PEER = 0.7
@@ -31,12 +32,14 @@ class Devices(NamedTuple):
 
 
 class Result(NamedTuple):
-    """The scores of a training's saved models, and the measurements of the process that has saved the final one."""
+    """The scores of a training's saved models, and its cost.
+
+    Time and memory are those of the process that has saved the final model.
+    """
 
     accuracy: float
-    from_peer: list[
-        float
-    ]  #: each worker's accuracy on its peer's data before the final merge; empty without Dpwa
+    #: each worker's accuracy on its peer's data before the final merge; empty without Dpwa
+    from_peer: list[float]
     step_seconds: float
     host_bytes: int | None
     gpu_bytes: int | None
@@ -47,14 +50,20 @@ def write_result(result: Devices | Result) -> None:
 
 
 def find_problem(result: Result, alone: Result | None) -> str | None:
-    """Returns the reason why the models of a training are wrong, if they are. ``alone`` is the same training without Dpwa."""
+    """Returns the reason why the models of a training are wrong, if they are.
+
+    ``alone`` is the same training without Dpwa.
+    """
     for rank, accuracy in enumerate(result.from_peer):
         if accuracy < MINIMUM_FROM_PEER:
             return (
-                f"The model of w{rank + 1} lacks its peer's updates: its accuracy on the peer's data is {accuracy:.0%}, but should "
-                f"be at least {MINIMUM_FROM_PEER:.0%}."
+                f"The model of w{rank + 1} lacks its peer's updates: its accuracy on the peer's "
+                f"data is {accuracy:.0%}, but should be at least {MINIMUM_FROM_PEER:.0%}."
             )
     minimum = MINIMUM_ALONE if alone is None else alone.accuracy - MAXIMUM_GAP_TO_ALONE
     if result.accuracy < minimum:
-        return f"The accuracy of the final model is {result.accuracy:.0%}, but should be at least {minimum:.0%}."
+        return (
+            f"The accuracy of the final model is {result.accuracy:.0%}, but should be at least "
+            f"{minimum:.0%}."
+        )
     return None

@@ -16,7 +16,10 @@ def find_devices() -> Devices:
 
 def describe_gpu(index: int) -> str:
     gpu = torch.cuda.get_device_properties(index)
-    return f"{gpu.name} ({gpu.total_memory / 2**30:.0f} GiB, compute capability {gpu.major}.{gpu.minor})"
+    return (
+        f"{gpu.name} ({gpu.total_memory / 2**30:.0f} GiB, compute capability "
+        f"{gpu.major}.{gpu.minor})"
+    )
 
 
 def describe_toolkit() -> str:

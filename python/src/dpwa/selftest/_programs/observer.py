@@ -1,4 +1,4 @@
-"""Keeps the workers of a training in step, measures them, and scores the models that they have saved."""
+"""Keeps the workers of a training in step, measures them, and scores their saved models."""
 
 from __future__ import annotations
 
@@ -16,16 +16,20 @@ from .task import Model, Task
 
 FINAL_MODEL = "final"
 
-# Each worker saves its own model after this step, because the final merge could hide that no update has arrived before.
-# Only until then do the workers wait for each other, because they may end after different numbers of steps.
+# Each worker saves its own model after this step, because the final merge could hide that no update
+# has arrived before. Only until then do the workers wait for each other, because they may end after
+# different numbers of steps.
 CHECKED_STEP = int(0.8 * STEPS / WORKERS)
 
-# Dpwa exchanges updates while a step computes. A tiny model on a fast device would leave it no time for that.
+# Dpwa exchanges updates while a step computes. A tiny model on a fast device would leave it no time
+# for that.
 PAUSE_SECONDS = 0.01
 
 
 class Observer:
-    """Follows the steps of one process. It uses files instead of Dpwa, which is the thing under test.
+    """Follows the steps of one process.
+
+    It uses files instead of Dpwa, which is the thing under test.
 
     Args:
         save: Saves the current model to a path.
@@ -72,12 +76,14 @@ class Observer:
             from_peer = [
                 task.accuracy(load(_checkpoint(rank)), _peer_of(rank)) for rank in range(WORKERS)
             ]
-        write_result(
-            Result(accuracy, from_peer, statistics.median(self._durations), host_bytes, gpu_bytes)
-        )
+        step_seconds = statistics.median(self._durations)
+        write_result(Result(accuracy, from_peer, step_seconds, host_bytes, gpu_bytes))
 
     def _wait_for_peer(self) -> None:
-        """Waits until the peer has taken as many steps. Otherwise, a fast worker could finish the run before the other has started."""
+        """Waits until the peer has taken as many steps.
+
+        Otherwise, a fast worker could finish the run before the other has started.
+        """
         if self.rank is None:
             return
         progress = _progress_file(_peer_of(self.rank))

@@ -1,4 +1,7 @@
-"""Fine-tunes a tiny 4-bit Llama with LoRA and the Trainer. It never calls Dpwa, so ``dpwa run`` treats it as an unchanged program."""
+"""Fine-tunes a tiny 4-bit Llama with LoRA and the Trainer.
+
+It never calls Dpwa, so ``dpwa run`` treats it as an unchanged program.
+"""
 
 import sys
 import tempfile
@@ -45,7 +48,8 @@ def save_base_model() -> str:
         use_cache=False,
     )
     model = LlamaForCausalLM(config)
-    # These layers stay frozen. With their small default weights, the adapters could hardly tell tokens or answers apart.
+    # These layers stay frozen. With their small default weights, the adapters could hardly tell
+    # tokens or answers apart.
     torch.nn.init.normal_(model.get_input_embeddings().weight)
     torch.nn.init.normal_(model.get_output_embeddings().weight, std=0.1)
     model.save_pretrained(folder)
@@ -73,9 +77,8 @@ def main(device: str) -> None:
 
     def load(path: str) -> Model:
         saved = PeftModel.from_pretrained(load_base_model(base, device), path)
-        return logits_of(
-            saved.train()
-        )  # in evaluation mode, bitsandbytes switches to other kernels on some CPUs
+        # In evaluation mode, bitsandbytes switches to other kernels on some CPUs.
+        return logits_of(saved.train())
 
     torch.manual_seed(0)
     task = Task(device)
@@ -88,9 +91,8 @@ def main(device: str) -> None:
     )
     model = get_peft_model(load_base_model(base, device), lora)
 
-    optimizer = (
-        "adamw_bnb_8bit" if device == "cuda" else "adamw_torch"
-    )  # the optimizers of bitsandbytes need a GPU
+    # The optimizers of bitsandbytes need a GPU.
+    optimizer = "adamw_bnb_8bit" if device == "cuda" else "adamw_torch"
     arguments = TrainingArguments(
         FINAL_MODEL,
         num_train_epochs=1,

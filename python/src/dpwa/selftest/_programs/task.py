@@ -1,6 +1,9 @@
-"""A task that no worker can solve alone: to memorize a random answer for each token, of which each worker sees only half.
+"""A task that no worker can solve alone.
 
-On ordinary data, a worker that receives nothing would still learn a good model, and the self-test could not fail.
+The model must memorize a random answer for each token, of which each worker sees only half.
+
+On ordinary data, a worker that receives nothing would still learn a good model, and the self-test
+could not fail.
 """
 
 from __future__ import annotations
@@ -33,9 +36,8 @@ class Task:
 
     def loss(self, model: Model, batch: torch.Tensor, rank: int | None) -> torch.Tensor:
         tokens = _restrict(batch, rank)
-        return torch.nn.functional.cross_entropy(
-            model(tokens).flatten(0, 1), self._answers[tokens].flatten()
-        )
+        logits = model(tokens).flatten(0, 1)
+        return torch.nn.functional.cross_entropy(logits, self._answers[tokens].flatten())
 
     @torch.no_grad()
     def accuracy(self, model: Model, rank: int | None) -> float:
@@ -45,7 +47,10 @@ class Task:
 
 
 def _restrict(tokens: torch.Tensor, rank: int | None) -> torch.Tensor:
-    """Maps tokens into a worker's share, or keeps them without a rank. The dataset thus stays common, and Dpwa shards it as usual."""
+    """Maps tokens into a worker's share, or keeps them without a rank.
+
+    The dataset thus stays common, and Dpwa shards it as usual.
+    """
     if rank is None:
         return tokens
     return tokens % SHARE + rank * SHARE
