@@ -58,7 +58,7 @@ internal static unsafe partial class Exports
     {
         if (own.Worker.Enter(MaxWait) is not { } joined)
             return false;
-        own.Worker.Loop.Refresh();
+        own.Worker.Loop.Progress.Refresh();
         At(received) = joined.HasStaleAverages ? Received.StaleAverages : joined.HasModel ? Received.Model : Received.Nothing;
         return true;
     });

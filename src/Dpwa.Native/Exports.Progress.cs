@@ -33,9 +33,9 @@ internal static unsafe partial class Exports
         At(count) = 0;
         if (continues)
         {
-            PlanRequest request = loop.Request!;
-            DrawnBatch drawn = loop.Draw(request.Batch);
-            loop.Consume();
+            PlanRequest request = loop.Plan.Request!;
+            DrawnBatch drawn = loop.Batches.Draw(request.Batch);
+            loop.Batches.Consume();
             long[] batch = request.Samples == 0 ? [0] : EpochOrder.IndicesOf<long>(drawn, request.Samples);
             batch.CopyTo(SpanOf(indices, request.Batch));
             *count = batch.Length;
@@ -48,7 +48,7 @@ internal static unsafe partial class Exports
     public static Status Draw(long worker, long* positions, int count, NativeBatch* batch) => OnLoop(worker, loop =>
     {
         ArgumentOutOfRangeException.ThrowIfLessThan(count, 1);
-        At(batch).Set(SpanOf(positions, count), loop.DrawInOrder(count));
+        At(batch).Set(SpanOf(positions, count), loop.Batches.DrawInOrder(count));
     });
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_shard_ended")]
@@ -56,7 +56,7 @@ internal static unsafe partial class Exports
     {
         ArgumentOutOfRangeException.ThrowIfNegative(length);
         ArgumentOutOfRangeException.ThrowIfGreaterThanOrEqual(length, TrainingPlan.MaxSamples);
-        loop.ShardEnded(length);
+        loop.Batches.ShardEnded(length);
     });
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_shuffle")]
@@ -75,12 +75,12 @@ internal static unsafe partial class Exports
     public static Status Discard(long worker, int consumed, int includingConsumed) => OnLoop(worker, loop =>
     {
         for (int batch = 0; batch < consumed; batch++)
-            loop.Consume();
-        loop.Discard(includingConsumed != 0);
+            loop.Batches.Consume();
+        loop.Batches.Discard(includingConsumed != 0);
     });
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_skip")]
-    public static Status Skip(long worker, int samples, int isHeld) => OnLoop(worker, loop => loop.Skip(samples, isHeld != 0));
+    public static Status Skip(long worker, int samples, int isHeld) => OnLoop(worker, loop => loop.Batches.Skip(samples, isHeld != 0));
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_describe_data")]
     public static Status DescribeData(long worker, NativeHashes* hashes) => Call(() =>

@@ -50,11 +50,11 @@ internal static unsafe partial class Exports
     /// <summary>Clears the counts, so that a call that is repeated does not count them again.</summary>
     private static void CountBatches(TrainingLoop loop, ref NativeStep step)
     {
-        if (step.Counted > 0 && loop.Request is not null)
-            loop.CountChosen(step.Counted);
+        if (step.Counted > 0 && loop.Plan.Request is not null)
+            loop.Batches.CountChosen(step.Counted);
         for (; step.Consumed > 0; step.Consumed--)
-            loop.Consume();
-        loop.AddTokens(Math.Max(0, step.Tokens));
+            loop.Batches.Consume();
+        loop.Batches.AddTokens(Math.Max(0, step.Tokens));
         step.Counted = 0;
         step.Tokens = 0;
     }

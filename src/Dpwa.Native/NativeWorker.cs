@@ -23,7 +23,7 @@ internal sealed unsafe class NativeWorker : IDisposable
 
     /// <exception cref="InvalidOperationException">The caller has declared no plan.</exception>
     public TrainingLoop PlannedLoop =>
-        Worker.Loop.Request is null ? throw new InvalidOperationException("Call dpwa_begin_plan first.") : Worker.Loop;
+        Worker.Loop.Plan.Request is null ? throw new InvalidOperationException("Call dpwa_begin_plan first.") : Worker.Loop;
 
     public required CallerMemory Memory { get; init; }
 

@@ -60,14 +60,14 @@ internal struct NativePosition(Worker worker)
     public int Rank = worker.Parts.Start.Shard.Rank;
     public int WorldSize = worker.Parts.Start.Shard.WorldSize;
     public double Clock = worker.Runtime.Clock;
-    public double Progress = worker.Loop.Progress ?? -1;
-    public long Steps = worker.Loop.PlannedSteps;
-    public double Step = worker.Loop.Metrics.Step;
-    public double Epoch = worker.Loop.Metrics.Epoch;
-    public long Samples = worker.Loop.Metrics.Samples;
-    public long Tokens = worker.Loop.Metrics.Tokens;
-    public long LossSteps = worker.Loop.Metrics.LossSteps;
-    public double LossSum = worker.Loop.Metrics.LossSum;
+    public double Progress = worker.Loop.Progress.Fraction ?? -1;
+    public long Steps = worker.Loop.Plan.Steps;
+    public double Step = worker.Loop.Progress.Metrics.Step;
+    public double Epoch = worker.Loop.Progress.Metrics.Epoch;
+    public long Samples = worker.Loop.Progress.Metrics.Samples;
+    public long Tokens = worker.Loop.Progress.Metrics.Tokens;
+    public long LossSteps = worker.Loop.Progress.Metrics.LossSteps;
+    public double LossSum = worker.Loop.Progress.Metrics.LossSum;
     public int IsEnding = worker.Parts.Watch.IsEnding ? 1 : 0;
 }
 

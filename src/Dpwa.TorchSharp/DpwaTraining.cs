@@ -245,7 +245,7 @@ public abstract partial class DpwaTraining : IDisposable
             return new() { Outcome = UpdateOutcome.Skipped };
         foreach (OptimizerHelper optimizer in _step.Remaining)
             Step(optimizer);
-        Loop.AddTokens(tokens);
+        Loop.Batches.AddTokens(tokens);
         UpdateResult result = EndStep(loss);
         _every.To = _metrics.Step;
         return result;
@@ -307,13 +307,13 @@ public abstract partial class DpwaTraining : IDisposable
         Started().EndPartialStep();
 
         // The batches of an earlier loop that took no step were only looked at.
-        Loop.Discard(includingConsumed: true);
+        Loop.Batches.Discard(includingConsumed: true);
         int epoch = _epoch;
         long before = StepsTaken;
         _batches = 0;
         try
         {
-            while (!IsDone && !IsCanceled && !Loop.IsComplete && (StepsTaken == before || EpochOfRun <= epoch))
+            while (!IsDone && !IsCanceled && !Loop.Progress.IsComplete && (StepsTaken == before || EpochOfRun <= epoch))
             {
                 if (++_batches > MaxMissedSteps * _accumulation)
                     throw NoSteps();
@@ -326,9 +326,9 @@ public abstract partial class DpwaTraining : IDisposable
             EndPartialStep();
 
             // Each held batch fills a whole step, so that the pass ends with one.
-            while (!IsDone && Loop.Held > 0)
+            while (!IsDone && Loop.Batches.Held > 0)
             {
-                Loop.Skip(-1, isHeld: true);
+                Loop.Batches.Skip(-1, isHeld: true);
                 BeginStep();
                 for (int part = 0; part < _accumulation; part++)
                 {
@@ -340,7 +340,7 @@ public abstract partial class DpwaTraining : IDisposable
             }
 
             // The program may have skipped the held batch, whose step would have ended the run.
-            if (Loop.IsComplete)
+            if (Loop.Progress.IsComplete)
                 Finish(_cancellation);
         }
         finally
@@ -416,7 +416,7 @@ public abstract partial class DpwaTraining : IDisposable
     {
         bool continues = Worker.Continues(Timeout.InfiniteTimeSpan)!.Value;
         RunMetrics now = Connection.Metrics;
-        long steps = Loop.PlannedSteps;
+        long steps = Loop.Plan.Steps;
         _metrics = steps > 0 ? now with { Step = Math.Min(now.Step, steps - 1) } : now;
         _scale = Loop.Scale(_step.Kind, _scalingMode);
         _isMain = Connection.IsMain;
@@ -443,7 +443,7 @@ public abstract partial class DpwaTraining : IDisposable
     {
         // A step without a new batch trains on those that the loop has read ahead, which have counted as skipped.
         if (_batches == 0 || _batches > _accumulation)
-            Loop.Skip((_batches - _accumulation) * (_request.Batch / _accumulation));
+            Loop.Batches.Skip((_batches - _accumulation) * (_request.Batch / _accumulation));
         UpdateResult result = Adapter.UpdateWait(_loss = loss);
         _isInStep = false;
         _batches = 0;

@@ -46,7 +46,7 @@ internal sealed class FollowedScheduler(LRScheduler scheduler, SchedulerInterval
     {
         TrainingLoop loop = connection.Worker.Loop;
         if (_pace is null
-            && Fit(new(loop.PlannedSteps, loop.PlannedEpochs, Stretch: 1, Accumulation: 1), loop.PlannedEpochs > 0) is { } problem)
+            && Fit(new(loop.Plan.Steps, loop.Plan.Epochs, Stretch: 1, Accumulation: 1), loop.Plan.Epochs > 0) is { } problem)
             throw new InvalidOperationException(problem);
         (bool isByEpoch, double rate) = _pace!.Value;
 

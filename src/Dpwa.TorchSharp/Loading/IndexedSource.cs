@@ -35,8 +35,8 @@ internal abstract class IndexedSource(long count, int batchSize, bool shuffles) 
     /// <summary>Returns the indices of a batch for the current step.</summary>
     protected long[] Draw(TrainingLoop loop)
     {
-        long[] indices = EpochOrder.IndicesOf<long>(loop.Draw(batchSize), count, shuffles);
-        loop.Consume();
+        long[] indices = EpochOrder.IndicesOf<long>(loop.Batches.Draw(batchSize), count, shuffles);
+        loop.Batches.Consume();
         return indices;
     }
 

@@ -18,7 +18,7 @@ internal sealed class ListSource<TBatch>(IReadOnlyList<TBatch> batches)
         TrainingLoop loop = connection.Worker.Loop;
         long index;
         while ((index = Draw(loop)[0]) == batches.Count - 1 && index > 0 && connection.WorldSize > 1)
-            loop.Skip(1, isHeld: true);
+            loop.Batches.Skip(1, isHeld: true);
         return [batches[(int)index]];
     }
 

@@ -43,9 +43,9 @@ internal sealed class StreamSource<TItem, TBatch>(
     {
         TrainingLoop loop = connection.Worker.Loop;
         IReadOnlyList<TItem>? items;
-        while ((items = Read(loop.DrawInOrder(batchSize), out long length)) is null)
-            loop.ShardEnded(length);
-        loop.Consume();
+        while ((items = Read(loop.Batches.DrawInOrder(batchSize), out long length)) is null)
+            loop.Batches.ShardEnded(length);
+        loop.Batches.Consume();
         return load(items);
     }
 

@@ -199,7 +199,7 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
             : _context.Options.FinalModel == FinalModelScope.All;
         model.End = model.NewEnd(
             worker.Watch,
-            new(request.Wait, request.IsLeaving, wantsModel, isNonIid, model.Parts.Policies.StepTime, worker.Loop.RecentLoss));
+            new(request.Wait, request.IsLeaving, wantsModel, isNonIid, model.Parts.Policies.StepTime, worker.Loop.Progress.RecentLoss));
         _context.HasFinished = true;
         _clockAtFinish = worker.Clock.Version.Clock;
         worker.Loop.End();
@@ -239,7 +239,7 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
         HasEndedRun = endsRun;
         _endedAt = _context.Now;
         worker.Data.Compare(_heartbeats.View);
-        worker.Loop.Refresh();
+        worker.Loop.Progress.Refresh();
         if (End.Result is null)
             End.Apply(EndEvent.GaveUp);
 
@@ -247,7 +247,7 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
         _result = new(_context.Name, End.Result is null ? null : NewSaving())
         {
             ExitCode = endsRun && endedBy is null ? 1 : 0,
-            HasStaleAverages = End.Own.Residual is not null && worker.Loop.HasPaused,
+            HasStaleAverages = End.Own.Residual is not null && worker.Loop.Progress.HasPaused,
         };
         Saving?.Confirmed += _result.DeleteRescueFile;
         Saving?.Confirmed += Settle;
@@ -274,7 +274,7 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
     {
         RecordView record = _heartbeats.ViewWithCounts();
         _result!.HasFinalModel = record.Self.HoldsModel;
-        FinalTotals totals = End.Result?.Totals ?? new(_heartbeats.History.Age, TimeSpan.Zero, worker.Loop.RecentLoss ?? double.NaN);
+        FinalTotals totals = End.Result?.Totals ?? new(_heartbeats.History.Age, TimeSpan.Zero, worker.Loop.Progress.RecentLoss ?? double.NaN);
         Ledger ledger = worker.Clock.LiveLedger(new());
         _result.Summary = Summaries.Of(record, _context.Peers.Names, ledger, End.Result, endedBy, totals.Duration) with
         {
@@ -282,9 +282,9 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
             WhyCoverageIsUnknown = worker.Data.WhyCoverageIsUnknown(record, ledger.Plan.Terms.Data),
             MergeTime = totals.MergeTime,
             Loss = double.IsFinite(totals.Loss) ? totals.Loss : null,
-            Unit = worker.Loop.Unit,
+            Unit = worker.Loop.Plan.Unit,
             LearningRateFactor = worker.Loop.Scaling.FinalFactor,
-            Recipe = worker.Loop.DescribeRecipe([.. record.All.Select(entry => entry.Steps).Where(steps => steps > 0)]),
+            Recipe = worker.Loop.Text.DescribeRecipe([.. record.All.Select(entry => entry.Steps).Where(steps => steps > 0)]),
         };
         if (worker.Clock.Final is not null)
             _result.Summary = _result.Summary with { LearningRateFactor = null, Recipe = null };
@@ -324,7 +324,7 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
 
         const double minSteps = 50, minShare = 0.1;
         double clock = worker.Clock.Version.Clock;
-        if (worker.Loop.Request is null && _clockAtFinish >= minSteps && clock - _clockAtFinish > Math.Max(minSteps, minShare * clock))
+        if (worker.Loop.Plan.Request is null && _clockAtFinish >= minSteps && clock - _clockAtFinish > Math.Max(minSteps, minShare * clock))
             log.Once("ended apart")?.EndedApart(_clockAtFinish, clock);
 
         // With a token, the world size is only an upper limit.

@@ -163,9 +163,9 @@ internal sealed class StepCoordinator(WorkerParts worker) : IDisposable
     {
         worker.Loop.StepBeganAt = worker.Endpoint.Now;
         bool speaks = worker.Start.Launcher is not null || worker.Start.Shard.Rank == 0;
-        if (!speaks || worker.Loop.Request is not { } request || worker.Loop.Scaling.WorldSize == 1)
+        if (!speaks || worker.Loop.Plan.Request is not { } request || worker.Loop.Scaling.WorldSize == 1)
             return;
-        worker.Loop.LogPlan(Method.Name);
+        worker.Loop.Text.LogPlan(Method.Name);
         if (request.Data == DataKind.Own && Method.Name == GossipMethods.Sparse)
             worker.Endpoint.Log.Visible.SparseWithOwnData();
     }

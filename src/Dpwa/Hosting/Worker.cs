@@ -264,7 +264,7 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
         using CallGuard.Scope call = _guard.Enter(Merging);
         if (_guard.Unfinished is null)
             LeaveEndedRun();
-        Loop.Refresh();
+        Loop.Progress.Refresh();
         TimeSpan? longest = Bounded(timeout) ?? DefaultMergeTimeout();
 
         // A worker that was told to stop has little time left. If all workers were told, they all arrive within moments.
@@ -272,7 +272,7 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
             longest = TimeToLeave;
 
         // Nothing tells whether the workers of a loop without a plan share their data.
-        var request = new EndRequest(longest, isLeaving) { WantsModel = Loop.Request is null };
+        var request = new EndRequest(longest, isLeaving) { WantsModel = Loop.Plan.Request is null };
         MergeResult? result = ResultOf(Steps.MergeAsync(request, _block, limit));
         _guard.Unfinished = result is null ? Merging : null;
         if (result is not null && Parts.Model!.End!.CutOffFrom is [_, ..] peers)
@@ -332,11 +332,11 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
     private TimeSpan? DefaultMergeTimeout()
     {
         TimeSpan deadline = Parts.Endpoint.Deadline;
-        if (Parts.Watch.IsEnding || Loop.IsComplete)
+        if (Parts.Watch.IsEnding || Loop.Progress.IsComplete)
             return EndRequest.TimeToEnd > deadline ? EndRequest.TimeToEnd : deadline;
 
         // A worker that finishes early must not end a planned run, so it waits as long as its peers train.
-        return Loop.Request is null ? deadline : null;
+        return Loop.Plan.Request is null ? deadline : null;
     }
 
     /// <summary>Waits for the peers that need the last run's final model. Training never waits for the relay.</summary>

@@ -100,7 +100,7 @@ internal sealed class WorkerParts
             Entry = Entry,
             RelayHasModel = () => Relays?.Saved is { Run: > 0 } || Endpoint.Options.HeldRank is { RelayHasModel: true }
                 || Start.Launcher?.HasMark(Endpoint.Name, WorkerMark.RelayHasModel) is true,
-            PlannedWork = () => Loop.Request?.StepsOfAll(Endpoint.Peers.WorkerCount),
+            PlannedWork = () => Loop.Plan.Request?.StepsOfAll(Endpoint.Peers.WorkerCount),
             Beta1Phase = () => Loop.Scaling.Beta1Phase,
             ExchangeEnded = Waiter.Changed,
             CreateStreams = owner => new StreamMesh(Endpoint, owner),

@@ -140,12 +140,12 @@ internal sealed class WorkerRuntime
             DuplicateNames = _endpoint.DuplicateNames(),
             Peers = Peers,
             Decisions = Parts.Model is { Running: { } method } model ? method.Describe(model.Parts.Decisions.Status()) : new(),
-            Progress = Parts.Loop.Progress,
-            SecondsLeft = Parts.Loop.TimeLeft?.TotalSeconds,
+            Progress = Parts.Loop.Progress.Fraction,
+            SecondsLeft = Parts.Loop.Progress.TimeLeft?.TotalSeconds,
             LrFactor = Parts.Loop.Scaling.Factor,
-            RunLoss = Parts.Loop.RecentLoss,
-            Samples = Parts.Loop.Samples is null ? null : Parts.Loop.OwnSamples,
-            RunSamples = Parts.Loop.Samples,
+            RunLoss = Parts.Loop.Progress.RecentLoss,
+            Samples = Parts.Loop.Progress.Samples is null ? null : Parts.Loop.Batches.OwnSamples,
+            RunSamples = Parts.Loop.Progress.Samples,
             IsMain = Parts.Watch.Role.IsMain,
         };
         return StepHistory.Complete(status, after);

@@ -166,7 +166,7 @@ internal sealed class SimulatedWorker(SimulatedRun run, int rank, int batch, dou
         while (IsRunning && !IsLeaving && (request is null ? Dpwa.Clock < run.Scenario.Steps : Dpwa.Worker.Continues(TimeSpan.Zero)!.Value))
         {
             while (request is not null && prefetched.Count <= request.Prefetch)
-                prefetched.Enqueue(Dpwa.Worker.Loop.Draw(batch));
+                prefetched.Enqueue(Dpwa.Worker.Loop.Batches.Draw(batch));
             (double position, float depth) = (Dpwa.Progress ?? 0, Weights[Depth]);
             Dpwa.UpdateSend(1);
             if (!await GoesOnAsync(SimulatedRun.StepTime * slowdown))
@@ -178,7 +178,7 @@ internal sealed class SimulatedWorker(SimulatedRun run, int rank, int batch, dou
                     return;
             }
 
-            Dpwa.Worker.Loop.Refresh();
+            Dpwa.Worker.Loop.Progress.Refresh();
             Jumps.Add((Dpwa.Progress ?? 0) - position);
 
             // A sparse message with samples of the same block has so coarse a step that it rounds the depth to 0.
@@ -197,7 +197,7 @@ internal sealed class SimulatedWorker(SimulatedRun run, int rank, int batch, dou
         StepTimes.Add(run.Cluster.Now);
         if (drawn is null)
             Weights[FirstSample + run.Read(this, run.Reads.Count, run.Total)]++;
-        Dpwa.Worker.Loop.Consume();
+        Dpwa.Worker.Loop.Batches.Consume();
         foreach ((long first, int count) in drawn?.Samples ?? [])
         {
             Samples += count;

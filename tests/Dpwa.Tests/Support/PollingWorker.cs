@@ -80,8 +80,8 @@ internal sealed class PollingWorker : IParameterSet
 
     private async Task StepAsync()
     {
-        Dpwa.Worker.Loop.Draw(1);
-        Dpwa.Worker.Loop.Consume();
+        Dpwa.Worker.Loop.Batches.Draw(1);
+        Dpwa.Worker.Loop.Batches.Consume();
         Dpwa.UpdateSend(1);
         FirstWeights ??= [.. Weights];
         Train(Weights);

@@ -37,9 +37,13 @@ internal readonly record struct InitialWeights(uint AtCreation, uint AtFirstStep
     /// changed, they probably trained on a batch before the first <c>UpdateSend</c>, which does not count. If only one has
     /// changed, it loaded weights.
     /// </summary>
-    public bool DifferFrom(InitialWeights other) =>
-        this != default && other != default && AtFirstStep != other.AtFirstStep
-        && (AtCreation != other.AtCreation || HasChanged != other.HasChanged);
+    public bool DifferFrom(InitialWeights other)
+    {
+        bool isUnknown = this == default || other == default;
+        if (isUnknown || AtFirstStep == other.AtFirstStep)
+            return false;
+        return AtCreation != other.AtCreation || HasChanged != other.HasChanged;
+    }
 
     private bool HasChanged => AtCreation != AtFirstStep;
 }

@@ -18,25 +18,22 @@ internal sealed record PlanRequest(DataKind Data, LengthUnit Unit, double Length
         ArgumentOutOfRangeException.ThrowIfLessThan(samples, data == DataKind.Stream ? 0 : 1);
         ArgumentOutOfRangeException.ThrowIfGreaterThan(samples, TrainingPlan.MaxSamples);
         ArgumentOutOfRangeException.ThrowIfLessThan(batchSize, 1);
-        if (epochs is null == steps is null)
+        if (epochs.HasValue == steps.HasValue)
             throw new ArgumentException("Pass either epochs or steps, but not both.", nameof(epochs));
-        ArgumentOutOfRangeException.ThrowIfNegative(epochs ?? steps!.Value, epochs is null ? nameof(steps) : nameof(epochs));
+
+        if (epochs is { } epochCount)
+        {
+            ArgumentOutOfRangeException.ThrowIfNegative((long)epochCount, nameof(epochs));
+            return new PlanRequest(data, LengthUnit.Epochs, epochCount, samples, batchSize) { Seed = seed };
+        }
+
+        ArgumentOutOfRangeException.ThrowIfNegative(steps!.Value, nameof(steps));
 
         // Workers with their own data can take over each other's steps, but not each other's epochs.
-        if (data == DataKind.Own && steps is not null)
+        if (data == DataKind.Own)
             data = DataKind.Counted;
-        return new(data, epochs is null ? LengthUnit.Steps : LengthUnit.Epochs, epochs ?? steps!.Value, samples, batchSize) { Seed = seed };
+        return new PlanRequest(data, LengthUnit.Steps, steps.Value, samples, batchSize) { Seed = seed };
     }
-
-    /// <summary>
-    /// The minimum number of steps in a chunk, so that peers learn that a chunk has been started before it is finished.
-    /// </summary>
-    private const int MinChunkSteps = 8;
-
-    /// <summary>
-    /// A data set whose size has changed by at most this fraction counts as the same one, with a few samples added or removed.
-    /// </summary>
-    private const double SlightChange = 0.1;
 
     /// <summary>The seed of the sample order. The seed of the worker that creates the plan applies to all.</summary>
     public long Seed { get; init; }
@@ -61,8 +58,13 @@ internal sealed record PlanRequest(DataKind Data, LengthUnit Unit, double Length
     /// </summary>
     public long BatchedItems { get; init; }
 
-    public RunTerms Terms =>
-        new(Data, Unit, Data is DataKind.Divided or DataKind.Stream ? Samples : 0, Length, Data == DataKind.Divided ? BatchedItems : 0);
+    /// <summary>The part of the request on which all workers of a run must agree.</summary>
+    public RunTerms Terms => Data switch
+    {
+        DataKind.Divided => new RunTerms(Data, Unit, Samples, Length, BatchedItems),
+        DataKind.Stream => new RunTerms(Data, Unit, Samples, Length, 0),
+        _ => new RunTerms(Data, Unit, Samples: 0, Length, 0),
+    };
 
     /// <summary>The number of samples in all epochs of the data set.</summary>
     public long SamplesOfAllEpochs => (long)Math.Min(
@@ -80,79 +82,11 @@ internal sealed record PlanRequest(DataKind Data, LengthUnit Unit, double Length
     /// <param name="worldSize">The creator's world size.</param>
     /// <param name="exchangeEvery">The number of steps from one exchange to the next.</param>
     /// <param name="clock">The mean number of steps so far.</param>
-    public void CreatePlan(Ledger ledger, int rank, int worldSize, int exchangeEvery, double clock)
-    {
-        RunTerms old = ledger.Plan.Terms;
-        LaneRange[] gaps = ledger.Gaps.Ranges.ToArray();
-        long abandoned = ledger.Abandoned;
-        BeginPlan(ledger, rank, worldSize, exchangeEvery, clock);
-        if (!old.HaveDataOf(Terms) || Length == 0)
-            return;
+    public void CreatePlan(Ledger ledger, int rank, int worldSize, int exchangeEvery, double clock) =>
+        new PlanBuilder(this, ledger, rank).Build(worldSize, exchangeEvery, clock);
 
-        // The model still lacks these samples if only the length of the run has changed. Own data count in fractions of that.
-        double scale = Data == DataKind.Own ? old.Length / Length : 1;
-        ledger.Abandoned = Math.Min((long)(scale * abandoned), ledger.SamplesRead);
-        foreach ((int lane, long start, long end) in gaps)
-            ledger.Gaps.Add(new(lane, (long)(scale * start), Math.Min((long)(scale * end), ledger.Cursors[lane])));
-    }
-
-    private void BeginPlan(Ledger ledger, int rank, int worldSize, int exchangeEvery, double clock)
-    {
-        TrainingPlan old = ledger.Plan;
-        bool isExtended = old.Terms.HaveDataOf(Terms);
-        long chunk = Math.Min(TrainingPlan.MaxChunk / Batch, Math.Max(MinChunkSteps, Math.Max(exchangeEvery, 4L * Prefetch))) * Batch;
-        TrainingPlan plan = isExtended ? old : new(Terms, 0, Math.Min(worldSize, TrainingPlan.MaxWorldSize), Batch, chunk, Seed);
-        double steps = old.Exists ? 0 : Math.Floor(Math.Max(StepsDone, clock));
-        double stepsOfAll = Math.Max(Math.Floor(StepsDone) * (WorkersPerStep ?? plan.WorldSize), Math.Floor(clock) * plan.WorldSize);
-        double done = !old.Exists ? stepsOfAll * Batch : isExtended ? DoneWithSameData(ledger) : DoneWithOtherData(ledger);
-
-        // Work without a ledger has read the beginning of the whole stream, which is no beginning of its shards.
-        bool canShard = Data == DataKind.Stream && done == 0 && worldSize > 1 && worldSize <= Math.Min(Shards, TrainingPlan.MaxShards);
-
-        // The positions that have been read keep their meaning only with the first estimate of an epoch's length.
-        PlanRequest agreed = Data == DataKind.Divided ? this with { Samples = plan.Terms.Samples } : this;
-        plan = plan with { Terms = agreed.Terms, Total = agreed.TotalOf(plan), IsSharded = isExtended ? old.IsSharded : canShard };
-
-        long[] before = ledger.Cursors.ToArray(), lengths = isExtended ? ledger.Stream?.Lengths.ToArray() ?? [] : [];
-        ledger.Begin(plan, rank);
-        foreach (ref Tally tally in done == 0 ? ledger.Tallies : [])
-            tally = tally with { Skipped = 0 };
-        if (lengths.Length > 0)
-        {
-            before.CopyTo(ledger.Cursors);
-            ledger.Stream!.Join(lengths);
-            return;
-        }
-
-        for (int lane = 0; lane < plan.Lanes; lane++)
-        {
-            ledger.Cursors[lane] =
-                Data != DataKind.Own ? plan.CursorAfter(lane, (long)Math.Min(done, plan.Total))
-                : Length == 0 ? TrainingPlan.WholeShare
-                : isExtended ? ShareOf(before[lane] * old.Terms.Length / Length)
-                : ShareOf(TrainingPlan.WholeShare * steps * Batch / SamplesOfAllEpochs);
-        }
-
-        static long ShareOf(double cursor) => (long)Math.Min(cursor, TrainingPlan.WholeShare);
-    }
-
-    private double DoneWithSameData(Ledger old) =>
-        Data == DataKind.Divided ? old.FirstUnread(shard: 0, repeatsFrom: long.MaxValue) ?? old.Total : old.SamplesRead;
-
-    /// <summary>
-    /// Keeps the epochs that are done if the size of the data has changed only slightly. A complete run stays complete only if the
-    /// new plan is longer, because the same length with other data is the next run, such as the next fold of a cross-validation.
-    /// </summary>
-    private double DoneWithOtherData(Ledger old)
-    {
-        RunTerms was = old.Plan.Terms;
-        bool isSimilar = was.Data == Data && was.Samples > 0 && Math.Abs(Samples - was.Samples) <= SlightChange * was.Samples;
-        return !isSimilar || (old.IsFull && Length <= was.Length) ? 0
-            : Unit == LengthUnit.Epochs ? Math.Floor((double)old.Samples * Samples / was.Samples)
-            : old.Samples;
-    }
-
-    private long TotalOf(in TrainingPlan plan) => (long)Math.Min(TrainingPlan.MaxSamples, (Data, Unit) switch
+    /// <summary>Returns the <see cref="TrainingPlan.Total"/> of this request, at the world size and batch size of a plan.</summary>
+    public long TotalOf(in TrainingPlan plan) => (long)Math.Min(TrainingPlan.MaxSamples, (Data, Unit) switch
     {
         (DataKind.Own, _) => plan.WorldSize * TrainingPlan.WholeShare,
         (_, LengthUnit.Steps) => Math.Ceiling(Math.Ceiling(Length) * (WorkersPerStep ?? plan.WorldSize)) * plan.Batch,

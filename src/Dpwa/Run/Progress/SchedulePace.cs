@@ -24,25 +24,51 @@ internal readonly record struct SchedulePace(bool IsByEpoch, double Rate)
     /// <param name="run">The length of the run.</param>
     public static SchedulePace? Of(SchedulerInterval? interval, double declared, in RunLength run)
     {
-        // A schedule was created for a single process, unless it has the length of one rank under DistributedDataParallel.
-        (SchedulerInterval Interval, SchedulePace Pace)[] candidates =
+        if (interval is { } stated)
+        {
+            SchedulePace[] candidates = CandidatesFor(stated, run);
+            return BestFit(candidates, declared, run) ?? candidates[0];
+        }
+
+        SchedulePace[] all =
         [
-            (SchedulerInterval.Step, new(false, run.Stretch)), (SchedulerInterval.Step, new(false, 1)),
-            (SchedulerInterval.Batch, new(false, run.Stretch * run.Accumulation)), (SchedulerInterval.Batch, new(false, run.Accumulation)),
-            (SchedulerInterval.Epoch, new(true, 1)),
+            .. CandidatesFor(SchedulerInterval.Step, run),
+            .. CandidatesFor(SchedulerInterval.Batch, run),
+            .. CandidatesFor(SchedulerInterval.Epoch, run),
         ];
+        return BestFit(all, declared, run);
+    }
+
+    /// <summary>
+    /// Returns the possible paces for an interval: first that of a schedule that was created for a single process, and
+    /// then that of one for a rank of DistributedDataParallel.
+    /// </summary>
+    private static SchedulePace[] CandidatesFor(SchedulerInterval interval, in RunLength run) => interval switch
+    {
+        SchedulerInterval.Step => [PerStep(run.Stretch), PerStep(1)],
+        SchedulerInterval.Batch => [PerStep(run.Stretch * run.Accumulation), PerStep(run.Accumulation)],
+        SchedulerInterval.Epoch => [new SchedulePace(IsByEpoch: true, Rate: 1)],
+        _ => [default],
+    };
+
+    private static SchedulePace PerStep(double rate) => new(IsByEpoch: false, rate);
+
+    /// <summary>Returns the pace at which the schedule ends closest to the end of the run; null if none is close.</summary>
+    private static SchedulePace? BestFit(SchedulePace[] candidates, double declared, in RunLength run)
+    {
         SchedulePace? best = null;
         double least = Tolerance;
-        foreach ((_, SchedulePace pace) in candidates.Where(candidate => interval is null || candidate.Interval == interval))
+        foreach (SchedulePace pace in candidates)
         {
             double length = pace.Rate * (pace.IsByEpoch ? run.Epochs : run.Steps);
-            if (declared > 0 && length > 0 && Math.Abs(declared / length - 1) is var error && error < least)
+            double error = Math.Abs(declared / length - 1);
+            if (length > 0 && error < least)
             {
                 best = pace;
                 least = error;
             }
         }
 
-        return best ?? (interval is null ? null : Array.Find(candidates, candidate => candidate.Interval == interval).Pace);
+        return best;
     }
 }

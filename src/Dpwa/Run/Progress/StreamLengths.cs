@@ -10,7 +10,8 @@ internal sealed class StreamLengths
     /// <summary>The length of a shard whose end no worker has reached.</summary>
     public const long Unknown = -1;
 
-    private long[] _lengths = [], _limits = [];
+    private long[] _lengths = [];
+    private long[] _limits = [];
     private TrainingPlan _plan;
 
     /// <summary>The number of samples in one pass over each shard, or <see cref="Unknown"/>.</summary>
@@ -56,18 +57,28 @@ internal sealed class StreamLengths
 
     private void Update()
     {
-        bool isInEpochs = _plan.Terms.Unit == LengthUnit.Epochs;
         Sum = _lengths.AsSpan().Contains(Unknown) ? null : _lengths.Sum();
-        Total = Sum == 0 ? 0 : isInEpochs && Sum is { } all ? InAllEpochs(all) : _plan.Total;
-        for (int shard = 0; shard < _lengths.Length; shard++)
+        Total = Sum switch
         {
-            // No second pass begins before the plan is known to need it, so that a plan of one pass reads every sample.
-            long length = _lengths[shard];
-            _limits[shard] = length == Unknown ? Total
-                : Sum is > 0 and { } sum ? (long)(((Int128)Total * length + sum - 1) / sum)
-                : isInEpochs ? InAllEpochs(length)
-                : length;
-        }
+            0 => 0,
+            { } sum when _plan.Terms.Unit == LengthUnit.Epochs => InAllEpochs(sum),
+            _ => _plan.Total,
+        };
+        for (int shard = 0; shard < _lengths.Length; shard++)
+            _limits[shard] = LimitFor(_lengths[shard]);
+    }
+
+    private long LimitFor(long length)
+    {
+        if (length == Unknown)
+            return Total;
+
+        // Once all lengths are known, each shard contributes in proportion to its length.
+        if (Sum is > 0 and { } sum)
+            return (long)(((Int128)Total * length + sum - 1) / sum);
+
+        // Until then, no second pass begins unless the plan is known to need it, so that a plan of one pass reads every sample.
+        return _plan.Terms.Unit == LengthUnit.Epochs ? InAllEpochs(length) : length;
     }
 
     private long InAllEpochs(long length) => (long)Math.Min(TrainingPlan.MaxSamples, Math.Ceiling(_plan.Terms.Length * length));

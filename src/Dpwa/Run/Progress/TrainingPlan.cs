@@ -27,14 +27,21 @@ internal readonly record struct TrainingPlan(RunTerms Terms, long Total, int Wor
     /// </summary>
     public const long WholeShare = 1L << 40;
 
-    /// <summary>The limits of the world size, and of the shards, each of which can have <see cref="MaxSamples"/>.</summary>
-    public const int MaxWorldSize = 4096, MaxShards = 1024;
+    public const int MaxWorldSize = 4096;
 
-    /// <summary>The limit of <see cref="Total"/> and <see cref="Chunk"/>, below which no product overflows.</summary>
-    public const long MaxSamples = 1L << 52, MaxChunk = 1L << 40;
+    /// <summary>The limit of the number of shards, each of which can have <see cref="MaxSamples"/>.</summary>
+    public const int MaxShards = 1024;
 
-    /// <summary>Large clusters get fewer lanes per rank, because each exchange carries the ledger.</summary>
-    private const int MaxLanesPerRank = 16, ManyLanes = 1024;
+    /// <summary>The limit of <see cref="Total"/>, below which no product overflows.</summary>
+    public const long MaxSamples = 1L << 52;
+
+    /// <summary>The limit of <see cref="Chunk"/>, below which no product overflows.</summary>
+    public const long MaxChunk = 1L << 40;
+
+    private const int MaxLanesPerRank = 16;
+
+    /// <summary>Beyond this many lanes in all, each rank gets fewer, because each exchange carries the ledger.</summary>
+    private const int ManyLanes = 1024;
 
     /// <summary>Whether each rank's lanes lie in one of the stream's own shards, whose samples are numbered separately.</summary>
     public bool IsSharded { get; init; }
@@ -48,12 +55,29 @@ internal readonly record struct TrainingPlan(RunTerms Terms, long Total, int Wor
     public int Lanes => LanesPerRank * WorldSize;
 
     /// <summary>Whether the numbers of a plan from a peer or a file can be used.</summary>
-    public bool IsValid =>
-        Enum.IsDefined(Terms.Data) && Enum.IsDefined(Terms.Unit) && double.IsFinite(Terms.Length) && Terms.Length >= 0
-        && Terms.Samples is >= 0 and <= MaxSamples && (IsStream || (!IsSharded && Terms.Samples > 0 == (Terms.Data == DataKind.Divided)))
-        && WorldSize is > 0 and <= MaxWorldSize && Shards <= MaxShards
-        && Batch > 0 && Chunk is > 0 and <= MaxChunk && Chunk % Batch == 0
-        && Total is >= 0 and <= MaxSamples && (Terms.Data != DataKind.Own || Total == WorldSize * WholeShare);
+    public bool IsValid => HasValidLength && HasValidLanes && FitsKindOfData;
+
+    private bool HasValidLength =>
+        Enum.IsDefined(Terms.Unit)
+        && Terms is { Length: >= 0 and < double.PositiveInfinity, Samples: >= 0 and <= MaxSamples }
+        && Total is >= 0 and <= MaxSamples;
+
+    private bool HasValidLanes =>
+        WorldSize is > 0 and <= MaxWorldSize
+        && Shards <= MaxShards
+        && Batch > 0
+        && Chunk is > 0 and <= MaxChunk
+        && Chunk % Batch == 0;
+
+    private bool FitsKindOfData => Terms.Data switch
+    {
+        DataKind.Stream => true,
+        _ when IsSharded => false,
+        DataKind.Divided => Terms.Samples > 0,
+        DataKind.Own => Terms.Samples == 0 && Total == WorldSize * WholeShare,
+        DataKind.None or DataKind.Counted => Terms.Samples == 0,
+        _ => false,
+    };
 
     private int LanesPerRank => Terms.Data == DataKind.Own ? 1 : Math.Clamp(ManyLanes / Math.Max(1, WorldSize), 1, MaxLanesPerRank);
 
@@ -69,16 +93,25 @@ internal readonly record struct TrainingPlan(RunTerms Terms, long Total, int Wor
     public long RowOf(int lane, long cursor) => cursor / Chunk * LanesPerRank + lane / WorldSize;
 
     /// <summary>Returns the number of samples in a lane. For a stream, this is only a bound; see <see cref="Ledger.LengthOf"/>.</summary>
-    public long LengthOf(int lane) => Terms.Data == DataKind.Own ? WholeShare : CursorAfter(lane, IsStream ? MaxSamples : Total);
+    public long LengthOf(int lane) => Terms.Data switch
+    {
+        DataKind.Own => WholeShare,
+        DataKind.Stream => CursorAfter(lane, MaxSamples),
+        _ => CursorAfter(lane, Total),
+    };
 
     /// <summary>Returns the cursor of a lane in a model that has read the first samples of its shard in order.</summary>
     public long CursorAfter(int lane, long samples)
     {
         (long rows, long rest) = Math.DivRem(samples, Row);
         int firstRow = lane / WorldSize;
+        long inWholeRows = (rows - firstRow + LanesPerRank - 1) / LanesPerRank * Chunk;
+        bool hasChunkInLastRow = rows % LanesPerRank == firstRow;
+        if (!hasChunkInLastRow)
+            return inWholeRows;
+
         long width = WidthOf(rows);
-        long whole = (rows - firstRow + LanesPerRank - 1) / LanesPerRank * Chunk;
-        return whole + (rows % LanesPerRank == firstRow ? Math.Clamp(rest - ColumnOf(lane) * width, 0, width) : 0);
+        return inWholeRows + Math.Clamp(rest - ColumnOf(lane) * width, 0, width);
     }
 
     /// <summary>Returns the number of the sample at a cursor, counted through all epochs.</summary>
@@ -93,7 +126,10 @@ internal readonly record struct TrainingPlan(RunTerms Terms, long Total, int Wor
     /// <summary>Returns the size of the chunks in a row. The last row is divided evenly, so that equal workers end together.</summary>
     private long WidthOf(long row)
     {
-        long step = (long)WorldSize * Batch;
-        return IsStream || row < Total / Row ? Chunk : (Total % Row + step - 1) / step * Batch;
+        if (IsStream || row < Total / Row)
+            return Chunk;
+        long samplesPerStep = (long)WorldSize * Batch;
+        long stepsInLastRow = (Total % Row + samplesPerStep - 1) / samplesPerStep;
+        return stepsInLastRow * Batch;
     }
 }

@@ -42,8 +42,8 @@ public sealed class EstimatedLengthTests
             dpwa.Worker.BeginPlan(request);
             while (dpwa.Worker.Continues(Timeout.InfiniteTimeSpan)!.Value)
             {
-                epochs[dpwa.Rank] = dpwa.Worker.Loop.Draw(1).ShardLength;
-                dpwa.Worker.Loop.Consume();
+                epochs[dpwa.Rank] = dpwa.Worker.Loop.Batches.Draw(1).ShardLength;
+                dpwa.Worker.Loop.Batches.Consume();
                 yield return 0;
             }
         }
@@ -55,11 +55,11 @@ public sealed class EstimatedLengthTests
         using var training = new Scenario(1);
         training.Connect(training[0]);
         training[0].Dpwa.Worker.BeginPlan(Packed(200, 100));
-        training[0].Dpwa.Worker.Loop.Refresh();
+        training[0].Dpwa.Worker.Loop.Progress.Refresh();
 
         training[0].Dpwa.Worker.BeginPlan(Packed(201, 103));
 
-        Assert.Equal(Packed(200, 103).Terms, training[0].Dpwa.Worker.Loop.Draw(1).Plan.Terms);
+        Assert.Equal(Packed(200, 103).Terms, training[0].Dpwa.Worker.Loop.Batches.Draw(1).Plan.Terms);
     }
 
     private static PlanRequest Packed(int batches, int steps, int items = 1600) =>

@@ -243,8 +243,8 @@ public sealed class RecipeScalingTests
             dpwa.Worker.BeginPlan(plan with { WorkersPerStep = Split });
             while (dpwa.Worker.Continues(Timeout.InfiniteTimeSpan)!.Value)
             {
-                dpwa.Worker.Loop.Draw(1);
-                dpwa.Worker.Loop.Consume();
+                dpwa.Worker.Loop.Batches.Draw(1);
+                dpwa.Worker.Loop.Batches.Consume();
                 Readings.Add((dpwa.Progress!.Value, dpwa.Worker.Loop.Scale(Kind, Mode)));
                 yield return dpwa.Progress.Value;
             }

@@ -94,7 +94,7 @@ public sealed class StreamTests
             dpwa.Worker.BeginPlan(new(DataKind.Own, LengthUnit.Epochs, 1, Samples: 1500 * Batch, Batch));
             while (dpwa.Worker.Continues(Timeout.InfiniteTimeSpan)!.Value)
             {
-                dpwa.Worker.Loop.CountChosen(Batch);
+                dpwa.Worker.Loop.Batches.CountChosen(Batch);
                 yield return 0;
             }
         }
@@ -142,9 +142,9 @@ public sealed class StreamTests
         while (dpwa.Worker.Continues(Timeout.InfiniteTimeSpan)!.Value)
         {
             List<int>? items;
-            while ((items = share.TryRead(dpwa.Worker.Loop.DrawInOrder(Batch), out long length)) is null)
-                dpwa.Worker.Loop.ShardEnded(length);
-            dpwa.Worker.Loop.Consume();
+            while ((items = share.TryRead(dpwa.Worker.Loop.Batches.DrawInOrder(Batch), out long length)) is null)
+                dpwa.Worker.Loop.Batches.ShardEnded(length);
+            dpwa.Worker.Loop.Batches.Consume();
             Assert.Equal(Batch, items.Count);
             items.ForEach(item => _reads[item]++);
             yield return 0;

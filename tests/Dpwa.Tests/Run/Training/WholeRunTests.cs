@@ -21,7 +21,7 @@ public sealed class WholeRunTests
             training.StartLoop(worker, dpwa => dpwa.Batches(4000, 10, epochs: 1), _ =>
             {
                 largestLag = Math.Max(largestLag, worker.Index == 0 ? steps - worker.Dpwa.Metrics.LossSteps : 0);
-                worker.Dpwa.Worker.Loop.AddTokens(7);
+                worker.Dpwa.Worker.Loop.Batches.AddTokens(7);
                 steps++;
             });
         }
