@@ -17,7 +17,11 @@ public sealed class MergeResult
     private readonly string _worker;
     private RunSummary _summary = new() { Outcome = RunOutcome.Finished };
 
-    internal MergeResult(string worker, Saving? saving) => (_worker, Saving) = (worker, saving);
+    internal MergeResult(string worker, Saving? saving)
+    {
+        _worker = worker;
+        Saving = saving;
+    }
 
     /// <summary>The number of other workers whose work is in the final model.</summary>
     public int Merged => _summary.Workers.Count(one => !one.IsMissing && one.Name != _worker);
@@ -36,9 +40,14 @@ public sealed class MergeResult
     /// <summary>The summary of the run. It includes the worker that saves the model and the path, once they are known.</summary>
     public RunSummary Summary
     {
-        get => Saving?.Saver is var (worker, path)
-            ? _summary with { SavedBy = worker, SavedTo = path, RescueFile = Saves ? RescueFile : null }
-            : _summary;
+        get
+        {
+            if (Saving is null)
+                return _summary;
+            (string worker, string? path) = Saving.Saver;
+            return _summary with { SavedBy = worker, SavedTo = path, RescueFile = Saves ? RescueFile : null };
+        }
+
         internal set => _summary = value;
     }
 
@@ -46,9 +55,19 @@ public sealed class MergeResult
     internal bool Saves => Saving?.Saves ?? false;
 
     /// <summary>Whether the run is complete if this worker's program succeeds: the model is saved, or that program saves it.</summary>
-    /// <remarks>A saver that has not released its standbys was preempted, even if it exits with 0.</remarks>
-    internal bool CompletesRun =>
-        Summary.IsFinal && (Summary.SavedTo is not null || (Saves && Saving is not { HasStandbys: true, IsSettled: false }));
+    internal bool CompletesRun
+    {
+        get
+        {
+            if (!Summary.IsFinal)
+                return false;
+            if (Summary.SavedTo is not null)
+                return true;
+
+            // A saver that has not released its standbys was preempted, even if it exits with 0.
+            return Saves && Saving is not { HasStandbys: true, IsSettled: false };
+        }
+    }
 
     /// <summary>This worker's part in the saving; null if the run has ended without it.</summary>
     internal Saving? Saving { get; }
@@ -90,8 +109,10 @@ public sealed class MergeResult
         if (Saving is not { } saving)
             return null;
         saving.Begin(path);
-        Cancellation = cancellationToken.CanBeCanceled ? cancellationToken : Cancellation;
-        if (!TryAwaitTurn(saving) || !saving.IsDue)
+        if (cancellationToken.CanBeCanceled)
+            Cancellation = cancellationToken;
+        bool isCanceled = !TryAwaitTurn(saving);
+        if (isCanceled || !saving.IsDue)
             return null;
         try
         {

@@ -210,11 +210,16 @@ public sealed record RunSummary
     internal bool HasMixedData { get; init; }
 
     /// <summary>The warning that a silent worker may have saved another model; null if no worker is silent.</summary>
-    internal string? SilenceWarning =>
-        Workers.Where(worker => worker.Contribution == Contribution.Silent).Select(worker => worker.Name).ToArray()
-            is { Length: > 0 } names
-            ? $"If only the network has failed, {SummaryText.List(names)} may have finished the run too, and saved a different model."
-            : null;
+    internal string? SilenceWarning
+    {
+        get
+        {
+            string[] names = [.. Workers.Where(worker => worker.Contribution == Contribution.Silent).Select(worker => worker.Name)];
+            if (names.Length == 0)
+                return null;
+            return $"If only the network has failed, {SummaryText.List(names)} may have finished the run too, and saved a different model.";
+        }
+    }
 
     /// <summary>Whether the run needs no more training. An incomplete one can be continued, unless its data are lost.</summary>
     internal bool IsFinal => Outcome is RunOutcome.Incomplete ? HasLostOwnData : Outcome < RunOutcome.Incomplete;
@@ -222,10 +227,12 @@ public sealed record RunSummary
     /// <summary>The steps, the accumulation and the factor in words; null if Dpwa has not changed the recipe.</summary>
     internal string? Recipe { get; init; }
 
-    private string WhyIncomplete =>
-        HasLostOwnData ? "the data of the missing workers was not fully read"
-        : HasLostFinalModel ? "the workers that held the complete model exited before they could send it"
-        : "all remaining workers left their training loops or were shut down";
+    private string WhyIncomplete => this switch
+    {
+        { HasLostOwnData: true } => "the data of the missing workers was not fully read",
+        { HasLostFinalModel: true } => "the workers that held the complete model exited before they could send it",
+        _ => "all remaining workers left their training loops or were shut down",
+    };
 
     private string AtProgress => PlannedSamples == 0 ? "" : FormattableString.Invariant(
         $" at {Math.Floor(100.0 * SamplesRead / PlannedSamples)} % of the planned training");

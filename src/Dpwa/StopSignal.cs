@@ -109,7 +109,11 @@ public static class StopSignal
         long now = TimeProvider.System.GetTimestamp();
         bool isFirst = Interlocked.CompareExchange(ref s_first, now, 0) == 0;
         if (isFirst)
+        {
             Source.Cancel();
-        return isFirst || !forcesExit || TimeProvider.System.GetElapsedTime(s_first, now) < DebounceTime;
+            return true;
+        }
+
+        return !forcesExit || TimeProvider.System.GetElapsedTime(s_first, now) < DebounceTime;
     }
 }

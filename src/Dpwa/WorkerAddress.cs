@@ -34,13 +34,27 @@ public sealed record WorkerAddress(string Name, string Host, int Port)
     public string? Source { get; init; }
 
     /// <summary>Returns <c>name at host:port</c>.</summary>
-    public override string ToString() => !HasAddress ? Name : Name is "" ? Address : $"{Name} at {Address}";
+    public override string ToString()
+    {
+        if (!HasAddress)
+            return Name;
+        return Name is "" ? Address : $"{Name} at {Address}";
+    }
 
     /// <summary>false for a worker whose address this one must still learn from its peers; otherwise, true.</summary>
     internal bool HasAddress => Host is not "";
 
     /// <summary><c>host:port</c>, with an IPv6 address in brackets; empty if it is not known.</summary>
-    internal string Address => !HasAddress ? "" : $"{(Host.Contains(':', StringComparison.Ordinal) ? $"[{Host}]" : Host)}:{Port}";
+    internal string Address
+    {
+        get
+        {
+            if (!HasAddress)
+                return "";
+            bool isIPv6 = Host.Contains(':', StringComparison.Ordinal);
+            return isIPv6 ? $"[{Host}]:{Port}" : $"{Host}:{Port}";
+        }
+    }
 
     /// <summary>Returns true if the names and all addresses are equal; otherwise, false. <see cref="Source"/> is ignored.</summary>
     public bool Equals(WorkerAddress? other) =>

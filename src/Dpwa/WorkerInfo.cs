@@ -159,20 +159,26 @@ public sealed class WorkerInfo
 
     private static WorkerInfo Named(string name, string? file, LaunchEnvironment here)
     {
-        if (file is null && here.IsAlone)
-            return AloneByCount();
         if (file is null)
+        {
+            if (here.IsAlone)
+                return AloneByCount();
             throw ErrorList.Fatal(default, $"{NameVariable} is {Words.Quote(name)}, but there is no {DefaultFile} in {here.Directory}; "
                 + $"set {FileVariable} to the path of the configuration, or write one with 'dpwa init'");
+        }
+
         var options = DpwaOptions.Load(file);
         bool isListed = options.Discovery is null || options.Workers.Any(worker => worker.Name == name);
         if (here.IsAlone)
-            return InFile(
-                name, options with { Workers = [isListed ? options.Worker(name) : here.OwnWorker(name)], Discovery = null }, file);
-        return isListed
-            ? InFile(name, options, file)
-            : Discovered(
-                name, ShardOf(here.Rank(LaunchEnvironment.RankVariable, LaunchEnvironment.WorldSizeVariable)), options, file, here);
+        {
+            WorkerAddress own = isListed ? options.Worker(name) : here.OwnWorker(name);
+            return InFile(name, options with { Workers = [own], Discovery = null }, file);
+        }
+
+        if (isListed)
+            return InFile(name, options, file);
+        Rank? rank = here.Rank(LaunchEnvironment.RankVariable, LaunchEnvironment.WorldSizeVariable);
+        return Discovered(name, ShardOf(rank), options, file, here);
     }
 
     /// <summary>Identifies a worker by its rank. The name of the rank's variable is for error messages.</summary>
@@ -200,10 +206,14 @@ public sealed class WorkerInfo
     /// <summary>Returns true if a launcher without a list of addresses should use the workers in the file; otherwise, false.</summary>
     private static bool ListsWorkers(DpwaOptions options, LaunchedTask task)
     {
+        if (options.Discovery is { } discovery)
+            return discovery.Gossip is not null;
+        if (options.Workers.Count == 0 || task.First is not { } first)
+            return false;
+
         // 'dpwa init' writes workers for one machine, and they would never meet on several.
         bool isLocal = options.Workers.All(worker => OwnAddress.IsLoopback(worker.Host));
-        bool canMeet = task.First is { } first && (!isLocal || OwnAddress.IsLoopback(first.Host));
-        return options.Discovery is { Gossip: not null } || (options is { Discovery: null, Workers.Count: > 0 } && canMeet);
+        return !isLocal || OwnAddress.IsLoopback(first.Host);
     }
 
     /// <summary>Describes a worker that knows only the address of rank 0, and learns the other addresses from it.</summary>
@@ -223,12 +233,16 @@ public sealed class WorkerInfo
     {
         bool mayUseList = task.Workers is null && !task.IsOnOneMachine;
         DpwaOptions options = file is null ? new() : ConfigurationReader.Load(file, workers: [], mayUseList);
-        options = options with { Cluster = options.Cluster.Length > 0 ? options.Cluster : task.Run };
-        WorkerInfo info =
-            task.Workers is null && ListsWorkers(options, task) ? Numbered((new(task.Index, task.Count), task.By), file, here)
-            : task.First is { } first && options.Discovery is null && task.Count <= WorkerNames.MaxWorkers
-                ? ByGossip(task, first, options, here)
-            : ByLauncher(task, options, here);
+        if (options.Cluster.Length == 0)
+            options = options with { Cluster = task.Run };
+
+        WorkerInfo info;
+        if (task.Workers is null && ListsWorkers(options, task))
+            info = Numbered((new(task.Index, task.Count), task.By), file, here);
+        else if (task.First is { } first && options.Discovery is null && task.Count <= WorkerNames.MaxWorkers)
+            info = ByGossip(task, first, options, here);
+        else
+            info = ByLauncher(task, options, here);
         info.LocalRank = task.LocalRank;
         info.LocalCount = task.LocalCount;
         return info;
@@ -236,18 +250,20 @@ public sealed class WorkerInfo
 
     private static WorkerInfo ByLauncher(LaunchedTask task, DpwaOptions options, LaunchEnvironment here)
     {
-        // If the launcher provides a list of workers, it is complete. Otherwise, the workers find each other at run
-        // time.
         IReadOnlyList<WorkerAddress> workers = task.Workers ?? [here.OwnWorker(task.Name)];
-        options = options with
+        if (task.IsOnOneMachine && options.Discovery is null)
+            workers = [new WorkerAddress(task.Name, "127.0.0.1", 0)];
+
+        // If the launcher provides a list of workers, it is complete. Otherwise, they find each other at run time.
+        string description = Introduce(task.Name, task.Index, task.Count, task.By);
+        DiscoveryOptions? discovery = null;
+        if (task.Workers is null)
         {
-            Workers = task.IsOnOneMachine && options.Discovery is null ? [new(task.Name, "127.0.0.1", 0)] : workers,
-            Discovery = task.Workers is not null
-                ? null
-                : (options.Discovery ?? new DiscoveryOptions { Folder = task.Folder }) with { Workers = task.Count },
-        };
-        string others = options.Discovery is null ? "" : $". It finds its peers through {options.Discovery}";
-        string description = $"{Introduce(task.Name, task.Index, task.Count, task.By)}{others}";
+            discovery = (options.Discovery ?? new DiscoveryOptions { Folder = task.Folder }) with { Workers = task.Count };
+            description += $". It finds its peers through {discovery}";
+        }
+
+        options = options with { Workers = workers, Discovery = discovery };
         return new(task.Name, options, new(task.Index, task.Count), description)
         {
             RunFile = task.Index == 0 || task.Workers is null ? task.RunFile : null,

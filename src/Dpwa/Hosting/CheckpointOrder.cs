@@ -22,13 +22,16 @@ internal sealed class CheckpointOrder(Worker worker)
     /// <summary>Returns true if a peer has saved more steps of this run at a path. The final model is never behind.</summary>
     public bool IsBehind(string path)
     {
-        if (worker.Parts.Heartbeats.View.Self.HoldsModel || !File.Exists(path) || File.GetLastWriteTimeUtc(path) < _began)
+        if (worker.Parts.Heartbeats.View.Self.HoldsModel)
+            return false;
+        if (!File.Exists(path) || File.GetLastWriteTimeUtc(path) < _began)
             return false;
         try
         {
             using var file = new CheckpointFile(path, verifiesData: false);
-            return file.Texts.GetValueOrDefault(Key)?.Split(' ') is [var run, var steps] && run == Run
-                && long.TryParse(steps, out long work) && work > Work;
+            if (file.Texts.GetValueOrDefault(Key)?.Split(' ') is not [var run, var steps] || run != Run)
+                return false;
+            return long.TryParse(steps, out long work) && work > Work;
         }
         catch (DpwaCheckpointException)
         {

@@ -19,22 +19,22 @@ internal sealed class ModelSupply(MethodParts parts)
     private volatile bool _isInterrupted;
     private TimeSpan? _progressedAt;
 
+    /// <summary>The model that this worker can give out now; <c>default</c> if it has none that is worth keeping.</summary>
     public ModelOffer Offer
     {
         get
         {
             var offer = new ModelOffer(parts.Heartbeats.Id.Number, parts.Clock.Work);
             WorkerEntry self = parts.Heartbeats.View.Self;
-            if (_final is not { } final || self.Stage is not (RunStage.Saver or RunStage.Resigned) || !self.HoldsModel)
-                return parts.Replica.Newest is null || parts.Clock.Version.IsIncomplete ? default : offer;
-
-            // The relay may have heard a few packets that this worker has missed, but the mean is better: it has the residuals.
-            if (_isInterrupted)
-                return offer with { Work = parts.Clock.SharedLedger(new()).KnownSteps, Revision = 1 };
-            return offer with { Final = final.Id, Revision = 2 * self.Rank + (parts.Server.Returned is null ? 0 : 1) };
+            if (_final is { } final && self is { Stage: RunStage.Saver or RunStage.Resigned, HoldsModel: true })
+                return OfferOfMean(offer, final, self.Rank);
+            if (parts.Replica.Newest is null || parts.Clock.Version.IsIncomplete)
+                return default;
+            return offer;
         }
     }
 
+    /// <summary>Returns the description of the <see cref="Offer"/>, which a relay reads before it downloads the model.</summary>
     public Manifest Describe()
     {
         ModelOffer offer = Offer;
@@ -75,8 +75,12 @@ internal sealed class ModelSupply(MethodParts parts)
     /// <summary>Offers the live weights as the final model, because a trainer may have loaded its best checkpoint.</summary>
     public void TakeLiveModel()
     {
-        if (!parts.Context.Options.HasToken || !Offer.IsFinal || parts.Server.Returned is not null || parts.Live.IsUnchanged())
+        if (!parts.Context.Options.HasToken || !Offer.IsFinal)
             return;
+        bool isOfferedAlready = parts.Server.Returned is not null || parts.Live.IsUnchanged();
+        if (isOfferedAlready)
+            return;
+
         using IncomingPayload? spare = parts.Replica.TryRent();
         if (spare is null || !parts.Live.TryCopyTo(spare))
         {
@@ -90,7 +94,9 @@ internal sealed class ModelSupply(MethodParts parts)
         parts.Server.Returned = spare.Memory.Lease();
     }
 
-    /// <summary>Returns true while a saver must stay for a relay whose saved model is given; otherwise, false.</summary>
+    /// <summary>Returns true while the saver must stay, so that the relay can download the mean; otherwise, false.</summary>
+    /// <param name="saved">The model that the relay has saved; null if no relay keeps the run.</param>
+    /// <param name="givesUp">true to warn that the relay lacks the model, instead of waiting.</param>
     public bool IsAwaited(ModelOffer? saved, bool givesUp)
     {
         if (Offer is not { IsMerged: true } final || saved is not { } kept || !final.Supersedes(kept))
@@ -102,5 +108,17 @@ internal sealed class ModelSupply(MethodParts parts)
             return true;
         parts.Context.Log.Visible.Once("not kept")?.RelayLacksFinalModel();
         return false;
+    }
+
+    private ModelOffer OfferOfMean(ModelOffer offer, FinalModel final, int rank)
+    {
+        if (_isInterrupted)
+            return offer with { Work = parts.Clock.SharedLedger(new()).WorkOfInterruptedMean, Revision = 1 };
+
+        // Each rank has two revisions: one for the mean, and a higher one for the weights from TakeLiveModel.
+        int revision = 2 * rank;
+        if (parts.Server.Returned is not null)
+            revision++;
+        return offer with { Final = final.Id, Revision = revision };
     }
 }

@@ -49,10 +49,12 @@ internal sealed class RequestHandler(
     }
 
     /// <inheritdoc/>
-    public Failure? ExplainRefusal(Link link) =>
-        link.Message.Envelope.Reason == RefusalReason.OtherMethod && _model?.Running is { } method
-            ? MethodMismatch.Explain(link, method.Name)
-            : heartbeats.Stamp.Explain(RunStamp.Of(link), link.PeerName);
+    public Failure? ExplainRefusal(Link link)
+    {
+        if (link.Message.Envelope.Reason == RefusalReason.OtherMethod && _model?.Running is { } method)
+            return MethodMismatch.Explain(link, method.Name);
+        return heartbeats.Stamp.Explain(RunStamp.Of(link), link.PeerName);
+    }
 
     /// <inheritdoc/>
     public void Notified(Link link) => heartbeats.Receiver.Received(link);
@@ -72,8 +74,7 @@ internal sealed class RequestHandler(
             MessageType.CircuitRequest or MessageType.CallBackRequest => PeerRelay.AnswerAsync(link),
             MessageType.ProfileRequest or MessageType.BlocksRequest when model!.End is { } end => end.Own.AnswerAsync(link),
             MessageType.LayoutRequest => link.AnswerAsync(new RawMessage(MessageType.Layout), model!.Parts.Replica.Layout.Encode()),
-            MessageType.ManifestRequest when model!.Supply.Describe() is var manifest && (manifest.Offer.Run > 0 || link.Record is not null)
-                => manifest.SendAsync(link),
+            MessageType.ManifestRequest => AnswerManifestAsync(link, model!),
             MessageType.Ping => AnswerPingAsync(link, model),
             MessageType.GreetingRequest => link.AnswerAsync(new Greeting(endpoint.Name, clock.Version.Clock)),
             MessageType.AddressRequest => addresses!.AnswerAsync(link),
@@ -113,6 +114,15 @@ internal sealed class RequestHandler(
         return null;
     }
 
+    private static ValueTask AnswerManifestAsync(Link link, ModelParts model)
+    {
+        Manifest manifest = model.Supply.Describe();
+        bool hasModel = manifest.Offer.Run > 0;
+        if (!hasModel && link.Record is null)
+            return link.RefuseAsync(RefusalReason.NotReady);
+        return manifest.SendAsync(link);
+    }
+
     private ValueTask AnswerPingAsync(Link link, ModelParts? model)
     {
         if (Ping.Read(link).EndsDownload)
@@ -125,8 +135,8 @@ internal sealed class RequestHandler(
         var request = StatusRequest.Read(link);
         if (request.Subject != 0)
             return LazyInitializer.EnsureInitialized(ref _forwarding, () => new(endpoint)).AnswerAsync(link, request);
-        return Status is { } status
-            ? link.AnswerAsync(new RawMessage(MessageType.Status), status(request))
-            : link.RefuseAsync(RefusalReason.NotReady);
+        if (Status is not { } status)
+            return link.RefuseAsync(RefusalReason.NotReady);
+        return link.AnswerAsync(new RawMessage(MessageType.Status), status(request));
     }
 }

@@ -22,7 +22,8 @@ internal sealed class StatusForwarding(RpcEndpoint endpoint)
 
     private async Task ForwardAsync(Link link, StatusRequest request)
     {
-        if (link.CarriesOwnRequests || TryBegin(request) is not { } peer)
+        PeerRecord? peer = link.CarriesOwnRequests ? null : TryBegin(request);
+        if (peer is null)
         {
             link.Refuse(RefusalReason.NotReady);
             return;

@@ -66,7 +66,8 @@ internal sealed class StepCoordinator(WorkerParts worker) : IDisposable
     /// <summary>Returns true if a run is under way that would admit the model and the fingerprints as they are now.</summary>
     public async ValueTask<bool?> FindRunAsync(WaitUntil wait, TimeSpan limit)
     {
-        Task<Survey> probe = _probe ??= StartSurvey(worker.Endpoint.Options.Timeout);
+        _probe ??= StartSurvey(worker.Endpoint.Options.Timeout);
+        Task<Survey> probe = _probe;
         if (!await wait(() => probe.IsCompleted, limit).ConfigureAwait(false))
             return null;
         _probe = null;
@@ -151,8 +152,14 @@ internal sealed class StepCoordinator(WorkerParts worker) : IDisposable
         _hasBegun = true;
         if (worker.Clock.Step > 0)
             return;
-        ulong[] hashes = hasStepped ? [] : _parts.Live.Hashes();
-        uint first = hasStepped ? _created : PieceHashes.OfParameters(_parts.Replica.Layout, hashes);
+        ulong[] hashes = [];
+        uint first = _created;
+        if (!hasStepped)
+        {
+            hashes = _parts.Live.Hashes();
+            first = PieceHashes.OfParameters(_parts.Replica.Layout, hashes);
+        }
+
         worker.Clock.Begin(new InitialWeights(_created == 0 ? first : _created, first), isFirstWorker: worker.Start.Shard.Rank == 0);
         _parts.Hashes.Initial = hashes;
         _parts.LastSaver = worker.Start.LastSaver;

@@ -72,14 +72,12 @@ internal sealed class TrainingSeries(bool isRestarted = false, Func<DpwaOptions,
         // A token belongs to one run, so a machine that arrives at its very end does not begin another one.
         WorkerStart next = _next.GetValueOrDefault(Key(options, self))
             ?? new() { IsReturning = isRestarted || options.HasToken, Uptime = UptimeAt(options.TimeProvider.GetUtcNow()) };
-        return next with
-        {
-            Shard = shard,
-            Host = this == OfThisProcess ? Environment.MachineName : "",
-            Store = store?.Invoke(options),
-            Launcher = this == OfThisProcess ? WorkerReports.OfThisProcess : null,
-            RescueFolder = RescueFolder,
-        };
+        next = next with { Shard = shard, Store = store?.Invoke(options), RescueFolder = RescueFolder };
+
+        // Simulated workers have a series of their own, and neither a machine nor a launcher.
+        if (this != OfThisProcess)
+            return next;
+        return next with { Host = Environment.MachineName, Launcher = WorkerReports.OfThisProcess };
     }
 
     /// <summary>Records that a worker's connection has been closed.</summary>
@@ -93,10 +91,13 @@ internal sealed class TrainingSeries(bool isRestarted = false, Func<DpwaOptions,
             : new() { RunNumber = run.Number, IsRejoining = true, IsReturning = true };
     }
 
-    private TimeSpan UptimeAt(DateTimeOffset now) =>
-        this == OfThisProcess && long.TryParse(Environment.GetEnvironmentVariable(WorkerReports.StartVariable), out long started)
-            ? TimeSpan.FromMilliseconds(Math.Clamp(now.ToUnixTimeMilliseconds() - started, 0, int.MaxValue))
-            : TimeSpan.Zero;
+    private TimeSpan UptimeAt(DateTimeOffset now)
+    {
+        string? startTime = Environment.GetEnvironmentVariable(WorkerReports.StartVariable);
+        if (this != OfThisProcess || !long.TryParse(startTime, out long started))
+            return TimeSpan.Zero;
+        return TimeSpan.FromMilliseconds(Math.Clamp(now.ToUnixTimeMilliseconds() - started, 0, int.MaxValue));
+    }
 
     private static (string, string) Key(DpwaOptions options, WorkerAddress self) => (options.Scope, $"{self} {options.Discovery}");
 }

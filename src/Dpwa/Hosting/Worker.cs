@@ -25,7 +25,7 @@ namespace Dpwa.Hosting;
 /// </remarks>
 internal sealed class Worker : IDisposable, IAsyncDisposable
 {
-    /// <summary>The names of the calls that can be left unfinished.</summary>
+    // The names of the calls that can be left unfinished.
     private const string Joining = "The state transfer", Merging = "The final merge", Saving = "The save";
 
     public static readonly TimeSpan LongestWait = TimeSpan.FromDays(10);
@@ -138,16 +138,21 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
         Runtime.Steps?.Merge.ResetAfterMerge();
         Loop.Begin(request);
         Parts.Rejections.Begin();
-        Entry.Experiment.HasCheckpoint |= request.StepsDone > 0;
         if (request.StepsDone > 0)
+        {
+            Entry.Experiment.HasCheckpoint = true;
             Entry.Rollback.LoadSteps(request.StepsDone);
+        }
     }
 
     /// <inheritdoc cref="StepCoordinator.FindRunAsync"/>
     public bool? FindRun(TimeSpan limit)
     {
         using CallGuard.Scope call = _guard.Enter();
-        return NeedsModel && WaitForDiscovery(Options.Timeout, Options.Timeout) ? ResultOf(Steps.FindRunAsync(_block, limit)) : false;
+        if (!NeedsModel)
+            return false;
+        WaitForDiscovery(Options.Timeout, Options.Timeout);
+        return ResultOf(Steps.FindRunAsync(_block, limit));
     }
 
     /// <summary>Tells the peers and the relay about the checkpoints, for the next main process.</summary>
@@ -164,19 +169,16 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
     public BootstrapResult? Join(TimeSpan? timeout, TimeSpan limit, bool isOptional = false)
     {
         using CallGuard.Scope call = _guard.Enter(Joining);
-        if (_guard.Unfinished is null && Steps.HasTrained && !FollowsSaver)
-        {
-            throw new InvalidOperationException(
-                "Training has already started. Copy a peer's model before the first UpdateSend of a new connection.");
-        }
+        if (_guard.Unfinished is null)
+            PrepareJoin();
 
-        if (_guard.Unfinished is null && !_hasAskedForModel)
-            Rescue.Restore();
-
-        long start = _waitingSince ??= Time.GetTimestamp();
+        long start = BeginOrContinueWait();
         TimeSpan longest = timeout ?? (isOptional ? Options.Timeout : Parts.Endpoint.Deadline);
-        if (!WaitForDiscovery(longest - Time.GetElapsedTime(start), limit)
-            || ResultOf(Steps.JoinAsync(longest, isOptional, _block, limit)) is not { } joined)
+        BootstrapResult? result = null;
+        bool knowsPeers = WaitForDiscovery(longest - Time.GetElapsedTime(start), limit);
+        if (knowsPeers)
+            result = ResultOf(Steps.JoinAsync(longest, isOptional, _block, limit));
+        if (result is not { } joined)
         {
             _guard.Unfinished = Joining;
             return null;
@@ -249,7 +251,8 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
     public MergeResult Merge(TimeSpan? timeout, CancellationToken ct)
     {
         // Without a step, this worker has no work to hand over, and its weights must not replace a saved model.
-        if (StopSignal.Cancels(ct) && (!Steps.HasTrained || _guard.Unfinished == Joining))
+        bool hasNoWork = !Steps.HasTrained || _guard.Unfinished == Joining;
+        if (hasNoWork && StopSignal.Cancels(ct))
             return new(_self.Name, saving: null) { HasFinalModel = false, Summary = new() { Outcome = RunOutcome.Left } };
         MergeResult? result = null;
         while (result is null)
@@ -271,7 +274,7 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
         if (isLeaving && (longest is null || longest > TimeToLeave))
             longest = TimeToLeave;
 
-        // Nothing tells whether the workers of a loop without a plan share their data.
+        // Without a plan, Dpwa cannot tell whether the workers share their data, so each one gets the final model.
         var request = new EndRequest(longest, isLeaving) { WantsModel = Loop.Plan.Request is null };
         MergeResult? result = ResultOf(Steps.MergeAsync(request, _block, limit));
         _guard.Unfinished = result is null ? Merging : null;
@@ -286,8 +289,9 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
     public bool TryTakeFinalModel(TimeSpan limit)
     {
         using CallGuard.Scope call = _guard.Enter(Saving);
-        _guard.Unfinished = Steps.Merge.TryTakeFinalModel(limit) ? null : Saving;
-        return _guard.Unfinished is null;
+        bool isDone = Steps.Merge.TryTakeFinalModel(limit);
+        _guard.Unfinished = isDone ? null : Saving;
+        return isDone;
     }
 
     /// <inheritdoc cref="MergeCoordinator.LingerAsync"/>
@@ -295,7 +299,9 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
     public bool TryLinger(TimeSpan limit)
     {
         _hasLingered = true;
-        return !Parts.Endpoint.HasFinished || ResultOf(Steps.Merge.LingerAsync(_block, limit));
+        if (!Parts.Endpoint.HasFinished)
+            return true;
+        return ResultOf(Steps.Merge.LingerAsync(_block, limit));
     }
 
     /// <summary>Tells the peers that this worker shuts down, and ends its connections.</summary>
@@ -316,8 +322,29 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
         : throw new InvalidOperationException("Internal error: a blocking call returned before its result was ready.");
 
     /// <summary>Clamps a wait to the valid range. Throwing here would cost the program its trained model.</summary>
-    private static TimeSpan? Bounded(TimeSpan? wait) =>
-        wait == Timeout.InfiniteTimeSpan || wait > LongestWait ? LongestWait : wait < TimeSpan.Zero ? TimeSpan.Zero : wait;
+    private static TimeSpan? Bounded(TimeSpan? wait)
+    {
+        if (wait is not { } given)
+            return null;
+        if (given == Timeout.InfiniteTimeSpan)
+            return LongestWait;
+        return TimeSpan.FromTicks(Math.Clamp(given.Ticks, 0, LongestWait.Ticks));
+    }
+
+    /// <summary>Returns the timestamp of the first of the repeated calls that make up a wait.</summary>
+    private long BeginOrContinueWait() => _waitingSince ??= Time.GetTimestamp();
+
+    private void PrepareJoin()
+    {
+        if (Steps.HasTrained && !FollowsSaver)
+        {
+            throw new InvalidOperationException(
+                "Training has already started. Copy a peer's model before the first UpdateSend of a new connection.");
+        }
+
+        if (!_hasAskedForModel)
+            Rescue.Restore();
+    }
 
     private DiscoveryWatch WatchPeers(DiscoveryOptions discovery) => new(
         IDiscovery.Of(discovery),
@@ -358,7 +385,9 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
     private DpwaConfigurationException Rejected(PeerRecord peer, Failure reason)
     {
         Task<Failure> details = Parts.RunForTrainer(() => Parts.Model!.Parts.Contacts.ExplainAsync(peer, reason).AsTask(), reason);
-        reason = ResultOf(_block(() => details.IsCompleted, Options.Timeout)) ? details.Result : reason;
+        bool hasDetails = ResultOf(_block(() => details.IsCompleted, Options.Timeout));
+        if (hasDetails)
+            reason = details.Result;
         return Refused(reason.Sentence);
     }
 
@@ -373,15 +402,19 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
     {
         if (_discovery is null || left <= TimeSpan.Zero)
             return true;
-        bool isLast = limit < TimeSpan.Zero || left <= limit;
-        return _discovery.FirstRead.Wait(isLast ? left : limit) || isLast;
+        if (limit >= TimeSpan.Zero && limit < left)
+            return _discovery.FirstRead.Wait(limit);
+
+        // The whole timeout ends within this call. After it, the worker goes on with the peers that it knows.
+        _discovery.FirstRead.Wait(left);
+        return true;
     }
 
     /// <summary>Ends a step, and waits with <paramref name="wait"/> if the method needs its exchange.</summary>
     public async ValueTask<UpdateResult?> WaitAsync(double loss, WaitUntil wait, TimeSpan limit)
     {
         using CallGuard.Scope call = _guard.Enter();
-        long start = _waitingSince ??= Time.GetTimestamp();
+        long start = BeginOrContinueWait();
         if (await Steps.UpdateWaitAsync(loss, wait, limit).ConfigureAwait(false) is not { } ended)
             return null;
 

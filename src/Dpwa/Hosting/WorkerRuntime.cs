@@ -73,10 +73,15 @@ internal sealed class WorkerRuntime
         }
     }
 
-    private WorkerPhase Phase =>
-        _endpoint.HasFinished ? Steps!.Merge.IsActive ? WorkerPhase.Merging : WorkerPhase.Merged
-        : Steps is { HasTrained: true } ? WorkerPhase.Training
-        : WorkerPhase.Starting;
+    private WorkerPhase Phase
+    {
+        get
+        {
+            if (_endpoint.HasFinished)
+                return Steps!.Merge.IsActive ? WorkerPhase.Merging : WorkerPhase.Merged;
+            return Steps is { HasTrained: true } ? WorkerPhase.Training : WorkerPhase.Starting;
+        }
+    }
 
     /// <summary>Whether the worker has made a step, or has taken a clock from a peer or a checkpoint.</summary>
     public bool HasBegun => Parts.Clock.Step != 0 || Clock != 0;
@@ -105,13 +110,23 @@ internal sealed class WorkerRuntime
     /// </summary>
     private ISlotMemory? ShareMemory(ParameterLayout layout)
     {
-        bool isRequired = _options.Transport == TransportChoice.SharedMemory;
-        bool isUseful = _options.Transport != TransportChoice.Tcp && (_options.Discovery is not null || HasNeighbors());
-        if (!MethodFactory.ReadsSharedMemory(_options, layout) || !(isRequired || isUseful))
+        bool isWanted = _options.Transport switch
+        {
+            TransportChoice.SharedMemory => true,
+            TransportChoice.Tcp => false,
+            _ => _options.Discovery is not null || HasNeighbors(),
+        };
+        if (!MethodFactory.ReadsSharedMemory(_options, layout) || !isWanted)
             return null;
-        string problem = "it requires memfd_create, which only Linux has";
-        SharedSlots? memory = Memfd.IsSupported ? SharedSlots.TryCreate(layout.PayloadLength, out problem) : null;
-        if (memory is null && (isRequired || Memfd.IsSupported))
+        if (!Memfd.IsSupported)
+        {
+            if (_options.Transport == TransportChoice.SharedMemory)
+                Log.NotShared("it requires memfd_create, which only Linux has");
+            return null;
+        }
+
+        var memory = SharedSlots.TryCreate(layout.PayloadLength, out string problem);
+        if (memory is null)
             Log.NotShared(problem);
         _endpoint.Memory = memory;
         return memory;
@@ -161,8 +176,14 @@ internal sealed class WorkerRuntime
 
         // Let running calls finish, so that peers see a clean shutdown instead of a failure.
         long start = Waiter.Time.GetTimestamp();
-        while (!_endpoint.TryClose(record) && Waiter.Time.GetElapsedTime(start) < TimeToFinish)
+        while (true)
+        {
+            bool isClosed = _endpoint.TryClose(record);
+            if (isClosed || Waiter.Time.GetElapsedTime(start) >= TimeToFinish)
+                break;
             await wait(static () => false, TimeToFinish / 40).ConfigureAwait(false);
+        }
+
         Parts.Close();
         await finish(_network.DisposeAsync()).ConfigureAwait(false);
         Log.Closed(_self.Name);
@@ -175,9 +196,13 @@ internal sealed class WorkerRuntime
     private byte[] StatusFor(StatusRequest request)
     {
         WorkerStatus status = Status(after: request.After);
-        bool hasSketch = request.WithSketch && Phase == WorkerPhase.Training;
-        using Snapshot? snapshot = hasSketch ? Parts.Model!.Parts.Replica.LeaseNewest() : null;
-        return (snapshot is null ? status : status with { Sketch = _sketches.Of(snapshot) }).Encode();
+        if (!request.WithSketch || Phase != WorkerPhase.Training)
+            return status.Encode();
+
+        using Snapshot? snapshot = Parts.Model!.Parts.Replica.LeaseNewest();
+        if (snapshot is not null)
+            status = status with { Sketch = _sketches.Of(snapshot) };
+        return status.Encode();
     }
 
     /// <summary>Whether another worker runs on the same host, according to the configuration.</summary>

@@ -48,7 +48,7 @@ internal sealed class ModelCopy
             if (!IsComplete)
                 return default;
             bool isInterrupted = Manifest.Offer is { IsMerged: true, IsFinal: false };
-            return Manifest.Offer with { Work = isInterrupted ? Ledger.KnownSteps : Clock.Work };
+            return Manifest.Offer with { Work = isInterrupted ? Ledger.WorkOfInterruptedMean : Clock.Work };
         }
     }
 

@@ -20,9 +20,14 @@ internal static class RunCheckpoint
     }
 
     /// <summary>Returns the reason why a state is invalid, or null.</summary>
-    public static string? ProblemOf(WorkerState state) =>
-        state.Problem()
-        ?? (state.Run.Length > 0 && TryDecode(state.Run) is null ? "its run state is corrupted, or from another version of Dpwa" : null);
+    public static string? ProblemOf(WorkerState state)
+    {
+        if (state.Problem() is { } problem)
+            return problem;
+        if (state.Run.Length > 0 && TryDecode(state.Run) is null)
+            return "its run state is corrupted, or from another version of Dpwa";
+        return null;
+    }
 
     /// <summary>Continues from a valid state.</summary>
     public static void Import(WorkerState state, ReplicaClock clock, RunEntry entry)
@@ -36,7 +41,7 @@ internal static class RunCheckpoint
         entry.Rollback.Load(state.Run, saved?.Source ?? default);
     }
 
-    /// <summary>Returns the writer and the progress of a checkpoint; null if it has no valid state.</summary>
+    /// <summary>Returns the source and the progress of a checkpoint; null if it has no valid state.</summary>
     public static FoundCheckpoint? Describe(string name, WorkerState? state) =>
         TryDecode(state?.Run ?? "") is { } saved ? new(name, saved.Source, saved.Ledger.Work) : null;
 

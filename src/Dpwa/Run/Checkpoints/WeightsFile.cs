@@ -22,15 +22,16 @@ internal static partial class WeightsFile
     /// <exception cref="DpwaCheckpointException">The file does not fit.</exception>
     public static void Load(CheckpointFile file, ModelTensor[] model, Func<int, LiveTensor> open, bool takesAverage, bool isStrict)
     {
-        HashSet<string> names = [.. file.Tensors.Select(tensor => tensor.Name)], own = [.. model.Select(tensor => tensor.Name)];
-        ILookup<string, string> averages = names.Except(own).Where(name => AverageSuffix().IsMatch(name)).Order(StringComparer.Ordinal)
+        HashSet<string> names = [.. file.Tensors.Select(tensor => tensor.Name)];
+        HashSet<string> own = [.. model.Select(tensor => tensor.Name)];
+        ILookup<string, string> averages = names.Except(own)
+            .Where(name => AverageSuffix().IsMatch(name))
+            .Order(StringComparer.Ordinal)
             .ToLookup(name => AverageSuffix().Replace(name, ""));
         if (takesAverage && averages.Count == 0)
             file.Refuse("it has no moving average");
 
-        // Of tied weights, the one in the file stands for all.
-        IEnumerable<ModelTensor> trained = model.Where(tensor => !tensor.IsFrozen).OrderBy(tensor => !names.Contains(tensor.Name));
-        string[] missing = [.. new TensorSelector(new([], []), includesFrozen: false).Usable(trained).Select(t => t.Name).Except(names)];
+        string[] missing = MissingTensors(model, names);
         bool needsAll = isStrict && names.Contains(RandomState);
         if (isStrict && !needsAll && missing is not [])
             file.Refuse($"it lacks {Words.List(missing, most: 3)} (if the run froze or excluded these, load with 'strict' off)");
@@ -48,6 +49,15 @@ internal static partial class WeightsFile
 
         bool IsKnown(string name) =>
             own.Contains(name) || AverageSuffix().IsMatch(name) || name.StartsWith(CheckpointFile.Reserved, StringComparison.Ordinal);
+    }
+
+    /// <summary>Returns the tensors that workers exchange by default, but that are not among the names in a file.</summary>
+    private static string[] MissingTensors(ModelTensor[] model, HashSet<string> names)
+    {
+        // Tied weights are stored under only one of their names. That one comes first, so that it stands for all.
+        IEnumerable<ModelTensor> trained = model.Where(tensor => !tensor.IsFrozen).OrderBy(tensor => !names.Contains(tensor.Name));
+        var selector = new TensorSelector(new([], []), includesFrozen: false);
+        return [.. selector.Usable(trained).Select(tensor => tensor.Name).Except(names)];
     }
 
     [GeneratedRegex(@"\.ema\d*$")]

@@ -57,10 +57,7 @@ internal sealed class BlockCodec(ParameterLayout layout)
             Piece block = layout.Blocks[index];
             ReadOnlySpan<byte> message = reader.Take((int)reader.Number(MaxBlockBytes));
             messages.Add(body.AsMemory(body.Length - reader.Rest.Length - message.Length, message.Length));
-            reader.Require(IsDense(block, request.IsResidual)
-                ? message.Length == block.Length && FiniteCopy.IsFinite(message, block.Tensor.Type)
-                : message.IsEmpty || (block.Tensor.Role == TensorRole.Parameter
-                    && SparseCodec.TryDecode(message, block.Count, _indices, _values, out _) > 0));
+            reader.Require(IsValid(message, block, request.IsResidual));
         }
 
         return reader.IsComplete ? messages : null;
@@ -93,6 +90,15 @@ internal sealed class BlockCodec(ParameterLayout layout)
         }
 
         return squared;
+    }
+
+    private bool IsValid(ReadOnlySpan<byte> message, in Piece block, bool isResidual)
+    {
+        if (IsDense(block, isResidual))
+            return message.Length == block.Length && FiniteCopy.IsFinite(message, block.Tensor.Type);
+        if (message.IsEmpty)
+            return true;
+        return block.Tensor.Role == TensorRole.Parameter && SparseCodec.TryDecode(message, block.Count, _indices, _values, out _) > 0;
     }
 
     /// <summary>Rounds a block to multiples of twice its root mean square, which leaves about a third of the values.</summary>

@@ -13,8 +13,11 @@ namespace Dpwa.Run.Ending;
 internal sealed class Contributor(
     WorkerContext context, ITransport transport, Heartbeats heartbeats, ParameterLayout layout, PeerRecord peer)
 {
-    /// <summary>The number of failures in a row before a live peer is left out, and the lower number if connecting times out.</summary>
-    private const int MaxAttempts = 8, MaxSilentAttempts = 3;
+    /// <summary>The number of failures in a row after which a live peer is left out.</summary>
+    private const int MaxAttempts = 8;
+
+    /// <summary>The same limit if connecting times out.</summary>
+    private const int MaxSilentAttempts = 3;
 
     private readonly FragmentSize _size = new(heartbeats.Interval, peer);
     private readonly ConcurrentQueue<ReadOnlyMemory<byte>> _blocks = [];
@@ -71,7 +74,9 @@ internal sealed class Contributor(
     public async Task<Residual?> TryFetchResidualAsync()
     {
         SendsResidual = true;
-        bool hasArrived = Profile!.HasResidual && await TryFetchBlocksAsync(0, layout.Blocks.Length, isFine: true).ConfigureAwait(false);
+        if (!Profile!.HasResidual)
+            return null;
+        bool hasArrived = await TryFetchBlocksAsync(0, layout.Blocks.Length, isFine: true).ConfigureAwait(false);
         return hasArrived ? new BlockCodec(layout).Decode(TakeBlocks()) : null;
     }
 
@@ -80,8 +85,11 @@ internal sealed class Contributor(
     {
         var codec = new BlockCodec(layout);
         var request = new BlocksRequest(Profile!.Info.Sequence, SendsResidual, first, end, Bytes: 0) { IsFine = isFine };
-        while (request.First < end && await RetryAsync(FetchAsync).ConfigureAwait(false) is { } body)
+        while (request.First < end)
         {
+            byte[]? body = await RetryAsync(FetchAsync).ConfigureAwait(false);
+            if (body is null)
+                return false;
             if (codec.TrySplit(request, body) is not { } blocks)
             {
                 IsMalformed = true;
@@ -112,26 +120,39 @@ internal sealed class Contributor(
     /// <summary>Repeats a request after transient failures. Returns null if it is given up.</summary>
     private async ValueTask<T?> RetryAsync<T>(Func<ValueTask<Response<T>>> ask)
     {
-        for (int attempt = 1; !_isDismissed && !context.IsClosing; attempt++)
+        int failures = 0;
+        while (!_isDismissed && !context.IsClosing)
         {
             (Failure failure, T? value) = await ask().ConfigureAwait(false);
             if (!failure.Exists)
                 return value;
 
-            // The record of a large cluster lacks most workers. A peer in it that is busy is about to stop its updates.
+            // A peer that has finished answers "busy" until it has stopped its updates, which it is about to do.
+            // Neither that nor an outage counts against it.
             WorkerEntry? entry = Array.Find(heartbeats.View.Live, live => live.Id == peer.Id);
             bool isComing = failure.Kind == FailureKind.Busy && entry?.Stage == RunStage.Finished;
-            attempt = isComing || heartbeats.Liveness.MayBeInOutage(peer.Id) ? 0 : attempt;
+            if (isComing || heartbeats.Liveness.MayBeInOutage(peer.Id))
+                failures = 0;
+            else
+                failures++;
 
-            // A peer behind NAT connects by itself when it learns that this worker is the saver.
-            int attempts = failure.IsConnectFailure && entry is null ? 0
-                : failure.Kind == FailureKind.ConnectTimedOut ? MaxSilentAttempts
-                : MaxAttempts;
-            if (!failure.IsTransient || attempt >= attempts || heartbeats.View.IsGone(peer.Id))
+            if (!failure.IsTransient || failures >= AttemptsFor(failure, entry) || heartbeats.View.IsGone(peer.Id))
                 break;
             await context.PauseAsync(isComing ? PeerSurvey.RetryDelay : context.Options.Timeout / 10).ConfigureAwait(false);
         }
 
         return default;
+    }
+
+    /// <summary>Returns the number of failures at which the peer is given up.</summary>
+    /// <remarks>
+    /// Connecting is retried only if the record has a live entry for the peer. Such a peer may be behind NAT, and then
+    /// connects by itself when it learns that this worker is the saver.
+    /// </remarks>
+    private static int AttemptsFor(Failure failure, WorkerEntry? entry)
+    {
+        if (failure.IsConnectFailure && entry is null)
+            return 0;
+        return failure.Kind == FailureKind.ConnectTimedOut ? MaxSilentAttempts : MaxAttempts;
     }
 }

@@ -30,10 +30,12 @@ internal enum EndEvent
     Rejoined,
 }
 
-/// <summary>The state machine of the end of a run. It has one role: the saver averages the workers' models, and saves.</summary>
+/// <summary>The state machine of the end of a run. It elects the <i>saver</i>, which averages the models and saves.</summary>
 /// <remarks>
-/// There is no quorum, so each connected group of workers has a saver. A worker that shuts down is <see cref="Left"/> whatever its
-/// stage, and the next run begins with a new record.
+/// The workers do not vote. Each applies these rules to its own copy of the record, so workers with the same record
+/// agree, and each connected group of workers has a saver. Normally, the lowest rank goes from <see cref="Finished"/>
+/// to <see cref="Saver"/>, and the others to <see cref="Standby"/>. A worker that shuts down is <see cref="Left"/>
+/// whatever its stage, and the next run begins with a new record.
 /// </remarks>
 internal static class EndRules
 {
@@ -44,14 +46,14 @@ internal static class EndRules
     {
         (RunStage.Training, EndEvent.LoopEnded) => Finished,
 
-        // Workers that are cut off from each other would each save a model. A standby looks at the record only when it has to save.
-        (Finished, EndEvent.MergeIsDue) when record.CutOff is [] && FirstOf(record, Finished) == record.Self => Saver,
-        (Saver, EndEvent.MeanIsReady) when record.CutOff is not [] || HasRival(record) => Finished,
+        (Finished, EndEvent.MergeIsDue) when MayMerge(record) => Saver,
+        (Saver, EndEvent.MeanIsReady) when IsCutOff(record) || HasRival(record) => Finished,
 
-        (Finished, EndEvent.ResultArrived) when IsSaverLost(record) && SaverIn(record) == record.Self => Saver,
+        (Finished, EndEvent.ResultArrived) when IsSaverLost(record) && IsNextInLine(record) => Saver,
         (Finished, EndEvent.ResultArrived) => Standby,
 
-        (Standby or Resigned, EndEvent.SaveIsDue) => SaverIn(record) == record.Self ? Saver : Standby,
+        (Standby or Resigned, EndEvent.SaveIsDue) when IsNextInLine(record) => Saver,
+        (Standby or Resigned, EndEvent.SaveIsDue) => Standby,
         (Saver, EndEvent.SaveIsDue) when IsReplaced(record) => Standby,
         (Saver, EndEvent.SaveFailed) => Resigned,
 
@@ -63,17 +65,38 @@ internal static class EndRules
     /// <summary>Returns the worker that holds the role, or else the one that is next in line.</summary>
     public static WorkerEntry SaverIn(RecordView record) => FirstOf(record, Finished, Standby);
 
+    /// <summary>Returns the live saver, or else the lowest rank among this worker and the peers in the given stages.</summary>
     private static WorkerEntry FirstOf(RecordView record, params RunStage[] stages) => record.Live
-        .Where(peer => peer.Stage == Saver || stages.Contains(peer.Stage)).Append(record.Self)
-        .OrderBy(one => (one.Stage != Saver, one.Rank)).ThenBy(one => one.Name, StringComparer.Ordinal).First();
+        .Where(peer => peer.Stage == Saver || stages.Contains(peer.Stage))
+        .Append(record.Self)
+        .OrderByDescending(worker => worker.Stage == Saver)
+        .ThenBy(worker => worker.Rank)
+        .ThenBy(worker => worker.Name, StringComparer.Ordinal)
+        .First();
 
-    /// <summary>Two workers may take the role at the same moment, or on both sides of an outage.</summary>
+    private static bool IsNextInLine(RecordView record) => SaverIn(record) == record.Self;
+
+    /// <summary>
+    /// Returns true if this worker is to compute the mean. Standbys are passed over, because they have returned to their
+    /// programs, and do not look at the record until they have to save.
+    /// </summary>
+    private static bool MayMerge(RecordView record) => !IsCutOff(record) && FirstOf(record, Finished) == record.Self;
+
+    /// <summary>Returns true if this worker has no route to some peers. If it merged, both sides would save a model.</summary>
+    private static bool IsCutOff(RecordView record) => record.CutOff.Length > 0;
+
+    /// <summary>
+    /// Returns true if this saver must yield to another, which has a result already or has a lower rank. Two workers
+    /// can take the role at the same moment, or on both sides of an outage.
+    /// </summary>
     private static bool HasRival(RecordView record) =>
-        record.Live.Any(peer => peer.Stage == Saver && (peer.Announced is not null || peer.Precedes(record.Self)));
+        OtherSavers(record).Any(peer => peer.Announced is not null || peer.Precedes(record.Self));
 
     private static bool IsSaverLost(RecordView record) => record.Saved is null && record.Gone.Any(peer => peer.Stage == Saver);
 
-    /// <summary>A higher rank has taken the role because it has given up on this worker, and keeps it.</summary>
+    /// <summary>Returns true if a higher rank has given up waiting for this saver, and has taken over the same model.</summary>
     private static bool IsReplaced(RecordView record) =>
-        record.Live.Any(peer => peer.Stage == Saver && peer.Accepted == record.Self.Accepted && record.Self.Precedes(peer));
+        OtherSavers(record).Any(peer => peer.Accepted == record.Self.Accepted && record.Self.Precedes(peer));
+
+    private static IEnumerable<WorkerEntry> OtherSavers(RecordView record) => record.Live.Where(peer => peer.Stage == Saver);
 }

@@ -11,6 +11,10 @@ using Dpwa.Transport;
 namespace Dpwa.Run.Ending;
 
 /// <summary>Computes the final model in the saver: judges the peers, downloads their residuals or weights, and averages.</summary>
+/// <remarks>
+/// The mean starts from the saver's own model. If that turns out to be stale or an outlier, the saver first copies a
+/// better peer's model, and then judges the other peers again.
+/// </remarks>
 internal sealed class FinalAverage(
     WorkerContext context, ITransport transport, Heartbeats heartbeats, Replica replica, ModelTransfer transfer, ProfileJudge judge,
     OwnContribution own)
@@ -29,8 +33,10 @@ internal sealed class FinalAverage(
 
     private readonly ParameterLayout _layout = replica.Layout;
 
-    /// <summary>The workers whose models were to be the shared state. The last <see cref="_owner"/> still is.</summary>
+    /// <summary>The verdicts on this worker, and on the peers whose models it has copied or has failed to copy.</summary>
     private readonly Dictionary<ulong, Contribution> _owners = new() { [context.Id] = Contribution.Merged };
+
+    /// <summary>The worker whose model is the shared state now.</summary>
     private ulong _owner = context.Id;
 
     /// <summary>This worker's residual, if it has copied a peer's model only because its anchor had gaps; otherwise, null.</summary>
@@ -42,17 +48,22 @@ internal sealed class FinalAverage(
     public async Task<Dictionary<ulong, Contribution>?> RunAsync(bool needsAll, Func<bool> mayWrite)
     {
         List<Contributor> peers = Candidates();
-        while (await JudgeAsync(peers, needsAll).ConfigureAwait(false) is var (better, why))
+        while (true)
         {
-            await CopyAsync(better, why).ConfigureAwait(false);
-            peers.Remove(better);
+            Replacement? replacement = await JudgeAsync(peers, needsAll).ConfigureAwait(false);
+            if (replacement is null)
+                break;
+            await CopyAsync(replacement.Source, replacement.Reason).ConfigureAwait(false);
+            peers.Remove(replacement.Source);
         }
 
         bool isWritten = await TryAverageAsync(peers, needsAll, mayWrite).ConfigureAwait(false);
         peers.ForEach(peer => peer.Dismiss());
         if (_formerResidual is not null)
             _owners[context.Id] = Contribution.Merged;
-        return !isWritten ? null : new(peers.ToDictionary(one => one.Peer.Id, one => one.Verdict).Concat(_owners));
+        if (!isWritten)
+            return null;
+        return peers.ToDictionary(one => one.Peer.Id, one => one.Verdict).Concat(_owners).ToDictionary();
     }
 
     /// <summary>
@@ -72,13 +83,13 @@ internal sealed class FinalAverage(
         ];
     }
 
-    /// <summary>Judges peers until enough are accepted. If this worker is stale or an outlier, returns a better peer, and why.</summary>
-    private async Task<(Contributor, Contribution)?> JudgeAsync(List<Contributor> peers, bool needsAll)
+    /// <summary>Judges peers until enough are accepted. Returns null unless this worker's model must be replaced.</summary>
+    private async Task<Replacement?> JudgeAsync(List<Contributor> peers, bool needsAll)
     {
-        bool asksAll = needsAll || own.Residual is null
-            || peers.Count * BlockCodec.ResidualBytesPerWeight * _layout.Elements <= FewSeconds * own.Residual.UsualRate;
         peers.ForEach(peer => peer.Verdict = Contribution.NotCollected);
-        for (int asked = 0, wanted = asksAll ? peers.Count : FewPeers; asked < peers.Count && wanted > 0;)
+        int wanted = PeersToAsk(peers.Count, needsAll);
+        int asked = 0;
+        while (asked < peers.Count && wanted > 0)
         {
             Contributor[] group = [.. peers.Skip(asked).Take(wanted)];
             asked += group.Length;
@@ -88,14 +99,25 @@ internal sealed class FinalAverage(
             // The most complete model comes first, so that this worker copies only one.
             foreach (Contributor peer in described.OrderByDescending(peer => peer.Profile!.Ledger.Progress))
             {
-                (Contribution mine, peer.Verdict) = judge.Judge(own, peer, peers.Where(one => one.Profile is not null).Take(MaxProfiles));
-                if (mine != Contribution.Merged)
-                    return (peer, mine);
-                wanted -= peer.Verdict == Contribution.Merged ? 1 : 0;
+                IEnumerable<Contributor> voters = peers.Where(one => one.Profile is not null).Take(MaxProfiles);
+                (Contribution ownVerdict, Contribution peerVerdict) = judge.Judge(own, peer, voters);
+                peer.Verdict = peerVerdict;
+                if (ownVerdict != Contribution.Merged)
+                    return new Replacement(peer, ownVerdict);
+                if (peerVerdict == Contribution.Merged)
+                    wanted--;
             }
         }
 
         return null;
+    }
+
+    private int PeersToAsk(int peers, bool needsAll)
+    {
+        if (needsAll || own.Residual is null)
+            return peers;
+        double bytesOfAll = peers * BlockCodec.ResidualBytesPerWeight * _layout.Elements;
+        return bytesOfAll <= FewSeconds * own.Residual.UsualRate ? peers : FewPeers;
     }
 
     /// <summary>Replaces this worker's model and residual with those of a healthy peer.</summary>
@@ -103,7 +125,8 @@ internal sealed class FinalAverage(
     {
         using DownloadedModel? model = await better.TryDownloadAsync(transfer).ConfigureAwait(false);
         var evidence = new OutlierEvidence(better.Peer.Id, ClockRatio: double.PositiveInfinity) { IsAgreed = true };
-        if (model is null || !transfer.Commit(model, new(ExchangeAction.AdoptFinal), evidence).IsApplied)
+        CommitResult? commit = model is null ? null : transfer.Commit(model, new(ExchangeAction.AdoptFinal), evidence);
+        if (commit is not { IsApplied: true })
         {
             context.Log.Visible.MergeCannotCopy(better.Name);
             _owners[better.Peer.Id] = Contribution.Silent;
@@ -129,26 +152,47 @@ internal sealed class FinalAverage(
         if (own.Residual is not null && Array.FindAll(peers, peer => !peer.SendsResidual) is [_, ..] dense)
             context.Log.Visible.MergeNeedsWeights(NamesOf(dense));
 
-        // An anchor changes in place anyway. A snapshot of another method may have readers.
+        // With sparse gossip, the mean overwrites the anchor, which changes in place anyway. With other methods, peers
+        // may still be reading the last snapshot, so the mean needs memory of its own.
         using Snapshot? last = replica.LeaseNewest();
         using IncomingPayload? spare = own.Residual is null ? replica.TryRent() : null;
-        if (last is null || (own.Residual is null ? spare?.Memory : last) is not { } result)
+        Snapshot? result = own.Residual is null ? spare?.Memory : last;
+        if (last is null || result is null)
             return false;
 
         var mean = new BlockMean(last, own.Residual, result, unasked: candidates.Count(peer => !peer.WasAsked))
         {
             Former = _formerResidual,
         };
-        double bytes = peers.Sum(peer => peer.Bytes), share = Math.Min(1, Math.Max(MinBufferBytes, _layout.Elements) / bytes);
+        Contributor[]? merged = await DownloadIntoAsync(mean, peers, needsAll, mayWrite).ConfigureAwait(false);
+        if (merged is null)
+            return false;
+        replica.PublishMean(result, LedgerOfMean(merged));
+        return true;
+    }
+
+    /// <summary>Downloads and averages the blocks, in as many rounds as the limit on memory requires.</summary>
+    /// <returns>The peers that have delivered all their blocks; null if the merge was abandoned.</returns>
+    private async Task<Contributor[]?> DownloadIntoAsync(BlockMean mean, Contributor[] peers, bool needsAll, Func<bool> mayWrite)
+    {
+        double bytes = peers.Sum(peer => peer.Bytes);
+        double sharePerRound = Math.Min(1, Math.Max(MinBufferBytes, _layout.Elements) / bytes);
+        int blocksPerRound = (int)Math.Ceiling(sharePerRound * _layout.Blocks.Length);
         var progress = new TransferProgress(context, NamesOf(peers), DownloadRequest.ForFinalMerge, bytes);
-        for (int first = 0, end; first < _layout.Blocks.Length; first = end)
+        for (int first = 0; first < _layout.Blocks.Length; first += blocksPerRound)
         {
-            end = Math.Min(_layout.Blocks.Length, first + (int)Math.Ceiling(share * _layout.Blocks.Length));
+            int end = Math.Min(_layout.Blocks.Length, first + blocksPerRound);
             Contributor[] complete = await context
                 .WhereAsync(peers, FewPeers, peer => peer.TryFetchBlocksAsync(first, end, progress), skipsSlow: !needsAll && first == 0)
                 .ConfigureAwait(false);
-            if (context.IsClosing || (first == 0 && !mayWrite()))
-                return false;
+            if (context.IsClosing)
+                return null;
+
+            // The first round is the last chance to yield to another saver, because it overwrites the model.
+            bool mayContinue = first > 0 || mayWrite();
+            if (!mayContinue)
+                return null;
+
             foreach (Contributor failed in peers.Except(complete))
             {
                 failed.Dismiss();
@@ -156,13 +200,22 @@ internal sealed class FinalAverage(
             }
 
             // A part of a residual is useful, but whole models may be too far apart to be averaged in some blocks only.
-            (ReadOnlyMemory<byte>[] Blocks, bool IsResidual)[] arrived =
-                [.. complete.Union(peers.Where(peer => peer.SendsResidual)).Select(peer => (peer.TakeBlocks(), peer.SendsResidual))];
-            for (int i = 0; i < end - first; i++)
-                mean.Write(first + i, arrived.Where(one => i < one.Blocks.Length).Select(one => (one.Blocks[i], one.IsResidual)));
+            WriteBlocks(mean, first, end, complete.Union(peers.Where(peer => peer.SendsResidual)));
             peers = complete;
         }
 
+        return peers;
+    }
+
+    private static void WriteBlocks(BlockMean mean, int first, int end, IEnumerable<Contributor> peers)
+    {
+        (ReadOnlyMemory<byte>[] Blocks, bool IsResidual)[] arrived = [.. peers.Select(peer => (peer.TakeBlocks(), peer.SendsResidual))];
+        for (int i = 0; i < end - first; i++)
+            mean.Write(first + i, arrived.Where(one => i < one.Blocks.Length).Select(one => (one.Blocks[i], one.IsResidual)));
+    }
+
+    private Ledger LedgerOfMean(Contributor[] peers)
+    {
         Ledger ledger = replica.Clock.SharedLedger(new());
         foreach (Contributor peer in peers)
         {
@@ -172,9 +225,11 @@ internal sealed class FinalAverage(
                 ledger.Join(peer.Profile!.Ledger);
         }
 
-        replica.PublishMean(result, ledger);
-        return true;
+        return ledger;
     }
 
     private static string NamesOf(Contributor[] peers) => SummaryText.List([.. peers.Select(peer => peer.Name)]);
+
+    /// <summary>A peer whose model replaces this worker's, and the verdict on the model that it replaces.</summary>
+    private sealed record Replacement(Contributor Source, Contribution Reason);
 }

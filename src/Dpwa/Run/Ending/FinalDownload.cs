@@ -21,17 +21,16 @@ internal sealed class FinalDownload(
         var request = new DownloadRequest("to get the final model", FetchPurpose.Read) { Arrived = (_, _, _) => answered = context.Now };
         while (heartbeats.View is { Self.HoldsModel: false } record)
         {
-            WorkerEntry? holder = record.Live.Where(peer => peer.HoldsModel && peer.Accepted == final.Id.Nonce)
-                .MinBy(peer => (!transport.IsConnected(peer.Id), context.Peers.NextRandom()));
+            WorkerEntry? holder = ChooseHolder(record, final);
             bool isOverdue = context.Now > answered + context.Deadline + context.Options.OutageTimeout;
             if (holder is null || isOverdue || final.Id == Rejected || context.IsClosing)
                 return false;
 
-            using DownloadedModel? model = context.Peers.Record(holder.Id) is not { } source ? null
-                : await transfer.DownloadAsync(source, request).ConfigureAwait(false);
+            using DownloadedModel? model = await DownloadFromAsync(holder, request).ConfigureAwait(false);
 
-            // A holder serves one peer at a time.
-            answered = model?.Failure.Kind == FailureKind.Busy ? context.Now : answered;
+            // A holder serves one peer at a time, so waiting for a busy one does not count toward the timeout.
+            if (model?.Failure.Kind == FailureKind.Busy)
+                answered = context.Now;
             if (model?.Body is not null && model.Info.Incarnation == holder.Incarnation)
                 Commit(model, final);
             else
@@ -39,6 +38,18 @@ internal sealed class FinalDownload(
         }
 
         return true;
+    }
+
+    /// <summary>Returns a random peer that has the weights, preferably one that is connected; null if there is none.</summary>
+    private WorkerEntry? ChooseHolder(RecordView record, FinalModel final) => record.Live
+        .Where(peer => peer.HoldsModel && peer.Accepted == final.Id.Nonce)
+        .MinBy(peer => (!transport.IsConnected(peer.Id), context.Peers.NextRandom()));
+
+    private async ValueTask<DownloadedModel?> DownloadFromAsync(WorkerEntry holder, DownloadRequest request)
+    {
+        if (context.Peers.Record(holder.Id) is not { } source)
+            return null;
+        return await transfer.DownloadAsync(source, request).ConfigureAwait(false);
     }
 
     /// <summary>A mean that already accounts for this worker's model gets a weaker outlier check, so that all end alike.</summary>

@@ -36,17 +36,20 @@ internal sealed class OwnContribution(Replica replica, Residual? residual)
         if (call.Message.Type == MessageType.ProfileRequest)
             return call.AnswerAsync(profile);
 
-        return TryEncode(BlocksRequest.Read(call, replica.Layout.Blocks.Length)) is { } blocks
-            ? call.AnswerAsync(new RawMessage(MessageType.Blocks), blocks)
-            : call.RefuseAsync(RefusalReason.NotReady);
+        byte[]? blocks = TryEncode(BlocksRequest.Read(call, replica.Layout.Blocks.Length));
+        if (blocks is null)
+            return call.RefuseAsync(RefusalReason.NotReady);
+        return call.AnswerAsync(new RawMessage(MessageType.Blocks), blocks);
     }
 
     /// <summary>Returns null if the final model has replaced the weights.</summary>
     private byte[]? TryEncode(BlocksRequest request)
     {
         using Snapshot? model = replica.LeaseNewest();
-        return request.Sequence == model?.Sequence && (Residual is not null || !request.IsResidual)
-            ? new BlockCodec(replica.Layout).Encode(request, model, Residual)
-            : null;
+        if (request.Sequence != model?.Sequence)
+            return null;
+        if (request.IsResidual && Residual is null)
+            return null;
+        return new BlockCodec(replica.Layout).Encode(request, model, Residual);
     }
 }

@@ -19,7 +19,8 @@ internal sealed class ProfileJudge(WorkerContext context, Replica replica, Model
     /// <param name="voters">A few peers. If the two models are far apart, the one that more of them are close to is right.</param>
     public (Contribution Own, Contribution Peer) Judge(OwnContribution saver, Contributor peer, IEnumerable<Contributor> voters)
     {
-        ModelProfile own = saver.Profile!, theirs = peer.Profile!;
+        ModelProfile own = saver.Profile!;
+        ModelProfile theirs = peer.Profile!;
         WorkerLog log = context.Log.Visible;
         peer.SendsResidual = ShareAnchor(saver, theirs) && !NeedsWeights(own.Ledger, theirs.Ledger);
         ExchangeAction action = Decide(own, theirs, peer.SendsResidual);
@@ -37,16 +38,15 @@ internal sealed class ProfileJudge(WorkerContext context, Replica replica, Model
             return (Contribution.Outlier, Contribution.Merged);
         }
 
-        if (action == ExchangeAction.Adopt && ShareAnchor(saver, theirs))
-            log.MergeStartsFromPeer(peer.Name);
-        else
-            decisions.Met(action, own.Info, theirs.Info, DiscardedWork.Of(own.Ledger, theirs.Ledger) with { Fate = "left out" });
-        if (action == ExchangeAction.Average && own.Info.Version.Loads != theirs.Info.Version.Loads)
-            log.Once("merged load")?.MergeMixesLoaded(own.Info.Version.IsLoadedAfter(theirs.Info.Version) ? context.Name : peer.Name);
-        return (StaleIf(ExchangeAction.Adopt), StaleIf(ExchangeAction.KeepOwn));
+        LogDecision(action, saver, peer);
+        return action switch
+        {
+            ExchangeAction.Adopt => (Own: Contribution.Stale, Peer: Contribution.Merged),
+            ExchangeAction.KeepOwn => (Own: Contribution.Merged, Peer: Contribution.Stale),
+            _ => (Own: Contribution.Merged, Peer: Contribution.Merged),
+        };
 
-        Contribution StaleIf(ExchangeAction decided) => action == decided ? Contribution.Stale : Contribution.Merged;
-
+        // A third worker votes for a model if it is closer to that than half the distance between the two.
         int Votes(ModelProfile model) =>
             voters.Count(voter => voter != peer && 4 * voter.Profile!.DistanceTo(model).Squared < own.DistanceTo(theirs).Squared);
     }
@@ -59,6 +59,23 @@ internal sealed class ProfileJudge(WorkerContext context, Replica replica, Model
             return false;
         bool hasSameStart = !own.Info.Version.InitialWeights.DifferFrom(theirs.Info.Version.InitialWeights);
         return hasSameStart && theirs.Ledger.WorkUnknownTo(own.Ledger) <= Slack;
+    }
+
+    private void LogDecision(ExchangeAction action, OwnContribution saver, Contributor peer)
+    {
+        ModelProfile own = saver.Profile!;
+        ModelProfile theirs = peer.Profile!;
+        WorkerLog log = context.Log.Visible;
+        if (action == ExchangeAction.Adopt && ShareAnchor(saver, theirs))
+            log.MergeStartsFromPeer(peer.Name);
+        else
+            decisions.Met(action, own.Info, theirs.Info, DiscardedWork.Of(own.Ledger, theirs.Ledger) with { Fate = "left out" });
+
+        if (action == ExchangeAction.Average && own.Info.Version.Loads != theirs.Info.Version.Loads)
+        {
+            string loadedBy = own.Info.Version.IsLoadedAfter(theirs.Info.Version) ? context.Name : peer.Name;
+            log.Once("merged load")?.MergeMixesLoaded(loadedBy);
+        }
     }
 
     /// <summary>Returns true if a peer's anchor has work that the final model needs, so that its residual is not enough.</summary>
@@ -87,19 +104,23 @@ internal sealed class ProfileJudge(WorkerContext context, Replica replica, Model
         if (action != ExchangeAction.Average || !haveMetAnybody || context.Options.Bootstrap == BootstrapSource.None)
             return action;
 
-        // Nobody is left to repeat the samples of a model that loses. If each has something to add, their mean is better.
+        // If neither model is complete, each has something to add. Nobody is left to repeat the samples of the one
+        // that would be left out, so their mean is better.
         bool isAnyComplete = own.Ledger.IsFull || theirs.Ledger.IsFull;
-        if (!isAnyComplete && (own.Ledger.Plan.Terms.Data == DataKind.Own || !replica.Clock.IsSparse))
-            return action;
+        bool isSparseWithCommonData = replica.Clock.IsSparse && own.Ledger.Plan.Terms.Data != DataKind.Own;
+        if (!isAnyComplete && !isSparseWithCommonData)
+            return ExchangeAction.Average;
         if (comparison.WereParted(own.Ledger, theirs.Ledger))
             return Reunion.Decide(own.Ledger, theirs.Ledger);
         if (!replica.Clock.IsSparse)
-            return action;
+            return ExchangeAction.Average;
+
+        // With sparse gossip, a model can lack work even without an outage, because lost packets are not sent again.
         if (IsOnlyComplete(theirs.Ledger, own.Ledger) || HasMissedMore(own.Ledger, theirs.Ledger))
             return ExchangeAction.Adopt;
         if (!sendsResidual && HasMissedMore(theirs.Ledger, own.Ledger))
             return ExchangeAction.KeepOwn;
-        return action;
+        return ExchangeAction.Average;
     }
 
     /// <summary>A model that has abandoned its gaps counts as complete too, so the missing samples are compared as well.</summary>

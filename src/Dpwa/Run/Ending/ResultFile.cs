@@ -37,22 +37,17 @@ internal sealed class ResultFile(string worker, uint run, bool hasMetNobody, Fun
     {
         Flush(written);
         using FileStream? note = TryLock(path);
-        bool isKept = Read(note) switch
+        if (MayHoldBetterModel(path, written, note, id))
         {
-            [var of, var nonce, var progress, var workers] when of == run =>
-                (progress, workers).CompareTo((id.Progress, id.Workers)) >= (nonce == id.Nonce ? 1 : 0),
+            string beside = PathBeside(path);
+            Move(written, beside);
+            return beside;
+        }
 
-            // A worker that continues a run alone may not know its ID.
-            [_, _, < 1 and var progress, _] when progress <= id.Progress => false,
-            _ => hasMetNobody && ReplacesModel(written, path),
-        };
-        string chosen = !isKept ? path
-            : Directory.Exists(path) ? Path.Combine(path, $"model.{worker}")
-            : Sibling(path, $"{Path.GetFileNameWithoutExtension(path)}.{worker}");
-        Move(written, chosen);
-        if (note is not null && !isKept)
+        Move(written, path);
+        if (note is not null)
             Write(note, id);
-        return chosen;
+        return path;
     }
 
     /// <summary>Removes the notes if all workers have accepted the model by now, as they usually do soon after the save.</summary>
@@ -62,19 +57,47 @@ internal sealed class ResultFile(string worker, uint run, bool hasMetNobody, Fun
             _notes.ForEach(BestEffort.Delete);
     }
 
+    private bool MayHoldBetterModel(string path, string written, FileStream? note, FinalId id)
+    {
+        if (Read(note) is [var savedRun, var nonce, var progress, var workers])
+        {
+            if (savedRun == run)
+            {
+                // In a tie, the file stays, unless the program saves the same final model again.
+                int comparison = (progress, workers).CompareTo((id.Progress, id.Workers));
+                return nonce == id.Nonce ? comparison > 0 : comparison >= 0;
+            }
+
+            // A worker that continues a run alone may not know its ID, but can replace its unfinished model.
+            if (progress < 1 && progress <= id.Progress)
+                return false;
+        }
+
+        return hasMetNobody && ReplacesModel(written, path);
+    }
+
+    private string PathBeside(string path) => Directory.Exists(path)
+        ? Path.Combine(path, $"model.{worker}")
+        : Sibling(path, $"{Path.GetFileNameWithoutExtension(path)}.{worker}");
+
     private static string Whole(string path) => Path.TrimEndingDirectorySeparator(Path.GetFullPath(path));
 
     private static string FolderOf(string path) => Path.GetDirectoryName(Whole(path)) ?? "";
 
     private static string Sibling(string path, string stem) => Path.Combine(FolderOf(path), stem + Path.GetExtension(Whole(path)));
 
-    /// <summary>
-    /// Returns true if a move would overwrite weights. Those have any name, so the model cards, configurations and tokenizers that
-    /// programs write early are listed instead.
-    /// </summary>
-    private static bool ReplacesModel(string from, string to) => File.Exists(to) || EntriesOf(from).Any(entry =>
+    /// <summary>Returns true if moving a file or folder would overwrite weights; otherwise, false.</summary>
+    private static bool ReplacesModel(string from, string to)
+    {
+        if (File.Exists(to))
+            return true;
+        return EntriesOf(from).Where(MayHoldWeights).Any(entry => ReplacesModel(entry, Path.Combine(to, Path.GetFileName(entry))));
+    }
+
+    /// <summary>Weights can have any name, so this excludes the model cards, configurations and tokenizers instead.</summary>
+    private static bool MayHoldWeights(string entry) =>
         Path.GetExtension(entry) is not (".md" or ".txt" or ".json" or ".yaml" or ".jinja" or ".model" or ".py")
-        && Path.GetFileName(entry) is not "training_args.bin" and var name && ReplacesModel(entry, Path.Combine(to, name)));
+        && Path.GetFileName(entry) != "training_args.bin";
 
     private static string[] EntriesOf(string path) => Directory.Exists(path) ? Directory.GetFileSystemEntries(path) : [];
 
@@ -111,9 +134,12 @@ internal sealed class ResultFile(string worker, uint run, bool hasMetNobody, Fun
     /// <summary>Returns the hidden file, locked; null if there is none or it cannot be used, which must not prevent the saving.</summary>
     private FileStream? TryLock(string path)
     {
-        string folder = FolderOf(path), file = Path.Combine(folder, $".{Path.GetFileName(Whole(path))}.dpwa");
-        for (int attempt = 0; attempt < MaxLockAttempts && (needsNote() || File.Exists(file)); attempt++)
+        string folder = FolderOf(path);
+        string file = Path.Combine(folder, $".{Path.GetFileName(Whole(path))}.dpwa");
+        for (int attempt = 0; attempt < MaxLockAttempts; attempt++)
         {
+            if (!needsNote() && !File.Exists(file))
+                return null;
             try
             {
                 Directory.CreateDirectory(folder);

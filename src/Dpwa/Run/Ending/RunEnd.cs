@@ -1,72 +1,73 @@
 using Dpwa.Cluster.Membership;
 using Dpwa.Execution;
 using Dpwa.Monitoring;
-using Dpwa.Run.Policies;
 using Dpwa.Run.Progress;
 using Dpwa.Run.Replicas;
 using Dpwa.Run.Training;
 
 namespace Dpwa.Run.Ending;
 
-/// <summary>Takes a worker from its last step to a final model: it finds the events for the <see cref="EndRules"/>, and acts.</summary>
+/// <summary>Takes a worker from its last step to a final model.</summary>
+/// <remarks>
+/// <see cref="RunAsync"/> runs in the background while the training thread waits. Whenever the record changes, it
+/// accepts the model that a peer has announced, or computes the mean if the <see cref="EndRules"/> make this worker
+/// the saver. After that, <see cref="Saving"/> takes over.
+/// </remarks>
 internal sealed class RunEnd(
     WorkerContext context, Heartbeats heartbeats, RunWatch watch, ReplicaClock clock, IPeerUpdates method, OwnContribution own,
     FinalAverage average, FinalDownload download, EndRequest request)
 {
-    public static readonly TimeSpan ShortPause = TimeSpan.FromMilliseconds(10), TimeToSpread = TimeSpan.FromSeconds(1);
+    /// <summary>The interval at which a worker polls for a condition that no event reports.</summary>
+    public static readonly TimeSpan ShortPause = TimeSpan.FromMilliseconds(10);
+
+    /// <summary>The limit of a wait for this worker's last packets, or its final model, to reach the peers.</summary>
+    public static readonly TimeSpan TimeToSpread = TimeSpan.FromSeconds(1);
 
     /// <summary>The share of the final model's progress below which a worker's own weights are not nearly equal to it.</summary>
     private const double FarBehind = 0.75;
 
-    /// <summary>Whether a final model was announced while this worker still trained.</summary>
-    private readonly bool _isLate = heartbeats.View.All.Any(peer => peer.Announced is not null);
-
+    private readonly SaverFilter _filter = new(context, heartbeats, clock, own, download);
     private TrainerWait? _wait;
 
     /// <summary>The time at which this worker's model has stopped changing; null before that.</summary>
     private TimeSpan? _mergeBegan;
 
-    /// <summary>The training thread replaces the request if the worker is preempted while it waits.</summary>
+    /// <summary>The outcome of one attempt to end the run.</summary>
+    private enum Attempt
+    {
+        /// <summary>Nothing can be done until the record changes.</summary>
+        MustWait,
+
+        /// <summary>This worker has accepted or made a final model.</summary>
+        HasResult,
+
+        /// <summary>A peer has saved the final model, but this worker cannot get it.</summary>
+        SavedElsewhere,
+    }
+
+    /// <summary>How this worker ends. The training thread replaces it if the worker is preempted while it waits.</summary>
     public EndRequest Request { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); } = request;
 
     public OwnContribution Own => own;
 
-    /// <summary>The entry with the final model that this worker has accepted or made; null if there is none.</summary>
+    /// <summary>The saver's entry, with the final model that this worker has accepted or made; null if there is none.</summary>
     public WorkerEntry? Announcement { get; private set; }
 
     public FinalModel? Result => Announcement?.Announced;
-
-    /// <summary>The peers for which this worker has waited in vain in a save.</summary>
-    public ulong[] TimedOut { get; set; } = [];
 
     /// <summary>The peers because of which this worker has given up; empty if it has not.</summary>
     public string[] CutOffFrom { get; private set; } = [];
 
     /// <summary>The record without the final models that this worker rejects, and without the savers that have timed out.</summary>
-    public RecordView Record
-    {
-        get
-        {
-            RecordView all = heartbeats.View;
-            return all with
-            {
-                Live = Array.FindAll(all.Live, Counts),
-                Gone = Array.FindAll(all.Gone, Counts),
-                Saved = all.Saved is { } saved && Accepts(saved.Model) ? saved : null,
-            };
-
-            bool Counts(WorkerEntry peer) => !TimedOut.Contains(peer.Id) && (peer.Announced is null || Accepts(peer.Announced.Id));
-        }
-    }
+    public RecordView Record => _filter.Apply(heartbeats.View, Result);
 
     /// <summary>Whether a peer has yet to get a result. This worker may have what it needs, or may be its only route.</summary>
-    public bool IsNeeded => heartbeats.View.Live.Any(peer => peer.Accepted == 0 && (peer.Stage != RunStage.Training || ExpectsTrainers));
-
-    /// <summary>Whether the peers that still train will stop after their present step, and are still worth waiting for.</summary>
-    private bool ExpectsTrainers => (Result!.Id.IsComplete || Record.Stop is not null)
-        && !_wait!.HasExpired && context.Now < _mergeBegan + EndRequest.TimeToEnd && !Record.All.Any(one => one.HasStoppedWaiting);
+    public bool IsNeeded => heartbeats.View.Live.Any(AwaitsResult);
 
     private Ledger Ledger => clock.SharedLedger(new());
+
+    /// <inheritdoc cref="SaverFilter.GiveUpOn"/>
+    public void GiveUpOn(WorkerEntry saver) => _filter.GiveUpOn(saver);
 
     /// <summary>Moves this worker to its next stage, and returns that. A successor announces the model that it has accepted.</summary>
     public RunStage Apply(EndEvent happened, RecordView? record = null)
@@ -79,12 +80,7 @@ internal sealed class RunEnd(
     /// <summary>Runs until this worker has a <see cref="Result"/>, gives up, or shuts down.</summary>
     public async Task RunAsync()
     {
-        if (own.Residual is { } residual)
-            heartbeats.Sender.Pace(residual.UsualRate);
-
-        // Preempted peers wait only two seconds for each other.
-        for (TimeSpan limit = context.Now + TimeToSpread; method.IsSending && (!Request.IsLeaving || context.Now < limit);)
-            await context.PauseAsync(ShortPause).ConfigureAwait(false);
+        await SendLastUpdatesAsync().ConfigureAwait(false);
         Apply(EndEvent.LoopEnded);
         heartbeats.Liveness.AwaitSilent(!Request.IsLeaving);
 
@@ -92,143 +88,240 @@ internal sealed class RunEnd(
         if (heartbeats.View.Gone.Any(peer => peer.Stage != RunStage.Left))
             await context.PauseAsync(heartbeats.Interval).ConfigureAwait(false);
 
-        while (heartbeats.View is var seen && !context.IsClosing && !GivesUp() && !await TryEndAsync().ConfigureAwait(false))
-            await heartbeats.WhenChangedAsync(seen).ConfigureAwait(false);
+        await AwaitResultAsync().ConfigureAwait(false);
 
-        if (Request.IsLeaving && Result is null && Record.Saved is null && watch.EndedBy is null)
+        if (Result is not null)
+            await LetPeersDownloadAsync().ConfigureAwait(false);
+        else if (Request.IsLeaving && Record.Saved is null && watch.EndedBy is null)
             await method.HandOverAsync().ConfigureAwait(false);
-
-        // All peers need a dense mean, and a program may exit without closing its worker.
-        TimeSpan until = context.Now + TimeToSpread;
-        while (method.Residual is null && Announcement?.Id == context.Id && heartbeats.View.AnyIs(RunStage.Finished) && context.Now < until)
-            await context.PauseAsync(ShortPause).ConfigureAwait(false);
     }
 
     /// <summary>Downloads the weights of the <see cref="Result"/>. If no peer has them, the saver averages again.</summary>
     public async Task ObtainWeightsAsync()
     {
-        if (!await download.TryAsync(Result!).ConfigureAwait(false) && Record.Self.Stage == RunStage.Saver)
+        bool hasWeights = await download.TryAsync(Result!).ConfigureAwait(false);
+        if (!hasWeights && Record.Self.Stage == RunStage.Saver)
             await MergeAsync(Result!.Id.Nonce, mayWrite: static () => true).ConfigureAwait(false);
     }
 
-    private bool GivesUp()
+    private async Task SendLastUpdatesAsync()
     {
-        // Peers that are preempted at the same moment need their time to arrive, so the wait begins again.
+        if (own.Residual is { } residual)
+            heartbeats.Sender.Pace(residual.UsualRate);
+
+        TimeSpan deadline = context.Now + TimeToSpread;
+        while (method.IsSending)
+        {
+            // Workers that are preempted together wait only two seconds for each other, so this one must not be late.
+            if (Request.IsLeaving && context.Now >= deadline)
+                return;
+            await context.PauseAsync(ShortPause).ConfigureAwait(false);
+        }
+    }
+
+    private async Task AwaitResultAsync()
+    {
+        while (!context.IsClosing)
+        {
+            // Read first, so that a change during the attempt ends the wait below.
+            RecordView seen = heartbeats.View;
+            TrainerWait wait = BeginOrContinueWait();
+            RecordView record = Record;
+            wait.Observe(record);
+            if (wait.IsStranded)
+            {
+                CutOffFrom = [.. record.CutOff.OrderBy(peer => peer.Rank).Select(peer => peer.Name)];
+                return;
+            }
+
+            if (watch.EndedBy is not null || wait.MayLeave(record))
+                return;
+
+            Attempt attempt = await TryEndAsync(wait).ConfigureAwait(false);
+            if (attempt != Attempt.MustWait)
+                return;
+            await heartbeats.WhenChangedAsync(seen).ConfigureAwait(false);
+        }
+    }
+
+    private TrainerWait BeginOrContinueWait()
+    {
+        // The request changes if this worker is preempted. Peers that are preempted at the same moment need time to
+        // finish too, so the wait begins again.
         if (!ReferenceEquals(_wait?.Request, Request))
         {
             _wait = new(context, heartbeats, Request);
             heartbeats.Liveness.AwaitSilent(!_wait.Request.IsLeaving);
         }
 
-        RecordView record = Record;
-        if (_wait.IsStranded(record))
-            CutOffFrom = [.. record.CutOff.OrderBy(peer => peer.Rank).Select(peer => peer.Name)];
-        return CutOffFrom is not [] || watch.EndedBy is not null || _wait.MayLeave(record);
+        return _wait;
     }
 
-    /// <summary>Accepts a peer's final model, or else makes one if that is due. Returns false if this worker has to wait.</summary>
-    private async Task<bool> TryEndAsync()
+    /// <summary>Accepts a peer's final model, or else makes one if that is due.</summary>
+    private async Task<Attempt> TryEndAsync(TrainerWait wait)
     {
         if (heartbeats.View.AnyIs(RunStage.Saver) || !heartbeats.View.AnyIs(RunStage.Training))
             await FreezeAsync().ConfigureAwait(false);
-        WorkerEntry? announcement = AnnouncementIn(Record);
-        if (announcement is not null && await TryAcceptAsync(announcement).ConfigureAwait(false))
-            return true;
 
+        WorkerEntry? announcement = AnnouncementIn(Record);
+        if (announcement is not null)
+        {
+            bool isAccepted = await TryAcceptAsync(announcement).ConfigureAwait(false);
+            if (isAccepted)
+                return Attempt.HasResult;
+        }
+
+        // During a failed download, another saver may have appeared. Its model is tried first, in the next attempt.
         RecordView record = Record;
         if (AnnouncementIn(record)?.Id != announcement?.Id)
-            return false;
-
-        // The model is saved, but out of reach.
+            return Attempt.MustWait;
         if (record.Saved is not null)
-            return true;
-        bool skipsStragglers = own.Residual is not null && !Request.IsNonIid && Ledger.IsFull;
-        if (_wait!.IsOver(record, skipsStragglers) && Apply(EndEvent.MergeIsDue, record) == RunStage.Saver)
-            await MergeAsync(announcement?.Announced!.Id.Nonce, mayWrite: KeepsRole).ConfigureAwait(false);
-        return Result is not null;
+            return Attempt.SavedElsewhere;
 
-        bool KeepsRole() => Apply(EndEvent.MeanIsReady) == RunStage.Saver;
+        wait.Announce(record);
+        bool skipsStragglers = own.Residual is not null && !Request.IsNonIid && Ledger.IsFull;
+        if (!wait.IsOver(record, skipsStragglers))
+            return Attempt.MustWait;
+        RunStage stage = Apply(EndEvent.MergeIsDue, record);
+        if (stage != RunStage.Saver)
+            return Attempt.MustWait;
+
+        await MergeAsync(announcement?.Announced!.Id.Nonce, mayWrite: ConfirmRole).ConfigureAwait(false);
+        return Result is null ? Attempt.MustWait : Attempt.HasResult;
     }
+
+    /// <summary>Yields the role if a rival has appeared during the merge. Returns true if this worker keeps it.</summary>
+    private bool ConfirmRole() => Apply(EndEvent.MeanIsReady) == RunStage.Saver;
 
     /// <summary>Returns a peer that has announced a final model, preferably the present saver.</summary>
     private static WorkerEntry? AnnouncementIn(RecordView record) =>
         record.Live.OrderBy(peer => peer.Stage).Concat(record.Gone).FirstOrDefault(peer => peer.Announced is not null);
 
-    /// <summary>Returns false if this worker needs weights that are lost, or that are an outlier.</summary>
+    /// <summary>Makes a peer's model the <see cref="Result"/>. Returns false if its weights are needed, but lost or an outlier.</summary>
     private async Task<bool> TryAcceptAsync(WorkerEntry announcement)
     {
         await FreezeAsync().ConfigureAwait(false);
         FinalModel final = announcement.Announced!;
-
-        // The saver would have to stay for the download of a slow receiver, whose link is the reason for its gaps.
-        bool isFarBehind = !Ledger.IsAllRead && Ledger.Progress < FarBehind * final.Id.Progress;
-        bool needsWeights = Request.WantsModel || own.Residual is null || isFarBehind
-            || final.Shares.GetValueOrDefault(context.Id).Contribution is Contribution.Outlier or Contribution.Silent;
-        if (needsWeights && !await download.TryAsync(final).ConfigureAwait(false))
+        if (NeedsWeightsOf(final))
         {
-            if (!Request.IsLeaving && !Record.Live.Any(peer => peer.Id == announcement.Id && peer.HoldsModel))
-                return false;
-            context.Log.Visible.FinalModelNotDelivered();
+            bool hasWeights = await download.TryAsync(final).ConfigureAwait(false);
+            if (!hasWeights)
+            {
+                if (!MayEndWithOwnWeights(announcement))
+                    return false;
+                context.Log.Visible.FinalModelNotDelivered();
+            }
         }
 
         Announcement = announcement;
         heartbeats.Publish(self => self with { Accepted = final.Id.Nonce });
-        if (Apply(EndEvent.ResultArrived) == RunStage.Saver)
+        RunStage stage = Apply(EndEvent.ResultArrived);
+        if (stage == RunStage.Saver)
             await ObtainWeightsAsync().ConfigureAwait(false);
         return true;
     }
 
+    /// <summary>With sparse gossip, a worker's own weights are usually so close to the final model that it keeps them.</summary>
+    private bool NeedsWeightsOf(FinalModel final)
+    {
+        if (Request.WantsModel || own.Residual is null)
+            return true;
+        if (final.Shares.GetValueOrDefault(context.Id).Contribution is Contribution.Outlier or Contribution.Silent)
+            return true;
+
+        // A model that has reached the end of the plan is behind only by the packets that its slow link has missed.
+        // It is kept, because the saver would have to stay for a download over that same link.
+        Ledger ledger = Ledger;
+        return !ledger.IsAllRead && ledger.Progress < FarBehind * final.Id.Progress;
+    }
+
+    /// <summary>After a failed download, returns true if this worker must leave, or the saver can still save its model.</summary>
+    private bool MayEndWithOwnWeights(WorkerEntry saver) =>
+        Request.IsLeaving || Record.Live.Any(peer => peer.Id == saver.Id && peer.HoldsModel);
+
     /// <summary>Averages, and announces the result. A final model that has come from the relay stays as it is.</summary>
-    /// <param name="nonce">That of the predecessor's final model, if there was one.</param>
+    /// <param name="nonce">The nonce of an earlier saver's final model, if there was one.</param>
     /// <param name="mayWrite">Returns false if the shared state must be left as it is after all.</param>
     private async Task MergeAsync(uint? nonce, Func<bool> mayWrite)
     {
         await FreezeAsync().ConfigureAwait(false);
-
-        // Any peer may have work that the final model must not lack.
-        bool needsAll = Request.IsNonIid || (!Ledger.IsFull && (own.Residual is null || (Ledger.Plan.Exists && Record.Stop is null)));
-        FinalModel? final = clock.Final?.Id.Progress >= Ledger.Progress ? clock.Final : null;
-        if (final is null && await average.RunAsync(needsAll, mayWrite).ConfigureAwait(false) is { } verdicts)
-        {
-            int workers = verdicts.Count(one => one.Value == Contribution.Merged);
-            var id = new FinalId(nonce ?? context.Nonce((ulong)clock.Step) | 1, Ledger.Progress, workers, Ledger.IsFull);
-            final = Summaries.Describe(id, heartbeats.ViewWithCounts(), Ledger, verdicts, method) with
-            {
-                Totals = new(heartbeats.History.Age, context.Now - _mergeBegan!.Value, Request.Loss ?? double.NaN),
-            };
-        }
-
+        bool hasFinalFromRelay = clock.Final?.Id.Progress >= Ledger.Progress;
+        FinalModel? final = hasFinalFromRelay ? clock.Final : await AverageAsync(nonce, mayWrite).ConfigureAwait(false);
         if (final is null)
             return;
+
         Announcement = Record.Self with { Announced = final };
         heartbeats.Publish(self => self with { Announced = final, Accepted = final.Id.Nonce, HoldsModel = true });
+    }
+
+    /// <summary>Makes the mean the shared state, and returns its description; null if no mean was written.</summary>
+    private async Task<FinalModel?> AverageAsync(uint? nonce, Func<bool> mayWrite)
+    {
+        Dictionary<ulong, Contribution>? verdicts = await average.RunAsync(NeedsAllPeers(), mayWrite).ConfigureAwait(false);
+        if (verdicts is null)
+            return null;
+
+        // In the record, a nonce of 0 means that no model is accepted, so a new one is made odd.
+        nonce ??= context.Nonce((ulong)clock.Step) | 1;
+        int workers = verdicts.Values.Count(verdict => verdict == Contribution.Merged);
+        var id = new FinalId(nonce.Value, Ledger.Progress, workers, Ledger.IsFull);
+        return Summaries.Describe(id, heartbeats.ViewWithCounts(), Ledger, verdicts, method) with
+        {
+            Totals = new FinalTotals(heartbeats.History.Age, context.Now - _mergeBegan!.Value, Request.Loss ?? double.NaN),
+        };
+    }
+
+    /// <summary>Returns true if any peer may have work that the final model must not lack, so that none is skipped.</summary>
+    private bool NeedsAllPeers()
+    {
+        if (Request.IsNonIid)
+            return true;
+        if (Ledger.IsFull)
+            return false;
+        if (own.Residual is null)
+            return true;
+        return Ledger.Plan.Exists && Record.Stop is null;
     }
 
     /// <summary>Ends the updates from peers, and lets the saver ask for the model.</summary>
     private async Task FreezeAsync()
     {
         _mergeBegan ??= context.Now;
-        for (method.StopUpdates(); method.IsExchanging && !context.IsClosing; method.StopUpdates())
+        method.StopUpdates();
+        while (method.IsExchanging && !context.IsClosing)
+        {
             await context.PauseAsync(ShortPause).ConfigureAwait(false);
+            method.StopUpdates();
+        }
+
         if (context.Peers.Count > 0)
             own.Describe();
     }
 
     /// <summary>
-    /// Returns true if a final model may stand for this worker's. It must not have less progress, as that of a disconnected group may.
-    /// A small lag is allowed if this worker has finished in time, but was not asked.
+    /// Holds the saver back for a moment. With a method that has no residuals, all peers need the mean, and the program
+    /// may exit without closing its worker as soon as the merge returns.
     /// </summary>
-    private bool Accepts(FinalId id)
+    private async Task LetPeersDownloadAsync()
     {
-        if (id == download.Rejected)
+        if (method.Residual is not null || Announcement!.Id != context.Id)
+            return;
+        TimeSpan deadline = context.Now + TimeToSpread;
+        while (heartbeats.View.AnyIs(RunStage.Finished) && context.Now < deadline)
+            await context.PauseAsync(ShortPause).ConfigureAwait(false);
+    }
+
+    private bool AwaitsResult(WorkerEntry peer)
+    {
+        if (peer.Accepted != 0)
             return false;
-        if (Result is not null)
-            return id.Nonce == Result.Id.Nonce || !Result.Id.IsBetterThan(id);
-        Ledger ledger = Ledger;
-        if (id.IsComplete || ledger.IsFull)
-            return id.IsComplete;
-        double slack = _isLate && heartbeats.View.Stop is null ? 0
-            : Staleness.SlackOf(new(heartbeats.Liveness.LiveWorkers, default), context.Options);
-        return (own.WasJudged && !_isLate) || id.Progress >= ledger.Progress * (1 - slack / Math.Max(1, ledger.Work));
+        if (peer.Stage != RunStage.Training)
+            return true;
+
+        // A peer that still trains is worth waiting for only if it will stop after its present step.
+        bool stopsSoon = Result!.Id.IsComplete || Record.Stop is not null;
+        if (!stopsSoon || _wait!.HasExpired)
+            return false;
+        return context.Now < _mergeBegan + EndRequest.TimeToEnd && !Record.All.Any(worker => worker.HasStoppedWaiting);
     }
 }

@@ -24,12 +24,23 @@ internal sealed class Saving(
     /// <summary>The result of <see cref="StandBy"/> in a worker that returns to its program.</summary>
     public const int Returns = -1;
 
-    /// <summary>The reserved keys of saves by which the saver tells that its program has ended, or begins another run.</summary>
-    private const uint Ended = uint.MaxValue, TrainsAgain = Ended - 1;
+    /// <summary>The reserved key of a save by which the saver tells that its program has ended.</summary>
+    private const uint Ended = uint.MaxValue;
 
+    /// <summary>The reserved key of a save by which the saver tells that its program begins another run.</summary>
+    private const uint TrainsAgain = Ended - 1;
+
+    /// <summary>The file names of the saves so far.</summary>
     private readonly List<string> _names = [];
-    private (ulong Saver, TimeSpan Since) _wait;
+
+    /// <summary>The key by which all workers recognize the current save.</summary>
     private uint _save;
+
+    /// <summary>The ID of the peer whose save this worker waits for, or 0.</summary>
+    private ulong _awaitedSaver;
+    private TimeSpan _awaitedSince;
+
+    /// <summary>The saves that this worker has confirmed itself.</summary>
     private volatile SavedResult? _own;
 
     /// <summary>The last record of this run, once the worker has shut down or has begun the next.</summary>
@@ -54,28 +65,50 @@ internal sealed class Saving(
     public bool GoesOn => Has(TrainsAgain);
 
     /// <summary>Whether peers still lack the result, the news of a save, or the weights for the next run.</summary>
-    public bool IsNeeded => end.IsNeeded || (Record is var record && record.Live.Any(peer => peer.Stage == RunStage.Standby
-        && (peer.KnownSaves < record.Saved?.Saves.Length || (!peer.HoldsModel && record.Self.HoldsModel && GoesOn))));
+    public bool IsNeeded => end.IsNeeded || IsNeededByStandby();
 
     /// <summary>The worker that has saved and the path, or else the worker that is to save.</summary>
-    public (string Worker, string? Path) Saver => (_own ?? Record.Saved) is { } saved
-        ? (saved.Worker, saved.Path is "" ? null : saved.Path)
-        : (EndRules.SaverIn(Record) is { Stage: RunStage.Saver } saver ? saver.Name : end.Announcement!.Name, null);
+    public (string Worker, string? Path) Saver
+    {
+        get
+        {
+            SavedResult? saved = _own ?? Record.Saved;
+            if (saved is not null)
+                return (saved.Worker, saved.Path is "" ? null : saved.Path);
+            if (EndRules.SaverIn(Record) is { Stage: RunStage.Saver } saver)
+                return (saver.Name, null);
+            return (end.Announcement!.Name, null);
+        }
+    }
 
     private RecordView Record => _last ?? end.Record;
+
+    private bool IsOver => _last is not null || context.IsClosing;
+
+    /// <summary>Whether the peers wait for each save, so that one of them can take it over.</summary>
+    private bool CanFailOver => _last is null && !HasStandbys;
 
     /// <summary>Begins a save.</summary>
     public void Begin(string path)
     {
-        _names.Add(Path.GetFileName(Path.TrimEndingDirectorySeparator(path)));
-        _save = (uint)NameHash.Of($"{_names.Count(_names[^1].Equals)} {_names[^1]}");
-        _wait = default;
-        if (Saves && !HasStandbys && _last is null)
+        string name = Path.GetFileName(Path.TrimEndingDirectorySeparator(path));
+        _names.Add(name);
+        int timesUsed = _names.Count(name.Equals);
+        _save = (uint)NameHash.Of($"{timesUsed} {name}");
+        _awaitedSaver = 0;
+
+        // While the program was busy, a peer may have given up on this saver and taken the role.
+        if (Saves && CanFailOver)
             end.Apply(EndEvent.SaveIsDue);
     }
 
     /// <summary>Waits until the current save is confirmed or <see cref="IsDue"/>. Returns false after <paramref name="limit"/>.</summary>
-    public bool TryAwaitTurn(TimeSpan limit) => HasStandbys || TryAwait(() => Has(_save), EndRequest.TimeToEnd, limit);
+    public bool TryAwaitTurn(TimeSpan limit)
+    {
+        if (HasStandbys)
+            return true;
+        return TryAwait(() => Has(_save), EndRequest.TimeToEnd, limit);
+    }
 
     /// <summary>
     /// Waits as long as the saver runs the rest of the program. Returns <see cref="Returns"/> if this worker is the saver, replaces it,
@@ -88,7 +121,7 @@ internal sealed class Saving(
             return Returns;
         heartbeats.Liveness.AwaitSilent(true);
         context.Log.Once("stands by")?.StandsBy(Saver.Worker);
-        if (!TryAwait(() => GoesOn || Has(Ended) || (IsSettled && !Record.AnyIs(RunStage.Saver)), TimeSpan.MaxValue, limit))
+        if (!TryAwait(IsSaverDone, timeout: TimeSpan.MaxValue, limit))
             return null;
         if (Saves || GoesOn)
             return Returns;
@@ -109,12 +142,18 @@ internal sealed class Saving(
     /// <param name="written">The file or folder to move there; null if the model has been written in place.</param>
     public string Confirm(string path, string? written)
     {
-        string chosen = written is null ? path : file.Claim(path, written, end.Result!.Id);
-        string shown = written is null ? path : Path.GetFullPath(chosen);
-        if (chosen != path)
-            context.Log.Visible.SavesBeside(path, chosen);
-        else if (context.Peers.Count > 0 && written is not null)
-            context.Log.Visible.SavesTo(shown);
+        string chosen = path;
+        string shown = path;
+        if (written is not null)
+        {
+            chosen = file.Claim(path, written, end.Result!.Id);
+            shown = Path.GetFullPath(chosen);
+            if (chosen != path)
+                context.Log.Visible.SavesBeside(path, chosen);
+            else if (context.Peers.Count > 0)
+                context.Log.Visible.SavesTo(shown);
+        }
+
         if (!Record.Self.HoldsModel)
             context.Log.Visible.SavesOwnWeights();
         Publish(shown, _save);
@@ -126,7 +165,7 @@ internal sealed class Saving(
     /// <remarks>A worker that stands by would repeat the whole rest of the program, so an error there is final.</remarks>
     public void Fail()
     {
-        if (_last is null && !HasStandbys)
+        if (CanFailOver)
             end.Apply(EndEvent.SaveFailed);
     }
 
@@ -139,6 +178,23 @@ internal sealed class Saving(
 
     private bool Has(uint save) => Record.Saved?.Saves.Contains(save) is true;
 
+    /// <summary>Returns true if the saver has released its standbys, or has vanished after a save.</summary>
+    private bool IsSaverDone()
+    {
+        if (GoesOn || Has(Ended))
+            return true;
+        return IsSettled && !Record.AnyIs(RunStage.Saver);
+    }
+
+    private bool IsNeededByStandby()
+    {
+        RecordView record = Record;
+        WorkerEntry[] standbys = Array.FindAll(record.Live, peer => peer.Stage == RunStage.Standby);
+        if (standbys.Any(peer => peer.KnownSaves < record.Saved?.Saves.Length))
+            return true;
+        return standbys.Any(peer => !peer.HoldsModel) && record.Self.HoldsModel && GoesOn;
+    }
+
     private void Publish(string path, uint save)
     {
         var saved = new SavedResult(end.Result!.Id, context.Name, path, [save]);
@@ -147,40 +203,59 @@ internal sealed class Saving(
             heartbeats.Publish(saved);
     }
 
-    /// <summary>Waits until a peer has done the work, or this worker is the saver. Each peer ahead of it has a timeout.</summary>
+    /// <summary>Waits until a peer has done the work, or this worker has become the saver.</summary>
+    /// <param name="isDone">Returns true once a peer has done the work.</param>
+    /// <param name="timeout">The time that each saver gets before the next in line replaces it.</param>
+    /// <param name="limit">The time after which this call returns false. The next call continues the wait.</param>
     private bool TryAwait(Func<bool> isDone, TimeSpan timeout, TimeSpan limit)
     {
-        while (!Saves && !IsOver())
+        while (!Saves && !IsOver)
         {
-            // A goodbye brings the confirmation together with the vacancy, so the record must be read before the condition.
+            // A saver that shuts down sends its confirmation and its departure in one message. The record is read
+            // before the condition, so that this worker cannot see only the departure, and save again.
             RecordView record = Record;
             if (isDone())
             {
                 Confirmed?.Invoke();
-                break;
+                return true;
             }
 
             WorkerEntry saver = EndRules.SaverIn(record);
-            _wait = _wait.Saver == saver.Id ? _wait : (saver.Id, context.Now + (saver.HoldsModel ? default : context.Deadline));
-            if (end.Apply(EndEvent.SaveIsDue, record) == RunStage.Saver)
+            StartTimeoutOf(saver);
+            RunStage stage = end.Apply(EndEvent.SaveIsDue, record);
+            if (stage == RunStage.Saver)
             {
                 context.Log.Visible.StepsInAsSaver();
+                continue;
             }
-            else if (IsLate())
+
+            if (IsLate())
             {
                 context.Log.Visible.SaverIsLate(saver.Name, timeout.TotalMinutes);
-                end.TimedOut = [.. end.TimedOut, saver.Id];
+                end.GiveUpOn(saver);
+                continue;
             }
-            else if (!block(() => IsOver() || isDone() || IsLate() || EndRules.SaverIn(Record).Id != saver.Id, limit))
-            {
+
+            bool hasNews = block(() => IsOver || isDone() || IsLate() || EndRules.SaverIn(Record).Id != saver.Id, limit);
+            if (!hasNews)
                 return false;
-            }
         }
 
         return true;
 
-        bool IsOver() => _last is not null || context.IsClosing;
+        bool IsLate() => context.Now - _awaitedSince > timeout;
+    }
 
-        bool IsLate() => context.Now - _wait.Since > timeout;
+    /// <summary>Starts the timeout of a saver, unless it is running already.</summary>
+    private void StartTimeoutOf(WorkerEntry saver)
+    {
+        if (_awaitedSaver == saver.Id)
+            return;
+        _awaitedSaver = saver.Id;
+        _awaitedSince = context.Now;
+
+        // A successor that has kept its own weights gets more time, because it must first obtain the final model.
+        if (!saver.HoldsModel)
+            _awaitedSince += context.Deadline;
     }
 }

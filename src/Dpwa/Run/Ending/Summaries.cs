@@ -12,26 +12,37 @@ internal static class Summaries
     {
         var shares = verdicts.ToDictionary(one => one.Key, one => new FinalShare(one.Value));
         bool hasRanks = record.All.Any(entry => entry.IsHeardOf && entry.Rank > 0) || ledger.Steps[0] > 0;
+        bool isAlone = record.All.Count() == 1;
         foreach (WorkerEntry entry in record.All)
         {
-            Contribution verdict = verdicts.GetValueOrDefault(entry.Id, Contribution.NotCollected);
-            if (verdict == Contribution.NotCollected)
-                verdict = WhyMissing(record, entry) ?? (method.Residual is null ? verdict : Contribution.Published);
-
-            // The model lacks parts of the steps before each lost residual or packet. A plan has the lost steps themselves repeated.
+            Contribution verdict = VerdictOn(entry);
             int counter = Ledger.CounterOf(hasRanks ? entry.Rank : null, entry.Id);
             long steps = entry.IsHeardOf ? Math.Max(ledger.Steps[counter], entry.Steps) : 0;
-            long unsent = record.All.Count() == 1 ? 0 : method.UnsentSteps * (entry.Resets + (verdict == Contribution.Merged ? 0L : 1));
+
+            // A worker loses its unsent updates with each reset, and once more if its last model is not in the mean.
+            long losses = entry.Resets;
+            if (verdict != Contribution.Merged)
+                losses++;
+            long unsent = isAlone ? 0 : method.UnsentSteps * losses;
+
+            // With a plan, the steps of lost packets are repeated. Only the older updates that they carried stay missing.
             long lost = steps - ledger.Received[counter];
             long lacked = ledger.Plan.Exists ? Math.Max(unsent, Math.Min(lost, method.UnsentSteps)) : lost + unsent;
-            shares[entry.Id] = new(verdict, Math.Clamp(lacked, 0, steps));
+            shares[entry.Id] = new FinalShare(verdict, Math.Clamp(lacked, 0, steps));
         }
 
-        long allSteps = Math.Max(ledger.KnownSteps, ledger.Plan.Exists ? 0 : record.All.Sum(entry => entry.Steps));
-        double missing = (double)shares.Values.Sum(share => share.MissingSteps) / Math.Max(1, allSteps);
+        long missingSteps = shares.Values.Sum(share => share.MissingSteps);
+        return new FinalModel(id, SamplesIn(record, ledger), shares) { MissingShare = MissingShare(record, ledger, missingSteps) };
 
-        missing += (double)Math.Max(0, ledger.MissingSamples - UnreadGaps(ledger).Length) / Math.Max(1, ledger.SamplesRead);
-        return new(id, SamplesIn(record, ledger), shares) { MissingShare = Math.Min(1, missing) };
+        Contribution VerdictOn(WorkerEntry entry)
+        {
+            Contribution verdict = verdicts.GetValueOrDefault(entry.Id, Contribution.NotCollected);
+            if (verdict != Contribution.NotCollected)
+                return verdict;
+            if (WhyMissing(record, entry) is { } reason)
+                return reason;
+            return method.Residual is null ? Contribution.NotCollected : Contribution.Published;
+        }
     }
 
     /// <summary>Returns the summary of a run.</summary>
@@ -48,15 +59,13 @@ internal static class Summaries
         WorkerShare[] workers =
         [
             .. record.All.UnionBy(names.Select(name => new WorkerEntry(name, int.MaxValue)), entry => entry.Id)
-                .OrderBy(entry => entry.Rank).ThenBy(entry => entry.Name, StringComparer.Ordinal).Select(ShareOf),
+                .OrderBy(entry => entry.Rank)
+                .ThenBy(entry => entry.Name, StringComparer.Ordinal)
+                .Select(entry => RowOf(entry, ShareOf(record, entry, final), duration)),
         ];
-        return new()
+        return new RunSummary
         {
-            Outcome = final is null ? endedBy is null ? RunOutcome.Left : RunOutcome.AlreadyEnded
-                : final.Id.IsComplete ? RunOutcome.Completed
-                : record.Stop is not null ? RunOutcome.Stopped
-                : ledger.Plan.Exists ? RunOutcome.Incomplete
-                : RunOutcome.Finished,
+            Outcome = OutcomeOf(record, ledger, final, endedBy),
             StoppedBy = record.Stop?.Worker,
             StopReason = record.Stop?.Reason,
             PlannedSamples = planned,
@@ -69,43 +78,85 @@ internal static class Summaries
             HasLostFinalModel = record.All.Any(peer => peer.Announced is { Id.IsComplete: true }),
             HasLostOwnData = ledger.Plan.Terms.Data == DataKind.Own && workers.Any(worker => worker.IsMissing),
         };
-
-        WorkerShare ShareOf(WorkerEntry entry)
-        {
-            FinalShare unlisted = final?.Shares.Count >= RecordFormat.MaxEntries
-                ? new(Contribution.Merged)
-                : new(WhyMissing(record, entry) ?? Contribution.NotCollected, entry.Steps);
-            FinalShare share = final?.Shares.GetValueOrDefault(entry.Id, unlisted) ?? unlisted;
-
-            // A saver that has come only to finish the job has no steps to miss.
-            share = share.Contribution == Contribution.Absent && entry.Announced is not null ? default : share;
-            return new(entry.Name, Math.Max(entry.Steps, share.MissingSteps), entry.Samples, share.Contribution)
-            {
-                MissingSteps = share.MissingSteps,
-                Ranks = entry.Ranks,
-                Host = entry.Host,
-                IdleTime = duration > entry.TrainingTime ? duration - entry.TrainingTime : default,
-                BytesSent = entry.BytesSent,
-            };
-        }
     }
 
-    private static Contribution? WhyMissing(RecordView record, WorkerEntry entry) =>
-        !entry.IsHeardOf ? Contribution.Absent
-        : record.Lost.Concat(record.Silent).Contains(entry) ? Contribution.Silent
-        : record.IsGone(entry.Id) ? Contribution.Gone
-        : null;
+    private static RunOutcome OutcomeOf(RecordView record, Ledger ledger, FinalModel? final, string? endedBy)
+    {
+        if (final is null)
+            return endedBy is null ? RunOutcome.Left : RunOutcome.AlreadyEnded;
+        if (final.Id.IsComplete)
+            return RunOutcome.Completed;
+        if (record.Stop is not null)
+            return RunOutcome.Stopped;
+        return ledger.Plan.Exists ? RunOutcome.Incomplete : RunOutcome.Finished;
+    }
+
+    private static FinalShare ShareOf(RecordView record, WorkerEntry entry, FinalModel? final)
+    {
+        FinalShare share = final?.Shares switch
+        {
+            { } shares when shares.TryGetValue(entry.Id, out FinalShare listed) => listed,
+
+            // In a large cluster, the announcement has no room for all workers.
+            { Count: >= RecordFormat.MaxEntries } => new FinalShare(Contribution.Merged),
+            _ => new FinalShare(WhyMissing(record, entry) ?? Contribution.NotCollected, entry.Steps),
+        };
+
+        // A saver that has come only to finish the job has no steps to miss.
+        if (share.Contribution == Contribution.Absent && entry.Announced is not null)
+            return new FinalShare(Contribution.Merged);
+        return share;
+    }
+
+    private static WorkerShare RowOf(WorkerEntry entry, FinalShare share, TimeSpan duration) =>
+        new(entry.Name, Math.Max(entry.Steps, share.MissingSteps), entry.Samples, share.Contribution)
+        {
+            MissingSteps = share.MissingSteps,
+            Ranks = entry.Ranks,
+            Host = entry.Host,
+            IdleTime = duration > entry.TrainingTime ? duration - entry.TrainingTime : TimeSpan.Zero,
+            BytesSent = entry.BytesSent,
+        };
+
+    /// <summary>Returns the reason why a worker is not there at the end; null if it is.</summary>
+    private static Contribution? WhyMissing(RecordView record, WorkerEntry entry)
+    {
+        if (!entry.IsHeardOf)
+            return Contribution.Absent;
+        if (record.Lost.Concat(record.Silent).Contains(entry))
+            return Contribution.Silent;
+        if (record.IsGone(entry.Id))
+            return Contribution.Gone;
+        return null;
+    }
+
+    /// <summary>Estimates the <see cref="RunSummary.MissingShare"/>, from the lost updates and the lost samples.</summary>
+    private static double MissingShare(RecordView record, Ledger ledger, long missingSteps)
+    {
+        long allSteps = ledger.KnownSteps;
+        if (!ledger.Plan.Exists)
+            allSteps = Math.Max(allSteps, record.All.Sum(entry => entry.Steps));
+        long missingSamples = Math.Max(0, ledger.MissingSamples - UnreadGaps(ledger).Length);
+
+        double shareOfSteps = (double)missingSteps / Math.Max(1, allSteps);
+        double shareOfSamples = (double)missingSamples / Math.Max(1, ledger.SamplesRead);
+        return Math.Min(1, shareOfSteps + shareOfSamples);
+    }
 
     /// <summary>The gaps of an incomplete model are read again when the run is resumed.</summary>
     private static RangeSet UnreadGaps(Ledger ledger) => ledger.IsFull ? new() : ledger.Gaps;
 
     private static (long Planned, long Read) SamplesIn(RecordView record, Ledger ledger)
     {
-        // A run can end before any worker has reached the end of its stream. Its length then stays unknown.
-        (long planned, long read) = ledger.Plan.Terms.Data == DataKind.Own
-            ? OwnSamples(record, ledger)
-            : (ledger.Total == TrainingPlan.MaxSamples ? 0 : ledger.Total, ledger.SamplesRead - UnreadGaps(ledger).Length);
+        (long planned, long read) = ledger.Plan.Terms.Data == DataKind.Own ? OwnSamples(record, ledger) : CommonSamples(ledger);
         return (planned, Math.Max(0, read - ledger.Tally.Skipped));
+    }
+
+    private static (long Planned, long Read) CommonSamples(Ledger ledger)
+    {
+        // A run can end before any worker has reached the end of its stream. Its length then stays unknown.
+        long planned = ledger.Total == TrainingPlan.MaxSamples ? 0 : ledger.Total;
+        return (planned, ledger.SamplesRead - UnreadGaps(ledger).Length);
     }
 
     /// <summary>
@@ -114,12 +165,15 @@ internal static class Summaries
     private static (long Planned, long Read) OwnSamples(RecordView record, Ledger ledger)
     {
         WorkerEntry[] known = [.. record.All.Where(entry => entry.OwnSamples > 0)];
-        long usual = known.Length == 0 ? 0 : known.Sum(entry => entry.OwnSamples) / known.Length, planned = 0, read = 0;
+        long usual = known.Sum(entry => entry.OwnSamples) / Math.Max(1, known.Length);
+        long planned = 0;
+        long read = 0;
         for (int rank = 0; rank < ledger.Plan.WorldSize; rank++)
         {
             long size = Array.Find(known, entry => entry.Rank == rank)?.OwnSamples ?? usual;
+            double fractionRead = (double)(ledger.Cursors[rank] - UnreadGaps(ledger).LengthIn(rank)) / TrainingPlan.WholeShare;
             planned += size;
-            read += (long)Math.Round(size * ((double)(ledger.Cursors[rank] - UnreadGaps(ledger).LengthIn(rank)) / TrainingPlan.WholeShare));
+            read += (long)Math.Round(size * fractionRead);
         }
 
         return (planned, read);

@@ -7,11 +7,12 @@ namespace Dpwa.Run.Ending;
 /// <summary>Formats a <see cref="RunSummary"/> for people.</summary>
 internal static class SummaryText
 {
-    /// <summary>The maximum number of rows of the table, and of names in a sentence.</summary>
-    private const int MaxRows = 16, MaxNames = 8;
+    private const int MaxRows = 16;
+    private const int MaxNames = 8;
 
-    /// <summary>A smaller loss of updates is not worth a line.</summary>
-    private const double MinMissingShare = 0.01, MinMissingSteps = 20;
+    // A smaller loss of updates is not worth a line.
+    private const double MinMissingShare = 0.01;
+    private const double MinMissingSteps = 20;
 
     public static IEnumerable<string> Lines(RunSummary run)
     {
@@ -44,7 +45,12 @@ internal static class SummaryText
         if (run.Loss is { } loss)
             yield return Invariant($"Training loss: {loss:G4} in the last steps");
         yield return $"Time: {Time(run.Duration)}, of which the final merge took {Time(run.MergeTime)}";
+        foreach (string line in WhereModelIs(run, joined))
+            yield return line;
+    }
 
+    private static IEnumerable<string> WhereModelIs(RunSummary run, WorkerShare[] joined)
+    {
         // Most programs save with their framework's functions, of which Dpwa learns nothing.
         string host = Array.Find(joined, worker => worker.Name == run.SavedBy)?.Host is [_, ..] name ? $" on {name}" : "";
         if (run.SavedTo is not null)
@@ -57,9 +63,14 @@ internal static class SummaryText
             yield return warning;
     }
 
-    public static string Briefly(RunSummary run, string[] missed) =>
-        $"{run.Headline} {run.SavedBy} saves the final model"
-        + (missed is [] ? "." : $", without the last weights of {List(missed)}.") + $" {run.SilenceWarning}".TrimEnd();
+    /// <summary>Returns the summary in one line, for a worker that does not print the whole of it.</summary>
+    public static string Briefly(RunSummary run, string[] missed)
+    {
+        string text = $"{run.Headline} {run.SavedBy} saves the final model";
+        if (missed.Length > 0)
+            text += $", without the last weights of {List(missed)}";
+        return $"{text}. {run.SilenceWarning}".TrimEnd();
+    }
 
     public static string List(string[] names) => Words.List(names, MaxNames);
 
@@ -68,12 +79,19 @@ internal static class SummaryText
         long planned = run.PlannedSamples;
         long read = run.SamplesRead;
         string done = planned == 0 ? Invariant($"{read:N0}") : Invariant($"{read:N0} of {planned:N0}");
+        if (run.Unit == "steps")
+            return Invariant($"Steps: {done} taken, {planned - read:N0} missing, {run.SamplesReadTwice:N0} extra");
+        if (run.SamplesUnread is not { } unread)
+        {
+            string why = run.WhyCoverageIsUnknown ?? "the end of the stream was not reached";
+            return $"{Heading(run.Unit)}: {done} counted; coverage is unknown, because {why}";
+        }
+
+        string text = Invariant($"{Heading(run.Unit)}: {done} read, {unread:N0} unread");
+        if (!knowsRepeats)
+            return text;
         string cause = run.SamplesReadTwice > 0 ? " (overlap between workers, or lost work)" : "";
-        string twice = knowsRepeats ? Invariant($", {run.SamplesReadTwice:N0} read twice{cause}") : "";
-        string why = run.WhyCoverageIsUnknown ?? "the end of the stream was not reached";
-        return run.Unit == "steps" ? Invariant($"Steps: {done} taken, {planned - read:N0} missing, {run.SamplesReadTwice:N0} extra")
-            : run.SamplesUnread is { } unread ? Invariant($"{Heading(run.Unit)}: {done} read, {unread:N0} unread{twice}")
-            : $"{Heading(run.Unit)}: {done} counted; coverage is unknown, because {why}";
+        return Invariant($"{text}, {run.SamplesReadTwice:N0} read twice{cause}");
     }
 
     /// <summary>If there are many workers, those that are missing in the result are listed first. Empty columns are left out.</summary>
@@ -81,28 +99,32 @@ internal static class SummaryText
     {
         bool hasSamples = unit != "steps";
         WorkerShare[] listed = [.. workers.OrderBy(worker => workers.Length > MaxRows && !worker.IsMissing).Take(MaxRows)];
-        double all = Math.Max(1, workers.Sum(worker => hasSamples ? worker.Samples : worker.Steps));
-        string[][] columns =
-        [
-            Column("Worker", worker => worker.Name, isText: true),
-            Column("Host", worker => worker.Host, isText: true),
-            Column("Ranks", worker => workers.Any(one => one.Ranks > 1) ? $"{worker.Ranks}" : ""),
-            Column("Steps", worker => Invariant($"{worker.Steps:N0}")),
-            Column(Heading(unit), worker => hasSamples ? Invariant($"{worker.Samples:N0}") : ""),
-            Column("Share", worker => Invariant($"{100 * (hasSamples ? worker.Samples : worker.Steps) / all:0} %")),
-            Column("Idle", worker => Time(worker.IdleTime)),
-            Column("Sent", worker => Size(worker.BytesSent)),
-            Column("Contribution", worker => InWords(worker.Contribution), isText: true),
-        ];
-        return Enumerable.Range(0, 1 + listed.Length)
-            .Select(row => string.Join("  ", columns.Where(cells => cells.Length > 0).Select(cells => cells[row])).TrimEnd());
+        double allWork = Math.Max(1, workers.Sum(WorkOf));
 
-        string[] Column(string heading, Func<WorkerShare, string> cellOf, bool isText = false)
+        List<string[]> columns = [];
+        AddColumn("Worker", worker => worker.Name, isText: true);
+        AddColumn("Host", worker => worker.Host, isText: true);
+        if (workers.Any(worker => worker.Ranks > 1))
+            AddColumn("Ranks", worker => $"{worker.Ranks}");
+        AddColumn("Steps", worker => Invariant($"{worker.Steps:N0}"));
+        if (hasSamples)
+            AddColumn(Heading(unit), worker => Invariant($"{worker.Samples:N0}"));
+        AddColumn("Share", worker => Invariant($"{100 * WorkOf(worker) / allWork:0} %"));
+        AddColumn("Idle", worker => Time(worker.IdleTime));
+        AddColumn("Sent", worker => Size(worker.BytesSent));
+        AddColumn("Contribution", worker => InWords(worker.Contribution), isText: true);
+        return Enumerable.Range(0, 1 + listed.Length)
+            .Select(row => string.Join("  ", columns.Select(cells => cells[row])).TrimEnd());
+
+        long WorkOf(WorkerShare worker) => hasSamples ? worker.Samples : worker.Steps;
+
+        void AddColumn(string heading, Func<WorkerShare, string> cellOf, bool isText = false)
         {
             string[] cells = [heading, .. listed.Select(cellOf)];
+            if (cells.Skip(1).All(string.IsNullOrEmpty))
+                return;
             int width = cells.Max(cell => cell.Length);
-            bool isEmpty = cells.Skip(1).All(string.IsNullOrEmpty);
-            return isEmpty ? [] : [.. cells.Select(cell => isText ? cell.PadRight(width) : cell.PadLeft(width))];
+            columns.Add([.. cells.Select(cell => isText ? cell.PadRight(width) : cell.PadLeft(width))]);
         }
     }
 
@@ -110,10 +132,12 @@ internal static class SummaryText
 
     private static string Size(long bytes) => bytes < 1e9 ? Invariant($"{bytes / 1e6:0.0} MB") : Invariant($"{bytes / 1e9:N1} GB");
 
-    private static string Time(TimeSpan time) =>
-        time.TotalMinutes < 1 ? Invariant($"{time.TotalSeconds:0.0} s")
-        : time.TotalHours < 1 ? $"{time.Minutes} min {time.Seconds} s"
-        : $"{(long)time.TotalHours} h {time.Minutes} min";
+    private static string Time(TimeSpan time) => time switch
+    {
+        { TotalMinutes: < 1 } => Invariant($"{time.TotalSeconds:0.0} s"),
+        { TotalHours: < 1 } => $"{time.Minutes} min {time.Seconds} s",
+        _ => $"{(long)time.TotalHours} h {time.Minutes} min",
+    };
 
     private static string InWords(Contribution contribution) => contribution switch
     {

@@ -24,8 +24,11 @@ internal sealed class Ledger
     /// <summary>The number of steps per worker by which one plan must be ahead of another to win for that reason.</summary>
     private const int ClearLead = 32;
 
-    /// <summary>The steps, and the share of a stream, that are too few to be worth a delay of the run.</summary>
-    private const double FewSteps = 10, SmallShare = 0.01;
+    /// <summary>A number of missing steps that is not worth a delay of the run.</summary>
+    private const double FewSteps = 10;
+
+    /// <summary>A missing share of a stream that is not worth a delay of the run.</summary>
+    private const double SmallShare = 0.01;
 
     private readonly uint[] _steps = new uint[Counters], _received = new uint[Counters];
     private long[] _cursors = [];
@@ -90,6 +93,13 @@ internal sealed class Ledger
     /// <summary>The steps that all workers are known to have taken.</summary>
     public long KnownSteps => Sum(_steps);
 
+    /// <summary>The work by which the mean of an interrupted run competes with the model that a relay keeps.</summary>
+    /// <remarks>
+    /// The relay may have received a few packets that the saver has missed. The mean is better all the same, because it
+    /// has the residuals, so it counts all known steps.
+    /// </remarks>
+    public long WorkOfInterruptedMean => KnownSteps;
+
     /// <summary>The samples of the plan that any worker is known to have read.</summary>
     public long SamplesRead => Math.Min(_cursors.Sum(), Total);
 
@@ -148,7 +158,8 @@ internal sealed class Ledger
                 first = Math.Min(first, Plan.PositionOf(lane, _cursors[lane]));
             foreach (LaneRange repeat in Repeats.In(lane))
             {
-                if (Plan.PositionOf(lane, repeat.Start) is var position && position >= repeatsFrom)
+                long position = Plan.PositionOf(lane, repeat.Start);
+                if (position >= repeatsFrom)
                     first = Math.Min(first, position);
             }
         }
@@ -167,7 +178,9 @@ internal sealed class Ledger
         Gaps.Clear();
         Unsent.Clear();
         Repeats.Clear();
-        UnlistedGaps = Abandoned = RepeatRequest = 0;
+        UnlistedGaps = 0;
+        Abandoned = 0;
+        RepeatRequest = 0;
         if (plan.Exists && _tallies.Length == 0)
             _tallies = new Tally[Counters];
         Stream = plan.IsStream ? Stream ?? new() : null;
@@ -223,17 +236,7 @@ internal sealed class Ledger
     public void Learn(Ledger other)
     {
         if (Plan != other.Plan && YieldsTo(other))
-        {
-            // The samples that no step has counted come from a checkpoint without a ledger, which this worker has loaded too.
-            long resumed = Math.Min(Samples, other.SamplesRead - other.Tally.Samples - other.Tally.Skipped);
-            Begin(other.Plan, other.Creator);
-            if (resumed > 0 && Plan is { IsSharded: false, Terms.Data: not DataKind.Own })
-            {
-                for (int lane = 0; lane < _cursors.Length; lane++)
-                    _cursors[lane] = Plan.CursorAfter(lane, resumed);
-            }
-        }
-
+            SwitchToPlanOf(other);
         if (Plan == other.Plan)
             JoinCursors(other, hasSamples: false);
         JoinCounts(other);
@@ -284,14 +287,34 @@ internal sealed class Ledger
         return sum;
     }
 
-    private bool YieldsTo(Ledger other) =>
-        !Plan.Exists || (Plan.Terms.Match(other.Plan.Terms) && other.Precedence.CompareTo(Precedence) > 0);
+    /// <summary>Takes another ledger's plan, but not the samples that have been trained on under it.</summary>
+    private void SwitchToPlanOf(Ledger other)
+    {
+        // The samples that no step has counted come from a checkpoint without a ledger, which this worker has loaded too.
+        long resumed = Math.Min(Samples, other.SamplesRead - other.Tally.Samples - other.Tally.Skipped);
+        Begin(other.Plan, other.Creator);
+        if (resumed <= 0 || Plan is not { IsSharded: false, Terms.Data: not DataKind.Own })
+            return;
+        for (int lane = 0; lane < _cursors.Length; lane++)
+            _cursors[lane] = Plan.CursorAfter(lane, resumed);
+    }
+
+    /// <summary>Workers that start together each create a plan. Returns true if the other ledger's plan wins.</summary>
+    private bool YieldsTo(Ledger other)
+    {
+        if (!Plan.Exists)
+            return true;
+        return Plan.Terms.Match(other.Plan.Terms) && other.Precedence.CompareTo(Precedence) > 0;
+    }
 
     private void JoinCounts(Ledger other)
     {
         TensorPrimitives.Max<uint>(_steps, other._steps, _steps);
         for (int i = 0; i < Math.Min(_tallies.Length, other._tallies.Length); i++)
-            _tallies[i] = other._tallies[i].IsLaterThan(_tallies[i]) ? other._tallies[i] : _tallies[i];
+        {
+            if (other._tallies[i].IsLaterThan(_tallies[i]))
+                _tallies[i] = other._tallies[i];
+        }
     }
 
     /// <param name="other">A ledger with the same plan.</param>

@@ -13,8 +13,11 @@ internal sealed class StreamShare<T>(Func<int, int, IEnumerable<T>> open, Action
     /// </summary>
     private const int RecentBatches = 8;
 
-    /// <summary>The reader of the last shard, and the one before it: a worker alternates between its own shard and one other.</summary>
-    private Reader? _reader, _other;
+    /// <summary>The reader of the last batch's shard.</summary>
+    private Reader? _reader;
+
+    /// <summary>The reader that was used before. It stays open, because a worker alternates between its shard and one other.</summary>
+    private Reader? _other;
     private readonly Queue<T> _recent = [];
 
     /// <summary>Returns the items of a batch, or null if its shard has ended before them.</summary>
@@ -57,19 +60,27 @@ internal sealed class StreamShare<T>(Func<int, int, IEnumerable<T>> open, Action
         if (_reader is { } known && known.Key == (shard, shards))
             return known;
         _reader?.Dispose();
-        return _reader = new((shard, shards), open(shard, shards), differs);
+        _reader = new Reader((shard, shards), open(shard, shards), differs);
+        return _reader;
     }
 
+    /// <summary>Fills a short batch with recent items, or with the start of the stream if this worker has read nothing.</summary>
     private void Pad(List<T> items, DrawnBatch batch)
     {
         items.ForEach(_recent.Enqueue);
         while (_recent.Count > RecentBatches * batch.Count)
             _recent.Dequeue();
-        foreach (T item in _recent.Count == 0 ? open(0, 1).Take(batch.Count) : [])
-            _recent.Enqueue(item);
+        if (_recent.Count == 0)
+        {
+            foreach (T item in open(0, 1).Take(batch.Count))
+                _recent.Enqueue(item);
+        }
+
         while (items.Count < batch.Count)
         {
-            items.Add(_recent.TryDequeue(out T? item) ? item : throw new InvalidOperationException("The stream is empty."));
+            if (!_recent.TryDequeue(out T? item))
+                throw new InvalidOperationException("The stream is empty.");
+            items.Add(item);
             _recent.Enqueue(item);
         }
     }
@@ -80,8 +91,14 @@ internal sealed class StreamShare<T>(Func<int, int, IEnumerable<T>> open, Action
         private readonly Dictionary<long, T> _kept = [];
         private IEnumerator<T>? _pass;
 
-        /// <summary>The positions of the first item that is kept, of the first one of this pass, and of the next one.</summary>
-        private long _first, _start, _next;
+        /// <summary>The position of the first item that is kept.</summary>
+        private long _first;
+
+        /// <summary>The position at which this pass has begun.</summary>
+        private long _start;
+
+        /// <summary>The position of the next item to read.</summary>
+        private long _next;
 
         public (int, int) Key => key;
 

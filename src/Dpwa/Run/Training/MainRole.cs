@@ -23,7 +23,15 @@ internal sealed class MainRole(WorkerContext context, Heartbeats heartbeats)
     /// <summary>Whether the main process logs to an experiment tracker.</summary>
     public bool HasTracker { get; set; }
 
-    public bool IsMain => HasTracker ? _standsIn || AreLowerRanksLost(heartbeats.View) : heartbeats.View.IsMain;
+    public bool IsMain
+    {
+        get
+        {
+            if (!HasTracker)
+                return heartbeats.View.IsMain;
+            return _standsIn || AreLowerRanksLost(heartbeats.View);
+        }
+    }
 
     /// <summary>Whether this worker is the main process although a lower rank is only late or busy.</summary>
     public bool IsTemporary => IsMain && !AreLowerRanksLost(heartbeats.View);
@@ -70,7 +78,7 @@ internal sealed class MainRole(WorkerContext context, Heartbeats heartbeats)
             context.Log.Visible.Once("awaits main")?.LeavesRoleToLowerRank(context.Options.OutageTimeout.TotalSeconds);
     }
 
-    /// <summary>Rank 0 opens the tracker when it starts, so it is not lost unless it has been in the run.</summary>
+    /// <summary>Returns true if no lower rank is alive or still expected, so that this worker has the role for good.</summary>
     private bool AreLowerRanksLost(RecordView record)
     {
         foreach (WorkerEntry peer in record.Live)
@@ -79,14 +87,27 @@ internal sealed class MainRole(WorkerContext context, Heartbeats heartbeats)
                 return false;
         }
 
-        // A worker that has just joined live peers knows them only from the run's description, which does not say who is alive.
-        bool hasHeardAll = record.Gone is [] || context.Now >= _hasHeardAllAt || !context.Peers.HasMetAny;
+        if (MayYetHearFromLowerRank(record))
+            return false;
+
+        // Rank 0 opens the tracker whenever it starts. If it has not been in the run yet, it is late and not lost.
+        return record.Self.Rank == 0 || Array.Exists(record.Gone, static peer => peer is { Rank: 0, IsHeardOf: true });
+    }
+
+    /// <summary>
+    /// A worker that has just joined knows its peers only from the run's description, which does not say who is alive.
+    /// They look gone until their first heartbeats arrive.
+    /// </summary>
+    private bool MayYetHearFromLowerRank(RecordView record)
+    {
+        if (record.Gone is [] || context.Now >= _hasHeardAllAt || !context.Peers.HasMetAny)
+            return false;
         foreach (WorkerEntry peer in record.Gone)
         {
-            if (!hasHeardAll && peer.Heartbeat == 0 && peer.Precedes(record.Self))
-                return false;
+            if (peer.Heartbeat == 0 && peer.Precedes(record.Self))
+                return true;
         }
 
-        return record.Self.Rank == 0 || Array.Exists(record.Gone, static peer => peer is { Rank: 0, IsHeardOf: true });
+        return false;
     }
 }

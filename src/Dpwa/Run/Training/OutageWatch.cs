@@ -19,15 +19,24 @@ internal sealed class OutageWatch(WorkerContext context, Heartbeats heartbeats)
         foreach (WorkerEntry peer in record.Live)
         {
             hearsAnybody |= peer.Heartbeat > 0 && !heartbeats.Liveness.MayBeInOutage(peer.Id);
-            if (_away.Remove(peer.Id, out WorkerEntry? before) && before?.Incarnation == peer.Incarnation)
+            _away.Remove(peer.Id, out WorkerEntry? before);
+            if (before?.Incarnation == peer.Incarnation)
                 context.Log.Visible.Sometimes("returned", peer.Name)?.PeerReturned(peer.Name, CostOf(peer.Steps - before.Steps));
         }
 
-        // A worker that hears nobody is probably the one that is cut off, and says that it trains alone. Two cannot tell.
+        // A worker that hears nobody is probably the one that is cut off, so it blames no peer. With only two
+        // workers, neither can tell which side has failed, and each names the other.
         bool namesPeers = hearsAnybody || record.Live.Length + record.Gone.Length == 1;
         foreach (WorkerEntry peer in record.Silent)
         {
-            if (_away.TryAdd(peer.Id, namesPeers ? peer : null) && namesPeers)
+            if (!namesPeers)
+            {
+                _away.TryAdd(peer.Id, null);
+                continue;
+            }
+
+            bool isNew = _away.TryAdd(peer.Id, peer);
+            if (isNew)
                 context.Log.Visible.Sometimes("cut off", peer.Name)?.PeerIsCutOff(peer.Name);
         }
     }

@@ -1,5 +1,4 @@
 using Dpwa.Cluster.Membership;
-using Dpwa.Configuration;
 using Dpwa.Execution;
 using Dpwa.Monitoring;
 using Dpwa.Peers;
@@ -16,9 +15,10 @@ namespace Dpwa.Run.Training;
 internal sealed class RunWatch(WorkerContext context, Heartbeats heartbeats, DataCheck data, StateStore? store)
 {
     private readonly OutageWatch _outages = new(context, heartbeats);
+    private readonly EndMarkers _markers = new(store);
     private RecordView? _checked;
-    private bool _hasBegun, _isAlone;
-    private string[] _marked = [];
+    private bool _hasBegun;
+    private bool _isAlone;
 
     /// <summary>The time at which to warn if no peer has appeared since the start; null if no warning is pending.</summary>
     private TimeSpan? _warnsAt;
@@ -34,16 +34,25 @@ internal sealed class RunWatch(WorkerContext context, Heartbeats heartbeats, Dat
         get
         {
             RecordView record = heartbeats.View;
-            bool isComplete = record.Saved is { Model.IsComplete: true }
-                || Array.Exists(record.Live, static peer => peer.Announced is { Id.IsComplete: true });
-            return record.Self is { Accepted: 0, Stage: not RunStage.Left }
-                && (record.Stop is not null || isComplete || EndedBy is not null);
+            if (record.Self is not { Accepted: 0, Stage: not RunStage.Left })
+                return false;
+            return record.Stop is not null || HasCompleteModel(record) || EndedBy is not null;
         }
     }
 
-    /// <summary>A relay learns only that a program has ended, which says nothing about a later run of this process.</summary>
-    private string? EndedByAtRelay =>
-        heartbeats.Liveness.EndedByAtRelay is { } worker && heartbeats.Id.Number == 1 && !heartbeats.View.HasLivePeer ? worker : null;
+    private string? EndedByAtRelay
+    {
+        get
+        {
+            if (heartbeats.Liveness.EndedByAtRelay is not { } saver)
+                return null;
+
+            // A relay learns only that a program has ended, which says nothing about a later run of this process.
+            if (heartbeats.Id.Number != 1 || heartbeats.View.HasLivePeer)
+                return null;
+            return saver;
+        }
+    }
 
     /// <summary>
     /// Checks once whether a restarted worker's run has already ended. Call it after the worker has tried to reach its
@@ -55,7 +64,7 @@ internal sealed class RunWatch(WorkerContext context, Heartbeats heartbeats, Dat
             return;
         _hasBegun = true;
         RunId id = heartbeats.Id;
-        string? saver = TakeMarker(id.Standing == RunStanding.Returning ? null : id.Value);
+        string? saver = _markers.Take(context.Name, id.Standing == RunStanding.Returning ? null : id.Value);
         bool hasPeers = context.Peers.Count > 0 || context.Options.Discovery is not null;
         bool isResuming = id.Standing is RunStanding.Returning or RunStanding.Restored;
         if (!hasPeers || !isResuming || context.Peers.HasMetAny)
@@ -86,7 +95,11 @@ internal sealed class RunWatch(WorkerContext context, Heartbeats heartbeats, Dat
         _outages.Check(record);
         _checked = record;
         data.Compare(record);
+        CheckWhetherAlone(record);
+    }
 
+    private void CheckWhetherAlone(RecordView record)
+    {
         if (_isAlone && record.HasLivePeer)
         {
             _isAlone = false;
@@ -100,45 +113,26 @@ internal sealed class RunWatch(WorkerContext context, Heartbeats heartbeats, Dat
         // Ignore peers that shut down cleanly: they have been logged, and would have announced any final model.
         bool hasLostPeers = Array.Exists(record.Gone, static peer => peer is { Heartbeat: > 0, Stage: not RunStage.Left });
         if (hasLostPeers || _isAlone)
-            FoundNobody(TakeMarker(heartbeats.Id.Value));
+            FoundNobody(_markers.Take(context.Name, heartbeats.Id.Value));
     }
 
     /// <summary>Forgets the end of the last run.</summary>
     public void BeginNextRun()
     {
         EndedBy = null;
-        _marked = [];
+        _markers.BeginNextRun();
         _isAlone = false;
         _warnsAt = null;
     }
 
-    /// <summary>
-    /// Leaves a marker for each worker that is absent at the end. If it returns later, it has no peer to ask, and would finish the plan
-    /// alone. It finds its marker if it has the same home and working directory, as on one machine and on most Slurm clusters.
-    /// </summary>
-    public void MarkEnded(IEnumerable<string> absent, string saver)
-    {
-        const int maxMarkers = 128;
-        string[] away = [.. absent.Take(maxMarkers)];
-        foreach (string worker in _marked.Except(away))
-            store?.Delete(MarkerOf(worker));
-        foreach (string worker in away.Except(_marked))
-            store?.TryWrite(MarkerOf(worker), $"{heartbeats.Id.Value}\n{saver}");
-        _marked = away;
-    }
+    /// <inheritdoc cref="EndMarkers.Write"/>
+    public void MarkEnded(IEnumerable<string> absent, string saver) => _markers.Write(absent, heartbeats.Id.Value, saver);
 
-    private static string MarkerOf(string worker) => $"ended-{StateStore.Hash(worker)}";
+    private static bool HasCompleteModel(RecordView record) =>
+        record.Saved is { Model.IsComplete: true }
+        || Array.Exists(record.Live, static peer => peer.Announced is { Id.IsComplete: true });
 
-    /// <summary>Deletes this worker's marker. Returns the name of the saver if it is of this run (null: any); otherwise, null.</summary>
-    private string? TakeMarker(uint? run)
-    {
-        string marker = MarkerOf(context.Name);
-        if (store?.Read(marker)?.Split('\n') is not [var id, var saver])
-            return null;
-        store.Delete(marker);
-        return run is null || id == $"{run}" ? UntrustedText.Printable(saver) : null;
-    }
-
+    /// <summary>Tells the user why this worker is alone: its run has ended if a saver is known, or else it trains on.</summary>
     private void FoundNobody(string? saver)
     {
         saver ??= EndedBy;

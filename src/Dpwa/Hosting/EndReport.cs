@@ -1,0 +1,83 @@
+using Dpwa.Cluster.Membership;
+using Dpwa.Execution;
+using Dpwa.Monitoring;
+using Dpwa.Run.Ending;
+using Dpwa.Run.Progress;
+
+namespace Dpwa.Hosting;
+
+/// <summary>Collects the summary of a run from the parts of a worker, and logs it. Create it right after the last step.</summary>
+internal sealed class EndReport(WorkerParts worker, RunEnd end)
+{
+    // Without a plan, the user is warned if the peers have trained this much longer than this worker.
+    private const double MinStepsApart = 50;
+    private const double MinShareApart = 0.1;
+
+    private readonly WorkerContext _context = worker.Endpoint;
+    private readonly double _clockAtFinish = worker.Clock.Version.Clock;
+
+    /// <summary>Returns the summary.</summary>
+    /// <param name="record">The record, with the workers' counts.</param>
+    /// <param name="endedBy">The saver, if the run has ended without this worker.</param>
+    public RunSummary Summarize(RecordView record, string? endedBy)
+    {
+        FinalTotals totals = end.Result?.Totals
+            ?? new FinalTotals(worker.Heartbeats.History.Age, TimeSpan.Zero, worker.Loop.Progress.RecentLoss ?? double.NaN);
+        Ledger ledger = worker.Clock.LiveLedger(new());
+        RunSummary summary = Summaries.Of(record, _context.Peers.Names, ledger, end.Result, endedBy, totals.Duration) with
+        {
+            HasMixedData = worker.Data.HaveDiffered(record),
+            WhyCoverageIsUnknown = worker.Data.WhyCoverageIsUnknown(record, ledger.Plan.Terms.Data),
+            MergeTime = totals.MergeTime,
+            Loss = double.IsFinite(totals.Loss) ? totals.Loss : null,
+            Unit = worker.Loop.Plan.Unit,
+        };
+
+        // If the final model has come from the relay, this worker has not trained it, and does not know its recipe.
+        if (worker.Clock.Final is not null)
+            return summary;
+        return summary with
+        {
+            LearningRateFactor = worker.Loop.Scaling.FinalFactor,
+            Recipe = worker.Loop.Text.DescribeRecipe([.. record.All.Select(entry => entry.Steps).Where(steps => steps > 0)]),
+        };
+    }
+
+    /// <summary>Logs the summary, in whole or as one line, and warns if the run has not ended as it should.</summary>
+    public void Log(RunSummary summary, bool isWhole)
+    {
+        WorkerLog log = _context.Log.Visible;
+        if (end.Result is not null)
+            WarnOfUndiscoveredWorkers(summary.Workers.Count);
+        if (worker.Loop.Plan.Request is null)
+            WarnIfPeersTrainedLonger();
+
+        string[] missed = [.. summary.Workers.Where(IsMissed).Select(one => one.Name)];
+        string text = isWhole ? $"{summary}" : SummaryText.Briefly(summary, missed);
+        if (summary.Outcome is not (RunOutcome.Completed or RunOutcome.Finished) || missed is not [])
+            log.RunEndedShort(text);
+        else if (summary.Workers.Count > 1)
+            log.RunEnded(text);
+    }
+
+    private bool IsMissed(WorkerShare share)
+    {
+        // With a token, the world size is only an upper limit, so it is normal that some ranks never join.
+        if (share.Contribution == Contribution.Absent)
+            return !_context.Options.HasToken;
+        return share.IsMissing;
+    }
+
+    private void WarnOfUndiscoveredWorkers(int found)
+    {
+        if (_context.Options.Discovery is { Workers: { } expected } discovery && found < expected)
+            _context.Log.Visible.MergeWithoutUnknown(found, expected, $"{discovery}");
+    }
+
+    private void WarnIfPeersTrainedLonger()
+    {
+        double clock = worker.Clock.Version.Clock;
+        if (_clockAtFinish >= MinStepsApart && clock - _clockAtFinish > Math.Max(MinStepsApart, MinShareApart * clock))
+            _context.Log.Visible.Once("ended apart")?.EndedApart(_clockAtFinish, clock);
+    }
+}
