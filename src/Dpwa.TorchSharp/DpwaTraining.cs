@@ -45,9 +45,6 @@ namespace Dpwa.TorchSharp;
 /// </example>
 public abstract partial class DpwaTraining : IDisposable
 {
-    /// <summary>Too many batches in a step count as undeclared accumulation only after this many steps in a row.</summary>
-    private const int SteadySteps = 8;
-
     /// <summary>A loop that has taken the batches of this many steps without one does not call <see cref="Step(double, long)"/>.</summary>
     private const int MaxMissedSteps = 32;
 
@@ -59,6 +56,7 @@ public abstract partial class DpwaTraining : IDisposable
     private readonly Fingerprint[] _settings;
     private readonly PlanRequest _request;
     private readonly int _accumulation;
+    private readonly AccumulationCheck _accumulationCheck;
     private readonly ScalingMode _scalingMode;
     private DpwaRendezvous? _rendezvous;
     private OptimizerScale _scale;
@@ -68,9 +66,13 @@ public abstract partial class DpwaTraining : IDisposable
 
     /// <summary>The global steps that <see cref="Every"/> reports. A step that ends after its iteration comes with the next.</summary>
     private (double From, double To) _every;
-    private bool _hasStarted, _isInStep, _isMain;
-    private int _epoch, _batches;
-    private (int Batches, int Steps) _excess;
+    private bool _hasStarted;
+    private bool _isInStep;
+    private bool _isMain;
+    private int _epoch;
+
+    /// <summary>The number of batches that the loader has yielded since the last step.</summary>
+    private int _batches;
 
     private protected DpwaTraining(
         IReadOnlyList<nn.Module> nets, IReadOnlyList<OptimizerHelper> optimizers, IBatchSource data, int? epochs, long? steps,
@@ -85,6 +87,7 @@ public abstract partial class DpwaTraining : IDisposable
         _options = options;
         _cancellation = ct;
         _accumulation = options.Accumulation;
+        _accumulationCheck = new AccumulationCheck(_accumulation);
         _request = data.RequestFor(epochs, steps, options) with
         {
             WorkersPerStep = options.DdpRanks,
@@ -94,16 +97,15 @@ public abstract partial class DpwaTraining : IDisposable
         if (options.Schedule is not null && _request is { Unit: LengthUnit.Epochs, Samples: 0 })
             throw new ArgumentException("A Schedule needs the length of the run, but a stream has none. Pass steps instead of epochs.");
         _step = new(Optimizers, isScaled: options.ScaleLearningRate ?? true);
-        _scalingMode = !(options.ScaleLearningRate ?? options.DivideData) ? ScalingMode.Manual
-            : Optimizers.Length > 1 ? ScalingMode.Limited
-            : ScalingMode.Full;
+        _scalingMode = ScalingModeFor(options, Optimizers.Length);
         _settings = [.. Fingerprints.Of(Optimizers), new(FingerprintKind.Batch, "batch", [_request.Batch, _accumulation])];
         try
         {
             Adapter = new(Net, Optimizers, options.Tensors, options.Connect ?? Connect, options.MovingAverages);
             RunLength length = RunLengthOf(_request);
             _schedules = new(Adapter, [.. Optimizers], options.Schedule, length);
-            _averages = new([.. options.MovingAverages], Worker, WorldSize == 1 && options.DdpRanks is null ? null : length.Stretch);
+            bool followsRecipeExactly = WorldSize == 1 && options.DdpRanks is null;
+            _averages = new([.. options.MovingAverages], Worker, stretch: followsRecipeExactly ? null : length.Stretch);
             if (options.Scheduler is { } scheduler)
                 Follow(scheduler, options.SchedulerInterval);
         }
@@ -112,6 +114,16 @@ public abstract partial class DpwaTraining : IDisposable
             Dispose();
             throw;
         }
+    }
+
+    /// <summary>Specifies which batch the loader yields next.</summary>
+    private protected enum NextBatch
+    {
+        /// <summary>A batch that the engine draws now.</summary>
+        Drawn,
+
+        /// <summary>The last batch of a list, which was held back for the end of the pass.</summary>
+        HeldBack,
     }
 
     /// <summary>The underlying adapter, which has the connection. Do not call its methods for steps.</summary>
@@ -155,13 +167,14 @@ public abstract partial class DpwaTraining : IDisposable
     {
         get
         {
-            while (!Started().IsDone && !IsCanceled && _epoch <= LastEpoch)
+            EnsureStarted();
+            while (IsRunning && _epoch <= LastEpoch)
             {
                 int epoch = _epoch;
                 long before = StepsTaken;
                 yield return epoch;
                 EndPartialStep();
-                if (StepsTaken == before && !IsDone && !IsCanceled)
+                if (StepsTaken == before && IsRunning)
                     throw NoSteps();
             }
         }
@@ -182,6 +195,8 @@ public abstract partial class DpwaTraining : IDisposable
     private Worker Worker => Connection.Worker;
 
     private TrainingLoop Loop => Worker.Loop;
+
+    private bool IsRunning => !IsDone && !IsCanceled;
 
     private int LastEpoch => _request.Unit == LengthUnit.Epochs ? (int)_request.Length - 1 : int.MaxValue;
 
@@ -268,7 +283,8 @@ public abstract partial class DpwaTraining : IDisposable
     /// <param name="reason">The reason, which appears in every worker's summary.</param>
     public void Stop(string? reason = null)
     {
-        if (!Started().IsDone && !IsCanceled)
+        EnsureStarted();
+        if (IsRunning)
             Connection.Stop(reason);
         Finish(_cancellation);
     }
@@ -282,10 +298,14 @@ public abstract partial class DpwaTraining : IDisposable
     /// <returns>The result of the final merge, with which you save the model. Further calls return the same result.</returns>
     public MergeResult Finish(CancellationToken cancellationToken = default)
     {
-        Started().EndPartialStep();
+        EnsureStarted();
+        EndPartialStep();
         if (_result is { } known)
             return known;
-        _result = Adapter.FinalMerge(cancellationToken: cancellationToken.CanBeCanceled && !IsCanceled ? cancellationToken : _cancellation);
+
+        if (!cancellationToken.CanBeCanceled || IsCanceled)
+            cancellationToken = _cancellation;
+        _result = Adapter.FinalMerge(cancellationToken: cancellationToken);
         _averages.AfterMerge(_result);
         _metrics = Connection.Metrics;
         return _result;
@@ -301,10 +321,11 @@ public abstract partial class DpwaTraining : IDisposable
         GC.SuppressFinalize(this);
     }
 
-    /// <summary>Yields once for each batch of an epoch, before it is drawn: true if it is the one that has been held back.</summary>
-    private protected IEnumerable<bool> Iterations()
+    /// <summary>Yields once for each batch of an epoch, before it is loaded.</summary>
+    private protected IEnumerable<NextBatch> Iterations()
     {
-        Started().EndPartialStep();
+        EnsureStarted();
+        EndPartialStep();
 
         // The batches of an earlier loop that took no step were only looked at.
         Loop.Batches.Discard(includingConsumed: true);
@@ -313,31 +334,23 @@ public abstract partial class DpwaTraining : IDisposable
         _batches = 0;
         try
         {
-            while (!IsDone && !IsCanceled && !Loop.Progress.IsComplete && (StepsTaken == before || EpochOfRun <= epoch))
+            while (IsRunning && !Loop.Progress.IsComplete)
             {
-                if (++_batches > MaxMissedSteps * _accumulation)
+                // The epoch ends when the workers together have read it, but each pass takes at least one step.
+                if (StepsTaken > before && EpochOfRun > epoch)
+                    break;
+                _batches++;
+                if (_batches > MaxMissedSteps * _accumulation)
                     throw NoSteps();
                 BeginStep();
-                yield return false;
+                yield return NextBatch.Drawn;
                 if (_batches >= _accumulation)
                     EndPartialStep();
             }
 
             EndPartialStep();
-
-            // Each held batch fills a whole step, so that the pass ends with one.
-            while (!IsDone && Loop.Batches.Held > 0)
-            {
-                Loop.Batches.Skip(-1, isHeld: true);
-                BeginStep();
-                for (int part = 0; part < _accumulation; part++)
-                {
-                    _batches++;
-                    yield return true;
-                }
-
-                EndPartialStep();
-            }
+            foreach (NextBatch held in HeldBatches())
+                yield return held;
 
             // The program may have skipped the held batch, whose step would have ended the run.
             if (Loop.Progress.IsComplete)
@@ -345,8 +358,36 @@ public abstract partial class DpwaTraining : IDisposable
         }
         finally
         {
-            _epoch = Math.Max(StepsTaken > before || _step.HasBegun ? epoch + 1 : epoch, EpochOfRun);
+            bool hasTrained = StepsTaken > before || _step.HasBegun;
+            if (hasTrained)
+                epoch++;
+            _epoch = Math.Max(epoch, EpochOfRun);
         }
+    }
+
+    /// <summary>Yields the batches that were held back. Each fills a whole step, so that the pass ends with a step.</summary>
+    private IEnumerable<NextBatch> HeldBatches()
+    {
+        while (!IsDone && Loop.Batches.Held > 0)
+        {
+            Loop.Batches.Skip(-1, isHeld: true);
+            BeginStep();
+            for (int part = 0; part < _accumulation; part++)
+            {
+                _batches++;
+                yield return NextBatch.HeldBack;
+            }
+
+            EndPartialStep();
+        }
+    }
+
+    private static ScalingMode ScalingModeFor(DpwaTrainingOptions options, int optimizers)
+    {
+        bool isAutomatic = options.ScaleLearningRate ?? options.DivideData;
+        if (!isAutomatic)
+            return ScalingMode.Manual;
+        return optimizers > 1 ? ScalingMode.Limited : ScalingMode.Full;
     }
 
     private static InvalidOperationException NoSteps() => new(
@@ -371,16 +412,24 @@ public abstract partial class DpwaTraining : IDisposable
         bool isCommon = request.Data is DataKind.Divided or DataKind.Stream;
         double parts = isCommon ? request.WorkersPerStep ?? WorldSize : 1;
         double perEpoch = (double)request.Samples / request.Batch / parts;
-        return request.Unit == LengthUnit.Epochs
-            ? new(Math.Ceiling(request.Length * perEpoch), request.Length, parts, _accumulation)
-            : new(request.Length, perEpoch > 0 ? request.Length / perEpoch : 0, Stretch: 1, _accumulation);
+        if (request.Unit == LengthUnit.Epochs)
+            return new RunLength(Steps: Math.Ceiling(request.Length * perEpoch), Epochs: request.Length, Stretch: parts, _accumulation);
+        double epochs = perEpoch > 0 ? request.Length / perEpoch : 0;
+        return new RunLength(Steps: request.Length, epochs, Stretch: 1, _accumulation);
+    }
+
+    /// <summary>Returns this training once it has started, for properties that have no value before.</summary>
+    private DpwaTraining Started()
+    {
+        EnsureStarted();
+        return this;
     }
 
     /// <summary>Starts the run. This happens as late as possible, so that the program can load a checkpoint first.</summary>
-    private DpwaTraining Started()
+    private void EnsureStarted()
     {
         if (_hasStarted)
-            return this;
+            return;
         _hasStarted = true;
         Worker.BeginPlan(_request);
         Data.Describe(Connection);
@@ -389,8 +438,12 @@ public abstract partial class DpwaTraining : IDisposable
             Worker.Entry.Experiment.Set([.. _settings, .. Fingerprints.Of(Net, Worker.Parts.Layout!, filter)]);
         _schedules.Begin(isRestored: _request.StepsDone > 0);
         _averages.BeforeEntry();
-        if (Worker.Repeat(Worker.Enter, _cancellation) is not { } entered)
-            return this;
+
+        // A worker that joins late copies a peer's model here. There is no result if it is canceled meanwhile.
+        BootstrapResult? entry = Worker.Repeat(Worker.Enter, _cancellation);
+        if (entry is not { } entered)
+            return;
+
         bool continues = UpdateProgress();
         _averages.AfterEntry(entered.HasStaleAverages);
         if (Worker.Entry.Experiment.HasCheckpoint && !entered.HasModel)
@@ -401,7 +454,6 @@ public abstract partial class DpwaTraining : IDisposable
         _epoch = EpochOfRun;
         if (WorldSize > 1)
             Reseed();
-        return this;
     }
 
     /// <summary>Gives each worker its own random numbers, also after all have loaded one checkpoint or one has restarted.</summary>
@@ -444,7 +496,8 @@ public abstract partial class DpwaTraining : IDisposable
         // A step without a new batch trains on those that the loop has read ahead, which have counted as skipped.
         if (_batches == 0 || _batches > _accumulation)
             Loop.Batches.Skip((_batches - _accumulation) * (_request.Batch / _accumulation));
-        UpdateResult result = Adapter.UpdateWait(_loss = loss);
+        _loss = loss;
+        UpdateResult result = Adapter.UpdateWait(loss);
         _isInStep = false;
         _batches = 0;
         StepsTaken++;
@@ -465,34 +518,6 @@ public abstract partial class DpwaTraining : IDisposable
                     + "over training.Loader.");
         }
 
-        _excess = (_batches, _batches <= _accumulation ? 0 : _batches == _excess.Batches ? _excess.Steps + 1 : 1);
-        if (_excess.Steps == SteadySteps)
-        {
-            throw new InvalidOperationException(
-                $"Each step uses {_batches} batches, but Accumulation is {_accumulation}, so epochs and schedules would have the wrong "
-                    + $"length. Set Accumulation = {_batches} in the options.");
-        }
+        _accumulationCheck.CountStep(_batches);
     }
-}
-
-/// <summary>A <see cref="DpwaTraining"/> with its loader.</summary>
-/// <typeparam name="TBatch">The type of a batch.</typeparam>
-public sealed class DpwaTraining<TBatch> : DpwaTraining
-{
-    internal DpwaTraining(
-        IReadOnlyList<nn.Module> nets, IReadOnlyList<OptimizerHelper> optimizers, IBatchSource<TBatch> data, int? epochs, long? steps,
-        DpwaTrainingOptions options, CancellationToken ct)
-        : base(nets, optimizers, data, epochs, steps, options, ct)
-    {
-    }
-
-    /// <summary>
-    /// This worker's batches of the current epoch. Iterate over it once for each of the <see cref="DpwaTraining.Epochs"/>.
-    /// </summary>
-    /// <remarks>
-    /// An epoch ends when the workers together have read the data, so a fast worker gets more batches than a slow one. After the final
-    /// merge, there are no batches.
-    /// </remarks>
-    public IEnumerable<TBatch> Loader =>
-        Iterations().SelectMany(isHeld => isHeld ? [((ListSource<TBatch>)Data).Last] : ((IBatchSource<TBatch>)Data).Next(Connection));
 }

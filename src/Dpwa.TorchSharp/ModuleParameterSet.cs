@@ -45,7 +45,9 @@ public sealed class ModuleParameterSet : IParameterSet, IDisposable
     private BoundTensor[] _bound = [];
     private int _fingerprint;
     private int _loads;
-    private bool _hasWarnedOfSelection, _hasWarnedOfOptimizer, _disposed;
+    private bool _hasWarnedOfSelection;
+    private bool _hasWarnedOfOptimizer;
+    private bool _disposed;
 
     /// <summary>Creates a parameter set for the parameters and running statistics of <paramref name="net"/>.</summary>
     /// <param name="net">The model. The caller owns it and must keep it until this object is disposed.</param>

@@ -19,7 +19,8 @@ namespace Dpwa.TorchSharp;
 /// </example>
 public sealed class MovingAverage
 {
-    private readonly nn.Module _net, _average;
+    private readonly nn.Module _net;
+    private readonly nn.Module _average;
     private readonly double _decay;
     private Pair[]? _pairs;
 
@@ -35,7 +36,9 @@ public sealed class MovingAverage
         ArgumentNullException.ThrowIfNull(average);
         if (decay is not (>= 0 and < 1))
             throw new ArgumentOutOfRangeException(nameof(decay), decay, "The decay must be at least 0 and less than 1.");
-        (_net, _average, _decay) = (net, average, decay);
+        _net = net;
+        _average = average;
+        _decay = decay;
         if (!FormsOf(net).SequenceEqual(FormsOf(average)) || Averaged.Any(pair => pair.Mean.Handle == pair.Weight.Handle))
             throw new ArgumentException("The average must be a separate model with the same tensor names and shapes.", nameof(average));
         if (Averaged.Any(pair => pair.Mean.ElementSize < sizeof(float)))
@@ -87,10 +90,14 @@ public sealed class MovingAverage
         Copy(Pairs.Where(pair => pair.Kind == TensorKind.Buffer));
     }
 
-    private TensorKind KindOf(string name, TensorKind kind) =>
-        ModelTensor.IsStatisticName(name) ? TensorKind.Statistic
-        : kind == TensorKind.FrozenParameter && IncludesFrozen ? TensorKind.Parameter
-        : kind;
+    private TensorKind KindOf(string name, TensorKind kind)
+    {
+        if (ModelTensor.IsStatisticName(name))
+            return TensorKind.Statistic;
+        if (kind == TensorKind.FrozenParameter && IncludesFrozen)
+            return TensorKind.Parameter;
+        return kind;
+    }
 
     /// <summary>Tied tensors have different handles, so only their memory identifies them.</summary>
     private static (nint, long) PlaceOf(Tensor tensor)

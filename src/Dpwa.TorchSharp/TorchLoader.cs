@@ -80,7 +80,11 @@ public static partial class TorchLoader
 
         // Several assemblies import the library. Two copies would not know each other's tensors.
         lock (Gate)
-            return s_library != 0 ? s_library : s_library = LoadPatched(assembly);
+        {
+            if (s_library == 0)
+                s_library = LoadPatched(assembly);
+            return s_library;
+        }
     }
 
     /// <summary>Returns 0 if an old C++ runtime is not the cause of the failure.</summary>

@@ -22,7 +22,11 @@ public enum Topology
 /// <summary>The built-in gossip methods, which <see cref="DpwaOptions.Method"/> selects by name.</summary>
 internal static class GossipMethods
 {
-    internal const string Auto = "auto", AdPsgd = "ad-psgd", Sparse = "sparse", GoSgd = "gosgd", Pull = "dpwa";
+    internal const string Auto = "auto";
+    internal const string AdPsgd = "ad-psgd";
+    internal const string Sparse = "sparse";
+    internal const string GoSgd = "gosgd";
+    internal const string Pull = "dpwa";
 
     /// <summary>The largest world size for one-way methods, in which each worker is connected to all others.</summary>
     internal const int MaxOneWayWorkers = 64;

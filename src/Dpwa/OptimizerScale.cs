@@ -20,8 +20,9 @@ public enum OptimizerKind
 /// <remarks>Apply them only for the duration of a step, so that schedulers, logs and checkpoints see your own values.</remarks>
 public readonly record struct OptimizerScale
 {
-    /// <summary>Below these values, Adam's estimates of the moments get too noisy.</summary>
-    private const double MinBeta1 = 0.5, MinBeta2 = 0.95;
+    // Below these values, Adam's estimates of the moments get too noisy.
+    private const double MinBeta1 = 0.5;
+    private const double MinBeta2 = 0.95;
 
     internal static OptimizerScale None { get; } = new() { LearningRate = 1, WeightDecay = 1, Beta2Power = 1 };
 

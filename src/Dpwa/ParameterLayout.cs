@@ -134,7 +134,8 @@ public sealed class ParameterLayout
     /// <summary>Describes the first difference to the result of another layout's <see cref="Encode"/>; null if there is none.</summary>
     internal string? FirstDifference(ReadOnlySpan<byte> encoded)
     {
-        string[] own = Encoding.UTF8.GetString(Encode()).Split('\n'), theirs = Encoding.UTF8.GetString(encoded).Split('\n');
+        string[] own = Encoding.UTF8.GetString(Encode()).Split('\n');
+        string[] theirs = Encoding.UTF8.GetString(encoded).Split('\n');
         int i = own.AsSpan().CommonPrefixLength(theirs);
         return (i < own.Length, i < theirs.Length) switch
         {

@@ -33,11 +33,14 @@ public sealed class WeightBlock
     private readonly ChangeFilter _filter;
     private readonly Publisher? _publisher;
     private readonly PeerTable _peers;
-    private readonly float[] _widened = new float[MaxLength], _weights = new float[MaxLength], _residual = new float[MaxLength];
+    private readonly float[] _widened = new float[MaxLength];
+    private readonly float[] _weights = new float[MaxLength];
+    private readonly float[] _residual = new float[MaxLength];
     private Snapshot _anchor = null!;
     private Residual? _lastResidual;
     private Piece _piece;
-    private bool _isWidened, _isMeasured;
+    private bool _isWidened;
+    private bool _isMeasured;
     private float _pull;
 
     internal WeightBlock(PendingChanges changes, ChangeFilter filter, Publisher? publisher, PeerTable peers, Random random)

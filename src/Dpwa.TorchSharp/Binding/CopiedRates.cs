@@ -34,9 +34,11 @@ internal sealed class CopiedRates(IEnumerable<Optimizer> optimizers, IEnumerable
             .. _fields.Select(field => Convert.ToDouble(field.Info.GetValue(field.Owner), CultureInfo.InvariantCulture)),
             .. _groups.Select(group => group.LearningRate / BaseOf(group)),
         ];
-        if (!state.SequenceEqual(_published))
-            connection.Worker.Entry.Publish(
-                ProgramPart.Schedules, string.Join(' ', (_published = state).Select(one => one.ToString(CultureInfo.InvariantCulture))));
+        if (state.SequenceEqual(_published))
+            return;
+        _published = state;
+        string text = string.Join(' ', state.Select(number => number.ToString(CultureInfo.InvariantCulture)));
+        connection.Worker.Entry.Publish(ProgramPart.Schedules, text);
     }
 
     /// <summary>Takes the state of the peer whose model was copied, if one has arrived. That of another program is ignored.</summary>

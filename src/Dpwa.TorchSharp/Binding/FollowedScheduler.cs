@@ -23,11 +23,12 @@ internal sealed class FollowedScheduler(LRScheduler scheduler, SchedulerInterval
     {
         SchedulePace? pace = SchedulePace.Of(interval, LengthOf(scheduler), run);
         string name = scheduler.GetType().Name;
-        string misfit = LengthOf(scheduler) is > 0 and var length
-            ? FormattableString.Invariant($" Its length is {length:N0}, but the run has about {run.Steps * run.Stretch:N0} steps.")
-            : "";
         if (pace is null)
         {
+            double length = LengthOf(scheduler);
+            string misfit = length > 0
+                ? FormattableString.Invariant($" Its length is {length:N0}, but the run has about {run.Steps * run.Stretch:N0} steps.")
+                : "";
             return $"Dpwa cannot tell how often the scheduler {name} is meant to be stepped, and workers take different numbers of steps. "
                 + "Pass SchedulerInterval.Epoch if a single process would step it once per epoch, or SchedulerInterval.Step if after each "
                 + $"optimizer step.{misfit}";
@@ -44,10 +45,8 @@ internal sealed class FollowedScheduler(LRScheduler scheduler, SchedulerInterval
     /// <exception cref="InvalidOperationException">The pace is unclear, or the program steps the scheduler too.</exception>
     public void Follow(DpwaConnection connection)
     {
-        TrainingLoop loop = connection.Worker.Loop;
-        if (_pace is null
-            && Fit(new(loop.Plan.Steps, loop.Plan.Epochs, Stretch: 1, Accumulation: 1), loop.Plan.Epochs > 0) is { } problem)
-            throw new InvalidOperationException(problem);
+        if (_pace is null)
+            FitToPlan(connection.Worker.Loop.Plan);
         (bool isByEpoch, double rate) = _pace!.Value;
 
         // All workers end an epoch together, so a program's own call at that point does no harm.
@@ -55,15 +54,20 @@ internal sealed class FollowedScheduler(LRScheduler scheduler, SchedulerInterval
         if (own > 0 && !isByEpoch)
             throw new InvalidOperationException("Dpwa steps the scheduler by the progress of the run. Remove your calls of its step().");
 
-        // Without a plan, the clock already includes the step that is starting. The engine counts steps at the first worker's batch
-        // size, so this worker's come from the progress. OneCycleLR throws beyond its length.
-        double position = isByEpoch ? connection.Metrics.Epoch
-            : connection.Progress is not { } progress ? connection.Clock - 1
-            : _steps > 0 ? progress * _steps
-            : connection.Metrics.Step;
-        double target = Math.Min(rate * position + 1e-6, scheduler is impl.OneCycleLR ? LengthOf(scheduler) : double.MaxValue);
-        for (_taken += own; _taken + 1 <= target; _taken++)
+        double position = isByEpoch ? connection.Metrics.Epoch : StepOfRun(connection);
+        double target = rate * position + 1e-6;
+
+        // OneCycleLR throws if it is stepped beyond its length.
+        if (scheduler is impl.OneCycleLR)
+            target = Math.Min(target, LengthOf(scheduler));
+
+        _taken += own;
+        while (_taken + 1 <= target)
+        {
             scheduler.step();
+            _taken++;
+        }
+
         _calls = NumberIn(scheduler, "_step_count");
     }
 
@@ -83,6 +87,23 @@ internal sealed class FollowedScheduler(LRScheduler scheduler, SchedulerInterval
     }
 
     public bool Drives(Optimizer optimizer) => Drives(scheduler, optimizer);
+
+    private void FitToPlan(LoopPlan plan)
+    {
+        string? problem = Fit(new RunLength(plan.Steps, plan.Epochs, Stretch: 1, Accumulation: 1), hasEpochs: plan.Epochs > 0);
+        if (problem is not null)
+            throw new InvalidOperationException(problem);
+    }
+
+    private double StepOfRun(DpwaConnection connection)
+    {
+        // Without a plan, there is only the clock, which already includes the step that is starting.
+        if (connection.Progress is not { } progress)
+            return connection.Clock - 1;
+
+        // The engine counts steps at the first worker's batch size, so this worker derives its own from the progress.
+        return _steps > 0 ? progress * _steps : connection.Metrics.Step;
+    }
 
     private static bool Drives(LRScheduler scheduler, Optimizer optimizer) =>
         ReferenceEquals(FieldOf(scheduler, "_optimizer"), optimizer) || PartsOf(scheduler).Any(part => Drives(part, optimizer));

@@ -15,11 +15,16 @@ internal sealed class FrozenWatch(nn.Module module, IEnumerable<string> names)
     private const long Spread = 2654435761;
 
     private readonly HashSet<string> _names = [.. names];
-    private readonly Dictionary<string, (ScalarType Type, double[] Values)> _samples = new(StringComparer.Ordinal);
+    private readonly Dictionary<string, Reading> _samples = new(StringComparer.Ordinal);
     private long _steps;
 
     /// <summary>Counts a step. Returns the result of <see cref="Changed"/> if a check is due.</summary>
-    public IReadOnlyList<string> Step() => long.IsPow2(++_steps) || _samples.Count == 0 ? Changed() : [];
+    public IReadOnlyList<string> Step()
+    {
+        _steps++;
+        bool isDue = long.IsPow2(_steps) || _samples.Count == 0;
+        return isDue ? Changed() : [];
+    }
 
     /// <summary>Returns the names of those that have changed since the last check. The first finding ends the checks.</summary>
     public IReadOnlyList<string> Changed()
@@ -32,11 +37,10 @@ internal sealed class FrozenWatch(nn.Module module, IEnumerable<string> names)
             if (!_names.Contains(name) || parameter.requires_grad || Sample(parameter) is not { } values)
                 continue;
 
-            // A conversion to another type is no change.
-            if (_samples.TryGetValue(name, out (ScalarType Type, double[] Values) old) && old.Type == parameter.dtype
-                && !old.Values.SequenceEqual(values))
+            var reading = new Reading(parameter.dtype, values);
+            if (_samples.TryGetValue(name, out Reading old) && reading.HasChangedSince(old))
                 changed.Add(name);
-            _samples[name] = (parameter.dtype, values);
+            _samples[name] = reading;
         }
 
         if (changed.Count > 0 || _samples.Count == 0)
@@ -55,5 +59,11 @@ internal sealed class FrozenWatch(nn.Module module, IEnumerable<string> names)
         using DisposeScope scope = NewDisposeScope();
         Tensor indices = (arange(Samples, ScalarType.Int64, tensor.device) * Spread).remainder(tensor.NumberOfElements);
         return [.. tensor.detach().reshape(-1).index_select(0, indices).cpu().to(ScalarType.Float64).data<double>()];
+    }
+
+    private readonly record struct Reading(ScalarType Type, double[] Values)
+    {
+        /// <summary>A conversion to another type may round the values, but does not count as a change.</summary>
+        public bool HasChangedSince(Reading old) => Type == old.Type && !Values.SequenceEqual(old.Values);
     }
 }

@@ -73,12 +73,15 @@ internal static class ModuleTensors
         string type = tensor.dtype == ScalarType.Byte ? "uint8" : tensor.dtype.ToString().ToLowerInvariant();
         var described = new ModelTensor(name, kind, type, tensor.shape, tensor.is_sparse ? tensor.shape : tensor.stride(), Address: 0)
         {
-            FrameworkProblem = tensor.is_sparse ? "is sparse"
-                : tensor.device_type == DeviceType.META ? "has no values (it is on the meta device)"
-                : null,
+            FrameworkProblem = tensor switch
+            {
+                { is_sparse: true } => "is sparse",
+                { device_type: DeviceType.META } => "has no values (it is on the meta device)",
+                _ => null,
+            },
         };
-        return described is { HasMean: true, Problem: null } && tensor.device_type == DeviceType.CPU
-            ? described with { Address = HostMemory.AddressOf(tensor) }
-            : described;
+        if (described is { HasMean: true, Problem: null } && tensor.device_type == DeviceType.CPU)
+            return described with { Address = HostMemory.AddressOf(tensor) };
+        return described;
     }
 }

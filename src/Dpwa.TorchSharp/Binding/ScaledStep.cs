@@ -23,8 +23,9 @@ internal sealed class ScaledStep(OptimizerHelper[] optimizers, bool isScaled)
 
     public void Step(OptimizerHelper optimizer, OptimizerScale scale)
     {
-        Settings[] own =
-            scale == OptimizerScale.None || KindOf(optimizer) != Kind ? [] : [.. optimizer.ParamGroups.Cast<ParamGroup>().Select(Read)];
+        Settings[] own = [];
+        if (scale != OptimizerScale.None && KindOf(optimizer) == Kind)
+            own = [.. optimizer.ParamGroups.Cast<ParamGroup>().Select(Read)];
         try
         {
             Set(own, scale);

@@ -7,7 +7,8 @@ namespace Dpwa.TorchSharp.Binding;
 /// <param name="stagesAll">Also copies tensors that could be averaged in place, as if they were on a device. For tests.</param>
 internal sealed class Staging(bool stagesAll)
 {
-    private readonly HashSet<int> _busyGpus = [], _usedGpus = [];
+    private readonly HashSet<int> _busyGpus = [];
+    private readonly HashSet<int> _usedGpus = [];
 
     /// <summary>The number of bytes that have been copied, in both directions.</summary>
     public long CopiedBytes { get; private set; }
@@ -57,13 +58,18 @@ internal sealed class Staging(bool stagesAll)
         while (start < end)
         {
             (long row, long offset) = Math.DivRem(start, width);
-            long rows = offset == 0 ? (end - start) / width : 0;
-            long count = rows > 0 ? rows * width : Math.Min(width - offset, end - start);
-            if (rows > 0)
+            long rows = (end - start) / width;
+            if (offset == 0 && rows > 0)
+            {
                 CopyBlock(live.narrow(0, row, rows), host.narrow(0, row, rows), toHost);
+                start += rows * width;
+            }
             else
+            {
+                long count = Math.Min(width - offset, end - start);
                 Copy(live.select(0, row), host.select(0, row), offset, offset + count, toHost);
-            start += count;
+                start += count;
+            }
         }
     }
 
@@ -90,7 +96,9 @@ internal sealed class Staging(bool stagesAll)
     /// </summary>
     private static Tensor WithLostDigits(Tensor host, Tensor live)
     {
-        Tensor next = host.to(live.dtype, live.device), old = live.to(host.dtype).to(live.dtype), lost = live - old;
+        Tensor next = host.to(live.dtype, live.device);
+        Tensor old = live.to(host.dtype).to(live.dtype);
+        Tensor lost = live - old;
         double precision = Math.ScaleB(1, host.dtype switch { ScalarType.BFloat16 => -7, ScalarType.Float16 => -10, _ => -23 });
 
         // Drop the low-order bits if the old value was much larger than the new one, or a NaN.
@@ -101,12 +109,19 @@ internal sealed class Staging(bool stagesAll)
     private void CopyBlock(Tensor live, Tensor host, bool toHost)
     {
         bool isOnGpu = live.device_type == DeviceType.CUDA;
-        if (isOnGpu && _busyGpus.Add(live.device_index))
-            _usedGpus.Add(live.device_index);
+        if (isOnGpu)
+        {
+            int gpu = live.device_index;
+            _busyGpus.Add(gpu);
+            _usedGpus.Add(gpu);
+        }
+
         CopiedBytes += BytesOf(host);
         if (toHost)
             host.copy_(live, isOnGpu);
+        else if (host.dtype == live.dtype || host.ElementSize > live.ElementSize)
+            live.copy_(host, isOnGpu);
         else
-            live.copy_(host.dtype == live.dtype || host.ElementSize > live.ElementSize ? host : WithLostDigits(host, live), isOnGpu);
+            live.copy_(WithLostDigits(host, live), isOnGpu);
     }
 }

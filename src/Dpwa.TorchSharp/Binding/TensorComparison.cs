@@ -46,13 +46,20 @@ internal sealed class TensorComparison(nn.Module net, NameFilter filter, DpwaCon
         using DisposeScope scope = NewDisposeScope();
         using IDisposable noGradients = no_grad();
         HashSet<string> averaged = [.. connection.Worker.Parts.Layout!.Tensors.Select(tensor => tensor.Name)];
-        (string Name, Tensor Tensor, TensorKind Kind)[] all =
-            [.. ModuleTensors.Of(net).Where(one => one.Tensor.is_floating_point() && !one.Tensor.is_sparse && filter.Accepts(one.Name))];
-        IEnumerable<double> norms = all.Where(one => one.Kind == TensorKind.Parameter && averaged.Contains(one.Name))
-            .Select(one => NormOf(one.Tensor));
+        List<double> norms = [];
         Dictionary<string, uint> frozen = [];
-        foreach ((string name, Tensor tensor, _) in all.Where(one => one.Kind != TensorKind.Parameter && !averaged.Contains(one.Name)))
-            frozen[$"{name} {tensor.dtype}"] = SampleHashes.FieldsOf(tensor).Values.FirstOrDefault();
+        foreach ((string name, Tensor tensor, TensorKind kind) in ModuleTensors.Of(net))
+        {
+            if (!tensor.is_floating_point() || tensor.is_sparse || !filter.Accepts(name))
+                continue;
+            bool isTrained = kind == TensorKind.Parameter;
+            bool isAveraged = averaged.Contains(name);
+            if (isTrained && isAveraged)
+                norms.Add(NormOf(tensor));
+            else if (!isTrained && !isAveraged)
+                frozen[$"{name} {tensor.dtype}"] = SampleHashes.FieldsOf(tensor).Values.FirstOrDefault();
+        }
+
         return (SampleHashes.Of(norms), frozen);
     }
 }

@@ -17,7 +17,8 @@ namespace Dpwa.TorchSharp.Checkpoints;
 /// </remarks>
 internal sealed class SavedOptimizer
 {
-    private readonly string _prefix, _kind;
+    private readonly string _prefix;
+    private readonly string _kind;
     private readonly Dictionary<string, string> _parameters = new(StringComparer.Ordinal);
     private readonly List<Option> _options = [];
     private readonly List<Field> _fields = [];
@@ -40,13 +41,7 @@ internal sealed class SavedOptimizer
                 string name = names[parameter.Handle].FirstOrDefault($"group{group}.{called.Count}");
                 called.Add(name);
                 states.MoveNext();
-                foreach (FieldInfo field in states.Current.GetType().GetFields())
-                {
-                    if (field.FieldType != typeof(Tensor) && field.FieldType != typeof(long) && field.FieldType != typeof(double))
-                        throw new ArgumentException($"The optimizer {_kind} cannot be saved: its field '{field.Name}' is a "
-                            + $"{field.FieldType.Name}, and checkpoints store only tensors and numbers.");
-                    _fields.Add(new($"{_prefix}.{name}.{field.Name}", states.Current, field, parameter));
-                }
+                AddFields(name, parameter, states.Current);
             }
 
             _parameters.Add($"{_prefix}.group{group}.parameters", string.Join('\n', called));
@@ -66,7 +61,8 @@ internal sealed class SavedOptimizer
     /// </summary>
     public IEnumerable<LiveTensor> Check(CheckpointFile file)
     {
-        if (file.Texts.GetValueOrDefault(_prefix) is var kind && kind != _kind)
+        string? kind = file.Texts.GetValueOrDefault(_prefix);
+        if (kind != _kind)
         {
             file.Refuse(kind is null ? "it was saved without an optimizer" : $"its optimizer is {kind}, not {_kind}");
             return [];
@@ -107,6 +103,21 @@ internal sealed class SavedOptimizer
         }
     }
 
+    private void AddFields(string name, Parameter parameter, OptimizerState state)
+    {
+        Type[] storable = [typeof(Tensor), typeof(long), typeof(double)];
+        foreach (FieldInfo field in state.GetType().GetFields())
+        {
+            if (!storable.Contains(field.FieldType))
+            {
+                throw new ArgumentException($"The optimizer {_kind} cannot be saved: its field '{field.Name}' is a "
+                    + $"{field.FieldType.Name}, and checkpoints store only tensors and numbers.");
+            }
+
+            _fields.Add(new Field($"{_prefix}.{name}.{field.Name}", state, field, parameter));
+        }
+    }
+
     /// <summary>A field in the state of a parameter.</summary>
     private sealed record Field(string Name, OptimizerState State, FieldInfo Info, Tensor Parameter)
     {
@@ -122,20 +133,10 @@ internal sealed class SavedOptimizer
 
         public LiveTensor AsTensor()
         {
-            if (!IsTensor)
-            {
-                return new(
-                    new(Name, Info.FieldType == typeof(long) ? StoredType.I64 : StoredType.F64, []),
-                    copy => copy(Value is long whole ? BitConverter.GetBytes(whole) : BitConverter.GetBytes((double)Value!)),
-                    copy =>
-                    {
-                        byte[] number = new byte[sizeof(long)];
-                        copy(number);
-                        Info.SetValue(State,
-                            Info.FieldType == typeof(long) ? BitConverter.ToInt64(number) : (object)BitConverter.ToDouble(number));
-                    });
-            }
-
+            if (Info.FieldType == typeof(long))
+                return AsScalar(StoredType.I64, () => BitConverter.GetBytes((long)Value!), bytes => BitConverter.ToInt64(bytes));
+            if (Info.FieldType == typeof(double))
+                return AsScalar(StoredType.F64, () => BitConverter.GetBytes((double)Value!), bytes => BitConverter.ToDouble(bytes));
             if (Value is Tensor present)
                 return TorchTensors.Named(Name, present);
 
@@ -150,6 +151,16 @@ internal sealed class SavedOptimizer
                 },
             };
         }
+
+        private LiveTensor AsScalar(StoredType type, Func<byte[]> encode, Func<byte[], object> decode) => new(
+            new StoredTensor(Name, type, []),
+            copy => copy(encode()),
+            copy =>
+            {
+                byte[] bytes = new byte[sizeof(long)];
+                copy(bytes);
+                Info.SetValue(State, decode(bytes));
+            });
     }
 
     /// <summary>An option of a group that is a number or a Boolean, such as the learning rate.</summary>

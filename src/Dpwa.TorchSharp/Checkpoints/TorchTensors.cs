@@ -39,10 +39,13 @@ internal static class TorchTensors
     public static IEnumerable<LiveTensor> Of(nn.Module net)
     {
         Dictionary<string, Tensor> tensors = net.state_dict();
-        return tensors.Keys.FirstOrDefault(name => name.StartsWith(CheckpointFile.Reserved, StringComparison.Ordinal)) is { } reserved
-            ? throw new ArgumentException($"The model has a tensor '{reserved}'; names that begin with '{CheckpointFile.Reserved}' are "
-                + "reserved in checkpoints. Rename the module.", nameof(net))
-            : tensors.Select(tensor => Named(tensor.Key, tensor.Value));
+        if (tensors.Keys.FirstOrDefault(name => name.StartsWith(CheckpointFile.Reserved, StringComparison.Ordinal)) is { } reserved)
+        {
+            throw new ArgumentException($"The model has a tensor '{reserved}'; names that begin with '{CheckpointFile.Reserved}' are "
+                + "reserved in checkpoints. Rename the module.", nameof(net));
+        }
+
+        return tensors.Select(tensor => Named(tensor.Key, tensor.Value));
     }
 
     /// <summary>
@@ -82,9 +85,10 @@ internal static class TorchTensors
             return;
         file.ReadStart(stored, start);
         int left = BinaryPrimitives.ReadInt32LittleEndian(start[8..]);
+        bool isSeeded = BinaryPrimitives.ReadInt32LittleEndian(start[12..]) == 1;
         ulong next = BinaryPrimitives.ReadUInt64LittleEndian(start[16..]);
-        if (BinaryPrimitives.ReadInt32LittleEndian(start[12..]) != 1 || left is < 1 or > numbers || next > numbers
-            || (ulong)left + next > numbers + 1)
+        bool staysInBounds = left is >= 1 and <= numbers && next <= (ulong)(numbers + 1 - left);
+        if (!isSeeded || !staysInBounds)
             file.Refuse("its random state is invalid");
     }
 

@@ -16,10 +16,14 @@ internal sealed class ListSource<TBatch>(IReadOnlyList<TBatch> batches)
     {
         // The last batch may be short, and programs rely on no other following it, so it waits for the end of the worker's pass.
         TrainingLoop loop = connection.Worker.Loop;
-        long index;
-        while ((index = Draw(loop)[0]) == batches.Count - 1 && index > 0 && connection.WorldSize > 1)
+        while (true)
+        {
+            long index = Draw(loop)[0];
+            bool isLastOfSeveral = index == batches.Count - 1 && index > 0;
+            if (!isLastOfSeveral || connection.WorldSize <= 1)
+                return [batches[(int)index]];
             loop.Batches.Skip(1, isHeld: true);
-        return [batches[(int)index]];
+        }
     }
 
     protected override object? ItemAt(long index) => batches[(int)index];

@@ -9,19 +9,27 @@ internal static class LoaderSource
 {
     public static IBatchSource<TBatch> Of<TSample, TBatch>(DataLoader<TSample, TBatch> loader)
     {
-        // A loader's own samplers shuffle or count. Any other is a stream of indices, which must be the same on all workers.
-        Type type = loader.sampler.GetType(), shuffler = typeof(FisherYatesShuffler);
-        object? size = type == shuffler ? type.GetField("size", BindingFlags.Instance | BindingFlags.NonPublic)?.GetValue(loader.sampler)
-            : type.Assembly == shuffler.Assembly && !type.IsPublic ? loader.dataset.Count
-            : null;
-        return size is long samples ? new LoaderSource<TSample, TBatch>(loader, samples)
-            : new StreamSource<long, TBatch>([loader.sampler], loader.batch_size, indices => Load(loader, indices));
+        if (SamplesOfBuiltInSampler(loader) is { } samples)
+            return new LoaderSource<TSample, TBatch>(loader, samples);
+
+        // A custom sampler is treated as a stream of indices, which must be the same on all workers.
+        return new StreamSource<long, TBatch>([loader.sampler], loader.batch_size, indices => Load(loader, indices));
     }
 
     /// <summary>Returns a loader like the program's, which has one batch.</summary>
     public static DataLoader<TSample, TBatch> Load<TSample, TBatch>(DataLoader<TSample, TBatch> loader, IReadOnlyList<long> indices) => new(
         loader.dataset, indices.Count, loader.collate_fn, indices, loader.Device, loader.num_workers, drop_last: false, loader.DisposeBatch,
         disposeDataset: false);
+
+    /// <summary>Returns the number of samples that TorchSharp's own sampler shuffles or counts; null for a custom one.</summary>
+    private static long? SamplesOfBuiltInSampler<TSample, TBatch>(DataLoader<TSample, TBatch> loader)
+    {
+        Type type = loader.sampler.GetType();
+        if (type == typeof(FisherYatesShuffler))
+            return type.GetField("size", BindingFlags.Instance | BindingFlags.NonPublic)?.GetValue(loader.sampler) as long?;
+        bool isSequential = type.Assembly == typeof(FisherYatesShuffler).Assembly && !type.IsPublic;
+        return isSequential ? loader.dataset.Count : null;
+    }
 }
 
 /// <summary>Loads the samples that the engine draws from an indexed data set.</summary>

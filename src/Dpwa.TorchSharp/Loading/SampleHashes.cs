@@ -13,8 +13,11 @@ namespace Dpwa.TorchSharp.Loading;
 /// <summary>Hashes by which workers compare samples and tensors that should be equal.</summary>
 internal static class SampleHashes
 {
-    /// <summary>The number of elements of a list that are hashed, and the depth to which objects are searched.</summary>
-    private const int Elements = 64, MaxDepth = 4;
+    /// <summary>The number of elements of a list that are hashed.</summary>
+    private const int Elements = 64;
+
+    /// <summary>The depth to which objects are searched.</summary>
+    private const int MaxDepth = 4;
 
     /// <summary>
     /// Hashes the fields that are equal in two reads of the same items, which leaves out whatever is augmented at random.

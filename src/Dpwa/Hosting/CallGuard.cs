@@ -7,9 +7,12 @@ namespace Dpwa.Hosting;
 /// <param name="release">Frees the model's memory. It is called once, when the worker has shut down and no call is running.</param>
 internal sealed class CallGuard(Action release)
 {
-    private const int Open = 0, Closing = 1, Closed = 2;
+    private const int Open = 0;
+    private const int Closing = 1;
+    private const int Closed = 2;
 
-    private int _inUse, _state;
+    private int _inUse;
+    private int _state;
 
     /// <summary>The name of the call that has returned early, or null.</summary>
     public string? Unfinished { get; set; }

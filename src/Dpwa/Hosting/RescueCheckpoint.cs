@@ -18,7 +18,8 @@ internal sealed class RescueCheckpoint(WorkerParts worker, IParameterSet model)
     {
         get
         {
-            string cluster = _options.HasToken ? _options.Scope : "dpwa", name = Uri.EscapeDataString(worker.Endpoint.Name);
+            string cluster = _options.HasToken ? _options.Scope : "dpwa";
+            string name = Uri.EscapeDataString(worker.Endpoint.Name);
             string number = worker.Heartbeats.Id.Number > 1 ? $"-{worker.Heartbeats.Id.Number}" : "";
             return worker.Start.RescueFolder is { } folder ? Path.Combine(folder, $"{cluster}-{name}{number}.safetensors") : null;
         }

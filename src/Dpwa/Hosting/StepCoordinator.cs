@@ -15,7 +15,8 @@ namespace Dpwa.Hosting;
 internal sealed class StepCoordinator(WorkerParts worker) : IDisposable
 {
     private readonly MethodParts _parts = worker.Model!.Parts;
-    private Task<Survey>? _probe, _survey;
+    private Task<Survey>? _probe;
+    private Task<Survey>? _survey;
     private Task<BootstrapResult>? _join;
     private bool _isWaiting;
 

@@ -26,7 +26,9 @@ namespace Dpwa.Hosting;
 internal sealed class Worker : IDisposable, IAsyncDisposable
 {
     // The names of the calls that can be left unfinished.
-    private const string Joining = "The state transfer", Merging = "The final merge", Saving = "The save";
+    private const string Joining = "The state transfer";
+    private const string Merging = "The final merge";
+    private const string Saving = "The save";
 
     public static readonly TimeSpan LongestWait = TimeSpan.FromDays(10);
 
@@ -38,7 +40,8 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
     private readonly DiscoveryWatch? _discovery;
     private readonly CallGuard _guard;
     private readonly WaitUntil _block;
-    private bool _hasAskedForModel, _hasLingered;
+    private bool _hasAskedForModel;
+    private bool _hasLingered;
     private long? _waitingSince;
 
     /// <summary>Starts to listen for peers. The optional arguments replace the threads, runs and rank of this process.</summary>

@@ -13,7 +13,9 @@ namespace Dpwa.Run.Checkpoints;
 /// </summary>
 internal sealed record CheckpointHeader(ImmutableArray<StoredTensor> Tensors, IReadOnlyDictionary<string, string> Texts)
 {
-    private const string Metadata = "__metadata__", VersionKey = "dpwa.checkpoint", Version = "1";
+    private const string Metadata = "__metadata__";
+    private const string VersionKey = "dpwa.checkpoint";
+    private const string Version = "1";
 
     /// <summary>
     /// The SHA-256 of everything before it. It is the last 32 bytes of the file, so that it can be written in one pass

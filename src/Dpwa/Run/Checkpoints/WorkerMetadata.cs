@@ -6,7 +6,9 @@ namespace Dpwa.Run.Checkpoints;
 /// <summary>Converts a worker's state to and from checkpoint metadata.</summary>
 internal static class WorkerMetadata
 {
-    private const string Clock = "dpwa.clock", Step = "dpwa.step", Run = "dpwa.run";
+    private const string Clock = "dpwa.clock";
+    private const string Step = "dpwa.step";
+    private const string Run = "dpwa.run";
 
     public static Dictionary<string, string> Of(WorkerState state) => new(StringComparer.Ordinal)
     {

@@ -24,7 +24,8 @@ internal sealed class BlockCodec(ParameterLayout layout)
     private const int FineLevels = 7;
 
     private readonly byte[] _message = new byte[SparseCodec.BufferBytes];
-    private readonly int[] _indices = new int[WeightBlock.MaxLength], _levels = new int[WeightBlock.MaxLength];
+    private readonly int[] _indices = new int[WeightBlock.MaxLength];
+    private readonly int[] _levels = new int[WeightBlock.MaxLength];
     private readonly float[] _values = new float[WeightBlock.MaxLength];
 
     /// <summary>Returns true if a block is sent as its elements; otherwise, false.</summary>

@@ -17,7 +17,8 @@ namespace Dpwa.Run.Ending;
 internal sealed class BlockMean(Snapshot own, Residual? residual, Snapshot result, int unasked = 0)
 {
     private readonly BlockCodec _codec = new(own.Layout);
-    private readonly double[] _sum = new double[WeightBlock.MaxLength], _widened = new double[WeightBlock.MaxLength];
+    private readonly double[] _sum = new double[WeightBlock.MaxLength];
+    private readonly double[] _widened = new double[WeightBlock.MaxLength];
     private readonly float[] _floats = new float[WeightBlock.MaxLength];
 
     /// <summary>This worker's own residual if its model and the other residual are a copy of a peer's; otherwise, null.</summary>
@@ -34,7 +35,8 @@ internal sealed class BlockMean(Snapshot own, Residual? residual, Snapshot resul
         sum.Clear();
         ILookup<bool, ReadOnlyMemory<byte>> isDense = messages.ToLookup(one => BlockCodec.IsDense(block, one.IsResidual), one => one.Bytes);
         int local = Former is not null && block.Tensor.Role == TensorRole.Parameter ? 2 : 1;
-        int residuals = local + isDense[false].Count(), workers = residuals + isDense[true].Count();
+        int residuals = local + isDense[false].Count();
+        int workers = residuals + isDense[true].Count();
         if (residuals > 1)
             SumResiduals(index, isDense[false], residuals, sum);
         Add(block.In(own), type, residuals, sum);

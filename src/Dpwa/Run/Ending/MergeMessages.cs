@@ -71,8 +71,9 @@ internal sealed record ModelProfile(ModelInfo Info, Ledger Ledger, bool HasResid
 /// <param name="Bytes">The response ends early with the block that reaches this size.</param>
 internal readonly record struct BlocksRequest(ulong Sequence, bool IsResidual, int First, int End, int Bytes) : IMessage
 {
-    /// <summary>The limits of a response, which is encoded while the caller's timeout runs.</summary>
-    public const int MaxBytes = 4 << 20, MaxBlocks = 4096;
+    // The limits of a response, which is encoded while the caller's timeout runs.
+    public const int MaxBytes = 4 << 20;
+    public const int MaxBlocks = 4096;
 
     public MessageType Type => MessageType.BlocksRequest;
 

@@ -8,8 +8,10 @@ namespace Dpwa.Run.Ending;
 /// </summary>
 internal sealed class Residual(ParameterLayout layout)
 {
-    /// <summary>Levels are stored plus <see cref="Zero"/>. A byte has one from each half of the block, which suits vectors.</summary>
-    private const int MaxLevel = 7, Zero = 8, Group = 64;
+    // Levels are stored plus <see cref="Zero"/>. A byte has one from each half of the block, which suits vectors.
+    private const int MaxLevel = 7;
+    private const int Zero = 8;
+    private const int Group = 64;
 
     private readonly (float[] Steps, byte[] Levels)?[] _blocks = new (float[], byte[])?[layout.Blocks.Length];
 

@@ -104,7 +104,8 @@ internal sealed class ResultFile(string worker, uint run, bool hasMetNobody, Fun
     /// <summary>Flushes a file or a whole folder. Mounted buckets may not support that, so only lost data are an error.</summary>
     private static void Flush(string path)
     {
-        const int ioError = 5, diskFull = 28;
+        const int ioError = 5;
+        const int diskFull = 28;
         Array.ForEach(EntriesOf(path), Flush);
         if (DurableFile.Flush(path) is ioError or diskFull)
             throw new IOException($"Cannot write {path}: the disk is full or has failed.");

@@ -30,7 +30,8 @@ internal sealed class Ledger
     /// <summary>A missing share of a stream that is not worth a delay of the run.</summary>
     private const double SmallShare = 0.01;
 
-    private readonly uint[] _steps = new uint[Counters], _received = new uint[Counters];
+    private readonly uint[] _steps = new uint[Counters];
+    private readonly uint[] _received = new uint[Counters];
     private long[] _cursors = [];
     private Tally[] _tallies = [];
 

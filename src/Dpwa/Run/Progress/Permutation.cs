@@ -15,9 +15,11 @@ internal readonly struct Permutation
     /// <summary>
     /// Small halves need more rounds than the usual four, and a few bits at least, for all orders to be about equally likely.
     /// </summary>
-    private const int Rounds = 8, MinHalfBits = 3;
+    private const int Rounds = 8;
+    private const int MinHalfBits = 3;
 
-    private readonly ulong _size, _key;
+    private readonly ulong _size;
+    private readonly ulong _key;
     private readonly int _halfBits;
 
     public Permutation(long size, params ReadOnlySpan<long> key)
@@ -46,7 +48,9 @@ internal readonly struct Permutation
 
     private ulong Encrypt(ulong value)
     {
-        ulong mask = (1UL << _halfBits) - 1, left = value >> _halfBits, right = value & mask;
+        ulong mask = (1UL << _halfBits) - 1;
+        ulong left = value >> _halfBits;
+        ulong right = value & mask;
         for (ulong round = 0; round < Rounds; round++)
             (left, right) = (right, left ^ (SplitMix64.Mix(_key + ((round << 32) | right) * 0x9E3779B97F4A7C15) & mask));
         return (left << _halfBits) | right;

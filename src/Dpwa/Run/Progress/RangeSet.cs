@@ -122,7 +122,8 @@ internal sealed class RangeSet
     /// <summary>Returns the index of the first range that ends at a cursor of a lane, or later.</summary>
     private int IndexOf(int lane, long cursor)
     {
-        int low = 0, high = _ranges.Count;
+        int low = 0;
+        int high = _ranges.Count;
         while (low < high)
         {
             int middle = (low + high) / 2;

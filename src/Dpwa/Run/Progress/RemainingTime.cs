@@ -3,9 +3,12 @@ namespace Dpwa.Run.Progress;
 /// <summary>Estimates the time until a plan is complete, from the progress of the last one or two minutes.</summary>
 internal sealed class RemainingTime
 {
-    private static readonly TimeSpan Window = TimeSpan.FromMinutes(1), MinSpan = TimeSpan.FromSeconds(1), Longest = TimeSpan.FromDays(3650);
+    private static readonly TimeSpan Window = TimeSpan.FromMinutes(1);
+    private static readonly TimeSpan MinSpan = TimeSpan.FromSeconds(1);
+    private static readonly TimeSpan Longest = TimeSpan.FromDays(3650);
 
-    private (double Progress, TimeSpan At)? _older, _newer;
+    private (double Progress, TimeSpan At)? _older;
+    private (double Progress, TimeSpan At)? _newer;
     private long _ticks = -1;
 
     /// <summary>The estimate; null before there is one. May be read on any thread.</summary>

@@ -12,8 +12,11 @@ internal sealed class SchedulePosition
 
     /// <summary>The last gains from exchanges, each with the number of steps since the one before.</summary>
     private readonly (double Gain, int Steps)[] _history = new (double, int)[8];
-    private double _coverage, _gainPerStep, _usualGain;
-    private int _gains, _stepsSinceGain;
+    private double _coverage;
+    private double _gainPerStep;
+    private double _usualGain;
+    private int _gains;
+    private int _stepsSinceGain;
 
     public double Value { get; private set; }
 

@@ -112,7 +112,8 @@ internal sealed class StreamShare<T>(Func<int, int, IEnumerable<T>> open, Action
         {
             if (length == StreamLengths.Unknown && Length != StreamLengths.Unknown && position >= Length)
                 return false;
-            long keeps = Math.Min(position, firstUnread), start = length > 0 ? keeps / length * length : 0;
+            long keeps = Math.Min(position, firstUnread);
+            long start = length > 0 ? keeps / length * length : 0;
             if (_pass is null || position < _first || start > _next)
                 Open(start, forgets: true);
             for (; _first < Math.Min(keeps, _next); _first++)

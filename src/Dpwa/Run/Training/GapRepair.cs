@@ -22,7 +22,8 @@ internal sealed class GapRepair(WorkerContext context, Heartbeats heartbeats, Re
 
     /// <summary>The gaps that this worker has asked for at least once, at least twice, and so on.</summary>
     private readonly RangeSet[] _requested = [.. Enumerable.Range(0, MaxRequests).Select(_ => new RangeSet())];
-    private long _reviewedStep, _stepOfReviewBefore;
+    private long _reviewedStep;
+    private long _stepOfReviewBefore;
     private TimeSpan _reviewedAt;
 
     /// <summary>The samples that this worker has asked for only because it is going to save.</summary>

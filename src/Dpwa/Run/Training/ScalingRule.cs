@@ -23,8 +23,10 @@ internal readonly record struct ScalingRule(OptimizerKind Kind, ScalingMode Mode
     /// <summary>The part of the run over which a factor rises from 1.</summary>
     public const double Ramp = 0.2;
 
-    /// <summary>Larger factors ruin recipes whose rate is tuned for one process.</summary>
-    private const double MaxSparseFactor = 2, MaxAveragingFactor = 4, MaxLimitedFactor = 2;
+    // Larger factors ruin recipes whose rate is tuned for one process.
+    private const double MaxSparseFactor = 2;
+    private const double MaxAveragingFactor = 4;
+    private const double MaxLimitedFactor = 2;
 
     /// <summary>Nothing has been measured beyond this factor, or this number of recipe steps in a step of SGD.</summary>
     private const double MaxMeasured = 8;
