@@ -1,61 +1,115 @@
 """Creates the table and the chart of benchmarks/straggler.sh from the traces of its runs."""
+
+from __future__ import annotations
+
 import argparse
 import csv
-import glob
 import math
-import os
 import statistics
 import sys
+from collections.abc import Sequence
+from pathlib import Path
 
 from chart import Axes, Chart
 
 TARGET = 0.965
 
 
+#: The tests of one worker's own model: the seconds since the first step of any worker, and the
+#: accuracy.
+Curve = list[tuple[float, float]]
+
+#: A worker's CSV file, with one row for each step.
+Trace = list[dict[str, str]]
+
+
 class Run:
-    """One contender in one round. `curves` has the tests of each worker's own model: (seconds since the first worker's first step, accuracy)."""
+    """The measurements of one contender in one round.
 
-    def __init__(self, directory):
-        workers = []
-        for path in sorted(glob.glob(os.path.join(directory, "w*.csv"))):
-            with open(path, encoding="utf-8") as file:
-                workers.append(list(csv.DictReader(file)))
-        start = min(float(steps[0]["started"]) for steps in workers)
-        self.curves = [[(float(s["started"]) + float(s["step_ms"]) / 1e3 - start, float(s["test_accuracy"])) for s in steps if s["test_accuracy"]] for steps in workers]
-        reached = [next((seconds for seconds, accuracy in curve if accuracy >= TARGET), None) for curve in self.curves]
+    Attributes:
+        curves: The curve of each worker.
+        reached: The time at which the last worker reached the target, or None if one never did.
+        step: The median milliseconds of the first worker's steps.
+        exchange: The median milliseconds that it spent in exchanges, per step.
+    """
+
+    def __init__(self, directory: Path) -> None:
+        traces = [read_trace(path) for path in sorted(directory.glob("w*.csv"))]
+        start = min(float(trace[0]["started"]) for trace in traces)
+        self.curves = [curve_of(trace, start) for trace in traces]
+        reached = [time_to_target(curve) for curve in self.curves]
         self.reached = None if None in reached else max(reached)
-        """When the last worker's own model reached the target."""
-        self.step = statistics.median(float(s["step_ms"]) for s in workers[0])
-        self.exchange = statistics.median(float(s["exchange_ms"]) for s in workers[0])
+        self.step = statistics.median(float(step["step_ms"]) for step in traces[0])
+        self.exchange = statistics.median(float(step["exchange_ms"]) for step in traces[0])
 
 
-def load(directory):
-    return [Run(round_) for round_ in sorted(glob.glob(os.path.join(directory, "*")), key=lambda path: int(os.path.basename(path)))]
+def read_trace(path: Path) -> Trace:
+    with open(path, encoding="utf-8") as file:
+        return list(csv.DictReader(file))
 
 
-def spread(values, digits):
+def curve_of(trace: Trace, start: float) -> Curve:
+    curve = []
+    for step in trace:
+        if step["test_accuracy"]:
+            ended = float(step["started"]) + float(step["step_ms"]) / 1e3
+            curve.append((ended - start, float(step["test_accuracy"])))
+    return curve
+
+
+def time_to_target(curve: Curve) -> float | None:
+    return next((seconds for seconds, accuracy in curve if accuracy >= TARGET), None)
+
+
+def load(directory: Path) -> list[Run]:
+    """Returns a contender's runs, which are in folders with the numbers of the rounds."""
+    rounds = sorted(directory.glob("[0-9]*"), key=lambda path: int(path.name))
+    return [Run(folder) for folder in rounds]
+
+
+def spread(values: Sequence[float | None], digits: int) -> str:
+    """Formats the median and the range of the rounds."""
     values = [value for value in values if value is not None]
     if not values:
         return "not reached"
     middle = f"{statistics.median(values):.{digits}f}"
-    return middle if len(values) == 1 else f"{middle} ({min(values):.{digits}f}–{max(values):.{digits}f})"
+    if len(values) == 1:
+        return middle
+    return f"{middle} ({min(values):.{digits}f}–{max(values):.{digits}f})"
 
 
-def at(curve, seconds):
-    """The accuracy at a time between two tests."""
+def at(curve: Curve, seconds: float) -> float:
+    """Interpolates the accuracy at a time between two tests."""
     after = next(i for i, (when, _) in enumerate(curve) if when >= seconds)
-    (t0, a0), (t1, a1) = curve[max(after - 1, 0)], curve[after]
+    t0, a0 = curve[max(after - 1, 0)]
+    t1, a1 = curve[after]
     return a1 if t1 == t0 else a0 + (a1 - a0) * (seconds - t0) / (t1 - t0)
 
 
-def clock(seconds):
+def median_curve(curves: list[Curve]) -> Curve:
+    """Returns the workers' median accuracy for each second that all curves cover."""
+    first = math.ceil(max(curve[0][0] for curve in curves))
+    last = int(min(curve[-1][0] for curve in curves))
+    return [
+        (seconds, statistics.median(at(curve, seconds) for curve in curves))
+        for seconds in range(first, last + 1)
+    ]
+
+
+def clock(seconds: float) -> str:
     return f"{seconds:.0f} s" if seconds < 60 else f"{seconds // 60:.0f} min {seconds % 60:.0f} s"
 
 
-def draw(dpwa, gloo, path):
+def draw(dpwa: Run, gloo: Run, path: str) -> None:
     """Draws one round."""
-    ratio, end = gloo.reached / dpwa.reached, gloo.curves[0][-1][0]
-    chart = Chart(960, 440, f"Test accuracy over time: four workers, one of them ten times slower. Dpwa passes {TARGET:.1%} after {clock(dpwa.reached)}, an all-reduce after {clock(gloo.reached)}.")
+    ratio = gloo.reached / dpwa.reached
+    end = gloo.curves[0][-1][0]
+    chart = Chart(
+        960,
+        440,
+        "Test accuracy over time: four workers, one of them ten times slower. Dpwa passes "
+        f"{TARGET:.1%} after {clock(dpwa.reached)}, an all-reduce after {clock(gloo.reached)}.",
+    )
     chart.text(24, 36, "Test accuracy over time", size=19, weight=600)
     chart.text(24, 59, "Four workers, one of them ten times slower", "soft", 15)
     axes = Axes(chart, 70, 84, 936, 396, end, (0.80, 0.99))
@@ -66,8 +120,7 @@ def draw(dpwa, gloo, path):
 
     for curve in dpwa.curves:
         axes.line(curve, "blue", 1.2, 0.35)
-    common = range(math.ceil(max(curve[0][0] for curve in dpwa.curves)), int(min(curve[-1][0] for curve in dpwa.curves)) + 1)
-    middle = [(seconds, statistics.median(at(curve, seconds) for curve in dpwa.curves)) for seconds in common]
+    middle = median_curve(dpwa.curves)
     axes.line(gloo.curves[0], "orange", 3)
     axes.line(middle, "blue", 3)
     for run, colour in ((dpwa, "blue"), (gloo, "orange")):
@@ -75,8 +128,9 @@ def draw(dpwa, gloo, path):
 
     x, y = axes.at(middle)[-1]
     chart.text(x + 12, y + 1, "Dpwa", "blue", 16, weight=600)
-    chart.text(axes.x(dpwa.reached) + 12, axes.y(TARGET) + 22, clock(dpwa.reached), "blue", 16, weight=600)
-    chart.text(axes.x(gloo.reached), axes.y(TARGET) + 32, clock(gloo.reached), "orange", 16, "middle", 600)
+    target = axes.y(TARGET)
+    chart.text(axes.x(dpwa.reached) + 12, target + 22, clock(dpwa.reached), "blue", 16, weight=600)
+    chart.text(axes.x(gloo.reached), target + 32, clock(gloo.reached), "orange", 16, "middle", 600)
     x, y = axes.at([(end * 0.27, at(gloo.curves[0], end * 0.27))])[0]
     chart.text(x + 4, y + 30, "All-reduce", "orange", 16, weight=600)
     chart.text(930, 322, f"{ratio:.1f} ×", "blue", 56, "end", 700)
@@ -84,27 +138,35 @@ def draw(dpwa, gloo, path):
     chart.save(path)
 
 
-def main():
-    arguments = argparse.ArgumentParser(description=__doc__)
-    arguments.add_argument("traces")
-    arguments.add_argument("--plot", required=True)
-    arguments.add_argument("--least", type=float, required=True)
-    chosen = arguments.parse_args()
-    dpwa, gloo = load(os.path.join(chosen.traces, "dpwa")), load(os.path.join(chosen.traces, "gloo"))
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("traces")
+    parser.add_argument("--plot", required=True)
+    parser.add_argument("--least", type=float, required=True)
+    options = parser.parse_args()
+    dpwa = load(Path(options.traces, "dpwa"))
+    gloo = load(Path(options.traces, "gloo"))
 
-    print(f"| | seconds to {100 * TARGET:.1f} % | step time of a fast worker, ms | time in exchanges per step, ms |")
+    print(
+        f"| | seconds to {100 * TARGET:.1f} % | step time of a fast worker, ms | time in "
+        "exchanges per step, ms |"
+    )
     print("|---|---|---|---|")
     for title, runs in (("Dpwa", dpwa), ("PyTorch with gloo's all-reduce", gloo)):
-        print(f"| {title} | {spread([run.reached for run in runs], 1)} | {spread([run.step for run in runs], 0)} | {spread([run.exchange for run in runs], 1)} |")
+        reached = spread([run.reached for run in runs], 1)
+        step = spread([run.step for run in runs], 0)
+        exchange = spread([run.exchange for run in runs], 1)
+        print(f"| {title} | {reached} | {step} | {exchange} |")
     if any(run.reached is None for run in dpwa + gloo):
         sys.exit(f"Not every run reached {TARGET:.1%}; train for longer (--seconds, --steps).")
 
     rounds = sorted(zip(dpwa, gloo), key=lambda pair: pair[1].reached / pair[0].reached)
     ratios = [slow.reached / fast.reached for fast, slow in rounds]
-    draw(*rounds[len(rounds) // 2], chosen.plot)
+    draw(*rounds[len(rounds) // 2], options.plot)
     print(f"\nDpwa is {spread(ratios, 1)} times as fast to {100 * TARGET:.1f} %.")
-    if statistics.median(ratios) < chosen.least:
-        sys.exit(f"The speedup is below the required {chosen.least:g}.")
+    if statistics.median(ratios) < options.least:
+        sys.exit(f"The speedup is below the required {options.least:g}.")
 
 
-main()
+if __name__ == "__main__":
+    main()

@@ -1,32 +1,43 @@
-"""Compares the model that N workers save with that of one process, for recipes that nobody has adapted to N workers.
+"""Compares the model that N workers save with that of one process.
+
+Nobody has adapted the recipes to N workers.
 
     python3 benchmarks/recipes DATA [--tables NAME ...] [--plot]
 
-    usual      LoRA with accumulation at every rate, with three seeds; --plot draws it into docs/images/recipes.svg
+    usual      LoRA with accumulation at every rate, with three seeds
     variants   the same with AD-PSGD, and without accumulation; one seed
     teams      its best rate with other numbers of workers, and on a slower link; one seed
-    tuned      five kinds of model without accumulation, at their best rates; three seeds, and one for MiniLM
+    tuned      five kinds of model without accumulation, at their best rates; three seeds, and one
+               for MiniLM
     cautious   the same at low rates, also with --lr-factor; one seed
 
-DATA is described in ../README.md. The workers are simulated with Dpwa's engine. "DDP" trains on the same samples with the same learning
-rate. Only the trainings that results.csv lacks are run. After a change to the engine, delete the lines with ",Dpwa,", which take about
-one CPU-hour.
+--plot draws the table "usual" into docs/images/recipes.svg.
+
+DATA is described in ../README.md. The workers are simulated with Dpwa's engine. "DDP" trains on the
+same samples with the same learning rate. Only the trainings that results.csv lacks are run. After a
+change to the engine, delete the lines with ",Dpwa,", which take about one CPU-hour.
 """
+
+from __future__ import annotations
+
 import argparse
 import math
 import statistics
+from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 
 import catalog
 import plot
 import torch
 from results import results_of
-from training import ALONE, DDP, DPWA
+from training import ALONE, DDP, DPWA, Recipe
 
 PLOT = Path(__file__).resolve().parents[2] / "docs" / "images" / "recipes.svg"
 
+Row = Sequence[object]
 
-def cell(recipe, data, seeds=1):
+
+def cell(recipe: Recipe, data: Path, seeds: int = 1) -> str:
     """Returns the median test loss, and the median accuracy of a classifier."""
     results = results_of(recipe, data, seeds)
     loss = statistics.median(one.loss for one in results)
@@ -34,24 +45,35 @@ def cell(recipe, data, seeds=1):
     return f"{loss:.3f}" if math.isnan(accuracy) else f"{loss:.3f} ({100 * accuracy:.0f} %)"
 
 
-def sweep():
-    return [recipe.but(rate=rate) for recipe in catalog.USUAL for rate in catalog.RATES[recipe.task]]
+def sweep() -> list[Recipe]:
+    return [
+        recipe.but(rate=rate) for recipe in catalog.USUAL for rate in catalog.RATES[recipe.task]
+    ]
 
 
-def usual(data):
+def usual(data: Path) -> Iterator[Row]:
     yield "Model", "Rate", "One process", "Four workers"
     for recipe in sweep():
-        yield recipe.task, recipe.rate, *(cell(recipe.under(rule), data, seeds=3) for rule in (ALONE, DPWA))
+        cells = [cell(recipe.under(rule), data, seeds=3) for rule in (ALONE, DPWA)]
+        yield recipe.task, recipe.rate, *cells
 
 
-def variants(data):
-    yield "Model", "Rate", "One process", "AD-PSGD", "No accumulation: one process", "No accumulation: four workers"
+def variants(data: Path) -> Iterator[Row]:
+    yield (
+        "Model",
+        "Rate",
+        "One process",
+        "AD-PSGD",
+        "No accumulation: one process",
+        "No accumulation: four workers",
+    )
     for recipe in sweep():
         columns = recipe.but(**catalog.AD_PSGD), catalog.without_accumulation(recipe)
-        yield recipe.task, recipe.rate, *(cell(column.under(rule), data) for column in columns for rule in (ALONE, DPWA))
+        cells = [cell(column.under(rule), data) for column in columns for rule in (ALONE, DPWA)]
+        yield recipe.task, recipe.rate, *cells
 
 
-def teams(data):
+def teams(data: Path) -> Iterator[Row]:
     llama, bert = catalog.USUAL
     columns = llama, bert, bert.but(rate=bert.rate / 2)
     yield "", "Llama", "Small BERT", "Small BERT at half the rate"
@@ -60,24 +82,31 @@ def teams(data):
         yield name, *(cell(recipe.but(**team).under(DPWA), data) for recipe in columns)
 
 
-def tuned(data):
+def tuned(data: Path) -> Iterator[Row]:
     yield "Tuned rate", "One process", "DDP", "Dpwa"
     for name, recipe in catalog.TUNED.items():
         seeds = 1 if recipe.task == "MiniLM" else 3
         yield name, *(cell(recipe.under(rule), data, seeds) for rule in (ALONE, DDP, DPWA))
 
 
-def cautious(data):
-    yield "Cautious rate", "One process", "DDP", "Dpwa", f"With `--lr-factor {catalog.CAUTIOUS_FACTOR}`"
+def cautious(data: Path) -> Iterator[Row]:
+    yield (
+        "Cautious rate",
+        "One process",
+        "DDP",
+        "Dpwa",
+        f"With `--lr-factor {catalog.CAUTIOUS_FACTOR}`",
+    )
     for recipe in catalog.CAUTIOUS:
         raised = recipe.but(lr_factor=catalog.CAUTIOUS_FACTOR).under(DPWA)
-        yield recipe.task, *(cell(recipe.under(rule), data) for rule in (ALONE, DDP, DPWA)), cell(raised, data)
+        cells = [cell(recipe.under(rule), data) for rule in (ALONE, DDP, DPWA)]
+        yield recipe.task, *cells, cell(raised, data)
 
 
 TABLES = {table.__name__: table for table in (usual, variants, teams, tuned, cautious)}
 
 
-def print_table(rows):
+def print_table(rows: Iterable[Row]) -> None:
     for number, row in enumerate(rows):
         print("|", " | ".join(map(str, row)), "|", flush=True)
         if number == 0:
@@ -85,8 +114,10 @@ def print_table(rows):
     print()
 
 
-def main():
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+def main() -> None:
+    parser = argparse.ArgumentParser(
+        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
     parser.add_argument("data", type=Path)
     parser.add_argument("--tables", nargs="+", choices=TABLES, default=list(TABLES))
     parser.add_argument("--plot", action="store_true")

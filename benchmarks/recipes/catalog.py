@@ -1,12 +1,19 @@
 """The recipes of the benchmark, as their users would write them for one process."""
+
+from __future__ import annotations
+
 from training import Recipe
 
-# Most published recipes are of this kind: LoRA, an accumulation of 4, clipping and a cosine schedule. Each has its best rate for one process.
+# Most published recipes are of this kind: LoRA, an accumulation of 4, clipping and a cosine
+# schedule. Each has its best rate for one process.
 _USUAL = dict(accumulation=4, warmup=0.05, schedule="cosine", clips=True, workers=4, link=32)
 USUAL = [Recipe("Llama", 0.008, 240, **_USUAL), Recipe("small BERT", 0.004, 160, **_USUAL)]
 
 # Powers of two, up to the rate at which one process breaks down.
-RATES = {"Llama": [0.001, 0.002, 0.004, 0.008, 0.016, 0.032], "small BERT": [0.0005, 0.001, 0.002, 0.004, 0.008]}
+RATES = {
+    "Llama": [0.001, 0.002, 0.004, 0.008, 0.016, 0.032],
+    "small BERT": [0.0005, 0.001, 0.002, 0.004, 0.008],
+}
 
 AD_PSGD = dict(method="ad-psgd", link=0)
 
@@ -31,12 +38,16 @@ CAUTIOUS = [
 # The factor that Dpwa's log suggests for them.
 CAUTIOUS_FACTOR = 4
 
-# Their best rates for one process with the first seed, on a grid with the factor 2. For MiniLM, no higher one was tried.
-TUNED = {recipe.task: recipe.but(rate=rate) for recipe, rate in zip(CAUTIOUS, (4e-4, 0.005, 0.005, 0.02, 0.004))}
+# Their best rates for one process with the first seed, on a grid with the factor 2. For MiniLM, no
+# higher one was tried.
+TUNED = {
+    recipe.task: recipe.but(rate=rate)
+    for recipe, rate in zip(CAUTIOUS, (4e-4, 0.005, 0.005, 0.02, 0.004))
+}
 TUNED["Llama, AD-PSGD"] = TUNED["Llama"].but(**AD_PSGD)
 TUNED["Llama, 8 workers"] = TUNED["Llama"].but(workers=8)
 
 
-def without_accumulation(recipe):
+def without_accumulation(recipe: Recipe) -> Recipe:
     """Returns the recipe with a step for each batch."""
     return recipe.but(steps=recipe.steps * recipe.accumulation, accumulation=1)

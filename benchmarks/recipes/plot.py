@@ -1,11 +1,15 @@
 """Draws the usual recipe at every learning rate, for one process and for four workers."""
+
+from __future__ import annotations
+
 import statistics
 import sys
+from collections.abc import Callable
 from pathlib import Path
 
 import catalog
 from results import results_of
-from training import ALONE, DPWA
+from training import ALONE, DPWA, Recipe
 
 sys.path.append(str(Path(__file__).resolve().parents[1]))
 from chart import Axes, Chart
@@ -17,7 +21,16 @@ SUBTITLE = "LoRA with an accumulation of 4, on the same samples. Medians and ran
 LINES = [(ALONE, "one process", "soft", -0.04), (DPWA, "four workers with Dpwa", "blue", 0.04)]
 
 
-def draw_panel(chart, left, recipe, data, heading, figure, ticks, label):
+def draw_panel(
+    chart: Chart,
+    left: int,
+    recipe: Recipe,
+    data: Path,
+    heading: str,
+    figure: str,
+    ticks: list[float],
+    label: Callable[[float], str],
+) -> None:
     rates = catalog.RATES[recipe.task]
     axes = Axes(chart, left, 150, left + 390, 420, len(rates), (ticks[0], ticks[-1]))
     middle = axes.x(len(rates) / 2)
@@ -30,7 +43,8 @@ def draw_panel(chart, left, recipe, data, heading, figure, ticks, label):
         medians = []
         for i, rate in enumerate(rates):
             x = i + 0.5 + shift
-            values = [getattr(one, figure) for one in results_of(recipe.but(rate=rate).under(rule), data, seeds=3)]
+            results = results_of(recipe.but(rate=rate).under(rule), data, seeds=3)
+            values = [getattr(result, figure) for result in results]
             axes.line([(x, min(values)), (x, max(values))], colour, width=6, opacity=0.3)
             medians.append((x, statistics.median(values)))
         axes.line(medians, colour, width=2.5)
@@ -38,7 +52,7 @@ def draw_panel(chart, left, recipe, data, heading, figure, ticks, label):
             chart.dot(x, y, colour)
 
 
-def draw(data, path):
+def draw(data: Path, path: Path) -> None:
     chart = Chart(960, 486, f"{TITLE}. {SUBTITLE}")
     chart.text(24, 36, TITLE, size=19, weight=600)
     chart.text(24, 59, SUBTITLE, "soft", 15)
@@ -47,7 +61,24 @@ def draw(data, path):
         chart.text(42 + 140 * place, 93, words)
 
     llama, bert = catalog.USUAL
-    draw_panel(chart, 64, llama, data, "Llama: test loss (lower is better)", "loss", [2.5, 3, 3.5, 4, 4.5, 5], "{:.1f}".format)
-    draw_panel(chart, 546, bert, data, "Small BERT: test accuracy (higher is better)", "accuracy", [0, 0.2, 0.4, 0.6, 0.8],
-               lambda accuracy: f"{100 * accuracy:.0f} %")
+    draw_panel(
+        chart,
+        64,
+        llama,
+        data,
+        heading="Llama: test loss (lower is better)",
+        figure="loss",
+        ticks=[2.5, 3, 3.5, 4, 4.5, 5],
+        label="{:.1f}".format,
+    )
+    draw_panel(
+        chart,
+        546,
+        bert,
+        data,
+        heading="Small BERT: test accuracy (higher is better)",
+        figure="accuracy",
+        ticks=[0, 0.2, 0.4, 0.6, 0.8],
+        label=lambda accuracy: f"{100 * accuracy:.0f} %",
+    )
     chart.save(path)

@@ -1,4 +1,10 @@
-"""Keeps the results in a CSV file, so that no training runs twice. Several processes may share the file."""
+"""Keeps the results in a CSV file, so that no training runs twice.
+
+Several processes may share the file.
+"""
+
+from __future__ import annotations
+
 import dataclasses
 import functools
 import math
@@ -6,7 +12,7 @@ import sys
 from pathlib import Path
 from typing import NamedTuple
 
-from tasks import TASKS
+from tasks import TASKS, Task
 from training import Recipe, train
 
 PATH = Path(__file__).with_name("results.csv")
@@ -19,21 +25,26 @@ class Result(NamedTuple):
 
 
 @functools.cache
-def load_task(name, data):
+def load_task(name: str, data: Path) -> Task:
     return TASKS[name](data)
 
 
-def results_of(recipe, data, seeds):
+def results_of(recipe: Recipe, data: Path, seeds: int) -> list[Result]:
     return [result_of(recipe.but(seed=seed), data) for seed in range(1, seeds + 1)]
 
 
-def result_of(recipe, data):
+def result_of(recipe: Recipe, data: Path) -> Result:
+    """Returns the stored result of a recipe, and trains it first if there is none."""
     if not PATH.exists():
-        PATH.write_text(",".join(field.name for field in dataclasses.fields(Recipe)) + ",loss,accuracy,factor\n")
+        columns = [field.name for field in dataclasses.fields(Recipe)]
+        PATH.write_text(",".join([*columns, *Result._fields]) + "\n")
+
     key = ",".join(map(str, dataclasses.astuple(recipe))) + ","
-    line = next((line for line in PATH.read_text("utf-8").splitlines() if line.startswith(key)), None)
+    lines = PATH.read_text("utf-8").splitlines()
+    line = next((line for line in lines if line.startswith(key)), None)
     if line is None:
-        line = key + ",".join(f"{value:.5g}" for value in train(load_task(recipe.task, data), recipe))
+        values = train(load_task(recipe.task, data), recipe)
+        line = key + ",".join(f"{value:.5g}" for value in values)
         print(line, file=sys.stderr)
         with PATH.open("a", encoding="utf-8") as file:
             file.write(line + "\n")

@@ -1,15 +1,24 @@
 """Trains a recipe in one process, as DDP would, or on simulated workers with Dpwa's engine."""
+
+from __future__ import annotations
+
 import dataclasses
 import itertools
 import math
+from collections.abc import Callable, Iterator
 
 import torch
+from tasks import Task
+from torch import nn
 
 import dpwa
 from dpwa.integrations.accumulation import choose_split
 from dpwa.integrations.whole_batch import WholeBatchClipping
+from dpwa.simulation import SimulatedWorker
 
-ALONE, DDP, DPWA = "one process", "DDP", "Dpwa"
+ALONE = "one process"
+DDP = "DDP"
+DPWA = "Dpwa"
 
 
 @dataclasses.dataclass(frozen=True)
@@ -31,41 +40,51 @@ class Recipe:
     link: int = 128  #: the batches in whose time the weights cross a link, or 0 for no limit
     seed: int = 1
 
-    def but(self, **changes):
+    def but(self, **changes: object) -> Recipe:
         return dataclasses.replace(self, **changes)
 
-    def under(self, rule):
+    def under(self, rule: str) -> Recipe:
         """Drops the settings that a rule ignores, so that rows share its results."""
         if rule == DPWA:
             return self.but(rule=rule)
-        return self.but(rule=rule, workers=1 if rule == ALONE else self.workers, absent=0, lr_factor=0, method="", link=0)
+        workers = 1 if rule == ALONE else self.workers
+        return self.but(rule=rule, workers=workers, absent=0, lr_factor=0, method="", link=0)
 
-    def rate_at(self, progress):
+    def rate_at(self, progress: float) -> float:
         if progress < self.warmup:
             return self.rate * progress / self.warmup
         if self.schedule == "cosine":
-            return self.rate * (1 + math.cos(math.pi * (progress - self.warmup) / (1 - self.warmup))) / 2
+            angle = math.pi * (progress - self.warmup) / (1 - self.warmup)
+            return self.rate * (1 + math.cos(angle)) / 2
         return self.rate * (1 - progress) / (1 - self.warmup)
 
 
 class Learner:
-    def __init__(self, task, recipe, samples, split=1):
-        self.task, self.recipe, self.samples = task, recipe, samples
+    """One copy of the model with its optimizer. All learners draw from one stream of samples."""
+
+    def __init__(self, task: Task, recipe: Recipe, samples: Iterator[int], split: int = 1) -> None:
+        self.task = task
+        self.recipe = recipe
+        self.samples = samples
         torch.manual_seed(recipe.seed)
         self.model = task.create_model()
         self.parameters = [one for one in self.model.parameters() if one.requires_grad]
         self.optimizer = task.create_optimizer(self.parameters, recipe.rate)
-        self.clipping = WholeBatchClipping(self.model, split) if split > 1 else None  # as in the Trainer and Lightning
+        # With a split accumulation, clip as Dpwa does in the Trainer and in Lightning.
+        self.clipping = WholeBatchClipping(self.model, split) if split > 1 else None
 
-    def clip(self):
+    def clip(self) -> None:
         if self.clipping:
             self.clipping.begin_step()
             self.clipping.clip(torch.nn.utils.clip_grad_norm_, self.parameters, 1, foreach=True)
         else:
             torch.nn.utils.clip_grad_norm_(self.parameters, 1, foreach=True)
 
-    def step(self, progress, batches):
-        """Takes one step on several batches. No model has BatchNorm, so that equals accumulation, and an all-reduce."""
+    def step(self, progress: float, batches: int) -> float:
+        """Takes one step on several batches.
+
+        No model has BatchNorm, so that equals accumulation, and an all-reduce.
+        """
         rows = torch.tensor(list(itertools.islice(self.samples, batches * self.task.batch)))
         loss = self.task.loss(self.model, *(one[rows] for one in self.task.train))
         loss.backward()
@@ -78,49 +97,80 @@ class Learner:
         return loss.item()
 
 
-def train(task, recipe):
-    """Returns the test loss and the accuracy of the final model, and the factor of the last step. All rules train on as many samples."""
-    generator = torch.Generator().manual_seed(recipe.seed)
-    samples = (row for _ in itertools.count() for row in torch.randperm(len(task.train[0]), generator=generator).tolist())
-    model, factor = (train_in_lockstep if recipe.rule in (ALONE, DDP) else simulate)(task, recipe, samples)
+def shuffled_samples(count: int, seed: int) -> Iterator[int]:
+    """Yields the indices of the samples, epoch after epoch."""
+    generator = torch.Generator().manual_seed(seed)
+    while True:
+        yield from torch.randperm(count, generator=generator).tolist()
+
+
+def train(task: Task, recipe: Recipe) -> tuple[float, float, float]:
+    """Returns the test loss and the accuracy of the final model, and the factor of the last step.
+
+    All rules train on as many samples.
+    """
+    samples = shuffled_samples(len(task.train[0]), recipe.seed)
+    if recipe.rule in (ALONE, DDP):
+        model, factor = train_in_lockstep(task, recipe, samples)
+    else:
+        model, factor = simulate(task, recipe, samples)
+
     torch.manual_seed(0)
     with torch.no_grad():
         return *task.evaluate(model.eval()), factor
 
 
-def train_in_lockstep(task, recipe, samples):
-    learner, steps = Learner(task, recipe, samples), recipe.steps // recipe.workers
+def train_in_lockstep(
+    task: Task, recipe: Recipe, samples: Iterator[int]
+) -> tuple[nn.Module, float]:
+    learner = Learner(task, recipe, samples)
+    steps = recipe.steps // recipe.workers
     for step in range(steps):
         learner.step((step + 0.5) / steps, recipe.accumulation * recipe.workers)
     return learner.model, 1
 
 
-def simulate(task, recipe, samples):
-    """A batch takes one second of virtual time."""
+def simulate(task: Task, recipe: Recipe, samples: Iterator[int]) -> tuple[nn.Module, float]:
+    """Trains on simulated workers, where a batch takes one second of virtual time."""
     world_size = recipe.workers + recipe.absent
     split = choose_split(recipe.accumulation, world_size)
     factor = 1
     batches = recipe.accumulation // split
     duration = recipe.steps * recipe.accumulation / recipe.workers
 
-    def create_worker(worker):
+    def create_worker(worker: SimulatedWorker) -> tuple[nn.Module, Callable[[], float]]:
         learner = Learner(task, recipe, samples, split)
         worker.scale_lr(learner.optimizer, ddp_ranks=split)
 
-        def step():
+        def step() -> float:
             nonlocal factor
             progress = max(0, worker.progress - batches / duration / 2)
-            factor = worker.lr_factor if progress < 0.9 else factor
+            if progress < 0.9:
+                factor = worker.lr_factor
             return learner.step(progress, batches)
 
         return learner.model, step
 
-    # A small model on a very slow link stands for a large one on an ordinary link, so the timeout grows by the time of 64 KiB.
-    rate = sum(one.nbytes for one in Learner(task, recipe, samples).parameters) / recipe.link if recipe.link else math.inf
+    rate = math.inf  # bytes per second
+    if recipe.link:
+        parameters = Learner(task, recipe, samples).parameters
+        rate = sum(parameter.nbytes for parameter in parameters) / recipe.link
+
+    # A small model on a very slow link stands for a large one on an ordinary link, so the timeout
+    # grows by the time of 64 KiB.
     config = f"timeout_ms: {10_000 + 1000 * recipe.workers * 65_536 / rate:.0f}\n"
     if recipe.lr_factor:
         config += f"lr_factor: {recipe.lr_factor}\n"
-    curve, = dpwa.simulate(
-        create_worker, recipe.method, workers=world_size, outages=[(rank, 0, None) for rank in range(recipe.workers, world_size)],
-        duration=duration, step_time=batches, bandwidth=rate * 8e-6, points=1, seed=recipe.seed, config=config).values()
-    return curve.model, factor
+    curves = dpwa.simulate(
+        create_worker,
+        recipe.method,
+        workers=world_size,
+        outages=[(rank, 0, None) for rank in range(recipe.workers, world_size)],
+        duration=duration,
+        step_time=batches,
+        bandwidth=rate * 8e-6,
+        points=1,
+        seed=recipe.seed,
+        config=config,
+    )
+    return curves[recipe.method].model, factor

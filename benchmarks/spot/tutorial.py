@@ -1,12 +1,21 @@
-"""Runs the commands of docs/tutorials/fine-tuning.md with real processes, and prints the accuracy and the time of each run.
+"""Runs the commands of docs/tutorials/fine-tuning.md with real processes.
 
-    python benchmarks/spot/tutorial.py DATA alone preempted            the tutorial as written; 40 minutes
-    python benchmarks/spot/tutorial.py DATA alone three ddp --lora     undisturbed, beside DDP; other options go to finetune.py
+It prints the accuracy and the time of each run.
 
-Each machine is a network namespace behind NAT, with 20 Mbit/s up and 100 Mbit/s down. DDP's machines have the same upload, but no NAT. A
-pass is padded to 3 ms per token (padded.py), so that three workers fit on two cores. The time runs from the command until all machines
-have exited. It needs root, iproute2, nftables, the command dpwa, and the packages of examples/pytorch/finetune.py.
+    python benchmarks/spot/tutorial.py DATA alone preempted
+    python benchmarks/spot/tutorial.py DATA alone three ddp --lora
+
+The first command follows the tutorial as written, in 40 minutes. The second compares an undisturbed
+run with DDP. Other options, such as --lora, go to finetune.py.
+
+Each machine is a network namespace behind NAT, with 20 Mbit/s up and 100 Mbit/s down. DDP's
+machines have the same upload, but no NAT. A pass is padded to 3 ms per token (padded.py), so that
+three workers fit on two cores. The time runs from the command until all machines have exited. It
+needs root, iproute2, nftables, the command dpwa, and the packages of examples/pytorch/finetune.py.
 """
+
+from __future__ import annotations
+
 import argparse
 import contextlib
 import os
@@ -16,16 +25,21 @@ import shutil
 import subprocess
 import sys
 import time
+from collections.abc import Callable
 from pathlib import Path
 
 from fleet import new_folder
 from network import RELAY, Internet
 
 ROOT = Path(__file__).resolve().parents[2]
-WORKERS, UPLOAD, DOWNLOAD, SECONDS_PER_TOKEN, PREEMPTED_AT = 3, 20, 100, 0.003, 0.4
+WORKERS = 3
+UPLOAD = 20
+DOWNLOAD = 100
+SECONDS_PER_TOKEN = 0.003
+PREEMPTED_AT = 0.4
 
 
-def block(text, language="sh"):
+def block(text: str, language: str = "sh") -> str:
     """Returns the first code block of the tutorial that contains a text."""
     command = [ROOT / "tests/block.sh", "docs/tutorials/fine-tuning.md", language, text]
     return subprocess.check_output(command, text=True).replace("relay.example.com", RELAY)
@@ -34,58 +48,96 @@ def block(text, language="sh"):
 class Machine:
     """Runs commands in a new folder with the files that the tutorial tells you to copy."""
 
-    def __init__(self, internet, folder, commands, namespace=None, **variables):
-        self.folder, self.namespace = new_folder(folder), namespace or internet.add_machine(rates=(UPLOAD, DOWNLOAD))
+    def __init__(
+        self,
+        internet: Internet,
+        folder: Path,
+        commands: str,
+        namespace: str | None = None,
+        **variables: str,
+    ) -> None:
+        self.folder = new_folder(folder)
+        self.namespace = namespace or internet.add_machine(rates=(UPLOAD, DOWNLOAD))
         for file in ROOT / "examples/pytorch/finetune.py", *folder.parent.glob("relay/token.txt"):
             shutil.copy(file, folder)
         (folder / "export.py").write_text(block("load_weights", "python"))
-        variables |= {"XDG_DATA_HOME": str(folder / "data"), "HF_HOME": str(folder / "cache"), "HF_HUB_OFFLINE": "1", "OMP_NUM_THREADS": "1"}
-        self.process = internet.start(self.namespace, ["sh", "-ec", commands], folder, folder / "output", variables)
+        variables |= {
+            "XDG_DATA_HOME": str(folder / "data"),
+            "HF_HOME": str(folder / "cache"),
+            "HF_HUB_OFFLINE": "1",
+            "OMP_NUM_THREADS": "1",
+        }
+        self.process = internet.start(
+            self.namespace, ["sh", "-ec", commands], folder, folder / "output", variables
+        )
 
     @property
-    def output(self):
+    def output(self) -> str:
         return (self.folder / "output").read_text()
 
-    def wait(self):
+    def wait(self) -> None:
         if self.process.wait():
             sys.exit(f"A command has failed. See {self.folder}/output.")
 
-    def wait_until(self, condition):
+    def wait_until(self, condition: Callable[[], object]) -> None:
         while not condition():
             if self.process.poll() is not None:
                 sys.exit(f"A command has ended too early. See {self.folder}/output.")
             time.sleep(0.5)
 
 
-def steps_in(folder):
-    return [[*map(float, line.split())] for file in folder.glob("*/steps") for line in file.read_text().split("\n")[:-1]]
+def steps_in(folder: Path) -> list[list[float]]:
+    """Returns the lines that padded.py has written on all machines."""
+    return [
+        [*map(float, line.split())]
+        for file in folder.glob("*/steps")
+        for line in file.read_text().split("\n")[:-1]
+    ]
 
 
-def accuracy_of(machines):
+def accuracy_of(machines: list[Machine]) -> str:
     return re.search(r"Test accuracy: (\S+)", "".join(machine.output for machine in machines))[1]
 
 
-def start_alone(internet, folder):
+def start_alone(internet: Internet, folder: Path) -> list[Machine]:
     return [Machine(internet, folder / "machine", block("python finetune.py"))]
 
 
-def start_ddp(internet, folder):
+def start_ddp(internet: Internet, folder: Path) -> list[Machine]:
     servers = [internet.add_server(UPLOAD) for _ in range(WORKERS)]
-    return [Machine(internet, folder / f"machine{rank + 1}", block("python finetune.py"), namespace, RANK=str(rank), LOCAL_RANK="0",
-                    WORLD_SIZE=str(WORKERS), MASTER_ADDR=servers[0][1], MASTER_PORT="29500", GLOO_SOCKET_IFNAME="eth0",
-                    ACCELERATE_USE_CPU="1") for rank, (namespace, _) in enumerate(servers)]
+    _, first_address = servers[0]
+    variables = dict(
+        LOCAL_RANK="0",
+        WORLD_SIZE=str(WORKERS),
+        MASTER_ADDR=first_address,
+        MASTER_PORT="29500",
+        GLOO_SOCKET_IFNAME="eth0",
+        ACCELERATE_USE_CPU="1",
+    )
+    commands = block("python finetune.py")
+    machines = []
+    for rank, (namespace, _) in enumerate(servers):
+        home = folder / f"machine{rank + 1}"
+        machines.append(Machine(internet, home, commands, namespace, RANK=str(rank), **variables))
+    return machines
 
 
-def start_three(internet, folder):
-    relay, token = Machine(internet, folder / "relay", block("dpwa relay"), internet.server), folder / "relay/token.txt"
+def start_three(internet: Internet, folder: Path) -> list[Machine]:
+    relay = Machine(internet, folder / "relay", block("dpwa relay"), internet.server)
+    token = folder / "relay/token.txt"
     relay.wait_until(lambda: token.exists() and token.read_text())
-    return [Machine(internet, folder / f"machine{rank + 1}", block("dpwa run")) for rank in range(WORKERS)]
+    return [
+        Machine(internet, folder / f"machine{rank + 1}", block("dpwa run"))
+        for rank in range(WORKERS)
+    ]
 
 
-def start_preempted(internet, folder):
+def start_preempted(internet: Internet, folder: Path) -> list[Machine]:
     machines = start_three(internet, folder)
-    machines[0].wait_until(lambda: any(progress >= PREEMPTED_AT for progress, *_ in steps_in(folder)))
-    first, = (machine for machine in machines if "w1 started" in machine.output)
+    machines[0].wait_until(
+        lambda: any(progress >= PREEMPTED_AT for progress, *_ in steps_in(folder))
+    )
+    (first,) = (machine for machine in machines if "w1 started" in machine.output)
     internet.take_away(first.namespace)
     machines.remove(first)
     return [*machines, Machine(internet, folder / "replacement", block("dpwa run"))]
@@ -94,34 +146,55 @@ def start_preempted(internet, folder):
 RUNS = {"alone": start_alone, "three": start_three, "preempted": start_preempted, "ddp": start_ddp}
 
 
-def measure(name, folder):
+def check_pulled_model(internet: Internet, folder: Path) -> None:
+    laptop = Machine(internet, folder / "laptop", block("dpwa pull") + block("python export.py"))
+    laptop.wait()
+    (saved,) = folder.glob("*/out/*.safetensors")
+    if saved.read_bytes() != (laptop.folder / "intents" / saved.name).read_bytes():
+        sys.exit(f"The pulled model differs from {saved}.")
+    print(
+        f"The pulled model equals the saved one, and has an accuracy of {accuracy_of([laptop])}.",
+        flush=True,
+    )
+
+
+def measure(name: str, folder: Path) -> None:
     with contextlib.closing(Internet(folder)) as internet:
-        began, machines = time.monotonic(), RUNS[name](internet, folder)
+        began = time.monotonic()
+        machines = RUNS[name](internet, folder)
         for machine in machines:
             machine.wait()
         _, samples, planned, real = map(sum, zip(*steps_in(folder)))
-        print(f"{name}: accuracy {accuracy_of(machines)} after {time.monotonic() - began:.0f} s and {samples:,.0f} samples. "
-              f"The passes overran their padding by {real / planned - 1:.0%}.", flush=True)
+        print(
+            f"{name}: accuracy {accuracy_of(machines)} after {time.monotonic() - began:.0f} s and "
+            f"{samples:,.0f} samples. The passes overran their padding by "
+            f"{real / planned - 1:.0%}.",
+            flush=True,
+        )
         if (folder / "relay").exists():
-            laptop = Machine(internet, folder / "laptop", block("dpwa pull") + block("python export.py"))
-            laptop.wait()
-            saved, = folder.glob("*/out/*.safetensors")
-            if saved.read_bytes() != (laptop.folder / "intents" / saved.name).read_bytes():
-                sys.exit(f"The pulled model differs from {saved}.")
-            print(f"The pulled model equals the saved one, and has an accuracy of {accuracy_of([laptop])}.", flush=True)
+            check_pulled_model(internet, folder)
 
 
-def main():
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+def main() -> None:
+    parser = argparse.ArgumentParser(
+        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
     parser.add_argument("data", type=Path, help="see ../README.md")
     parser.add_argument("runs", nargs="+", choices=RUNS)
-    parser.add_argument("--out", type=Path, help="a new folder for the logs; default: a temporary one")
+    parser.add_argument(
+        "--out", type=Path, help="a new folder for the logs; default: a temporary one"
+    )
     options, passed_on = parser.parse_known_args()
-    folder, data = new_folder(options.out), options.data.resolve()
+    folder = new_folder(options.out)
+    data = options.data.resolve()
 
     # The tutorial's `python` gets the padding, and the options for a machine that is offline.
-    before = shlex.join([sys.executable, str(ROOT / "benchmarks/spot/padded.py"), str(SECONDS_PER_TOKEN)])
-    after = shlex.join(["--model", f"{data}/models/all-MiniLM-L6-v2", "--data", f"{data}/banking77", *passed_on])
+    before = shlex.join(
+        [sys.executable, str(ROOT / "benchmarks/spot/padded.py"), str(SECONDS_PER_TOKEN)]
+    )
+    after = shlex.join(
+        ["--model", f"{data}/models/all-MiniLM-L6-v2", "--data", f"{data}/banking77", *passed_on]
+    )
     (folder / "python").write_text(f'#!/bin/sh\nexec {before} "$@" {after}\n')
     (folder / "python").chmod(0o755)
     os.environ["PATH"] = f"{folder}:{os.environ['PATH']}"

@@ -1,15 +1,22 @@
-"""Generates the Python API reference as Markdown pages for docfx: python docs/site/python_api.py OUTPUT
+"""Generates the Python API reference as Markdown pages for docfx.
 
-The tables in docs/reference/python-api.md decide which names get a page, and how the navigation groups them.
-Griffe reads the signatures and the Google-style docstrings without importing the package, so this needs neither PyTorch nor the compiled
-engine. It fails on a public name that the tables omit, on a reference to an undocumented name, and on a documented argument that does
-not exist.
+    python docs/site/python_api.py OUTPUT
+
+The tables in docs/reference/python-api.md decide which names get a page, and how the navigation
+groups them. Griffe reads the signatures and the Google-style docstrings without importing the
+package, so this needs neither PyTorch nor the compiled engine. It fails on a public name that the
+tables omit, on a reference to an undocumented name, and on a documented argument that does not
+exist.
 """
+
+from __future__ import annotations
+
 import json
 import logging
 import re
 import sys
 import textwrap
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 import griffe
@@ -25,26 +32,34 @@ SIGNATURE_WIDTH = 76
 
 
 class FailOnWarning(logging.Handler):
-    def emit(self, record):
+    def emit(self, record: logging.LogRecord) -> None:
         sys.exit(record.getMessage())
 
 
-def link(reference, page):
-    """Converts a Sphinx role such as :meth:`~dpwa.Worker.step` to a link. docfx then checks the anchor."""
+def link(reference: re.Match[str], page: str) -> str:
+    """Converts a Sphinx role such as :meth:`~dpwa.Worker.step` to a link.
+
+    docfx then checks the anchor.
+    """
     role, is_short, target = reference.groups()
     name = target if target.startswith("dpwa.") else f"{page}.{target}"
     parent, _, member = name.rpartition(".")
     if name not in NAMES and parent not in NAMES:
-        sys.exit(f"The documentation of {page} refers to {target}, which is not listed in docs/reference/python-api.md.")
-    label = (member if is_short else target) + ("()" if role in ("func", "meth") else "")
+        sys.exit(
+            f"The documentation of {page} refers to {target}, which is not listed in "
+            "docs/reference/python-api.md."
+        )
+    label = member if is_short else target
+    if role in ("func", "meth"):
+        label += "()"
     return f"[`{label}`]({name}.md)" if name in NAMES else f"[`{label}`]({parent}.md#{member})"
 
 
-def code(text):
+def code(text: str) -> str:
     return f"```python\n{text}\n```"
 
 
-def signature(name, function):
+def signature(name: str, function: griffe.Function) -> str:
     parts = []
     for parameter in function.parameters:
         if parameter.kind is griffe.ParameterKind.keyword_only and "*" not in parts:
@@ -52,35 +67,49 @@ def signature(name, function):
         if parameter.kind is griffe.ParameterKind.var_keyword:
             parts.append(f"**{parameter.name}")
         elif parameter.name != "self" and not parameter.name.startswith("_"):
-            parts.append(parameter.name + ("" if parameter.default is None else f"={parameter.default}"))
+            default = "" if parameter.default is None else f"={parameter.default}"
+            parts.append(parameter.name + default)
     listed = ", ".join(parts)
     if len(name + listed) > SIGNATURE_WIDTH:
         listed = "\n" + textwrap.indent(textwrap.fill(listed, SIGNATURE_WIDTH - 4), "    ") + "\n"
     return code(f"{name}({listed})")
 
 
-def type_of(annotation):
+def type_of(annotation: griffe.Expr | str | None) -> str:
     """Returns a type as readers write it, or an empty string if it says nothing."""
     text = str(annotation).replace("os.PathLike[str]", "PathLike")
-    return "" if text in ("None", "Any", "T") else f'<span class="py-type">{text}</span>'.replace("[", r"\[").replace("|", r"\|")
+    if text in ("None", "Any", "T"):
+        return ""
+    return f'<span class="py-type">{text}</span>'.replace("[", r"\[").replace("|", r"\|")
 
 
-def field(title, items):
-    return f'<p class="py-field">{title}</p>\n\n' + "\n".join("- " + " ".join(item.split()) for item in items)
+def field(title: str, items: Iterable[str]) -> str:
+    bullets = "\n".join("- " + " ".join(item.split()) for item in items)
+    return f'<p class="py-field">{title}</p>\n\n{bullets}'
 
 
-def named(item, anchor=""):
+def named(item: griffe.DocstringNamedElement, anchor: str = "") -> str:
     kind = type_of(item.annotation)
     name = item.name.replace("*", r"\*")
-    return f"{anchor}**{name}**{kind and f' ({kind})'} &ndash; {item.description}"
+    suffix = f" ({kind})" if kind else ""
+    return f"{anchor}**{name}**{suffix} &ndash; {item.description}"
 
 
-def body(item, page):
+def unnamed(item: griffe.DocstringElement) -> str:
+    parts = [type_of(item.annotation), item.description]
+    return " &ndash; ".join(part for part in parts if part)
+
+
+def body(item: griffe.Object, page: str) -> Iterator[str]:
     """Yields the sections of a docstring as Markdown."""
     # Links come first, because the parser would take the colon of a role for the end of a type.
-    docstring = griffe.Docstring(ROLE.sub(lambda reference: link(reference, page), item.docstring.value), parent=item)
-    for section in docstring.parse("google", warn_missing_types=False, returns_multiple_items=False, returns_named_value=False):
-        kind, value = section.kind.value, section.value
+    linked = ROLE.sub(lambda reference: link(reference, page), item.docstring.value)
+    sections = griffe.Docstring(linked, parent=item).parse(
+        "google", warn_missing_types=False, returns_multiple_items=False, returns_named_value=False
+    )
+    for section in sections:
+        kind = section.kind.value
+        value = section.value
         if kind == "text":
             text, _, example = value.partition("Example::")
             yield text
@@ -91,18 +120,24 @@ def body(item, page):
         elif kind == "attributes":
             yield field("Attributes", (named(one, f'<a id="{one.name}"></a>') for one in value))
         elif kind in ("returns", "yields"):
-            yield field(kind.title(), (" &ndash; ".join(filter(None, [type_of(one.annotation), one.description])) for one in value))
+            yield field(kind.title(), map(unnamed, value))
         elif kind == "raises":
-            yield field("Raises", (f"**{one.annotation}** &ndash; {one.description}" for one in value))
+            yield field(
+                "Raises", (f"**{one.annotation}** &ndash; {one.description}" for one in value)
+            )
         else:
-            sys.exit(f"The docstring of {item.path} has a section of the unsupported kind '{kind}'.")
+            sys.exit(
+                f"The docstring of {item.path} has a section of the unsupported kind '{kind}'."
+            )
 
 
-def is_documented(member):
-    return member.docstring and not member.name.startswith("_") and ":meta private:" not in member.docstring.value
+def is_documented(member: griffe.Object) -> bool:
+    if not member.docstring or member.name.startswith("_"):
+        return False
+    return ":meta private:" not in member.docstring.value
 
 
-def page_of(name, item):
+def page_of(name: str, item: griffe.Object) -> Iterator[str]:
     """Yields the blocks of the page for a function or a class."""
     yield f"# {name.rpartition('.')[2]}"
     constructor = item.members.get("__init__") if item.is_class else item
@@ -113,28 +148,38 @@ def page_of(name, item):
     yield from body(item, name)
     members = [one for one in item.members.values() if is_documented(one)]
     for title, is_method in ("Properties", False), ("Methods", True):
-        if chosen := [one for one in members if one.is_function == is_method]:
+        chosen = [one for one in members if one.is_function == is_method]
+        if chosen:
             yield f"## {title}"
         for member in chosen:
             yield f"### {member.name}"
             own = f"{item.name}.{member.name}"
-            yield signature(own, member) if member.is_function else code(f"{own}: {member.annotation}")
+            if member.is_function:
+                yield signature(own, member)
+            else:
+                yield code(f"{own}: {member.annotation}")
             yield from body(member, name)
 
 
-def navigation():
+def navigation() -> str:
     entries = [{"name": "Overview", "href": "index.md"}]
     for section in INDEX.split("\n## ")[1:]:
         entries.append({"name": section.partition("\n")[0]})
-        entries += [{"name": name.rpartition(".")[2], "href": f"{name}.md"} for name in ROW.findall(section)]
+        entries += [
+            {"name": name.rpartition(".")[2], "href": f"{name}.md"} for name in ROW.findall(section)
+        ]
     return json.dumps(entries, indent=2)  # JSON is valid YAML
 
 
-def main(output):
+def main(output: Path) -> None:
     logging.getLogger("griffe").addHandler(FailOnWarning(logging.WARNING))
-    package = griffe.load("dpwa", search_paths=[REPOSITORY / "python" / "src"], allow_inspection=False)
+    package = griffe.load(
+        "dpwa", search_paths=[REPOSITORY / "python" / "src"], allow_inspection=False
+    )
     if missing := {f"dpwa.{name}" for name in package.exports} - set(NAMES):
-        sys.exit(f"Add these public names to docs/reference/python-api.md: {', '.join(sorted(missing))}")
+        sys.exit(
+            f"Add these public names to docs/reference/python-api.md: {', '.join(sorted(missing))}"
+        )
 
     output.mkdir(parents=True)
     for name in NAMES:
@@ -142,8 +187,10 @@ def main(output):
         text = "\n\n".join(page_of(name, item.final_target if item.is_alias else item))
         (output / f"{name}.md").write_text(text + "\n", "utf-8")
 
-    # The committed index cannot link to pages that exist only on the site, so the site redirects it to this copy.
-    index = re.sub(r"\]\((?=[\w-]+\.md)", "](~/docs/reference/", INDEX).replace("](../", "](~/docs/")
+    # The committed index cannot link to pages that exist only on the site, so the site redirects it
+    # to this copy.
+    index = re.sub(r"\]\((?=[\w-]+\.md)", "](~/docs/reference/", INDEX)
+    index = index.replace("](../", "](~/docs/")
     (output / "index.md").write_text(ROW.sub(r"| [`\1`](\1.md)", index), "utf-8")
     (output / "toc.yml").write_text(navigation(), "utf-8")
 

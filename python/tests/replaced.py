@@ -55,7 +55,7 @@ class Net(nn.Module):
 
     def started(self):
         self.first_error = error_of(self.layer)
-        # No part of the model.
+        # An ordinary assignment would make the average a part of the model.
         vars(self)["average"] = copy.deepcopy(self.layer).requires_grad_(False)
         # The error of an average that begins at the received weights. This worker's number of steps
         # varies.

@@ -113,7 +113,6 @@ def add_cuda(gpu):
         _cuda_getDefaultStream=lambda index: (0, *current_stream(index)[1:]),
         _cuda_setStream=lambda **identity: accelerator.set_stream(torch.Stream(**identity)),
     )
-    # Dynamo refuses one function under two names.
     vars(torch.cuda).update(
         Stream=Stream,
         Event=Event,
@@ -121,6 +120,7 @@ def add_cuda(gpu):
         _queued_calls=[],
         _device_count_nvml=lambda: len(listed()),
         _exchange_device=exchange_device,
+        # Dynamo refuses one function under two names.
         _maybe_exchange_device=lambda index: exchange_device(index),
         _get_device_properties=lambda _: properties,
         default_generators=[torch.Generator() for _ in range(installed)],

@@ -1,12 +1,23 @@
-"""A strict reader of the safetensors specification, with nothing but Python: read_safetensors.py FILE FLOAT32_TENSOR"""
-import json, math, struct, sys
+"""A strict reader of the safetensors specification, with nothing but Python.
 
-SIZES = dict(BOOL=1, U8=1, I8=1, U16=2, I16=2, F16=2, BF16=2, U32=4, I32=4, F32=4, U64=8, I64=8, F64=8)
+Usage: read_safetensors.py FILE FLOAT32_TENSOR
+"""
+
+import json
+import math
+import struct
+import sys
+
+SIZES = dict(
+    BOOL=1, U8=1, I8=1, U16=2, I16=2, F16=2, BF16=2, U32=4, I32=4, F32=4, U64=8, I64=8, F64=8
+)
 content = open(sys.argv[1], "rb").read()
 (length,) = struct.unpack("<Q", content[:8])
 assert content[8:9] == b"{" and length <= 100_000_000
-header, data = json.loads(content[8:8 + length]), content[8 + length:]
-metadata, end = header.pop("__metadata__"), 0
+header = json.loads(content[8 : 8 + length])
+data = content[8 + length :]
+metadata = header.pop("__metadata__")
+end = 0
 assert all(type(text) is str for text in metadata.values())
 for name, tensor in sorted(header.items(), key=lambda item: item[1]["data_offsets"]):
     begin, after = tensor["data_offsets"]
