@@ -63,8 +63,7 @@ COLUMNS = [
 
 T = TypeVar("T")
 
-#: Seconds, bytes and counts by name. Those that only the simulated GPU knows are None on a real
-#: one.
+#: Seconds, bytes and counts by name. A real GPU lacks some of them, which are then None.
 Measurements = dict[str, Optional[float]]
 
 

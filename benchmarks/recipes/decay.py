@@ -15,7 +15,6 @@ from collections.abc import Callable
 import torch
 
 import dpwa
-from dpwa.simulation import SimulatedWorker
 
 RECIPE_STEPS = 1600
 WEIGHTS = 16_384
@@ -28,7 +27,7 @@ LINKS = [("ad-psgd", None), ("sparse", 32), ("sparse", 512)]
 
 
 def shrinkage(method: str, link: int | None = None, workers: int = 1, split: int = 1) -> float:
-    def create_worker(worker: SimulatedWorker) -> tuple[torch.nn.Module, Callable[[], None]]:
+    def create_worker(worker: dpwa.SimulatedWorker) -> tuple[torch.nn.Module, Callable[[], None]]:
         model = torch.nn.ParameterList([torch.ones(WEIGHTS)])
         optimizer = torch.optim.AdamW(model.parameters(), lr=0.002, weight_decay=0.05, fused=True)
         worker.scale_lr(optimizer, ddp_ranks=split)

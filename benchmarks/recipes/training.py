@@ -14,7 +14,6 @@ from torch import nn
 import dpwa
 from dpwa.integrations.accumulation import choose_split
 from dpwa.integrations.whole_batch import WholeBatchClipping
-from dpwa.simulation import SimulatedWorker
 
 ALONE = "one process"
 DDP = "DDP"
@@ -138,7 +137,7 @@ def simulate(task: Task, recipe: Recipe, samples: Iterator[int]) -> tuple[nn.Mod
     batches = recipe.accumulation // split
     duration = recipe.steps * recipe.accumulation / recipe.workers
 
-    def create_worker(worker: SimulatedWorker) -> tuple[nn.Module, Callable[[], float]]:
+    def create_worker(worker: dpwa.SimulatedWorker) -> tuple[nn.Module, Callable[[], float]]:
         learner = Learner(task, recipe, samples, split)
         worker.scale_lr(learner.optimizer, ddp_ranks=split)
 

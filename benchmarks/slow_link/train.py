@@ -31,8 +31,7 @@ HEADS = 4
 VOCABULARY = 65
 MODEL = "model.pt"
 WARMUP = 0.1  #: share of the schedule
-#: the share of the budget that a fixed number of steps may fill, because the optimizer takes time
-#: too
+#: the share of the budget that a fixed number of steps may fill; the optimizer needs the rest
 USABLE = 0.98
 #: the steps that a ring all-reduce of the model takes, with headers
 ALL_REDUCE = 1.08 * 2 * (WORKERS - 1) / WORKERS * CROSSING

@@ -1,6 +1,4 @@
-"""Installs the simulated GPU before any test imports torch, and fails each test in which it finds a
-race.
-"""
+"""Installs the simulated GPU before torch is imported, and fails each test that has a race."""
 
 import os
 import signal

@@ -1,5 +1,4 @@
-"""Saves a quarter of the time that each process of a test needs to import PyTorch and a framework,
-and to exit.
+"""Saves a quarter of the time that a process needs to import the frameworks and to exit.
 
 The garbage collector would scan their million objects many times. tests/python.sh installs this
 file as ``sitecustomize``, while tests/wheel.sh runs with Python's defaults.

@@ -58,9 +58,7 @@ SHOWN_LINES = 30
 
 
 class Lines(unittest.TestResult):
-    """Appends a line of the report to a file when a test ends, so that a later crash does not lose
-    it.
-    """
+    """Appends a line to the report after each test, so that a later crash does not lose it."""
 
     def __init__(self, path, is_summed):
         super().__init__()
@@ -117,9 +115,7 @@ def quoted(text):
 
 
 def run(*arguments):
-    """Returns the exit code of a Python program, or None if it hangs, and what it has written to
-    its two streams.
-    """
+    """Returns a Python program's exit code (None if it hangs), its stdout and its stderr."""
     with tempfile.TemporaryFile("w+") as output, tempfile.TemporaryFile("w+") as errors:
         process = subprocess.Popen(
             [sys.executable, *arguments], stdout=output, stderr=errors, start_new_session=True

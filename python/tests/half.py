@@ -1,5 +1,6 @@
-"""The PyTorch half of MixedClusterTests: learns the classes 5 to 9 itself, and the others from a
-TorchSharp worker.
+"""The PyTorch half of MixedClusterTests.
+
+It learns the classes 5 to 9 itself, and the others from a TorchSharp worker.
 
 Trains on a batch for each line of its input.
 """

@@ -1,5 +1,6 @@
-"""The program of one rank in test_islands.py: a small training in four frameworks, with DDP or
-FSDP2.
+"""The program of one rank in test_islands.py.
+
+It runs a small training in one of four frameworks, with DDP or FSDP2.
 
 The ranks meet through files, so that it also runs as a script under torchrun. It then gets its
 settings as JSON.

@@ -1,5 +1,6 @@
-"""One training in four frameworks, with the lines of docs/guides/frameworks.md: a tiny Llama learns
-the characters of a text.
+"""One training in four frameworks, with the lines of docs/guides/frameworks.md.
+
+A tiny Llama learns the characters of a text.
 
 test_frameworks.py and the benchmarks start it with a launcher. Each worker writes a report into the
 current folder.

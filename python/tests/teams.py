@@ -1,5 +1,6 @@
-"""Workers in processes of their own, and one small training in four frameworks, which notes each
-sample that it trains on.
+"""Workers in processes of their own, and one small training in four frameworks.
+
+The training notes each sample that it trains on.
 """
 
 import collections
@@ -246,9 +247,7 @@ def _work(pipe, rank, folder, config, barrier, event, function, arguments):
 
 
 class Net(nn.Module):
-    """Appends the numbers of its training samples to a file, so that those of a killed worker are
-    known too.
-    """
+    """Appends the numbers of its training samples to a file, which outlives a killed worker."""
 
     def __init__(self, me, settings):
         super().__init__()

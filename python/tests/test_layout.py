@@ -55,7 +55,8 @@ class Imports(unittest.TestCase):
     def test_the_graph_has_every_kind_of_import(self):
         imports = graph()
         self.assertLessEqual(
-            {"dpwa.launch", "dpwa.data", "dpwa._native.abi"}, imports["dpwa.training"] | imports["dpwa._training.core"]
+            {"dpwa.launch", "dpwa.data", "dpwa._native.abi"},
+            imports["dpwa.training"] | imports["dpwa._training.core"],
         )
         # Inside a function.
         self.assertIn("dpwa.integrations.transformers", imports["dpwa.integrations.auto"])

@@ -142,7 +142,8 @@ def with_lightning(me, options):
 
         def on_train_end(self):
             assert (
-                trainer.strategy.training.core.feed.split == 1 or 0 < self.plateau.last_epoch <= STEPS
+                trainer.strategy.training.core.feed.split == 1
+                or 0 < self.plateau.last_epoch <= STEPS
             )
 
     class Dependent(Module):
