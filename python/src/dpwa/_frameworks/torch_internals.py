@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Callable
 import torch
 
 if TYPE_CHECKING:
-    from torch.optim.lr_scheduler import ChainedScheduler, LRScheduler, SequentialLR
+    from torch.optim.lr_scheduler import LRScheduler, SequentialLR
     from torch.utils.data import DataLoader
 
 
@@ -31,9 +31,14 @@ def cuda_device_count() -> int:
     return torch._C._cuda_getDeviceCount()
 
 
-def dataset_kind(loader: DataLoader) -> int:
-    """Returns the constant with which a loader tells map-style datasets from iterable ones."""
-    return loader._dataset_kind
+#: The attribute in which a ``DataLoader`` with persistent workers keeps its iterator.
+LOADER_ITERATOR = "_iterator"
+
+
+def make_map_style(loader: DataLoader) -> None:
+    """Makes a loader that was created for a stream index its dataset instead of iterating."""
+    map_style: DataLoader = torch.utils.data.DataLoader(torch.utils.data.Dataset())
+    vars(loader)["_dataset_kind"] = map_style._dataset_kind
 
 
 def tree_map(function: Callable[..., object], *trees: object) -> object:
@@ -41,9 +46,24 @@ def tree_map(function: Callable[..., object], *trees: object) -> object:
     return torch.utils._pytree.tree_map(function, *trees)
 
 
-def inner_schedulers(scheduler: SequentialLR | ChainedScheduler) -> Sequence[LRScheduler]:
-    """Returns the schedulers that a composite scheduler consists of."""
-    return scheduler._schedulers
+def is_new_scheduler(scheduler: object) -> bool:
+    """Returns whether a scheduler has only taken the step that its constructor takes."""
+    return getattr(scheduler, "_step_count", None) == 1
+
+
+def last_rates(scheduler: object) -> Sequence[float]:
+    """Returns the learning rates that a scheduler has last computed, if it records them."""
+    return getattr(scheduler, "_last_lr", ())
+
+
+def last_rates_in_state(state: dict[str, Sequence[float]]) -> Sequence[float]:
+    """Returns the :func:`last_rates` from a scheduler's ``state_dict``."""
+    return state.get("_last_lr", ())
+
+
+def inner_schedulers(scheduler: LRScheduler) -> Sequence[LRScheduler]:
+    """Returns the schedulers that a composite scheduler consists of. Others have none."""
+    return getattr(scheduler, "_schedulers", ())
 
 
 def milestones(scheduler: SequentialLR) -> Sequence[int]:

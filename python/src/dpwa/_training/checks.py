@@ -12,7 +12,7 @@ import torch
 from .._native.abi import Fingerprint, Hashes
 from ..adapters._changes import Hook
 from ..adapters.pytorch import DpwaPyTorchAdapter
-from ..data import Feed
+from ..data import DataHashes, Feed
 from ..data._hashes import Fields, fields_of, stable_hash
 from . import fingerprints
 
@@ -44,6 +44,7 @@ class ConsistencyChecks:
     ) -> None:
         self._engine = worker.core
         self._feed = feed
+        self._data = DataHashes(feed)
         self._steps = 0
         self._hashes = Hashes()
         self._frozen_at_start: Fields = {}
@@ -62,13 +63,14 @@ class ConsistencyChecks:
                 fingerprints.of_batch(self._feed),
             ]
         )
-        content = self._feed.sample()
+        content = self._data.sample()
         self._is_active = True
         self._publish(content_parts=content.parts, content=content.values)
 
     def begin(self) -> None:
         """Publishes the hashes that depend on the plan. Call it before the first step."""
-        order, content = self._feed.hashes()
+        order = self._data.order()
+        content = self._data.content()
         self._frozen_at_start = self._read_frozen()
         self._is_active = True
         self._publish(order=order, content_parts=content.parts, content=content.values)
@@ -79,7 +81,7 @@ class ConsistencyChecks:
         if self._steps == FROZEN_STEP:
             self._publish_frozen()
         # A stream that differs between two reads cannot be compared, so its hash is withdrawn.
-        if self._hashes.content_parts and self._feed.has_stream_differed():
+        if self._hashes.content_parts and self._data.has_stream_differed():
             self._publish(content_parts=0, content=0)
 
     def end(self) -> None:

@@ -18,7 +18,7 @@ from .._native.signals import TerminationWatch
 from .._process import identity, machine
 from .._process.randomness import seed_all
 from ..adapters.pytorch import DpwaPyTorchAdapter
-from ..data import Feed
+from ..data import Feed, describe_samples
 from ..data._position import TOLERANCE, Position
 from ..islands._adapter import IslandAdapter
 from ..islands._group import current_island
@@ -226,7 +226,7 @@ class TrainingCore:
         # The ranks of an island compare this text, which shows whether they run the same training.
         purpose = f"train {self.position.steps} steps as worker {self.rank} of {self.world_size}"
         if self.island.size > 1:
-            purpose += self.feed.describe()
+            purpose += describe_samples(self.feed)
         self.resumption.resume(purpose, will_train)
 
     def _take_run_weights(self) -> None:

@@ -13,7 +13,7 @@ import torch
 from .._native.abi import Plan
 from .._native.engine import LOGGER, tell
 from ..adapters._rollback import Checkpoint, compare, compare_neighbors
-from ..data import Feed
+from ..data import Feed, StreamState
 from ..data._position import Position
 from ..islands._group import current_island
 from ..schedules._schedules import Schedules
@@ -40,7 +40,7 @@ class SavedRun(TypedDict):
     progress: float  #: from 0 to 1
     epochs: float  #: the epoch of the script's loop
     schedules: list[Any]
-    stream: Any
+    stream: StreamState | None
     is_finished: bool
     split: int  #: the parts into which the workers divide the gradient accumulation
 
@@ -291,7 +291,7 @@ class Resumption:
         self,
         plan: Plan | None,
         steps_done: float,
-        stream_state: dict[str, Any] | None,
+        stream_state: StreamState | None,
         loop_epoch: float,
     ) -> None:
         feed = self._feed

@@ -2,59 +2,66 @@
 
 from __future__ import annotations
 
-import collections
-import contextlib
-import itertools
-import math
-import zlib
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import Any
 
-from torch.utils.data import DataLoader
-
-from .._native.abi import COUNTED, DIVIDED, EPOCHS, OWN_DATA, STEPS, STREAM, Plan
+from .._native.abi import Plan
 from .._native.engine import LOGGER
-from .._native.library import create_plan
 from .._process.identity import WorkerInfo
-from .._process.randomness import Generators
-from .._worker.core import Drawn
 from ..islands._group import current_island
 from ..worker import Worker
-from ._hashes import SPREAD, StableHash, combined, fields_of, stable_hash
-from ._loaders import divide, innermost, install, length_of, processes_of, share_of
-from ._orders import INSPECTED, ComputedOrder, layers_of
-from ._streams import StreamOrder
-
-# The number of samples that the workers compare. It finds a change in a tenth of the dataset 97 times in 100.
-COMPARED = 32
+from ._divide import divide
+from ._draws import Draws
+from ._loaders import batch_size_of, innermost, install, share_of
+from ._orders import ComputedOrder
+from ._plans import DataMode, plan_for
+from ._share import Share
+from ._streams import StreamOrder, StreamState
 
 
 class Feed:
-    """Tells the engine which batches the script trains on.
+    """Describes the data of a training, and tells the engine which batches the script trains on.
 
-    Call :meth:`begin_pass` before each iteration over the loader. Because loaders prefetch, also call :meth:`consume`
-    for each batch that reaches the model. The engine then chooses the samples. Where it cannot, as with a stream that
-    only this worker has, it only counts steps.
+    :func:`dpwa.join` or an integration creates the feed. Its methods are called in this order:
+
+    1. :meth:`create_plan` and :meth:`begin`, when the worker enters the run.
+    2. :meth:`begin_pass`, before each iteration over the loader.
+    3. :meth:`consume` for each batch that reaches the model, and :meth:`end_step` for each step.
+    4. :meth:`end`.
 
     Args:
-        loader (DataLoader): A loader returned by :func:`dpwa.data.divide`, or ``None`` if the script chooses its own
-            samples.
+        loader: A loader returned by :func:`divide`, or ``None`` if the script chooses its samples.
         epochs: The length of the run in epochs, or ``None`` if it is given in steps.
-        accumulation: The number of batches per optimizer step.
+        accumulation: The number of batches per optimizer step in the script's recipe.
         is_own: Whether the script has said that each worker has its own dataset.
-        is_read_fully: ``False`` if a pass ends before the loader is exhausted. Each worker then reads a fixed shard.
-        steps_after_pass: Whether the last batch of a pass triggers an optimizer step even if the accumulation is
-            incomplete.
-        steps_per_epoch: The number of global steps in an epoch, or ``None`` if the loader has no length.
+        is_read_fully: ``False`` if a pass ends before the loader is exhausted. Each worker then
+            reads a fixed shard.
+        steps_after_pass: Whether the last batch of a pass triggers an optimizer step even if the
+            accumulation is incomplete.
+        steps_per_epoch: The global steps in an epoch, or ``None`` if the loader has no length.
         whole: The script's loader over the whole dataset, if it has called :func:`dpwa.join`.
-        split: The number of steps, of any workers, into which a framework divides the ``accumulation``.
-        is_on_policy: Whether the model generates its own data, so that its loss has no trend to follow.
-        parts: The loaders of a framework, for the hash of data whose samples the engine does not choose.
+        split: The number of steps, of any workers, into which the accumulation is divided.
+        is_on_policy: Whether the model generates its own data, so that its loss has no trend.
+        parts: All training loaders of a framework, which may have more than one.
+
+    Attributes:
+        accumulation: The number of batches in one step of this worker, after the ``split``.
+        workers_per_step: The steps of any workers that count as one global step, or 0 for the
+            world size. Set it before the plan is created.
+        share: The sampler through which the engine can choose the samples, if there is one.
+        stream: The order of that share if it reads a stream; otherwise, ``None``.
+        parts: A feed for each of the ``parts`` if there is no share. These feeds only serve to
+            compare the workers' data and batch sizes.
+        has_own_data: Whether ``is_own`` is set, or the script's sampler already shards the data.
+        mode: How the workers divide the data. It is ``COUNTED`` until :meth:`begin`.
+        has_begun_pass: Whether the script has started to iterate over the loader.
+        has_consumed: Whether a drawn batch has been consumed since the last step.
+        held: The short batches that :func:`dpwa.join` holds back until the script's epoch ends.
     """
 
     def __init__(
         self,
-        loader: Any = None,
+        loader: object = None,
         *,
         epochs: float | None = None,
         accumulation: int = 1,
@@ -62,356 +69,242 @@ class Feed:
         is_read_fully: bool = True,
         steps_after_pass: bool = True,
         steps_per_epoch: int | None = None,
-        whole: Any = None,
+        whole: object = None,
         split: int = 1,
         is_on_policy: bool = False,
-        parts: Sequence[Any] = (),
+        parts: Sequence[object] = (),
     ) -> None:
-        self.whole, self.is_own, self.split, self.is_on_policy = whole, is_own, split, is_on_policy
-        self.loader, self.epochs, self.accumulation, self.steps_per_epoch = (
-            loader,
-            epochs,
-            accumulation // split,
-            steps_per_epoch,
-        )
-        self.workers_per_step = (
-            0.0  #: the steps of any workers that count as one global step, or 0 for the world size
-        )
-        self.draws = False  #: whether the engine chooses the samples
-        self.has_consumed = False  #: whether a batch has been consumed since the last step
+        self.loader: Any = loader
+        self.whole: Any = whole
+        self.epochs = epochs
+        self.accumulation = accumulation // split
+        self.split = split
+        self.steps_per_epoch = steps_per_epoch
+        self.steps_after_pass = steps_after_pass
+        self.is_own = is_own
+        self.is_on_policy = is_on_policy
+        self.workers_per_step = 0.0
+
+        self.share = share_of(loader) if is_read_fully else None
+        self.stream: StreamOrder | None = None
+        self.parts: list[Feed] = []
+        self.has_own_data = is_own
+        if self.share is None:
+            self.parts = [Feed(part, is_own=is_own) for part in parts]
+        else:
+            self.has_own_data = is_own or self.share.is_own
+            if isinstance(self.share.order, StreamOrder):
+                self.stream = self.share.order
+
+        self.mode = DataMode.COUNTED
+        self._island = current_island()
+        self._draws = Draws(self.share, self._island)
+        self._drawn_share: Share | None = None  #: the share, while the engine chooses its samples
+        self._samples_per_step = 0
+
         self.has_begun_pass = False
-        self.held: list[Any] = []  #: the batches that wait for the end of the script's pass
-        self._are_last: collections.deque[bool] = (
-            collections.deque()
-        )  #: for each prefetched batch, whether it must end a pass
-        self._share = share_of(loader) if is_read_fully else None
-        self._stream = (
-            order if isinstance(order := self._share and self._share.order, StreamOrder) else None
-        )
-        self._has_own_data = is_own or (self._share is not None and self._share.is_own)
-        self._steps_after_pass, self._island = steps_after_pass, current_island()
-        self._worker: Worker | None = None
-        self._plan = create_plan(COUNTED, STEPS, 0, 0, 0)
-        self.parts = [] if self._share else [Feed(one, is_own=is_own) for one in parts]
-        self._content = StableHash()
-        self._consumed = self._batches = self._in_step = 0
-        self._has_drawn = self._is_exhausted = False
+        self.has_consumed = False
+        self.held: list[Any] = []
+        self._batches_in_pass = 0
+        self._batches_in_step = 0  #: consumed and not skipped
+
+    @property
+    def draws(self) -> bool:
+        """Whether the engine chooses the samples. If not, it only counts the steps."""
+        return self._drawn_share is not None
 
     @property
     def is_common_stream(self) -> bool:
-        """Whether the workers divide a stream, so that the run has epochs even if the loader has no length."""
-        return self._stream is not None
+        """Whether all workers have the same stream."""
+        return self.stream is not None
 
     @property
     def has_epochs(self) -> bool:
-        return self.steps_per_epoch is not None or (self.is_common_stream and self.draws)
+        """Whether the run has epochs. With a stream, they end where the engine finds its end."""
+        if self.steps_per_epoch is not None:
+            return True
+        return self.is_common_stream and self.draws
+
+    @property
+    def reads_loader(self) -> bool:
+        """``False`` in the ranks of an island that receive their batches from its rank 0."""
+        return not self._draws.is_dispatched or self._island.rank == 0
+
+    @property
+    def planned_stream(self) -> StreamOrder | None:
+        """The stream, if the plan divides it among the workers and this process reads it."""
+        if self.mode is DataMode.STREAM and self.reads_loader:
+            return self.stream
+        return None
+
+    def batch_size(self) -> int:
+        """Returns the samples in one batch of this worker. An unknown size counts as 1."""
+        if self.share is not None:
+            return self.share.samples_per_batch
+        loader = innermost(self.loader)
+        if loader is None:
+            return 1
+        return max(1, batch_size_of(loader)) * self._island.size
+
+    # Entering the run.
+
+    def will_draw(self, world_size: int, saved_data: int | None, needs_position: bool) -> bool:
+        """Returns whether the engine will choose the samples.
+
+        Args:
+            saved_data: The :class:`DataMode` in the checkpoint, if there is one.
+            needs_position: Whether the position in a stream must be known, in order to resume or
+                to find the end of an epoch.
+        """
+        if self.share is None:
+            return False
+        if self.has_own_data:
+            return world_size > 1 and self.epochs is not None
+        if max(world_size, self._island.size, self.workers_per_step) > 1:
+            return True
+
+        # A single worker uses its loader unchanged, unless it needs the engine's ledger.
+        if saved_data == DataMode.DIVIDED:
+            return True
+        return self.is_common_stream and needs_position
+
+    def create_plan(
+        self, steps: int | None, world_size: int, saved_data: int | None, is_resumed: bool
+    ) -> Plan:
+        """Decides whether the engine :attr:`draws`, and returns the plan of the run.
+
+        Args:
+            steps: The number of global steps, or ``None`` for epochs of an unknown length.
+            saved_data: The :class:`DataMode` in the checkpoint, if there is one.
+        """
+        draws = self.will_draw(world_size, saved_data, needs_position=is_resumed or steps is None)
+        self._drawn_share = self.share if draws else None
+        return plan_for(self, steps or 0)
+
+    def begin(self, worker: Worker, plan: Plan, stream_state: StreamState | None) -> None:
+        """Declares the plan to the engine. ``stream_state`` comes from a checkpoint."""
+        if self.draws:
+            install(self.loader)
+            if stream_state:
+                self._resume_stream(stream_state)
+        worker.core.begin_plan(plan)
+        self._draws.connect(worker, plan)
+        self.mode = DataMode(plan.data)
+        self._samples_per_step = plan.batch
+
+    def _resume_stream(self, state: StreamState) -> None:
+        if self.stream is None or not self.reads_loader:
+            return
+        is_same_stream = self.stream.resume(state)
+        if not is_same_stream:
+            LOGGER.warning(
+                "The stream begins with other samples than when the checkpoint was written. Dpwa "
+                "skips the samples that the run has read, so if your script skips them too, or "
+                "restores the stream's state, remove that."
+            )
+
+    # Training.
 
     def begin_pass(self) -> None:
-        """Starts a pass over the loader. Samples that an earlier pass prefetched but did not consume are drawn again."""
-        self.has_begun_pass, self._batches = True, 0
-        self._are_last.clear()
-        if self.draws and self._worker and self._share:
-            self._worker.core.discard(self._take_consumed(), including_consumed=False)
-            self._share.next_pass = self
+        """Starts a pass. Batches that the last pass has only prefetched will be drawn again."""
+        self.has_begun_pass = True
+        self._batches_in_pass = 0
+        if self._drawn_share is not None:
+            self._draws.begin_pass(self._drawn_share)
 
     def consume(self) -> bool:
-        """Records that the current step trains on the next batch of the pass. Returns whether it is the last of an epoch, and may be short.
+        """Records that the current step trains on the next batch of the pass.
+
+        Returns:
+            Whether it is the last batch of an epoch, which may be short.
 
         Raises:
             TypeError: If the loader has produced the batch without Dpwa's sampler.
         """
-        if not (self.draws and self._share):
+        share = self._drawn_share
+        if share is None:
             return False
-        if not self._has_drawn and self._reads:
+        if not self._draws.has_drawn and self.reads_loader:
             raise TypeError(
-                f"The batches of this {type(self.loader).__name__} do not come from Dpwa's sampler, so every worker would "
-                "train on the whole dataset. Use a loader that reads its batch_sampler anew in each iteration, or shard the "
-                "data yourself and pass divide_data=False."
+                f"The batches of this {type(self.loader).__name__} do not come from Dpwa's "
+                "sampler, so every worker would train on the whole dataset. Use a loader that "
+                "reads its batch_sampler anew in each iteration, or shard the data yourself and "
+                "pass divide_data=False."
             )
-        self.has_consumed, self._batches = True, self._batches + 1
-        self._consumed += self._batches % self._share.order.repeats == 0
-        self._in_step += 1
-        return bool(self._are_last) and self._are_last.popleft()
+        self.has_consumed = True
+        self._batches_in_pass += 1
+        self._batches_in_step += 1
+        # If the sampler repeats each batch, a draw is only consumed with its last repeat.
+        if self._batches_in_pass % share.order.repeats == 0:
+            self._draws.count_consumed()
+        return self._draws.pop_ends_epoch()
 
     def skip(self, batches: int = 1, is_held: bool = False) -> None:
-        """Records that the current step does not train on some consumed batches. A negative number takes that back."""
-        self._in_step -= batches
-        if self.draws and self._worker and self._share:
-            self._worker.core.skip(
-                int(batches / self._share.order.repeats) * self._share.samples_per_batch,
-                is_held,
-            )
+        """Records that the current step does not train on some of its consumed batches.
+
+        Args:
+            batches: Their number. A negative number takes an earlier call back.
+            is_held: Whether a later step will train on them, for which the run then waits.
+        """
+        self._batches_in_step -= batches
+        share = self._drawn_share
+        if share is not None:
+            draws = int(batches / share.order.repeats)
+            self._draws.skip(draws * share.samples_per_batch, is_held)
 
     def release(self) -> list[Any]:
-        """Returns a held batch often enough to fill a step, so that the pass ends with one."""
+        """Returns one of the :attr:`held` batches, repeated often enough to fill a step."""
         self.skip(-1, is_held=True)
         self.has_consumed = True
         return [self.held.pop()] * self.accumulation
 
     def forget(self) -> None:
-        """Records that the model did not train on the batches since the last step. Call :meth:`begin_pass` next."""
-        if self._worker:
-            self._worker.core.discard(self._take_consumed(), including_consumed=True)
-        self.has_consumed, self._in_step, self.held = False, 0, []
-
-    @property
-    def _is_dispatched(self) -> bool:
-        """Whether only an island's rank 0 reads the loader."""
-        return self._share is not None and self._share.batching.rank is None
-
-    @property
-    def _reads(self) -> bool:
-        return not self._is_dispatched or self._island.rank == 0
-
-    def will_draw(self, world_size: int, saved_data: int | None, needs_position: bool) -> bool:
-        """Returns whether the engine will choose the samples. A stream ``needs_position`` to resume, or to find the end of an epoch."""
-        if self._share is None:
-            return False
-        if self._has_own_data:
-            return world_size > 1 and self.epochs is not None
-        if max(world_size, self._island.size, self.workers_per_step) > 1:
-            return True
-        # A single worker uses its loader unchanged, unless it needs the ledger.
-        return saved_data == DIVIDED or (self._stream is not None and needs_position)
-
-    def create_plan(
-        self, steps: int | None, world_size: int, saved_data: int | None, is_resumed: bool
-    ) -> Plan:
-        """Returns the plan for ``steps`` global steps. ``saved_data`` is the ``dpwa_data`` value in the checkpoint."""
-        share, epochs, inner = self._share, self.epochs, innermost(self.loader)
-        self.draws = self.will_draw(
-            world_size, saved_data, needs_position=is_resumed or steps is None
-        )
-        size = self.batch_size()
-        data = (
-            OWN_DATA
-            if self._has_own_data and epochs is not None
-            else COUNTED
-            if not self.draws
-            else STREAM
-            if self._stream
-            else DIVIDED
-        )
-        unit, length = (STEPS, steps or 0) if epochs is None else (EPOCHS, epochs)
-        plan = create_plan(data, unit, length, 0, size * self.accumulation)
-        plan.workers_per_step = self.workers_per_step
-        plan.accumulation, plan.recipe_accumulation = (
-            self.accumulation,
-            self.accumulation * self.split,
-        )
-        if not (share.batching.size if share else _batch_size(inner)):
-            plan.batched_items = (share and length_of(inner.dataset)) or -1
-        if self.draws and share:
-            plan.samples, plan.seed, plan.shards = (
-                share.order.samples,
-                share.seed,
-                self._stream.shards if self._stream else 0,
-            )
-            plan.prefetch = math.ceil(
-                inner.num_workers * (inner.prefetch_factor or 0) / self.accumulation
-            )
-            if (repeats := share.order.repeats) > 1:
-                plan.batch = max(1, self.accumulation // repeats)
-                plan.length = epochs or math.ceil(
-                    (steps or 0) * self.accumulation / repeats / plan.batch
-                )
-            elif epochs is None and self._steps_after_pass and (batches := share.draws_per_epoch):
-                # The last step of an epoch is short, so the mean step has fewer samples.
-                mean = size * batches / math.ceil(batches / plan.recipe_accumulation)
-                if self.split == 1:
-                    plan.batch = round(mean)
-                else:
-                    plan.workers_per_step *= mean / (size * plan.recipe_accumulation)
-        elif epochs is not None:
-            plan.samples = max(1, round((steps or 0) / epochs)) * plan.batch
-        return plan
-
-    def begin(self, worker: Worker, plan: Plan, stream_state: Any) -> None:
-        if self.draws:
-            install(self.loader)
-        if (
-            self._stream
-            and self.draws
-            and stream_state
-            and self._reads
-            and not self._stream.resume(stream_state)
-        ):
-            LOGGER.warning(
-                "The stream begins with other samples than when the checkpoint was written. Dpwa skips the samples that the "
-                "run has read, so if your script skips them too, or restores the stream's state, remove that."
-            )
-        worker.core.begin_plan(plan)
-        self._worker, self._plan = worker, plan
-
-    def stream_state(self) -> Any:
-        return (
-            self._stream.state()
-            if self._stream and self._plan.data == STREAM and self._reads
-            else None
-        )
-
-    def batch_size(self) -> int:
-        """Returns the samples in one batch of this worker, or 1 if they are not known."""
-        share, inner = self._share, innermost(self.loader)
-        return (
-            share.samples_per_batch
-            if share
-            else 1
-            if inner is None
-            else (_batch_size(inner) or 1) * self._island.size
-        )
-
-    def sample(self) -> StableHash:
-        """Reads some of the common data twice. Returns a hash of the fields that are not augmented at random."""
-        if self.parts:
-            self._content = combined([part.sample() for part in self.parts])
-        elif self._share is None or self._has_own_data or not self._reads:
-            self._content = StableHash()
-        elif self._stream is None:
-            self._content = self._hash_two_reads()
-        elif self._share.batching.size:  # otherwise, the items are batches, and another batch size must not get a worker rejected
-            self._content = self._stream.probed
-        return self._content
-
-    def hashes(self) -> tuple[int, StableHash]:
-        """Returns hashes of the order that the workers shard, and of some common samples. They are 0 if there are none."""
-        if self._stream and self._plan.data == STREAM and self._reads:
-            return 0, self._stream.content
-        order = self._order_hash() if self._plan.data == DIVIDED else 0
-        return order, self._content
-
-    def has_stream_differed(self) -> bool:
-        return (
-            self._stream is not None
-            and self._plan.data == STREAM
-            and self._reads
-            and not self._stream.content.parts
-        )
-
-    def describe(self) -> str:
-        """Describes the samples that the ranks of an island shard, as the end of a sentence."""
-        return (
-            ""
-            if not self._share or self._stream
-            else f" on {self._share.order.samples} samples (hash {self._order_hash():08x})"
-        )
-
-    def _order_hash(self) -> int:
-        assert self._share
-        subset = getattr(innermost(self.loader).dataset, "indices", ())
-        indices = (
-            [int(index) for index in subset[:INSPECTED]] if hasattr(subset, "__getitem__") else []
-        )
-        return zlib.crc32(repr(indices).encode(), self._share.order.hash())
-
-    def _hash_two_reads(self) -> StableHash:
-        """Reads a few samples twice. A loader process does so if the loader has any, because a dataset may open files on first use."""
-        assert self._share
-        loader, entries = (
-            innermost(self.loader),
-            list(itertools.islice(self._share.order.one_pass(0, 0), COMPARED)),
-        )
-        if loader.batch_sampler is not None and self._share.batching.size is None:
-            entries = list(itertools.islice(itertools.chain.from_iterable(entries), COMPARED))
-        # The order of these samplers may depend on the batch size, or begin with only one class.
-        is_grouped = any(
-            type(one).__name__ == "LengthGroupedSampler" for one in layers_of(self._share.whole)
-        )
-        if (is_grouped or isinstance(self._share.order, ComputedOrder)) and (
-            size := length_of(loader.dataset)
-        ):
-            entries = [number * SPREAD % size for number in range(min(size, COMPARED))]
-        processes = {**(options := processes_of(loader) or {}), "num_workers": 1 if options else 0}
-        with (
-            contextlib.suppress(Exception),
-            Generators(0).active(),
-        ):  # the training reports a broken sample where the script expects it
-            reads = list(
-                DataLoader(
-                    loader.dataset, None, sampler=entries * 2, collate_fn=fields_of, **processes
-                )
-            )
-            return stable_hash(reads[: len(entries)], reads[len(entries) :])
-        return StableHash()
+        """Gives back all batches since the last step as unread. Call :meth:`begin_pass` next."""
+        self._draws.discard(including_consumed=True)
+        self.has_consumed = False
+        self._batches_in_step = 0
+        self.held = []
 
     def end_step(self) -> tuple[int, int]:
-        """Returns the number of drawn batches in this step, and the number of samples that the script chose itself."""
+        """Returns the draws that the step has consumed, and the samples that the script chose."""
+        # A script that reads ahead takes more batches than a step trains on. These count as skipped
+        # until a later step takes no batch, and therefore must have trained on them.
         if not self.has_consumed:
-            self.skip(
-                -self.accumulation
-            )  # it trains on batches that the script has read ahead, which have counted as skipped
-        elif self._in_step > self.accumulation:
-            self.skip(self._in_step - self.accumulation)
-        self.has_consumed, self._in_step = False, 0
-        return self._take_consumed(), 0 if self.draws else self._plan.batch
-
-    def end(self) -> None:
-        self._worker, self.draws = None, False
-        if self._stream:
-            self._stream.close()
-
-    def over_all_data(self) -> Any:
-        """Returns the script's loader, or one like it whose shuffled order needs no memory."""
-        if (
-            self._share is None
-            or self._has_own_data
-            or self._island.size > 1
-            or not isinstance(self._share.order, ComputedOrder)
-        ):
-            return self.whole
-        install(loader := divide(self.whole, WorkerInfo(0, 1, 0), seed=self._share.seed))
-        return loader
+            self.skip(-self.accumulation)
+        elif self._batches_in_step > self.accumulation:
+            self.skip(self._batches_in_step - self.accumulation)
+        self.has_consumed = False
+        self._batches_in_step = 0
+        chosen_by_script = 0 if self.draws else self._samples_per_step
+        return self._draws.take_consumed(), chosen_by_script
 
     def has_run_out(self) -> bool:
-        """Returns whether the last batch that was drawn had no unread samples. All ranks of an island must call it."""
-        return (
-            self._island.lead("read a stream", lambda: self._is_exhausted)
-            if self._is_dispatched
-            else self._is_exhausted
-        )
+        """Returns whether the last draw had no unread samples. All ranks of an island call it."""
+        return self._draws.has_run_out()
 
-    def _take_consumed(self) -> int:
-        consumed, self._consumed = self._consumed, 0
-        return consumed
-
-    def draw(self, count: int) -> Drawn | None:
-        if self._worker is None:
+    def stream_state(self) -> StreamState | None:
+        """Returns the state of the stream for a checkpoint."""
+        stream = self.planned_stream
+        if stream is None:
             return None
-        drawn = (
-            self._worker.core.draw_alone(count)
-            if self._is_dispatched
-            else self._worker.core.draw(count)
-        )
-        self._has_drawn, self._is_exhausted = True, not drawn.fresh
-        self._are_last.append(self._ends_epoch(drawn))
-        return drawn
+        return stream.state()
 
-    def _ends_epoch(self, drawn: Drawn) -> bool:
-        """Returns whether a draw has the last of the batches that the script has formed, unless every draw has it."""
-        assert self._share
-        length = drawn.shard_length or self._plan.samples
-        has_last = (
-            self._plan.batched_items != 0
-            and not self._stream
-            and self._share.order.repeats == 1
-            and length > len(drawn.positions)
-        )
-        return has_last and any(position % length == length - 1 for position in drawn.positions)
+    # After the training.
 
-    def redraws(self, shard_length: int | None) -> bool:
-        own = -1 if shard_length is None else shard_length
-        ends = [
-            length
-            for length in (
-                [own] if self._is_dispatched else self._island.gather("read a stream", own)
-            )
-            if length >= 0
-        ]
-        if ends and self._worker:
-            self._worker.core.shard_ended(min(ends))
-        return bool(ends)
+    def end(self) -> None:
+        """Stops drawing from the engine, and closes the stream."""
+        self._draws.disconnect()
+        self._drawn_share = None
+        if self.stream is not None:
+            self.stream.close()
 
-
-def _batch_size(loader: Any) -> int:
-    size = getattr(loader, "batch_size", None)
-    return size if isinstance(size, int) and size > 0 else 0
+    def over_all_data(self) -> Iterable[Any]:
+        """Returns the script's loader, or one like it whose shuffled order needs no memory."""
+        if self.has_own_data or self._island.size > 1:
+            return self.whole
+        if self.share is None or not isinstance(self.share.order, ComputedOrder):
+            return self.whole
+        only_worker = WorkerInfo(rank=0, world_size=1, local_rank=0)
+        loader = divide(self.whole, only_worker, seed=self.share.seed)
+        install(loader)
+        return loader

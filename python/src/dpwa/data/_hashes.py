@@ -1,4 +1,9 @@
-"""Hashes by which workers compare samples and tensors that should be equal."""
+"""Hashes by which workers compare samples and tensors that should be equal.
+
+Equal data do not always have equal bytes. Samples are augmented at random, floats differ in their
+last bits between machines, and paths differ in their folders. A sample is therefore split into
+*fields*, of which only a rough summary is hashed, and only if it is the same in two local reads.
+"""
 
 from __future__ import annotations
 
@@ -13,16 +18,31 @@ import torch
 
 # The number of elements of a tensor that are hashed.
 ELEMENTS = 64
-SPREAD = 2654435761  # a prime, so that the elements of a matrix do not lie in one column
 
-# A sample that is a longer sequence counts as one field.
+# The distance between these elements. It is a prime, so that they do not lie in one column.
+SPREAD = 2654435761
+
+# A short sequence, such as (image, label), has a field for each element. A longer one is one field.
 MAX_FIELDS = 8
 
-Fields = dict[tuple[Any, ...], int]
+# Matches a URL, an absolute path, or a name with a file extension.
+PATH_PATTERN = re.compile(r"(\w+:)?/\S*|\S*\.[a-zA-Z]\w{1,7}")
+MAX_PATH_LENGTH = 4096
+
+#: The keys that lead to a field within its sample, followed by its dtype unless it is a list.
+FieldName = tuple[Any, ...]
+
+#: The hash of each field of a sample.
+Fields = dict[FieldName, int]
 
 
 class StableHash(NamedTuple):
-    """A hash of the fields that were equal in two local reads. Workers compare ``values`` only if ``parts`` is equal and not 0."""
+    """A hash of the fields that were equal in two local reads.
+
+    Attributes:
+        parts: A hash of the names of these fields, or 0 if there are none.
+        values: A hash of their content. Workers compare it only if ``parts`` is equal and not 0.
+    """
 
     parts: int = 0
     values: int = 0
@@ -31,118 +51,128 @@ class StableHash(NamedTuple):
 def stable_hash(
     first: Sequence[Fields], second: Sequence[Fields], must_vary: bool = False
 ) -> StableHash:
-    """Hashes the fields that are equal in two reads of the same items, which leaves out whatever is augmented at random.
+    """Hashes the fields that are equal in two reads of the same items.
 
     Args:
-        must_vary: Whether to leave out fields that are equal in all items, because they say nothing about the order.
+        must_vary: Whether to leave out fields that are equal in all items, because they say nothing
+            about the order.
     """
-    columns = {
-        name: [item.get(name) for item in first]
-        for name in sorted({name for item in first for name in item}, key=repr)
-    }
-    stable = {
-        name: column
-        for name, column in columns.items()
-        if column == [item.get(name) for item in second]
-        and not (must_vary and len(set(column)) == 1 < len(column))
-    }
-    return (
-        StableHash(_crc(list(stable)) | 1, _crc(list(stable.values()))) if stable else StableHash()
-    )
+    names = {name for item in first for name in item}
+    stable = {}
+    for name in sorted(names, key=repr):
+        column = [item.get(name) for item in first]
+        if column != [item.get(name) for item in second]:
+            continue
+        is_constant = len(column) > 1 and len(set(column)) == 1
+        if must_vary and is_constant:
+            continue
+        stable[name] = column
+    if not stable:
+        return StableHash()
+    return _nonempty_hash(list(stable), list(stable.values()))
 
 
 def combined(hashes: Sequence[StableHash]) -> StableHash:
     """Returns one hash for the data of several loaders."""
-    if not any(one.parts for one in hashes):
+    parts = [one.parts for one in hashes]
+    if not any(parts):
         return StableHash()
-    return StableHash(_crc([one.parts for one in hashes]) | 1, _crc([one.values for one in hashes]))
+    return _nonempty_hash(parts, [one.values for one in hashes])
 
 
 def fields_of(sample: object) -> Fields:
-    """Returns a hash of each tensor, array, list, number and string in a sample, by its place and type."""
+    """Returns a hash of each tensor, array, list, number and string in a sample."""
     if isinstance(sample, (list, tuple)) and len(sample) <= MAX_FIELDS:
         sample = dict(enumerate(sample))
     elif _is_plain_object(sample):
         sample = vars(sample)
-    return dict(_fields(sample, ()))
+    return dict(_fields(sample, path=()))
+
+
+def summary_of_tensor(tensor: torch.Tensor) -> tuple[tuple[int, ...], list[float]] | None:
+    """Returns the shape and some rounded elements, or ``None`` if the tensor cannot be read."""
+    if type(tensor) not in (torch.Tensor, torch.nn.Parameter):
+        return None
+    if tensor.layout != torch.strided or tensor.is_meta or tensor.is_nested:
+        return None
+
+    count = ELEMENTS if tensor.numel() else 0
+    indices = torch.arange(count, device=tensor.device) * SPREAD % max(1, tensor.numel())
+    try:
+        values = tensor.detach().reshape(-1)[indices].cpu()
+        if values.is_floating_point():
+            values = values.bfloat16()
+        return tuple(tensor.shape), values.tolist()
+    except RuntimeError:  # PyTorch does not implement these operations for every dtype.
+        return None
 
 
 def _is_plain_object(value: object) -> bool:
+    """Returns whether a sample keeps its fields in attributes."""
     if isinstance(value, (Mapping, Sequence)):
         return False
     return hasattr(value, "__dict__") and _summary(value) is None
 
 
-def _unpacked(value: Any) -> Any:
-    is_record = dataclasses.is_dataclass(value) and not isinstance(value, type)
-    return (
-        {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}
-        if is_record
-        else value
-    )
+def _fields(value: object, path: FieldName) -> Iterator[tuple[FieldName, int]]:
+    if dataclasses.is_dataclass(value) and not isinstance(value, type):
+        value = {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}
 
-
-def _fields(value: Any, path: tuple[Any, ...]) -> Iterator[tuple[tuple[Any, ...], int]]:
-    value = _unpacked(value)
     if isinstance(value, Mapping):
         for key, part in value.items():
             yield from _fields(part, (*path, str(key)))
     elif isinstance(value, (list, tuple)):
-        # A list is one field, because hashes are compared only if they have the same fields, and texts differ in length.
-        stride = 1 + len(value) // (1 + ELEMENTS)
-        hashes = [sorted(digest for _, digest in _fields(part, ())) for part in value[::stride]]
-        yield path, _crc([len(value), hashes])
-    elif (summary := _summary(value)) is not None:
-        yield (*path, str(getattr(value, "dtype", ""))), _crc(summary)
+        # Lists of tokens differ in length. With a field for each token, different texts would have
+        # different fields, and the workers would not compare them.
+        yield path, _hash_of_list(value)
+    else:
+        summary = _summary(value)
+        if summary is not None:
+            dtype = str(getattr(value, "dtype", ""))
+            yield (*path, dtype), _crc(summary)
 
 
-def _summary(value: Any) -> Any:
-    """Returns some content of a value, without the last bits of floats and the folders of paths, in which machines may differ."""
+def _hash_of_list(values: Sequence[object]) -> int:
+    stride = 1 + len(values) // (1 + ELEMENTS)
+    hashes = [sorted(digest for _, digest in _fields(part, path=())) for part in values[::stride]]
+    return _crc([len(values), hashes])
+
+
+def _summary(value: object) -> object:
+    """Returns content that is the same on every machine, or ``None`` for an unknown type."""
     if isinstance(value, (str, os.PathLike)):
-        text = os.fspath(value)
-        is_path = re.fullmatch(r"(\w+:)?/\S*|\S*\.[a-zA-Z]\w{1,7}", text) or os.path.exists(
-            text[:4096]
-        )
-        return text.replace("\\", "/").rpartition("/")[2] if is_path else text
+        return _without_folders(os.fspath(value))
     if isinstance(value, (bytes, int)):
         return value
     if isinstance(value, float):
         return f"{value:.3g}"
-    if hasattr(value, "__array_interface__") and not isinstance(value, torch.Tensor):
-        import numpy
-
-        array = numpy.asarray(value)
-        if array.dtype.kind not in "biuf":
-            return None
-        spread = array.flat[
-            numpy.arange(ELEMENTS if array.size else 0) * SPREAD % max(1, array.size)
-        ]
-        return array.shape, _summary(torch.tensor(spread.tolist(), device="cpu"))
-    return summary_of_tensor(value) if isinstance(value, torch.Tensor) else None
+    if isinstance(value, torch.Tensor):
+        return summary_of_tensor(value)
+    if hasattr(value, "__array_interface__"):
+        return _summary_of_array(value)
+    return None
 
 
-def summary_of_tensor(tensor: torch.Tensor) -> Any:
-    """Returns the shape and some rounded elements, or ``None`` if the tensor cannot be read."""
-    if (
-        type(tensor) not in (torch.Tensor, torch.nn.Parameter)
-        or tensor.layout != torch.strided
-        or tensor.is_meta
-        or tensor.is_nested
-    ):
+def _without_folders(text: str) -> str:
+    if PATH_PATTERN.fullmatch(text) or os.path.exists(text[:MAX_PATH_LENGTH]):
+        return text.replace("\\", "/").rpartition("/")[2]
+    return text
+
+
+def _summary_of_array(value: object) -> object:
+    import numpy
+
+    array = numpy.asarray(value)
+    if array.dtype.kind not in "biuf":  # Boolean, integer, unsigned or float
         return None
-    indices = (
-        torch.arange(ELEMENTS if tensor.numel() else 0, device=tensor.device)
-        * SPREAD
-        % max(1, tensor.numel())
-    )
-    try:
-        values = tensor.detach().reshape(-1)[indices].cpu()
-        return tuple(tensor.shape), (
-            values.bfloat16() if values.is_floating_point() else values
-        ).tolist()
-    except RuntimeError:  # not implemented for this type
-        return None
+    count = ELEMENTS if array.size else 0
+    elements = array.flat[numpy.arange(count) * SPREAD % max(1, array.size)]
+    return array.shape, summary_of_tensor(torch.tensor(elements.tolist(), device="cpu"))
 
 
-def _crc(value: Any) -> int:
+def _nonempty_hash(parts: Sequence[object], values: Sequence[object]) -> StableHash:
+    return StableHash(_crc(parts) | 1, _crc(values))
+
+
+def _crc(value: object) -> int:
     return zlib.crc32(repr(value).encode())

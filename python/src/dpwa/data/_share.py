@@ -7,33 +7,24 @@ import math
 import random
 from collections.abc import Iterator
 from dataclasses import dataclass
-from typing import Any, Protocol
+from typing import Any
 
 from .._process.identity import WorkerInfo
-from .._worker.core import Drawn
+from ._draws import Draws
 from ._orders import ComputedOrder, Order
-from ._reader import EndOfShard
+from ._reader import UNKNOWN, EndOfShard
 from ._streams import StreamOrder
-
-
-class Draws(Protocol):
-    """The engine, as a share sees it."""
-
-    def draw(self, count: int) -> Drawn | None:
-        """Returns the positions of the next batch, or ``None`` once the training has ended."""
-
-    def redraws(self, shard_length: int | None) -> bool:
-        """Reports whether the last batch has hit the end of its shard. Returns ``True`` if it must be drawn again."""
 
 
 @dataclass(frozen=True)
 class Batching:
-    """How entries become batches.
+    """How the entries of a draw become batches.
 
     Attributes:
-        size: The number of entries in a batch of one rank, or ``None`` if each entry is a whole batch.
-        ranks: The number of ranks that get a part of each batch that is drawn.
-        rank: The part that this process keeps, or ``None`` if it yields all parts and hands them to the other ranks itself.
+        size: The entries in a batch of one rank, or ``None`` if each entry is a whole batch.
+        drop_last: Whether the script expects only full batches.
+        ranks: The number of ranks among which each draw is divided.
+        rank: The rank whose batch this process yields, or ``None`` if it yields those of all.
     """
 
     size: int | None
@@ -41,16 +32,43 @@ class Batching:
     ranks: int = 1
     rank: int | None = 0
 
+    @property
+    def is_dispatched(self) -> bool:
+        """Whether only rank 0 of an island reads, and accelerate sends the others their batches."""
+        return self.rank is None
+
+    @property
+    def entries_per_rank(self) -> int:
+        return self.size or 1
+
+    @property
+    def yielded_ranks(self) -> range:
+        """The ranks whose batches this process yields."""
+        if self.rank is None:
+            return range(self.ranks)
+        return range(self.rank, self.rank + 1)
+
+    def batch_of(self, rank: int, entries: list[Any]) -> object:
+        """Returns one rank's part of a draw."""
+        if self.size is None:
+            return entries[rank]
+        return entries[rank :: self.ranks]
+
 
 class Share:
-    """A worker's share of a sampler or a stream, with the length that a DistributedSampler over ``parts`` workers would give it.
+    """A worker's share of a sampler or a stream.
 
-    In a training pass, the engine chooses the positions of each batch, and this class looks them up in the order. Any
-    other pass begins with a fixed shard. Standard samplers and streams are sharded by sample, so workers can use different
-    batch sizes. With any other sampler, batches stay intact, repeats of a batch stay together, and the plan counts
-    batches. Unknown attributes are those of the original sampler, ``whole``.
+    In a training pass, the engine chooses the positions of each batch, and this class looks them up
+    in the order. Any other pass begins with a fixed shard. The length is the one that a
+    ``DistributedSampler`` over :attr:`parts` workers would have.
+
+    Standard samplers and streams are sharded by sample, so workers can use different batch sizes.
+    With any other sampler, batches stay intact, repeats of a batch stay together, and the plan
+    counts batches.
 
     Attributes:
+        whole: The original sampler, to which unknown attributes are forwarded.
+        is_own: Whether the data belong to this worker alone, so that its share is all of them.
         parts: The number of batches of any workers that count as one in the length.
         epoch: The epoch of the next fixed shard.
         next_pass: The source of the next pass, if that is a training pass.
@@ -58,27 +76,30 @@ class Share:
 
     def __init__(
         self,
-        whole: Any,
+        whole: object,
         order: Order,
         batching: Batching,
         info: WorkerInfo,
         seed: int,
         is_own: bool,
     ) -> None:
-        self.whole, self.order, self.batching, self.seed, self.is_own = (
-            whole,
-            order,
-            batching,
-            seed,
-            is_own,
-        )
+        self.whole = whole
+        self.order = order
+        self.batching = batching
+        self.seed = seed
+        self.is_own = is_own
         self.epoch = 0
         self.next_pass: Draws | None = None
-        self._rank, self._shards = (0, 1) if is_own else (info.rank, info.world_size)
+        if is_own:
+            self._rank = 0
+            self._shards = 1
+        else:
+            self._rank = info.rank
+            self._shards = info.world_size
         self.parts: float = self._shards
 
-    def __getattr__(self, name: str) -> Any:
-        if name == "whole":  # while it is unpickled
+    def __getattr__(self, name: str) -> object:
+        if name == "whole":  # It does not exist yet while the object is being unpickled.
             raise AttributeError(name)
         return getattr(self.whole, name)
 
@@ -88,91 +109,95 @@ class Share:
     @property
     def samples_per_batch(self) -> int:
         """The number of samples in one batch, summed over the ranks of this worker."""
-        return (self.batching.size or 1) * self.batching.ranks
+        return self.batching.entries_per_rank * self.batching.ranks
 
     @property
     def draws_per_epoch(self) -> int | None:
-        """The number of batches in an epoch, divided by :attr:`parts`, or ``None`` if it is unknown."""
-        batches = (math.floor if self.batching.drop_last else math.ceil)(
-            self.order.samples / (self.batching.size or 1)
-        )
-        return (
-            math.ceil(batches / round(self.parts * self.batching.ranks, 6))
-            if self.order.samples
-            else None
-        )
+        """The draws in an epoch, divided by :attr:`parts`, or ``None`` if that is unknown."""
+        if not self.order.samples:
+            return None
+        batches = self.order.samples / self.batching.entries_per_rank
+        batches = math.floor(batches) if self.batching.drop_last else math.ceil(batches)
+        all_ranks = round(self.parts * self.batching.ranks, 6)
+        return math.ceil(batches / all_ranks)
 
     def __bool__(self) -> bool:
-        return True
+        return True  # Python would otherwise call __len__, which can fail.
 
     def __len__(self) -> int:
-        if self.draws_per_epoch is None:
+        draws = self.draws_per_epoch
+        if draws is None:
             raise TypeError("The stream has no length.")
-        return (
-            self.draws_per_epoch
-            * self.order.repeats
-            * (self.batching.ranks if self.batching.rank is None else 1)
-        )
+        return draws * self.order.repeats * len(self.batching.yielded_ranks)
 
     def __iter__(self) -> Iterator[Any]:
-        draws, self.next_pass = self.next_pass, None
-        ranks, rank = self.batching.ranks, self.batching.rank
-        for entries in itertools.islice(
-            self._drawn(draws) if draws else self._fixed(), self.draws_per_epoch
-        ):
-            for part in range(ranks) if rank is None else [rank]:
-                yield from itertools.repeat(
-                    entries[part] if self.batching.size is None else entries[part::ranks],
-                    self.order.repeats,
-                )
+        ranks = self.batching.yielded_ranks
+        for entries in itertools.islice(self._begin_pass(), self.draws_per_epoch):
+            for rank in ranks:
+                batch = self.batching.batch_of(rank, entries)
+                yield from itertools.repeat(batch, self.order.repeats)
 
     def limit(self, batches: float) -> None:
         """Shortens each epoch to its first batches, if the order can be computed."""
         if isinstance(self.order, ComputedOrder) and batches < len(self):
             self.order.samples = round(batches * self.parts * self.samples_per_batch)
 
-    def _drawn(self, draws: Draws) -> Iterator[list[Any]]:
-        while drawn := draws.draw(self.samples_per_batch):
-            if not isinstance(self.order, StreamOrder):
-                yield self._padded(self.order.look_up(drawn))
-                continue
-            try:
-                items, shard_length = self.order.look_up(drawn), None
-            except EndOfShard as end:
-                items, shard_length = [], end.length
-            if not draws.redraws(shard_length):
-                yield self.order.filled(items, self.samples_per_batch)
-        if not isinstance(self.order, StreamOrder):
-            yield from self._fixed()
+    def _begin_pass(self) -> Iterator[list[Any]]:
+        draws = self.next_pass
+        self.next_pass = None
+        if draws is None:
+            return self._read_fixed_shards()
+        if isinstance(self.order, StreamOrder):
+            return self._draw_items(draws, self.order)
+        return self._draw_indices(draws)
 
-    def _fixed(self) -> Iterator[list[Any]]:
-        """Yields this worker's shard. If the length covers more, the others follow in an order that differs between the workers."""
-        epoch, self.epoch = self.epoch, self.epoch + 1
-        others = [shard for shard in range(self._shards) if shard != self._rank]
-        random.Random(epoch * self._shards + self._rank).shuffle(others)
-        shards = [self._rank, *others][
-            : None if self.order.samples else math.ceil(self._shards / self.parts)
-        ]
-        own = (
-            entry
-            for shard in shards
-            for entry in itertools.islice(
-                self.order.one_pass(self.seed, epoch), shard, None, self._shards
-            )
+    def _draw_indices(self, draws: Draws) -> Iterator[list[Any]]:
+        while drawn := draws.draw(self.samples_per_batch):
+            yield self._padded(self.order.look_up(drawn))
+        # The training has ended in the middle of this pass, which still gets its full length.
+        yield from self._read_fixed_shards()
+
+    def _draw_items(self, draws: Draws, stream: StreamOrder) -> Iterator[list[Any]]:
+        while drawn := draws.draw(self.samples_per_batch):
+            try:
+                items = stream.look_up(drawn)
+                shard_length = UNKNOWN
+            except EndOfShard as end:
+                items = []
+                shard_length = end.length
+            is_taken_back = draws.report_shard_length(shard_length)
+            if not is_taken_back:
+                yield stream.filled(items, self.samples_per_batch)
+
+    def _read_fixed_shards(self) -> Iterator[list[Any]]:
+        epoch = self.epoch
+        self.epoch += 1
+        all_entries = itertools.chain.from_iterable(
+            itertools.islice(self.order.one_pass(self.seed, epoch), shard, None, self._shards)
+            for shard in self._fixed_shards(epoch)
         )
-        while entries := list(itertools.islice(own, self.samples_per_batch)):
+        while entries := list(itertools.islice(all_entries, self.samples_per_batch)):
             yield self._padded(entries)
 
+    def _fixed_shards(self, epoch: int) -> list[int]:
+        """Returns this worker's shard, and then the others in an order that depends on the worker.
+
+        The others are needed if there are fewer :attr:`parts` than workers.
+        """
+        others = [shard for shard in range(self._shards) if shard != self._rank]
+        random.Random(epoch * self._shards + self._rank).shuffle(others)
+        shards = [self._rank, *others]
+        if self.order.samples:
+            return shards  # The pass ends when it has reached its length.
+        return shards[: math.ceil(self._shards / self.parts)]
+
     def _padded(self, entries: list[Any]) -> list[Any]:
-        """Pads the short batch at the end of an epoch, as DistributedSampler does, so that all ranks get equal slices."""
-        missing = (
-            self.samples_per_batch - len(entries)
-            if self.batching.drop_last
-            else -len(entries) % self.batching.ranks
-        )
-        return (
-            entries
-            + list(itertools.islice(itertools.cycle(self.order.one_pass(self.seed, 0)), missing))
-            if missing
-            else entries
-        )
+        """Pads a short batch, as ``DistributedSampler`` does, so that all ranks get equal parts."""
+        if self.batching.drop_last:
+            missing = self.samples_per_batch - len(entries)
+        else:
+            missing = -len(entries) % self.batching.ranks
+        if not missing:
+            return entries
+        padding = itertools.cycle(self.order.one_pass(self.seed, epoch=0))
+        return entries + list(itertools.islice(padding, missing))

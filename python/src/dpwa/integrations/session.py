@@ -7,7 +7,6 @@ from collections.abc import Iterable, Sequence
 from typing import Any, Callable
 
 import torch
-from torch.utils.data import DataLoader
 
 from .. import launch
 from .._native import abi
@@ -18,6 +17,7 @@ from .._training.core import Stage, TrainingCore
 from .._training.resumption import saved_split
 from ..adapters._changes import sample_of
 from ..data import Feed, divide, workers_per_step
+from ..data._loaders import LoaderT
 from ..data._position import TOLERANCE
 from ..islands._group import current_island
 from ..training import Training
@@ -99,7 +99,7 @@ class Session:
 
     # Before the training.
 
-    def divide(self, loader: Iterable[Any], seed: int) -> DataLoader[Any]:
+    def divide(self, loader: LoaderT, seed: int) -> LoaderT:
         """Returns a loader like the given one that yields this worker's batches."""
         if self.ddp_ranks is None:
             self.ddp_ranks = current_island().size

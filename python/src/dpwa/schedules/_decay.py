@@ -4,76 +4,102 @@ from __future__ import annotations
 
 import functools
 from collections.abc import Iterator
-from typing import Any, Callable
+from typing import Callable
 
 from .._native.engine import LOGGER
 from ..adapters._averages import module_of
 
-# The methods that update the moving averages of PyTorch; of timm, torch_ema and ema-pytorch; and of diffusers.
-UPDATES = ("update_parameters", "update", "step")
+# The methods that update a moving average.
+UPDATE_METHODS = (
+    "update_parameters",  # PyTorch
+    "update",  # timm, torch_ema and ema-pytorch
+    "step",  # diffusers
+)
 
-# Limits the work after a jump of the run, as when a worker wakes up.
+# This limits the work after the run has jumped ahead, as when a worker wakes up from a pause.
 MAX_REPEATS = 256
+
+#: The steps that this worker has taken, and those that the recipe would have taken by now.
+StepCounts = tuple[int, int]
 
 
 class RepeatedUpdate:
-    """Repeats an update for each step of the recipe that it stands for. That raises any decay to this power, and advances a warmup.
+    """Replaces the update method of a moving average.
+
+    One step of a worker stands for several steps of the script's recipe, so the update is repeated
+    for each of them. That raises the decay to this power and advances its warmup, whichever formula
+    the average uses.
 
     Args:
-        steps: Returns this worker's steps and those of the recipe, or ``None`` outside the training.
-        minimum: The least number of repeats, which is 0 if a step of the recipe consists of several.
+        name: The name of the method; see :func:`update_method`.
+        steps: A function that returns the step counts, or ``None`` outside the training.
+        minimum: The least number of repeats. It is 0 if a step of the recipe consists of several.
     """
 
     def __init__(
-        self, average: Any, name: str, steps: Callable[[], tuple[int, int] | None], minimum: int
+        self, average: object, name: str, steps: Callable[[], StepCounts | None], minimum: int
     ) -> None:
-        self._average, self._name, self._steps, self._minimum = average, name, steps, minimum
-        self._update = functools.partial(getattr(type(average), name), average)
-        self._last: tuple[int, int] | None = None
+        self._average = average
+        self._name = name
+        self._count_steps = steps
+        self._minimum = minimum
+        self._method = getattr(type(average), name)
+        self._last_counts: StepCounts | None = None
         vars(average)[name] = self
 
-    def __call__(self, *arguments: Any, **options: Any) -> Any:
-        before, now = self._last, self._steps()
-        self._last, result = now, None
-        # An average that is not updated in every step, such as once per epoch, already follows the run.
-        repeats = (
-            max(self._minimum, now[1] - before[1])
-            if before and now and now[0] == before[0] + 1
-            else 1
-        )
+    def __call__(self, *args: object, **kwargs: object) -> object:
+        counts = self._count_steps()
+        repeats = self._repeats_between(self._last_counts, counts)
+        self._last_counts = counts
         if repeats > MAX_REPEATS:
             LOGGER.warning(
-                "The run has advanced by %d steps while this worker paused, and its moving average makes up for only %d. Near "
-                "the end of a run, the saved average then lags behind the model.",
+                "The run has advanced by %d steps while this worker paused, and its moving average "
+                "makes up for only %d. Near the end of a run, the saved average then lags behind "
+                "the model.",
                 repeats,
                 MAX_REPEATS,
             )
-        arguments, options = (
-            tuple(map(_reusable, arguments)),
-            {name: _reusable(one) for name, one in options.items()},
-        )
-        for _ in range(min(MAX_REPEATS, repeats)):
-            result = self._update(*arguments, **options)
+            repeats = MAX_REPEATS
+
+        args = tuple(map(_reusable, args))
+        kwargs = {name: _reusable(value) for name, value in kwargs.items()}
+        result = None
+        for _ in range(repeats):
+            result = self._method(self._average, *args, **kwargs)
         return result
 
-    def __reduce__(self) -> Any:
-        return functools.partial, (
-            self._update.func,
-            self._average,
-        )  # a copy of the average is no part of the training
+    def __reduce__(self) -> tuple[object, ...]:
+        # A copy of the average is no part of the training, so it gets the original method.
+        return functools.partial, (self._method, self._average)
 
     def remove(self) -> None:
+        """Gives the average its own method back."""
         vars(self._average).pop(self._name, None)
 
+    def _repeats_between(self, before: StepCounts | None, now: StepCounts | None) -> int:
+        if before is None or now is None:
+            return 1
+        own_before, recipe_before = before
+        own_now, recipe_now = now
+        if own_now != own_before + 1:
+            # An average that is updated less often, such as per epoch, already follows the run.
+            return 1
+        return max(self._minimum, recipe_now - recipe_before)
 
-def _reusable(argument: Any) -> Any:
-    """Scripts pass ``model.parameters()``, a generator that only the first repeat could read."""
-    return list(argument) if isinstance(argument, Iterator) else argument
+
+def update_method(average: object) -> str | None:
+    """Returns the name of the method, or ``None`` if the script has its own code for updates."""
+    is_copy_of_model = not hasattr(average, "shadow_params") and module_of(average) is average
+    if is_copy_of_model:
+        return None  # If a model has a method such as step(), that means something else.
+    for name in UPDATE_METHODS:
+        if callable(getattr(type(average), name, None)):
+            return name
+    return None
 
 
-def update_method(average: Any) -> str | None:
-    """Returns the name of the method, or ``None`` if the script updates the average with code of its own."""
-    # The methods of a plain copy of the model mean something else.
-    if not hasattr(average, "shadow_params") and module_of(average) is average:
-        return None
-    return next((name for name in UPDATES if callable(getattr(type(average), name, None))), None)
+def _reusable(argument: object) -> object:
+    """Reads a generator such as ``model.parameters()``, which would be empty after one repeat."""
+    if isinstance(argument, Iterator):
+        return list(argument)
+    return argument

@@ -1,4 +1,8 @@
-"""Scales an optimizer's settings only for the duration of each step, so that schedulers, logs and checkpoints see the user's values."""
+"""Scales an optimizer's settings for the number of workers; see ``docs/concepts/recipes.md``.
+
+The settings are changed just before each step and restored right after it, so that schedulers, logs
+and checkpoints only ever see the script's values.
+"""
 
 from __future__ import annotations
 
@@ -9,68 +13,83 @@ from collections.abc import Sequence
 from typing import Any, Callable
 
 import torch
+from torch.optim import Optimizer
 
 from .._native import abi, engine
 from .._native.engine import LOGGER
 from .._native.library import STATISTICS
-from ._hooks import StepHooks
+from ._groups import ParamGroup, setting_like
+from ._hooks import StepArguments, StepHooks
 from ._kinds import has_decoupled_decay, is_torchao_adam, kind_of
 
 
 class StepRates:
-    """Applies the engine's scale to the optimizers, and sets all learning rates to 0 while the model is frozen.
-
-    Exchanges give all workers the same weight, so the size of an island also scales its learning rate; see
-    :meth:`scale`.
+    """Applies the engine's scale to the optimizers, or stops them from changing a frozen model.
 
     Args:
         is_scaled: ``False`` to leave the settings unchanged.
-        before: Is called with the optimizer before each step, while it still has the user's learning rates.
+        before: Is called before each step, while the optimizer still has the script's settings.
         after: Is called after each step, when it has them again.
+
+    Attributes:
+        kind: The kind of optimizer for which the engine computes its scale.
+        is_frozen: Whether :meth:`freeze` has been called.
+        frozen_steps: The number of steps that the last optimizer has taken since then.
     """
 
     def __init__(
         self,
-        optimizers: Sequence[torch.optim.Optimizer],
+        optimizers: Sequence[Optimizer],
         is_scaled: bool,
-        before: Callable[[Any], None] = lambda _: None,
-        after: Callable[[Any], None] = lambda _: None,
+        before: Callable[[Optimizer], None] = lambda _: None,
+        after: Callable[[Optimizer], None] = lambda _: None,
     ) -> None:
-        self.is_frozen = False
-        self.frozen_steps = 0  #: steps that the last optimizer has taken since the model was frozen
-        self._last, self._before, self._after = optimizers[-1], before, after
-        kinds = [kind_of(one) if is_scaled else abi.UNSCALED for one in optimizers]
-        self.kind = (
-            abi.ADAM if abi.ADAM in kinds else kinds[-1]
-        )  #: the kind that the engine's scale is for
+        self._last_optimizer = optimizers[-1]
+        self._before = before
+        self._after = after
+
+        kinds = [kind_of(optimizer) if is_scaled else abi.UNSCALED for optimizer in optimizers]
+        self.kind = abi.ADAM if abi.ADAM in kinds else kinds[-1]
         self._kinds = dict(zip(optimizers, kinds))
-        self._scale, self._size, self._has_told_size = abi.Scale(1, 1), 1.0, False
-        self._changed: list[tuple[dict[str, Any], str, Any]] = []
+        self._scale = abi.Scale(learning_rate=1, weight_decay=1)
+        self._relative_size = 1.0
+        self._has_warned_of_size = False
+        #: the group, the key and the script's value of each setting that is currently overridden
+        self._overridden: list[tuple[ParamGroup, str, object]] = []
+
+        self.is_frozen = False
+        self.frozen_steps = 0
+        #: each buffer with running statistics, and its value when the model was frozen
         self._statistics: list[tuple[torch.Tensor, torch.Tensor]] = []
-        self._hooks = [StepHooks(one, self._change, self._stepped) for one in optimizers]
+
+        self._hooks = [
+            StepHooks(optimizer, self._before_step, self._after_step) for optimizer in optimizers
+        ]
 
     def scale(self, scale: abi.Scale, size: float = 1) -> None:
         """Sets the factors for the next step.
 
         Args:
             scale: The engine's scale for an optimizer of the :attr:`kind`.
-            size: The number of ranks in this worker, divided by the mean over all workers. It weights this worker by its
-                batch size: SGD's step is independent of the batch size, and Adam's grows with its square root.
+            size: The number of ranks in this worker, divided by the mean over all workers.
         """
-        self._scale, self._size = abi.Scale.from_buffer_copy(scale), size
-        if self._size != 1 and not self._has_told_size:
-            self._has_told_size = True
+        self._scale = abi.Scale.from_buffer_copy(scale)
+        self._relative_size = size
+        if size != 1 and not self._has_warned_of_size:
+            self._has_warned_of_size = True
             LOGGER.warning(
-                "This worker has %.2f times as many ranks as the average worker seen so far, so Dpwa also multiplies Adam's "
-                "learning rate by %.2f and SGD's by %.2f. Pass scale_lr=False to disable this.",
+                "This worker has %.2f times as many ranks as the average worker seen so far, so "
+                "Dpwa also multiplies Adam's learning rate by %.2f and SGD's by %.2f. Pass "
+                "scale_lr=False to disable this.",
                 size,
                 math.sqrt(size),
                 size,
             )
 
     def freeze(self, models: Sequence[torch.nn.Module]) -> None:
-        """Makes further steps no-ops. Each one also restores the running statistics that the forward pass has changed."""
-        self.is_frozen, self.frozen_steps = True, 0
+        """Makes further steps no-ops, which also undo any change to the running statistics."""
+        self.is_frozen = True
+        self.frozen_steps = 0
         self._statistics = [
             (buffer, buffer.clone())
             for name, buffer in torch.nn.ModuleList(models).named_buffers()
@@ -78,94 +97,121 @@ class StepRates:
         ]
 
     def remove(self) -> None:
+        """Restores the script's settings, and removes the hooks from the optimizers."""
         self._restore()
-        for hook in self._hooks:
-            hook.remove()
+        for hooks in self._hooks:
+            hooks.remove()
 
-    def _change(
-        self, optimizer: torch.optim.Optimizer, arguments: tuple[Any, ...], options: dict[str, Any]
-    ) -> Any:
+    def _before_step(
+        self, optimizer: Optimizer, args: tuple[Any, ...], kwargs: dict[str, Any]
+    ) -> StepArguments | None:
         self._before(optimizer)
         self._apply(optimizer)
-        closure = options.get("closure") or next(iter(arguments[1:]), None)
-        if not self._changed or not callable(closure):
-            return None
 
-        # In Lightning, the closure is the whole training step, which may read or set the learning rate.
+        # The first positional argument is the optimizer itself.
+        closure = kwargs.get("closure") or next(iter(args[1:]), None)
+        if not self._overridden or not callable(closure):
+            return None
+        closure = self._with_script_settings(closure, optimizer)
+        if "closure" in kwargs:
+            return args, {**kwargs, "closure": closure}
+        return (args[0], closure, *args[2:]), kwargs
+
+    def _with_script_settings(
+        self, closure: Callable[[], object], optimizer: Optimizer
+    ) -> Callable[[], object]:
+        """Wraps a closure. Lightning's is the whole training step, which may use the settings."""
+
         @functools.wraps(closure, updated=())
-        def with_own_rates() -> Any:
+        def wrapper() -> object:
             self._restore()
             try:
                 return closure()
             finally:
                 self._apply(optimizer)
 
-        if "closure" in options:
-            return arguments, {**options, "closure": with_own_rates}
-        return (arguments[0], with_own_rates, *arguments[2:]), options
+        return wrapper
 
-    def _apply(self, optimizer: torch.optim.Optimizer) -> None:
-        self._restore()  # in case the previous step raised an exception
-        kind, scale = self._kinds[optimizer], self._scale
-        size = (
-            1 if kind == abi.UNSCALED else self._size if kind == abi.SGD else math.sqrt(self._size)
-        )
-        for group in optimizer.param_groups:
-            if self.is_frozen:
-                self._multiply(group, "lr", 0)
-                if group.get("lr") is None:
-                    optimizer.zero_grad(
-                        set_to_none=True
-                    )  # this optimizer computes its own learning rate
-            elif kind != abi.UNSCALED:
-                self._multiply(
-                    group, "lr", size * (scale.learning_rate if kind == self.kind else 1)
-                )
-                if kind == self.kind != abi.SGD and has_decoupled_decay(optimizer, group):
-                    self._scale_decay(optimizer, group, scale.weight_decay / size)
-                if kind == abi.ADAM and (scale.beta1_phase or scale.beta2_power > 1):
-                    self._scale_betas(group)
-
-    def _multiply(self, group: dict[str, Any], key: str, factor: float) -> None:
-        if factor != 1 and group.get(key) is not None:
-            self._changed.append((group, key, group[key]))
-            group[key] = group[key] * factor
-
-    def _scale_decay(
-        self, optimizer: torch.optim.Optimizer, group: dict[str, Any], factor: float
-    ) -> None:
-        own = group.get("weight_decay")
-        if not own:
-            return
-        scaled = own * factor
-        if is_torchao_adam(optimizer):
-            # It compiles its step again for each new float, but not for a tensor. Its quantized moments accept no tensors as betas.
-            scaled = torch.as_tensor(scaled, dtype=torch.float32, device="cpu")
-        self._changed.append((group, "weight_decay", own))
-        group["weight_decay"] = scaled
-
-    def _scale_betas(self, group: dict[str, Any]) -> None:
-        own = group["betas"]
-        betas = (ctypes.c_double * len(own))(*map(float, own))
-        engine.check(engine.load().dpwa_scale_betas(self._scale, betas))
-        if torch.is_tensor(group["lr"]) and betas[0] < own[0]:
-            betas[0] = min(
-                own[0], round(betas[0], 1)
-            )  # such a step is often compiled, and each new float would compile it again
-        self._changed.append((group, "betas", own))
-        group["betas"] = tuple(
-            torch.full_like(old, new) if torch.is_tensor(old) else new
-            for old, new in zip(own, betas)
-        )
-
-    def _stepped(self, optimizer: torch.optim.Optimizer) -> None:
+    def _after_step(self, optimizer: Optimizer) -> None:
         self._restore()
-        self.frozen_steps += self.is_frozen and optimizer is self._last
-        for buffer, values in self._statistics:
-            buffer.data.copy_(values)
+        if self.is_frozen and optimizer is self._last_optimizer:
+            self.frozen_steps += 1
+        for buffer, frozen_value in self._statistics:
+            buffer.data.copy_(frozen_value)
         self._after(optimizer)
 
+    def _apply(self, optimizer: Optimizer) -> None:
+        self._restore()  # The previous step may have raised an exception before it could.
+        kind = self._kinds[optimizer]
+        if self.is_frozen:
+            self._disable(optimizer)
+        elif kind != abi.UNSCALED:
+            self._scale_settings(optimizer, kind)
+
+    def _disable(self, optimizer: Optimizer) -> None:
+        for group in optimizer.param_groups:
+            if group.get("lr") is None:
+                # This optimizer computes its own learning rate, so it must not get any gradients.
+                optimizer.zero_grad(set_to_none=True)
+            else:
+                self._scale_rate(group, 0)
+
+    def _scale_settings(self, optimizer: Optimizer, kind: int) -> None:
+        scale = self._scale
+        size_factor = self._size_factor(kind)
+        rate_factor = size_factor
+        scales_decay = False
+        if kind == self.kind:
+            rate_factor *= scale.learning_rate
+            scales_decay = kind != abi.SGD
+        scales_betas = kind == abi.ADAM and (scale.beta1_phase != 0 or scale.beta2_power > 1)
+
+        for group in optimizer.param_groups:
+            self._scale_rate(group, rate_factor)
+            if scales_decay and has_decoupled_decay(optimizer, group):
+                self._scale_decay(optimizer, group, scale.weight_decay / size_factor)
+            if scales_betas:
+                self._scale_betas(group)
+
+    def _size_factor(self, kind: int) -> float:
+        """Returns the factor for the learning rate that weights this worker by its batch size.
+
+        Exchanges give all workers the same weight, although a larger island trains on more samples.
+        SGD's step is independent of the batch size, and Adam's already grows with its square root.
+        """
+        if kind == abi.SGD:
+            return self._relative_size
+        return math.sqrt(self._relative_size)
+
+    def _scale_rate(self, group: ParamGroup, factor: float) -> None:
+        if factor != 1 and group.get("lr") is not None:
+            self._override(group, "lr", group["lr"] * factor)
+
+    def _scale_decay(self, optimizer: Optimizer, group: ParamGroup, factor: float) -> None:
+        decay = group.get("weight_decay")
+        if not decay:
+            return
+        scaled = decay * factor
+        if is_torchao_adam(optimizer):
+            # torchao compiles its step again for each new float, but not for a new tensor.
+            scaled = torch.as_tensor(scaled, dtype=torch.float32, device="cpu")
+        self._override(group, "weight_decay", scaled)
+
+    def _scale_betas(self, group: ParamGroup) -> None:
+        betas = group["betas"]
+        scaled = (ctypes.c_double * len(betas))(*map(float, betas))
+        engine.check(engine.load().dpwa_scale_betas(self._scale, scaled))
+        if torch.is_tensor(group["lr"]) and scaled[0] < betas[0]:
+            # Such a step is often compiled, and each new float would compile it again. torchao's
+            # quantized moments accept no tensors as betas, so rounding limits the number of values.
+            scaled[0] = min(betas[0], round(scaled[0], 1))
+        self._override(group, "betas", tuple(map(setting_like, betas, scaled)))
+
+    def _override(self, group: ParamGroup, key: str, value: object) -> None:
+        self._overridden.append((group, key, group[key]))
+        group[key] = value
+
     def _restore(self) -> None:
-        while self._changed:
-            group, key, value = self._changed.pop()
+        while self._overridden:
+            group, key, value = self._overridden.pop()
             group[key] = value

@@ -1,4 +1,4 @@
-"""Drives learning rate schedules by the progress of the whole run instead of this worker's step count."""
+"""Drives one scheduler by the progress of the whole run instead of this worker's step count."""
 
 from __future__ import annotations
 
@@ -8,23 +8,38 @@ import math
 import warnings
 from typing import Any, Callable, NamedTuple
 
-import torch
+from torch.optim.lr_scheduler import LambdaLR, LRScheduler
 
+from .._frameworks import torch_internals
 from .._native import engine
 from .._native.engine import LOGGER
+from ..data._position import TOLERANCE
+from ._groups import set_rates
 from ._length import declared_length, ends_near
+from ._wrappers import MethodWrappers
 
-# In the order of the interval of dpwa_schedule_pace.
+# How often a script can step its scheduler, in the order in which dpwa_schedule_pace numbers them.
 INTERVALS = ("step", "batch", "epoch")
+
+# A restored LambdaLR is rewound if it is more than this many steps ahead of the run.
+MAX_STEPS_AHEAD = 3
+
+# Dpwa warns of a scheduler with DDP's length only if it is too short by at least this factor.
+MIN_STRETCH_TO_WARN = 1.5
+
+# Each call of step() raises a schedule's balance by 1, and the end of each step or epoch lowers it
+# by 1, within these limits.
+CALLED_EARLY = 1
+CALL_IS_DUE = -1
 
 
 class RunLength(NamedTuple):
-    """The length of a run in each unit that a scheduler may count. A length that is not known is 0."""
+    """The length of a run in each unit that a scheduler may count. An unknown length is 0."""
 
-    steps: int
+    steps: int  #: global steps
     epochs: float
     stretch: float  #: the steps of a single process for each global step
-    accumulation: int
+    accumulation: int  #: the batches in a step
 
 
 class Pace(NamedTuple):
@@ -35,230 +50,270 @@ class Pace(NamedTuple):
 
 
 class Schedule:
-    """Makes each of the script's calls of ``step()`` advance a scheduler to the position of the run.
+    """Makes each of the script's calls of ``step()`` advance a scheduler to the run's position.
 
-    Steps or epochs after which the script does not call it are left out, as they are without Dpwa. Calls with
-    arguments go through unchanged, because they specify the position themselves.
+    For example, with four equally fast workers, a scheduler that was created for the whole dataset
+    advances by about four steps in each call. There are two exceptions:
+
+    - Steps or epochs after which the script makes no call are left out, as they are without Dpwa.
+    - Calls with arguments go through unchanged, because they specify the position themselves.
+
+    Args:
+        scheduler: One of PyTorch's schedulers, or any other object with a ``step()`` method.
+        interval: One of the ``INTERVALS``, or ``None`` to infer it from the scheduler's length.
+        pace: The pace, if a framework steps the scheduler.
 
     Attributes:
-        pace: ``None`` if the scheduler takes arguments, or if the pace is left to the checkpoint.
+        pace: ``None`` if the scheduler takes arguments, or until a checkpoint provides the pace.
+        needs_arguments: Whether ``step()`` requires arguments, or has been called with some.
+        needs_metric: Whether it takes a metric, as that of ``ReduceLROnPlateau`` does.
+        clock: The global step of the run.
         idle: The steps or epochs of the run after which the script has not called ``step()``.
     """
 
     def __init__(
-        self, scheduler: Any, interval: str | None, length: RunLength, pace: Pace | None
+        self, scheduler: LRScheduler, interval: str | None, length: RunLength, pace: Pace | None
     ) -> None:
-        self.scheduler, self._step, self._length, self._is_in_framework = (
-            scheduler,
-            scheduler.step,
-            length,
-            pace is not None,
-        )
-        parameters = inspect.signature(self._step).parameters
+        self.scheduler = scheduler
+        self._original_step = scheduler.step
+        self._length = length
+        self._is_in_framework = pace is not None
+        # A LambdaLR gets its length from a function that the script recreates on each start. Other
+        # schedulers load theirs from the checkpoint.
+        self._is_function = isinstance(scheduler, LambdaLR)
+
+        parameters = inspect.signature(scheduler.step).parameters
         self.needs_metric = "metrics" in parameters
-        self.needs_arguments = any(
-            one.default is one.empty and one.kind == one.POSITIONAL_OR_KEYWORD
-            for one in parameters.values()
-        )
-        self.pace = None if self.needs_arguments else pace or _pace_of(scheduler, interval, length)
+        self.needs_arguments = any(map(_is_required, parameters.values()))
+        self.pace: Pace | None = None
+        if not self.needs_arguments:
+            self.pace = pace or _infer_pace(scheduler, interval, length)
         if not self.is_restored:
             self.require_pace()
-        self.clock = self.idle = self._position = self._last_move = 0.0
-        self._calls_ahead = 0  #: 1 if the script has called step() before the end of the step or epoch, and -1 if it has yet to
-        self._taken: int | None = None
-        self._wrapped: list[str] = []
-        self._wrap("step", self._called)
-        self._wrap("state_dict", self._without_wrappers)
-        self._wrap("step_update", self._update_by_clock)
+
+        self.clock = 0.0
+        self.idle = 0.0
+        self._position = 0.0  #: in epochs or global steps, depending on the pace
+        self._last_move = 0.0
+        self._call_balance = 0
+        self._steps_taken: int | None = None  #: see _current_step()
+
+        self._wrappers = MethodWrappers(scheduler)
+        self._wrappers.wrap("step", self._on_step)
+        self._wrappers.wrap("step_update", self._on_step_update)
 
     @property
     def is_restored(self) -> bool:
         """Whether the scheduler has been stepped or loaded."""
         return getattr(self.scheduler, "last_epoch", 0) > 0
 
+    @property
+    def follows_steps(self) -> bool:
+        return self.pace is not None and not self.pace.is_by_epoch
+
+    @property
+    def follows_epochs(self) -> bool:
+        return self.pace is not None and self.pace.is_by_epoch
+
+    @property
+    def _counts_script_steps(self) -> bool:
+        """Whether the script has computed the scheduler's length in steps, perhaps for DDP."""
+        return self.follows_steps and not self._is_in_framework
+
     def require_pace(self) -> None:
-        if self.pace is None and not self.needs_arguments:
-            declared, steps = (
-                declared_length(self.scheduler),
-                self._length.steps * self._length.stretch,
-            )
-            misfit = (
-                f" Its length is {declared:,.0f}, but the run has about {steps:,.0f} steps."
-                if declared and steps
-                else ""
-            )
-            raise TypeError(
-                f"Dpwa cannot tell how often the {type(self.scheduler).__name__} is meant to be stepped, and workers take "
-                'different numbers of steps. Pass scheduler_interval="epoch" if you call its step() once per epoch, "step" if '
-                f'after each optimizer step, or "batch" if after each batch of a gradient accumulation.{misfit}'
-            )
+        """Raises a ``TypeError`` if it is unclear how fast the scheduler should advance."""
+        if self.pace is not None or self.needs_arguments:
+            return
+        message = (
+            f"Dpwa cannot tell how often the {type(self.scheduler).__name__} is meant to be "
+            'stepped, and workers take different numbers of steps. Pass scheduler_interval="epoch" '
+            'if you call its step() once per epoch, "step" if after each optimizer step, or '
+            '"batch" if after each batch of a gradient accumulation.'
+        )
+        declared = declared_length(self.scheduler)
+        steps = self._length.steps * self._length.stretch
+        if declared and steps:
+            message += f" Its length is {declared:,.0f}, but the run has about {steps:,.0f} steps."
+        raise TypeError(message)
+
+    # Checkpoints.
 
     def state(self) -> list[Any]:
-        pace = self.pace and [
-            self.pace.is_by_epoch,
-            self.pace.rate * (1 if self.pace.is_by_epoch else self._length.steps or 1),
-        ]
-        return [pace, self._taken, self.idle]
+        """Returns the state for :meth:`resume`, which can be stored as JSON."""
+        saved_pace = None
+        if self.pace is not None:
+            is_by_epoch, rate = self.pace
+            saved_pace = [is_by_epoch, rate * self._saved_rate_unit(is_by_epoch)]
+        return [saved_pace, self._steps_taken, self.idle]
 
     def resume(self, state: list[Any]) -> None:
-        """Resumes from a checkpoint. The scheduler has its saved length again, which may belong to a different world size."""
-        pace, taken, self.idle = state
-        if (
-            pace
-            and self.is_restored
-            and not self.needs_arguments
-            and not (self._is_function and self.pace)
-        ):
-            self.pace = Pace(pace[0], pace[1] / (1 if pace[0] else self._length.steps or 1))
-        if not hasattr(self.scheduler, "last_epoch") and hasattr(self.scheduler, "load_state_dict"):
-            self._taken = taken
+        """Resumes from a checkpoint, which may have been written with another world size."""
+        saved_pace, steps_taken, self.idle = state
+        if saved_pace and self._needs_saved_pace():
+            is_by_epoch, rate = saved_pace
+            self.pace = Pace(is_by_epoch, rate / self._saved_rate_unit(is_by_epoch))
+        has_own_count = hasattr(self.scheduler, "last_epoch")
+        if not has_own_count and hasattr(self.scheduler, "load_state_dict"):
+            self._steps_taken = steps_taken
 
     def resume_without_state(self, steps_done: float) -> None:
         """Resumes from a checkpoint that was written without Dpwa.
 
-        Loading restores the scheduler's old length, which under DDP covers only one rank's share of the data. That
-        length is unknown, but the scheduler's position corresponds to ``steps_done``, which gives the pace.
+        Loading restores the scheduler's old length, which under DDP covers only one rank's share of
+        the data. That length is unknown, but the scheduler's position corresponds to
+        ``steps_done``, which gives the pace.
         """
-        is_new = (
-            getattr(self.scheduler, "_step_count", None) == 1
-        )  # created with last_epoch=, so it has the script's length
-        is_stretched = (
-            self.pace
-            and not self.pace.is_by_epoch
-            and self._length.epochs
-            and not self._is_in_framework
+        if not self._counts_script_steps or not self._length.epochs:
+            return
+        if not self.is_restored or self._is_function:
+            return
+        if torch_internals.is_new_scheduler(self.scheduler):
+            return  # It was created with last_epoch=, so it has the length that the script gave it.
+
+        self.pace = Pace(is_by_epoch=False, rate=self.scheduler.last_epoch / steps_done)
+        LOGGER.warning(
+            "Dpwa assumes that the scheduler's state was loaded from a checkpoint, and continues "
+            "its schedule from step %d. If you have advanced a new scheduler by calling step(), "
+            "remove those calls: the schedule would end too late.",
+            self.scheduler.last_epoch,
         )
-        if is_stretched and self.is_restored and not self._is_function and not is_new:
-            self.pace = Pace(False, self.scheduler.last_epoch / steps_done)
-            LOGGER.warning(
-                "Dpwa assumes that the scheduler's state was loaded from a checkpoint, and continues its schedule from step %d. "
-                "If you have advanced a new scheduler by calling step(), remove those calls: the schedule would end too late.",
-                self.scheduler.last_epoch,
-            )
+
+    def _saved_rate_unit(self, is_by_epoch: bool) -> int:
+        """A rate per step is saved for the whole run, whose steps depend on the world size."""
+        if is_by_epoch:
+            return 1
+        return max(1, self._length.steps)
+
+    def _needs_saved_pace(self) -> bool:
+        """Returns whether the scheduler has its saved length again, or has no other pace."""
+        if self.needs_arguments or not self.is_restored:
+            return False
+        return not self._is_function or self.pace is None
+
+    # Following the run.
 
     def begin(self, clock: float, epoch: float) -> None:
         """Advances the scheduler to the position at which this worker enters the run."""
         if self.pace is None:
             return
-        if not self.pace.is_by_epoch and not self._is_in_framework:
-            self._warn_of_ddp_length(self._length.steps * self.pace.rate, self.pace.rate)
-        self.clock, self._position = clock, epoch if self.pace.is_by_epoch else clock
-        # With more workers than in the checkpoint, the same progress is an earlier step.
-        if self._is_function and self._count() > self._target() + 3 > 3:
-            self._taken = self.scheduler.last_epoch = int(self._target()) - 1
-        if not self.is_restored and self._target() >= 1:
-            # Most schedulers multiply the optimizer's rate, which a checkpoint may have decayed already.
-            groups = getattr(getattr(self.scheduler, "optimizer", None), "param_groups", ())
-            for group, rate in zip(groups, getattr(self.scheduler, "_last_lr", ())):
-                group["lr"] = rate
+        if self._counts_script_steps:
+            self._warn_of_ddp_length(self.pace.rate)
+        self.clock = clock
+        self._position = epoch if self.pace.is_by_epoch else clock
+
+        if self._is_function:
+            self._rewind_if_ahead()
+        if not self.is_restored and self._target_step() >= 1:
+            # A new scheduler is about to catch up. Most schedulers multiply the optimizer's rate,
+            # which may come from a checkpoint, and would then be decayed twice.
+            optimizer = getattr(self.scheduler, "optimizer", None)
+            groups = getattr(optimizer, "param_groups", ())
+            set_rates(groups, torch_internals.last_rates(self.scheduler))
         with warnings.catch_warnings():
+            # PyTorch warns if a scheduler is stepped before its optimizer.
             warnings.filterwarnings("ignore", "Detected call of `lr_scheduler.step")
             self._advance()
 
     def move(self, position: float, expects_call: bool = True) -> None:
+        """Sets the position to which the script's next call of ``step()`` advances.
+
+        Args:
+            expects_call: Whether one of the script's steps or epochs has ended.
+        """
         if expects_call:
-            self.idle += (
-                self._last_move if self._calls_ahead < 0 and not self._is_in_framework else 0
-            )
-            self._last_move, self._calls_ahead = (
-                position - self._position,
-                max(-1, self._calls_ahead - 1),
-            )
+            has_omitted_call = self._call_balance == CALL_IS_DUE
+            if has_omitted_call and not self._is_in_framework:
+                self.idle += self._last_move
+            self._last_move = position - self._position
+            self._call_balance = max(CALL_IS_DUE, self._call_balance - 1)
         self._position = position
 
     def skip_to(self, position: float) -> None:
+        """Moves past epochs that the script does not run, and for which it makes no calls."""
         self._position = position
-        if self._calls_ahead >= 0:
+        if self._call_balance != CALL_IS_DUE:
             self._advance()
 
     def release(self) -> None:
-        for name in self._wrapped:
-            wrapper = vars(self.scheduler).pop(name, None)
-            if isinstance(wrapper, _Wrapper) and wrapper.was_attribute:
-                setattr(self.scheduler, name, wrapper.__wrapped__)
+        """Gives the scheduler its own methods back."""
+        self._wrappers.remove()
 
-    @property
-    def _is_function(self) -> bool:
-        """Whether the schedule is a function that the script recreates on each start, rather than state in the checkpoint."""
-        return isinstance(self.scheduler, torch.optim.lr_scheduler.LambdaLR)
-
-    def _warn_of_ddp_length(self, length: float, stretch: float) -> None:
-        """Warns if the scheduler will be stepped ``length`` times, but was created for only one worker's share of these steps."""
-        if (
-            min(stretch, self._length.stretch) >= 1.5
-            and length
-            and ends_near(self.scheduler, length / self._length.stretch)
-        ):
-            LOGGER.warning(
-                "The learning rate schedule ends after about %.0f steps, but the run will advance it by %.0f steps, because "
-                "it counts the steps of all workers. The learning rate would reach its minimum at %.0f%% of the run. If you "
-                "kept step counts from DDP, multiply the total and the warmup by %.0f.",
-                length / self._length.stretch,
-                length,
-                100 / self._length.stretch,
-                self._length.stretch,
-            )
-
-    def _called(self, step: Callable[..., Any], *arguments: Any, **options: Any) -> Any:
-        if any(value is not None for value in (*arguments, *options.values())):
-            self.needs_arguments, self.pace = True, None
+    def _on_step(self, step: Callable[..., object], *args: Any, **kwargs: Any) -> object:
+        if any(value is not None for value in (*args, *kwargs.values())):
+            self.needs_arguments = True
+            self.pace = None
         if self.pace is None:
-            return step(*arguments, **options)
-        self._calls_ahead = min(1, self._calls_ahead + 1)
-        return self._advance()
+            return step(*args, **kwargs)
+        self._call_balance = min(CALLED_EARLY, self._call_balance + 1)
+        self._advance()
+        return None
 
-    def _update_by_clock(
-        self, update: Callable[..., Any], num_updates: int, *arguments: Any, **options: Any
-    ) -> Any:
-        """Replaces the step count that the script passes to a timm scheduler with the run's clock."""
-        return update(int(self.clock * self._length.stretch), *arguments, **options)
+    def _on_step_update(
+        self, update: Callable[..., object], num_updates: int, *args: Any, **kwargs: Any
+    ) -> object:
+        """Replaces the step count that the script passes to a timm scheduler with the run's."""
+        return update(int(self.clock * self._length.stretch), *args, **kwargs)
 
-    def _without_wrappers(self, state_dict: Callable[[], dict[str, Any]]) -> dict[str, Any]:
-        return {
-            key: value for key, value in state_dict().items() if not isinstance(value, _Wrapper)
-        }
+    def _current_step(self) -> int:
+        """Returns the scheduler's step. The first read is late, so that it sees a loaded state."""
+        if self._steps_taken is None:
+            self._steps_taken = max(0, getattr(self.scheduler, "last_epoch", 0))
+        return self._steps_taken
 
-    def _count(self) -> int:
-        if self._taken is None:
-            self._taken = max(0, getattr(self.scheduler, "last_epoch", 0))
-        return self._taken
-
-    def _target(self) -> float:
+    def _target_step(self) -> float:
+        """Returns the scheduler's step that corresponds to the position of the run."""
+        if self.pace is None:
+            return 0
+        target = (self._position - self.idle) * self.pace.rate
         # OneCycleLR raises an error beyond its total_steps.
-        target = (self._position - self.idle) * self.pace.rate if self.pace else 0
         return min(target, getattr(self.scheduler, "total_steps", None) or math.inf)
 
     def _advance(self) -> None:
-        while self._count() + 1 <= self._target() + 1e-6:
-            self._step()
-            self._taken = self._count() + 1
+        while self._current_step() + 1 <= self._target_step() + TOLERANCE:
+            self._original_step()
+            self._steps_taken = self._current_step() + 1
 
-    def _wrap(self, name: str, function: Callable[..., Any]) -> None:
-        if hasattr(self.scheduler, name):
-            setattr(self.scheduler, name, _Wrapper(self.scheduler, name, function))
-            self._wrapped.append(name)
+    def _rewind_if_ahead(self) -> None:
+        """With more workers than in the checkpoint, the same progress is an earlier step."""
+        target = self._target_step()
+        if self._current_step() > target + MAX_STEPS_AHEAD and target > 0:
+            # Stop one step short, so that advancing to the target sets the learning rate.
+            self._steps_taken = int(target) - 1
+            self.scheduler.last_epoch = self._steps_taken
+
+    def _warn_of_ddp_length(self, rate: float) -> None:
+        """Warns if the scheduler was created for only one worker's share of the run's steps."""
+        stretch = self._length.stretch
+        run_steps = self._length.steps * rate
+        if min(rate, stretch) < MIN_STRETCH_TO_WARN or not run_steps:
+            return
+        ddp_steps = run_steps / stretch
+        if ends_near(self.scheduler, ddp_steps):
+            LOGGER.warning(
+                "The learning rate schedule ends after about %.0f steps, but the run will advance "
+                "it by %.0f steps, because it counts the steps of all workers. The learning rate "
+                "would reach its minimum at %.0f%% of the run. If you kept step counts from DDP, "
+                "multiply the total and the warmup by %.0f.",
+                ddp_steps,
+                run_steps,
+                100 / stretch,
+                stretch,
+            )
 
 
-class _Wrapper:
-    """Overrides a method on a single object. A copy or a pickle of the object gets the original method back."""
-
-    def __init__(self, owner: Any, name: str, function: Callable[..., Any]) -> None:
-        self.__wrapped__, self.was_attribute = getattr(owner, name), name in vars(owner)
-        self._owner, self._name, self._function = owner, name, function
-
-    def __call__(self, *arguments: Any, **options: Any) -> Any:
-        return self._function(self.__wrapped__, *arguments, **options)
-
-    def __reduce__(self) -> tuple[Any, ...]:
-        return getattr, (self._owner, self._name)
+def _is_required(parameter: inspect.Parameter) -> bool:
+    has_default = parameter.default is not parameter.empty
+    return parameter.kind == parameter.POSITIONAL_OR_KEYWORD and not has_default
 
 
-def _pace_of(scheduler: Any, interval: str | None, length: RunLength) -> Pace | None:
-    is_by_epoch, rate = ctypes.c_int32(), ctypes.c_double()
-    number = INTERVALS.index(interval) if interval else -1
-    engine.check(
-        engine.load().dpwa_schedule_pace(
-            number, declared_length(scheduler) or 0, *length, is_by_epoch, rate
-        )
-    )
-    return Pace(bool(is_by_epoch.value), rate.value) if rate.value else None
+def _infer_pace(scheduler: object, interval: str | None, length: RunLength) -> Pace | None:
+    """Computes the pace from the interval or the scheduler's length, if either determines it."""
+    interval_number = INTERVALS.index(interval) if interval else -1
+    declared = declared_length(scheduler) or 0
+    is_by_epoch = ctypes.c_int32()
+    rate = ctypes.c_double()
+    status = engine.load().dpwa_schedule_pace(interval_number, declared, *length, is_by_epoch, rate)
+    engine.check(status)
+    if not rate.value:
+        return None
+    return Pace(bool(is_by_epoch.value), rate.value)

@@ -1,17 +1,21 @@
-"""Recognizes the algorithm of an optimizer, without importing its package."""
+"""Recognizes the algorithm of an optimizer, without importing its package.
+
+The algorithm determines how the settings are scaled. An optimizer that Dpwa does not know is
+classified by its *traits*, which are the names of its classes and of its settings.
+"""
 
 from __future__ import annotations
 
-from typing import Any
-
-import torch
+from torch import optim
 
 from .._native import abi
+from ._groups import ParamGroup
 
-# Optimizers that find their own step size: by the name of a class, or by a setting, as in D-Adaptation, Prodigy and DoG.
+# The traits of optimizers that find their own step size. The settings are those of D-Adaptation,
+# Prodigy and DoG.
 SELF_TUNING = {"LBFGS", "Rprop", "Adadelta", "Mechanic", "d", "d0", "reps_rel"}
 
-# These settings show that an optimizer normalizes its gradient. Any other one gets the lower factor of SGD.
+# The traits of optimizers that normalize their gradient.
 NORMALIZING = {
     "betas",
     "beta2",
@@ -23,49 +27,58 @@ NORMALIZING = {
     "use_muon",
 }
 
-# The optimizers of bitsandbytes all have betas, so only the name of the algorithm tells them apart. The others are adaptive.
+# All optimizers of bitsandbytes have betas, so only the name of the algorithm tells them apart.
+# Those that are not listed here are adaptive.
 BITSANDBYTES_KINDS = {"adam": abi.ADAM, "momentum": abi.SGD, "lars": abi.SGD}
 
+# These optimizers add their weight decay to the gradient. The Adam of bitsandbytes does not.
+COUPLED_IN_TORCH = (optim.Adam, optim.Adamax, optim.Adagrad, optim.RMSprop)
+COUPLED_IN_BITSANDBYTES = ("momentum", "lars", "adagrad", "rmsprop")
 
-def kind_of(optimizer: torch.optim.Optimizer) -> int:
+
+def kind_of(optimizer: optim.Optimizer) -> int:
+    """Returns ``abi.ADAM``, ``abi.ADAPTIVE``, ``abi.SGD`` or ``abi.UNSCALED``."""
     group = optimizer.param_groups[0]
-    traits = {*group, *(kind.__name__ for kind in type(optimizer).__mro__)}
     if group.get("lr") is None:
         return abi.UNSCALED
-    if traits & SELF_TUNING and "Adafactor" not in traits:  # its "d" is a threshold
+
+    traits = {*group, *(cls.__name__ for cls in type(optimizer).__mro__)}
+    # Adafactor also has a setting "d", but that is a threshold.
+    if traits & SELF_TUNING and "Adafactor" not in traits:
         return abi.UNSCALED
     if algorithm := _bitsandbytes_algorithm(optimizer):
         return BITSANDBYTES_KINDS.get(algorithm, abi.ADAPTIVE)
-    if isinstance(optimizer, (torch.optim.Adam, torch.optim.AdamW)) or is_torchao_adam(optimizer):
+    if isinstance(optimizer, (optim.Adam, optim.AdamW)) or is_torchao_adam(optimizer):
         return abi.ADAM
-    if any("SGD" in str(name) for name in traits):
+    if any("SGD" in str(trait) for trait in traits):
         return abi.SGD
-    return abi.ADAPTIVE if traits & NORMALIZING else abi.SGD
+    if traits & NORMALIZING:
+        return abi.ADAPTIVE
+    return abi.SGD  # Any other optimizer gets SGD's factor, which is the lower one.
 
 
-def has_decoupled_decay(optimizer: torch.optim.Optimizer, group: dict[str, Any]) -> bool:
-    """Only the older optimizers add their weight decay to the gradient (arXiv 1711.05101)."""
+def has_decoupled_decay(optimizer: optim.Optimizer, group: ParamGroup) -> bool:
+    """Returns whether an adaptive optimizer decays its weights like AdamW (arXiv 1711.05101)."""
     if algorithm := _bitsandbytes_algorithm(optimizer):
-        return algorithm not in ("momentum", "lars", "adagrad", "rmsprop")  # its Adam is an AdamW
+        return algorithm not in COUPLED_IN_BITSANDBYTES
     if is_torchao_adam(optimizer):
         return getattr(optimizer, "is_adamw", True)
-    older = torch.optim.Adam, torch.optim.Adamax, torch.optim.Adagrad, torch.optim.RMSprop
-    return group.get(
-        "decoupled_weight_decay",
-        isinstance(optimizer, torch.optim.AdamW) or not isinstance(optimizer, older),
-    )
+    if "decoupled_weight_decay" in group:
+        return group["decoupled_weight_decay"]
+    # In recent versions of PyTorch, AdamW is a subclass of Adam.
+    return isinstance(optimizer, optim.AdamW) or not isinstance(optimizer, COUPLED_IN_TORCH)
 
 
-def is_torchao_adam(optimizer: torch.optim.Optimizer) -> bool:
-    return any("Adam" in kind.__name__ for kind in _classes_from("torchao", optimizer))
+def is_torchao_adam(optimizer: optim.Optimizer) -> bool:
+    return any("Adam" in cls.__name__ for cls in _classes_from("torchao", optimizer))
 
 
-def _bitsandbytes_algorithm(optimizer: torch.optim.Optimizer) -> str | None:
+def _bitsandbytes_algorithm(optimizer: optim.Optimizer) -> str | None:
     """Returns a name such as "adam", which is the same for the 8-bit, 32-bit and paged variants."""
     if not _classes_from("bitsandbytes", optimizer):
         return None
     return getattr(optimizer, "optimizer_name", None)
 
 
-def _classes_from(package: str, optimizer: torch.optim.Optimizer) -> list[type]:
-    return [kind for kind in type(optimizer).__mro__ if kind.__module__.startswith(f"{package}.")]
+def _classes_from(package: str, optimizer: optim.Optimizer) -> list[type]:
+    return [cls for cls in type(optimizer).__mro__ if cls.__module__.startswith(f"{package}.")]

@@ -2,15 +2,11 @@
 
 from __future__ import annotations
 
-import contextlib
-import copy
-import json
-import math
 from collections.abc import Iterable, Sequence
-from typing import Any, Callable
+from typing import Callable, Protocol, cast
 
 import torch
-from torch.optim.lr_scheduler import LRScheduler
+from torch.optim.lr_scheduler import LambdaLR, LRScheduler
 
 from .._frameworks import require_members
 from .._native.engine import LOGGER
@@ -18,22 +14,36 @@ from ..data import Feed, steps_per_epoch
 from ..data._position import TOLERANCE, Position
 from ..islands._group import current_island
 from ._follow import INTERVALS, Pace, RunLength, Schedule
+from ._groups import groups_of
+from ._transfer import TransferredState
+from ._watch import WatchedScheduler, outermost, schedulers_in
 
-# This many different learning rates in consecutive steps indicate a schedule.
+# This many different learning rates in the first steps indicate that the script has a schedule.
 CHANGING_RATES = 4
 
-# A scheduler that advances equally in this many first steps is stepped in every step.
-WATCHED_STEPS = 3
 
-# The counters of PyTorch's and ema-pytorch's moving averages. While they are 0, an update overwrites the average with the model.
-COUNTERS = ("n_averaged", "initted", "step")
+class _AcceleratedScheduler(Protocol):
+    """The wrapper that ``Accelerator.prepare`` puts around a scheduler."""
 
-# The step sizes that Prodigy and D-Adaptation have found. Their other scalars belong to the state of each weight, which starts anew.
-STEP_SIZES = ("d", "d_max")
+    scheduler: object
+    step_with_optimizer: bool
+    split_batches: bool
 
 
 class Schedules:
-    """The schedulers and schedule functions of a training, and the learning rates that go with a copy of the model."""
+    """Keeps the learning rates of a training at the position of the run.
+
+    A schedule is either a scheduler, which a :class:`Schedule` drives, or a function that maps the
+    progress to a multiplier of the initial learning rate. The training adds its schedules, and then
+    calls :meth:`begin` when it enters the run, :meth:`move` after each step, and :meth:`release`
+    when it closes.
+
+    Attributes:
+        all: A :class:`Schedule` for each scheduler.
+        epoch: The number of epochs that have ended or were skipped.
+        may_be_local: Whether the script may still turn out to compute its learning rate from its
+            own step count. The training clears it when the script reads the progress.
+    """
 
     def __init__(
         self,
@@ -41,151 +51,187 @@ class Schedules:
         feed: Feed,
         position: Position,
         world_size: int,
-        averages: Sequence[Any],
+        averages: Sequence[object],
     ) -> None:
         self.all: list[Schedule] = []
-        self.epoch = 0  #: the epochs that have ended or were skipped
-        #: whether the script may still turn out to compute a schedule from its own step count
+        self.epoch = 0
         self.may_be_local = world_size > 1 and position.has_plan
-        self._optimizers, self._feed, self._position, self._world_size = (
-            optimizers,
-            feed,
-            position,
-            world_size,
-        )
-        #: the loader of dpwa.join ends its epochs itself, within a step of the run's
+        self._optimizers = optimizers
+        self._feed = feed
+        self._position = position
+        self._world_size = world_size
+        # With dpwa.join(epochs=...), the loader calls move_epoch() when the script's epoch ends,
+        # which is within a step of the run's. Otherwise, the epochs follow from the position.
         self._has_loop_epochs = feed.whole is not None and bool(feed.epochs)
         self._functions: list[Callable[[float], float]] = []
+        self._watched: list[WatchedScheduler] = []
         self._first_rates: list[float] = []
-        self._counters = [
-            (one, name)
-            for one in averages
-            for name in COUNTERS
-            if torch.is_tensor(getattr(one, name, None))
-        ]
-        self._counts: list[int] = []
-        self._versions: list[
-            tuple[int, int]
-        ] = []  #: the identity and the version of each counter when it was read
-        self._published: Any = None
-        self._watched: list[
-            tuple[Any, Any, list[int]]
-        ] = []  #: each scheduler, its first state, and its count after each step
+        self._transferred = TransferredState(optimizers, self.all, averages)
 
-    def add_all(self, schedulers: list[Any], intervals: Any) -> None:
-        intervals = (
-            intervals if isinstance(intervals, (list, tuple)) else [intervals] * len(schedulers)
-        )
+    def stretch(self) -> float:
+        """Returns the number of steps that a single process would take for each global step.
+
+        A script that trains for some epochs creates its scheduler for the whole dataset, whereas
+        the global steps of an epoch cover only one worker's share.
+        """
+        feed = self._feed
+        if not self._has_loop_epochs:
+            return 1
+        if not feed.steps_per_epoch:
+            return feed.workers_per_step or self._world_size
+        undivided_steps = steps_per_epoch(feed.whole, feed.accumulation) or feed.steps_per_epoch
+        return undivided_steps / feed.steps_per_epoch
+
+    # Adding schedules.
+
+    def add_all(
+        self, schedulers: Sequence[object], intervals: str | Sequence[str | None] | None
+    ) -> None:
+        """Adds several schedules, with one interval for each of them or the same one for all."""
+        if not isinstance(intervals, (list, tuple)):
+            intervals = [cast("str | None", intervals)] * len(schedulers)
         if len(intervals) != len(schedulers):
             raise ValueError(
-                f"There are {len(schedulers)} schedulers, but scheduler_interval has {len(intervals)} entries."
+                f"There are {len(schedulers)} schedulers, but scheduler_interval has "
+                f"{len(intervals)} entries."
             )
         for scheduler, interval in zip(schedulers, intervals):
             self.add(scheduler, interval)
 
-    def add(self, scheduler: Any, interval: str | None = None, pace: Pace | None = None) -> None:
-        """Adds a scheduler or a function of the progress. A framework that steps the scheduler itself passes the ``pace``.
+    def add(self, scheduler: object, interval: str | None = None, pace: Pace | None = None) -> None:
+        """Adds a scheduler or a function of the progress.
+
+        Args:
+            interval: How often the script steps the scheduler, or ``None`` to infer that.
+            pace: The pace, if a framework steps the scheduler.
 
         Raises:
-            TypeError: If it is neither, or if its interval is unclear.
+            TypeError: If it is neither a scheduler nor a function, or if its interval is unclear.
         """
         if interval not in (None, *INTERVALS):
             raise ValueError(
-                f'The interval of a scheduler must be "step", "batch" or "epoch", but got {interval!r}.'
+                'The interval of a scheduler must be "step", "batch" or "epoch", but got '
+                f"{interval!r}."
             )
-        feed, stretch = self._feed, self.stretch()
+        stretch = self.stretch()
         if type(scheduler).__name__ == "AcceleratedScheduler":
-            if scheduler.step_with_optimizer:
-                # It steps the scheduler once for each process that Accelerate shows.
-                interval, stretch = (
-                    interval or "step",
-                    stretch * (1 if scheduler.split_batches else current_island().size),
-                )
-            scheduler = scheduler.scheduler
-        steps, per_epoch = self._position.known_steps or 0, feed.steps_per_epoch
-        length = RunLength(
-            steps,
-            feed.epochs or (steps / per_epoch if per_epoch else 0),
-            stretch,
-            feed.accumulation,
-        )
-        if interval == "epoch" and not length.epochs and not feed.is_common_stream:
+            wrapper = cast(_AcceleratedScheduler, scheduler)
+            scheduler = wrapper.scheduler
+            if wrapper.step_with_optimizer:
+                interval = interval or "step"
+                if not wrapper.split_batches:
+                    stretch *= current_island().size  # It steps the scheduler once for each rank.
+
+        length = self._run_length(stretch)
+        if interval == "epoch" and not length.epochs and not self._feed.is_common_stream:
             raise TypeError(
-                "A scheduler that is stepped once per epoch needs a loader, so that Dpwa knows the run's epochs. Use "
-                "dpwa.join(), or pass a function of the progress in place of the scheduler."
+                "A scheduler that is stepped once per epoch needs a loader, so that Dpwa knows the "
+                "run's epochs. Use dpwa.join(), or pass a function of the progress in place of the "
+                "scheduler."
             )
 
         self.may_be_local = False
         if hasattr(scheduler, "step"):
-            _require_members_of(scheduler)
-            self.all.append(Schedule(scheduler, interval, length, pace))
-            if self.all[-1].needs_metric and self._world_size > 1:
-                LOGGER.warning(
-                    "The scheduler %s depends on a metric that each worker computes separately, so the workers' learning "
-                    "rates may diverge.",
-                    type(scheduler).__name__,
-                )
-            return
-        if not callable(scheduler):
+            self._add_scheduler(cast(LRScheduler, scheduler), interval, length, pace)
+        else:
+            self._add_function(scheduler, length)
+
+    def watch(self, owners: Iterable[object]) -> None:
+        """Watches the schedulers in some objects, and adds those that are stepped in every step."""
+        schedulers = schedulers_in(owners)
+        _require_members_of(*schedulers)
+        self._watched = [WatchedScheduler(scheduler) for scheduler in outermost(schedulers)]
+
+    def _run_length(self, stretch: float) -> RunLength:
+        feed = self._feed
+        steps = self._position.known_steps or 0
+        if feed.epochs:
+            epochs = feed.epochs
+        elif feed.steps_per_epoch:
+            epochs = steps / feed.steps_per_epoch
+        else:
+            epochs = 0
+        return RunLength(steps, epochs, stretch, feed.accumulation)
+
+    def _add_scheduler(
+        self, scheduler: LRScheduler, interval: str | None, length: RunLength, pace: Pace | None
+    ) -> None:
+        _require_members_of(scheduler)
+        schedule = Schedule(scheduler, interval, length, pace)
+        self.all.append(schedule)
+        if schedule.needs_metric and self._world_size > 1:
+            LOGGER.warning(
+                "The scheduler %s depends on a metric that each worker computes separately, so the "
+                "workers' learning rates may diverge.",
+                type(scheduler).__name__,
+            )
+
+    def _add_function(self, function: object, length: RunLength) -> None:
+        if not callable(function):
             raise TypeError(
-                f"The scheduler is a {type(scheduler).__name__}, which has no step() method. Pass a scheduler, or a "
-                "function that maps the progress (0 to 1) to a multiplier of the initial learning rate."
+                f"The scheduler is a {type(function).__name__}, which has no step() method. Pass a "
+                "scheduler, or a function that maps the progress (0 to 1) to a multiplier of the "
+                "initial learning rate."
             )
         if length.epochs and not length.steps:
             raise TypeError(
-                "A function of the progress needs the length of the run, but the stream has none. Pass steps instead of "
-                "epochs."
+                "A function of the progress needs the length of the run, but the stream has none. "
+                "Pass steps instead of epochs."
             )
-        self._functions.append(scheduler)
+        self._functions.append(function)
 
-    def watch(self, owners: Iterable[Any]) -> None:
-        """Looks for schedulers among the attributes of objects. Those that the script turns out to step in every step are added."""
-        found = {
-            one
-            for owner in owners
-            for one in vars(owner).values()
-            if isinstance(one, LRScheduler) and hasattr(one, "last_epoch")
-        }
-        _require_members_of(*found)
-        parts = {part for one in found for part in getattr(one, "_schedulers", ())}
-        self._watched = [(one, copy.deepcopy(one.state_dict()), []) for one in found - parts]
+    def _observe_watched(self) -> None:
+        for watched in self._watched:
+            pace = watched.observe_step()
+            if pace is None:
+                continue
+            # Most schedulers multiply the optimizer's rate, which may come from a checkpoint. This
+            # one starts over, so that the rate is not decayed twice.
+            watched.rewind()
+            self.add(watched.scheduler, pace=pace)
+            self.all[-1].begin(self._position.clock, self.epoch)
+        self._watched = [watched for watched in self._watched if not watched.is_done]
+
+    # Following the run.
 
     def begin(self) -> None:
-        """Enters the run, which may be ahead of the checkpoint."""
-        self.epoch = max(
-            self._position.epoch,
-            int(self._position.loop_epoch + TOLERANCE) if self._has_loop_epochs else 0,
-        )
+        """Advances the schedulers to the position of the run, which may be past the checkpoint."""
+        self.epoch = self._position.epoch
+        if self._has_loop_epochs:
+            self.epoch = max(self.epoch, int(self._position.loop_epoch + TOLERANCE))
         for schedule in self.all:
             schedule.begin(self._position.clock, self.epoch)
 
     def warn_if_local(self) -> None:
-        """Warns if the script changes the learning rate in every step without reading the progress. Call it before each step."""
+        """Warns if the script has a schedule that ignores the run. Call it before each step."""
         if not self.may_be_local:
             return
-        self._first_rates.append(float(self._optimizers[-1].param_groups[0].get("lr") or 0))
-        self.may_be_local = len(self._first_rates) < CHANGING_RATES
+        rate = self._optimizers[-1].param_groups[0].get("lr")
+        self._first_rates.append(float(rate or 0))
+        if len(self._first_rates) < CHANGING_RATES:
+            return
+        self.may_be_local = False
         if len(set(self._first_rates)) == CHANGING_RATES:
             LOGGER.warning(
-                "The learning rate schedule follows this worker's own step count, but workers take different numbers of "
-                "steps, so the schedule will not end when the run does. Pass scheduler= to dpwa.join() or dpwa.Training(), "
-                "or compute the learning rate from training.progress."
+                "The learning rate schedule follows this worker's own step count, but workers take "
+                "different numbers of steps, so the schedule will not end when the run does. Pass "
+                "scheduler= to dpwa.join() or dpwa.Training(), or compute the learning rate from "
+                "training.progress."
             )
 
     def move(self, ends_step: bool) -> None:
-        """Moves to the position of the run, because a step has ended or the run has begun or ended."""
+        """Moves to the position of the run, after a step or when the run begins or ends."""
         position = self._position
         if ends_step and self._watched:
-            self._add_watched()
+            self._observe_watched()
         for schedule in self.all:
             schedule.clock = position.clock
-            if schedule.pace and not schedule.pace.is_by_epoch:
-                schedule.move(position.clock, ends_step)
+            if schedule.follows_steps:
+                schedule.move(position.clock, expects_call=ends_step)
         for function in self._functions:
-            for group in self._groups():
-                group["lr"] = group.setdefault("initial_lr", group["lr"]) * function(
-                    position.progress
-                )
+            for group in groups_of(self._optimizers):
+                group.setdefault("initial_lr", group["lr"])
+                group["lr"] = group["initial_lr"] * function(position.progress)
         if not self._has_loop_epochs and position.epoch > self.epoch:
             self.move_epoch(position.epoch)
 
@@ -193,145 +239,41 @@ class Schedules:
         """Ends an epoch, or skips to one that the run has reached without this worker."""
         self.epoch = epoch
         for schedule in self.all:
-            if schedule.pace and schedule.pace.is_by_epoch:
-                (schedule.skip_to if was_skipped else schedule.move)(epoch)
+            if not schedule.follows_epochs:
+                continue
+            if was_skipped:
+                schedule.skip_to(epoch)
+            else:
+                schedule.move(epoch)
 
     def release(self) -> None:
+        """Gives the schedulers their own methods back."""
         for schedule in self.all:
             schedule.release()
 
+    # State transfers.
+
     def changed_state(self) -> str | None:
-        """Returns what a peer cannot compute from the progress, or ``None`` if that has not changed since the last call."""
-        by_metric = [one.scheduler for one in self.all if one.needs_metric]
-        has_own_rates = by_metric or not (self._functions or any(one.pace for one in self.all))
-        rates = [rate / base for rate, base in self._rates()] if has_own_rates else []
-        states = [
-            {key: value for key, value in vars(one).items() if isinstance(value, (int, float))}
-            for one in by_metric
-        ]
-        state = {
-            "rates": rates[:1] if len(set(rates)) == 1 else rates,
-            "states": states,
-            "idle": [one.idle for one in self.all],
-            "counts": self._read_counts(),
-            "sizes": [one[key] for one, key in self._sizes()],
-        }
-        if state == self._published:
-            return None
-        self._published = state
-        return json.dumps(state)
+        """Returns the state that a peer needs for :meth:`copy`, or ``None`` if it is unchanged."""
+        follows_progress = bool(self._functions) or any(schedule.pace for schedule in self.all)
+        return self._transferred.serialize_if_changed(follows_progress)
 
     def copy(self, text: str, catch_up: Callable[[], None] = lambda: None) -> None:
-        """Takes the state of the peer whose model was copied. That of another program or language is ignored."""
-        state: Any = {}
-        with contextlib.suppress(ValueError, TypeError, KeyError):
-            read = json.loads(text)
-            idle, rates = (
-                [float(one) for one in read["idle"]],
-                [float(one) for one in read["rates"]],
-            )
-            if len(idle) == len(self.all) and all(0 <= one < math.inf for one in (*idle, *rates)):
-                state = {
-                    "idle": idle,
-                    "rates": rates,
-                    "states": [dict(one) for one in read["states"]],
-                }
-            for counter, count in zip(self._counters, read["counts"]):
-                getattr(*counter).fill_(count)
-            for (group, key), size in zip(self._sizes(), read["sizes"]):
-                group[key] = float(size)
-        for schedule, idle in zip(self.all, state.get("idle", ())):
-            schedule.idle = idle
-        catch_up()
-        for scheduler, values in zip(
-            (one.scheduler for one in self.all if one.needs_metric), state.get("states", ())
-        ):
-            vars(scheduler).update(
-                {
-                    key: value
-                    for key, value in values.items()
-                    if isinstance(vars(scheduler).get(key), (int, float))
-                }
-            )
-        rates = state.get("rates", [])
-        groups = [group for group in self._groups() if _has_readable_rate(group)]
-        for group, (_, base), rate in zip(
-            groups, self._rates(), rates * len(groups) if len(rates) == 1 else rates
-        ):
-            if torch.is_tensor(group["lr"]):
-                group["lr"] = torch.full_like(group["lr"], base * rate)
-            else:
-                group["lr"] = base * rate
+        """Loads the state of the peer whose model was copied. Parts that do not fit are ignored.
 
-    def _add_watched(self) -> None:
-        for scheduler, state, counts in self._watched:
-            counts.append(scheduler.last_epoch)
-            calls = {later - earlier for earlier, later in zip(counts, counts[1:])}
-            if len(counts) == WATCHED_STEPS and min(calls) == max(calls) > 0:
-                # Start again, because most schedulers multiply the optimizer's rate, which a checkpoint may have decayed already.
-                scheduler.load_state_dict(state)
-                for group, rate in zip(scheduler.optimizer.param_groups, state.get("_last_lr", ())):
-                    group["lr"] = rate
-                self.add(scheduler, pace=Pace(False, calls.pop()))
-                self.all[-1].begin(self._position.clock, self.epoch)
-        self._watched = [one for one in self._watched if len(one[2]) < WATCHED_STEPS]
-
-    def stretch(self) -> float:
-        """Returns the steps of a single process for each global step. A script creates its scheduler for the whole dataset."""
-        feed = self._feed
-        if not self._has_loop_epochs:
-            return 1
-        if not feed.steps_per_epoch:
-            return feed.workers_per_step or self._world_size
-        return (
-            steps_per_epoch(feed.whole, feed.accumulation) or feed.steps_per_epoch
-        ) / feed.steps_per_epoch
-
-    def _read_counts(self) -> list[int]:
-        """Reads the counters only after an update of an average, because a read waits for the GPU."""
-        counters = [getattr(*counter) for counter in self._counters]
-        versions = [(id(one), int(one) if one.is_inference() else one._version) for one in counters]
-        if versions != self._versions:
-            self._counts, self._versions = [int(one) for one in counters], versions
-        return self._counts
-
-    def _groups(self) -> list[dict[str, Any]]:
-        return [group for optimizer in self._optimizers for group in optimizer.param_groups]
-
-    def _sizes(self) -> list[tuple[dict[str, Any], str]]:
-        return [
-            (group, key)
-            for group in self._groups()
-            for key in STEP_SIZES
-            if isinstance(group.get(key), float)
-        ]
-
-    def _rates(self) -> list[tuple[float, float]]:
-        """Returns each group's rate and its initial one, because workers may start from different rates."""
-        return [
-            (
-                float(group["lr"]),
-                float(group.get("initial_lr") or optimizer.defaults.get("lr") or 1),
-            )
-            for optimizer in self._optimizers
-            for group in optimizer.param_groups
-            if _has_readable_rate(group)
-        ]
-
-
-def _has_readable_rate(group: dict[str, Any]) -> bool:
-    """torchao keeps its learning rate in a tensor on the CPU. Reading one on a GPU would wait for that in every step."""
-    rate = group.get("lr")
-    if isinstance(rate, torch.Tensor):
-        return rate.device.type == "cpu"
-    return isinstance(rate, (int, float))
+        Args:
+            catch_up: A function that advances the schedulers to the position of the run.
+        """
+        self._transferred.load(text, catch_up)
 
 
 def _require_members_of(*schedulers: object) -> None:
-    """Checks only PyTorch's own classes, because a subclass that overrides ``step()`` lacks some members in any version."""
-    plain = torch.optim.lr_scheduler.LambdaLR(
-        torch.optim.SGD([torch.zeros(1, device="cpu")], lr=1), lambda _: 1
-    )
-    require_members(
-        plain, *(one for one in schedulers if type(one).__module__.startswith("torch."))
-    )
+    """Checks that schedulers have the private members that Dpwa uses.
+
+    A subclass that overrides ``step()`` lacks some of them in any version of PyTorch, so this
+    checks only PyTorch's own classes, and a plain ``LambdaLR`` in place of the others.
+    """
+    optimizer = torch.optim.SGD([torch.zeros(1, device="cpu")], lr=1)
+    plain = LambdaLR(optimizer, lambda _: 1)
+    from_torch = [one for one in schedulers if type(one).__module__.startswith("torch.")]
+    require_members(plain, *from_torch)
