@@ -1,38 +1,55 @@
-"""Generates the ctypes declarations in src/dpwa/_native/abi.py from the C header. Run it after you change dpwa.h."""
+"""Generates the ctypes declarations in src/dpwa/_native/abi.py from the C header.
+
+Run it after you change dpwa.h. It lays out the code as ``ruff format`` does.
+"""
 
 from __future__ import annotations
 
 import re
-import textwrap
 from collections.abc import Iterator
 from pathlib import Path
 
 HEADER = Path(__file__).parent.parent / "src" / "Dpwa.Native" / "dpwa.h"
 MODULE = Path(__file__).parent / "src" / "dpwa" / "_native" / "abi.py"
 
-PREAMBLE = '''"""ctypes declarations of the engine's C interface. Generated from dpwa.h by generate_abi.py; do not edit."""
-from ctypes import CFUNCTYPE, POINTER, Structure, c_char_p, c_double, c_float, c_int32, c_int64, c_uint8, c_uint32, c_void_p
+LINE_LENGTH = 100
+
+PREAMBLE = '''"""The engine's C interface. Generated from dpwa.h by generate_abi.py; do not edit."""
+
+from ctypes import (
+    CFUNCTYPE,
+    POINTER,
+    Structure,
+    c_char_p,
+    c_double,
+    c_float,
+    c_int32,
+    c_int64,
+    c_uint8,
+    c_uint32,
+    c_void_p,
+)
 from typing import Any
 
 Callback = CFUNCTYPE(None, c_void_p)
-
 '''
+
+COMMENT = re.compile(r"/\*.*?\*/", re.DOTALL)
+STRUCTURE = re.compile(r"typedef struct (\w+) \{(.*?)\}", re.DOTALL)
+FUNCTION = re.compile(r"^([\w *]+?)(dpwa_\w+)\((.*?)\);", re.DOTALL | re.MULTILINE)
 
 
 def generate() -> str:
-    header = re.sub(r"/\*.*?\*/", "", HEADER.read_text(encoding="utf-8"), flags=re.DOTALL)
-    constants = "".join(f"{name} = {value}\n" for name, value in _constants(header))
-    structures = "".join(
-        _structure(name, body)
-        for name, body in re.findall(r"typedef struct (\w+) \{(.*?)\}", header, re.DOTALL)
-    )
-    functions = "".join(
-        _function(*found)
-        for found in re.findall(
-            r"^([\w *]+?)(dpwa_\w+)\((.*?)\);", header, re.DOTALL | re.MULTILINE
-        )
-    )
-    return f"{PREAMBLE}{constants}{structures}\n\n#: the result and the parameters of each function\nFUNCTIONS: Any = {{\n{functions}}}\n"
+    header = COMMENT.sub("", HEADER.read_text(encoding="utf-8"))
+    lines = [PREAMBLE]
+    lines += [f"{name} = {value}" for name, value in _constants(header)]
+    for name, body in STRUCTURE.findall(header):
+        lines += ["", "", *_structure(name, body)]
+    lines += ["", "", "#: the result and the parameters of each function", "FUNCTIONS: Any = {"]
+    for result, name, parameters in FUNCTION.findall(header):
+        lines += _function(result, name, parameters)
+    lines.append("}")
+    return "\n".join(lines) + "\n"
 
 
 def _constants(header: str) -> Iterator[tuple[str, int]]:
@@ -45,19 +62,29 @@ def _constants(header: str) -> Iterator[tuple[str, int]]:
             yield name, value
 
 
-def _structure(name: str, body: str) -> str:
-    members = [_declaration(member) for member in body.split(";")[:-1]]
-    fields = ", ".join(f'("{member}",\0{kind})' for member, kind in members)
-    return f"\n\nclass {_type(name)}(Structure):\n" + _wrap(f"_fields_ = [{fields}]", 16)
+def _structure(name: str, body: str) -> Iterator[str]:
+    yield f"class {_type(name)}(Structure):"
+    yield "    _fields_ = ["
+    for member, kind in map(_declaration, body.split(";")[:-1]):
+        yield f'        ("{member}", {kind}),'
+    yield "    ]"
 
 
-def _function(result: str, name: str, parameters: str) -> str:
-    kinds = (
-        []
-        if parameters == "void"
-        else [_declaration(parameter)[1] for parameter in parameters.split(",")]
-    )
-    return _wrap(f'"{name}": ({_type(result)}, [{", ".join(kinds)}]),', 8)
+def _function(result: str, name: str, parameters: str) -> list[str]:
+    kinds = []
+    if parameters != "void":
+        kinds = [kind for _, kind in map(_declaration, parameters.split(","))]
+    line = f'    "{name}": ({_type(result)}, [{", ".join(kinds)}]),'
+    if len(line) <= LINE_LENGTH:
+        return [line]
+    return [
+        f'    "{name}": (',
+        f"        {_type(result)},",
+        "        [",
+        *(f"            {kind}," for kind in kinds),
+        "        ],",
+        "    ),",
+    ]
 
 
 def _declaration(text: str) -> tuple[str, str]:
@@ -69,24 +96,19 @@ def _declaration(text: str) -> tuple[str, str]:
 
 
 def _type(text: str) -> str:
-    base, pointers = re.sub(r"\bconst\b|[\s*]", "", text), text.count("*")
+    """Translates a C type, such as ``const dpwa_step_state *`` to ``POINTER(StepState)``."""
+    base = re.sub(r"\bconst\b|[\s*]", "", text)
+    pointers = text.count("*")
     if base in ("char", "void") and pointers:
-        kind, pointers = f"c_{base}_p", pointers - 1
+        kind = f"c_{base}_p"
+        pointers -= 1
+    elif base == "void":
+        kind = "None"
     elif base.startswith("dpwa_"):
         kind = base.removeprefix("dpwa_").title().replace("_", "")
     else:
-        kind = "None" if base == "void" else f"c_{base.removesuffix('_t')}"
+        kind = f"c_{base.removesuffix('_t')}"
     return "POINTER(" * pointers + kind + ")" * pointers
-
-
-def _wrap(line: str, indent: int) -> str:
-    """Breaks a line at its spaces. NUL stands for a space at which it must not break."""
-    return (
-        textwrap.fill(line, 140, initial_indent=" " * 4, subsequent_indent=" " * indent).replace(
-            "\0", " "
-        )
-        + "\n"
-    )
 
 
 if __name__ == "__main__":

@@ -218,7 +218,7 @@ def _with_loop(net, data, island):
             optimizer.step()
             optimizer.zero_grad()
             net.notes["is_asynchronous"] = (
-                net.notes.get("is_asynchronous") or training.worker._streams.is_active
+                net.notes.get("is_asynchronous") or training.worker.core._async_staging.is_active
             )
             if training.is_main:
                 optimizer.state_dict()  # the other ranks need not take part

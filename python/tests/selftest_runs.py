@@ -38,16 +38,16 @@ PathFinder.find_spec = find_spec
 DROPS_UPDATES = """
 import os
 if os.environ.get("DPWA_RANK") == "1":
-    from dpwa.worker import Worker
+    from dpwa._worker.core import WorkerCore
 
-    def step(worker, *arguments, usual=Worker._step):
-        before = [(tensor, tensor.clone()) for tensor in worker._exchanged.values()]
+    def step(worker, *arguments, usual=WorkerCore.step):
+        before = [(tensor, tensor.clone()) for tensor in worker.exchanged.values()]
         state = usual(worker, *arguments)
         for tensor, values in before:
             tensor.copy_(values)
         return state
 
-    Worker._step = step
+    WorkerCore.step = step
 """
 
 # On a GPU, this mutant also proves that the self-test uses asynchronous staging.

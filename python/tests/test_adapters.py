@@ -33,6 +33,7 @@ from torch import nn
 import dpwa
 from dpwa._native import abi
 from dpwa._native.staging import Range
+from dpwa._worker.core import WorkerCore
 from dpwa.adapters.numpy import DpwaNumpyAdapter
 from dpwa.adapters.pytorch import DpwaPyTorchAdapter
 
@@ -773,7 +774,7 @@ def elements(tensor, start, end):
 
 def host(worker, tensor):
     """Returns the float32 memory that the engine gets for a tensor."""
-    memory = worker._memory[tensor]
+    memory = worker.core._handle.memory[tensor]
     return torch.frombuffer(
         (ctypes.c_char * memory.bytes).from_address(memory.data), dtype=torch.float32
     )
@@ -800,14 +801,14 @@ class Ranges(unittest.TestCase):
                 with self.subTest(name, start=start, end=end):
                     net[0].data = form()
                     written = (start + end) // 2
-                    worker._load([elements(0, 0, 24)])
+                    worker.core._load([elements(0, 0, 24)])
                     host(worker, 0).fill_(-2)
-                    worker._load([elements(0, start, end)])
+                    worker.core._load([elements(0, start, end)])
                     self.assertEqual(
                         [i if start <= i < end else -2 for i in range(24)], host(worker, 0).tolist()
                     )
                     host(worker, 0).fill_(-1)
-                    worker._store([elements(0, written, end)])
+                    worker.core._staging.store([elements(0, written, end)])
                     self.assertEqual(
                         [-1 if written <= i < end else i for i in range(24)],
                         net[0].flatten().tolist(),
@@ -823,26 +824,28 @@ class Ranges(unittest.TestCase):
         with alone(net) as worker, mock.patch("dpwa.adapters._staging.PACK_BYTES", 16):
             ranges = [elements(0, 0, 15), elements(1, 0, 6)]
             expected = [(2 * tensor).tolist() for tensor in net]
-            worker._load(ranges)
+            worker.core._load(ranges)
             for index in range(2):
                 host(worker, index).mul_(2)
-            worker._store(ranges)
+            worker.core._staging.store(ranges)
             self.assertEqual(expected, [tensor.tolist() for tensor in net])
 
     def test_a_tensor_has_staging_memory_only_from_its_first_range_until_close(self):
         net = nn.Linear(3, 4)
         worker = alone(net)
         net.double()
-        worker._load([elements(0, 0, 1), elements(0, 3, 5)])
-        worker._store([elements(0, 3, 5)])
-        self.assertEqual({0}, set(worker._staging._hosts))
+        worker.core._load([elements(0, 0, 1), elements(0, 3, 5)])
+        worker.core._staging.store([elements(0, 3, 5)])
+        self.assertEqual({0}, set(worker.core._staging._hosts))
 
         expected = [net.bias[0].item(), 7, 7, net.bias[3].item()]
-        worker._load([elements(1, 1, 3)])
+        worker.core._load([elements(1, 1, 3)])
         host(worker, 1).fill_(7)
-        worker._store([elements(1, 1, 3)])
+        worker.core._staging.store([elements(1, 1, 3)])
         numpy.testing.assert_allclose(net.bias.tolist(), expected, rtol=1e-6)
-        memory = {index: weakref.ref(tensor) for index, tensor in worker._staging._hosts.items()}
+        memory = {
+            index: weakref.ref(tensor) for index, tensor in worker.core._staging._hosts.items()
+        }
         worker.close()
         self.assertEqual({0: None, 1: None}, {index: tensor() for index, tensor in memory.items()})
 
@@ -853,12 +856,12 @@ class Ranges(unittest.TestCase):
         with alone(net) as worker, mock.patch("dpwa.adapters._staging.KEPT_BYTES", 16):
             net.double()
             whole = [elements(0, 0, 5), elements(0, 5, 12), elements(1, 0, 4)]
-            worker._load(whole)
-            copies = [weakref.ref(tensor) for tensor in worker._staging._hosts.values()]
-            worker._load(whole)
+            worker.core._load(whole)
+            copies = [weakref.ref(tensor) for tensor in worker.core._staging._hosts.values()]
+            worker.core._load(whole)
             self.assertEqual([False, False], [copy() is None for copy in copies])
 
-            worker._load([elements(0, 2, 4)])
+            worker.core._load([elements(0, 2, 4)])
             self.assertEqual([True, True], [copy() is None for copy in copies])
             self.assertEqual(
                 [0, 0, *net.weight.flatten()[2:4].tolist(), *[0] * 8], host(worker, 0).tolist()
@@ -879,8 +882,8 @@ class Ranges(unittest.TestCase):
 
     def test_a_change_of_a_tensor_is_noticed_by_its_next_range(self):
         def load():
-            worker._load([elements(0, 0, 4)])
-            return worker._memory[0].data
+            worker.core._load([elements(0, 0, 4)])
+            return worker.core._handle.memory[0].data
 
         net = nn.Sequential(nn.Sequential(nn.Linear(2, 2)))
         changes = {
@@ -920,7 +923,7 @@ class Callbacks(unittest.TestCase):
     def during_store(self, action):
         """Ends the step, with an action in the middle of the first store."""
         actions = [action]
-        store = self.worker._store
+        store = self.worker.core._staging.store
 
         def disturbed(ranges):
             store(ranges[:1])
@@ -928,7 +931,7 @@ class Callbacks(unittest.TestCase):
                 actions.pop()()
             store(ranges)
 
-        with mock.patch.object(self.worker, "_store", disturbed):
+        with mock.patch.object(self.worker.core._staging, "store", disturbed):
             return self.worker.update_wait(1)
 
     def assert_averaged(self):
@@ -940,7 +943,7 @@ class Callbacks(unittest.TestCase):
     def test_a_signal_that_arrives_while_the_engine_works_is_raised_after_the_copy(self):
         # The C library's raise leaves the signal pending. Like the engine, map then calls back
         # without any Python code in between.
-        callback = self.worker._callback
+        callback = self.worker.core._handle.staging
         libc = ctypes.CDLL(None)
         numbers = (ctypes.c_int64 * 6)(*elements(0, 0, 4))
         ranges = ctypes.cast(numbers, ctypes.POINTER(abi.Range))
@@ -998,7 +1001,7 @@ class Callbacks(unittest.TestCase):
         self.addCleanup(gc.enable)
         worker = alone(nn.Linear(2, 2))
         worker.step(0)
-        references = weakref.ref(worker), weakref.ref(worker._callback._generator)
+        references = weakref.ref(worker), weakref.ref(worker.core._handle.staging._generator)
         del worker
         self.assertEqual([None, None], [reference() for reference in references])
 
@@ -1233,7 +1236,7 @@ class Checkpoints(unittest.TestCase):
     def test_saving_does_not_touch_the_model(self):
         with alone(nn.Linear(2, 2)) as worker:
             worker.step(0)
-            with mock.patch.object(worker, "_load") as load:
+            with mock.patch.object(worker.core, "_load") as load:
                 worker.state_dict()
             load.assert_not_called()
 
@@ -1255,7 +1258,7 @@ class Loading(unittest.TestCase):
 
     def loads(self, action):
         """Returns how often an action tells the engine of a load."""
-        with mock.patch.object(dpwa.Worker, "weights_loaded") as told:
+        with mock.patch.object(WorkerCore, "weights_loaded") as told:
             action()
         return told.call_count
 

@@ -260,7 +260,7 @@ def train(me, kind, late_steps, is_shared):
             marker = program.net.marker.detach()
             if marked_at > step:
                 marked_at = step
-                staging = training.worker._staging
+                staging = training.worker.core._staging
                 staging.synchronize = mock.Mock(wraps=staging.synchronize)
             elif step > marked_at + MARKED_STEPS and all_agree(me, is_shared(marker)):
                 break

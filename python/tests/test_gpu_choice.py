@@ -120,5 +120,5 @@ class Apple(unittest.TestCase):
                 w2.update_send(1)
                 w1.update_send(1)
                 w1.update_wait(1)
-                print(len(w1._names), {value for parameter in mine.parameters() for value in parameter.flatten().tolist()})"""
+                print(len(w1.core.exchanged), {value for parameter in mine.parameters() for value in parameter.flatten().tolist()})"""
         self.assertEqual("6 {3.0}", run_on("mps", 1, program).splitlines()[-1])

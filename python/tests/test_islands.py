@@ -281,7 +281,7 @@ def _train_one_tensor(own):
             islands.wait_for(f"met-{turn}-*", 4)
             if not list(Path().glob(f"met-{turn}-*-False")):
                 break
-        return has_arrived, training.worker._streams.is_active
+        return has_arrived, training.worker.core._async_staging.is_active
 
 
 @markers.gpu

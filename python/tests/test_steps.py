@@ -48,8 +48,8 @@ class SeveralOptimizers(unittest.TestCase):
         """The engine may write the model only where a step ends."""
         training.begin()
         events = []
-        usual = training.worker._step
-        training.worker._step = lambda *arguments: (events.append("|"), usual(*arguments))[1]
+        usual = training.worker.core.step
+        training.worker.core.step = lambda *arguments: (events.append("|"), usual(*arguments))[1]
         for _, word in zip(iterations, expected.replace("|", "").split()):
             events.append(" ")
             for letter in word:

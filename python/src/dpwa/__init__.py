@@ -11,9 +11,9 @@ from ._process.identity import WorkerInfo, is_main_process, main_process_first, 
 from .launch import init
 from .methods import OneWayMethod, WeightBlock
 from .metrics import Metrics
-from .result import MergeResult, RunSummary, WorkerShare
+from .result import MergeResult, RunSummary, UpdateResult, WorkerShare
 from .simulation import CurvePoint, LearningCurve, SimulatedWorker, simulate
-from .worker import UpdateResult, Worker
+from .worker import Worker
 
 if TYPE_CHECKING:
     from .loop import join

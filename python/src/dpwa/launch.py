@@ -15,7 +15,7 @@ from ._process.identity import (
     is_island,
     worker_info,
 )
-from .worker import close_finished
+from ._worker.core import close_finished
 
 MPIRUN = ("OMPI_COMM_WORLD_SIZE", "PMI_SIZE", "MV2_COMM_WORLD_SIZE")
 

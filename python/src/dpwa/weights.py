@@ -8,8 +8,8 @@ from collections.abc import Sequence
 import torch
 
 from ._native import abi, engine, library
+from .adapters._model import describe_tensors
 from .adapters._names import as_module, named_tensors
-from .adapters.pytorch import describe_tensors
 
 
 def load_weights(
@@ -19,19 +19,24 @@ def load_weights(
     ema: bool = False,
     strict: bool = True,
 ) -> None:
-    """Loads a model from a file that Dpwa has written: by ``dpwa pull``, by a relay, as a rescue file, or as a checkpoint in C#.
+    """Loads a model from a file that Dpwa has written.
 
-    Most of these files lack frozen parameters and the buffers that workers do not exchange, which keep their values. So create the
-    model as the training did, with the same data types. Call this function before the model joins a run.
+    That can be the file of ``dpwa pull`` or of a relay, a rescue file, or a checkpoint from C#.
+
+    Most of these files lack frozen parameters and the buffers that workers do not exchange, which
+    keep their values. So create the model as the training did, with the same data types. Call this
+    function before the model joins a run.
 
     Args:
         path: The safetensors file. Its checksum is verified.
         model: The model, or the list of models that the training had.
         ema: Whether to load the moving average of the weights instead of the weights.
-        strict: Whether the file must have all trainable parameters and running statistics of the model.
+        strict: Whether the file must have all trainable parameters and running statistics of the
+            model.
 
     Raises:
-        ValueError: If the file is missing, is damaged or does not fit the model. The model is unchanged then.
+        ValueError: If the file is missing, is damaged or does not fit the model. The model is
+            unchanged then.
 
     Example::
 
@@ -39,7 +44,8 @@ def load_weights(
         dpwa.load_weights("model.safetensors", model)
     """
     tensors = named_tensors(as_module(model), with_tied=True)
-    # Memory that the engine does not fill, such as that for a frozen base model, is never touched. Tied weights share theirs.
+    # Memory that the engine does not fill, such as that for a frozen base model, is never touched.
+    # Tied weights share theirs.
     hosts = {one: torch.empty(one.shape, dtype=one.dtype, device="cpu") for one in tensors.values()}
     memory = (abi.Memory * len(tensors))(
         *(abi.Memory(hosts[one].data_ptr(), 0) for one in tensors.values())

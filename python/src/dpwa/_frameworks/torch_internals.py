@@ -6,7 +6,9 @@ before the first step.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import contextlib
+from collections.abc import Iterator, Sequence
+from operator import attrgetter
 from typing import TYPE_CHECKING, Callable
 
 import torch
@@ -14,6 +16,68 @@ import torch
 if TYPE_CHECKING:
     from torch.optim.lr_scheduler import LRScheduler, SequentialLR
     from torch.utils.data import DataLoader
+
+
+# The attributes in which torch.compile and activation checkpointing keep the wrapped module.
+WRAPPED_MODULE_KEYS = ("_orig_mod", "_checkpoint_wrapped_module")
+
+# The attributes in which the wrappers of accelerate, Lightning, DeepSpeed, SAM and timm's Lookahead
+# keep the optimizer.
+WRAPPED_OPTIMIZER_KEYS = ("optimizer", "_optimizer", "base_optimizer", "_base_optimizer")
+
+# The attributes that FSDP1 sets on its parameters.
+FSDP1_MARKS = ("_is_flat_param", "_fsdp_flattened")
+
+# A module's direct members by name. Steps read them for each tensor, so these are fast getters.
+own_modules = attrgetter("_modules")
+own_parameters = attrgetter("_parameters")
+own_buffers = attrgetter("_buffers")
+non_persistent_buffer_names = attrgetter("_non_persistent_buffers_set")
+
+
+def uncompiled(module: torch.nn.Module) -> torch.nn.Module | None:
+    """Returns the module inside a result of ``torch.compile``, and ``None`` for any other."""
+    return getattr(module, "_orig_mod", None)
+
+
+def register_load_pre_hook(
+    module: torch.nn.Module, hook: Callable[..., None]
+) -> torch.utils.hooks.RemovableHandle:
+    """Has ``load_state_dict`` call ``hook(module, state, prefix, ...)`` before each load."""
+    return torch.nn.Module._register_load_state_dict_pre_hook(module, hook, with_module=True)
+
+
+def copy_each(targets: list[torch.Tensor], sources: list[torch.Tensor]) -> None:
+    """Copies many tensors with few kernels. Check :func:`can_copy_each` first."""
+    torch._foreach_copy_(targets, sources)
+
+
+def can_copy_each() -> bool:
+    return hasattr(torch, "_foreach_copy_")  # since PyTorch 2.1
+
+
+def add_each(
+    targets: list[torch.Tensor] | tuple[torch.Tensor, ...], addends: list[torch.Tensor] | list[int]
+) -> None:
+    """Adds to many tensors in place, with few kernels."""
+    torch._foreach_add_(targets, addends)
+
+
+@contextlib.contextmanager
+def nondeterministic_algorithms() -> Iterator[None]:
+    """Suspends ``torch.use_deterministic_algorithms``."""
+    is_deterministic = torch.are_deterministic_algorithms_enabled()
+    only_warns = torch.is_deterministic_algorithms_warn_only_enabled()
+    try:
+        torch._C._set_deterministic_algorithms(False)
+        yield
+    finally:
+        torch._C._set_deterministic_algorithms(is_deterministic, warn_only=only_warns)
+
+
+def sparse_values(tensor: torch.Tensor) -> torch.Tensor:
+    """Returns the stored elements of a sparse tensor, even if it is not coalesced."""
+    return tensor._values()
 
 
 def local_tensor(tensor: torch.Tensor) -> torch.Tensor:

@@ -1,5 +1,18 @@
-"""ctypes declarations of the engine's C interface. Generated from dpwa.h by generate_abi.py; do not edit."""
-from ctypes import CFUNCTYPE, POINTER, Structure, c_char_p, c_double, c_float, c_int32, c_int64, c_uint8, c_uint32, c_void_p
+"""The engine's C interface. Generated from dpwa.h by generate_abi.py; do not edit."""
+
+from ctypes import (
+    CFUNCTYPE,
+    POINTER,
+    Structure,
+    c_char_p,
+    c_double,
+    c_float,
+    c_int32,
+    c_int64,
+    c_uint8,
+    c_uint32,
+    c_void_p,
+)
 from typing import Any
 
 Callback = CFUNCTYPE(None, c_void_p)
@@ -73,106 +86,275 @@ EVALUATE = 2
 
 
 class Tensor(Structure):
-    _fields_ = [("kind", c_int32), ("name", c_char_p), ("type", c_char_p), ("shape", POINTER(c_int64)), ("strides", POINTER(c_int64)),
-                ("rank", c_int32), ("is_frozen", c_int32), ("data", c_void_p), ("problem", c_char_p), ("has_optimizer", c_int32)]
+    _fields_ = [
+        ("kind", c_int32),
+        ("name", c_char_p),
+        ("type", c_char_p),
+        ("shape", POINTER(c_int64)),
+        ("strides", POINTER(c_int64)),
+        ("rank", c_int32),
+        ("is_frozen", c_int32),
+        ("data", c_void_p),
+        ("problem", c_char_p),
+        ("has_optimizer", c_int32),
+    ]
 
 
 class Call(Structure):
-    _fields_ = [("event", c_int32), ("index", c_int32), ("length", c_int32), ("workers", c_int32), ("rank", c_int32), ("steps", c_int32),
-                ("bytes", c_int32), ("budget", c_double), ("seed", c_int64), ("tensor", c_char_p), ("peer", c_char_p), ("data", c_void_p)]
+    _fields_ = [
+        ("event", c_int32),
+        ("index", c_int32),
+        ("length", c_int32),
+        ("workers", c_int32),
+        ("rank", c_int32),
+        ("steps", c_int32),
+        ("bytes", c_int32),
+        ("budget", c_double),
+        ("seed", c_int64),
+        ("tensor", c_char_p),
+        ("peer", c_char_p),
+        ("data", c_void_p),
+    ]
 
 
 class Method(Structure):
-    _fields_ = [("visit_interval", c_int32), ("requires_common_model", c_int32), ("answer", c_int32), ("name", c_char_p),
-                ("call", Callback), ("instance", c_int64), ("current", Call)]
+    _fields_ = [
+        ("visit_interval", c_int32),
+        ("requires_common_model", c_int32),
+        ("answer", c_int32),
+        ("name", c_char_p),
+        ("call", Callback),
+        ("instance", c_int64),
+        ("current", Call),
+    ]
 
 
 class Memory(Structure):
-    _fields_ = [("data", c_void_p), ("bytes", c_int64)]
+    _fields_ = [
+        ("data", c_void_p),
+        ("bytes", c_int64),
+    ]
 
 
 class Update(Structure):
-    _fields_ = [("index", c_int32), ("scale", c_float), ("offset", c_float)]
+    _fields_ = [
+        ("index", c_int32),
+        ("scale", c_float),
+        ("offset", c_float),
+    ]
 
 
 class Range(Structure):
-    _fields_ = [("tensor", c_int64), ("start", c_int64), ("bytes", c_int64), ("action", c_int64), ("buffer", c_int64), ("offset", c_int64)]
+    _fields_ = [
+        ("tensor", c_int64),
+        ("start", c_int64),
+        ("bytes", c_int64),
+        ("action", c_int64),
+        ("buffer", c_int64),
+        ("offset", c_int64),
+    ]
 
 
 class Staging(Structure):
-    _fields_ = [("tensors", POINTER(Memory)), ("copy", Callback), ("ranges", POINTER(Range)), ("range_count", c_int32),
-                ("request", c_int32), ("answer", c_int32), ("wants_buffers", c_int32), ("buffer_bytes", c_int64),
-                ("buffers", POINTER(c_void_p)), ("ticket", c_int64)]
+    _fields_ = [
+        ("tensors", POINTER(Memory)),
+        ("copy", Callback),
+        ("ranges", POINTER(Range)),
+        ("range_count", c_int32),
+        ("request", c_int32),
+        ("answer", c_int32),
+        ("wants_buffers", c_int32),
+        ("buffer_bytes", c_int64),
+        ("buffers", POINTER(c_void_p)),
+        ("ticket", c_int64),
+    ]
 
 
 class Options(Structure):
-    _fields_ = [("include_frozen", c_int32), ("name", c_char_p), ("config", c_char_p), ("include", c_char_p), ("exclude", c_char_p),
-                ("environment", POINTER(c_char_p)), ("starts_from_first", c_int32), ("ranks", c_int32), ("method", c_char_p),
-                ("custom_method", POINTER(Method)), ("staging", POINTER(Staging))]
+    _fields_ = [
+        ("include_frozen", c_int32),
+        ("name", c_char_p),
+        ("config", c_char_p),
+        ("include", c_char_p),
+        ("exclude", c_char_p),
+        ("environment", POINTER(c_char_p)),
+        ("starts_from_first", c_int32),
+        ("ranks", c_int32),
+        ("method", c_char_p),
+        ("custom_method", POINTER(Method)),
+        ("staging", POINTER(Staging)),
+    ]
 
 
 class Result(Structure):
-    _fields_ = [("outcome", c_int32), ("model_was_replaced", c_int32), ("factor", c_double), ("bytes", c_int64), ("peer", c_char_p),
-                ("reason", c_char_p)]
+    _fields_ = [
+        ("outcome", c_int32),
+        ("model_was_replaced", c_int32),
+        ("factor", c_double),
+        ("bytes", c_int64),
+        ("peer", c_char_p),
+        ("reason", c_char_p),
+    ]
 
 
 class Plan(Structure):
-    _fields_ = [("data", c_int32), ("unit", c_int32), ("shards", c_int32), ("batch", c_int32), ("prefetch", c_int32), ("samples", c_int64),
-                ("batched_items", c_int64), ("length", c_double), ("steps_done", c_double), ("workers_per_step", c_double),
-                ("seed", c_int64), ("accumulation", c_int32), ("recipe_accumulation", c_int32)]
+    _fields_ = [
+        ("data", c_int32),
+        ("unit", c_int32),
+        ("shards", c_int32),
+        ("batch", c_int32),
+        ("prefetch", c_int32),
+        ("samples", c_int64),
+        ("batched_items", c_int64),
+        ("length", c_double),
+        ("steps_done", c_double),
+        ("workers_per_step", c_double),
+        ("seed", c_int64),
+        ("accumulation", c_int32),
+        ("recipe_accumulation", c_int32),
+    ]
 
 
 class Scale(Structure):
-    _fields_ = [("learning_rate", c_double), ("weight_decay", c_double), ("workers", c_double), ("beta1_phase", c_double),
-                ("beta2_power", c_double)]
+    _fields_ = [
+        ("learning_rate", c_double),
+        ("weight_decay", c_double),
+        ("workers", c_double),
+        ("beta1_phase", c_double),
+        ("beta2_power", c_double),
+    ]
 
 
 class Position(Structure):
-    _fields_ = [("rank", c_int32), ("world_size", c_int32), ("clock", c_double), ("progress", c_double), ("steps", c_int64),
-                ("step", c_double), ("epoch", c_double), ("samples", c_int64), ("tokens", c_int64), ("loss_steps", c_int64),
-                ("loss_sum", c_double), ("is_ending", c_int32)]
+    _fields_ = [
+        ("rank", c_int32),
+        ("world_size", c_int32),
+        ("clock", c_double),
+        ("progress", c_double),
+        ("steps", c_int64),
+        ("step", c_double),
+        ("epoch", c_double),
+        ("samples", c_int64),
+        ("tokens", c_int64),
+        ("loss_steps", c_int64),
+        ("loss_sum", c_double),
+        ("is_ending", c_int32),
+    ]
 
 
 class StepState(Structure):
-    _fields_ = [("consumed", c_int32), ("counted", c_int32), ("continues", c_int32), ("is_main", c_int32), ("has_messages", c_int32),
-                ("has_schedules", c_int32), ("loss", c_double), ("tokens", c_int64), ("relative_size", c_double), ("optimizer", c_int32),
-                ("scaling_mode", c_int32), ("scale", Scale), ("position", Position), ("has_tracker", c_int32), ("stands_in", c_int32)]
+    _fields_ = [
+        ("consumed", c_int32),
+        ("counted", c_int32),
+        ("continues", c_int32),
+        ("is_main", c_int32),
+        ("has_messages", c_int32),
+        ("has_schedules", c_int32),
+        ("loss", c_double),
+        ("tokens", c_int64),
+        ("relative_size", c_double),
+        ("optimizer", c_int32),
+        ("scaling_mode", c_int32),
+        ("scale", Scale),
+        ("position", Position),
+        ("has_tracker", c_int32),
+        ("stands_in", c_int32),
+    ]
 
 
 class Batch(Structure):
-    _fields_ = [("count", c_int32), ("seed", c_int64), ("first_batch", c_int32), ("fresh", c_int32), ("shard", c_int32),
-                ("shards", c_int32), ("shard_length", c_int64), ("first_unread", c_int64)]
+    _fields_ = [
+        ("count", c_int32),
+        ("seed", c_int64),
+        ("first_batch", c_int32),
+        ("fresh", c_int32),
+        ("shard", c_int32),
+        ("shards", c_int32),
+        ("shard_length", c_int64),
+        ("first_unread", c_int64),
+    ]
 
 
 class Hashes(Structure):
-    _fields_ = [("first_batches", c_uint32), ("order", c_uint32), ("content_parts", c_uint32), ("content", c_uint32),
-                ("frozen_parts", c_uint32), ("frozen", c_uint32)]
+    _fields_ = [
+        ("first_batches", c_uint32),
+        ("order", c_uint32),
+        ("content_parts", c_uint32),
+        ("content", c_uint32),
+        ("frozen_parts", c_uint32),
+        ("frozen", c_uint32),
+    ]
 
 
 class Fingerprint(Structure):
-    _fields_ = [("kind", c_int32), ("count", c_int32), ("name", c_char_p), ("values", POINTER(c_float))]
+    _fields_ = [
+        ("kind", c_int32),
+        ("count", c_int32),
+        ("name", c_char_p),
+        ("values", POINTER(c_float)),
+    ]
 
 
 class Checkpoint(Structure):
-    _fields_ = [("name", c_char_p), ("state", c_char_p), ("steps", c_int64), ("written_at", c_double)]
+    _fields_ = [
+        ("name", c_char_p),
+        ("state", c_char_p),
+        ("steps", c_int64),
+        ("written_at", c_double),
+    ]
 
 
 class Outage(Structure):
-    _fields_ = [("rank", c_int32), ("is_pause", c_int32), ("start", c_double), ("end", c_double)]
+    _fields_ = [
+        ("rank", c_int32),
+        ("is_pause", c_int32),
+        ("start", c_double),
+        ("end", c_double),
+    ]
 
 
 class Point(Structure):
-    _fields_ = [("time", c_double), ("steps", c_int64), ("loss", c_double), ("evaluation", c_double), ("consensus_distance", c_double),
-                ("bytes_sent", c_int64)]
+    _fields_ = [
+        ("time", c_double),
+        ("steps", c_int64),
+        ("loss", c_double),
+        ("evaluation", c_double),
+        ("consensus_distance", c_double),
+        ("bytes_sent", c_int64),
+    ]
 
 
 class Simulation(Structure):
-    _fields_ = [("workers", c_int32), ("points", c_int32), ("seed", c_int32), ("duration", c_double), ("step_time", c_double),
-                ("bytes_per_second", c_double), ("latency", c_double), ("message_loss", c_double), ("speeds", POINTER(c_double)),
-                ("outages", POINTER(Outage)), ("speed_count", c_int32), ("outage_count", c_int32), ("config", c_char_p),
-                ("method", c_char_p), ("custom_method", POINTER(Method)), ("call", Callback), ("task", c_int32), ("rank", c_int32),
-                ("world_size", c_int32), ("answer", c_int32), ("progress", c_double), ("value", c_double), ("tensors", POINTER(Tensor)),
-                ("memory", POINTER(Memory)), ("count", c_int32), ("optimizer", c_int32), ("ddp_ranks", c_int32), ("scale", Scale)]
+    _fields_ = [
+        ("workers", c_int32),
+        ("points", c_int32),
+        ("seed", c_int32),
+        ("duration", c_double),
+        ("step_time", c_double),
+        ("bytes_per_second", c_double),
+        ("latency", c_double),
+        ("message_loss", c_double),
+        ("speeds", POINTER(c_double)),
+        ("outages", POINTER(Outage)),
+        ("speed_count", c_int32),
+        ("outage_count", c_int32),
+        ("config", c_char_p),
+        ("method", c_char_p),
+        ("custom_method", POINTER(Method)),
+        ("call", Callback),
+        ("task", c_int32),
+        ("rank", c_int32),
+        ("world_size", c_int32),
+        ("answer", c_int32),
+        ("progress", c_double),
+        ("value", c_double),
+        ("tensors", POINTER(Tensor)),
+        ("memory", POINTER(Memory)),
+        ("count", c_int32),
+        ("optimizer", c_int32),
+        ("ddp_ranks", c_int32),
+        ("scale", Scale),
+    ]
 
 
 #: the result and the parameters of each function
@@ -180,11 +362,50 @@ FUNCTIONS: Any = {
     "dpwa_abi": (c_int32, []),
     "dpwa_error": (c_char_p, []),
     "dpwa_sockets": (c_int32, [POINTER(POINTER(c_uint8)), POINTER(c_int32)]),
-    "dpwa_worker_info": (c_int32, [POINTER(Options), POINTER(c_int32), POINTER(c_int32), POINTER(c_int32)]),
-    "dpwa_take_rank": (c_int32, [POINTER(Options), c_char_p, c_int32, c_char_p, c_char_p, c_double, POINTER(c_char_p), POINTER(c_char_p)]),
+    "dpwa_worker_info": (
+        c_int32,
+        [
+            POINTER(Options),
+            POINTER(c_int32),
+            POINTER(c_int32),
+            POINTER(c_int32),
+        ],
+    ),
+    "dpwa_take_rank": (
+        c_int32,
+        [
+            POINTER(Options),
+            c_char_p,
+            c_int32,
+            c_char_p,
+            c_char_p,
+            c_double,
+            POINTER(c_char_p),
+            POINTER(c_char_p),
+        ],
+    ),
     "dpwa_release_rank": (c_int32, []),
-    "dpwa_load_weights": (c_int32, [c_char_p, POINTER(Tensor), c_int32, c_int32, c_int32, POINTER(Memory)]),
-    "dpwa_open": (c_int32, [POINTER(Options), POINTER(Tensor), c_int32, POINTER(c_uint8), POINTER(c_int64)]),
+    "dpwa_load_weights": (
+        c_int32,
+        [
+            c_char_p,
+            POINTER(Tensor),
+            c_int32,
+            c_int32,
+            c_int32,
+            POINTER(Memory),
+        ],
+    ),
+    "dpwa_open": (
+        c_int32,
+        [
+            POINTER(Options),
+            POINTER(Tensor),
+            c_int32,
+            POINTER(c_uint8),
+            POINTER(c_int64),
+        ],
+    ),
     "dpwa_accepts": (c_int32, [c_int64, c_char_p, POINTER(c_int32)]),
     "dpwa_arrived": (c_int32, [c_int64, c_int64]),
     "dpwa_close": (c_int32, [c_int64]),
@@ -194,7 +415,19 @@ FUNCTIONS: Any = {
     "dpwa_begin_plan": (c_int32, [c_int64, POINTER(Plan)]),
     "dpwa_step": (c_int32, [c_int64, POINTER(StepState)]),
     "dpwa_describe_data": (c_int32, [c_int64, POINTER(Hashes)]),
-    "dpwa_schedule_pace": (c_int32, [c_int32, c_double, c_double, c_double, c_double, c_int32, POINTER(c_int32), POINTER(c_double)]),
+    "dpwa_schedule_pace": (
+        c_int32,
+        [
+            c_int32,
+            c_double,
+            c_double,
+            c_double,
+            c_double,
+            c_int32,
+            POINTER(c_int32),
+            POINTER(c_double),
+        ],
+    ),
     "dpwa_scale_betas": (c_int32, [POINTER(Scale), POINTER(c_double)]),
     "dpwa_set_fingerprints": (c_int32, [c_int64, POINTER(Fingerprint), c_int32]),
     "dpwa_find_run": (c_int32, [c_int64, POINTER(c_int32)]),

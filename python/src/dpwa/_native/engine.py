@@ -1,4 +1,4 @@
-"""Process-wide access to the engine: loading the library, its environment, its log messages and its errors."""
+"""Process-wide access to the engine: its library, environment, log messages and errors."""
 
 from __future__ import annotations
 
@@ -10,18 +10,20 @@ import re
 import signal
 import sys
 import threading
-from collections.abc import Iterable
-from typing import Any, Callable
+from collections.abc import Iterable, MutableMapping
+from typing import Any, Callable, TypeVar, overload
 
 from . import abi, library, signals
 
 
 class _BesideBars(logging.LoggerAdapter):
-    """Clears tqdm's progress bars while it logs, so that a message is not appended to the line of a bar."""
+    """Clears tqdm's progress bars while it logs, so that a message gets a line of its own."""
 
     is_muted = False  #: True in an island's ranks other than 0, which would duplicate its messages
 
-    def process(self, msg: Any, kwargs: Any) -> tuple[Any, Any]:
+    def process(
+        self, msg: object, kwargs: MutableMapping[str, Any]
+    ) -> tuple[object, MutableMapping[str, Any]]:
         return msg, kwargs  # The base class would discard the caller's ``extra``.
 
     def log(self, level: int, msg: object, *arguments: Any, **options: Any) -> None:
@@ -35,11 +37,14 @@ LOGGER = _BesideBars(logging.getLogger("dpwa"), {})
 # Log events with this id or a higher one are decisions about the model.
 FIRST_DECISION = 100
 
-# Python handles Ctrl-C only between native calls, so long waits are split into intervals of this length.
+# Python handles Ctrl-C only between native calls, so long waits are split into intervals of this
+# length.
 PIECE_MS = 200
 
+T = TypeVar("T")
+
 _loaded: ctypes.CDLL | None = None
-_loaded_by = 0
+_loaded_by = 0  #: the id of the process
 _hidden: dict[str, str] = {}
 _withheld: set[str] = set()
 
@@ -47,8 +52,8 @@ _withheld: set[str] = set()
 class ConfigurationError(ValueError):
     """Raised when the configuration, a token, or an ``include`` or ``exclude`` pattern is invalid.
 
-    It is also raised if the program cannot join its run, as with a missing checkpoint or an incompatible version of a framework.
-    The message has one line for each problem.
+    It is also raised if the program cannot join its run, as with a missing checkpoint or an
+    incompatible version of a framework. The message has one line for each problem.
     """
 
 
@@ -57,7 +62,8 @@ def load() -> ctypes.CDLL:
     global _loaded, _loaded_by
     if _loaded is None:
         signals.before_load()
-        _loaded, _loaded_by = library.load(), os.getpid()
+        _loaded_by = os.getpid()
+        _loaded = library.load()
         signals.after_load()
         if os.name == "nt":
             _listen_for_stop()
@@ -65,8 +71,9 @@ def load() -> ctypes.CDLL:
             _close_sockets_after_fork(_loaded)
     elif _loaded_by != os.getpid():
         raise RuntimeError(
-            "Cannot use Dpwa in this process, because it was forked from a process that had already used Dpwa. Use "
-            "multiprocessing's 'spawn' start method, or call Dpwa only after the fork."
+            "Cannot use Dpwa in this process, because it was forked from a process that had "
+            "already used Dpwa. Use multiprocessing's 'spawn' start method, or call Dpwa only "
+            "after the fork."
         )
     return _loaded
 
@@ -88,26 +95,44 @@ def environment() -> dict[str, str]:
     }
 
 
-def check(status: int, read: Callable[[], Any] = lambda: None) -> Any:
-    """Logs the engine's pending messages, and then returns the result of ``read``, or raises an error if the call failed."""
-    # Read the results first: a logging handler may call the engine, which invalidates the strings of this call.
-    result, error = (read(), "") if status == abi.OK else (None, load().dpwa_error().decode())
+@overload
+def check(status: int) -> None: ...
+@overload
+def check(status: int, read: Callable[[], T]) -> T: ...
+def check(status: int, read: Callable[[], object] = lambda: None) -> object:
+    """Logs the engine's pending messages after a call, and raises an error if the call has failed.
+
+    Args:
+        read: Reads the strings that the call has returned, and gives the result of this function.
+            It runs first, because a logging handler may call the engine, which invalidates them.
+    """
+    result = None
+    error = ""
+    if status == abi.OK:
+        result = read()
+    else:
+        error = load().dpwa_error().decode()
     pass_messages()
     raise_if_failed(status, error)
     return result
 
 
-def read_text(function: Any, *arguments: Any) -> bytes:
+def read_text(function: Callable[..., int], *arguments: object) -> bytes:
     """Calls a function that returns a string in its last parameter."""
     text = ctypes.c_char_p()
     return check(function(*arguments, text), lambda: text.value or b"")
 
 
-def repeat(function: Any, *arguments: Any) -> int:
-    """Calls a function until it is no longer pending, and logs the messages in between. Returns its last status."""
-    while (status := function(*arguments)) == abi.PENDING:
+def repeat(function: Callable[..., int], *arguments: object) -> int:
+    """Calls a function until it is no longer pending, and logs the messages in between.
+
+    Returns its last status.
+    """
+    while True:
+        status = function(*arguments)
+        if status != abi.PENDING:
+            return status
         pass_messages()
-    return status
 
 
 def raise_if_failed(status: int, error: str) -> None:
@@ -117,48 +142,68 @@ def raise_if_failed(status: int, error: str) -> None:
 
 
 def pass_messages() -> None:
-    """Passes the engine's log messages to Python's logging. Each record has an ``event_name``, such as ``PeerFailed``."""
+    """Passes the engine's log messages to Python's logging.
+
+    Each record has an ``event_name``, such as ``PeerFailed``.
+    """
     while message := load().dpwa_log():
         level, event, name, text = message.decode().split(" ", 3)
-        (tell if int(event) >= FIRST_DECISION else LOGGER.log)(
-            int(level), "%s", text, extra={"event_name": name}
-        )
+        log = tell if int(event) >= FIRST_DECISION else LOGGER.log
+        log(int(level), "%s", text, extra={"event_name": name})
 
 
-def tell(level: int, message: str, *arguments: Any, extra: dict[str, str] | None = None) -> None:
-    """Logs a decision that affects the model. It is printed unless the script has chosen a logging level that hides it."""
+def tell(level: int, message: str, *arguments: object, extra: dict[str, str] | None = None) -> None:
+    """Logs a decision that affects the model.
+
+    It is printed unless the script has chosen a logging level that hides it.
+    """
     logger = LOGGER.logger
-    has_default_level = (
-        logger.level == logging.NOTSET
-        and logging.root.level == logging.WARNING
-        and not logging.root.manager.disable
-    )
-    if logger.disabled or LOGGER.is_muted or not has_default_level:
+    if LOGGER.is_muted or _has_chosen_level(logger):
         LOGGER.log(level, message, *arguments, extra=extra)
         return
-    # Nobody has chosen a level, so only the level is bypassed. Without handlers, Python uses lastResort, but only for warnings.
+
+    # Python's default level would hide the message, so bypass the level, but keep the handlers.
     with _without_bars():
         record = logger.makeRecord(
             logger.name, level, __file__, 0, message, arguments, None, extra=extra
         )
-        (logger if logger.hasHandlers() else logging.lastResort or logger).handle(record)
+        if logger.hasHandlers() or logging.lastResort is None:
+            logger.handle(record)
+        else:
+            # Without handlers, Python falls back to this one too, but only for warnings.
+            logging.lastResort.handle(record)
 
 
-def _without_bars() -> Any:
+def _has_chosen_level(logger: logging.Logger) -> bool:
+    """Returns whether the script has set a level for a logger, or has disabled logging."""
+    if logger.disabled or logging.root.manager.disable:
+        return True
+    return logger.level != logging.NOTSET or logging.root.level != logging.WARNING
+
+
+def _without_bars() -> contextlib.AbstractContextManager[None]:
     tqdm = sys.modules.get("tqdm")
-    return tqdm.tqdm.external_write_mode() if tqdm else contextlib.nullcontext()
+    if tqdm is None:
+        return contextlib.nullcontext()
+    return tqdm.tqdm.external_write_mode()
 
 
 def _close_sockets_after_fork(loaded: ctypes.CDLL) -> None:
-    """Closes the engine's sockets in forked children, which would otherwise keep the port of a killed worker open."""
-    address, count = ctypes.POINTER(ctypes.c_uint8)(), ctypes.c_int32()
+    """Closes the engine's sockets in forked children.
+
+    A child would otherwise keep the port of a killed worker open.
+    """
+    # The engine has a table with a byte for each file descriptor, which is 1 for its sockets.
+    address = ctypes.POINTER(ctypes.c_uint8)()
+    count = ctypes.c_int32()
     loaded.dpwa_sockets(address, count)
     table = (ctypes.c_uint8 * count.value).from_address(ctypes.addressof(address.contents))
 
     # The child must not call the engine, so it only reads the engine's memory.
     def close() -> None:
         for mark in re.finditer(b"\1", table):
-            # Clear the entry, so that a grandchild does not close another file that reuses the descriptor.
+            # Clear the entry, so that a grandchild does not close another file that reuses the
+            # descriptor.
             table[mark.start()] = 0
             with contextlib.suppress(OSError):
                 os.close(mark.start())
@@ -167,7 +212,10 @@ def _close_sockets_after_fork(loaded: ctypes.CDLL) -> None:
 
 
 def _listen_for_stop() -> None:
-    """Turns a stop request from ``dpwa run`` into SIGTERM. Windows has no such signal between processes, so it arrives as an event."""
+    """Turns a stop request from ``dpwa run`` into SIGTERM.
+
+    Windows has no such signal between processes, so it arrives as an event.
+    """
     name = os.environ.get("DPWA_STOP_EVENT")
     if not name or sys.platform != "win32":
         return

@@ -1,4 +1,4 @@
-"""Loads the engine's shared library, and fills in the structures that several of its functions take."""
+"""Loads the engine's shared library, and fills in the structures that several functions take."""
 
 from __future__ import annotations
 
@@ -14,6 +14,10 @@ from . import abi
 STATISTICS = ("running_mean", "running_var")
 
 
+#: the flags in /proc/cpuinfo that the faster build for x86-64-v3 needs
+V3_FLAGS = {"avx2", "bmi1", "bmi2", "fma", "f16c", "abm", "movbe"}
+
+
 class ModelTensor(NamedTuple):
     """The description of a model's tensor that is passed to the engine."""
 
@@ -27,31 +31,30 @@ class ModelTensor(NamedTuple):
     problem: str | None = None  #: why it cannot be averaged, such as "is sparse"
     has_optimizer: bool = False  #: whether one of the adapter's optimizers trains it
 
+    def for_engine(self) -> abi.Tensor:
+        return abi.Tensor(
+            kind=self.kind,
+            name=self.name.encode(),
+            type=self.type.encode(),
+            shape=_longs(self.shape),
+            strides=_longs(self.strides),
+            rank=len(self.shape),
+            is_frozen=self.is_frozen,
+            data=self.address,
+            problem=self.problem and self.problem.encode(),
+            has_optimizer=self.has_optimizer,
+        )
+
 
 def describe(tensors: Sequence[ModelTensor]) -> ctypes.Array[abi.Tensor]:
-    return (abi.Tensor * len(tensors))(
-        *(
-            abi.Tensor(
-                t.kind,
-                t.name.encode(),
-                t.type.encode(),
-                _longs(t.shape),
-                _longs(t.strides),
-                len(t.shape),
-                t.is_frozen,
-                t.address,
-                t.problem and t.problem.encode(),
-                t.has_optimizer,
-            )
-            for t in tensors
-        )
-    )
+    return (abi.Tensor * len(tensors))(*(tensor.for_engine() for tensor in tensors))
 
 
 def create_plan(
     data: int, unit: int, length: float, samples: int, batch: int, seed: int = 0
 ) -> abi.Plan:
-    # ctypes would silently truncate a number that is too large. The engine refuses these limits.
+    # ctypes would silently truncate a number that is too large. Such a number is replaced with one
+    # that fits, and that the engine rejects.
     return abi.Plan(
         data,
         unit,
@@ -67,24 +70,28 @@ def options(
 ) -> abi.Options:
     """Returns the options with which the engine identifies this worker."""
     entries = [os.fsencode(f"{variable}={value}") for variable, value in environment.items()]
-    return abi.Options(
-        0,
-        *(None if text is None else os.fsencode(text) for text in (name, config)),
-        environment=(ctypes.c_char_p * (len(entries) + 1))(*entries),
-    )
+    null_terminated = (ctypes.c_char_p * (len(entries) + 1))(*entries)
+    result = abi.Options(environment=null_terminated)
+    if name is not None:
+        result.name = os.fsencode(name)
+    if config is not None:
+        result.config = os.fsencode(config)
+    return result
 
 
 def load() -> ctypes.CDLL:
     """Loads the engine."""
-    library = ctypes.CDLL(os.environ.get("DPWA_LIBRARY") or _path())
+    path = os.environ.get("DPWA_LIBRARY") or _path()
+    library = ctypes.CDLL(path)
     if library.dpwa_abi() != abi.ABI:
         raise ImportError(
-            f"{library._name} has ABI version {library.dpwa_abi()}, but this package requires version {abi.ABI}. "
-            "Reinstall dpwa, or unset DPWA_LIBRARY if you have set it."
+            f"{path} has ABI version {library.dpwa_abi()}, but this package requires version "
+            f"{abi.ABI}. Reinstall dpwa, or unset DPWA_LIBRARY if you have set it."
         )
     for name, (result, parameters) in abi.FUNCTIONS.items():
         function = getattr(library, name)
-        function.restype, function.argtypes = result, parameters
+        function.restype = result
+        function.argtypes = parameters
     return library
 
 
@@ -95,12 +102,16 @@ def _longs(numbers: Sequence[int]) -> ctypes.Array[ctypes.c_int64]:
 def _path() -> str:
     folder = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
     # The x86-64-v3 build would crash with an illegal instruction on an older processor.
-    newer = os.path.join(folder, "libdpwa-v3.so")
-    if os.path.exists(newer):
-        with open("/proc/cpuinfo", encoding="ascii", errors="replace") as file:
-            flags = next((line for line in file if line.startswith("flags")), "").split()
-        if {"avx2", "bmi1", "bmi2", "fma", "f16c", "abm", "movbe"} <= set(flags):
-            return newer
-    return os.path.join(
-        folder, {"win32": "dpwa.dll", "darwin": "libdpwa.dylib"}.get(sys.platform, "libdpwa.so")
-    )
+    faster = os.path.join(folder, "libdpwa-v3.so")
+    if os.path.exists(faster) and V3_FLAGS <= _cpu_flags():
+        return faster
+    name = {"win32": "dpwa.dll", "darwin": "libdpwa.dylib"}.get(sys.platform, "libdpwa.so")
+    return os.path.join(folder, name)
+
+
+def _cpu_flags() -> set[str]:
+    with open("/proc/cpuinfo", encoding="ascii", errors="replace") as file:
+        for line in file:
+            if line.startswith("flags"):
+                return set(line.split())
+    return set()

@@ -1,7 +1,8 @@
-"""Handles SIGTERM, and SIGRTMIN, with which .NET's garbage collector suspends the engine's threads on Linux.
+"""Watches for SIGTERM, and protects the engine's handler of SIGRTMIN.
 
-Python does not know about the engine's SIGRTMIN handler. Code that restores all signal handlers, as Lightning does
-after each run, removes it, and the next garbage collection would then kill the process.
+On Linux, .NET's garbage collector suspends the engine's threads with SIGRTMIN. Python does not know
+about the engine's SIGRTMIN handler. Code that restores all signal handlers, as Lightning does after
+each run, removes it, and the next garbage collection would then kill the process.
 """
 
 import ctypes
@@ -15,8 +16,11 @@ _action = ctypes.create_string_buffer(512)
 
 
 def before_load() -> None:
-    """Installs a no-op handler for Python to restore later. With it, a collection merely waits for threads to pause by themselves."""
-    if sys.platform == "linux" and threading.current_thread() is threading.main_thread():
+    """Installs a no-op handler for Python to restore later.
+
+    With it, a collection merely waits for threads to pause by themselves.
+    """
+    if sys.platform == "linux" and _can_set_handlers():
         if signal.getsignal(signal.SIGRTMIN) == signal.SIG_DFL:
             signal.signal(signal.SIGRTMIN, lambda *_: None)
 
@@ -34,21 +38,26 @@ def reinstall() -> None:
 
 
 class TerminationWatch:
-    """Records SIGTERM if the script has a handler for it, to distinguish preemption from early stopping."""
+    """Records SIGTERM if the script has a handler for it.
+
+    Such a handler may stop the training. That is a preemption of this worker, which unlike early
+    stopping must not end the run for the others.
+    """
 
     def __init__(self) -> None:
         self.has_come = False
         self._handler: Any = signal.getsignal(signal.SIGTERM)
-        if callable(self._handler) and threading.current_thread() is threading.main_thread():
+        if callable(self._handler) and _can_set_handlers():
             signal.signal(signal.SIGTERM, self._handle)
 
     def remove(self) -> None:
-        if (
-            signal.getsignal(signal.SIGTERM) == self._handle
-            and threading.current_thread() is threading.main_thread()
-        ):
+        if signal.getsignal(signal.SIGTERM) == self._handle and _can_set_handlers():
             signal.signal(signal.SIGTERM, self._handler)
 
     def _handle(self, *arguments: object) -> None:
         self.has_come = True
         self._handler(*arguments)
+
+
+def _can_set_handlers() -> bool:
+    return threading.current_thread() is threading.main_thread()

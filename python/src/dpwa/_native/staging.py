@@ -33,34 +33,46 @@ class Request(NamedTuple):
     wants_buffers: int = 0
 
 
-class StagingCallback(Callback):
+class HostBuffers(NamedTuple):
+    """The buffers that an adapter offers for asynchronous staging."""
+
+    addresses: Sequence[int]
+    size: int  #: of each buffer, in bytes
+
+
+NO_BUFFERS = HostBuffers((), 0)
+
+
+class StagingCallback(Callback[abi.Staging]):
     """Passes the engine's staging requests to a method of an adapter.
 
     Args:
-        copy: Handles a request, or returns ``False`` to refuse it. It may be interrupted and retried. Only a weak
-            reference to its object is kept.
+        copy: Handles a request, or returns ``False`` to refuse it. It may be interrupted and
+            retried. Only a weak reference to its object is kept.
     """
 
     def __init__(self, memory: ctypes.Array[abi.Memory], copy: Callable[[Request], bool]) -> None:
         self._copy: Callable[[], Any] = weakref.WeakMethod(copy)
         super().__init__(abi.Staging(memory), "copy")
 
-    def set_buffers(self, addresses: Sequence[int], size: int) -> None:
-        """Offers host buffers for asynchronous staging; a size of 0 withdraws them."""
-        self.request.buffers, self.request.buffer_bytes = (
-            (ctypes.c_void_p * abi.BUFFERS)(*addresses),
-            size,
-        )
+    def set_buffers(self, buffers: HostBuffers) -> None:
+        """Offers buffers to the engine. ``NO_BUFFERS`` withdraws them."""
+        self.request.buffers = (ctypes.c_void_p * abi.BUFFERS)(*buffers.addresses)
+        self.request.buffer_bytes = buffers.size
 
     def _answer(self, request: abi.Staging) -> None:
-        width, count = len(Range._fields), request.range_count
-        numbers = (
-            NUMBERS.from_buffer(request, abi.Staging.ranges.offset)[: width * count]
-            if count
-            else []
-        )
-        ranges = list(map(Range, *(numbers[field::width] for field in range(width))))
-        is_done = self._copy()(
-            Request(request.request, ranges, request.ticket, request.wants_buffers)
-        )
+        copy = self._copy()
+        ranges = _read_ranges(request)
+        is_done = copy(Request(request.request, ranges, request.ticket, request.wants_buffers))
         request.answer = abi.DONE if is_done else abi.REFUSED
+
+
+def _read_ranges(request: abi.Staging) -> list[Range]:
+    if request.range_count == 0:
+        return []
+    # All fields of a range are 64-bit integers, so one slice reads the whole array.
+    width = len(Range._fields)
+    pointer = NUMBERS.from_buffer(request, abi.Staging.ranges.offset)
+    numbers = pointer[: width * request.range_count]
+    columns = (numbers[field::width] for field in range(width))
+    return list(map(Range, *columns))

@@ -4,7 +4,7 @@ import os
 
 from .._native.engine import ConfigurationError
 from .._process import identity, notebook
-from ..worker import has_training_worker
+from .._worker.core import has_training_worker
 
 NOT_JOINED = """\
 This Trainer has not joined the run, so it would train alone on all data. {remedy}

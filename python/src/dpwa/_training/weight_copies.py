@@ -1,6 +1,8 @@
-"""State that follows the weights, and would keep the old ones after a worker has received the run's.
+"""Updates the copies of the weights when a worker enters a run that is under way.
 
-Dpwa writes only to what the program has declared: the model, its optimizers, and the moving averages in ``ema=``.
+Such a worker receives the run's weights, but a moving average or an optimizer's copy would keep the
+old ones. Dpwa overwrites only what the program has declared: the optimizers, and the averages in
+``ema=``. If a framework's callback holds another copy, it warns.
 """
 
 from __future__ import annotations
@@ -10,14 +12,12 @@ from collections.abc import Iterable, Iterator, Sequence
 
 import torch
 
-from .._native.abi import STALE_AVERAGES
+from .._native.abi import NO_MODEL, STALE_AVERAGES
 from .._native.engine import LOGGER, tell
 from ..adapters._averages import INNER
+from ..adapters._optimizers import known_weight_copies
 from ..adapters.pytorch import DpwaPyTorchAdapter
 from ..data._hashes import summary_of_tensor
-
-# The keys under which schedule-free optimizers and Lookahead keep the weights that they pull the model towards.
-OPTIMIZER_COPIES = ("z", "slow_buffer", "lookahead_slow_buff")
 
 
 def enter_run(
@@ -25,35 +25,27 @@ def enter_run(
     optimizers: Sequence[torch.optim.Optimizer],
     callbacks: Iterable[object],
 ) -> None:
-    """Lets the engine enter the run. If that replaces the weights, it restarts their declared copies, and warns of the others."""
+    """Lets the engine enter the run.
+
+    If that replaces the weights, it restarts their declared copies, and warns of the others.
+    """
+    # A copy is recognized by its values, so search before the weights are replaced.
     undeclared = _find_undeclared_copies(worker, callbacks)
     received = worker.core.enter()
-    if not received:
+    if received == NO_MODEL:
         return
 
-    _restart(list(_copies_in(optimizers)), "The optimizer's copy of the weights")
+    _restart(list(known_weight_copies(optimizers)), "The optimizer's copy of the weights")
     if received == STALE_AVERAGES:
         _restart_averages(worker)
     for name, pairs in undeclared.items():
         if any(_sample(copy) != _sample(weight) for copy, weight in pairs):
             LOGGER.warning(
-                "%s is a copy of the weights that this worker had before it received the run's. If it is a moving average, it "
-                "is now stale: create it in on_train_begin or on_train_start, or pass it to Dpwa as ema=. A reference model "
-                "needs no change.",
+                "%s is a copy of the weights that this worker had before it received the run's. "
+                "If it is a moving average, it is now stale: create it in on_train_begin or "
+                "on_train_start, or pass it to Dpwa as ema=. A reference model needs no change.",
                 name,
             )
-
-
-def _copies_in(
-    optimizers: Sequence[torch.optim.Optimizer],
-) -> Iterator[tuple[torch.Tensor, torch.Tensor]]:
-    for optimizer in optimizers:
-        for weight, state in optimizer.state.items():
-            if not isinstance(state, dict):
-                continue
-            for copy in map(state.get, OPTIMIZER_COPIES):
-                if isinstance(copy, torch.Tensor) and copy.shape == weight.shape:
-                    yield copy, weight
 
 
 def _restart_averages(worker: DpwaPyTorchAdapter) -> None:
@@ -67,7 +59,8 @@ def _restart_averages(worker: DpwaPyTorchAdapter) -> None:
     _restart(pairs, "The relay's moving average is out of date, so it")
     if worker.core.averages.names - sources.keys():
         LOGGER.warning(
-            "The relay's moving average is out of date, and stays so because it matches no single trained submodule."
+            "The relay's moving average is out of date, and stays so because it matches no "
+            "single trained submodule."
         )
 
 
@@ -84,7 +77,7 @@ def _restart(pairs: list[tuple[torch.Tensor, torch.Tensor]], subject: str) -> No
 def _find_undeclared_copies(
     worker: DpwaPyTorchAdapter, callbacks: Iterable[object]
 ) -> dict[str, list[tuple[torch.Tensor, torch.Tensor]]]:
-    """Returns the attributes of the callbacks that hold copies of trained weights, each with its pairs of a copy and a weight."""
+    """Returns pairs of a copy and its trained weight, by the callback attribute that has them."""
     declared = worker.core.tensors().values()
     known = {id(tensor) for tensor in declared}
     trained = [tensor for tensor in declared if tensor.requires_grad]
@@ -134,6 +127,9 @@ def _items_of(value: object) -> Iterable[object]:
 
 
 def _sample(tensor: torch.Tensor) -> tuple[object, ...]:
-    """Returns the shape and some rounded elements. It is empty for a constant tensor, because all zeros look alike."""
+    """Returns the shape and some rounded elements.
+
+    It is empty for a constant tensor, because all zeros look alike.
+    """
     shape, values = summary_of_tensor(tensor) or ((), [])
     return (shape, *values) if len(set(values)) > 1 else ()

@@ -1,4 +1,8 @@
-"""Detects changes to a PyTorch model that are not optimizer steps: loaded weights, and frozen parameters that change."""
+"""Detects changes to a PyTorch model that are not optimizer steps.
+
+The engine would take loaded weights for a training step, so ``LoadHooks`` reports them. A frozen
+parameter is not averaged, so ``FrozenWatch`` finds those that the program changes nevertheless.
+"""
 
 from __future__ import annotations
 
@@ -7,49 +11,63 @@ import functools
 import sys
 import weakref
 from collections.abc import Iterable, Mapping
-from typing import Any, Callable
+from typing import Any, Callable, NamedTuple
 
 import torch
 
+from .._frameworks import torch_internals
 from ._names import named_parameters
+from ._shards import has_plain_memory
 
 SAMPLES = 64
 SPREAD = 2654435761  # a prime, so that the samples of a matrix do not lie in one column
 
 
-class LoadHooks:
-    """Detects when ``load_state_dict`` on the model or a submodule loads a trainable parameter that is averaged.
+class Sample(NamedTuple):
+    """Some elements of a tensor."""
 
-    Loading only frozen parameters is ignored, because that is how scripts update a teacher or a target network.
+    dtype: torch.dtype
+    values: str  #: as text, so that NaN equals NaN
+
+
+class LoadHooks:
+    """Detects when ``load_state_dict`` on any submodule loads a trained, averaged parameter.
+
+    Loading only frozen parameters is ignored, because that is how scripts update a teacher or a
+    target network.
 
     Args:
-        after_load: Called once at the end of the outermost ``load_state_dict``, not after each submodule.
+        after_load: Called once at the end of the outermost ``load_state_dict``, not after each
+            submodule.
     """
 
     def __init__(
         self, net: torch.nn.Module, averaged: Iterable[torch.Tensor], after_load: weakref.WeakMethod
     ) -> None:
         self._after_load = after_load
-        self._outermost: int | None = None
+        self._outermost: int | None = None  #: the id of the module whose load is in progress
         self._is_loaded = False
         self._handles = []
         was_trained = {id(tensor): tensor.requires_grad for tensor in averaged}
         for module in net.modules():
             own = {
-                name: was_trained[id(p)]
-                for name, p in module._parameters.items()
-                if id(p) in was_trained
+                name: was_trained[id(parameter)]
+                for name, parameter in torch_internals.own_parameters(module).items()
+                if id(parameter) in was_trained
             }
-            # TorchScript modules override both methods to raise an error, but they do run the hooks.
             begin = Hook(functools.partial(self._begin, own))
+            # TorchScript modules refuse to register hooks, but they do run them. Both calls
+            # therefore use the methods of the base class.
             self._handles += [
-                torch.nn.Module._register_load_state_dict_pre_hook(module, begin, with_module=True),
+                torch_internals.register_load_pre_hook(module, begin),
                 torch.nn.Module.register_load_state_dict_post_hook(module, Hook(self._end)),
             ]
 
     def take(self) -> bool:
         """Returns whether weights have been loaded since the last call."""
-        is_loaded, self._is_loaded, self._outermost = self._is_loaded, False, None
+        is_loaded = self._is_loaded
+        self._is_loaded = False
+        self._outermost = None
         return is_loaded
 
     def remove(self) -> None:
@@ -58,54 +76,61 @@ class LoadHooks:
 
     def _begin(
         self,
-        own: dict[str, bool],
+        was_trained: dict[str, bool],
         module: torch.nn.Module,
-        state: Mapping[str, Any],
+        state: Mapping[str, object],
         prefix: str,
-        *_: Any,
+        *_: object,
     ) -> None:
-        self._outermost = self._outermost or id(module)
-        if any(
-            prefix + name in state and (was_trained or getattr(module, name).requires_grad)
-            for name, was_trained in own.items()
-        ):
+        """Runs before a module loads. ``was_trained`` lists its own averaged parameters."""
+        if self._outermost is None:
+            self._outermost = id(module)
+        loaded = (name for name in was_trained if prefix + name in state)
+        if any(was_trained[name] or getattr(module, name).requires_grad for name in loaded):
             self._is_loaded = True
 
-    def _end(self, module: torch.nn.Module, *_: Any) -> None:
-        if self._outermost == id(module):
-            self._outermost = None
-            if after_load := self._after_load():
-                after_load()
+    def _end(self, module: torch.nn.Module, *_: object) -> None:
+        if self._outermost != id(module):
+            return
+        self._outermost = None
+        after_load = self._after_load()
+        if after_load is not None:
+            after_load()
 
 
 class FrozenWatch:
-    """Samples frozen parameters at steps 1, 2, 4, 8 and so on. Version counters would miss changes made through ``.data``."""
+    """Samples frozen parameters at steps 1, 2, 4, 8 and so on.
+
+    Version counters would miss changes made through ``.data``.
+    """
 
     def __init__(self, net: torch.nn.Module, names: Iterable[str]) -> None:
-        self._net, self._names, self._steps = net, set(names), 0
-        self._samples: dict[str, Any] = {}
+        self._net = net
+        self._names = set(names)
+        self._steps = 0
+        self._samples: dict[str, Sample | None] = {}
 
     def step(self) -> list[str]:
         """Counts a step. Returns the result of ``changed`` if a check is due."""
         self._steps += 1
-        return self.changed() if self._steps & (self._steps - 1) == 0 or not self._samples else []
+        if is_power_of_two(self._steps) or not self._samples:
+            return self.changed()
+        return []
 
     def changed(self) -> list[str]:
-        """Returns the names of the parameters that changed since the last check. Checking stops after the first change."""
+        """Returns the names of the parameters that changed since the last check.
+
+        Checking stops after the first change.
+        """
         if not self._names:
             return []
         old = self._samples
         self._samples = {
-            n: sample_of(p)
-            for n, p in named_parameters(self._net)
-            if n in self._names and not p.requires_grad
+            name: sample_of(parameter)
+            for name, parameter in named_parameters(self._net)
+            if name in self._names and not parameter.requires_grad
         }
-        # A conversion to another dtype does not count as a change.
-        changed = [
-            n
-            for n, new in self._samples.items()
-            if new and old.get(n) and new[0] == old[n][0] and new != old[n]
-        ]
+        changed = [name for name, new in self._samples.items() if _has_changed(old.get(name), new)]
         if changed or not self._samples:
             self._names.clear()
         return changed
@@ -129,22 +154,29 @@ class Hook:
             self._function(*arguments)
 
     def __reduce__(self) -> tuple[Any, ...]:
-        # Copies and pickles get a no-op from the standard library, so that a saved model loads without this package.
+        # Copies and pickles get a no-op from the standard library, so that a saved model loads
+        # without this package.
         return functools.partial, (sys.audit, "dpwa.copied_hook")
 
 
-def sample_of(tensor: torch.Tensor) -> tuple[torch.dtype, str] | None:
-    """Returns the dtype and some elements, as a string so that NaN equals NaN. Returns ``None`` if the tensor is unreadable."""
-    tensor = getattr(tensor, "_local_tensor", tensor)  # of a DTensor
-    is_plain = (
-        type(tensor) in (torch.Tensor, torch.nn.Parameter)
-        and tensor.layout == torch.strided
-        and not tensor.is_meta
-    )
-    if not is_plain or tensor.numel() == 0:
+def sample_of(tensor: torch.Tensor) -> Sample | None:
+    """Samples this rank's part of a tensor. Returns ``None`` if the tensor is unreadable."""
+    tensor = torch_internals.local_tensor(tensor)
+    if not has_plain_memory(tensor):
         return None
     indices = torch.arange(SAMPLES, device=tensor.device) * SPREAD % tensor.numel()
     try:
-        return tensor.dtype, str(tensor.detach().reshape(-1)[indices].tolist())
+        return Sample(tensor.dtype, str(tensor.detach().reshape(-1)[indices].tolist()))
     except RuntimeError:  # not implemented for this type, such as float8
         return None
+
+
+def is_power_of_two(step: int) -> bool:
+    return step & (step - 1) == 0
+
+
+def _has_changed(old: Sample | None, new: Sample | None) -> bool:
+    if old is None or new is None:
+        return False
+    # A conversion to another dtype does not count as a change.
+    return new.dtype == old.dtype and new.values != old.values

@@ -1,19 +1,22 @@
-"""The optimizers of a model. Their state stays local, and is modified only to repair it after a NaN."""
+"""The optimizers of a model.
+
+Their state is never sent to peers. It matters to Dpwa in two cases: a NaN in it would return after
+the model has been restored, and a copy of the weights in it can undo the averaging.
+"""
 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterator, Mapping
-from typing import Any, Callable
+from collections.abc import Hashable, Iterable, Iterator, Mapping
+from typing import Any, Callable, cast
 
 import torch
 
-from ._shards import is_distributed
+from .._frameworks import torch_internals
+from ._shards import PLAIN_TYPES, has_plain_memory, is_distributed
 
-# The attributes in which the wrappers of accelerate, Lightning, DeepSpeed, SAM and timm's Lookahead keep the optimizer.
-INNER = ("optimizer", "_optimizer", "base_optimizer", "_base_optimizer")
-
-# Training can restart if the state under these keys is zeroed. Other keys may hold a copy of the weights.
+# Training can restart if the state under these keys is zeroed. Other keys may hold a copy of the
+# weights.
 RESETTABLE = {
     # torch.optim and torchao
     "step",
@@ -39,7 +42,8 @@ RESETTABLE = {
     "exp_avg_sq_row",
     "exp_avg_sq_col",
     "RMS",
-    # bitsandbytes. An 8-bit value is qmap[state] * absmax. qmap[0] is about -1, so it is the zero in absmax that resets the value.
+    # bitsandbytes. An 8-bit value is qmap[state] * absmax. qmap[0] is about -1, so it is the zero
+    # in absmax that resets the value.
     "state1",
     "state2",
     "absmax1",
@@ -55,10 +59,13 @@ RESETTABLE = {
 # The constant lookup tables of bitsandbytes, which all parameters share.
 TABLES = {"qmap1", "qmap2"}
 
-# State is a copy of the weights if its distance from them is below this fraction of their norm. That of a moment is about 1 or more.
+# State is a copy of the weights if its distance from them is below this fraction of their norm.
+# That of a moment is about 1 or more.
 COPY_DISTANCE = 0.5
 
-PLAIN = (torch.Tensor, torch.nn.Parameter)
+# The keys under which schedule-free optimizers and Lookahead keep the weights that they pull the
+# model towards.
+KNOWN_COPIES = ("z", "slow_buffer", "lookahead_slow_buff")
 
 
 class Optimizers:
@@ -69,38 +76,36 @@ class Optimizers:
         parameters: The model's parameters by name.
     """
 
-    def __init__(self, optimizers: Any, parameters: Mapping[str, torch.Tensor]) -> None:
-        listed = (
-            optimizers
-            if isinstance(optimizers, (list, tuple))
-            else []
-            if optimizers is None
-            else [optimizers]
-        )
-        self._optimizers = [_unwrap(one) for one in listed]
-        names = {_identity(parameter): name for name, parameter in parameters.items()}
-        tensors = [
-            tensor
-            for one in self._optimizers
-            for group in one.param_groups
-            for tensor in group["params"]
-        ]
+    def __init__(self, optimizers: object, parameters: Mapping[str, torch.Tensor]) -> None:
+        self._optimizers = [_unwrap(one) for one in _listed(optimizers)]
         #: the names of the parameters that an optimizer updates
-        self.trained = {
-            names[_identity(tensor)] for tensor in tensors if _identity(tensor) in names
-        }
+        self.trained: set[str] = set()
         #: tensors that an optimizer updates but that are not part of the model
-        self.foreign = [tensor for tensor in tensors if _identity(tensor) not in names]
+        self.foreign: list[torch.Tensor] = []
+
+        names = {_identity(parameter): name for name, parameter in parameters.items()}
+        groups = [group for optimizer in self._optimizers for group in optimizer.param_groups]
+        for group in groups:
+            for tensor in group["params"]:
+                name = names.get(_identity(tensor))
+                if name is None:
+                    self.foreign.append(tensor)
+                else:
+                    self.trained.add(name)
 
     def repair(self, in_any_rank: Callable[[bool], bool] = bool) -> None:
-        """Zeroes the state of each optimizer that has a non-finite value. That includes the step counts, for Adam's bias correction.
+        """Zeroes the state of each optimizer that has a non-finite value.
+
+        That includes the step counts, for Adam's bias correction.
 
         Args:
-            in_any_rank: Combines the findings of an island's ranks, each of which may hold only a shard of the state.
+            in_any_rank: Combines the findings of an island's ranks, each of which may hold only a
+                shard of the state.
         """
         for optimizer in self._optimizers:
             entries = [(state, key) for state, key in _entries(optimizer) if key in RESETTABLE]
-            if not in_any_rank(any(_has_nan(state[key]) for state, key in entries)):
+            is_damaged = in_any_rank(any(_has_nan(state[key]) for state, key in entries))
+            if not is_damaged:
                 continue
             for state, key in entries:
                 if isinstance(state[key], (int, float)):
@@ -109,7 +114,10 @@ class Optimizers:
                     tensor.zero_()
 
     def unrepaired(self) -> list[str]:
-        """Returns the names of the optimizers whose state is not finite, or cannot be read. Call it after :meth:`repair`."""
+        """Returns the names of the optimizers whose state is not finite, or cannot be read.
+
+        Call it after :meth:`repair`.
+        """
         names = set()
         for optimizer in self._optimizers:
             tensors = [
@@ -122,7 +130,11 @@ class Optimizers:
         return sorted(names)
 
     def weight_copies(self) -> list[str]:
-        """Describes the state that holds a copy of the weights, such as that of schedule-free optimizers and Lookahead."""
+        """Describes all state whose values look like a copy of the weights.
+
+        This is a guess, which is good enough for a warning. Only :func:`known_weight_copies` are
+        ever overwritten.
+        """
         return [
             f"'{key}' of {type(optimizer).__qualname__}"
             for optimizer in self._optimizers
@@ -130,32 +142,50 @@ class Optimizers:
         ]
 
 
+def known_weight_copies(
+    optimizers: Iterable[torch.optim.Optimizer],
+) -> Iterator[tuple[torch.Tensor, torch.Tensor]]:
+    """Yields each copy that schedule-free optimizers and Lookahead keep, with its weight."""
+    for optimizer in optimizers:
+        for weight, state in _states(optimizer):
+            for copy in map(state.get, KNOWN_COPIES):
+                if isinstance(copy, torch.Tensor) and copy.shape == weight.shape:
+                    yield copy, weight
+
+
+def _states(optimizer: torch.optim.Optimizer) -> Iterator[tuple[torch.Tensor, dict[str, Any]]]:
+    """Yields each weight with its state, and skips anything else that an optimizer keeps there."""
+    for weight, state in getattr(optimizer, "state", {}).items():
+        if isinstance(state, dict):
+            yield weight, state
+
+
 def _entries(optimizer: torch.optim.Optimizer) -> Iterator[tuple[dict[str, Any], str]]:
-    optimizer = _holder_of_state(optimizer)
-    yield from (
-        (state, key)
-        for state in getattr(optimizer, "state", {}).values()
-        if isinstance(state, dict)
-        for key in state
-    )
-    yield from (
-        (group, "step") for group in optimizer.param_groups if "step" in group
-    )  # as in Apex
+    """Yields the dictionary and the key of each value of the state."""
+    holder = _holder_of_state(optimizer)
+    for _, state in _states(holder):
+        for key in state:
+            yield state, key
+    # Apex counts the steps in the parameter groups.
+    for group in holder.param_groups:
+        if "step" in group:
+            yield group, "step"
 
 
 def _holder_of_state(optimizer: torch.optim.Optimizer) -> torch.optim.Optimizer:
-    return getattr(
-        optimizer, "optim", optimizer
-    )  # ZeroRedundancyOptimizer keeps this rank's state there
+    # ZeroRedundancyOptimizer keeps this rank's state in an inner optimizer.
+    return getattr(optimizer, "optim", optimizer)
 
 
 def _keys_of_copies(optimizer: torch.optim.Optimizer) -> list[str]:
-    """Reads only unknown state with the shape of its weight, so the usual optimizers never wait for the GPU here."""
+    """Returns the keys of the state that is close to the weights.
+
+    It reads only unknown state with the shape of its weight, so the usual optimizers never wait
+    for the GPU here.
+    """
     distances: dict[str, float] = defaultdict(float)
     norms: dict[str, float] = defaultdict(float)
-    for weight, state in getattr(_holder_of_state(optimizer), "state", {}).items():
-        if not isinstance(state, dict):
-            continue
+    for weight, state in _states(_holder_of_state(optimizer)):
         for key in state.keys() - RESETTABLE - TABLES:
             for tensor, own in zip(_plain_tensors(state[key]), _plain_tensors(weight)):
                 if tensor.shape == own.shape:
@@ -165,51 +195,69 @@ def _keys_of_copies(optimizer: torch.optim.Optimizer) -> list[str]:
 
 
 def _plain_tensors(value: object) -> list[torch.Tensor]:
-    """Returns the tensors that store a value. An unknown subclass has none, because it may lack the operators that a repair needs."""
+    """Returns the tensors that store a value.
+
+    An unknown subclass has none, because it may lack the operators that a repair needs.
+    """
     if not isinstance(value, torch.Tensor):
         return []
     tensor = _local(value)
-    if type(tensor) in PLAIN:
+    if type(tensor) in PLAIN_TYPES:
         return [tensor.detach()]
     if hasattr(tensor, "codes") and hasattr(tensor, "scale"):
-        return [
-            tensor.codes,
-            tensor.scale,
-        ]  # a quantized moment of torchao, which starts with zeros in both
+        # This is a quantized moment of torchao, which starts with zeros in both.
+        return [tensor.codes, tensor.scale]
     return []
 
 
 def _has_nan(value: object) -> bool:
-    """An infinity counts too. Codes of one byte are skipped, because float8 has no ``isfinite``, and their scale shows the NaN."""
+    """Returns whether a value has a NaN or an infinity.
+
+    Codes of one byte are skipped, because float8 has no ``isfinite``, and their scale shows the
+    NaN.
+    """
     return not all(
         tensor.isfinite().all() for tensor in _plain_tensors(value) if tensor.element_size() > 1
     )
 
 
-def _local(tensor: Any) -> torch.Tensor:
+def _local(tensor: torch.Tensor) -> torch.Tensor:
     """Returns the elements that this process stores."""
     if is_distributed(tensor):
-        return tensor._local_tensor
-    return tensor._values() if tensor.is_sparse else tensor
+        return torch_internals.local_tensor(tensor)
+    if tensor.is_sparse:
+        return torch_internals.sparse_values(tensor)
+    return tensor
 
 
-def _unwrap(optimizer: Any) -> Any:
-    for attribute in INNER:
+def _listed(optimizers: object) -> Iterable[object]:
+    if optimizers is None:
+        return []
+    if isinstance(optimizers, (list, tuple)):
+        return optimizers
+    return [optimizers]
+
+
+def _unwrap(optimizer: object) -> torch.optim.Optimizer:
+    for attribute in torch_internals.WRAPPED_OPTIMIZER_KEYS:
         inner = getattr(optimizer, attribute, None)
         if inner is not optimizer and hasattr(inner, "param_groups"):
             return _unwrap(inner)
     if not hasattr(optimizer, "param_groups"):
         raise TypeError(
-            f"Expected the optimizer to be a torch.optim.Optimizer, but got {type(optimizer).__name__}."
+            "Expected the optimizer to be a torch.optim.Optimizer, but got "
+            f"{type(optimizer).__name__}."
         )
-    return optimizer
+    return cast(torch.optim.Optimizer, optimizer)
 
 
-def _identity(tensor: torch.Tensor) -> Any:
-    """Identifies a tensor by its memory, which ``p.detach().float()`` shares with a float32 ``p``. On MPS, the address is not enough."""
-    is_plain = type(tensor) in PLAIN and tensor.layout == torch.strided and not tensor.is_meta
-    return (
-        (tensor.device, tensor.data_ptr(), tensor.storage_offset(), tensor.shape)
-        if is_plain and tensor.numel()
-        else id(tensor)
-    )
+def _identity(tensor: torch.Tensor) -> Hashable:
+    """Returns a key that is equal for tensors with the same memory.
+
+    An optimizer may have been given ``p.detach().float()``, which is another object than a float32
+    ``p`` but still trains it.
+    """
+    if not has_plain_memory(tensor):
+        return id(tensor)
+    # On MPS, the address alone does not identify the memory.
+    return tensor.device, tensor.data_ptr(), tensor.storage_offset(), tensor.shape

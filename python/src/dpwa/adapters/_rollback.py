@@ -1,4 +1,8 @@
-"""Finds the complete checkpoints beside the one that the program has loaded. The engine decides whether the user wants a rollback."""
+"""Finds the complete checkpoints beside the one that the program has loaded.
+
+A user who loads a checkpoint although a newer one lies beside it may want a rollback, which taking
+the relay's model would undo. This module only reports the checkpoints, and the engine decides.
+"""
 
 from __future__ import annotations
 
@@ -41,11 +45,11 @@ class Checkpoint(NamedTuple):
 def compare(worker: Worker, loaded: Checkpoint, other: Checkpoint) -> None:
     # The main process may be deleting it, or another version of Dpwa may have written it.
     with contextlib.suppress(OSError, ValueError):
-        worker._notify("compare_checkpoints", loaded.for_engine(), other.for_engine())
+        worker.core.compare_checkpoints(loaded.for_engine(), other.for_engine())
 
 
 def compare_neighbors(worker: Worker, state: str) -> None:
-    """Finds the file from which the program has loaded a state, and shows the engine the checkpoints beside it."""
+    """Finds the file that a loaded state came from, and reports the checkpoints beside it."""
     for file in opened_files.newest_first():
         if state_in(file) != state:
             continue
@@ -57,26 +61,40 @@ def compare_neighbors(worker: Worker, state: str) -> None:
 
 
 def state_in(file: Path) -> str:
-    """Returns the engine's state in a complete file of ``torch.save``, or an empty text. It reads no tensor, and unpickles nothing."""
+    """Returns the engine's state in a complete file of ``torch.save``, or an empty text.
+
+    It reads no tensor, and unpickles nothing.
+    """
     with contextlib.suppress(Exception):  # the file may be anything
-        if not file.is_file():
-            return ""
-        # Reading it by its descriptor keeps it out of the program's opened files.
-        with (
-            open(os.open(file, os.O_RDONLY | getattr(os, "O_BINARY", 0)), "rb") as stream,
-            zipfile.ZipFile(stream) as archive,
-        ):
-            entry = next(one for one in archive.infolist() if one.filename.endswith("/data.pkl"))
-            if entry.file_size > MAX_PICKLE:
-                return ""
-            for _, value, _ in pickletools.genops(archive.read(entry)):
-                if isinstance(value, str) and (found := re.search(ENGINE_STATE, value)):
-                    return found[0]
+        for text in _strings_in(file):
+            found = re.search(ENGINE_STATE, text)
+            if found:
+                return found[0]
     return ""
 
 
+def _strings_in(file: Path) -> Iterator[str]:
+    """Yields the strings in the pickle that ``torch.save`` stores beside the tensors."""
+    if not file.is_file():
+        return
+    # Reading the file by its descriptor keeps it out of the list of files that the program opened.
+    descriptor = os.open(file, os.O_RDONLY | getattr(os, "O_BINARY", 0))
+    with open(descriptor, "rb") as stream, zipfile.ZipFile(stream) as archive:
+        entry = next(one for one in archive.infolist() if one.filename.endswith("/data.pkl"))
+        if entry.file_size > MAX_PICKLE:
+            return
+        pickled = archive.read(entry)
+    for _, value, _ in pickletools.genops(pickled):
+        if isinstance(value, str):
+            yield value
+
+
 def _neighbors(file: Path) -> Iterator[tuple[Path, Checkpoint]]:
-    """Yields the loaded file with each file beside it, and its folder with each complete folder beside that."""
+    """Yields each neighboring checkpoint, with the path of the loaded one to compare it to.
+
+    The loaded file may be a checkpoint of its own, such as ``step-100.pt``, or a part of a folder,
+    such as ``checkpoint-100/optimizer.pt``. So this looks beside both the file and its folder.
+    """
     folder = file.parent
     for other in folder.iterdir():
         if _kind_of(other.suffix) == _kind_of(file.suffix):

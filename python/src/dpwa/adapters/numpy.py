@@ -7,26 +7,32 @@ from collections.abc import Mapping, Sequence
 
 import numpy
 
-from .._native.abi import PARAMETER, Memory
-from .._native.library import ModelTensor
+from .._native.abi import Memory
 from .._native.staging import Range
+from .._worker.core import WorkerCore
+from .._worker.handle import WorkerOptions
 from ..methods import OneWayMethod
 from ..worker import Worker
+from ._arrays import describe_arrays, named_arrays
 
 
 class DpwaNumpyAdapter(Worker):
     """Averages NumPy arrays in place with other workers.
 
-    Update the arrays in place, because the adapter keeps references to them. If you overwrite them with other weights,
-    call :meth:`~dpwa.Worker.weights_loaded`. See :class:`dpwa.Worker` for all methods.
+    Update the arrays in place, because the adapter keeps references to them. If you overwrite them
+    with other weights, call :meth:`~dpwa.Worker.weights_loaded`. See :class:`dpwa.Worker` for all
+    methods.
 
     Args:
-        arrays: A mapping from names to arrays, or a single array. Each must be C-contiguous and writeable.
-        name: The name of this worker in the configuration. Default: taken from the launcher's environment variables.
-        config_file: The path of the configuration file. Default: ``$DPWA_CONFIG``, or else ``dpwa.yaml``. Without a
-            file and without a launcher, the worker trains alone.
-        method: The gossip method: the name of a built-in one, such as ``"sparse"``, or an instance of your own
-            :class:`dpwa.OneWayMethod`. Default: the ``method`` of the configuration, which is ``"auto"``.
+        arrays: A mapping from names to arrays, or a single array. Each must be C-contiguous and
+            writeable.
+        name: The name of this worker in the configuration. Default: taken from the launcher's
+            environment variables.
+        config_file: The path of the configuration file. Default: ``$DPWA_CONFIG``, or else
+            ``dpwa.yaml``. Without a file and without a launcher, the worker trains alone.
+        method: The gossip method: the name of a built-in one, such as ``"sparse"``, or an instance
+            of your own :class:`dpwa.OneWayMethod`. Default: the ``method`` of the configuration,
+            which is ``"auto"``.
 
     Raises:
         TypeError: If a value is not a NumPy array.
@@ -51,39 +57,17 @@ class DpwaNumpyAdapter(Worker):
         *,
         method: str | OneWayMethod | None = None,
     ) -> None:
-        self._arrays = _named(arrays)
-        super().__init__(_describe(self._arrays), name, config_file, method=method)
+        options = WorkerOptions(name, config_file, method=method)
+        super().__init__(_NumpyCore(named_arrays(arrays), options))
+
+
+class _NumpyCore(WorkerCore):
+    def __init__(self, arrays: Mapping[str, numpy.ndarray], options: WorkerOptions) -> None:
+        self._arrays = arrays
+        super().__init__(describe_arrays(arrays), options)
         self.weights_loaded()
 
     def _load(self, ranges: Sequence[Range]) -> None:
-        for index in {r.tensor for r in ranges}:
-            array = self._arrays[self._names[index]]
-            self._memory[index] = Memory(array.ctypes.data, array.nbytes)
-
-
-def _named(arrays: Mapping[str, numpy.ndarray] | numpy.ndarray) -> dict[str, numpy.ndarray]:
-    named = dict(arrays) if isinstance(arrays, Mapping) else {"parameters": arrays}
-    for key, array in named.items():
-        if not isinstance(array, numpy.ndarray):
-            raise TypeError(
-                f"Expected '{key}' to be a NumPy array, but got {type(array).__name__}."
-            )
-        if not (array.flags.c_contiguous and array.flags.writeable):
-            raise ValueError(
-                f"The array '{key}' must be C-contiguous and writeable, because it is averaged in place."
-            )
-    return named
-
-
-def _describe(arrays: Mapping[str, numpy.ndarray]) -> list[ModelTensor]:
-    return [
-        ModelTensor(
-            key,
-            PARAMETER,
-            a.dtype.name,
-            a.shape,
-            [s // a.itemsize for s in a.strides],
-            a.ctypes.data,
-        )
-        for key, a in arrays.items()
-    ]
+        for index in {one.tensor for one in ranges}:
+            array = self._arrays[self._selection.exchanged[index]]
+            self._handle.memory[index] = Memory(array.ctypes.data, array.nbytes)

@@ -26,7 +26,7 @@ from .._native.engine import LOGGER
 from .._native.signals import TerminationWatch
 from .._process import machine
 from .._training.core import TrainingCore
-from ..worker import close_at_exit_of_child
+from .._worker.handle import close_at_exit_of_child
 
 # The exit code by which shells report a process that SIGTERM has ended.
 TERMINATED = 128 + signal.SIGTERM

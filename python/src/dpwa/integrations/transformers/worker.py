@@ -17,9 +17,9 @@ from ..._native.engine import ConfigurationError
 from ..._patches.members import replaced
 from ..._process import identity
 from ..._training.resumption import KEY, saved_data
+from ..._worker.core import has_training_worker
 from ...data import Feed, length_of, workers_per_step
 from ...islands._group import current_island
-from ...worker import has_training_worker
 from ..counters import in_step
 from ..session import Session
 from .checkpoints import RUN, TrainerWriter, choose_checkpoint, has_vanished
