@@ -1,4 +1,8 @@
-"""What Dpwa needs from PyTorch and the frameworks: their private members, and the versions that it is tested with."""
+"""Guards Dpwa against changes in PyTorch and the frameworks.
+
+``private_members`` lists the undocumented members that Dpwa relies on, and ``checks`` verifies
+before the first step that the installed versions have them. ``versions`` has the tested releases.
+"""
 
 from .checks import require_members
 from .private_members import Moment

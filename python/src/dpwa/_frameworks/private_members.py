@@ -1,7 +1,8 @@
-"""The members of other packages that Dpwa uses although they are not documented, in one table for each package.
+"""The undocumented members of other packages that Dpwa uses, in one table for each package.
 
-A framework may rename them in any release. An override would then never be called, and an assignment would have no effect, so
-``require_members`` checks them before the first step. ``tests/test_private_members.py`` fails if the sources use one that is not here.
+A framework may rename them in any release. An override would then never be called, and an
+assignment would have no effect, so ``require_members`` checks them before the first step.
+``tests/test_private_members.py`` fails if the sources use one that is not here.
 """
 
 from __future__ import annotations
@@ -23,7 +24,8 @@ class Row(NamedTuple):
 
     Attributes:
         owner: The name of the class, or the last part of the name of the module.
-        members: Attributes of an instance, such as ``a`` or ``a.b``. ``f(x)`` is the parameter ``x`` of the method ``f``.
+        members: Attributes of an instance, such as ``a`` or ``a.b``. ``f(x)`` is the parameter
+            ``x`` of the method ``f``.
         since: The first tested version that has them. Dpwa does without them in earlier ones.
         moment: When they can be checked.
     """

@@ -90,6 +90,11 @@ def tensor_version(tensor: torch.Tensor) -> int:
     return tensor._version
 
 
+def multiply_each(tensors: list[torch.Tensor], factor: torch.Tensor | float) -> None:
+    """Multiplies many tensors in place, with few kernels."""
+    torch._foreach_mul_(tensors, factor)
+
+
 def cuda_device_count() -> int:
     """Returns the number of devices that the CUDA runtime reports."""
     return torch._C._cuda_getDeviceCount()

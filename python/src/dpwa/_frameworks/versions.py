@@ -1,4 +1,7 @@
-"""The versions that the tests run with. Any other one gets a line in the log, and works if it has the members that Dpwa uses."""
+"""The versions of PyTorch and the frameworks that the tests run with.
+
+Any other version gets a line in the log, and works if it has the members that Dpwa uses.
+"""
 
 from __future__ import annotations
 
@@ -8,7 +11,7 @@ import sys
 
 from .._native.engine import tell
 
-#: The oldest and the newest version, as in tests/requirements-oldest.txt and tests/requirements.txt.
+#: The oldest and newest versions, as in tests/requirements-oldest.txt and tests/requirements.txt.
 TESTED = {
     "torch": ("2.6", "2.13"),
     "transformers": ("4.51", "5.17"),
@@ -18,11 +21,15 @@ TESTED = {
     "pytorch_lightning": ("2.5", "2.6"),
 }
 
+# The packages that this process has already reported as untested.
 _told: set[str] = set()
 
 
 def installed(package: str) -> str:
-    """Returns the version of an imported package. It is empty for a module of the program with that name, as ``datasets`` often is."""
+    """Returns the version of an imported package, or else an empty string.
+
+    A program may have its own module of that name, often ``datasets``, which has no version.
+    """
     return str(getattr(sys.modules.get(package), "__version__", ""))
 
 
@@ -32,6 +39,7 @@ def release(version: str) -> tuple[int, ...]:
 
 
 def tell_of_untested_versions() -> None:
+    """Logs the imported packages that are outside the tested range, each only once."""
     untested = []
     for package, (oldest, newest) in TESTED.items():
         version = installed(package)
@@ -43,6 +51,7 @@ def tell_of_untested_versions() -> None:
     if untested:
         tell(
             logging.INFO,
-            "Dpwa has not been tested with %s. To check this installation, run: python -m dpwa.selftest",
+            "Dpwa has not been tested with %s. To check this installation, run: "
+            "python -m dpwa.selftest",
             ", ".join(untested),
         )

@@ -1,4 +1,9 @@
-"""Decides into how many parts the workers divide a gradient accumulation. docs/concepts/recipes.md lists the cases that keep it."""
+"""Divides a gradient accumulation into parts, each of which gets its own optimizer step.
+
+For example, 4 workers turn an accumulation of 8 into 4 parts of 2 batches. Each worker then takes
+as many optimizer steps as one process would. The number of parts is the *split*. ``Session.split``
+chooses it, and docs/concepts/recipes.md lists the cases that keep the whole accumulation.
+"""
 
 from __future__ import annotations
 
@@ -36,7 +41,11 @@ class DividedBatch:
             self._divide(accumulation)
 
     def patch_clipping(self, patches: contextlib.ExitStack) -> None:
-        """Replaces ``clip_grad_norm_`` until ``patches`` is closed: in PyTorch, and in each module that has imported it by name."""
+        """Clips by the norm of the whole batch until ``patches`` is closed.
+
+        Trick: the framework or the program may call ``clip_grad_norm_`` from anywhere. So it is
+        replaced in PyTorch, and in each module that has imported it by name.
+        """
         original = torch.nn.utils.clip_grad_norm_
 
         @functools.wraps(original)
@@ -44,9 +53,8 @@ class DividedBatch:
             return self.clipping.clip(original, *arguments, **options)
 
         _replace_clipping(original, clip)
-        patches.callback(
-            _replace_clipping, clip, original
-        )  # this also finds the modules that were imported in the meantime
+        # A second search also finds the modules that have imported the replacement meanwhile.
+        patches.callback(_replace_clipping, clip, original)
 
     def _divide(self, accumulation: int) -> None:
         self.whole = accumulation
@@ -57,9 +65,10 @@ class DividedBatch:
 
 
 def choose_split(accumulation: int, workers: float) -> int:
-    """Returns the smallest divisor of the accumulation that is at least the number of workers, or else the accumulation itself.
+    """Returns the smallest divisor of the accumulation that is at least the number of workers.
 
-    With at least as many parts as workers, each worker takes at least as many optimizer steps as one process would.
+    Each worker then takes at least as many optimizer steps as one process would. If there are more
+    workers than batches, each batch is a part.
     """
     for split in range(1, accumulation):
         if accumulation % split == 0 and split >= workers:
@@ -68,7 +77,7 @@ def choose_split(accumulation: int, workers: float) -> int:
 
 
 def why_loader_keeps(loader: object) -> str | None:
-    """Returns the reason why the accumulation cannot be divided with this loader, or ``None``."""
+    """Returns why the accumulation cannot be divided with this loader, or ``None`` if it can."""
     share = share_of(loader)
     if share is None or share.is_own:
         return "each worker reads its own data"

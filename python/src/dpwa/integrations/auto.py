@@ -47,9 +47,9 @@ def _create_arguments(initialize: Any, arguments: Any) -> None:
 def _create_trainer(initialize: Any, trainer: Any, *args: Any, **kwargs: Any) -> None:
     initialize(trainer, *args, **kwargs)
     if _applies():
-        from .transformers import prepare_trainer
+        from .transformers import prepare_unchanged_trainer
 
-        prepare_trainer(trainer, **options())._dpwa_worker.session.is_unchanged_program = True
+        prepare_unchanged_trainer(trainer, **options())
 
 
 def _create_lightning_trainer(package: str, initialize: Any, trainer: Any, **given: Any) -> None:

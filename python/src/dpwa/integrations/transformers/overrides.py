@@ -1,7 +1,12 @@
 """Overrides methods of one object, wherever its program defines them.
 
-A subclass is not enough, because libraries such as Unsloth also store methods in the object, before or after Dpwa has seen it. Those
-would hide the methods of any class, but they do not hide a descriptor that has ``__set__``.
+Trick: the object gets a class of its own, in which each overridden method is a descriptor. An
+ordinary subclass is not enough, because libraries such as Unsloth also assign methods to the
+object, before or after Dpwa has seen it. Those would hide the methods of any class, but they do not
+hide a descriptor that has ``__set__``.
+
+A call of ``trainer.train()`` thus goes through ``_Method.__get__`` and ``Overrides.call`` to Dpwa's
+function, which calls the program's method: the assigned one if there is any, or else the class's.
 """
 
 from __future__ import annotations
@@ -13,15 +18,19 @@ from typing import Any, Callable
 
 Function = Callable[..., Any]
 
-# The object keeps its overrides, and not its class, which a copy shares.
+# A copy of the object shares its class, so the overrides are kept in this attribute of the object.
 ATTRIBUTE = "_dpwa_overrides"
 
 
 class Overrides:
-    """Functions that take the place of an object's methods. Each receives the program's method as its first argument.
+    """Functions that take the place of an object's methods.
 
-    The program's method may wrap one that it has read from the object earlier. A function runs only for the outer of those two
-    calls, unless its name is in ``reentrant``.
+    Args:
+        owner: The object.
+        functions: The overrides by name. Each receives the program's method as its first argument.
+            Names that the object lacks are ignored.
+        reentrant: After ``owner.f = wrap(owner.f)``, each call reaches the override twice: outside
+            the wrapper and inside it. Only the outer one runs, except for these names.
     """
 
     def __init__(
@@ -36,7 +45,7 @@ class Overrides:
         self._running: set[str] = set()
 
     def install(self) -> None:
-        """Gives the object a class of its own. Further calls do so only if the program has changed that class."""
+        """Gives the object a class of its own, unless it has one with all overrides intact."""
         base = type(self._owner)
         if all(isinstance(vars(base).get(name), _Method) for name in self._functions):
             return
@@ -50,7 +59,10 @@ class Overrides:
     def call(
         self, owner: object, name: str, method: Function, /, *args: object, **kwargs: object
     ) -> object:
-        if name in self._running - self._reentrant or owner is not self._owner:
+        """Calls the override of ``method``, or the method itself where none applies."""
+        is_nested = name in self._running and name not in self._reentrant
+        is_copy = owner is not self._owner
+        if is_nested or is_copy:
             return method(*args, **kwargs)
 
         def call_method(*args: object, **kwargs: object) -> object:
@@ -72,11 +84,11 @@ class _Method:
 
     def __get__(self, instance: object, kind: type | None = None) -> Function:
         inherited = getattr(self._base, self._name)
-        stored = None if instance is None else vars(instance).get(self._name)
+        assigned = None if instance is None else vars(instance).get(self._name)
 
         @functools.wraps(inherited)
         def overridden(owner: object, *args: object, **kwargs: object) -> object:
-            method = stored or MethodType(inherited, owner)
+            method = assigned or MethodType(inherited, owner)
             overrides = vars(owner).get(ATTRIBUTE)
             if overrides is None:  # another instance, as from type(trainer)(...)
                 return method(*args, **kwargs)

@@ -1,0 +1,72 @@
+"""Recognizes the kinds of a Trainer's callbacks, and shares their state with later workers."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Any
+
+from transformers.trainer_callback import ExportableState, TrainerCallback, TrainerState
+
+from ..history import History, HistoryPart
+from ..session import Session
+
+# A worker that joins late gets this many log entries, or all if it can read the last checkpoint.
+MAX_LOG_ENTRIES = 10_000
+
+# Publishing costs time in proportion to the log. Waiting until that has grown by this factor keeps
+# the cost of an entry constant.
+LOG_GROWTH = 1.01
+
+PROGRESS_BARS = {"ProgressCallback", "NotebookProgressCallback", "RichProgressCallback"}
+
+
+def is_logger(callback: TrainerCallback) -> bool:
+    return _handles(callback, "on_log")
+
+
+def is_tracker(callback: TrainerCallback) -> bool:
+    """Returns whether a callback opens something when the training begins, and then logs to it."""
+    if any(kind.__name__ in PROGRESS_BARS for kind in type(callback).__mro__):
+        return False
+    return _handles(callback, "on_train_begin") and is_logger(callback)
+
+
+def _handles(callback: TrainerCallback, event: str) -> bool:
+    return getattr(type(callback), event, None) is not getattr(TrainerCallback, event)
+
+
+class TrainerHistory(History):
+    """A Trainer's log, and the callbacks whose state it would store in a checkpoint."""
+
+    def __init__(
+        self, session: Session, state: TrainerState, callbacks: Iterable[TrainerCallback]
+    ) -> None:
+        self._session = session
+        self._state = state
+        self._published_entries = 0
+        parts = [HistoryPart("The log", self._recent_log, self._extend_log)]
+        parts += [_part_of(one) for one in callbacks if isinstance(one, ExportableState)]
+        super().__init__(session.training, parts)
+
+    def publish_if_grown(self, log_entries: int) -> None:
+        if log_entries > LOG_GROWTH * self._published_entries:
+            self._published_entries = log_entries
+            self.publish()
+
+    def _recent_log(self) -> list[dict[str, Any]]:
+        return self._state.log_history[-MAX_LOG_ENTRIES:]
+
+    def _extend_log(self, log: list[dict[str, Any]]) -> None:
+        """Adds a peer's entries between this worker's checkpoint and the step at which it joins."""
+        last_step = max((entry["step"] for entry in self._state.log_history), default=-1)
+        self._state.log_history += [
+            entry for entry in log if last_step < entry["step"] <= self._session.step
+        ]
+
+
+def _part_of(callback: ExportableState) -> HistoryPart:
+    return HistoryPart(
+        name=type(callback).__name__,
+        save=lambda: callback.state()["attributes"],
+        load=vars(callback).update,
+    )

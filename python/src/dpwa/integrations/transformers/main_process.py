@@ -1,0 +1,215 @@
+"""Writes a Trainer's checkpoints in whichever worker is the main process at the time."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+from typing import Callable, NamedTuple
+
+from transformers import Trainer
+
+from ..._native.engine import LOGGER
+from ..._patches.members import replaced
+from .. import standby
+from ..main_process import MainProcessRole, locate, stamp_of
+from ..session import Session
+from . import checkpoints, internals
+
+
+class CheckpointState(NamedTuple):
+    """What the next main process must know to continue a Trainer's series of checkpoints."""
+
+    #: The last part of ``output_dir``.
+    folder_name: str
+    latest_step: int
+    best_metric: float | None
+    best_step: int | None
+    #: The two parts of ``best_model_checkpoint``. They are empty if there is none.
+    best_folder: str
+    best_name: str
+
+
+class TrainerMainProcess(MainProcessRole[CheckpointState]):
+    """Keeps the numbers, the rotation and the best checkpoint right when the role moves."""
+
+    def __init__(self, trainer: Trainer, session: Session) -> None:
+        self._trainer = trainer
+        self._folder = Path(trainer.args.output_dir)
+        #: The number of the run's latest checkpoint, whichever worker has written it.
+        self._latest_step = int(trainer.state.global_step)
+        self._found_at_start = checkpoints.list_checkpoints(self._folder)
+        self._has_final_checkpoint = False
+        super().__init__(session)
+
+    @property
+    def _latest_checkpoint(self) -> Path:
+        return self._folder / checkpoints.name_of(self._latest_step)
+
+    # Writing checkpoints.
+
+    def claim_checkpoint(self) -> bool:
+        """Updates the role, and returns whether this worker may write the next checkpoint.
+
+        Trick: the Trainer names a checkpoint after its step, and a worker with larger batches
+        counts fewer steps than its predecessor. The step is therefore raised if the checkpoint
+        would look older than the latest one, or would overwrite the best one.
+        """
+        has_role = self.update_role()
+        if not has_role:
+            return False
+        state = self._trainer.state
+        step = int(state.global_step)
+        is_best = state.best_global_step is not None and int(state.best_global_step) == step
+        would_overwrite_best = is_best and step == self._latest_step
+        if step < self._latest_step or would_overwrite_best:
+            state.global_step = self._latest_step + 1
+        return True
+
+    def save_checkpoint(self, save: Callable[[], None]) -> None:
+        """Calls the Trainer's ``save`` in the main process, but only once for the final model."""
+        if self._has_final_checkpoint:
+            return
+        may_write = self.claim_checkpoint()
+        if not may_write:
+            return
+        self._has_final_checkpoint = self._training.done
+        args = self._trainer.args
+        self._lead("write a checkpoint", self._move_earlier_run)
+        self._latest_step = int(self._trainer.state.global_step)
+        self.publish()  # in advance, because this worker may be lost right after the write
+
+        # Trick: the Trainer's rotation is turned off. During a slow write, another worker may take
+        # the role and write a new best checkpoint, which this Trainer would not know to keep.
+        with replaced(args, "save_total_limit", None):
+            save()
+        self.publish(os.path.join(args.output_dir, checkpoints.name_of(self._latest_step)))
+
+        still_has_role = self.update_role()
+        if still_has_role and (args.save_total_limit or 0) > 0:
+            self._lead("delete old checkpoints", self._rotate)
+
+    def _move_earlier_run(self) -> None:
+        """Keeps an earlier run's checkpoints from being overwritten, rotated out or resumed."""
+        earlier = [
+            path
+            for path in self._found_at_start
+            if checkpoints.step_of(path) > self._latest_step and path.exists()
+        ]
+        self._found_at_start = []
+        if earlier:
+            checkpoints.move_aside(earlier, self._folder)
+
+    def _rotate(self) -> None:
+        # After a rollback, the command names the checkpoint that the run went back to. It must
+        # stay, because a replacement for a lost worker runs the same command.
+        kept = {loaded.path.resolve() for loaded, _ in self._training.core.resumption.neighbors}
+        found = checkpoints.list_checkpoints(self._folder)
+        checkpoints.rotate(
+            [path for path in found if path.resolve() not in kept],
+            limit=self._trainer.args.save_total_limit,
+            latest_step=self._latest_step,
+            best_name=Path(self._best_path()).name,
+        )
+
+    # The end of the training.
+
+    def end(self) -> None:
+        """Ends the run, and makes the final model the last checkpoint."""
+        is_checkpoint_due = self._is_final_checkpoint_due()
+
+        def save() -> None:
+            if is_checkpoint_due:
+                internals.save_checkpoint(self._trainer)
+
+        self._session.end(save)
+        absent = self.report_absent_best()
+        if absent:
+            self._forget_best_checkpoint()
+
+    def _is_final_checkpoint_due(self) -> bool:
+        if self._trainer.args.save_strategy not in ("steps", "epoch"):
+            return False
+        return not self._lead("find the last checkpoint", self._was_saved_before_join)
+
+    def _was_saved_before_join(self) -> bool:
+        """Returns whether this worker has joined a finished run whose last checkpoint exists.
+
+        It has no optimizer state then, so it must not overwrite that checkpoint.
+        """
+        if self._training.steps_taken or self._latest_step < self._session.step:
+            return False
+        return stamp_of(str(self._latest_checkpoint)) == self._inherited.last
+
+    def _forget_best_checkpoint(self) -> None:
+        """Keeps ``load_best_model_at_end`` from loading a missing or unrelated checkpoint."""
+        self._trainer.state.best_model_checkpoint = None
+        if self._session.is_main:
+            self.publish()
+        elif self._session.is_unchanged_program and self._trainer.args.load_best_model_at_end:
+            standby.fail(
+                self._training.core,
+                "Without that checkpoint, this worker cannot follow the others into the next "
+                "training.",
+            )
+
+    # The state that moves with the role.
+
+    def best_paths(self) -> list[str]:
+        return [self._best_path()]
+
+    def _best_path(self) -> str:
+        return self._trainer.state.best_model_checkpoint or ""
+
+    def export_state(self) -> CheckpointState:
+        best_folder, best_name = os.path.split(self._best_path())
+        return CheckpointState(
+            folder_name=self._folder.name,
+            latest_step=self._latest_step,
+            best_metric=self._trainer.state.best_metric,
+            best_step=self._trainer.state.best_global_step,
+            best_folder=best_folder,
+            best_name=best_name,
+        )
+
+    def import_state(self, state: CheckpointState) -> None:
+        state = CheckpointState(*state)  # JSON has made it a list
+        if state.folder_name != self._folder.name and self._has_role:
+            LOGGER.warning(
+                "The checkpoints up to step %d are in a folder named %s, but this worker's "
+                "output_dir is %s. To keep them in one place, give all workers the same name, "
+                "without the time.",
+                state.latest_step,
+                state.folder_name,
+                self._folder,
+            )
+        trainer = self._trainer
+        self._latest_step = state.latest_step
+        trainer.state.best_metric = state.best_metric
+        trainer.state.best_global_step = state.best_step
+        best_path = locate(self._find_best_name(state), trainer.args.output_dir, state.best_folder)
+        trainer.state.best_model_checkpoint = best_path or None
+        self._continue_saved_log()
+
+    def _find_best_name(self, state: CheckpointState) -> str:
+        """Returns the name of the best checkpoint, from the disk if the record may lack it."""
+        if not state.best_step:
+            return state.best_name
+        # If the latest checkpoint is the best, its worker may have been lost before it published
+        # the name. The Trainer also forgets a path that has moved.
+        may_be_outdated = state.best_step == state.latest_step or not state.best_name
+        if not may_be_outdated:
+            return state.best_name
+        name = checkpoints.name_of(state.best_step)
+        saved = checkpoints.read_state(self._folder / name)
+        if saved and saved.get("best_metric") == state.best_metric:
+            return name
+        return state.best_name
+
+    def _continue_saved_log(self) -> None:
+        """Takes the log up to the latest checkpoint from there, if this worker can read it."""
+        saved = checkpoints.read_state(self._latest_checkpoint)
+        if not saved:
+            return
+        state = self._trainer.state
+        later = [entry for entry in state.log_history if entry["step"] > self._latest_step]
+        state.log_history = saved["log_history"] + later
