@@ -148,10 +148,10 @@ class Tables(unittest.TestCase):
         from lightning.pytorch.strategies import DDPStrategy, SingleDeviceStrategy
         from transformers.trainer_callback import CallbackHandler
 
-        from dpwa.integrations.lightning import ranks, strategy
+        from dpwa.integrations.lightning import bases, strategy
         from dpwa.integrations.transformers import events
 
-        ours = strategy.DpwaStrategy, ranks.AllRanks, ranks.OneProcess, events.RunEvents
+        ours = strategy.DpwaStrategy, bases.AllRanks, bases.OneProcess, events.RunEvents
         theirs = {*dir(DDPStrategy()), *dir(SingleDeviceStrategy()), *dir(CallbackHandler)}
         self.assertEqual(
             [],

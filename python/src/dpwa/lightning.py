@@ -1,4 +1,4 @@
-"""The integration for PyTorch Lightning. It supports both the ``lightning`` and the ``pytorch_lightning`` package."""
+"""The integration for PyTorch Lightning, as either ``lightning`` or ``pytorch_lightning``."""
 
 from .integrations.lightning.strategy import DpwaStrategy
 

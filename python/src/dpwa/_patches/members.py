@@ -7,24 +7,37 @@ import functools
 from collections.abc import Iterator
 from typing import Any, Callable
 
+#: Stands in for a function. It receives the original function, and then the arguments of the call.
+Wrapper = Callable[..., object]
 
-def wrap(owner: Any, name: str, function: Callable[..., Any]) -> None:
-    """Replaces a method with a function that receives the original as its first argument."""
+#: A change that lasts for a ``with`` block.
+Patch = contextlib.AbstractContextManager[None]
+
+
+def wrap(owner: object, name: str, function: Wrapper) -> None:
+    """Wraps a method for the rest of the process.
+
+    After ``wrap(Fabric, "save", f)``, ``fabric.save(path)`` calls ``f(original, fabric, path)``.
+    """
     original = getattr(owner, name)
-    setattr(
-        owner,
-        name,
-        functools.wraps(original)(lambda *args, **kwargs: function(original, *args, **kwargs)),
-    )
+
+    @functools.wraps(original)
+    def call(*args: Any, **kwargs: Any) -> object:
+        return function(original, *args, **kwargs)
+
+    setattr(owner, name, call)
 
 
-def wrapped(owner: Any, name: str, function: Callable[..., Any]) -> Any:
-    """Like :func:`wrap`, but only within a block, and not for a class."""
+def wrapped(owner: object, name: str, function: Wrapper) -> Patch:
+    """Wraps a method of an object, or a function of a module, within a block.
+
+    The owner must not be a class, because the replacement would not receive ``self``.
+    """
     return replaced(owner, name, functools.partial(function, getattr(owner, name)))
 
 
 @contextlib.contextmanager
-def replaced(owner: Any, name: str, value: Any) -> Iterator[None]:
+def replaced(owner: object, name: str, value: object) -> Iterator[None]:
     """Sets an attribute within a block."""
     original = getattr(owner, name)
     setattr(owner, name, value)

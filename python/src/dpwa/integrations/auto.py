@@ -1,6 +1,14 @@
-"""Applies the integrations to a program that does not mention Dpwa. The ``sitecustomize`` module of ``dpwa run`` calls it.
+"""Applies the integrations to a program that does not mention Dpwa.
 
-Besides the flags for the main process, it patches only the constructors of the frameworks' trainers.
+``dpwa run`` puts a ``sitecustomize`` module on the path of each worker, which calls :func:`patch`
+when the program imports a framework. That applies ``_patches``, and wraps three constructors, which
+then do what the user would otherwise have written:
+
+- ``TrainingArguments`` calls ``dpwa.init()``.
+- The ``Trainer`` of transformers calls ``prepare_trainer()``.
+- The ``Trainer`` of Lightning gets a ``DpwaStrategy``.
+
+The framework is only partly imported at that time, so the wrappers import the integrations later.
 """
 
 from __future__ import annotations
@@ -9,7 +17,8 @@ import functools
 import logging
 import re
 import sys
-from typing import Any
+from types import ModuleType
+from typing import TYPE_CHECKING, Any, Callable, NamedTuple
 
 from .. import launch
 from .._native.engine import tell
@@ -17,12 +26,17 @@ from .._patches import patch_module
 from .._patches.members import wrap
 from .._process import identity
 from .._process.options import options
+from .lightning import package as lightning_package
+
+if TYPE_CHECKING:
+    from lightning.pytorch.strategies import Strategy
+    from transformers import Trainer, TrainingArguments
 
 # A program that has imported one of these uses Dpwa itself, and is not patched.
 OWN_USE = ("dpwa.transformers", "dpwa.lightning", "dpwa.adapters.pytorch", "dpwa.adapters.numpy")
 
 
-def patch(module: Any) -> None:
+def patch(module: ModuleType) -> None:
     """Patches a module of a framework, directly after its import."""
     name = module.__name__
     patch_module(name)
@@ -31,20 +45,43 @@ def patch(module: Any) -> None:
     elif name == "transformers.trainer":
         wrap(module.Trainer, "__init__", _create_trainer)
     elif name.endswith(".trainer.trainer"):
-        wrap(
-            module.Trainer,
-            "__init__",
-            functools.partial(_create_lightning_trainer, name.removesuffix(".trainer.trainer")),
+        package_name = name.removesuffix(".trainer.trainer")
+        wrap(module.Trainer, "__init__", functools.partial(_create_lightning_trainer, package_name))
+
+
+def _uses_dpwa_itself() -> bool:
+    return any(name in sys.modules for name in OWN_USE)
+
+
+@functools.cache
+def _applies() -> bool:
+    """Returns whether to make the program's trainers workers, and tells the user if so.
+
+    The first answer is kept, because an integration itself imports modules of ``OWN_USE``.
+    """
+    if _uses_dpwa_itself():
+        return False
+    if identity.rank_in_island() == 0:
+        tell(
+            logging.INFO,
+            "Dpwa was applied automatically: this Trainer is a worker of the run. To turn that "
+            "off, set DPWA_AUTO=0.",
         )
+    return True
 
 
-def _create_arguments(initialize: Any, arguments: Any) -> None:
-    if not sys.modules.keys() & OWN_USE:
+# Transformers.
+
+
+def _create_arguments(initialize: Callable[..., None], arguments: TrainingArguments) -> None:
+    if not _uses_dpwa_itself():
         launch.init()
     initialize(arguments)
 
 
-def _create_trainer(initialize: Any, trainer: Any, *args: Any, **kwargs: Any) -> None:
+def _create_trainer(
+    initialize: Callable[..., None], trainer: Trainer, *args: Any, **kwargs: Any
+) -> None:
     initialize(trainer, *args, **kwargs)
     if _applies():
         from .transformers import prepare_unchanged_trainer
@@ -52,78 +89,108 @@ def _create_trainer(initialize: Any, trainer: Any, *args: Any, **kwargs: Any) ->
         prepare_unchanged_trainer(trainer, **options())
 
 
-def _create_lightning_trainer(package: str, initialize: Any, trainer: Any, **given: Any) -> None:
+# Lightning.
+
+
+class _Hardware(NamedTuple):
+    """The arguments with which a program tells Lightning where to train, and their defaults."""
+
+    strategy: str | Strategy = "auto"
+    accelerator: object = "auto"
+    devices: int | str | list[int] = "auto"
+    num_nodes: int = 1
+
+    def count_ranks(self) -> int:
+        """Returns the number of processes that the program asks for, or 0 for ``"auto"``."""
+        devices = str(self.devices)
+        if devices.isdecimal():
+            return self.num_nodes * int(devices)
+        indices = re.findall(r"\d+", devices)  # as in [0, 1] or "0,1"
+        return self.num_nodes * len(indices)
+
+    def names_ddp(self) -> bool:
+        if isinstance(self.strategy, str):
+            return self.strategy.startswith("ddp")
+        return type(self.strategy) is lightning_package.module("strategies").DDPStrategy
+
+    def uses_several_gpus(self) -> bool:
+        """Returns whether ``dpwa run`` has given this worker several GPUs, and it may use them."""
+        import torch
+
+        if self.accelerator == "cpu" or self.devices in (1, "1"):
+            return False
+        return torch.cuda.device_count() > 1
+
+
+def _create_lightning_trainer(
+    package_name: str, initialize: Callable[..., None], trainer: object, **arguments: Any
+) -> None:
     if _applies():
-        given.update(_lightning_arguments(package, given), num_nodes=1)
-        given["strategy"]._session.is_unchanged_program = True
-    initialize(trainer, **given)
+        lightning_package.choose(package_name)
+        _replace_hardware(arguments)
+    initialize(trainer, **arguments)
 
 
-def _lightning_arguments(package: str, given: dict[str, Any]) -> dict[str, Any]:
-    """Returns the Trainer's arguments that change. DDP stays only between the GPUs that ``dpwa run`` has given to this worker."""
-    import torch
+def _replace_hardware(arguments: dict[str, Any]) -> None:
+    """Edits the arguments of a Trainer. DDP remains only between the devices of this worker."""
+    from .lightning.strategy import DpwaStrategy
 
-    from .lightning import strategy as lightning
+    wanted = _Hardware(**{name: arguments[name] for name in arguments.keys() & _Hardware._fields})
+    _warn_of_max_steps(wanted.count_ranks(), arguments.get("max_steps", -1))
 
-    lightning.used_package = package
-    strategy, strategies, devices = (
-        given.get("strategy", "auto"),
-        sys.modules[f"{package}.strategies"],
-        given.get("devices", "auto"),
-    )
-    ranks = given.get("num_nodes", 1) * (
-        len(re.findall(r"\d+", str(devices))) if not str(devices).isdecimal() else int(devices)
-    )
-    if ranks > 1 and given.get("max_steps", -1) > 0 and "ddp_ranks" not in options():
+    if identity.is_island():
+        base = _island_strategy(wanted.strategy)
+        devices = wanted.devices
+    elif wanted.uses_several_gpus():
+        base = _island_strategy(wanted.strategy)
+        devices = "auto"
+    else:
+        _prepare_single_process(wanted)
+        base = None
+        devices = 1
+
+    strategy = DpwaStrategy(base, **options())
+    strategy.mark_unchanged_program()
+    arguments.update(strategy=strategy, devices=devices, num_nodes=1)
+
+
+def _warn_of_max_steps(ranks: int, max_steps: int) -> None:
+    if ranks > 1 and max_steps > 0 and "ddp_ranks" not in options():
         tell(
             logging.WARNING,
-            "max_steps counts the steps of all workers together. If it was written for %d devices, set "
-            "DPWA_DDP_RANKS=%d.",
+            "max_steps counts the steps of all workers together. If it was written for %d devices, "
+            "set DPWA_DDP_RANKS=%d.",
             ranks,
             ranks,
         )
-    if identity.is_island() or (
-        given.get("accelerator") != "cpu"
-        and devices not in (1, "1")
-        and torch.cuda.device_count() > 1
-    ):
-        if isinstance(strategy, str):
-            strategy = strategies.StrategyRegistry.get("ddp" if strategy == "auto" else strategy)
-        return {
-            "devices": devices if identity.is_island() else "auto",
-            "strategy": lightning.DpwaStrategy(strategy, **options()),
-        }
 
-    is_ddp = (
-        strategy.startswith("ddp")
-        if isinstance(strategy, str)
-        else type(strategy) is strategies.DDPStrategy
-    )
-    if not (is_ddp or strategy == "auto"):
+
+def _island_strategy(wanted: str | Strategy) -> Strategy:
+    if not isinstance(wanted, str):
+        return wanted
+    name = "ddp" if wanted == "auto" else wanted
+    return lightning_package.module("strategies").StrategyRegistry.get(name)
+
+
+def _prepare_single_process(wanted: _Hardware) -> None:
+    """Makes sure that the program can run in one process, without its own strategy."""
+    if not (wanted.names_ddp() or wanted.strategy == "auto"):
         raise RuntimeError(
-            f"dpwa run replaces only Lightning's strategies 'auto' and 'ddp', but this Trainer has {strategy!r}. Change "
-            "it, or pass a DpwaStrategy yourself."
+            "dpwa run replaces only Lightning's strategies 'auto' and 'ddp', but this Trainer has "
+            f"{wanted.strategy!r}. Change it, or pass a DpwaStrategy yourself."
         )
-    if (is_ddp or ranks > 1) and not identity.has_process_group():
-        # A script for DDP may call torch.distributed. A group of one process gives it the right answers.
-        identity.choose_island(False)
-        needs_gloo = given.get("accelerator") == "cpu" or not torch.distributed.is_nccl_available()
-        backend = getattr(strategy, "process_group_backend", None) or (
-            "gloo" if needs_gloo else None
-        )
-        torch.distributed.init_process_group(
-            backend, store=torch.distributed.HashStore(), rank=0, world_size=1
-        )
-    return {"devices": 1, "strategy": lightning.DpwaStrategy(**options())}
+    is_for_ddp = wanted.names_ddp() or wanted.count_ranks() > 1
+    if is_for_ddp and not identity.has_process_group():
+        _create_group_of_one(wanted)
 
 
-@functools.cache
-def _applies() -> bool:
-    """Decides only once, because the integrations import the same modules."""
-    applies = not sys.modules.keys() & OWN_USE
-    if applies and identity.rank_in_island() == 0:
-        tell(
-            logging.INFO,
-            "Dpwa was applied automatically: this Trainer is a worker of the run. To turn that off, set DPWA_AUTO=0.",
-        )
-    return applies
+def _create_group_of_one(wanted: _Hardware) -> None:
+    """Trick: a script for DDP may call ``torch.distributed``, so it gets a group of one process."""
+    from torch import distributed
+
+    identity.choose_island(False)  # the group would otherwise make this worker an island
+    backend = getattr(wanted.strategy, "process_group_backend", None)
+    if not backend:
+        needs_gloo = wanted.accelerator == "cpu" or not distributed.is_nccl_available()
+        backend = "gloo" if needs_gloo else None
+    distributed.init_process_group(backend, store=distributed.HashStore(), rank=0, world_size=1)

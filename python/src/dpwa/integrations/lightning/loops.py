@@ -1,330 +1,306 @@
-"""Gives Lightning's loops the steps, epochs and loss of the run. These are all the members of its loops that Dpwa patches."""
+"""Makes the Trainer's loops follow the steps and the epochs of the whole run.
+
+Trick: Lightning decides by its counters when an epoch ends, when to save and when to stop. After
+each step, this module overwrites them with the position of the run. With four equally fast workers,
+``trainer.global_step`` thus advances by about 4 at a time, and an epoch of 100 batches ends after
+each worker has trained on about 25. ``integrations/counters.py`` explains how a test such as
+``global_step % 10 == 0`` still works.
+"""
 
 from __future__ import annotations
 
 import contextlib
-import importlib
-import math
-from typing import Any, Callable
+import enum
+from typing import TYPE_CHECKING, Callable
 
-import torch
-from torch.optim.swa_utils import AveragedModel
-
-from ..._frameworks import require_members
-from ..._patches.members import replaced, wrapped
 from ...data import share_of
-from ..accumulation import DividedBatch
-from ..counters import Count, in_step, moved
+from ..counters import Count, in_step, moved, shifted
+from ..session import Session
+from . import internals
+from .accumulation import DividedAccumulation
+from .internals import Fetcher
+from .loss import RunLoss
+from .plan import Start
+
+if TYPE_CHECKING:
+    from lightning.pytorch import Trainer
+    from lightning.pytorch.utilities.types import STEP_OUTPUT
+
+# Keeps a rounding error from putting the run just before the epoch that it has reached.
+EPOCH_TOLERANCE = 1e-9
+
+
+class Follows(enum.Enum):
+    """The counters of the Trainer that follow the run."""
+
+    #: The run has no plan, or this worker is alone and chooses its own samples.
+    NOTHING = enum.auto()
+    #: The run has no epochs, as when each worker reads its own stream.
+    STEPS = enum.auto()
+    STEPS_AND_EPOCHS = enum.auto()
+
+    @classmethod
+    def choose(cls, session: Session) -> Follows:
+        core = session.core
+        if not core.position.has_plan:
+            return cls.NOTHING
+        if not (session.has_peers or core.feed.draws):
+            return cls.NOTHING
+        return cls.STEPS_AND_EPOCHS if core.feed.has_epochs else cls.STEPS
 
 
 class RunLoops:
-    """Sets the counters of a Trainer's loops after each optimizer step, so that Lightning itself ends epochs, validates and saves.
+    """The patches of a Trainer's loops, from :meth:`install` until :meth:`remove`.
 
-    Args:
-        steps_before: The steps of earlier calls of ``fit()``.
-        epochs_before: Their epochs.
+    ``Fit`` calls the public methods. Lightning calls the wrappers that :meth:`install` names, and
+    each of these receives the original method as its first argument.
     """
 
-    def __init__(self, trainer: Any, session: Any, steps_before: int, epochs_before: int) -> None:
-        training = self._training = session.training
-        self._trainer, self._session, self._steps_before, self._epochs_before = (
-            trainer,
-            session,
-            steps_before,
-            epochs_before,
-        )
-        self._loop, self._per_epoch = (
-            trainer.fit_loop.epoch_loop,
-            training.core.feed.steps_per_epoch,
-        )
-        self._is_manual = training.core.boundaries.is_manual
-        self._total = (
-            self._loop.manual_optimization.optim_step_progress
-            if self._is_manual
-            else self._loop.automatic_optimization.optim_progress.optimizer.step
-        ).total
-        # The counters are left alone if the run has no plan, or only this worker.
-        self._is_shown = training.core.position.has_plan and (
-            session.has_peers or training.core.feed.draws
-        )
-        self._has_epochs = self._is_shown and training.core.feed.has_epochs
-        self._is_validation_due = False
-        self._index, self._own_batches, self._own_steps = -1, 0, 0
-        self._step_losses: list[torch.Tensor] = []
-        self._is_new_step = True
-        self._skipped = 0  #: the batches of the current step that other workers train on
-        self._losses: set[str] = (
-            set()
-        )  #: the names under which the module logs the loss that it returns
-        self._logged = self._epoch_began = training.metrics
+    def __init__(self, trainer: Trainer, session: Session, start: Start) -> None:
+        self._trainer = trainer
+        self._session = session
+        self._start = start
+        self._training = session.training
+        self._feed = session.core.feed
+        self._follows = Follows.choose(session)
+        self._is_manual = session.core.boundaries.is_manual
+        self._counters = internals.Counters(trainer, self._is_manual)
         self._patches = contextlib.ExitStack()
-        self.remove = self._patches.close
-        self._patches.enter_context(wrapped(self._loop, "on_run_start", self._on_run_start))
-        if self._is_shown:
-            self._begin()
+        self._loss = RunLoss(trainer, session.training)
+        self._accumulation: DividedAccumulation | None = None
+        if self._follows is not Follows.NOTHING and self._feed.split > 1:
+            self._accumulation = DividedAccumulation(trainer, session, self._counters)
 
-    def train(self, training_step: Callable[..., Any], batch: Any, *index: int) -> Any:
-        """Runs the module's step, in which ``batch_idx`` and ``global_step`` skip the numbers that other workers have trained on."""
-        if self._is_shown:
-            counts = [Count(one, min(self._index, one - 1), self._own_batches) for one in index]
-            self._index, self._own_batches = self._loop.batch_idx, self._own_batches + 1
-            before = in_step(
-                self._total.completed,
-                self._own_steps if self._is_manual else self._training.steps_taken,
-            )
-            with replaced(self._total, "completed", before):
-                output = training_step(batch, *counts)
-                self._own_steps += int(self._total.completed) - int(before)
-        else:
-            output = training_step(batch, *index)
-        loss = output.get("loss") if isinstance(output, dict) else output
-        loss = loss.detach() if isinstance(loss, torch.Tensor) and loss.numel() == 1 else None
-        self._step_losses += [] if loss is None else [loss.float().reshape(())]
-        self._training.loss = torch.stack(self._step_losses).mean() if self._step_losses else None
-        if (
-            loss is not None and self._training.steps_taken < 2
-        ):  # only at first, because it waits for the device
-            require_members(*self._loop._results.values())
-            self._losses |= {
-                one.meta.name for one in self._loop._results.values() if _is_loss(one, loss)
-            }
-        return output
-
-    def index_in_hook(self, index: int) -> int:
-        """Lets this worker's first batch of a step stand for the indices before it, in tests such as ``batch_idx % 100 == 0``."""
-        is_first = (
-            self._skipped
-            and self._is_new_step
-            and index % self._trainer.accumulate_grad_batches == self._skipped
-        )
-        return Count(index, index - self._skipped - 1) if is_first else index
-
-    def stepped(self) -> None:
-        """Moves the counters after an optimizer step. Lightning then adds 1 to its step counts."""
-        trainer, validated = self._trainer, self._batches()
-        self._step_losses = []
-        self._session.stepped(self._stops())
-        if not self._is_shown:
-            return
-        self._set_step(self._session.shown_step - 1)
-        if self._has_epochs:
-            is_over = self._run_epoch() > self._epoch
-            self._set_batches(
-                trainer.num_training_batches if is_over and self._per_epoch else None,
-                is_last=is_over,
-            )
-        every = trainer.val_check_batch
-        self._is_validation_due = (
-            isinstance(every, int) and self._batches() // every > validated // every
-        )
-
-    def _begin(self) -> None:
-        """Starts at the run's step and epoch. Layers that a callback has unfrozen by then must be unfrozen here too."""
-        trainer, patches = self._trainer, self._patches
-        patches.enter_context(wrapped(self._loop, "advance", self._advance))
-        patches.enter_context(wrapped(self._loop, "_should_check_val_fx", self._should_validate))
-        patches.enter_context(wrapped(trainer._logger_connector, "log_metrics", self._log_metrics))
-        if (split := self._training.core.feed.split) > 1:
-            self._batch = DividedBatch(
-                trainer.lightning_module, trainer.accumulate_grad_batches, split
-            )
-            self._batch.patch_clipping(patches)
-            optimization = self._loop.automatic_optimization
-            patches.enter_context(
-                wrapped(
-                    optimization,
-                    "_make_zero_grad_fn",
-                    lambda make, index, one: make(index - self._skipped, one),
-                )
-            )
-            patches.enter_context(wrapped(trainer.strategy, "backward", self._backward))
-            patches.enter_context(wrapped(self._loop, "update_lr_schedulers", self._once_per_step))
-            patches.enter_context(
-                wrapped(trainer._logger_connector, "update_train_step_metrics", self._once_per_step)
-            )
-        patches.callback(lambda: self._set_step(self._step))
-        patches.callback(lambda: self._set_epoch(int(trainer.current_epoch)))
-        self._set_step(self._step)
-        if self._has_epochs:
-            epoch = self._run_epoch() + self._epochs_before
-            was_resumed = (
-                trainer.fit_loop.restarted_mid_epoch or trainer.fit_loop.restarted_on_epoch_end
-            )
-            self._start_epochs(trainer.current_epoch + was_resumed, epoch + was_resumed)
-            self._set_epoch(epoch)
-
-    @property
-    def _step(self) -> int:
-        return int(self._session.shown_step)
-
-    def _on_run_start(self, start: Callable[[Any], None], fetcher: Any) -> None:
-        """Starts an epoch of the Trainer with batches that the engine chooses."""
-        self._training.core.feed.begin_pass()
-        start(fetcher)
-        if (share := share_of(self._training.core.feed.loader)) and share.next_pass:
-            # The Trainer may keep an iterator that it has created, and that has prefetched, before the training began.
-            iter(fetcher)
-        self._epoch_began = self._training.metrics
-        if self._is_shown:
-            self._set_step(self._session.shown_step)
-        if self._has_epochs:
-            self._epoch = self._run_epoch()
-            self._epoch_start = self._epoch * self._per_epoch if self._per_epoch else self._step
-            self._set_epoch(self._epoch + self._epochs_before)
-            self._set_batches(None, is_last=False)
-
-    def _advance(self, advance: Callable[[Any], None], fetcher: Any) -> None:
-        if self._has_epochs and fetcher.done:
-            self._training.core.feed.begin_pass()  # a fast worker needs more than one pass for an epoch of the run
-            iter(fetcher)
+        # The epoch of the run that the Trainer is in, and the step at which it began.
+        self._epoch = 0
+        self._epoch_start_step = 0
         self._is_validation_due = False
-        if self._training.core.feed.split > 1:
-            self._skip_other_parts()
-        advance(fetcher)
-        if self._has_epochs and self._run_epoch() > self._epoch + 1:
-            own, now = self._epoch + self._epochs_before, self._run_epoch() + self._epochs_before
-            self._start_epochs(own + 1, now)
-            self._set_epoch(Count(now - 1, own - 1))
 
-    def _start_epochs(self, first: int, end: int) -> None:
-        """Starts the epochs that the run has passed without this worker. Their ends, with validation and checkpoints, happen once."""
-        call = importlib.import_module(type(self._trainer.fit_loop).__module__).call
-        for epoch in range(first, end):
-            self._set_epoch(epoch)
-            call._call_callback_hooks(self._trainer, "on_train_epoch_start")
-            call._call_lightning_module_hook(self._trainer, "on_train_epoch_start")
+        # The work of this worker alone.
+        self._previous_batch_index = -1
+        self._own_batches = 0
+        self._own_manual_steps = 0
 
-    def _should_validate(self, should_check: Callable[[Any], bool], fetcher: Any) -> bool:
+    def install(self) -> None:
+        """Patches the loops, and moves their counters to where the run is."""
         trainer = self._trainer
-        if not isinstance(trainer.val_check_batch, int) or trainer.should_stop:
-            return should_check(fetcher)
-        return self._is_validation_due and self._loop._should_check_val_epoch()
+        patches = self._patches
+        patches.enter_context(internals.wrap_epoch_start(trainer, self._begin_epoch))
+        if self._follows is Follows.NOTHING:
+            return
 
-    def _skip_other_parts(self) -> None:
-        """Gives this worker the last batch indices of a step, so that Lightning and the program find its end where they expect it."""
-        whole, ready = (
-            self._trainer.accumulate_grad_batches,
-            self._loop.batch_progress.current.ready,
-        )
-        if ready % whole == 0:
-            self._batch.follow(whole)
-            self._batch.clipping.begin_step()
-            self._is_new_step = not self._session.is_mid_step
-            self._skipped = max(
-                0, min(whole, self._trainer.num_training_batches - ready) - self._batch.part
-            )
-            self._set_batches(ready + self._skipped, is_last=False)
+        patches.enter_context(internals.wrap_batch(trainer, self._run_batch))
+        patches.enter_context(internals.wrap_should_validate(trainer, self._should_validate))
+        patches.enter_context(internals.wrap_log_metrics(trainer, self._loss.log_metrics))
+        if self._accumulation:
+            self._accumulation.install(patches)
+        patches.callback(self._show_plain_numbers)
 
-    def _backward(
-        self, backward: Callable[..., torch.Tensor], loss: torch.Tensor, *arguments: object
-    ) -> torch.Tensor:
-        """Lightning has divided the loss by the whole accumulation, but this worker adds up only a part of it."""
-        return backward(loss * self._batch.split, *arguments)
+        self._show_step(self._session.step)
+        if self._follows is Follows.STEPS_AND_EPOCHS:
+            self._enter_run_epoch()
 
-    def _once_per_step(self, call: Callable[..., None], *arguments: Any, **options: Any) -> None:
-        if not self._session.is_mid_step:
-            call(*arguments, **options)
+    def remove(self) -> None:
+        """Removes the patches. Further calls do nothing."""
+        self._patches.close()
 
-    def _log_metrics(
-        self, log: Callable[..., None], metrics: dict[str, Any], *arguments: Any, **options: Any
-    ) -> None:
-        now, metrics = self._training.metrics, dict(metrics)
-        is_step = self._trainer._logger_connector._first_loop_iter is not None
-        names = {
-            name + suffix
-            for name in self._losses
-            for suffix in ("", "_step" if is_step else "_epoch")
-        } & metrics.keys()
-        loss = now.loss_since(self._logged if is_step else self._epoch_began)
-        if names and self._trainer.training and math.isfinite(loss):
-            metrics.update(dict.fromkeys(names, torch.tensor(loss, device="cpu")))
-            self._logged = now if is_step else self._logged
-        log(metrics, *arguments, **options)
+    def _show_plain_numbers(self) -> None:
+        self._counters.set_epoch(internals.current_epoch(self._trainer))
+        self._show_step(self._session.step)
 
-    def _stops(self) -> list[float | None]:
-        trainer, every = self._trainer, self._trainer.val_check_batch
-        saves = [getattr(one, "_every_n_train_steps", None) for one in trainer.checkpoint_callbacks]
-        validates = (
-            every // trainer.accumulate_grad_batches
-            if isinstance(every, int) and trainer.enable_validation
-            else None
-        )
-        return [
-            self._per_epoch,
-            *saves,
-            validates,
-            trainer.log_every_n_steps if trainer.loggers else None,
-        ]
+    # Epochs.
 
     def _run_epoch(self) -> int:
-        return (
-            self._step // self._per_epoch
-            if self._per_epoch
-            else int(self._training.metrics.epoch + 1e-9)
-        )
+        """Returns the epoch that the run has reached, which may be ahead of the Trainer's."""
+        if self._feed.steps_per_epoch:
+            return self._session.step // self._feed.steps_per_epoch
+        return int(self._training.metrics.epoch + EPOCH_TOLERANCE)
 
-    def _batches(self) -> int:
-        """Returns the batches of the run that ``val_check_interval`` counts."""
-        trainer, accumulation = self._trainer, self._trainer.accumulate_grad_batches
-        if trainer.check_val_every_n_epoch is not None and self._has_epochs:
-            return min(
-                (self._step - self._epoch_start) * accumulation, trainer.num_training_batches
-            )
-        if not self._per_epoch:
-            return self._step * accumulation
-        epochs, steps = divmod(self._step, self._per_epoch)
-        return epochs * trainer.num_training_batches + steps * accumulation
+    def _enter_run_epoch(self) -> None:
+        """Takes a worker that joins late from its own epoch to the run's."""
+        own = internals.current_epoch(self._trainer)
+        reached = self._start.epochs_before + self._run_epoch()
+        if internals.resumes_started_epoch(self._trainer):
+            # The checkpoint's epoch has had its start hooks, so Lightning omits the next ones.
+            self._replay_epoch_starts(range(own + 1, reached + 1))
+        else:
+            self._replay_epoch_starts(range(own, reached))
+        self._counters.set_epoch(reached)
 
-    def _set_step(self, step: int) -> None:
-        step = self._loop._batches_that_stepped = step + self._steps_before
-        if self._is_manual:
-            # The global step counts the steps of all optimizers, of which the other workers take as many per batch as this one.
-            reached = self._steps_before + self._step * self._own_steps / max(1, self._own_batches)
-            step = (
-                moved(self._total.completed, reached)
-                if reached > self._total.completed
-                else self._total.completed
-            )
-        self._total.ready, self._total.completed = int(step), step
+    def _skip_missed_epochs(self) -> None:
+        """Catches up if the run has passed whole epochs during one batch of this worker."""
+        own = self._start.epochs_before + self._epoch
+        reached = self._start.epochs_before + self._run_epoch()
+        if reached > own + 1:
+            self._replay_epoch_starts(range(own + 1, reached))
+            # Lightning now validates and saves once, for the ends of all of these epochs.
+            self._counters.set_epoch(Count(reached - 1, before=own - 1))
 
-    def _set_epoch(self, epoch: int) -> None:
-        progress = self._trainer.fit_loop.epoch_progress
-        for counts in progress.current, progress.total:
-            change = int(epoch) - int(counts.completed)
-            counts.ready, counts.started, counts.processed = (
-                int(one) + change for one in (counts.ready, counts.started, counts.processed)
-            )
-            counts.completed = epoch
+    def _replay_epoch_starts(self, epochs: range) -> None:
+        """Trick: calls the program's start hooks for epochs that this worker has missed.
 
-    def _set_batches(self, batches: int | None, is_last: bool) -> None:
-        progress = self._loop.batch_progress
-        counts = progress.current
-        if batches is None:
-            batches = (self._step - self._epoch_start) * self._trainer.accumulate_grad_batches
-        change = batches - counts.ready
-        counts.ready, counts.started = batches, batches
-        counts.processed, counts.completed, progress.is_last_batch = (
-            counts.processed + change,
-            counts.completed + change,
-            is_last,
-        )
+        A callback may unfreeze layers in a certain epoch, and must do so in every worker.
+        """
+        for epoch in epochs:
+            self._counters.set_epoch(epoch)
+            internals.call_epoch_start_hooks(self._trainer)
 
+    def _begin_epoch(self, begin: Callable[[Fetcher], None], fetcher: Fetcher) -> None:
+        """Starts an epoch of the Trainer, with batches that the engine chooses."""
+        self._feed.begin_pass()
+        begin(fetcher)
+        share = share_of(self._feed.loader)
+        if share and share.next_pass:
+            # The pass has not begun, so Lightning has kept an iterator from before the training.
+            # That may have prefetched batches that the engine has not chosen.
+            iter(fetcher)
+        self._loss.begin_epoch()
 
-def averages_of(trainer: Any) -> list[AveragedModel]:
-    """Returns the moving averages of the Trainer's ``WeightAveraging`` callbacks."""
-    return [
-        one._average_model
-        for one in trainer.callbacks
-        if isinstance(getattr(one, "_average_model", None), AveragedModel)
-    ]
+        if self._follows is not Follows.NOTHING:
+            self._show_step(self._session.shown_step)
+        if self._follows is Follows.STEPS_AND_EPOCHS:
+            self._epoch = self._run_epoch()
+            per_epoch = self._feed.steps_per_epoch
+            self._epoch_start_step = self._epoch * per_epoch if per_epoch else self._session.step
+            self._counters.set_epoch(self._start.epochs_before + self._epoch)
+            self._counters.set_batches(self._batches_in_epoch(), is_last=False)
 
+    def _batches_in_epoch(self) -> int:
+        """Returns the batches on which all workers have trained since the Trainer's epoch began."""
+        steps = self._session.step - self._epoch_start_step
+        return steps * self._trainer.accumulate_grad_batches
 
-def _is_loss(metric: Any, loss: torch.Tensor) -> bool:
-    if not metric.is_tensor or metric.meta.fx != "training_step":
-        return False
-    value = (
-        metric._forward_cache
-        if metric.meta.on_step
-        else metric.value / getattr(metric, "cumulated_batch_size", 1)
-    )
-    return value is not None and math.isclose(float(value.detach()), float(loss), rel_tol=1e-6)
+    # Batches.
+
+    def _run_batch(self, run: Callable[[Fetcher], None], fetcher: Fetcher) -> None:
+        follows_epochs = self._follows is Follows.STEPS_AND_EPOCHS
+        if follows_epochs and fetcher.done:
+            # A fast worker exhausts its loader before the run's epoch ends, and needs another pass.
+            self._feed.begin_pass()
+            iter(fetcher)
+        self._is_validation_due = False
+        if self._accumulation:
+            self._accumulation.skip_other_parts()
+
+        run(fetcher)
+
+        if follows_epochs:
+            self._skip_missed_epochs()
+
+    def index_for_hook(self, index: int) -> int:
+        """Returns the ``batch_idx`` for the program's hooks, which may be a ``Count``."""
+        if self._accumulation:
+            return self._accumulation.index_for_hook(index)
+        return index
+
+    def train(
+        self, training_step: Callable[..., STEP_OUTPUT], batch: object, *indices: int
+    ) -> STEP_OUTPUT:
+        """Runs the module's step. ``indices`` holds ``batch_idx`` if the module accepts it."""
+        if self._follows is Follows.NOTHING:
+            output = training_step(batch, *indices)
+        else:
+            output = self._train_with_counts(training_step, batch, indices)
+        self._loss.record(output)
+        return output
+
+    def _train_with_counts(
+        self, training_step: Callable[..., STEP_OUTPUT], batch: object, indices: tuple[int, ...]
+    ) -> STEP_OUTPUT:
+        """Shows ``batch_idx`` and ``global_step`` as counts that know this worker's own count."""
+        counters = self._counters
+        shown_indices = [
+            Count(index, before=min(self._previous_batch_index, index - 1), own=self._own_batches)
+            for index in indices
+        ]
+        self._previous_batch_index = counters.batch_index
+        self._own_batches += 1
+
+        own_steps = self._own_manual_steps if self._is_manual else self._training.steps_taken
+        step_before = counters.step
+        with counters.showing_step(in_step(counters.shown_step, own_steps)):
+            output = training_step(batch, *shown_indices)
+            # With manual optimization, Lightning has just counted the module's optimizer steps.
+            self._own_manual_steps += counters.step - step_before
+        return output
+
+    # Steps.
+
+    def stepped(self) -> None:
+        """Moves the counters to the run's position, after a step of this worker."""
+        batches_before = self._batches_for_validation()
+        self._loss.end_step()
+        self._session.stepped(self._intervals())
+        if self._follows is Follows.NOTHING:
+            return
+
+        # Lightning has yet to count this step, and will add the 1 again.
+        self._show_step(shifted(self._session.shown_step, -1))
+        if self._follows is Follows.STEPS_AND_EPOCHS:
+            self._show_batches()
+        self._is_validation_due = self._has_passed_validation(batches_before)
+
+    def _intervals(self) -> list[float | None]:
+        """Returns the steps between epochs, checkpoints, validations and logs, in this order."""
+        trainer = self._trainer
+        intervals: list[float | None] = [self._feed.steps_per_epoch]
+        intervals += internals.checkpoint_intervals(trainer)
+        batches = internals.validation_interval(trainer)
+        if batches is not None and trainer.enable_validation:
+            intervals.append(batches // trainer.accumulate_grad_batches)
+        if trainer.loggers:
+            intervals.append(trainer.log_every_n_steps)
+        return intervals
+
+    def _show_step(self, run_step: int) -> None:
+        """Hands a step of the run, which may be a ``Count``, to the Trainer and its loggers."""
+        shown = shifted(run_step, self._start.steps_before)
+        self._counters.set_logged_step(shown)
+        self._counters.set_step(self._manual_global_step() if self._is_manual else shown)
+
+    def _manual_global_step(self) -> int:
+        """Returns the ``global_step`` to show with manual optimization.
+
+        It then counts the steps of all optimizers, whereas the run counts batches. This assumes
+        that the other workers take as many optimizer steps per batch as this one.
+        """
+        in_run = self._session.step * self._own_manual_steps / max(1, self._own_batches)
+        reached = self._start.steps_before + in_run
+        if reached > self._counters.step:
+            return moved(self._counters.step, reached)
+        return self._counters.shown_step
+
+    def _show_batches(self) -> None:
+        """Sets the position within the epoch, which makes Lightning end it when the run has."""
+        is_over = self._run_epoch() > self._epoch
+        if is_over and self._feed.steps_per_epoch:
+            batches = self._trainer.num_training_batches
+        else:
+            batches = self._batches_in_epoch()
+        self._counters.set_batches(batches, is_last=is_over)
+
+    # Validation.
+
+    def _should_validate(self, decide: Callable[[Fetcher], bool], fetcher: Fetcher) -> bool:
+        """Replaces Lightning's test for a multiple of the interval, which a step may jump over."""
+        trainer = self._trainer
+        if internals.validation_interval(trainer) is None or trainer.should_stop:
+            return decide(fetcher)
+        return self._is_validation_due and internals.validates_in_this_epoch(trainer)
+
+    def _has_passed_validation(self, batches_before: int) -> bool:
+        interval = internals.validation_interval(self._trainer)
+        if interval is None:
+            return False
+        return self._batches_for_validation() // interval > batches_before // interval
+
+    def _batches_for_validation(self) -> int:
+        """Returns the batches of all workers, as ``val_check_interval`` counts them."""
+        trainer = self._trainer
+        restarts_each_epoch = trainer.check_val_every_n_epoch is not None
+        if restarts_each_epoch and self._follows is Follows.STEPS_AND_EPOCHS:
+            return min(self._batches_in_epoch(), trainer.num_training_batches)
+        if not self._feed.steps_per_epoch:
+            return self._session.step * trainer.accumulate_grad_batches
+        epochs, steps = divmod(self._session.step, self._feed.steps_per_epoch)
+        return epochs * trainer.num_training_batches + steps * trainer.accumulate_grad_batches

@@ -1,213 +1,293 @@
-"""Moves the state of Lightning's checkpoint callbacks and loggers with the role of the main worker."""
+"""Lets any worker continue the checkpoints and the logs of Lightning's main process.
+
+``integrations/main_process.py`` moves the role between the workers. This module supplies the state
+that moves with it: the files and scores of each ``ModelCheckpoint``, so that the next main process
+keeps the same best ones, and the version of each logger, so that it writes to the same folder.
+"""
 
 from __future__ import annotations
 
 import contextlib
 import csv
-import functools
 import os
-import sys
 import time
-from typing import Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 import torch
 
-from ..._patches.members import replaced
 from ..history import History, HistoryPart
-from ..main_process import MainProcessRole, locate, relative
+from ..main_process import MainProcessRole, is_url, locate, relative
+from ..session import Session
+from . import internals
 
-# Within an epoch, the state of the callbacks is published at this interval, in seconds, because reading it may wait for the device.
-HISTORY_EVERY = 1
+if TYPE_CHECKING:
+    from lightning.pytorch import Trainer
+    from lightning.pytorch.callbacks import ModelCheckpoint
+    from lightning.pytorch.loggers import CSVLogger
 
-# The record has room for this many of a callback's best checkpoints. The next writer does not delete the others.
+# Reading the state of the callbacks may wait for the device. Within an epoch, it is therefore
+# published only at this interval.
+HISTORY_SECONDS = 1
+
+# The record has room for this many of a callback's best checkpoints. The next main process does not
+# learn of the others, and so never deletes them.
 MAX_BEST = 16
 
+# The entries in the saved state of a ModelCheckpoint that hold one path each.
+PATH_KEYS = ("best_model_path", "kth_best_model_path", "last_model_path")
 
-class LightningWriter(MainProcessRole[Any]):
-    """The paths and scores of each ``ModelCheckpoint``, and the version of each logger."""
 
-    def __init__(self, trainer: Any, session: Any) -> None:
-        """Call it before the run begins, while the main process is still the one that has started the loggers."""
-        self._has_loggers = session.is_main
-        self._callbacks = [
+class CheckpointFiles(NamedTuple):
+    """The files of one ``ModelCheckpoint``. Their names are relative to the folder."""
+
+    folder: str
+    best: str
+    last: str
+    #: The names and the scores of the top k, the best first.
+    ranking: list[tuple[str, float]]
+
+
+class State(NamedTuple):
+    """The state that moves with the role, in the order of the Trainer's callbacks and loggers."""
+
+    checkpoints: list[CheckpointFiles]
+    logger_versions: list[int | str | None]
+
+
+class LightningMainProcess(MainProcessRole[State]):
+    """The role of the main process during one ``fit()``. Every worker has one.
+
+    Create it before the worker joins the run. Until then, ``session.is_main`` tells whether
+    Lightning has started the loggers in this worker.
+    """
+
+    def __init__(self, trainer: Trainer, session: Session) -> None:
+        self._trainer = trainer
+        self._has_started_loggers = session.is_main
+        self._has_reported_absent_best = False
+        self._checkpointers: list[ModelCheckpoint] = [
             one for one in trainer.checkpoint_callbacks if hasattr(one, "best_k_models")
         ]
-        self._published_at, self._has_ended = 0.0, False
-        owners = {one.state_key: one for one in trainer.callbacks if one not in self._callbacks}
-        metrics = trainer.callback_metrics
-        self._history = History(
-            session.training,
-            [
-                HistoryPart("The metrics", lambda: dict(metrics), metrics.update),
-                *(HistoryPart(key, one.state_dict, one.load_state_dict) for key, one in owners.items()),
-            ],
-        )
-        self._trainer = trainer
+        self._history = History(session.training, self._history_parts())
+        self._history_published_at = 0.0
         super().__init__(session)
 
     def begin(self) -> None:
         self._history.load()
         super().begin()
-        if self.update_role():
-            self.publish()  # the folders of the logs
+        has_role = self.update_role()
+        if has_role:
+            self.publish()  # a successor needs the folders of the logs, even without a checkpoint
 
-    def publish_history(self, is_due: bool) -> None:
-        # In an island, a state_dict() may be a collective, so the ranks must not follow their clocks.
-        if is_due or (
-            self._training.core.island.size == 1
-            and time.monotonic() > self._published_at + HISTORY_EVERY
-        ):
-            self._history.publish()
-            self._published_at = time.monotonic()
+    # The history, which every worker publishes for those that join later.
 
-    def save_last(self) -> str | None:
-        """Saves the merged model as the latest checkpoint of each ``ModelCheckpoint``, and returns the last file."""
-        if not self.update_role():
-            return None
-        trainer, absent, self._has_ended = self._trainer, self.report_absent_best(), True
-        # A program that only runs again has no optimizer state to save.
-        was_saved = not self._training.steps_taken and self._inherited.progress >= self._progress
-        for callback in self._callbacks:
-            candidates, has_lost_best = (
-                callback._monitor_candidates(trainer),
-                callback.best_model_path in absent,
-            )
-            is_due = not was_saved and (
-                callback._last_global_step_saved != trainer.global_step or trainer.should_stop
-            )
-            if has_lost_best:  # ckpt_path="best" would fail
-                callback.best_k_models.pop(callback.best_model_path, None)
-                callback.best_model_path, callback.best_model_score = (
-                    "",
-                    candidates.get(callback.monitor),
-                )
-                callback._save_none_monitor_checkpoint(trainer, candidates)
-            elif is_due and callback.monitor is None:
-                callback._save_topk_checkpoint(trainer, candidates)
-            if is_due or self._lead(
-                "find the last checkpoint", functools.partial(_is_absent, callback.last_model_path)
-            ):
-                callback._save_last_checkpoint(trainer, candidates)
-        return self._last_file
+    def _history_parts(self) -> list[HistoryPart]:
+        metrics = self._trainer.callback_metrics
+        parts = [HistoryPart("The metrics", lambda: dict(metrics), metrics.update)]
+        for one in self._trainer.callbacks:
+            if one not in self._checkpointers:
+                parts.append(HistoryPart(one.state_key, one.state_dict, one.load_state_dict))
+        return parts
 
-    def end(self) -> None:
-        if not self._has_ended:
-            self.report_absent_best()
+    def is_history_due(self) -> bool:
+        # In an island, a state_dict() may be a collective. Each rank has its own clock, so only
+        # some of them would call it.
+        if self._session.core.island.size > 1:
+            return False
+        return time.monotonic() > self._history_published_at + HISTORY_SECONDS
 
-    def export_state(self) -> Any:
-        return [
-            [_records_of(one) for one in self._callbacks],
-            [vars(one).get("_version") for one in self._trainer.loggers],
-        ]
+    def publish_history(self) -> None:
+        self._history.publish()
+        self._history_published_at = time.monotonic()
 
-    def import_state(self, state: Any) -> None:
-        for callback, (earlier, best_name, last_name, best) in zip(self._callbacks, state[0]):
-            # By default, the checkpoints are in the folder of the first logger's version, which this worker continues.
-            folder = callback.dirpath = self._with_version_of(str(callback.dirpath), earlier)
-            scores = {
-                locate(name, folder, earlier): torch.tensor(float(score)) for name, score in best
-            }
-            vars(callback).update(
-                best_model_path=locate(best_name, folder, earlier),
-                last_model_path=locate(last_name, folder, folder),
-                best_k_models=scores,
-                best_model_score=next(iter(scores.values()), None),
-                _last_global_step_saved=0,
-            )
-            if scores:
-                callback.kth_best_model_path, callback.kth_value = [*scores.items()][-1]
-        if self._has_role and not self._has_loggers:
-            self._has_loggers = True
-            self._start_loggers(state[1])
+    # Handing the role over.
 
-    def _with_version_of(self, own: str, earlier: str) -> str:
-        logger, (version, name) = self._trainer.logger, os.path.split(own)
-        root = logger and os.path.join(
-            logger.save_dir or self._trainer.default_root_dir, str(logger.name)
+    def best_paths(self) -> list[str]:
+        return [callback.best_model_path for callback in self._checkpointers]
+
+    def export_state(self) -> State:
+        return State(
+            [_files_of(callback) for callback in self._checkpointers],
+            [internals.logger_version(logger) for logger in self._trainer.loggers],
         )
-        if (
-            not root
-            or name != os.path.basename(earlier)
-            or os.path.realpath(root) != os.path.realpath(os.path.dirname(version))
-        ):
+
+    def import_state(self, state: State) -> None:
+        checkpoints, logger_versions = state  # JSON has turned the named tuples into lists
+        for callback, files in zip(self._checkpointers, checkpoints):
+            self._adopt_files(callback, CheckpointFiles(*files))
+        if self._has_role and not self._has_started_loggers:
+            self._has_started_loggers = True
+            self._continue_logs(logger_versions)
+            self._start_progress_bar()
+
+    def _adopt_files(self, callback: ModelCheckpoint, files: CheckpointFiles) -> None:
+        folder = self._continued_folder(str(callback.dirpath), files.folder)
+        scores = {
+            locate(name, folder, files.folder): torch.tensor(float(score))
+            for name, score in files.ranking
+        }
+        callback.dirpath = folder
+        callback.best_model_path = locate(files.best, folder, files.folder)
+        callback.last_model_path = locate(files.last, folder, earlier=folder)
+        callback.best_k_models = scores
+        callback.best_model_score = next(iter(scores.values()), None)
+        internals.forget_last_saved_step(callback)
+        if scores:
+            worst = list(scores)[-1]
+            callback.kth_best_model_path = worst
+            callback.kth_value = scores[worst]
+
+    def _continued_folder(self, own: str, earlier: str) -> str:
+        """Returns this worker's folder for checkpoints, given that of the earlier main process.
+
+        The default folder contains the first logger's version, which each worker chooses by itself.
+        So ``logs/version_1/checkpoints`` becomes ``logs/version_0/checkpoints`` if the earlier main
+        process had version 0. Any other folder stays as it is.
+        """
+        logger = self._trainer.logger
+        if not logger:
             return own
-        return os.path.join(
-            os.path.dirname(version), os.path.basename(os.path.dirname(earlier)), name
-        )
+        logs = os.path.join(logger.save_dir or self._trainer.default_root_dir, str(logger.name))
+        own_version, name = os.path.split(own)
+        earlier_version, earlier_name = os.path.split(earlier)
+        root = os.path.dirname(own_version)
+        if name != earlier_name or os.path.realpath(root) != os.path.realpath(logs):
+            return own
+        return os.path.join(root, os.path.basename(earlier_version), name)
 
-    def _start_loggers(self, versions: list[Any]) -> None:
-        """Continues the first writer's logs in their folder, instead of starting the next version."""
-        trainer = self._trainer
-        for logger, version in zip(trainer.loggers, versions):
-            logger._version = version
-            if type(logger).__name__ == "CSVLogger" and trainer.is_global_zero:
+    def _continue_logs(self, versions: list[int | str | None]) -> None:
+        """Makes the loggers write to the first main process's folders, not to a new version."""
+        for logger, version in zip(self._trainer.loggers, versions):
+            internals.set_logger_version(logger, version)
+            if type(logger).__name__ == "CSVLogger" and self._trainer.is_global_zero:
                 _append_to_csv(logger)
-        if (bar := trainer.progress_bar_callback) and trainer.is_global_zero:
+
+    def _start_progress_bar(self) -> None:
+        """Trick: Lightning has disabled the bar in this worker, so this repeats its start hooks."""
+        trainer = self._trainer
+        bar = trainer.progress_bar_callback
+        if bar and trainer.is_global_zero:
             bar.enable()
             bar.on_train_start(trainer, trainer.lightning_module)
             bar.on_train_epoch_start(trainer, trainer.lightning_module)
 
-    def best_paths(self) -> list[str]:
-        return [one.best_model_path for one in self._callbacks]
+    # The end.
+
+    def save_last(self) -> str | None:
+        """Saves the final model with each ``ModelCheckpoint``, if this worker is the saver.
+
+        Returns:
+            The file that it has written last, or ``None`` if it is not the saver.
+        """
+        is_saver = self.update_role()
+        if not is_saver:
+            return None
+        absent_best = self.report_absent_best()
+        self._has_reported_absent_best = True
+        for callback in self._checkpointers:
+            self._save_last_with(callback, absent_best)
+        return self._last_file
+
+    def _save_last_with(self, callback: ModelCheckpoint, absent_best: list[str]) -> None:
+        saves = internals.CheckpointSaves(self._trainer, callback)
+        is_due = self._is_last_save_due(saves)
+        if callback.best_model_path in absent_best:
+            # The best checkpoint is on another machine, so test(ckpt_path="best") would fail. The
+            # final model takes its place.
+            callback.best_k_models.pop(callback.best_model_path, None)
+            callback.best_model_path = ""
+            callback.best_model_score = saves.metrics.get(callback.monitor)
+            saves.save_as_best()
+        elif is_due and callback.monitor is None:
+            saves.save_top_k()
+
+        if is_due:
+            saves.save_last()
+            return
+        last = callback.last_model_path
+        lacks_last = self._lead("find the last checkpoint", lambda: _is_absent(last))
+        if lacks_last:
+            saves.save_last()
+
+    def _is_last_save_due(self, saves: internals.CheckpointSaves) -> bool:
+        # A program that is started again after its run takes no step. It has no optimizer state,
+        # and must not replace the checkpoint that has one.
+        if not self._training.steps_taken and self._inherited.progress >= self._progress:
+            return False
+        # After an early stop, the callback may have saved this step before the final merge.
+        return self._trainer.should_stop or not saves.has_saved_this_step()
+
+    def end(self) -> None:
+        """Lets a worker that has not saved learn which checkpoints are the best."""
+        if not self._has_reported_absent_best:
+            self.report_absent_best()
 
 
-def move_records(state: dict[str, Any], folder: Any) -> None:
-    """Adapts the saved state of a ``ModelCheckpoint`` whose files are now in another folder. Lightning would forget them."""
-
-    def moved(path: str) -> str:
-        return locate(relative(path, earlier), folder, earlier)
-
-    paths = {
-        name: state.get(name) or ""
-        for name in ("best_model_path", "kth_best_model_path", "last_model_path")
-    }
-    if (
-        folder
-        and (earlier := state.get("dirpath"))
-        and any(moved(one) != one and os.path.exists(moved(one)) for one in paths.values())
-    ):
-        state.update(
-            {name: moved(path) for name, path in paths.items()},
-            dirpath=folder,
-            best_k_models={
-                moved(path): score for path, score in state.get("best_k_models", {}).items()
-            },
-        )
-
-
-def _records_of(callback: Any) -> list[Any]:
-    folder, last = str(callback.dirpath), callback.last_model_path
-    # Claim the name before the first write. A successor that has not heard of that would choose last-v1.ckpt.
-    if (
-        callback.save_last
-        and not last
-        and _is_absent(usual := callback.format_checkpoint_name({}, callback.CHECKPOINT_NAME_LAST))
-    ):
-        last = usual
-    best = sorted(
-        callback.best_k_models.items(), key=lambda item: item[1], reverse=callback.mode == "max"
-    )[:MAX_BEST]
-    return [
+def _files_of(callback: ModelCheckpoint) -> CheckpointFiles:
+    folder = str(callback.dirpath)
+    scores = callback.best_k_models
+    best_first = sorted(scores, key=scores.get, reverse=callback.mode == "max")
+    return CheckpointFiles(
         folder,
-        relative(callback.best_model_path, folder),
-        relative(last, folder),
-        [(relative(path, folder), float(score)) for path, score in best],
-    ]
+        best=relative(callback.best_model_path, folder),
+        last=relative(_last_path(callback), folder),
+        ranking=[(relative(path, folder), float(scores[path])) for path in best_first[:MAX_BEST]],
+    )
+
+
+def _last_path(callback: ModelCheckpoint) -> str:
+    """Returns the path of ``last.ckpt``, even before the callback has written it.
+
+    The main process may be lost between its first write and publishing that. Its successor would
+    then take the file for that of another run, and choose the name ``last-v1.ckpt``.
+    """
+    if callback.last_model_path or not callback.save_last:
+        return callback.last_model_path
+    usual = callback.format_checkpoint_name({}, callback.CHECKPOINT_NAME_LAST)
+    return usual if _is_absent(usual) else callback.last_model_path
 
 
 def _is_absent(path: str) -> bool:
-    return "://" not in path and not os.path.exists(path)
+    return not is_url(path) and not os.path.exists(path)
 
 
-def _append_to_csv(logger: Any) -> None:
-    """A new writer of a ``CSVLogger`` would delete the file."""
-    with (
-        contextlib.suppress(OSError, StopIteration),
-        open(os.path.join(logger.log_dir, "metrics.csv"), newline="") as file,
-    ):
-        with replaced(
-            sys.modules[type(logger).__module__].ExperimentWriter,
-            "_check_log_dir_exists",
-            lambda _: None,
-        ):
-            logger.experiment.metrics_keys = next(csv.reader(file))
+def _append_to_csv(logger: CSVLogger) -> None:
+    """Trick: a ``CSVLogger`` deletes an existing file. This makes it adopt the file's columns."""
+    # If the file is missing or empty, there is nothing to continue.
+    with contextlib.suppress(OSError, StopIteration):
+        with open(os.path.join(logger.log_dir, "metrics.csv"), newline="") as file:
+            columns = next(csv.reader(file))
+        with internals.keeping_csv_file(logger):
+            logger.experiment.metrics_keys = columns
+
+
+def relocate_saved_paths(checkpoint: dict[str, Any], trainer: Trainer) -> None:
+    """Edits a loaded checkpoint whose folder has another path now, as on another machine.
+
+    A ``ModelCheckpoint`` forgets its best files if its folder differs from the saved one.
+    """
+    states = checkpoint.get("callbacks") or {}
+    for callback in trainer.checkpoint_callbacks:
+        state = states.get(callback.state_key, {})
+        folder = getattr(callback, "dirpath", None)
+        if folder and state.get("dirpath"):
+            _relocate(state, folder)
+
+
+def _relocate(state: dict[str, Any], folder: str) -> None:
+    earlier = state["dirpath"]
+
+    def new_path(path: str) -> str:
+        return locate(relative(path, earlier), folder, earlier)
+
+    def has_moved(path: str) -> bool:
+        return new_path(path) != path and os.path.exists(new_path(path))
+
+    paths = {key: state.get(key) or "" for key in PATH_KEYS}
+    if not any(map(has_moved, paths.values())):
+        return
+    for key, path in paths.items():
+        state[key] = new_path(path)
+    scores = state.get("best_k_models", {})
+    state["best_k_models"] = {new_path(path): score for path, score in scores.items()}
+    state["dirpath"] = folder
