@@ -242,6 +242,17 @@ class OneWorker(InFolder):
 
 @needs()
 class Counts(unittest.TestCase):
+    def test_the_examples_in_the_docstrings_of_counts_and_ranks_are_true(self):
+        import doctest
+
+        from dpwa._patches import ranks
+        from dpwa.integrations import counters
+
+        for module in (counters, ranks):
+            results = doctest.testmod(module, verbose=False)
+            self.assertEqual(0, results.failed)
+            self.assertGreater(results.attempted, 0)
+
     def test_every_n_fires_once_for_the_multiples_that_a_step_has_passed(self):
         from dpwa.integrations.counters import moved
 

@@ -1,7 +1,15 @@
-"""Makes the frameworks' flags for the main process true in one worker. Their ranks and world sizes stay those of one process or island.
+"""Makes the frameworks' flags for the main process true in only one worker.
 
-Each framework has one module, which replaces only public members. The modules in ``integrations`` change how a
-trainer trains; these change only what a script sees, and stop a trainer that has not joined the run.
+To its framework, each worker is a world of one process, or of one island. Every worker would thus
+consider itself the main process, and all would write the same files. These patches connect flags
+such as ``is_main_process`` to the run, and leave the ranks and world sizes as they are.
+
+Each framework has one module, which replaces only public members, for the rest of the process.
+They change what a script sees, and stop a trainer that has not joined the run. How a trainer trains
+is the subject of ``integrations``.
+
+``dpwa.init()`` calls :func:`patch_frameworks`. In a program that does not mention Dpwa,
+``integrations.auto`` calls :func:`patch_module`.
 """
 
 import sys
@@ -9,12 +17,13 @@ import sys
 from . import accelerate, lightning, transformers
 from .imports import AfterImport
 
+# The patches that have not been applied yet, by the name of their module.
 _pending = {
     "accelerate": accelerate.patch,
     "transformers.training_args": transformers.patch_arguments,
     "transformers.trainer": transformers.patch_trainer,
-    "lightning.fabric.fabric": lightning.patch,
-    "lightning_fabric.fabric": lightning.patch,
+    "lightning.fabric.fabric": lightning.patch_fabric,
+    "lightning_fabric.fabric": lightning.patch_fabric,
     "lightning.pytorch.trainer.trainer": lightning.patch_trainer,
     "pytorch_lightning.trainer.trainer": lightning.patch_trainer,
 }
@@ -22,12 +31,17 @@ _pending = {
 
 def patch_module(name: str) -> None:
     """Patches an imported module, once."""
-    if name in _pending and sys.modules[name] is not None:  # None hides a package
-        _pending.pop(name)(sys.modules[name])
+    if name not in _pending:
+        return
+    module = sys.modules[name]
+    if module is None:
+        return  # a program can block the import of a package with such an entry
+    patch = _pending.pop(name)
+    patch(module)
 
 
 def patch_frameworks() -> None:
-    """Patches the modules that have been imported, and the others when they are, as in a later cell of a notebook."""
+    """Patches the modules that are imported now, and the others as soon as they are."""
     for name in _pending.keys() & sys.modules.keys():
         patch_module(name)
     if not any(isinstance(finder, AfterImport) for finder in sys.meta_path):

@@ -4,14 +4,17 @@ from __future__ import annotations
 
 import functools
 import sys
+from types import ModuleType
 from typing import Any, Callable
 
 from .._process import identity
 from . import ranks
 from .members import replaced
 
-# These functions broadcast from the main process, so every island needs its own. The modules import them by name.
+# These functions broadcast from the main process to the other ranks, so every island needs one.
 COLLECTIVES = ("load_fsdp_model", "fsdp2_load_full_state_dict")
+
+# These modules define those functions or import them by name, so each has its own reference.
 IMPORTERS = (
     "accelerate.utils.fsdp_utils",
     "accelerate.utils",
@@ -20,27 +23,44 @@ IMPORTERS = (
 )
 
 
-def patch(accelerate: Any) -> None:
+def patch(accelerate: ModuleType) -> None:
+    """Patches ``PartialState``, to which an ``Accelerator`` delegates its flags."""
     state = accelerate.PartialState
-    of_island = state.is_main_process
+    is_main_in_island = state.is_main_process
     state.is_main_process = property(lambda _: identity.is_main_process())
     state.is_local_main_process = property(lambda _: identity.is_local_main_process())
-    state.main_process_first = state.local_main_process_first = ranks.main_process_first
+    state.main_process_first = ranks.main_process_first
+    state.local_main_process_first = ranks.main_process_first
     state.on_main_process = lambda _, function=None: _only_if(identity.is_main_process, function)
 
-    # Other workers would create directories without a model, and resuming could mistake one for the latest checkpoint.
-    accelerate.Accelerator.save_state = _only_if(
-        identity.is_main_worker, accelerate.Accelerator.save_state
-    )
+    # Scripts call save_state() in every process. The other workers would create directories without
+    # a model, and a resume could mistake one of these for the latest checkpoint.
+    accelerator = accelerate.Accelerator
+    accelerator.save_state = _only_if(identity.is_main_worker, accelerator.save_state)
 
-    for module in filter(None, map(sys.modules.get, IMPORTERS)):
+    _exempt_collectives(state, is_main_in_island)
+
+
+def _exempt_collectives(state: type, is_main_in_island: property) -> None:
+    """Puts accelerate's own flag back for the duration of each call of the ``COLLECTIVES``."""
+    with_own_flag = replaced(state, "is_main_process", is_main_in_island)  # used as a decorator
+    for importer in IMPORTERS:
+        module = sys.modules.get(importer)
+        if module is None:
+            continue
         for name in vars(module).keys() & COLLECTIVES:
-            setattr(
-                module, name, replaced(state, "is_main_process", of_island)(getattr(module, name))
-            )
+            setattr(module, name, with_own_flag(getattr(module, name)))
 
 
-def _only_if(condition: Callable[[], bool], function: Callable[..., Any]) -> Callable[..., Any]:
-    return functools.wraps(function)(
-        lambda *args, **kwargs: function(*args, **kwargs) if condition() else None
-    )
+def _only_if(
+    condition: Callable[[], bool], function: Callable[..., object]
+) -> Callable[..., object]:
+    """Returns a function that tests the condition in each call, since the main process can move."""
+
+    @functools.wraps(function)
+    def call(*args: Any, **kwargs: Any) -> object:
+        if not condition():
+            return None
+        return function(*args, **kwargs)
+
+    return call

@@ -10,7 +10,11 @@ from typing import Callable
 
 
 class AfterImport:
-    """A finder for ``sys.meta_path``, which lets the other finders find some modules, and calls ``action`` with the name of each."""
+    """A finder for ``sys.meta_path`` that calls ``action(name)`` after importing one of ``names``.
+
+    Trick: Python has no hook for the end of an import. This finder lets the other finders find the
+    module, and then wraps the method with which their loader executes it.
+    """
 
     def __init__(self, names: set[str], action: Callable[[str], None]) -> None:
         self._names = names
@@ -30,7 +34,8 @@ class AfterImport:
 
         def execute_and_act(module: ModuleType) -> None:
             execute(module)
-            if module.__name__ == name:  # the modules of an archive share their loader
+            # The modules of a zip archive share their loader, so others may get here too.
+            if module.__name__ == name:
                 self._action(name)
 
         spec.loader.exec_module = execute_and_act  # type: ignore[method-assign]

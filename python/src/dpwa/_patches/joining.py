@@ -13,12 +13,17 @@ If it is meant to train alone, set the environment variable DPWA_REQUIRE_JOIN=0.
 
 
 def require_joined(remedy: str) -> None:
-    """Call it just before a trainer's first step, by when the program's callbacks may have created an adapter themselves."""
+    """Raises a ``ConfigurationError`` with the ``remedy`` if this process has no worker.
+
+    Call it once per training, just before the first step. Until then, the program's callbacks may
+    still create an adapter themselves.
+    """
     if has_training_worker() or os.environ.get("DPWA_REQUIRE_JOIN") == "0":
         return
     if identity.rank_in_island() > 0:
         return  # only rank 0 of an island has a worker
-    # After its run, a script may train something else, such as a probe. A notebook has more likely created its Trainer again.
+    # After its run, a script may train something else on purpose, such as a linear probe. In a
+    # notebook, it is more likely that the user has created the Trainer again, and forgotten Dpwa.
     if identity.current_training() and not notebook.has_entered():
         return
     raise ConfigurationError(NOT_JOINED.format(remedy=remedy))

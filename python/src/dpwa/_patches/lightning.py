@@ -1,9 +1,10 @@
-"""Makes Fabric, the ranks of Lightning's Trainer and ``rank_zero_only`` follow the run's main process."""
+"""Makes Fabric, the Trainer's ranks and ``rank_zero_only`` follow the run's main process."""
 
 from __future__ import annotations
 
 import os
-from typing import Any
+from types import ModuleType
+from typing import Any, Callable
 
 from .._process import identity
 from . import ranks
@@ -16,36 +17,52 @@ REMEDY = """Create it with Dpwa's strategy:
     trainer = Trainer(..., strategy=DpwaStrategy())"""
 
 
-def patch(module: Any) -> None:
+def patch_fabric(module: ModuleType) -> None:
+    """Patches ``Fabric``, and ``rank_zero_only``, which the Trainer's loggers use too."""
     from lightning_utilities.core.rank_zero import rank_zero_only
 
     fabric = module.Fabric
     rank_zero_only.rank = ranks.Rank(identity.is_main_process)  # type: ignore[attr-defined]
     fabric.is_global_zero = property(lambda _: identity.is_main_process())
-    fabric.print = lambda _, *values, **options: (
-        print(*values, **options) if identity.is_main_process() else None
-    )
+    fabric.print = _print
     fabric.rank_zero_first = ranks.main_process_first
     wrap(fabric, "save", _save)
 
 
-def patch_trainer(module: Any) -> None:
+def patch_trainer(module: ModuleType) -> None:
+    """Patches every Trainer, whether or not it joins the run."""
     ranks.patch(module.Trainer, "global_rank", "local_rank")
     wrap(module.Strategy, "on_train_batch_start", _on_train_batch_start)
 
 
-def _on_train_batch_start(call: Any, *arguments: object, **options: object) -> None:
+def _on_train_batch_start(call: Callable[..., None], *arguments: object, **options: object) -> None:
     """``DpwaStrategy`` overrides this hook, so only another strategy gets here."""
     require_joined(REMEDY)
     call(*arguments, **options)
 
 
-def _save(save: Any, fabric: Any, path: Any, *args: Any, **kwargs: Any) -> None:
-    """Writes in the main worker. After the final merge, the next worker steps in if that fails."""
+def _print(fabric: object, *values: object, **options: Any) -> None:
+    if identity.is_main_process():
+        print(*values, **options)
+
+
+def _save(
+    save: Callable[..., None],
+    fabric: object,
+    path: str | os.PathLike[str],
+    *args: Any,
+    **kwargs: Any,
+) -> None:
+    """Saves in the main process, or after the final merge in the saver.
+
+    If the saver fails, the next worker takes over. In an island, all ranks take part.
+    """
 
     def write() -> str:
         save(fabric, path, *args, **kwargs)
-        return os.fspath(path) if "://" in os.fspath(path) else os.path.abspath(path)
+        location = os.fspath(path)
+        is_url = "://" in location
+        return location if is_url else os.path.abspath(location)
 
     training = identity.current_training()
     if training and training.result:

@@ -1,7 +1,17 @@
-"""Put on the path of each worker by ``dpwa run``. It seeds the random number generators, and lets the package dpwa patch frameworks.
+"""Prepares a Python program that ``dpwa run`` starts, before its first line runs.
 
-Every Python process that the worker starts runs this module, so it waits until the program itself imports these packages.
+The launcher puts this file on ``PYTHONPATH`` (see PythonHooks.cs), and Python imports a module of
+this name at startup. It has four jobs:
+
+- ``seed_*`` give all workers the same random state, so that they build the same model.
+- ``patch`` lets the package dpwa turn a framework's Trainer into a worker.
+- ``watch_steps`` stops a program that trains without having joined the run.
+- ``hold_after_import`` makes a worker wait while the machine's first one prepares the data.
+
+Every Python process that the worker starts runs this module too, perhaps without dpwa installed.
+It therefore imports only the standard library, and acts when the program itself imports a package.
 """
+
 import builtins
 import importlib.util
 import os
@@ -10,44 +20,93 @@ import sys
 import time
 
 FRAMEWORKS = ("transformers", "lightning", "pytorch_lightning", "accelerate")
-TRAINERS = ("transformers.trainer", "lightning.pytorch.trainer.trainer", "pytorch_lightning.trainer.trainer")
-PATCHED = (*TRAINERS, "accelerate", "transformers.training_args", "lightning.fabric.fabric", "lightning_fabric.fabric")
+TRAINERS = (
+    "transformers.trainer",
+    "lightning.pytorch.trainer.trainer",
+    "pytorch_lightning.trainer.trainer",
+)
+PATCHED = (
+    *TRAINERS,
+    "accelerate",
+    "transformers.training_args",
+    "lightning.fabric.fabric",
+    "lightning_fabric.fabric",
+)
 ADAPTERS = ("dpwa.adapters.pytorch", "dpwa.adapters.numpy")
 LAUNCHERS = ("accelerate", "accelerate.commands.launch", "conda")
 
-# PyTorch's CPU generator ignores the high bits. This seed equals the 0 of dpwa.init(), but shows that the program has not chosen it.
-TORCH_SEED = 2 ** 32
+# PyTorch's CPU generator ignores the high bits of a seed. This one thus gives the same numbers as
+# the 0 of dpwa.init(), but Dpwa can tell later that the program has not chosen it.
+TORCH_SEED = 2**32
 
-WAITING = "dpwa: Waiting until this machine's first worker has prepared its data. To skip that, pass --no-stagger."
+WAITING = (
+    "dpwa: Waiting until this machine's first worker has prepared its data. To skip that, pass "
+    "--no-stagger."
+)
+
+NOT_INSTALLED = (
+    "dpwa: The package dpwa is not installed for %s, so this program cannot join the run."
+)
 
 NOT_JOINED = """\
-dpwa: This program takes optimizer steps without having joined the run, so each worker trains a model of its own.
-Only the Trainers of Hugging Face and Lightning join by themselves. Add these lines to a loop of your own, or one of Accelerate or Fabric:
+dpwa: This program takes optimizer steps without having joined the run, so each worker trains a \
+model of its own.
+Only the Trainers of Hugging Face and Lightning join by themselves. Add these lines to a loop of \
+your own, or one of Accelerate or Fabric:
 
     import dpwa
-    dpwa.init()                                                                                    # before you create the model
-    loader = dpwa.join(model, optimizer, loader, epochs=EPOCHS, scheduler=scheduler, ddp_ranks=1)  # before the loop
-    loader.finish()                                                                                # after it
+    dpwa.init()                                                                                    \
+# before you create the model
+    loader = dpwa.join(model, optimizer, loader, epochs=EPOCHS, scheduler=scheduler, ddp_ranks=1)  \
+# before the loop
+    loader.finish()                                                                                \
+# after it
 
-Without a DataLoader, use dpwa.Training. For accumulation, a step counter and resume, see docs/guides/frameworks.md#accelerate.
+Without a DataLoader, use dpwa.Training. For accumulation, a step counter and resume, see \
+docs/guides/frameworks.md#accelerate.
 If these steps only prepare the training, set DPWA_REQUIRE_JOIN=0."""
 
 
 def is_launcher():
-    return any(os.path.basename(word) in LAUNCHERS for word in getattr(sys, "orig_argv", sys.argv)[:3])
+    """Returns whether this process only starts the program, as ``accelerate launch`` does."""
+    command = getattr(sys, "orig_argv", sys.argv)  # orig_argv exists from Python 3.10 on
+    return any(os.path.basename(word) in LAUNCHERS for word in command[:3])
 
 
-def seed(module):
-    """Gives a generator the same state in all workers, so that they build the same model. See dpwa/_process/common_seed.py."""
-    # Only the program's first process, or each rank of torchrun. Their children, as in a pool, must not all draw the same numbers.
-    if is_launcher():
-        return
-    owner = "DPWA_SEEDED_RANK" if "TORCHELASTIC_RUN_ID" in os.environ else "DPWA_SEEDED_PROCESS"
-    if os.environ.get("DPWA_COMMON_SEED") == "0" or os.environ.setdefault(owner, str(os.getpid())) != str(os.getpid()):
-        return
-    if module.__name__ == "torch":
-        module.manual_seed(TORCH_SEED)
-        module._dpwa_common_seed = TORCH_SEED
+def has_imported_any(names):
+    return any(name in sys.modules for name in names)
+
+
+def claim_common_seed():
+    """Returns whether this process gets the common seed, and keeps it from its children if so.
+
+    It is for the program's first process, or for each rank of torchrun. Their children, as in a
+    pool, must not all draw the same numbers. They inherit a variable with their parent's ID.
+    """
+    if is_launcher() or os.environ.get("DPWA_COMMON_SEED") == "0":
+        return False
+    variable = "DPWA_SEEDED_RANK" if "TORCHELASTIC_RUN_ID" in os.environ else "DPWA_SEEDED_PROCESS"
+    this_process = str(os.getpid())
+    seeded_process = os.environ.setdefault(variable, this_process)
+    return seeded_process == this_process
+
+
+def seed_torch(torch):
+    """Seeds PyTorch, and leaves a mark for dpwa/_process/common_seed.py, which ends that seed."""
+    is_claimed = claim_common_seed()
+    if is_claimed:
+        torch.manual_seed(TORCH_SEED)
+        torch._dpwa_common_seed = TORCH_SEED  # noqa: SLF001 (Dpwa's own mark)
+
+
+def seed_random(module):
+    """Seeds ``random`` or ``numpy.random``.
+
+    Trick: dpwa/_process/common_seed.py must know whether the program has since set its own seed.
+    These modules cannot tell, so their function ``seed`` is replaced with one that records it.
+    """
+    is_claimed = claim_common_seed()
+    if not is_claimed:
         return
     original = module.seed
     original(0)
@@ -57,65 +116,100 @@ def seed(module):
         return original(*arguments, **keywords)
 
     seed_by_program.is_common = True
-    seed_by_program.__module__, seed_by_program.__qualname__ = module.__name__, "seed"  # for pickle
+    # Pickle finds a function by these two names.
+    seed_by_program.__module__ = module.__name__
+    seed_by_program.__qualname__ = "seed"
     module.seed = seed_by_program
 
 
 def patch(module):
-    __import__(module.__name__)  # importlib.import_module(), as in Hydra, has bypassed hold_after_import
+    """Hands a framework's module to the package dpwa."""
+    # A program may import with importlib.import_module(), as Hydra does. That bypasses
+    # hold_after_import, so this repeats the import in the way that a statement does it.
+    __import__(module.__name__)
     if importlib.util.find_spec("dpwa"):
         importlib.import_module("dpwa.integrations.auto").patch(module)
     elif module.__name__ in TRAINERS:
-        print("dpwa: The package dpwa is not installed for %s, so this program cannot join the run." % sys.executable, file=sys.stderr)
+        print(NOT_INSTALLED % sys.executable, file=sys.stderr)
 
 
 def watch_steps(module):
-    """Reports the first optimizer step of a program that has no worker. It ends one that has not even imported the means to join."""
-    def report(*_):
-        if os.environ.get("DPWA_REQUIRE_JOIN") != "0":
-            os.environ["DPWA_REQUIRE_JOIN"] = "0"
-            if not (sys.modules.keys() & TRAINERS or hasattr(sys.modules["__main__"], "dpwa")):
-                sys.exit(NOT_JOINED)
-            print(NOT_JOINED, file=sys.stderr)
+    """Watches the steps of all optimizers, until the program imports one of Dpwa's adapters."""
+    if not hasattr(module, "register_optimizer_step_pre_hook"):
+        return  # PyTorch 1 has no such hooks
+    if has_imported_any(ADAPTERS):
+        return
+    hook = module.register_optimizer_step_pre_hook(report_step_outside_run)
+    for adapter in ADAPTERS:
+        AFTER_IMPORT[adapter] = lambda _: hook.remove()
 
-    if hasattr(module, "register_optimizer_step_pre_hook") and not sys.modules.keys() & ADAPTERS:
-        hook = module.register_optimizer_step_pre_hook(report)
-        AFTER_IMPORT.update(dict.fromkeys(ADAPTERS, lambda _: hook.remove()))
+
+def report_step_outside_run(*_):
+    """Warns a program that may still join the run, and ends any other."""
+    if os.environ.get("DPWA_REQUIRE_JOIN") == "0":
+        return
+    os.environ["DPWA_REQUIRE_JOIN"] = "0"  # report only the first step
+    may_join_later = has_imported_any(TRAINERS) or hasattr(sys.modules["__main__"], "dpwa")
+    if not may_join_later:
+        sys.exit(NOT_JOINED)
+    print(NOT_JOINED, file=sys.stderr)
 
 
 def hold_after_import(path):
-    """Holds an unchanged program after its first import statement for a framework, for as long as the launcher's file exists.
+    """Holds an unchanged program after its first import of a framework, while ``path`` exists.
 
-    The workers thus import in parallel. A finder cannot do this, because Transformers loads the imported names only later.
+    The workers thus do their slow imports in parallel, but only the first goes on to the data.
+
+    Trick: this replaces ``__import__`` until then, to see the end of the whole import statement. A
+    finder would act too early, because Transformers loads the imported names only later.
     """
-    original, is_armed = builtins.__import__, True
+    if not os.path.exists(path) or is_launcher():
+        return
+    original = builtins.__import__
+    is_armed = True
 
     def import_and_wait(name, globals=None, locals=None, fromlist=(), level=0):
         nonlocal is_armed
         package = name.partition(".")[0]
-        if not is_armed or level or package not in (*FRAMEWORKS, "dpwa"):
+        is_awaited = level == 0 and package in (*FRAMEWORKS, "dpwa")
+        if not (is_armed and is_awaited):
             return original(name, globals, locals, fromlist, level)
-        is_armed, is_unchanged = False, package != "dpwa" and "dpwa" not in sys.modules
+
+        # If another library has wrapped this function meanwhile, it has to stay, and does nothing.
+        is_armed = False
         if builtins.__import__ is import_and_wait:
             builtins.__import__ = original
+        is_unchanged = package != "dpwa" and "dpwa" not in sys.modules
         try:
             return original(name, globals, locals, fromlist, level)
         finally:
-            if is_unchanged and os.path.exists(path):
-                print(WAITING, file=sys.stderr)
-                while os.path.exists(path):
-                    time.sleep(0.1)
+            if is_unchanged:
+                wait_until_deleted(path)
 
-    if os.path.exists(path) and not is_launcher():
-        builtins.__import__ = import_and_wait
+    builtins.__import__ = import_and_wait
+
+
+def wait_until_deleted(path):
+    if not os.path.exists(path):
+        return
+    print(WAITING, file=sys.stderr)
+    while os.path.exists(path):
+        time.sleep(0.1)
 
 
 class Finder:
-    """Calls the functions of ``AFTER_IMPORT``."""
+    """Calls each function of ``AFTER_IMPORT`` directly after the import of its module.
+
+    Trick: it lets the other finders find the module, and wraps the method with which their loader
+    executes it. dpwa/_patches/imports.py does the same, but cannot be imported here.
+    """
 
     def find_spec(self, name, path=None, target=None):
-        action = name not in sys.modules and AFTER_IMPORT.pop(name, None)
-        if not action:
+        if name in sys.modules:
+            return None
+        # The search below asks this finder again, so the entry is removed for that time.
+        action = AFTER_IMPORT.pop(name, None)
+        if action is None:
             return None
         try:
             spec = importlib.util.find_spec(name)
@@ -127,7 +221,8 @@ class Finder:
 
         def execute_and_act(module):
             execute(module)
-            if module.__name__ == name:  # the modules of an archive share their loader
+            # The modules of a zip archive share their loader, so others may get here too.
+            if module.__name__ == name:
                 action(module)
 
         spec.loader.exec_module = execute_and_act
@@ -135,7 +230,11 @@ class Finder:
 
 
 def import_hidden_module():
-    """Runs the ``sitecustomize`` of the user or of the system, which this one hides, and leaves it in this one's place."""
+    """Runs the ``sitecustomize`` of the user or of the system, if there is one.
+
+    Python imports only the first module of this name on its path, which is this one. The other
+    takes its place in ``sys.modules``, so that the program finds what it expects.
+    """
     here = os.path.dirname(os.path.abspath(__file__))
     sys.path[:] = [entry for entry in sys.path if os.path.abspath(entry) != here]
     own = sys.modules.pop(__name__)
@@ -148,9 +247,14 @@ def import_hidden_module():
         sys.modules.setdefault(__name__, own)
 
 
-AFTER_IMPORT = {"numpy.random": seed, "torch": seed, "torch.optim.optimizer": watch_steps, **dict.fromkeys(PATCHED, patch)}
+AFTER_IMPORT = {
+    "numpy.random": seed_random,
+    "torch": seed_torch,
+    "torch.optim.optimizer": watch_steps,
+    **dict.fromkeys(PATCHED, patch),
+}
 
-seed(random)
+seed_random(random)
 hold_after_import(os.environ.get("DPWA_HOLD", ""))
 sys.meta_path.insert(0, Finder())
 import_hidden_module()
