@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import weakref
 from types import ModuleType
 from typing import Any, Callable
 
@@ -15,6 +16,9 @@ REMEDY = """Create it with Dpwa's strategy:
 
     from dpwa.lightning import DpwaStrategy
     trainer = Trainer(..., strategy=DpwaStrategy())"""
+
+# The strategies whose current fit() has passed require_joined().
+_accepted: weakref.WeakSet[object] = weakref.WeakSet()
 
 
 def patch_fabric(module: ModuleType) -> None:
@@ -32,13 +36,28 @@ def patch_fabric(module: ModuleType) -> None:
 def patch_trainer(module: ModuleType) -> None:
     """Patches every Trainer, whether or not it joins the run."""
     ranks.patch(module.Trainer, "global_rank", "local_rank")
+    # DpwaStrategy overrides these two hooks, so only other strategies reach the wrappers.
+    wrap(module.Strategy, "on_train_start", _on_train_start)
     wrap(module.Strategy, "on_train_batch_start", _on_train_batch_start)
 
 
-def _on_train_batch_start(call: Callable[..., None], *arguments: object, **options: object) -> None:
-    """``DpwaStrategy`` overrides this hook, so only another strategy gets here."""
-    require_joined(REMEDY)
-    call(*arguments, **options)
+def _on_train_start(call: Callable[..., None], strategy: object) -> None:
+    _accepted.discard(strategy)
+    call(strategy)
+
+
+def _on_train_batch_start(
+    call: Callable[..., None], strategy: object, *arguments: object, **options: object
+) -> None:
+    """Requires a worker in the first batch of each ``fit()``.
+
+    A program with its own adapter may create it as late as in that batch's hooks, and may merge or
+    close it before the last batch.
+    """
+    if strategy not in _accepted:
+        require_joined(REMEDY)
+        _accepted.add(strategy)
+    call(strategy, *arguments, **options)
 
 
 def _print(fabric: object, *values: object, **options: Any) -> None:
