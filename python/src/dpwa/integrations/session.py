@@ -110,7 +110,7 @@ class Session:
     def split(
         self,
         accumulation: int,
-        loader: Iterable[Any],
+        loader: Iterable[Any] | None,
         resumed: torch.optim.Optimizer | None,
         obstacle: str | None = None,
         doubt: str | None = None,

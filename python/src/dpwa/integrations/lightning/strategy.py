@@ -185,7 +185,7 @@ class DpwaStrategy(LateBase):
         self, checkpoint: dict[str, Any], filepath: str | Path, storage_options: object
     ) -> None:
         """Writes a checkpoint in the saver. If that fails, the next worker takes over."""
-        base = super()
+        base: Strategy = super()
 
         def write(path: str | Path) -> None:
             base.save_checkpoint(checkpoint, path, storage_options)
