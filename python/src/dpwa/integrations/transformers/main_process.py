@@ -102,7 +102,8 @@ class TrainerMainProcess(MainProcessRole[CheckpointState]):
     def _rotate(self) -> None:
         # After a rollback, the command names the checkpoint that the run went back to. It must
         # stay, because a replacement for a lost worker runs the same command.
-        kept = {loaded.path.resolve() for loaded, _ in self._training.core.resumption.neighbors}
+        neighbors = self._training.core.resumption.neighbors or []
+        kept = {loaded.path.resolve() for loaded, _ in neighbors}
         found = checkpoints.list_checkpoints(self._folder)
         checkpoints.rotate(
             [path for path in found if path.resolve() not in kept],
