@@ -1,28 +1,6 @@
-using System.Runtime.InteropServices;
 using Dpwa.Tensors.Averaging;
 
 namespace Dpwa.Run.Policies;
-
-/// <summary>The outcome of combining a peer's model with this worker's.</summary>
-internal enum CommitOutcome
-{
-    Applied,
-
-    /// <summary>Applied, but it is this worker's own model that is the outlier. In the final merge, the peer's has replaced it.</summary>
-    AppliedToOutlier,
-
-    /// <summary>Applied, although the peer's model is an outlier, because its rejection has ended.</summary>
-    Tolerated,
-
-    /// <summary>The peer's model is an outlier.</summary>
-    Rejected,
-
-    /// <summary>This worker's model was replaced after the plan was made, or has overtaken the model that was to replace it.</summary>
-    Superseded,
-
-    /// <summary>Readers hold every snapshot, or the result is not finite.</summary>
-    Unwritable,
-}
 
 /// <summary>The context of an exchange that may explain why a peer's model is far away.</summary>
 /// <param name="Peer">The ID of the peer.</param>
@@ -42,28 +20,31 @@ internal readonly record struct OutlierEvidence(ulong Peer, double StepsApart = 
 }
 
 /// <summary>
-/// Rejects models that are corrupt or diverging. A model is an outlier if its distance is many times the usual one, the
-/// distance is large relative to the norm, and its norm is the larger of the two.
+/// Keeps a corrupt or diverging model from spreading to healthy workers. The replica asks it for a verdict before it commits
+/// a peer's model, while it holds its writer lock.
 /// </summary>
 /// <remarks>
-/// A large distance alone is not enough: after the learning rate rises, healthy models can be 70 times further apart than
-/// before, but only by a third of their norm. The outlier still moves half-way to its peer in each exchange, so it
-/// recovers. A rejection expires after <see cref="MaxRejections"/> exchanges, unless the model's norm is many times this
-/// worker's.
+/// <para>
+/// A model is an outlier if its distance is <i>unusual</i> (many times the recent median), if it is also <i>far</i> (relative
+/// to the norm), and if its norm is the larger of the two. The first test alone is not enough: after the learning rate rises,
+/// healthy models can be 70 times further apart than before, but only by a third of their norm.
+/// </para>
+/// <para>
+/// A rejected worker still moves half-way to its peer in each exchange, so it normally recovers. Otherwise, the rejection
+/// expires after <see cref="MaxRejections"/> exchanges, unless the model is <i>huge</i> (many times this worker's norm).
+/// <see cref="OutlierStandings"/> has these states. All distances are squared, and a <i>size</i> is a squared norm.
+/// </para>
 /// </remarks>
 internal sealed class OutlierFilter
 {
     /// <summary>The number of rejections after which a peer's distance is accepted as normal.</summary>
     public const int MaxRejections = 50;
 
-    /// <summary>The ratios to the usual distance and to this worker's norm above which a model is suspect.</summary>
-    public const double ManyTimesUsual = 15, ManyTimesNorm = 3;
+    /// <summary>The ratio to the usual distance above which a distance is unusual.</summary>
+    public const double ManyTimesUsual = 15;
 
-    /// <summary>
-    /// The minimum number of distances for a verdict. Workers start from the same model, so the first distances are not
-    /// representative.
-    /// </summary>
-    private const int MinHistory = 4;
+    /// <summary>The ratio to the other model's norm above which a model is huge.</summary>
+    public const double ManyTimesNorm = 3;
 
     /// <summary>The square of the distance, relative to the norm, that float32's rounding explains.</summary>
     private const double Negligible = 1e-6 * 1e-6;
@@ -73,28 +54,18 @@ internal sealed class OutlierFilter
 
     private readonly bool _isOn;
 
-    /// <summary>The squared threshold for a far model, and the squared rounding error, both relative to the norm.</summary>
-    private readonly double _far, _rounding;
+    /// <summary>The square of the distance, relative to the norm, above which a model is far.</summary>
+    private readonly double _far;
 
-    /// <summary>
-    /// The recent squared distances. The history is long enough that a model which diverges over ten steps does not shift
-    /// the median.
-    /// </summary>
-    private readonly double[] _history = new double[64];
-    private int _count, _sinceMeasured;
+    /// <summary>The squared relative rounding error of the model's least precise element type.</summary>
+    private readonly double _rounding;
+
+    private readonly DistanceHistory _history = new();
+    private readonly OutlierStandings _standings = new();
+    private int _usualExchanges;
 
     /// <summary>The squared norm of this worker's model in normal times.</summary>
     private double _normalSize;
-
-    /// <summary>
-    /// The number of rejections of each peer that has not returned to a normal distance. Each exchange halves an outlier's
-    /// distance, and its model stays rejected until it is normal.
-    /// </summary>
-    private readonly Dictionary<ulong, int> _rejections = [];
-    private readonly HashSet<ulong> _formerOutliers = [];
-
-    /// <summary>The number of exchanges for which this worker's own model has been the outlier.</summary>
-    private int _asOutlier;
 
     public OutlierFilter(DpwaOptions options, ParameterLayout layout)
     {
@@ -107,7 +78,7 @@ internal sealed class OutlierFilter
     }
 
     /// <summary>Whether distances can be judged. A worker without a history can only check that values are finite.</summary>
-    public bool CanJudge => _isOn && _count >= MinHistory;
+    public bool CanJudge => _isOn && _history.IsRepresentative;
 
     /// <summary>
     /// The fast path: accepts a model at a normal distance without measuring its norm. Returns false if <see cref="Judge"/>
@@ -115,8 +86,9 @@ internal sealed class OutlierFilter
     /// </summary>
     public bool TryAccept(double squared, ulong peer, bool hasJumped = false)
     {
-        // After a jump, the recorded normal norm may be outdated.
-        if (hasJumped || _sinceMeasured % _history.Length == 0 || IsBeyond(squared, ManyTimesUsual))
+        // Only Judge updates the normal norm. That is due at regular intervals, and after a jump, which may have changed it.
+        bool needsNorm = hasJumped || _usualExchanges % DistanceHistory.Capacity == 0;
+        if (needsNorm || IsBeyond(squared, ManyTimesUsual))
             return false;
         AcceptUsual(squared, peer);
         return true;
@@ -132,47 +104,32 @@ internal sealed class OutlierFilter
             return CommitOutcome.Applied;
         }
 
-        bool isFar = IsFar(distance), isLarger = distance.PeerSize > distance.OwnSize;
-        bool wasRejected = _rejections.TryGetValue(evidence.Peer, out int rejections);
-
-        // A diverging worker does harm before it is far away, so use a stricter limit if it reports a jump or has been an
-        // outlier before.
-        bool isKnown = evidence.PeerHasJumped || (isLarger && _formerOutliers.Contains(evidence.Peer));
-        bool isDiverging = isKnown && IsNoticeable(distance);
-
-        // While an outlier recovers, its norm can fall below a healthy model's, because averaging cancels noise.
-        bool isSuspect = wasRejected ? isLarger || _asOutlier == 0 : (isFar && isLarger) || isDiverging;
-        bool isHuge = IsHuge(distance, evidence);
-        if (isHuge || (isSuspect && !evidence.HasJumped && rejections < MaxRejections))
+        if (IsPeerHuge(distance, evidence))
         {
-            CollectionsMarshal.GetValueRefOrAddDefault(_rejections, evidence.Peer, out _) += isHuge ? 0 : 1;
-            _formerOutliers.Add(evidence.Peer);
+            _standings.Reject(evidence.Peer, countsTowardsExpiry: false);
             return CommitOutcome.Rejected;
         }
 
-        _asOutlier += isFar && !isLarger ? 1 : 0;
-        if (IsOwnHuge(distance) || (isFar && !isLarger && _asOutlier <= MaxRejections))
-            return CommitOutcome.AppliedToOutlier;
-        Remember(distance.Squared);
-        if (rejections < MaxRejections)
-            return CommitOutcome.Applied;
-        _formerOutliers.Remove(evidence.Peer);
-        _history.AsSpan().Fill(distance.Squared);
-        return CommitOutcome.Tolerated;
+        if (IsPeerOutlier(distance, evidence))
+        {
+            _standings.Reject(evidence.Peer, countsTowardsExpiry: true);
+            return CommitOutcome.Rejected;
+        }
+
+        return AcceptUnusual(distance, evidence.Peer);
     }
 
     /// <summary>Records a squared distance and norm as normal. With a one-way method, the verdicts on earlier swaps end.</summary>
     public void Record(double squared, double size)
     {
         _normalSize = size;
-        _rejections.Clear();
-        _asOutlier = 0;
+        _standings.ReturnAllToNormal();
         Remember(squared);
     }
 
     /// <summary>Judges the model of a state transfer. It is expected to be far away, so only its norm is checked.</summary>
     public CommitOutcome JudgeStateTransfer(in ModelDistance distance, in OutlierEvidence evidence) =>
-        CanJudge && IsHuge(distance, evidence) ? CommitOutcome.Rejected : CommitOutcome.Applied;
+        CanJudge && IsPeerHuge(distance, evidence) ? CommitOutcome.Rejected : CommitOutcome.Applied;
 
     /// <summary>
     /// Judges a model in the final merge, where an outlier cannot recover, so one of the two models is excluded. A worker
@@ -184,26 +141,107 @@ internal sealed class OutlierFilter
             return CommitOutcome.Applied;
         if (evidence.Majority >= 0 && IsOwnHuge(distance))
             return CommitOutcome.AppliedToOutlier;
-        bool wasRejected = _rejections.TryGetValue(evidence.Peer, out int rejections);
-        bool isNewNormal = rejections >= MaxRejections || _asOutlier > MaxRejections;
-        bool isNotBack = (wasRejected || _asOutlier > 0) && IsNoticeable(distance);
-        bool isOneOutlier = !isNewNormal && !evidence.IsAgreed && (IsFar(distance) || isNotBack);
+        if (IsPeerHuge(distance, evidence))
+            return CommitOutcome.Rejected;
+        if (evidence.IsAgreed || !IsEitherOutlier(distance, evidence.Peer))
+            return CommitOutcome.Applied;
 
-        // The norms show which model has diverged. If they are inconclusive, use this worker's recent jumps and verdicts.
-        bool wasSuspect = (evidence.HasJumped || _asOutlier > 0) && !wasRejected && !IsLessNormal(distance.PeerSize, distance.OwnSize);
-        bool distrustsOwn = evidence.Majority == 0 && (wasSuspect || IsLessNormal(distance.OwnSize, distance.PeerSize));
-        return IsHuge(distance, evidence) ? CommitOutcome.Rejected
-            : !isOneOutlier ? CommitOutcome.Applied
-            : evidence.Majority > 0 || distrustsOwn ? CommitOutcome.AppliedToOutlier
-            : CommitOutcome.Rejected;
+        return evidence.Majority switch
+        {
+            > 0 => CommitOutcome.AppliedToOutlier,
+            0 when DistrustsOwn(distance, evidence) => CommitOutcome.AppliedToOutlier,
+            _ => CommitOutcome.Rejected,
+        };
     }
 
     /// <summary>Returns how many times larger than usual a distance is.</summary>
-    public double TimesUsual(double squared) => Math.Sqrt(squared / Math.Max(Median(), _rounding * _normalSize));
+    public double TimesUsual(double squared) => Math.Sqrt(squared / Math.Max(_history.Median(), _rounding * _normalSize));
 
     /// <summary>Returns true if a change of the model is as small as the distances between workers, so that averaging absorbs it.</summary>
-    public bool IsSmallChange(double squared) => _count >= MinHistory && squared <= 3 * 3 * Median();
+    public bool IsSmallChange(double squared) => _history.IsRepresentative && squared <= 3 * 3 * _history.Median();
 
+    /// <summary>Returns true if the peer is to blame for an unusual distance, and may still be rejected for it.</summary>
+    private bool IsPeerOutlier(in ModelDistance distance, in OutlierEvidence evidence)
+    {
+        // If this worker's own model has just jumped, that explains the distance.
+        if (evidence.HasJumped)
+            return false;
+
+        PeerStanding standing = _standings.Of(evidence.Peer);
+        if (standing is PeerStanding.Expired or PeerStanding.Tolerated)
+            return false;
+
+        // While an outlier recovers, its norm can fall below a healthy model's, because averaging cancels noise. So a smaller
+        // norm clears the peer only if this worker has been an outlier too.
+        if (standing == PeerStanding.Rejected)
+            return IsPeerLarger(distance) || _standings.Own == OwnStanding.Normal;
+
+        // A diverging worker does harm before it is far away. So the stricter limit applies if it reports a jump, or has been
+        // an outlier before.
+        if (evidence.PeerHasJumped)
+            return IsNoticeable(distance);
+        if (!IsPeerLarger(distance))
+            return false;
+        return standing == PeerStanding.Recovered ? IsNoticeable(distance) : IsFar(distance);
+    }
+
+    private void AcceptUsual(double squared, ulong peer)
+    {
+        _standings.ReturnToNormal(peer);
+        _usualExchanges++;
+        Remember(squared);
+    }
+
+    /// <summary>Accepts a model at an unusual distance, which enters the history unless this worker's model is the outlier.</summary>
+    private CommitOutcome AcceptUnusual(in ModelDistance distance, ulong peer)
+    {
+        if (IsFar(distance) && !IsPeerLarger(distance))
+        {
+            _standings.CountOwnOutlier();
+            if (_standings.Own == OwnStanding.Outlier)
+                return CommitOutcome.AppliedToOutlier;
+        }
+
+        if (IsOwnHuge(distance))
+            return CommitOutcome.AppliedToOutlier;
+
+        Remember(distance.Squared);
+        if (_standings.Of(peer) is not (PeerStanding.Expired or PeerStanding.Tolerated))
+            return CommitOutcome.Applied;
+
+        _standings.Tolerate(peer);
+        _history.Fill(distance.Squared);
+        return CommitOutcome.Tolerated;
+    }
+
+    /// <summary>Returns true if an unusual distance in the final merge is so large that one model must be excluded.</summary>
+    private bool IsEitherOutlier(in ModelDistance distance, ulong peer) => (_standings.Of(peer), _standings.Own) switch
+    {
+        // The distance has lasted so long that it is the new normal.
+        (PeerStanding.Expired or PeerStanding.Tolerated, _) or (_, OwnStanding.Tolerated) => false,
+
+        // One of the models was still recovering when the training ended.
+        (PeerStanding.Rejected, _) or (_, OwnStanding.Outlier) => IsNoticeable(distance),
+        _ => IsFar(distance),
+    };
+
+    /// <summary>Breaks a tie in the final merge. Returns true if this worker's model is the one that has diverged.</summary>
+    private bool DistrustsOwn(in ModelDistance distance, in OutlierEvidence evidence)
+    {
+        if (IsLessNormal(distance.OwnSize, distance.PeerSize))
+            return true;
+        if (IsLessNormal(distance.PeerSize, distance.OwnSize))
+            return false;
+
+        // The norms are inconclusive, so the earlier verdicts and jumps decide.
+        if (_standings.Of(evidence.Peer) == PeerStanding.Rejected)
+            return false;
+        return evidence.HasJumped || _standings.Own == OwnStanding.Outlier;
+    }
+
+    private static bool IsPeerLarger(in ModelDistance distance) => distance.PeerSize > distance.OwnSize;
+
+    /// <summary>The stricter form of <see cref="IsFar"/>: every far distance is also noticeable.</summary>
     private static bool IsNoticeable(in ModelDistance distance) => distance.Squared > Noticeable * distance.OwnSize;
 
     private bool IsFar(in ModelDistance distance) => distance.Squared > _far * distance.OwnSize;
@@ -216,10 +254,12 @@ internal sealed class OutlierFilter
     /// Whether the peer's norm is many times this worker's. The limit grows with the peer's clock, but with a cap, because
     /// the clock is untrusted.
     /// </summary>
-    private bool IsHuge(in ModelDistance distance, in OutlierEvidence evidence)
+    private bool IsPeerHuge(in ModelDistance distance, in OutlierEvidence evidence)
     {
         const double maxGrowth = 100;
         double times = ManyTimesNorm * Math.Clamp(evidence.ClockRatio, 1, maxGrowth);
+
+        // The comparison is negated so that a NaN counts as huge.
         return !(distance.PeerSize <= times * times * Math.Max(distance.OwnSize, _normalSize));
     }
 
@@ -230,8 +270,12 @@ internal sealed class OutlierFilter
     /// Whether a distance is abnormal. Each step trained apart excuses one usual distance on each side, unless the norm is
     /// huge.
     /// </summary>
-    private bool IsUnusual(in ModelDistance distance, in OutlierEvidence evidence) =>
-        IsBeyond(distance.Squared, ManyTimesUsual) && (IsBeyond(distance.Squared, 2 * evidence.StepsApart) || IsHuge(distance, evidence));
+    private bool IsUnusual(in ModelDistance distance, in OutlierEvidence evidence)
+    {
+        if (!IsBeyond(distance.Squared, ManyTimesUsual))
+            return false;
+        return IsBeyond(distance.Squared, 2 * evidence.StepsApart) || IsPeerHuge(distance, evidence);
+    }
 
     /// <summary>Whether a distance exceeds <paramref name="times"/> the median distance, and cannot be explained by rounding.</summary>
     private bool IsBeyond(double squared, double times)
@@ -239,37 +283,13 @@ internal sealed class OutlierFilter
         double explained = squared / (times * times);
         if (!CanJudge || explained <= _rounding * _normalSize)
             return false;
-
-        // Compare with the median by counting instead of sorting, because this runs in every exchange.
-        int larger = 0;
-        foreach (double known in History)
-            larger += known >= explained ? 1 : 0;
-        return History.Length - larger > History.Length / 2;
-    }
-
-    private void AcceptUsual(double squared, ulong peer)
-    {
-        _rejections.Remove(peer);
-        _asOutlier = 0;
-        _sinceMeasured++;
-        Remember(squared);
+        return _history.IsAboveMedian(explained);
     }
 
     private void Remember(double squared)
     {
         // Ignore distances at the level of rounding errors, which are not representative.
         if (squared > Negligible * _normalSize && double.IsFinite(squared))
-            _history[_count++ % _history.Length] = squared;
-    }
-
-    private ReadOnlySpan<double> History => _history.AsSpan(0, Math.Min(_count, _history.Length));
-
-    /// <summary>Returns the median of the last squared distances.</summary>
-    private double Median()
-    {
-        Span<double> sorted = stackalloc double[History.Length];
-        History.CopyTo(sorted);
-        sorted.Sort();
-        return sorted.IsEmpty ? 0 : sorted[sorted.Length / 2];
+            _history.Add(squared);
     }
 }

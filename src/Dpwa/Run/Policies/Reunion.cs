@@ -62,12 +62,12 @@ internal static class Reunion
 
 /// <summary>The steps that are discarded when one model replaces another.</summary>
 /// <param name="Steps">Their number, summed over the workers.</param>
-/// <param name="HasPlan">Whether their samples are read again.</param>
-internal readonly record struct DiscardedWork(long Steps, bool HasPlan)
+/// <param name="Fate">The word that the log uses for these steps, such as "repeated" or "lost".</param>
+internal readonly record struct DiscardedWork(long Steps, string Fate)
 {
-    /// <summary>The word that the log uses for these steps.</summary>
-    public string Fate { get; init; } = HasPlan ? "repeated" : "lost";
-
     /// <summary>Returns the work that a model would lose to a copy of a peer's.</summary>
-    public static DiscardedWork Of(Ledger own, Ledger peer) => new(own.WorkUnknownTo(peer), peer.Plan.Exists);
+    public static DiscardedWork Of(Ledger own, Ledger peer) => new(own.WorkUnknownTo(peer), FateIn(peer.Plan.Exists));
+
+    /// <summary>Returns the fate of discarded steps in a run. Only a run with a plan reads their samples again.</summary>
+    public static string FateIn(bool hasPlan) => hasPlan ? "repeated" : "lost";
 }

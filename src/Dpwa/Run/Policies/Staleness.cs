@@ -18,13 +18,21 @@ internal readonly record struct ClusterPace(int Workers, TimeSpan Step);
 /// from the final mean, so that suspended and late workers never set a trained model back. Work is discarded only in favor
 /// of more work.
 /// </summary>
+/// <remarks>
+/// The methods that decide return this worker's action: <see cref="ExchangeAction.Adopt"/> if its own model is stale,
+/// <see cref="ExchangeAction.KeepOwn"/> if the peer's is, and otherwise <see cref="ExchangeAction.Average"/>. A model's
+/// <i>work</i> is the number of steps of all workers that it contains, and the <i>slack</i> is the lag that is normal.
+/// </remarks>
 internal static class Staleness
 {
     /// <summary>The number of steps by which workers may differ at the start of training.</summary>
     public const double FewSteps = 10;
 
-    /// <summary>The lag in steps per worker that is always allowed, and the extra lag for each local step between exchanges.</summary>
-    private const double Slack = 32, SlackPerLocalStep = 4;
+    /// <summary>The lag in steps per worker that is always allowed.</summary>
+    private const double Slack = 32;
+
+    /// <summary>The extra lag that is allowed for each local step between two exchanges.</summary>
+    private const double SlackPerLocalStep = 4;
 
     /// <summary>
     /// The number of steps by which a peer must be ahead of a checkpoint, so that its model is worth a copy before the first
@@ -44,57 +52,53 @@ internal static class Staleness
     public static ExchangeAction Decide(
         in ModelHistory own, in ModelHistory peer, ClusterPace pace, DpwaOptions options, bool allowsLag = false)
     {
-        bool haveMet = (own.Version.Lineage != 0 && own.Version.Lineage == peer.Version.Lineage)
-            || IsCopyOfAncestor(own, peer.Ledger) || IsCopyOfAncestor(peer, own.Ledger);
+        if (options.Bootstrap == BootstrapSource.None)
+            return ExchangeAction.Average;
+        if (!HaveMet(own, peer))
+            return DecideForUnrelated(own, peer, options);
 
-        // After a short outage, some workers hear of all the others' work first. Those that follow have trained just as long, and
-        // may hold the only share of an update, because two swaps at once give both halves of it away.
-        allowsLag |= Math.Abs(own.Version.Clock - peer.Version.Clock) < FewSteps;
-        return options.Bootstrap == BootstrapSource.None ? ExchangeAction.Average
-            : !haveMet ? DecideForUnrelated(own, peer, options)
-            : allowsLag ? ExchangeAction.Average
-            : DecideByLag(own, peer, pace, options);
+        // After a short outage, some workers receive the others' work first, so the rest seem to lag although they have trained
+        // just as long. Their models must not be discarded: one may hold the only share of an update, because a worker that
+        // takes part in two swaps at once gives both halves away.
+        bool haveTrainedEquallyLong = Math.Abs(own.Version.Clock - peer.Version.Clock) < FewSteps;
+        if (allowsLag || haveTrainedEquallyLong)
+            return ExchangeAction.Average;
+        return DecideByLag(own, peer, pace, options);
     }
 
     /// <summary>Returns the action in the final merge. Workers that have all trained in isolation are averaged.</summary>
     public static ExchangeAction DecideInMerge(in ModelHistory own, in ModelHistory peer, ClusterPace pace, DpwaOptions options)
     {
-        bool areAlike = (own.Version.Lineage == 0) == (peer.Version.Lineage == 0) && !NeedSameStart(own.Version, peer.Version, options);
-        return options.Bootstrap == BootstrapSource.None ? ExchangeAction.Average
-            : !areAlike ? Decide(own, peer, pace, options)
-            : DecideByLag(own, peer, pace, options) is var action and not ExchangeAction.Average ? action
-            : IsLeftOut(own, peer) ? ExchangeAction.Adopt
-            : IsLeftOut(peer, own) ? ExchangeAction.KeepOwn
-            : ExchangeAction.Average;
+        if (options.Bootstrap == BootstrapSource.None)
+            return ExchangeAction.Average;
 
-        // Except with sparse gossip, the ledger of a worker that has missed messages looks up to date, because others have brought it.
-        static bool IsLeftOut(in ModelHistory model, in ModelHistory other) =>
-            model.Version.IsIncomplete && !other.Version.IsIncomplete && (other.Ledger.IsFull || !model.Ledger.IsFull);
+        bool hasOnlyOneTrainedAlone = (own.Version.Lineage == 0) != (peer.Version.Lineage == 0);
+        if (hasOnlyOneTrainedAlone || NeedSameStart(own.Version, peer.Version, options))
+            return Decide(own, peer, pace, options);
+
+        ExchangeAction byLag = DecideByLag(own, peer, pace, options);
+        if (byLag != ExchangeAction.Average)
+            return byLag;
+        if (IsLeftOutAsIncomplete(own, peer))
+            return ExchangeAction.Adopt;
+        if (IsLeftOutAsIncomplete(peer, own))
+            return ExchangeAction.KeepOwn;
+        return ExchangeAction.Average;
     }
 
     /// <summary>
     /// Returns the action for a worker that has received a one-way message. Each side decides alone, from a delayed view of the other.
     /// </summary>
-    /// <remarks>
-    /// Models from different initial weights cannot be combined. The usual order of the workers decides between them, unless the other
-    /// one has much more work. The two limits overlap, so that a delay cannot make both workers keep their models.
-    /// </remarks>
     public static ExchangeAction DecideOneWay(
         in ModelHistory own, in ModelHistory peer, ClusterPace pace, DpwaOptions options, int ignoredPackets = 0)
     {
         if (options.Bootstrap == BootstrapSource.None)
             return ExchangeAction.Average;
-        if (!own.Version.InitialWeights.DifferFrom(peer.Version.InitialWeights))
-        {
-            return own.Version.Loads == peer.Version.Loads && Reunion.HaveDiverged(own.Ledger, peer.Ledger, pace, options)
-                ? Reunion.DecideOneWay(own.Ledger, peer.Ledger, ignoredPackets)
-                : DecideByLag(own, peer, pace, options);
-        }
-
-        bool adopts = Precedes(own.Version, peer.Version)
-            ? peer.Ledger.Work > 1.5 * own.Ledger.Work + FewSteps
-            : own.Ledger.Work <= 2 * peer.Ledger.Work + FewSteps;
-        return adopts ? ExchangeAction.Adopt : ExchangeAction.KeepOwn;
+        if (own.Version.InitialWeights.DifferFrom(peer.Version.InitialWeights))
+            return DecideOneWayBetweenStarts(own, peer);
+        if (own.Version.Loads == peer.Version.Loads && Reunion.HaveDiverged(own.Ledger, peer.Ledger, pace, options))
+            return Reunion.DecideOneWay(own.Ledger, peer.Ledger, ignoredPackets);
+        return DecideByLag(own, peer, pace, options);
     }
 
     /// <summary>Returns the number of steps of all workers by which a model may lag without being stale.</summary>
@@ -115,6 +119,14 @@ internal static class Staleness
     public static bool NeedSameStart(in ModelVersion own, in ModelVersion peer, DpwaOptions options) =>
         options.Bootstrap == BootstrapSource.First && own.InitialWeights.DifferFrom(peer.InitialWeights);
 
+    /// <summary>Returns true if two models have a common history, through an exchange or a copy.</summary>
+    private static bool HaveMet(in ModelHistory own, in ModelHistory peer)
+    {
+        if (own.Version.Lineage != 0 && own.Version.Lineage == peer.Version.Lineage)
+            return true;
+        return IsCopyOfAncestor(own, peer.Ledger) || IsCopyOfAncestor(peer, own.Ledger);
+    }
+
     /// <summary>
     /// Recognizes a fresh copy by its work, most of which the other model contains. Its lineage may have changed during the
     /// transfer.
@@ -122,10 +134,36 @@ internal static class Staleness
     private static bool IsCopyOfAncestor(in ModelHistory model, Ledger other) =>
         model.Grace > 0 && 2 * model.Ledger.WorkUnknownTo(other) < model.Ledger.Work;
 
-    private static ExchangeAction DecideByLag(in ModelHistory own, in ModelHistory peer, ClusterPace pace, DpwaOptions options) =>
-        IsStale(own, peer.Ledger, pace, options) ? ExchangeAction.Adopt
-        : IsStale(peer, own.Ledger, pace, options) ? ExchangeAction.KeepOwn
-        : ExchangeAction.Average;
+    /// <summary>Returns true if only this model has missed many messages, unless it is also the only one with a full ledger.</summary>
+    /// <remarks>Except with sparse gossip, such a model shows no lag, because later messages bring its ledger up to date.</remarks>
+    private static bool IsLeftOutAsIncomplete(in ModelHistory model, in ModelHistory other)
+    {
+        if (!model.Version.IsIncomplete || other.Version.IsIncomplete)
+            return false;
+        return other.Ledger.IsFull || !model.Ledger.IsFull;
+    }
+
+    /// <summary>Decides between models from different initial weights, which a one-way method cannot combine.</summary>
+    /// <remarks>
+    /// The model that precedes the other wins, unless the other has much more work. Each worker sees its peer with a delay, so
+    /// the two limits overlap. Otherwise, both workers could keep their models.
+    /// </remarks>
+    private static ExchangeAction DecideOneWayBetweenStarts(in ModelHistory own, in ModelHistory peer)
+    {
+        bool adopts = Precedes(own.Version, peer.Version)
+            ? peer.Ledger.Work > 1.5 * own.Ledger.Work + FewSteps
+            : own.Ledger.Work <= 2 * peer.Ledger.Work + FewSteps;
+        return adopts ? ExchangeAction.Adopt : ExchangeAction.KeepOwn;
+    }
+
+    private static ExchangeAction DecideByLag(in ModelHistory own, in ModelHistory peer, ClusterPace pace, DpwaOptions options)
+    {
+        if (IsStale(own, peer.Ledger, pace, options))
+            return ExchangeAction.Adopt;
+        if (IsStale(peer, own.Ledger, pace, options))
+            return ExchangeAction.KeepOwn;
+        return ExchangeAction.Average;
+    }
 
     /// <summary>
     /// Returns true if <c>lag &gt; slack + 2N × the work that only this model contains</c>. A model has weight 1/N in the
@@ -151,15 +189,24 @@ internal static class Staleness
         if (Math.Abs(peer.Version.Clock - own.Version.Clock) < FewSteps + 2 * (options.ExchangeEvery - 1))
             return DecideAtStart(own.Version, peer.Version, options);
         int order = (own.Ledger.IsFull, own.Ledger.Work).CompareTo((peer.Ledger.IsFull, peer.Ledger.Work));
-        return order < 0 ? ExchangeAction.Adopt : order > 0 ? ExchangeAction.KeepOwn : ExchangeAction.Average;
+        return order switch
+        {
+            < 0 => ExchangeAction.Adopt,
+            > 0 => ExchangeAction.KeepOwn,
+            0 => ExchangeAction.Average,
+        };
     }
 
     /// <summary>
     /// Picks the initial weights. Those of the first worker win, and until they arrive, any order that all workers agree on
     /// will do.
     /// </summary>
-    private static ExchangeAction DecideAtStart(in ModelVersion own, in ModelVersion peer, DpwaOptions options) =>
-        !NeedSameStart(own, peer, options) ? ExchangeAction.Average : Precedes(own, peer) ? ExchangeAction.KeepOwn : ExchangeAction.Adopt;
+    private static ExchangeAction DecideAtStart(in ModelVersion own, in ModelVersion peer, DpwaOptions options)
+    {
+        if (!NeedSameStart(own, peer, options))
+            return ExchangeAction.Average;
+        return Precedes(own, peer) ? ExchangeAction.KeepOwn : ExchangeAction.Adopt;
+    }
 
     private static bool Precedes(in ModelVersion own, in ModelVersion peer) =>
         (own.IsFromFirst, own.InitialWeights.AtFirstStep).CompareTo((peer.IsFromFirst, peer.InitialWeights.AtFirstStep)) > 0;

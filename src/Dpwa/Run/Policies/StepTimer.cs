@@ -12,9 +12,19 @@ internal sealed class StepTimer
     public TimeSpan Budget => 0.05 * Step;
 
     /// <summary>Records the start of a step.</summary>
-    public void Stepped(TimeSpan now) => (_last, Step) = (now, _last is { } last ? Smooth(Step, now - last) : Step);
+    public void Stepped(TimeSpan now)
+    {
+        if (_last is { } last)
+            Step = Smooth(Step, now - last);
+        _last = now;
+    }
 
     /// <summary>Updates a running mean. A pause, such as an evaluation between two steps, counts only a little.</summary>
-    public static TimeSpan Smooth(TimeSpan mean, TimeSpan time) =>
-        mean == TimeSpan.Zero ? time : mean + 0.1 * ((time < 4 * mean ? time : 4 * mean) - mean);
+    public static TimeSpan Smooth(TimeSpan mean, TimeSpan time)
+    {
+        if (mean == TimeSpan.Zero)
+            return time;
+        TimeSpan capped = time < 4 * mean ? time : 4 * mean;
+        return mean + 0.1 * (capped - mean);
+    }
 }

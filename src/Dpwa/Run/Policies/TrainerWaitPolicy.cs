@@ -13,6 +13,7 @@ internal sealed class TrainerWaitPolicy(DpwaOptions options, StepTimer steps)
 
     private static readonly TimeSpan MinWait = TimeSpan.FromMilliseconds(1);
 
+    /// <summary>The mean duration of an exchange; zero until one has been measured.</summary>
     private TimeSpan _exchange;
 
     /// <summary>Records the duration of an exchange that this worker has begun.</summary>
@@ -24,9 +25,16 @@ internal sealed class TrainerWaitPolicy(DpwaOptions options, StepTimer steps)
     /// <param name="waited">The time that they have taken.</param>
     public TimeSpan? NextWait(bool isNonIid, int exchanges = 0, TimeSpan waited = default)
     {
-        TimeSpan left = steps.Budget - waited;
         bool isAllowed = options is { Policies.WaitForExchange: true, FetchProbability: >= 1 };
-        bool fits = exchanges < MaxExchanges && _exchange > TimeSpan.Zero && _exchange <= left;
-        return !(isAllowed && isNonIid && fits) ? null : left > MinWait ? left : MinWait;
+        if (!isAllowed || !isNonIid)
+            return null;
+        if (exchanges >= MaxExchanges)
+            return null;
+
+        TimeSpan left = steps.Budget - waited;
+        bool fitsInBudget = _exchange > TimeSpan.Zero && _exchange <= left;
+        if (!fitsInBudget)
+            return null;
+        return left > MinWait ? left : MinWait;
     }
 }

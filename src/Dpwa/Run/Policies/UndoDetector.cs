@@ -7,29 +7,37 @@ namespace Dpwa.Run.Policies;
 /// step then cancels the last correction.
 /// </summary>
 /// <remarks>
-/// Non-IID data can cause a cancellation too. But they do not let corrections of all weights grow far beyond the first steps, and they do
-/// not make a weight's step jump by just the amount of a correction that the weight gets only now and then.
+/// A <i>correction</i> is the change that averaging makes to the weights. With non-IID data, a healthy step can cancel it too,
+/// so the detector looks for two signs that such data do not cause: see <see cref="WatchGrowth"/> and <see cref="WatchJumps"/>.
 /// </remarks>
 internal sealed class UndoDetector
 {
-    private const int FirstSteps = 10, MinRepeats = 20, MinJumps = 5;
+    /// <summary>The number of steps at the start that show how large a normal step is.</summary>
+    private const int FirstSteps = 10;
 
-    /// <summary>
-    /// Squared thresholds: the fraction of a correction that survives the next step, and its size relative to the first steps.
-    /// </summary>
-    private const double MaxSurviving = 0.1 * 0.1, MinGrowth = 3 * 3;
+    /// <summary>The number of large corrections in a row that must be canceled.</summary>
+    private const int MinRepeats = 20;
 
-    /// <summary>The largest distance of the regression's slope from −1 in a cancellation, and its largest standard error.</summary>
-    private const double Tolerance = 0.25, MaxError = 0.1;
+    /// <summary>The number of regressions in a row that must show a cancellation.</summary>
+    private const int MinJumps = 5;
 
-    private double _firstSteps;
-    private int _steps, _repeats, _jumps;
+    /// <summary>The squared fraction of a correction that survives the next step, below which it counts as canceled.</summary>
+    private const double MaxSurviving = 0.1 * 0.1;
+
+    /// <summary>The squared ratio to the first steps above which a correction is large.</summary>
+    private const double MinGrowth = 3 * 3;
+
+    /// <summary>The largest distance of the regression's slope from −1 in a cancellation.</summary>
+    private const double Tolerance = 0.25;
+
+    private double _largestFirstStep;
+    private int _steps;
+    private int _repeats;
+    private int _jumps;
+    private Regression _regression;
 
     /// <summary>The last step of each weight; NaN if that has followed a correction.</summary>
     private float[]? _undisturbed;
-
-    /// <summary>The sums of a regression of the jumps on the corrections, since its last verdict.</summary>
-    private (int Count, double Corrections, double Products, double Jumps) _sums;
 
     /// <summary>Whether the steps have undone the averaging. It stays true.</summary>
     public bool IsUndone => _repeats >= MinRepeats || _jumps >= MinJumps;
@@ -40,33 +48,77 @@ internal sealed class UndoDetector
         if (IsUndone)
             return;
         WatchJumps(step, correction);
+        WatchGrowth(step, correction);
+    }
+
+    /// <summary>Looks for corrections that have grown far beyond the first steps, and that the next step still cancels.</summary>
+    private void WatchGrowth(ReadOnlySpan<float> step, ReadOnlySpan<float> correction)
+    {
         double corrected = TensorPrimitives.SumOfSquares(correction);
         double surviving = TensorPrimitives.SumOfSquares(step) + 2 * TensorPrimitives.Dot(step, correction) + corrected;
         if (_steps < FirstSteps)
         {
             _steps++;
-            _firstSteps = Math.Max(_firstSteps, surviving);
+            _largestFirstStep = Math.Max(_largestFirstStep, surviving);
         }
-        else if (corrected > MinGrowth * _firstSteps)
+        else if (corrected > MinGrowth * _largestFirstStep)
+        {
             _repeats = surviving < MaxSurviving * corrected ? _repeats + 1 : 0;
+        }
     }
 
+    /// <summary>Looks for weights that are corrected only now and then, and whose next step changes by the opposite amount.</summary>
     private void WatchJumps(ReadOnlySpan<float> step, ReadOnlySpan<float> correction)
     {
         _undisturbed ??= [.. step];
-        (int count, double corrections, double products, double jumps) = _sums;
+        Regression regression = _regression;
         for (int i = 0; i < step.Length; i++)
         {
-            double c = correction[i], jump = step[i] - _undisturbed[i];
-            if (c != 0 && !double.IsNaN(jump))
-                (count, corrections, products, jumps) = (count + 1, corrections + c * c, products + c * jump, jumps + jump * jump);
-            _undisturbed[i] = c == 0 ? step[i] : float.NaN;
+            if (correction[i] == 0)
+            {
+                _undisturbed[i] = step[i];
+                continue;
+            }
+
+            double jump = step[i] - _undisturbed[i];
+            if (!double.IsNaN(jump))
+                regression.Add(correction[i], jump);
+            _undisturbed[i] = float.NaN;
         }
 
-        // Old sums would hide that the corrections have grown.
-        bool isCertain = count >= 32 && jumps - products * products / corrections < MaxError * MaxError * count * corrections;
-        _sums = isCertain || count > step.Length ? default : (count, corrections, products, jumps);
-        if (isCertain)
-            _jumps = Math.Abs(products / corrections + 1) < Tolerance ? _jumps + 1 : 0;
+        if (regression.IsCertain)
+        {
+            _jumps = Math.Abs(regression.Slope + 1) < Tolerance ? _jumps + 1 : 0;
+            regression = default;
+        }
+
+        // A regression that stays uncertain starts again too, because its old sums would hide that the corrections have grown.
+        _regression = regression.Count > step.Length ? default : regression;
+    }
+
+    /// <summary>A least-squares fit of <c>y = slope · x</c>.</summary>
+    private struct Regression
+    {
+        private const int MinCount = 32;
+        private const double MaxError = 0.1;
+
+        private double _sumXX;
+        private double _sumXY;
+        private double _sumYY;
+
+        public int Count { get; private set; }
+
+        public readonly double Slope => _sumXY / _sumXX;
+
+        /// <summary>Whether there are enough points, and the standard error of the slope is small.</summary>
+        public readonly bool IsCertain => Count >= MinCount && _sumYY - _sumXY * _sumXY / _sumXX < MaxError * MaxError * Count * _sumXX;
+
+        public void Add(double x, double y)
+        {
+            Count++;
+            _sumXX += x * x;
+            _sumXY += x * y;
+            _sumYY += y * y;
+        }
     }
 }

@@ -16,10 +16,12 @@ namespace Dpwa.Run.Replicas;
 /// <param name="now">Returns the worker's time.</param>
 internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPolicies policies, Func<TimeSpan> now) : IDisposable
 {
-    /// <summary>
-    /// _writer is held while the next snapshot is written. _publishing is taken after it, only to publish the snapshot.
-    /// </summary>
-    private readonly Lock _writer = new(), _publishing = new();
+    /// <summary>Held while the next snapshot is written.</summary>
+    private readonly Lock _writer = new();
+
+    /// <summary>Held briefly to replace or lease the newest snapshot. A writer takes it after <see cref="_writer"/>.</summary>
+    private readonly Lock _publishing = new();
+
     private volatile ReplicaState _state;
     private ulong _lastSequence;
 
@@ -99,24 +101,13 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
         {
             if (_state is ReplicaState.Anchored or ReplicaState.Disposed || own?.Sequence < _replacedAt)
                 return new(CommitOutcome.Superseded);
-            if (plan.Action == ExchangeAction.Adopt)
-                return Adopt(plan, payload.Memory, theirs, ledger, own, evidence);
-            if (plan.Action == ExchangeAction.KeepOwn)
-                return Apply(plan, theirs, ledger, own, next: null, new(CommitOutcome.Applied));
-            if (plan.Action == ExchangeAction.AdoptFinal)
-                return AdoptFinal(plan, payload.Memory, theirs, ledger, own!, evidence);
-
-            using StreamingAverage? buffered = payload is StreamingAverage ? null : TryBeginAverage(own!, isInMemory: true);
-            buffered?.Read(payload);
-            if ((buffered ?? payload as StreamingAverage) is not { IsFinite: true } average)
-                return new(CommitOutcome.Unwritable);
-
-            CommitResult result = Judge(average, evidence);
-            if (!result.IsApplied)
-                return result;
-            return average.TryComplete(Newest!)
-                ? Apply(plan, theirs, ledger, own, average.Result, result)
-                : new(CommitOutcome.Unwritable);
+            return plan.Action switch
+            {
+                ExchangeAction.Adopt => Adopt(plan, payload.Memory, theirs, ledger, own, evidence),
+                ExchangeAction.KeepOwn => Apply(plan, theirs, ledger, own, next: null, new(CommitOutcome.Applied)),
+                ExchangeAction.AdoptFinal => AdoptFinal(plan, payload.Memory, theirs, ledger, own!, evidence),
+                _ => Average(plan, payload, theirs, ledger, own!, evidence),
+            };
         }
     }
 
@@ -135,8 +126,10 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
                 return OverwriteLiveModel(model, isFinite: true);
 
             SyncResult result = isNewModel ? PublishCopy(model, loss) : AddRemoteUpdates(model, loss);
-            bool recovers = !result.IsFinite && Newest is not null && policies.Options.Policies.NanRecovery;
-            return recovers ? OverwriteLiveModel(model, isFinite: false) : result;
+            if (result.IsFinite)
+                return result;
+            bool canRecover = Newest is not null && policies.Options.Policies.NanRecovery;
+            return canRecover ? OverwriteLiveModel(model, isFinite: false) : result;
         }
     }
 
@@ -155,13 +148,19 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
             if (_state == ReplicaState.Tracking && corrected is not null)
                 _synced = corrected;
 
-            // The device lacks the updates since its last correction. If there are any, its model and the shared state differ.
-            using Snapshot? onDevice = NeedsSync ? null : TryWrite()?.Lease();
-            Snapshot? next = onDevice is not null && HasRemoteUpdates ? TryWrite() : onDevice;
-            if (next is null)
-                return new(IsPublished: false, IsFinite: true);
+            var postponed = new SyncResult(IsPublished: false, IsFinite: true);
+            if (NeedsSync)
+                return postponed;
+            using Snapshot? onDevice = TryWrite()?.Lease();
+            if (onDevice is null)
+                return postponed;
 
-            bool isFinite = ModelUpdate.Publish(read, onDevice!);
+            // The device lacks the updates since its last correction. If there are any, the shared state needs its own snapshot.
+            Snapshot? next = HasRemoteUpdates ? TryWrite() : onDevice;
+            if (next is null)
+                return postponed;
+
+            bool isFinite = ModelUpdate.Publish(read, onDevice);
             if (isFinite && HasRemoteUpdates)
                 isFinite = ModelUpdate.Sync(read, Newest!, _synced!, next, out _);
             if (!isFinite)
@@ -283,9 +282,15 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
 
             // A larger change may be a jump, which a normal sync detects.
             double changed = ModelDistance.Between(model, _synced!).Squared;
-            bool isConstrained = changed > 0 && policies.Outliers.IsSmallChange(changed)
-                && policies.Outliers.IsSmallChange(ModelDistance.Between(Newest!, _synced!).Squared);
-            if (!isConstrained || !PublishCopy(model, loss).IsPublished)
+            bool isConstrained = changed > 0 && policies.Outliers.IsSmallChange(changed);
+            if (!isConstrained)
+                return false;
+            double pending = ModelDistance.Between(Newest!, _synced!).Squared;
+            if (!policies.Outliers.IsSmallChange(pending))
+                return false;
+
+            SyncResult result = PublishCopy(model, loss);
+            if (!result.IsPublished)
                 return false;
             _replacedAt = Newest!.Sequence;
             return true;
@@ -365,8 +370,32 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     }
 
     /// <summary>Returns true if the live model has changed by more than averaging absorbs; otherwise, false.</summary>
-    private bool HasMovedFar(IParameterSet model) =>
-        _synced is null || (ModelDistance.Between(model, _synced).Squared is not 0 and var moved && !IsSmallChange(moved));
+    private bool HasMovedFar(IParameterSet model)
+    {
+        if (_synced is null)
+            return true;
+        double moved = ModelDistance.Between(model, _synced).Squared;
+        return moved != 0 && !IsSmallChange(moved);
+    }
+
+    /// <summary>Checks a peer's model, and publishes its average with the shared state.</summary>
+    private CommitResult Average(
+        in ExchangePlan plan, IncomingPayload payload, in ModelInfo theirs, Ledger ledger, Snapshot own, in OutlierEvidence evidence)
+    {
+        // Most payloads have been averaged while they arrived. One that was only stored is averaged now.
+        using StreamingAverage? buffered = payload is StreamingAverage ? null : TryBeginAverage(own, isInMemory: true);
+        buffered?.Read(payload);
+        StreamingAverage? average = buffered ?? payload as StreamingAverage;
+        if (average is not { IsFinite: true })
+            return new(CommitOutcome.Unwritable);
+
+        CommitResult result = Judge(average, evidence);
+        if (!result.IsApplied)
+            return result;
+        if (!average.TryComplete(Newest!))
+            return new(CommitOutcome.Unwritable);
+        return Apply(plan, theirs, ledger, own, average.Result, result);
+    }
 
     /// <summary>
     /// Publishes a peer's model in place as the shared state. If this worker's model has overtaken it during the transfer,
@@ -382,10 +411,16 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
             return new(CommitOutcome.Superseded);
         }
 
-        CommitResult result = default;
-        if (policies.Outliers.CanJudge && Newest is not null && ModelDistance.Between(model, Newest) is var distance)
+        var result = new CommitResult(CommitOutcome.Applied);
+        if (policies.Outliers.CanJudge && Newest is not null)
+        {
+            var distance = ModelDistance.Between(model, Newest);
             result = ResultOf(policies.Outliers.JudgeStateTransfer(distance, evidence), distance.Squared);
-        return result.IsApplied ? Apply(plan, theirs, ledger, own, model, result) : result;
+        }
+
+        if (!result.IsApplied)
+            return result;
+        return Apply(plan, theirs, ledger, own, model, result);
     }
 
     private bool NeedsSameStartAs(in ModelInfo theirs) => Staleness.NeedSameStart(clock.Version, theirs.Version, policies.Options);
@@ -394,14 +429,19 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     private CommitResult AdoptFinal(
         in ExchangePlan plan, Snapshot model, in ModelInfo theirs, Ledger ledger, Snapshot own, in OutlierEvidence evidence)
     {
-        CommitResult result = JudgeFinal(policies.Outliers.CanJudge ? ModelDistance.Between(model, own) : default, evidence);
-        return result.IsApplied ? Apply(plan, theirs, ledger, own, model, result) : result;
+        ModelDistance distance = policies.Outliers.CanJudge ? ModelDistance.Between(model, own) : default;
+        CommitResult result = JudgeFinal(distance, evidence);
+        if (!result.IsApplied)
+            return result;
+        return Apply(plan, theirs, ledger, own, model, result);
     }
 
     private CommitResult Judge(StreamingAverage average, in OutlierEvidence evidence)
     {
-        bool isUsual = policies.Outliers.TryAccept(average.SquaredDistance, evidence.Peer, evidence.HasJumped);
-        return ResultOf(isUsual ? CommitOutcome.Applied : policies.Outliers.Judge(average.Measure(), evidence), average.SquaredDistance);
+        if (policies.Outliers.TryAccept(average.SquaredDistance, evidence.Peer, evidence.HasJumped))
+            return new(CommitOutcome.Applied);
+        CommitOutcome outcome = policies.Outliers.Judge(average.Measure(), evidence);
+        return ResultOf(outcome, average.SquaredDistance);
     }
 
     private CommitResult ResultOf(CommitOutcome outcome, double squared) =>
@@ -428,14 +468,15 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
         Snapshot? next = TryWrite();
         bool isFinite = ModelUpdate.Sync(model, Newest!, _synced!, next, out bool hasChanged);
         clock.Synced(isReplaced: false);
-        if (isFinite && next is not null)
+        bool publishes = isFinite && next is not null;
+        if (publishes)
         {
             clock.CopyLiveToShared();
-            Publish(next, loss);
+            Publish(next!, loss);
         }
 
         Enter(ReplicaState.Tracking);
-        return new(isFinite && next is not null, isFinite, hasChanged, IsStep: true);
+        return new(publishes, isFinite, hasChanged, IsStep: true);
     }
 
     /// <summary>Copies the shared state to a live model that has been replaced, or is not finite.</summary>

@@ -13,8 +13,12 @@ internal sealed record WorkerState(double Clock, long Step, string Run = "")
     internal const ulong MaxStep = 1UL << 53;
 
     /// <summary>Returns the reason why the state is invalid, or null.</summary>
-    internal string? Problem() =>
-        !double.IsFinite(Clock) || Clock < 0 ? $"the clock {Clock} must be finite and non-negative"
-        : Step is < 0 or > (long)MaxStep ? $"the step {Step} must be between 0 and 2^53"
-        : null;
+    internal string? Problem()
+    {
+        if (!double.IsFinite(Clock) || Clock < 0)
+            return $"the clock {Clock} must be finite and non-negative";
+        if (Step is < 0 or > (long)MaxStep)
+            return $"the step {Step} must be between 0 and 2^53";
+        return null;
+    }
 }

@@ -42,9 +42,13 @@ internal sealed class DownloadSource(
     }
 
     /// <summary>Lets the peer release the snapshot. Returns the steps that its model has gained meanwhile.</summary>
-    public async ValueTask<double> EndAsync() => context.IsClosing
-        ? 0
-        : Math.Max(0, (await new Ping(EndsDownload: true).SendAsync(transport, peer).ConfigureAwait(false)).Value.Work - Ledger.Work);
+    public async ValueTask<double> EndAsync()
+    {
+        if (context.IsClosing)
+            return 0;
+        Response<ModelInfo> pong = await new Ping(EndsDownload: true).SendAsync(transport, peer).ConfigureAwait(false);
+        return Math.Max(0, pong.Value.Work - Ledger.Work);
+    }
 
     private FetchRequest RequestFor(ByteRange range) => first with { Sequence = Info?.Sequence ?? first.Sequence, Fragment = range };
 

@@ -43,11 +43,14 @@ internal readonly record struct FetchRequest(FetchPurpose Purpose = default, ulo
     }
 
     /// <summary>Returns the bytes to send; null if the fragment is not valid for a layout.</summary>
-    public ByteRange? RangeIn(ParameterLayout layout) =>
-        Fragment == default ? layout.Whole
-        : Fragment.Start >= 0 && Fragment.Start < Fragment.End && Fragment.End <= layout.PayloadLength
-            && (Fragment.Start | Fragment.End) % ParameterLayout.Alignment == 0 ? Fragment
-        : null;
+    public ByteRange? RangeIn(ParameterLayout layout)
+    {
+        if (Fragment == default)
+            return layout.Whole;
+        bool isInside = Fragment.Start >= 0 && Fragment.Start < Fragment.End && Fragment.End <= layout.PayloadLength;
+        bool isAligned = (Fragment.Start | Fragment.End) % ParameterLayout.Alignment == 0;
+        return isInside && isAligned ? Fragment : null;
+    }
 }
 
 /// <summary>The response to a <see cref="FetchRequest"/>. Its body is the requested part of the model.</summary>

@@ -34,9 +34,13 @@ internal sealed record Fingerprint(FingerprintKind Kind, string Name, float[] Va
     public bool IsComparable => Values.Length <= MaxCount && Values.All(float.IsFinite)
         && (Kind != FingerprintKind.FrozenWeights || Values.Distinct().Count() > MaxCount / 2);
 
-    public static Fingerprint Read(ref WireReader reader) => new(
-        (FingerprintKind)reader.Number((long)FingerprintKind.Batch), reader.Text(),
-        [.. MemoryMarshal.Cast<byte, float>(reader.Take(sizeof(float) * (int)reader.Number(MaxCount)))]);
+    public static Fingerprint Read(ref WireReader reader)
+    {
+        var kind = (FingerprintKind)reader.Number((long)FingerprintKind.Batch);
+        string name = reader.Text();
+        int count = (int)reader.Number(MaxCount);
+        return new(kind, name, [.. MemoryMarshal.Cast<byte, float>(reader.Take(sizeof(float) * count))]);
+    }
 
     public void Write(ref WireWriter writer)
     {
@@ -49,14 +53,15 @@ internal sealed record Fingerprint(FingerprintKind Kind, string Name, float[] Va
     /// <summary>Returns a phrase that names the difference from the run's fingerprint; null if there is none.</summary>
     public string? DifferenceFrom(Fingerprint run)
     {
-        bool isEqual = Kind == FingerprintKind.FrozenWeights
-            ? Norm(Values.Zip(run.Values, (own, theirs) => own - theirs)) <= Tolerance * Norm(run.Values)
-            : Values.SequenceEqual(run.Values);
-        return isEqual ? null : Kind switch
+        if (Kind == FingerprintKind.FrozenWeights)
         {
-            FingerprintKind.FrozenWeights => $"its frozen weights ({Name})",
-            _ => $"its {Name} ({Format(Values)} instead of {Format(run.Values)})",
-        };
+            double distance = Norm(Values.Zip(run.Values, (own, theirs) => own - theirs));
+            return distance <= Tolerance * Norm(run.Values) ? null : $"its frozen weights ({Name})";
+        }
+
+        if (Values.SequenceEqual(run.Values))
+            return null;
+        return $"its {Name} ({Format(Values)} instead of {Format(run.Values)})";
     }
 
     private static double Norm(IEnumerable<float> values) => Math.Sqrt(values.Sum(value => (double)value * value));

@@ -6,28 +6,25 @@ using Dpwa.Run.Policies;
 using Dpwa.Run.Progress;
 using Dpwa.Run.Replicas;
 using Dpwa.Transport;
-using Dpwa.Transport.Wire;
 
 namespace Dpwa.Run.StateTransfer;
 
-/// <summary>Downloads a peer's model, and makes it the shared state. Returns its description, or the failure.</summary>
-internal delegate ValueTask<Response<ModelInfo>> CopyModel(PeerRecord peer, DownloadRequest request);
-
-/// <summary>Copies the model of the most advanced peer, or else of the relay, to a worker before its first step.</summary>
+/// <summary>
+/// Gives a worker the model of a run that is already in progress, before its first step. The sources are tried in this order:
+/// the saver of the program's previous run, the peers from the most advanced one down, and the relay.
+/// </summary>
+/// <remarks>
+/// Each attempt ends with a <see cref="JoinOutcome"/>. If no source has a newer model, the worker starts from its own weights.
+/// </remarks>
 internal sealed class LateJoin(
     WorkerContext context, ITransport transport, Heartbeats heartbeats, ReplicaClock clock, DecisionLog decisions,
     RunEntry entry, CopyModel copy)
 {
+    /// <summary>The number of failed attempts after which a peer is not asked again.</summary>
     private const int MaxFailures = 3;
 
     /// <summary>The longest wait for the saver of the last run, whose program may evaluate or upload the model first.</summary>
     private static readonly TimeSpan MaxWaitForSaver = TimeSpan.FromMinutes(10);
-
-    private TimeSpan _progressedAt;
-    private Manifest? _found;
-
-    /// <summary>Whether a live peer has more work. Those that are starting from the same checkpoint have not.</summary>
-    private bool _isPeerAhead;
 
     /// <summary>The worker that has the final model of this program's last run; null if this one has it too, or there was none.</summary>
     public string? Saver { get; init; }
@@ -49,170 +46,69 @@ internal sealed class LateJoin(
     public async Task<BootstrapResult> RunAsync(Survey survey, TimeSpan timeout, bool isOptional)
     {
         entry.Experiment.Accept(entry.Experiment.Restored, isLive: false);
-        _found = survey.Found;
-        _isPeerAhead = survey.Peers.Any(peer => peer.Pong.Value.Work > clock.Info.Work);
-        if (Judge(_found) is { } refusal)
-            return new() { Refusal = refusal };
-        if (survey.Found is { IsOrphaned: false } live)
-            entry.Apply(live.Run, isLive: true, hasWeights: false);
-        if (Saver is not null && await FollowSaverAsync(Saver).ConfigureAwait(false) is { } followed)
-            return followed;
-        BootstrapResult result = await AskPeersAsync(survey.Peers, timeout, isOptional).ConfigureAwait(false);
-        if (result is { HasModel: false, Refusal: null })
-            result = await AskRelayAsync().ConfigureAwait(false) ?? result;
-        if (result.Refusal is null)
-            entry.Rollback.End(isFurthest: !result.HasModel && !_isPeerAhead);
-        return result;
-    }
-
-    private async ValueTask<BootstrapResult> AskPeersAsync(SurveyedPeer[] peers, TimeSpan timeout, bool isOptional)
-    {
-        _progressedAt = context.Now;
-        string why = peers is [{ Pong.IsSuccess: false } first, ..] ? first.Pong.Failure.Text
-            : context.Peers.Count == 0 ? "this worker has no peers" : "the timeout has expired";
-        var queue = new Queue<(ulong Id, Response<ModelInfo> Pong, int Failures)>(
-            peers.Where(one => one.Pong.IsSuccess || !isOptional).Select(one => (one.Id, one.Pong, one.Pong.IsSuccess ? 0 : 1)));
-        while (context.Now < _progressedAt + timeout && !context.IsClosing && queue.Count > 0)
+        bool isPeerAhead = survey.Peers.Any(peer => peer.Pong.Value.Work > clock.Info.Work);
+        if (survey.Found is { } found)
         {
-            (ulong id, Response<ModelInfo> pong, int failures) = queue.Dequeue();
-            if (context.Peers.Record(id) is not { } peer)
-                continue;
-            (Failure failure, BootstrapResult copied) = isOptional || clock.Step > 0
-                ? await CopyIfNewerAsync(peer, pong).ConfigureAwait(false)
-                : await CopyFromAsync(peer).ConfigureAwait(false);
-            if (!failure.Exists)
-                return copied;
-            why = failure.Text;
+            if (entry.Experiment.RefusalBy(found) is { } refusal)
+                return new JoinOutcome.Refused(refusal).ToResult();
+            entry.Experiment.Accept(found.Run.Fingerprints, isLive: !found.IsOrphaned);
+            if (!found.IsOrphaned)
+                entry.Apply(found.Run, isLive: true, hasWeights: false);
+        }
 
-            // If the most advanced peer is not ahead, this worker is up to date.
-            if (failure.Kind == FailureKind.NothingNewer && id == peers[0].Id)
-                break;
+        var copier = new JoinCopier(context, transport, clock, decisions, entry, copy)
+        {
+            Saver = Saver,
+            CatchesUpWith = CatchesUpWith,
+            Surveyed = survey.Found,
+        };
+        JoinOutcome fromSaver = await AskSaverAsync(copier).ConfigureAwait(false);
+        if (fromSaver is not JoinOutcome.Skipped)
+            return fromSaver.ToResult();
 
-            // A busy peer has a model, so it is worth retrying.
-            bool mayRetry = failure.Kind is FailureKind.Closed or FailureKind.Broken or FailureKind.TimedOut or FailureKind.Checksum;
-            if (failure.Kind == FailureKind.Busy || (!isOptional && mayRetry && ++failures < MaxFailures))
+        JoinOutcome outcome = await AskPeersAsync(copier, survey.Peers, timeout, isOptional).ConfigureAwait(false);
+        if (outcome is JoinOutcome.Failed)
+        {
+            var relay = new RelayResume(context, transport, heartbeats, clock, entry, copier)
             {
-                queue.Enqueue((id, pong, failures));
-                await context.PauseAsync(PeerSurvey.RetryDelay).ConfigureAwait(false);
-            }
+                RelayHasModel = RelayHasModel,
+                IsPeerAhead = isPeerAhead,
+            };
+            JoinOutcome fromRelay = await relay.RunAsync().ConfigureAwait(false);
+            if (fromRelay is not JoinOutcome.Skipped)
+                outcome = fromRelay;
         }
 
-        return new(null, 0, 0, 0, default, context.IsClosing ? "this worker is shutting down" : why);
-    }
-
-    /// <summary>Copies the model that the relay keeps. Returns null if there is none that this worker needs.</summary>
-    private async ValueTask<BootstrapResult?> AskRelayAsync()
-    {
-        for (_progressedAt = context.Now; !context.IsClosing; await context.PauseAsync(heartbeats.Interval).ConfigureAwait(false))
-        {
-            (Failure failure, BootstrapResult copied) = context.Peers.Relay is { Keeps: true } relay
-                ? await ResumeAsync(relay.Record).ConfigureAwait(false)
-                : (new(FailureKind.Unreachable, "that does not respond"), default);
-            if (copied.HasModel || copied.Refusal is not null)
-                return copied;
-            if (failure.Kind is FailureKind.OtherRun or FailureKind.OtherModel)
-                return copied with { Refusal = $"{failure.Text}. {ExperimentCheck.StartAnew}" };
-
-            // Starting from scratch would lose the run, unless a peer trains.
-            if (!failure.IsTransient || !RelayHasModel() || heartbeats.View.Trainers > 1 || heartbeats.Id.Number > 1)
-                break;
-            if (context.Now > _progressedAt + context.Options.OutageTimeout + context.Deadline)
-                return copied with { Refusal = $"only the relay has its model, and {failure.Text}. Start the relay, and try again" };
-            context.Log.Visible.Once("awaits relay")?.WaitsForKeptModel();
-        }
-
-        return null;
-    }
-
-    private async ValueTask<(Failure, BootstrapResult)> ResumeAsync(PeerRecord relay)
-    {
-        (Failure failure, Manifest? kept) = await Manifest.FetchAsync(transport, relay).ConfigureAwait(false);
-        if (kept is null || heartbeats.Id.HasOtherNumberThan(kept.Stamp.Run))
-        {
-            if (kept is not null && heartbeats.Id.Precedes(kept.Stamp.Run))
-                context.Log.Visible.Once("later run")?.RelayKeepsLaterRun(kept.Offer.Run);
-            return (failure, default);
-        }
-
-        // Live workers reject a worker that does not fit them.
-        if (heartbeats.Stamp.ConflictWith(kept.Stamp) is { } conflict)
-        {
-            string how = conflict == RefusalReason.OtherModel ? "has another model" : heartbeats.Stamp.Terms.DifferenceOf(kept.Stamp.Terms);
-            return kept.IsOrphaned ? (new(FailureKind.OtherRun, $"the run that the relay keeps {how}"), default) : default;
-        }
-
-        if (kept.IsOrphaned && Judge(kept) is { } refusal)
-            return (default, new() { Refusal = refusal });
-        heartbeats.Identity.SkipTo(kept.Offer.Run);
-        Response<ModelInfo> pong = await new Ping().SendAsync(transport, relay).ConfigureAwait(false);
-        if (!pong.IsSuccess)
-            return (pong.Failure, default);
-        if (JudgeRollback(kept, pong.Value) is { } undone)
-            return (default, new() { Refusal = undone });
-
-        // Each replacement loads the run's first checkpoint, so short-lived machines would repeat the same steps forever.
-        bool isPastOrigin = entry.Rollback.HasLoaded(kept.Run.Origin) && pong.Value.Work > clock.Info.Work + Staleness.FewSteps;
-        Manifest? orphan = kept.IsOrphaned ? kept : null;
-        (failure, BootstrapResult copied) = isPastOrigin && !_isPeerAhead
-            ? await CopyFromAsync(relay, orphan).ConfigureAwait(false)
-            : await CopyIfNewerAsync(relay, pong, orphan).ConfigureAwait(false);
-
-        // Waiting for the lower ranks, which are known to be gone, would cost checkpoints.
-        if (kept is { IsOrphaned: true, Offer.IsFinal: false })
-            heartbeats.History.ForgetRestored();
-        return (failure, copied);
-    }
-
-    /// <summary>Returns why this worker must not join a run. If it may, returns null, and takes the run's fingerprints.</summary>
-    private string? Judge(Manifest? found)
-    {
-        if (found is null)
-            return null;
-        if (entry.Experiment.RefusalBy(found) is { } refusal)
-            return refusal;
-        entry.Experiment.Accept(found.Run.Fingerprints, isLive: !found.IsOrphaned);
-        return null;
-    }
-
-    /// <summary>Returns why the relay's model or this worker's checkpoint would undo a rollback; null if neither would.</summary>
-    private string? JudgeRollback(Manifest kept, in ModelInfo model)
-    {
-        // A program that loads the newest checkpoint finds those that the abandoned run has left.
-        ModelInfo own = clock.Info;
-        bool wouldWin = !_isPeerAhead && Staleness.IsWorthCopy(model.Clock, model.Work, own.Clock, own.Work);
-        if (wouldWin && entry.Rollback.IsForeignTo(kept.Run.Origin))
-        {
-            return "the program has loaded a checkpoint of another run, which would replace this one's model. After a rollback, move the "
-                + "later checkpoints of the abandoned run away";
-        }
-
-        if (_isPeerAhead || !entry.Rollback.IsUndoneBy(kept.Run.Origin))
-            return null;
-        if (model.Work <= own.Work && !kept.Offer.IsFinal)
-            return null;
-        (string loaded, string newer) = entry.Rollback.Choice!.Value;
-        return $"the program has loaded {loaded} although {newer} is newer, and the relay's model would undo that rollback. "
-            + $"{RollbackCheck.Remedy}. To continue this run, load its newest checkpoint";
+        if (outcome is not JoinOutcome.Refused)
+            entry.Rollback.End(isFurthest: outcome is not JoinOutcome.Copied && !isPeerAhead);
+        return outcome.ToResult();
     }
 
     /// <summary>
-    /// Waits until the saver begins this run too, and copies its model, so that the training continues from the saved weights. Returns
-    /// null if the two have the same weights anyway, as in a sweep, or if the saver does not come.
+    /// Waits until the saver begins this run too, and copies its model, so that the training continues from the saved weights.
+    /// The saver is skipped if the two have the same weights anyway, as in a sweep, or if it does not come.
     /// </summary>
-    private async ValueTask<BootstrapResult?> FollowSaverAsync(string saver)
+    private async ValueTask<JoinOutcome> AskSaverAsync(JoinCopier copier)
     {
-        TimeSpan began = context.Now, heardAt = began, maxSilence = context.Options.Timeout + context.Options.OutageTimeout;
+        if (Saver is not { } saver)
+            return new JoinOutcome.Skipped();
+
+        TimeSpan began = context.Now;
+        TimeSpan heardAt = began;
+        TimeSpan maxSilence = context.Options.Timeout + context.Options.OutageTimeout;
         ulong id = NameHash.Of(saver);
         while (!context.IsClosing && context.Now < heardAt + maxSilence && context.Now < began + MaxWaitForSaver)
         {
-            if (RouteTo(id) is { } peer && await new Ping().SendAsync(transport, peer).ConfigureAwait(false) is { IsSuccess: true } pong)
+            PeerRecord? peer = RouteTo(id);
+            ModelInfo? theirs = await TryPingAsync(peer).ConfigureAwait(false);
+            if (theirs is { } model)
             {
                 heardAt = context.Now;
-                if (clock.Step == 0 && pong.Value.Version.InitialWeights == clock.Version.InitialWeights)
-                    return null;
-                (Failure failure, BootstrapResult copied) = await CopyFromAsync(peer).ConfigureAwait(false);
-                if (failure.Kind is FailureKind.None or FailureKind.NothingNewer or FailureKind.OtherModel or FailureKind.OtherRun)
-                    return copied with { Reason = failure.Text };
+                if (clock.Step == 0 && model.Version.InitialWeights == clock.Version.InitialWeights)
+                    return new JoinOutcome.Skipped();
+                JoinOutcome outcome = await copier.CopyAsync(peer!).ConfigureAwait(false);
+                if (EndsWaitForSaver(outcome))
+                    return outcome;
             }
 
             if (context.Now > began + context.Options.Timeout)
@@ -221,72 +117,99 @@ internal sealed class LateJoin(
         }
 
         context.Log.Visible.StartsWithoutSavedWeights(saver);
-        return null;
+        return new JoinOutcome.Skipped();
+    }
+
+    private static bool EndsWaitForSaver(JoinOutcome outcome)
+    {
+        if (outcome is not JoinOutcome.Failed(Failure failure))
+            return true;
+        return failure.Kind is FailureKind.None or FailureKind.NothingNewer or FailureKind.OtherModel or FailureKind.OtherRun;
     }
 
     /// <summary>Returns the saver. If it is behind NAT, any peer that has begun to train has its weights too.</summary>
-    private PeerRecord? RouteTo(ulong saver) => context.Peers.Record(
-        heartbeats.View.Live.Where(peer => peer.Steps > 0).Select(peer => peer.Id).Prepend(saver)
-            .FirstOrDefault(transport.IsConnected, saver));
-
-    private async ValueTask<(Failure, BootstrapResult)> CopyIfNewerAsync(
-        PeerRecord peer, Response<ModelInfo> pong, Manifest? orphan = null)
+    private PeerRecord? RouteTo(ulong saver)
     {
-        ModelInfo own = clock.Info;
-        (Failure failure, ModelInfo theirs) = pong.IsSuccess ? pong : await new Ping().SendAsync(transport, peer).ConfigureAwait(false);
-        if (failure.Exists)
-            return (failure, default);
-
-        // A checkpoint from just before a merge is only a few steps behind the mean, but lacks the peers' unsent updates.
-        bool isWorthCopy = orphan is { Offer.IsFinal: true } || (orphan is { Offer.IsMerged: true } && theirs.Work > own.Work)
-            || Staleness.IsWorthCopy(own.Clock, own.Work, theirs.Clock, theirs.Work);
-        if (!isWorthCopy || (orphan is null && CatchesUpWith(theirs)))
-            return (new(FailureKind.NothingNewer, $"the model of {context.Describe(peer.Id)} is not newer"), default);
-        return await CopyFromAsync(peer, orphan).ConfigureAwait(false);
+        IEnumerable<ulong> training = heartbeats.View.Live.Where(peer => peer.Steps > 0).Select(peer => peer.Id);
+        ulong firstConnected = training.Prepend(saver).FirstOrDefault(transport.IsConnected, defaultValue: saver);
+        return context.Peers.Record(firstConnected);
     }
 
-    private async ValueTask<(Failure, BootstrapResult)> CopyFromAsync(PeerRecord peer, Manifest? orphan = null)
+    /// <summary>Returns the description of a peer's model; null if the peer is unknown or does not respond.</summary>
+    private async ValueTask<ModelInfo?> TryPingAsync(PeerRecord? peer)
     {
-        ModelInfo own = clock.Info;
-        var request = new DownloadRequest("to join the run", FetchPurpose.Copy) { Arrived = (_, _, _) => _progressedAt = context.Now };
-        Response<ModelInfo> copied = await copy(peer, request).ConfigureAwait(false);
-        if (!copied.IsSuccess)
-            return (copied.Failure, default);
-        ModelInfo source = copied.Value;
-        clock.JoinedLate((long)source.Step);
+        if (peer is null)
+            return null;
+        Response<ModelInfo> pong = await new Ping().SendAsync(transport, peer).ConfigureAwait(false);
+        return pong.IsSuccess ? pong.Value : null;
+    }
 
-        // A live run has moved on during the download.
-        Manifest? manifest =
-            orphan ?? (entry.NeedsDescription ? (await Manifest.FetchAsync(transport, peer).ConfigureAwait(false)).Value : null) ?? _found;
-        if (Judge(manifest) is { } refusal)
-            return (default, new() { Refusal = refusal });
-        if (manifest is not null)
-            entry.Apply(manifest.Run, isLive: orphan is null);
-        LogCopy(peer, orphan, own, source);
-        return (default, new(context.NameOf(peer.Id), source.Clock, (long)source.Step, context.PayloadBytes, default, null)
+    /// <summary>Asks the peers in turn until one has provided its model. If none does, returns the last failure.</summary>
+    private async ValueTask<JoinOutcome> AskPeersAsync(JoinCopier copier, SurveyedPeer[] peers, TimeSpan timeout, bool isOptional)
+    {
+        copier.RestartTimeout();
+        Failure lastFailure = FailureIfNobodyIsAsked(peers);
+        var queue = new Queue<Candidate>(CandidatesAmong(peers, isOptional));
+        while (context.Now < copier.ProgressedAt + timeout && !context.IsClosing && queue.Count > 0)
         {
-            HasStaleAverages = context.Peers.IsRelay(peer.Id) && source.Work > manifest?.Offer.Work + Staleness.FewSteps,
-        });
+            Candidate candidate = queue.Dequeue();
+            if (context.Peers.Record(candidate.Id) is not { } peer)
+                continue;
+            JoinOutcome outcome = isOptional || clock.Step > 0
+                ? await copier.CopyIfNewerAsync(peer, candidate.Pong).ConfigureAwait(false)
+                : await copier.CopyAsync(peer).ConfigureAwait(false);
+            if (outcome is not JoinOutcome.Failed(Failure failure))
+                return outcome;
+            lastFailure = failure;
+
+            // If the most advanced peer is not ahead, this worker is up to date.
+            if (failure.Kind == FailureKind.NothingNewer && candidate.Id == peers[0].Id)
+                break;
+            if (candidate.RetryAfter(failure) is { } retry)
+            {
+                queue.Enqueue(retry);
+                await context.PauseAsync(PeerSurvey.RetryDelay).ConfigureAwait(false);
+            }
+        }
+
+        if (context.IsClosing)
+            return new JoinOutcome.Failed(new(FailureKind.Leaving, "this worker is shutting down"));
+        return new JoinOutcome.Failed(lastFailure);
     }
 
-    private void LogCopy(PeerRecord peer, Manifest? orphan, in ModelInfo own, in ModelInfo source)
+    private Failure FailureIfNobodyIsAsked(SurveyedPeer[] peers)
     {
-        bool hasCheckpoint = entry.Experiment.HasCheckpoint;
-        bool relayWins = hasCheckpoint && context.Peers.IsRelay(peer.Id);
-        string advice = hasCheckpoint ? $" {RollbackCheck.Remedy}." : "";
-        string optimizer = own.Step > 0 ? "keeps the state of its older checkpoint" : "starts anew";
-        if (orphan is { Offer.IsFinal: true })
-            context.Log.Visible.FinishesFromRelay(advice);
-        else if (orphan is not null)
-            context.Log.Visible.ResumesFromRelay(clock.Work, optimizer, advice);
-        else if (Saver is not null)
-            context.Log.Visible.StartsFromPeer(Saver);
-        else if (relayWins)
-            context.Log.Visible.RelayOverrulesCheckpoint(clock.Work, advice);
-        else
-            decisions.Met(ExchangeAction.Adopt, own, source);
+        if (peers is [{ Pong.IsSuccess: false } first, ..])
+            return first.Pong.Failure;
+        if (context.Peers.Count == 0)
+            return new(FailureKind.Unreachable, "this worker has no peers");
+        return new(FailureKind.TimedOut, "the timeout has expired");
+    }
 
-        if (context.Options.HasToken && entry.Rollback.IsUndoneBy(entry.Rollback.Origin))
-            context.Log.Visible.LiveRunOverrulesCheckpoint(entry.Rollback.Choice!.Value.Loaded);
+    private static IEnumerable<Candidate> CandidatesAmong(SurveyedPeer[] peers, bool isOptional)
+    {
+        foreach (SurveyedPeer peer in peers)
+        {
+            // A ping that failed in the survey was the peer's first attempt.
+            int attempts = isOptional ? 1 : MaxFailures;
+            if (!peer.Pong.IsSuccess)
+                attempts--;
+            if (attempts > 0)
+                yield return new(peer.Id, peer.Pong, attempts);
+        }
+    }
+
+    /// <summary>A peer that is still to be asked, with its response in the survey.</summary>
+    private sealed record Candidate(ulong Id, Response<ModelInfo> Pong, int AttemptsLeft)
+    {
+        /// <summary>Returns the next attempt after a failure; null if the peer is not worth another one.</summary>
+        public Candidate? RetryAfter(Failure failure) => failure.Kind switch
+        {
+            // A busy peer has a model, so it is asked until the timeout.
+            FailureKind.Busy => this,
+            FailureKind.Closed or FailureKind.Broken or FailureKind.TimedOut or FailureKind.Checksum when AttemptsLeft > 1 =>
+                this with { AttemptsLeft = AttemptsLeft - 1 },
+            _ => null,
+        };
     }
 }

@@ -38,7 +38,8 @@ internal sealed class ModelTransfer(
             return new(model.Failure);
         if (source.Step > WorkerState.MaxStep)
             return Failed(FailureKind.BadState, $"has the invalid step count {source.Step:N0}");
-        if (!Commit(model, new(ExchangeAction.Adopt), comparison.EvidenceFor(source, source.Sender)).IsApplied)
+        CommitResult result = Commit(model, new(ExchangeAction.Adopt), comparison.EvidenceFor(source, source.Sender));
+        if (!result.IsApplied)
             return Failed(FailureKind.NothingNewer, "is not newer");
         hashes.Initial = [.. model.Hashes.Select(hash => hash.Initial)];
         clock.Grace = model.WorkMeanwhile;

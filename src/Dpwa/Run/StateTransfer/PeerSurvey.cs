@@ -25,12 +25,13 @@ internal sealed class PeerSurvey(WorkerContext context, ITransport transport, He
 
     public static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(50);
 
+    /// <summary>Finds out how far the peers have trained, and which run they or the relay have.</summary>
     /// <param name="timeout">The time to wait for the first addresses.</param>
     /// <param name="needsDescription">See <see cref="RunEntry.NeedsDescription"/>.</param>
     public async Task<Survey> RunAsync(TimeSpan timeout, bool needsDescription)
     {
-        TimeSpan began = context.Now;
-        while (addresses is { IsStarting: true } && context.Now < began + timeout)
+        TimeSpan deadline = context.Now + timeout;
+        while (addresses is { IsStarting: true } && context.Now < deadline)
             await context.PauseAsync(RetryDelay).ConfigureAwait(false);
 
         HashSet<ulong> trainers = [.. heartbeats.View.Live.Where(peer => peer.Steps > 0).Select(peer => peer.Id)];
@@ -40,9 +41,10 @@ internal sealed class PeerSurvey(WorkerContext context, ITransport transport, He
             return new([]);
 
         // Behind NAT, connection attempts time out. They are worth it only if the connected peers are newcomers too.
-        ulong[] first = transport.Pool.ConnectsAhead && ids.Intersect(connected).Any() ? [.. ids.Intersect(connected)] : ids;
+        ulong[] reachable = [.. ids.Intersect(connected)];
+        ulong[] first = transport.Pool.ConnectsAhead && reachable.Length > 0 ? reachable : ids;
         SurveyedPeer[] peers = await AskAsync(first, known: []).ConfigureAwait(false);
-        if (peers is not [{ Pong.Value.Work: > 0 }, ..])
+        if (!HasAnyTrained(peers))
         {
             IEnumerable<ulong> others = ids.Except(first).Where(id => context.Peers.Relay is not null || trainers.Contains(id));
             peers = await AskAsync(others, peers).ConfigureAwait(false);
@@ -50,15 +52,28 @@ internal sealed class PeerSurvey(WorkerContext context, ITransport transport, He
 
         foreach (ulong id in peers.Select(peer => peer.Id).Except(connected).Skip(KeptConnections))
             transport.Pool.Release(id);
-        if (peers is [{ Pong.Value.Work: > 0 } best, ..])
-            return new(peers, needsDescription ? await DescribeAsync(context.Peers.Record(best.Id)).ConfigureAwait(false) : null);
 
-        // Another newcomer may have answered before the relay.
-        while (addresses is { AwaitsRendezvous: true } && context.Peers.Relay is not { Keeps: true } && context.Now < began + timeout)
-            await context.PauseAsync(RetryDelay).ConfigureAwait(false);
-        return new(peers, context.Peers.Relay is { Keeps: true } relay ? await DescribeAsync(relay.Record).ConfigureAwait(false) : null);
+        if (!HasAnyTrained(peers))
+            return new(peers, await DescribeKeptRunAsync(deadline).ConfigureAwait(false));
+        if (!needsDescription)
+            return new(peers);
+        return new(peers, await DescribeAsync(context.Peers.Record(peers[0].Id)).ConfigureAwait(false));
     }
 
+    private static bool HasAnyTrained(SurveyedPeer[] mostAdvancedFirst) => mostAdvancedFirst is [{ Pong.Value.Work: > 0 }, ..];
+
+    /// <summary>Returns the manifest of the run that the relay keeps; null if there is none that fits this worker.</summary>
+    private async Task<Manifest?> DescribeKeptRunAsync(TimeSpan deadline)
+    {
+        // The first addresses may have come from another newcomer, so the relay gets time to answer too.
+        while (addresses is { AwaitsRendezvous: true } && context.Peers.Relay is not { Keeps: true } && context.Now < deadline)
+            await context.PauseAsync(RetryDelay).ConfigureAwait(false);
+        if (context.Peers.Relay is not { Keeps: true } relay)
+            return null;
+        return await DescribeAsync(relay.Record).ConfigureAwait(false);
+    }
+
+    /// <summary>Pings peers at the same time. Returns their responses and the known ones, the most advanced first.</summary>
     private async Task<SurveyedPeer[]> AskAsync(IEnumerable<ulong> ids, SurveyedPeer[] known)
     {
         List<SurveyedPeer> peers = [.. known];
@@ -67,19 +82,28 @@ internal sealed class PeerSurvey(WorkerContext context, ITransport transport, He
         return [.. peers.OrderByDescending(peer => (peer.Pong.IsSuccess, peer.Pong.Value.Work))];
     }
 
-    private async Task<SurveyedPeer> PingAsync(ulong id) => new(id, context.Peers.Record(id) is { } peer
-        ? await new Ping().SendAsync(transport, peer).ConfigureAwait(false)
-        : new(new(FailureKind.Leaving, "the peer has been removed")));
+    private async Task<SurveyedPeer> PingAsync(ulong id)
+    {
+        if (context.Peers.Record(id) is not { } peer)
+            return new(id, new(new Failure(FailureKind.Leaving, "the peer has been removed")));
+        return new(id, await new Ping().SendAsync(transport, peer).ConfigureAwait(false));
+    }
 
+    /// <summary>Fetches a source's manifest. Returns null if that fails, or if its run does not fit this worker.</summary>
     private async Task<Manifest?> DescribeAsync(PeerRecord? source)
     {
-        Manifest? found = source is null ? null : (await Manifest.FetchAsync(transport, source).ConfigureAwait(false)).Value;
+        if (source is null)
+            return null;
+        (_, Manifest? found) = await Manifest.FetchAsync(transport, source).ConfigureAwait(false);
+        if (found is null)
+            return null;
         RunStamp own = heartbeats.Stamp;
-        if (found is null || !own.TrainsLike(found.Stamp) || own.ConflictWith(found.Stamp) is not null)
+        if (!own.TrainsLike(found.Stamp) || own.ConflictWith(found.Stamp) is not null)
             return null;
 
-        // The method copies the model, so it cannot wait for the rest of the description.
+        // The rest of the description is applied later. The run's method is needed now, because it is what copies the model.
         heartbeats.Identity.CountVote(found.Stamp.Method.Saved);
-        return found.IsOrphaned || own.Run.Meet(found.Stamp.Run, isKnown: false) is not null ? found : null;
+        bool canJoin = found.IsOrphaned || own.Run.Meet(found.Stamp.Run, isKnown: false) is not null;
+        return canJoin ? found : null;
     }
 }

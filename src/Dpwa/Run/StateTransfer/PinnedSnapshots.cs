@@ -7,8 +7,11 @@ namespace Dpwa.Run.StateTransfer;
 /// <summary>Pins the snapshots that peers download in fragments, so that all are of one version, even after a reconnection.</summary>
 internal sealed class PinnedSnapshots(WorkerContext context)
 {
-    /// <summary>The limits of the versions, each of which is a copy of the model, and of the clients, which can use any name.</summary>
-    private const int MaxVersions = 2, MaxPeers = 64;
+    /// <summary>The number of versions that can be pinned. Each is a copy of the model.</summary>
+    private const int MaxVersions = 2;
+
+    /// <summary>The number of clients that can have a pin. A client can use any name, so the list needs a limit.</summary>
+    private const int MaxPeers = 64;
 
     private readonly Lock _lock = new();
     private readonly List<Kept> _kept = [];
@@ -68,8 +71,11 @@ internal sealed class PinnedSnapshots(WorkerContext context)
     {
         lock (_lock)
         {
-            foreach (Kept kept in _kept.FindAll(isOver).Where(_kept.Remove))
+            foreach (Kept kept in _kept.FindAll(isOver))
+            {
+                _kept.Remove(kept);
                 kept.Snapshot.Dispose();
+            }
         }
     }
 
@@ -81,12 +87,16 @@ internal sealed class PinnedSnapshots(WorkerContext context)
 
     private bool IsFull(ulong peer, Snapshot snapshot)
     {
-        // All peers want the final model at once. They would share the uplink until they time out, and each copy adds a source.
-        if (context.HasFinished && IsPeer(peer) && _kept.Exists(one => one.Peer != peer && one.Snapshot == snapshot && IsPeer(one.Peer)))
+        // At the end, all peers want the final model at once, and would share the uplink until they time out. So they get it
+        // one at a time, and each then becomes a source for the others.
+        if (context.HasFinished && IsPeer(peer) && IsKeptForAnotherPeer(peer, snapshot))
             return true;
         Snapshot[] wanted = [snapshot, .. _kept.Where(kept => kept.Peer != peer).Select(kept => kept.Snapshot)];
         return wanted.Length > MaxPeers || wanted.Distinct().Count() > MaxVersions;
     }
+
+    private bool IsKeptForAnotherPeer(ulong peer, Snapshot snapshot) =>
+        _kept.Exists(kept => kept.Peer != peer && kept.Snapshot == snapshot && IsPeer(kept.Peer));
 
     internal sealed record Kept(ulong Peer, Snapshot Snapshot, TimeSpan AskedAt);
 }

@@ -13,14 +13,15 @@ internal readonly record struct CheckpointSource(ulong Scope, byte Training, int
 
 /// <summary>A complete checkpoint on the disk.</summary>
 /// <param name="Name">The name of its file or folder.</param>
-/// <param name="Source">Its writer; <c>default</c> if it has no state of Dpwa.</param>
+/// <param name="Source">The worker that has written it; <c>default</c> if it has no state of Dpwa.</param>
 /// <param name="Work">The steps that it contains.</param>
 internal sealed record FoundCheckpoint(string Name, CheckpointSource Source, long Work);
 
 /// <summary>Recognizes a checkpoint that the user has chosen over a newer one, so that the relay's model does not overrule it.</summary>
 /// <remarks>
-/// A replacement loads the newest checkpoint, and wants the relay's model if that is newer still. A user who rolls back passes over a
-/// checkpoint. So does each replacement in the run that follows, which therefore remembers its <see cref="Origin"/>.
+/// A machine that replaces a lost one loads the newest checkpoint, and wants the relay's model if that is newer still. A user who
+/// rolls back instead loads a checkpoint although a newer one lies beside it. The replacement machines of the new run then load
+/// that old checkpoint too. To tell them from another rollback, a run remembers its <see cref="Origin"/>.
 /// </remarks>
 internal sealed partial class RollbackCheck(WorkerContext context)
 {
@@ -53,8 +54,10 @@ internal sealed partial class RollbackCheck(WorkerContext context)
     /// <summary>Identifies a checkpoint by its steps, unless it had a state of Dpwa.</summary>
     public void LoadSteps(double steps)
     {
-        if (_loaded == 0)
-            Origin = _loaded = BitConverter.DoubleToUInt64Bits(steps);
+        if (_loaded != 0)
+            return;
+        _loaded = BitConverter.DoubleToUInt64Bits(steps);
+        Origin = _loaded;
     }
 
     /// <summary>Compares the loaded checkpoint with one that lies beside it, and was completed at a time in UTC.</summary>
@@ -102,7 +105,7 @@ internal sealed partial class RollbackCheck(WorkerContext context)
     private static bool AreNamedByRank(FoundCheckpoint loaded, FoundCheckpoint other) =>
         loaded.Source.Rank != other.Source.Rank && PlacesOfRank(loaded).Intersect(PlacesOfRank(other)).Any();
 
-    /// <summary>Finds the numbers in a name that equal the writer's rank, counted from 0 or from 1.</summary>
+    /// <summary>Finds the numbers in a checkpoint's name that equal the rank of its source, counted from 0 or from 1.</summary>
     private static IEnumerable<(int Index, int FirstRank)> PlacesOfRank(FoundCheckpoint checkpoint)
     {
         foreach ((int index, Match digits) in Digits().Matches(checkpoint.Name).Index())

@@ -33,7 +33,8 @@ internal sealed record RunDescription(
         var datasets = new StableHash[reader.Number(MaxDatasets)];
         foreach (ref StableHash dataset in datasets.AsSpan())
             dataset = reader.Fixed<StableHash>();
-        string schedules = reader.RawText(), history = reader.RawText();
+        string schedules = reader.RawText();
+        string history = reader.RawText();
         ulong origin = reader.Fixed<ulong>();
         if (RecordFormat.TryDecode(reader.Rest) is not { } record)
             return null;

@@ -41,7 +41,9 @@ internal sealed class RunEntry(WorkerContext context, ITransport transport, Hear
         // A training that begins from the checkpoint of a final model is a new run, which may well have other data.
         if (!isForCheckpoint || run.Stamp.Run.Standing != RunStanding.Ended)
             run = run with { Datasets = data.Datasets };
-        return isForCheckpoint ? run with { Stamp = run.Stamp.Run.IsResumable ? run.Stamp : default } : run with
+        if (isForCheckpoint)
+            return run with { Stamp = run.Stamp.Run.IsResumable ? run.Stamp : default };
+        return run with
         {
             Record = run.Record with { Writer = heartbeats.View.Writer },
             Schedules = _own[(int)ProgramPart.Schedules],
@@ -80,8 +82,10 @@ internal sealed class RunEntry(WorkerContext context, ITransport transport, Hear
             return;
         context.RunInBackground(async () =>
         {
-            if ((await Manifest.FetchAsync(transport, peer).ConfigureAwait(false)).Value is not { Run: var run })
+            (_, Manifest? manifest) = await Manifest.FetchAsync(transport, peer).ConfigureAwait(false);
+            if (manifest is null)
                 return;
+            RunDescription run = manifest.Run;
             Receive(ProgramPart.Schedules, run.Schedules);
             if (run.Origin != 0)
                 Rollback.Origin = run.Origin;

@@ -53,11 +53,7 @@ internal sealed class SnapshotServer(WorkerContext context, Replica replica, Rep
             if (request is { Purpose: FetchPurpose.Copy, Sequence: 0 } && call.Record is not null && clock.Version.Lineage == 0)
                 clock.JoinLineage(lineage: 0, call.Message.Incarnation);
             ByteRange range = request.RangeIn(replica.Layout)!.Value;
-            bool isAnchor = snapshot.IsAnchor;
-            ModelInfo info = isAnchor ? clock.Info with { Sequence = snapshot.Sequence } : clock.InfoOf(snapshot, context.Now);
-            if (info.Version.Lineage == 0)
-                info = info with { Version = info.Version with { Lineage = clock.Version.Lineage } };
-            var message = new SnapshotMessage(info, isAnchor ? clock.AnchorLedger() : snapshot.Ledger);
+            SnapshotMessage message = Describe(snapshot);
             if (request.WantsHashes)
             {
                 await call.AnswerAsync(message, hashes.Encode(snapshot, range)).ConfigureAwait(false);
@@ -74,21 +70,31 @@ internal sealed class SnapshotServer(WorkerContext context, Replica replica, Rep
         }
     }
 
+    /// <summary>Describes a snapshot. An anchor changes in place, so it gets the worker's current version and ledger.</summary>
+    private SnapshotMessage Describe(Snapshot snapshot)
+    {
+        if (snapshot.IsAnchor)
+            return new(WithLineage(clock.Info with { Sequence = snapshot.Sequence }), clock.AnchorLedger());
+        return new(WithLineage(clock.InfoOf(snapshot, context.Now)), snapshot.Ledger);
+    }
+
+    /// <summary>Adds the worker's lineage to the description of a snapshot that was published before it had one.</summary>
+    private ModelInfo WithLineage(ModelInfo info)
+    {
+        if (info.Version.Lineage != 0)
+            return info;
+        return info with { Version = info.Version with { Lineage = clock.Version.Lineage } };
+    }
+
+    /// <summary>Leases the requested snapshot, and counts it as being sent. Returns null and a reason if it cannot be sent.</summary>
     private Snapshot? TryBegin(ulong peer, in FetchRequest request, out RefusalReason reason)
     {
-        using Snapshot? newest = replica.LeaseNewest(), pinned = Pinned.Lease(request.Sequence);
+        using Snapshot? newest = replica.LeaseNewest();
+        using Snapshot? pinned = Pinned.Lease(request.Sequence);
         lock (_lock)
         {
-            Snapshot? wanted = request.Sequence == 0 || request.Sequence == newest?.Sequence ? newest
-                : request.Sequence == Returned?.Sequence ? Returned
-                : pinned;
-            bool isSeries = request.Fragment != default;
-
-            // An anchor is sent with the current version, which no longer describes one that has been replaced.
-            reason = wanted is null || (wanted.IsAnchor && wanted != newest) ? RefusalReason.NotReady
-                : request.RangeIn(replica.Layout) is null ? RefusalReason.Unsupported
-                : !MayServe(peer, wanted.Sequence) || (isSeries && !Pinned.TryKeep(peer, wanted)) ? RefusalReason.Busy
-                : RefusalReason.None;
+            Snapshot? wanted = Find(request.Sequence, newest, pinned);
+            reason = wanted is null ? RefusalReason.NotReady : Admit(peer, request, wanted);
             if (reason != RefusalReason.None)
                 return null;
             _serving.Add(wanted!.Sequence);
@@ -96,11 +102,41 @@ internal sealed class SnapshotServer(WorkerContext context, Replica replica, Rep
         }
     }
 
+    /// <summary>Returns the snapshot with a number, where 0 stands for the newest; null if it is not available.</summary>
+    private Snapshot? Find(ulong sequence, Snapshot? newest, Snapshot? pinned)
+    {
+        if (sequence == 0 || sequence == newest?.Sequence)
+            return newest;
+        Snapshot? older = sequence == Returned?.Sequence ? Returned : pinned;
+
+        // An anchor is sent with the current version, which no longer describes one that has been replaced.
+        return older is { IsAnchor: true } ? null : older;
+    }
+
+    /// <summary>Returns the reason to refuse a request, if any. For a fragment, it pins the snapshot, because more will follow.</summary>
+    private RefusalReason Admit(ulong peer, in FetchRequest request, Snapshot wanted)
+    {
+        if (request.RangeIn(replica.Layout) is null)
+            return RefusalReason.Unsupported;
+        if (!MayServe(peer, wanted.Sequence))
+            return RefusalReason.Busy;
+        if (request.Fragment == default)
+            return RefusalReason.None;
+        bool isPinned = Pinned.TryKeep(peer, wanted);
+        return isPinned ? RefusalReason.None : RefusalReason.Busy;
+    }
+
     /// <summary>
     /// Returns true if another download may start. Unknown clients get only half of the slots, so that they cannot block
     /// peers.
     /// </summary>
-    private bool MayServe(ulong sender, ulong snapshot) =>
-        _serving.Count < context.Options.MaxServes / (context.Peers.Find(sender) is null ? 2.0 : 1)
-        && (_serving.Count < MaxVersions || _serving.Contains(snapshot) || _serving.Distinct().Count() < MaxVersions);
+    private bool MayServe(ulong sender, ulong snapshot)
+    {
+        double slots = context.Options.MaxServes;
+        if (context.Peers.Find(sender) is null)
+            slots /= 2;
+        if (_serving.Count >= slots)
+            return false;
+        return _serving.Count < MaxVersions || _serving.Contains(snapshot) || _serving.Distinct().Count() < MaxVersions;
+    }
 }

@@ -46,7 +46,7 @@ internal sealed class OutageWatch(WorkerContext context, Heartbeats heartbeats)
     {
         if (steps < Staleness.FewSteps)
             return "It has hardly trained meanwhile.";
-        var work = new DiscardedWork(steps, HasPlan: heartbeats.Stamp.Terms.Data != DataKind.None);
-        return Invariant($"Up to {steps:N0} steps that were taken apart are {work.Fate}.");
+        string fate = DiscardedWork.FateIn(hasPlan: heartbeats.Stamp.Terms.Data != DataKind.None);
+        return Invariant($"Up to {steps:N0} steps that were taken apart are {fate}.");
     }
 }

@@ -34,7 +34,8 @@ internal sealed record ModelTensor(string Name, TensorKind Kind, string Type, lo
     /// <summary>A <see cref="Problem"/> that only the framework can see, such as "is sparse".</summary>
     public string? FrameworkProblem { get; init; }
 
-    private ElementType? Element => Type switch
+    /// <summary>The element type; null if Dpwa cannot exchange it.</summary>
+    public ElementType? Element => Type switch
     {
         "float32" => ElementType.Float32,
         "float64" => ElementType.Float64,
@@ -52,8 +53,12 @@ internal sealed record ModelTensor(string Name, TensorKind Kind, string Type, lo
     /// true for running means and variances, which describe the data of all workers. Frameworks and models give them the same names,
     /// and some models register them as frozen parameters.
     /// </summary>
-    public bool IsStatistic =>
-        Kind == TensorKind.Statistic || (Kind is TensorKind.Buffer or TensorKind.FrozenParameter && IsStatisticName(Name));
+    public bool IsStatistic => Kind switch
+    {
+        TensorKind.Statistic => true,
+        TensorKind.Buffer or TensorKind.FrozenParameter => IsStatisticName(Name),
+        _ => false,
+    };
 
     public bool IsFrozen => Kind == TensorKind.FrozenParameter && !IsStatistic;
 
@@ -64,11 +69,21 @@ internal sealed record ModelTensor(string Name, TensorKind Kind, string Type, lo
     /// <summary>
     /// The reason why the tensor cannot be exchanged, as the end of a sentence; null if it can.
     /// </summary>
-    public string? Problem =>
-        FrameworkProblem is not null ? FrameworkProblem
-        : Element is null ? $"has elements of type {Type}, which Dpwa cannot exchange"
-        : Shape.Zip(Strides).Any(d => d.First > 1 && d.Second == 0) ? "is expanded: several of its elements share the same memory location"
-        : null;
+    public string? Problem
+    {
+        get
+        {
+            if (FrameworkProblem is not null)
+                return FrameworkProblem;
+            if (Element is null)
+                return $"has elements of type {Type}, which Dpwa cannot exchange";
+            if (Dimensions.Any(dimension => dimension.Length > 1 && dimension.Stride == 0))
+                return "is expanded: several of its elements share the same memory location";
+            return null;
+        }
+    }
+
+    public IEnumerable<(long Length, long Stride)> Dimensions => Shape.Zip(Strides);
 
     public static bool IsStatisticName(string name) => name[(name.LastIndexOf('.') + 1)..] is "running_mean" or "running_var";
 
@@ -81,68 +96,5 @@ internal sealed record ModelTensor(string Name, TensorKind Kind, string Type, lo
     {
         if (Problem is { } problem)
             throw new ArgumentException($"Tensor '{Name}' {problem}. Change it, or exclude it.");
-    }
-
-    /// <summary>
-    /// Returns the tensors whose memory is not that of an earlier tensor and does not lie within another one, so that
-    /// tied weights and views are averaged once.
-    /// </summary>
-    /// <param name="tensors">The tensors.</param>
-    /// <param name="skipsOverlapping">true to leave out one of two tensors that overlap in part, instead of
-    /// throwing.</param>
-    /// <exception cref="ArgumentException">Two tensors overlap in part.</exception>
-    public static IReadOnlyList<ModelTensor> WithoutRepeats(IReadOnlyList<ModelTensor> tensors, bool skipsOverlapping = false)
-    {
-        Region?[] regions = [.. tensors.Select(Region.Of)];
-        bool[] repeated = new bool[tensors.Count];
-        for (int i = 0; i < tensors.Count; i++)
-        {
-            // Of two tensors with the same memory, the earlier one stays.
-            for (int j = 0; j < tensors.Count && !repeated[i]; j++)
-                repeated[i] =
-                    i != j && regions[i] is { } inner && regions[j] is { } outer && outer.Covers(inner) && (j < i || !inner.Covers(outer));
-        }
-
-        List<int> kept = [.. Enumerable.Range(0, tensors.Count).Where(i => !repeated[i])];
-        List<int> byStart = [.. kept.Where(i => regions[i] is not null).OrderBy(i => regions[i]!.Start)];
-        foreach ((int a, int b) in byStart.Zip(byStart.Skip(1)))
-        {
-            if (regions[b]!.Start >= regions[a]!.End)
-                continue;
-            if (!skipsOverlapping)
-            {
-                throw new ArgumentException(
-                    $"Tensors '{tensors[a].Name}' and '{tensors[b].Name}' overlap in memory, so that part would be averaged twice. "
-                        + "Make them separate tensors, or exclude one of them.");
-            }
-
-            kept.Remove(b);
-        }
-
-        return [.. kept.Select(i => tensors[i])];
-    }
-
-    /// <summary>
-    /// A range of memory, from the first byte to one past the last. It is dense if every byte in between belongs to the
-    /// tensor. Torch has no negative strides.
-    /// </summary>
-    private sealed record Region(nint Start, nint End, bool IsDense, ModelTensor Tensor)
-    {
-        public static Region? Of(ModelTensor tensor)
-        {
-            if (tensor.Address == 0)
-                return null;
-            long elements = 1 + tensor.Shape.Zip(tensor.Strides).Sum(d => (d.First - 1) * d.Second);
-            nint end = tensor.Address + checked((nint)(elements * tensor.Element!.Value.Size()));
-            return new(tensor.Address, end, elements == tensor.Elements, tensor);
-        }
-
-        public bool Covers(Region other) =>
-            (IsDense && Start <= other.Start && other.End <= End)
-            || (
-                Start == other.Start
-                && Tensor.Type == other.Tensor.Type
-                && Tensor.Shape.AsSpan().SequenceEqual(other.Tensor.Shape)
-                && Tensor.Strides.AsSpan().SequenceEqual(other.Tensor.Strides));
     }
 }

@@ -13,7 +13,7 @@ internal sealed class TensorSelector(NameFilter filter, bool includesFrozen)
     /// <exception cref="ArgumentException">A selected tensor cannot be exchanged, or two of them overlap in part.</exception>
     public TensorSelection Select(IReadOnlyList<ModelTensor> tensors)
     {
-        ModelTensor[] candidates = [.. tensors.Where(t => RoleOf(t) is not null && (includesFrozen || !t.IsFrozen))];
+        ModelTensor[] candidates = [.. tensors.Where(t => RoleOf(t) is not null && !IsLeftOutAsFrozen(t))];
         if (candidates.Length == 0)
         {
             throw new DpwaConfigurationException([new(null, 0, 0, "The model has no parameters to exchange: there are none, or all are "
@@ -21,11 +21,14 @@ internal sealed class TensorSelector(NameFilter filter, bool includesFrozen)
         }
 
         ModelTensor[] ownBuffers = [.. tensors.Where(t => t.IsNotableBuffer && RoleOf(t) is null)];
-        ModelTensor[] frozen = [.. tensors.Where(t => !includesFrozen && t.IsFrozen)];
+        ModelTensor[] frozen = [.. tensors.Where(IsLeftOutAsFrozen)];
         filter.ThrowIfUseless(NamesOf(candidates), NamesOf(ownBuffers), NamesOf(frozen));
+
         ModelTensor[] accepted = [.. candidates.Where(t => filter.Accepts(t.Name))];
-        Array.ForEach(accepted, t => t.ThrowIfUnusable());
-        SelectedTensor[] model = [.. ModelTensor.WithoutRepeats(accepted).Select(t => new SelectedTensor(t, t.Describe(RoleOf(t)!.Value)))];
+        foreach (ModelTensor tensor in accepted)
+            tensor.ThrowIfUnusable();
+        IReadOnlyList<ModelTensor> distinct = TiedTensors.WithoutRepeats(accepted);
+        SelectedTensor[] model = [.. distinct.Select(t => new SelectedTensor(t, t.Describe(RoleOf(t)!.Value)))];
 
         ModelTensor[] trained = [.. model.Select(s => s.Tensor).Where(t => t.Kind == TensorKind.Parameter)];
         HashSet<nint> addresses = [.. model.Select(s => s.Tensor.Address).Where(address => address != 0)];
@@ -42,8 +45,11 @@ internal sealed class TensorSelector(NameFilter filter, bool includesFrozen)
     /// Returns the exchangeable tensors of a model that has changed, including frozen ones. Unusable tensors are skipped
     /// instead of causing an exception, because training must continue.
     /// </summary>
-    public IReadOnlyList<ModelTensor> Usable(IEnumerable<ModelTensor> tensors) => ModelTensor.WithoutRepeats(
-        [.. tensors.Where(t => RoleOf(t) is not null && filter.Accepts(t.Name) && t.Problem is null)], skipsOverlapping: true);
+    public IReadOnlyList<ModelTensor> Usable(IEnumerable<ModelTensor> tensors)
+    {
+        ModelTensor[] usable = [.. tensors.Where(t => RoleOf(t) is not null && filter.Accepts(t.Name) && t.Problem is null)];
+        return TiedTensors.WithoutRepeats(usable, skipsOverlapping: true);
+    }
 
     /// <summary>
     /// Detects master weights: returns the parameters that no optimizer trains, if an optimizer trains tensors of matching
@@ -52,20 +58,33 @@ internal sealed class TensorSelector(NameFilter filter, bool includesFrozen)
     /// </summary>
     private static string[] TrainedAsCopies(ModelTensor[] trained, IReadOnlyList<ModelTensor> all)
     {
-        long[] foreign = [.. all.Where(t => t.Kind == TensorKind.Foreign).Select(t => t.Elements)];
-        ModelTensor[] orphans = [.. trained.Where(t => !t.HasOptimizer)];
-        bool areAll = foreign.Length > 0 && (orphans.Length == trained.Length || foreign.Sum() >= orphans.Sum(t => t.Elements));
-        return NamesOf(orphans.Where(t => areAll || foreign.Contains(t.Elements)));
+        long[] foreignSizes = [.. all.Where(t => t.Kind == TensorKind.Foreign).Select(t => t.Elements)];
+        if (foreignSizes.Length == 0)
+            return [];
+
+        ModelTensor[] withoutOptimizer = [.. trained.Where(t => !t.HasOptimizer)];
+        if (withoutOptimizer.Length == trained.Length || foreignSizes.Sum() >= withoutOptimizer.Sum(t => t.Elements))
+            return NamesOf(withoutOptimizer);
+        return NamesOf(withoutOptimizer.Where(t => foreignSizes.Contains(t.Elements)));
     }
 
     private static string[] NamesOf(IEnumerable<ModelTensor> tensors) => [.. tensors.Select(t => t.Name)];
 
     /// <summary>Returns a tensor's role in averaging, or null if it stays local, such as a mask, a memory bank or a counter.</summary>
-    private TensorRole? RoleOf(ModelTensor tensor) =>
-        !tensor.HasMean || tensor.Kind == TensorKind.Foreign ? null
-        : tensor.Kind == TensorKind.MovingAverage ? TensorRole.MovingAverage
-        : tensor.IsStatistic ? TensorRole.Statistic
-        : tensor.Kind != TensorKind.Buffer ? TensorRole.Parameter
-        : filter.Names(tensor.Name) ? TensorRole.Statistic
-        : null;
+    private TensorRole? RoleOf(ModelTensor tensor)
+    {
+        if (!tensor.HasMean)
+            return null;
+        if (tensor.IsStatistic)
+            return TensorRole.Statistic;
+        return tensor.Kind switch
+        {
+            TensorKind.MovingAverage => TensorRole.MovingAverage,
+            TensorKind.Buffer when filter.Names(tensor.Name) => TensorRole.Statistic,
+            TensorKind.Buffer or TensorKind.Foreign => null,
+            _ => TensorRole.Parameter,
+        };
+    }
+
+    private bool IsLeftOutAsFrozen(ModelTensor tensor) => !includesFrozen && tensor.IsFrozen;
 }

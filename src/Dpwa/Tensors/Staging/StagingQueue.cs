@@ -25,11 +25,19 @@ internal interface IDeviceJob
 /// <param name="synchronize">Waits until the device has finished the step and all queued transfers.</param>
 internal sealed class StagingQueue(IDeviceQueue device, Action synchronize)
 {
-    /// <summary>_work is held while a job is processed. _lock is taken after it, and is the only lock that a step takes.</summary>
-    private readonly Lock _work = new(), _lock = new();
+    /// <summary>The ticket that stands for all queued jobs, once the device has finished everything.</summary>
+    private const long AllTickets = long.MaxValue;
 
-    // Each job is in one of these, except while it is processed.
-    private readonly Queue<IDeviceJob> _idle = [], _ready = [];
+    /// <summary>Held while a job is processed.</summary>
+    private readonly Lock _work = new();
+
+    /// <summary>Guards the ready and queued jobs. It is taken after <see cref="_work"/>, and is the only lock that a step takes.</summary>
+    private readonly Lock _lock = new();
+
+    // Each job is in one of these, except while it is processed. It goes from idle to ready, then alternates between ready and
+    // queued, and becomes idle again after a pause.
+    private readonly Queue<IDeviceJob> _idle = [];
+    private readonly Queue<IDeviceJob> _ready = [];
     private readonly Queue<(IDeviceJob Job, long Ticket)> _queued = [];
 
     /// <summary>The jobs that the device has not accepted.</summary>
@@ -64,32 +72,35 @@ internal sealed class StagingQueue(IDeviceQueue device, Action synchronize)
         {
             while (_idle.TryDequeue(out IDeviceJob? job))
                 Prepare(job);
-            return _isRunning = true;
+            _isRunning = true;
+            return true;
         }
     }
 
     /// <summary>Queues the next job, if one is ready. Returns false if the device refuses it.</summary>
     public bool TryQueue()
     {
-        IDeviceJob? job = null;
+        IDeviceJob job;
         long ticket = ++_ticket;
-        bool isQueued = false;
         lock (_lock)
         {
-            if (HasSkippedStep = !_ready.TryDequeue(out job))
+            HasSkippedStep = _ready.Count == 0;
+            if (HasSkippedStep)
                 return true;
-            _queued.Enqueue((job!, ticket));
+            job = _ready.Dequeue();
+            _queued.Enqueue((job, ticket));
         }
 
+        bool isQueued = false;
         try
         {
-            return isQueued = device.TryQueue(job!.Begin(), ticket);
+            isQueued = device.TryQueue(job.Begin(), ticket);
+            return isQueued;
         }
         finally
         {
-            // No later job may complete this one, so the next step pauses.
-            if (!isQueued && _lost.Add(job!))
-                _isRunning = false;
+            if (!isQueued)
+                MarkLost(job);
         }
     }
 
@@ -97,7 +108,11 @@ internal sealed class StagingQueue(IDeviceQueue device, Action synchronize)
     public bool TryDefer(Action action)
     {
         lock (_lock)
-            return (_deferred = _isRunning && _ready.Count == 0 ? action : null) is not null;
+        {
+            bool mustWait = _isRunning && _ready.Count == 0;
+            _deferred = mustWait ? action : null;
+            return mustWait;
+        }
     }
 
     /// <summary>Prepares a job once more if it is ready, so that it includes the latest changes.</summary>
@@ -117,8 +132,10 @@ internal sealed class StagingQueue(IDeviceQueue device, Action synchronize)
     {
         if (_ready.Count == 0)
             return;
-        while (_ready.Count > 0 && TryQueue())
+        while (_ready.Count > 0)
         {
+            if (!TryQueue())
+                break;
         }
 
         Pause();
@@ -130,8 +147,12 @@ internal sealed class StagingQueue(IDeviceQueue device, Action synchronize)
     {
         lock (_work)
         {
-            for (HasSkippedStep = false; TakeReady() is { } job; _idle.Enqueue(job))
+            HasSkippedStep = false;
+            while (TakeReady() is { } job)
+            {
                 job.Drop(isLost);
+                _idle.Enqueue(job);
+            }
         }
     }
 
@@ -145,19 +166,34 @@ internal sealed class StagingQueue(IDeviceQueue device, Action synchronize)
             _deferred = null;
         }
 
-        Arrived(long.MaxValue);
+        Arrived(AllTickets);
     }
 
+    /// <summary>Stops the queue after the device has refused a job, because the arrival of a later job would complete that too.</summary>
+    private void MarkLost(IDeviceJob job)
+    {
+        bool isNew = _lost.Add(job);
+        if (isNew)
+            _isRunning = false;
+    }
+
+    /// <summary>Processes the jobs up to a ticket, which the device has finished.</summary>
     private void Arrived(long ticket)
     {
         lock (_work)
         {
             while (TakeQueued(ticket) is { } job)
             {
-                if (ticket == long.MaxValue && _lost.Remove(job))
+                if (ticket == AllTickets && _lost.Contains(job))
+                {
+                    _lost.Remove(job);
                     job.Drop(isLost: true);
+                }
                 else
+                {
                     job.Complete();
+                }
+
                 if (_isRunning)
                     Prepare(job);
                 else
@@ -178,20 +214,36 @@ internal sealed class StagingQueue(IDeviceQueue device, Action synchronize)
     private IDeviceJob? TakeReady(IDeviceJob? only = null)
     {
         lock (_lock)
-            return _ready.TryPeek(out IDeviceJob? job) && (only ?? job) == job ? _ready.Dequeue() : null;
+        {
+            if (!_ready.TryPeek(out IDeviceJob? next))
+                return null;
+            if (only is not null && only != next)
+                return null;
+            return _ready.Dequeue();
+        }
     }
 
     private IDeviceJob? TakeQueued(long ticket)
     {
         lock (_lock)
-            return _queued.Count > 0 && _queued.Peek().Ticket <= ticket ? _queued.Dequeue().Job : null;
+        {
+            if (_queued.Count == 0 || _queued.Peek().Ticket > ticket)
+                return null;
+            return _queued.Dequeue().Job;
+        }
     }
 
     private void RunDeferred()
     {
         Action? action;
         lock (_lock)
-            (action, _deferred) = _ready.Count > 0 ? (_deferred, null) : (default(Action), _deferred);
+        {
+            if (_ready.Count == 0)
+                return;
+            action = _deferred;
+            _deferred = null;
+        }
+
         action?.Invoke();
     }
 }

@@ -1,0 +1,139 @@
+using Dpwa.Cluster.Membership;
+using Dpwa.Execution;
+using Dpwa.Monitoring;
+using Dpwa.Peers;
+using Dpwa.Run.Policies;
+using Dpwa.Run.Progress;
+using Dpwa.Run.Replicas;
+using Dpwa.Transport;
+using Dpwa.Transport.Wire;
+
+namespace Dpwa.Run.StateTransfer;
+
+/// <summary>
+/// Continues a run from the model that the relay keeps. A <see cref="LateJoin"/> tries this last, when no peer has provided a
+/// model, for example because all machines of the run were preempted.
+/// </summary>
+internal sealed class RelayResume(
+    WorkerContext context, ITransport transport, Heartbeats heartbeats, ReplicaClock clock, RunEntry entry, JoinCopier copier)
+{
+    /// <inheritdoc cref="LateJoin.RelayHasModel"/>
+    public required Func<bool> RelayHasModel { get; init; }
+
+    /// <summary>Whether a live peer has more work than this worker. A peer that starts from the same checkpoint does not.</summary>
+    public required bool IsPeerAhead { get; init; }
+
+    /// <summary>Copies the relay's model. A failure is retried, or ends as a refusal, or makes the join skip the relay.</summary>
+    public async ValueTask<JoinOutcome> RunAsync()
+    {
+        copier.RestartTimeout();
+        while (!context.IsClosing)
+        {
+            JoinOutcome outcome = await AskOnceAsync().ConfigureAwait(false);
+            if (outcome is not JoinOutcome.Failed(Failure failure))
+                return outcome;
+            if (failure.Kind is FailureKind.OtherRun or FailureKind.OtherModel)
+                return new JoinOutcome.Refused($"{failure.Text}. {ExperimentCheck.StartAnew}");
+            if (!failure.IsTransient || !HasOnlyModel())
+                break;
+            if (context.Now > copier.ProgressedAt + context.Options.OutageTimeout + context.Deadline)
+                return new JoinOutcome.Refused($"only the relay has its model, and {failure.Text}. Start the relay, and try again");
+
+            context.Log.Visible.Once("awaits relay")?.WaitsForKeptModel();
+            await context.PauseAsync(heartbeats.Interval).ConfigureAwait(false);
+        }
+
+        return new JoinOutcome.Skipped();
+    }
+
+    /// <summary>
+    /// Returns true if the relay has a model and no peer trains, in a program's first run. Starting from scratch would then lose the run.
+    /// </summary>
+    private bool HasOnlyModel() => RelayHasModel() && heartbeats.View.Trainers <= 1 && heartbeats.Id.Number <= 1;
+
+    /// <summary>Checks that the relay keeps this worker's run, and then resumes it.</summary>
+    private async ValueTask<JoinOutcome> AskOnceAsync()
+    {
+        if (context.Peers.Relay is not { Keeps: true, Record: var relay })
+            return new JoinOutcome.Failed(new(FailureKind.Unreachable, "that does not respond"));
+        (Failure failure, Manifest? kept) = await Manifest.FetchAsync(transport, relay).ConfigureAwait(false);
+        if (kept is null)
+            return new JoinOutcome.Failed(failure);
+
+        // A program can train several times, and the relay may keep an earlier or a later one of its runs.
+        if (heartbeats.Id.HasOtherNumberThan(kept.Stamp.Run))
+        {
+            if (heartbeats.Id.Precedes(kept.Stamp.Run))
+                context.Log.Visible.Once("later run")?.RelayKeepsLaterRun(kept.Offer.Run);
+            return new JoinOutcome.Skipped();
+        }
+
+        if (heartbeats.Stamp.ConflictWith(kept.Stamp) is { } conflict)
+            return OutcomeOfConflict(kept, conflict);
+        if (kept.IsOrphaned)
+        {
+            if (entry.Experiment.RefusalBy(kept) is { } refusal)
+                return new JoinOutcome.Refused(refusal);
+            entry.Experiment.Accept(kept.Run.Fingerprints, isLive: false);
+        }
+
+        return await ResumeAsync(relay, kept).ConfigureAwait(false);
+    }
+
+    private JoinOutcome OutcomeOfConflict(Manifest kept, RefusalReason conflict)
+    {
+        // If the run has live workers, they reject a worker that does not fit them.
+        if (!kept.IsOrphaned)
+            return new JoinOutcome.Skipped();
+        string how = conflict == RefusalReason.OtherModel ? "has another model" : heartbeats.Stamp.Terms.DifferenceOf(kept.Stamp.Terms);
+        return new JoinOutcome.Failed(new(FailureKind.OtherRun, $"the run that the relay keeps {how}"));
+    }
+
+    /// <summary>Decides between the relay's model and the weights that the program has loaded.</summary>
+    private async ValueTask<JoinOutcome> ResumeAsync(PeerRecord relay, Manifest kept)
+    {
+        heartbeats.Identity.SkipTo(kept.Offer.Run);
+        Response<ModelInfo> pong = await new Ping().SendAsync(transport, relay).ConfigureAwait(false);
+        if (!pong.IsSuccess)
+            return new JoinOutcome.Failed(pong.Failure);
+        if (RollbackRefusal(kept, pong.Value) is { } refusal)
+            return new JoinOutcome.Refused(refusal);
+
+        // If the run began from a checkpoint, each replacement machine loads that again. Even a small lead of the relay is then
+        // worth a copy, or short-lived machines would repeat the same steps forever.
+        bool isPastOrigin = entry.Rollback.HasLoaded(kept.Run.Origin) && pong.Value.Work > clock.Info.Work + Staleness.FewSteps;
+        Manifest? orphan = kept.IsOrphaned ? kept : null;
+        JoinOutcome outcome = isPastOrigin && !IsPeerAhead
+            ? await copier.CopyAsync(relay, orphan).ConfigureAwait(false)
+            : await copier.CopyIfNewerAsync(relay, pong, orphan).ConfigureAwait(false);
+
+        // The run's earlier workers are known to be gone. Waiting for those with lower ranks would cost checkpoints.
+        if (kept is { IsOrphaned: true, Offer.IsFinal: false })
+            heartbeats.History.ForgetRestored();
+        return outcome;
+    }
+
+    /// <summary>Returns why the relay's model or this worker's checkpoint would undo a rollback; null if neither would.</summary>
+    private string? RollbackRefusal(Manifest kept, in ModelInfo model)
+    {
+        if (IsPeerAhead)
+            return null;
+
+        // After a rollback, a program that loads the newest checkpoint finds one that the abandoned run has left.
+        ModelInfo own = clock.Info;
+        bool wouldWin = Staleness.IsWorthCopy(model.Clock, model.Work, own.Clock, own.Work);
+        if (wouldWin && entry.Rollback.IsForeignTo(kept.Run.Origin))
+        {
+            return "the program has loaded a checkpoint of another run, which would replace this one's model. After a rollback, move the "
+                + "later checkpoints of the abandoned run away";
+        }
+
+        if (!entry.Rollback.IsUndoneBy(kept.Run.Origin))
+            return null;
+        if (model.Work <= own.Work && !kept.Offer.IsFinal)
+            return null;
+        (string loaded, string newer) = entry.Rollback.Choice!.Value;
+        return $"the program has loaded {loaded} although {newer} is newer, and the relay's model would undo that rollback. "
+            + $"{RollbackCheck.Remedy}. To continue this run, load its newest checkpoint";
+    }
+}
