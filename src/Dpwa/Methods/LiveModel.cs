@@ -65,7 +65,8 @@ internal sealed class LiveModel(WorkerContext context, Replica replica, WorkerPo
     {
         if (Queue is null)
             model.Synchronize();
-        Queue?.Pause();
+        else
+            Queue.Pause();
     }
 
     /// <summary>Like <see cref="AwaitDevice"/>, and drops the jobs that are ready, because the caller supersedes them.</summary>
@@ -107,10 +108,15 @@ internal sealed class LiveModel(WorkerContext context, Replica replica, WorkerPo
     {
         StopDevice();
         using Snapshot? merged = replica.State == ReplicaState.Tracking ? null : replica.LeaseNewest();
-        foreach (ByteRange part in merged is null ? [] : Parts)
-            Mix(merged!, part, factor: 1);
-        if (merged is null || !replica.TryEndMerge(merged))
-            Sync();
+        if (merged is not null)
+        {
+            foreach (ByteRange part in Parts)
+                Mix(merged, part, factor: 1);
+            if (replica.TryEndMerge(merged))
+                return;
+        }
+
+        Sync();
     }
 
     /// <summary>Publishes the model as the anchor of a one-way method, and returns its lease; null if that is not possible now.</summary>
@@ -119,10 +125,18 @@ internal sealed class LiveModel(WorkerContext context, Replica replica, WorkerPo
         StopDevice();
         replica.AwaitAnchor();
         using IncomingPayload? spare = replica.TryRent();
-        isFinite = spare is null || TryCopyTo(spare);
-        if (!Report(new(IsPublished: spare is not null && isFinite, isFinite)).IsPublished)
+        if (spare is null)
+        {
+            isFinite = true;
+            Report(new(IsPublished: false, isFinite));
             return null;
-        replica.PublishWritten(spare!.Memory, Loss);
+        }
+
+        isFinite = TryCopyTo(spare);
+        Report(new(IsPublished: isFinite, isFinite));
+        if (!isFinite)
+            return null;
+        replica.PublishWritten(spare.Memory, Loss);
         return replica.LeaseNewest();
     }
 
@@ -145,7 +159,8 @@ internal sealed class LiveModel(WorkerContext context, Replica replica, WorkerPo
         Open(Plan.Begin(Layout.Whole));
         SyncResult result = replica.PublishCopy(model, loss);
         Close();
-        return Report(result);
+        Report(result);
+        return result;
     }
 
     /// <summary>Averages a range of the model with a peer's. With the factor 1, it is replaced.</summary>
@@ -165,18 +180,24 @@ internal sealed class LiveModel(WorkerContext context, Replica replica, WorkerPo
     /// <summary>Copies the model into the memory that the next download gets, so that it can skip the pieces that are equal.</summary>
     public void PrepareDownload()
     {
-        using IncomingPayload? spare = replica.Newest is null ? replica.TryRent() : null;
-        foreach (Piece piece in spare is null ? [] : LoadedPieces())
-            piece.In(model).CopyTo(piece.In(spare!));
+        if (replica.Newest is not null)
+            return;
+        using IncomingPayload? spare = replica.TryRent();
+        if (spare is null)
+            return;
+        foreach (Piece piece in LoadedPieces())
+            piece.In(model).CopyTo(piece.In(spare));
     }
 
     /// <summary>Returns true if the program has left the model as the final merge has returned it; otherwise, false.</summary>
     public bool IsUnchanged()
     {
         using Snapshot? returned = replica.LeaseNewest();
+        if (returned is null)
+            return false;
         try
         {
-            return returned is not null && AllPieces(piece => piece.In(model).SequenceEqual(piece.In(returned)));
+            return AllPieces(piece => piece.In(model).SequenceEqual(piece.In(returned)));
         }
         catch (InvalidOperationException)
         {
@@ -196,8 +217,13 @@ internal sealed class LiveModel(WorkerContext context, Replica replica, WorkerPo
     /// <summary>Stages the planned pieces, and hides infinities that never change, such as those of a mask.</summary>
     public void Open(CopyPlan plan)
     {
-        if (_infinities is null && (_infinities = new(model, LoadedPieces(), plan)).Tensor is { } tensor)
-            Log.HasInfinities(NameOf(tensor));
+        if (_infinities is null)
+        {
+            _infinities = new(model, LoadedPieces(), plan);
+            if (_infinities.Tensor is { } tensor)
+                Log.HasInfinities(NameOf(tensor));
+        }
+
         plan.Load(model);
         _infinities.Hide(model);
     }
@@ -215,25 +241,30 @@ internal sealed class LiveModel(WorkerContext context, Replica replica, WorkerPo
     /// <summary>Reports a step that has produced a NaN or an infinity, and repairs the optimizer if the model has been restored.</summary>
     public void LostStep(bool isRestored)
     {
-        if (isRestored)
-            model.RepairOptimizer();
+        if (!isRestored)
+        {
+            Log.Once("not finite")?.ModelNotFinite("They are not sent to peers until they are finite again");
+            _lostSteps++;
+            return;
+        }
+
+        model.RepairOptimizer();
         Log.Once("not finite")?.ModelNotFinite(
-            !isRestored ? "They are not sent to peers until they are finite again"
-            : "They were restored to their last finite values. Unless you have passed the optimizer to the adapter, reset it "
+            "They were restored to their last finite values. Unless you have passed the optimizer to the adapter, reset it "
                 + "whenever a step's result has model_was_replaced (in C#: ModelWasReplaced)");
-        if (++_lostSteps == ManyLostSteps && isRestored)
+        _lostSteps++;
+        if (_lostSteps == ManyLostSteps)
             Log.StepsAreLost(ManyLostSteps);
     }
 
     private static string NameOf(string tensor) => tensor.Length > 0 ? tensor : "the parameter vector";
 
-    private SyncResult Report(SyncResult result)
+    private void Report(SyncResult result)
     {
         if (!result.IsPublished)
             DpwaMeter.PublishSkipped(context.Name, result.IsFinite ? "readers" : "not_finite");
         if (!result.IsFinite)
             Log.Once("not finite")?.NotPublishedNotFinite();
-        return result;
     }
 
     /// <summary>Enumerates the pieces with their infinities. Each is in host memory until the next one.</summary>

@@ -17,6 +17,8 @@ internal sealed class LocalSteps(WorkerContext context, ReplicaClock clock, Work
         clock.BeginStep();
         policies.StepBegan(context.Now);
         double probability = context.Options.FetchProbability;
-        return isDue && (probability >= 1 || context.Peers.NextRandom() < probability);
+        if (!isDue)
+            return false;
+        return probability >= 1 || context.Peers.NextRandom() < probability;
     }
 }

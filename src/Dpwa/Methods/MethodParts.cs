@@ -82,6 +82,9 @@ internal sealed class MethodParts
     /// <summary>Wakes the training thread if it waits for an exchange.</summary>
     public required Action ExchangeEnded { get; init; }
 
+    /// <summary>Returns the bytes that a link usually carries during one step; 0 if that has not been measured yet.</summary>
+    public double BytesPerStep(INeighbors neighbors) => neighbors.UsualRate() * Policies.StepTime.TotalSeconds;
+
     /// <summary>Creates a late join that copies a model with a function, or as an immutable snapshot.</summary>
     public LateJoin NewLateJoin(CopyModel? copy = null, Func<ModelInfo, bool>? catchesUpWith = null) =>
         new(Context, Transport, Heartbeats, Clock, Decisions, Entry, copy ?? Transfer.CopyAsync)

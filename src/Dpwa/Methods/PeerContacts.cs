@@ -36,7 +36,9 @@ internal sealed class PeerContacts(
         try
         {
             PeerRecord? peer = context.Peers.Draw(_rule, context.Now, exchange, clock.Step, out bool choseNone);
-            why = peer is not null || choseNone ? null : context.Peers.Count == 0 ? NoPeers : _whyNoneIsAvailable;
+            why = null;
+            if (peer is null && !choseNone)
+                why = context.Peers.Count == 0 ? NoPeers : _whyNoneIsAvailable;
             return peer;
         }
         catch (Exception e)
@@ -65,14 +67,18 @@ internal sealed class PeerContacts(
 
     public async ValueTask<Failure> ExplainAsync(PeerRecord peer, Failure failure)
     {
-        if (failure.Kind != FailureKind.OtherModel)
-        {
-            // Gossip also spreads the addresses of workers behind NAT.
-            return context.Options.Discovery?.Gossip is not null && peer is { HasAccepted: false, IsUnreachable: true }
-                ? new(FailureKind.NoRoute, $"there is no connection to {context.NameOf(peer.Id)}: {failure.Text}")
-                : failure;
-        }
+        if (failure.Kind == FailureKind.OtherModel)
+            return await CompareLayoutsAsync(peer, failure).ConfigureAwait(false);
 
+        // Gossip also spreads the addresses of workers behind NAT, so a peer that has never accepted a connection need not be down.
+        if (context.Options.Discovery?.Gossip is not null && peer is { HasAccepted: false, IsUnreachable: true })
+            return new(FailureKind.NoRoute, $"there is no connection to {context.NameOf(peer.Id)}: {failure.Text}");
+        return failure;
+    }
+
+    /// <summary>Fetches the layout of a peer that has another model, and names the first difference if that succeeds.</summary>
+    private async ValueTask<Failure> CompareLayoutsAsync(PeerRecord peer, Failure failure)
+    {
         long maxBytes = 4L * layout.EncodedLength + 64 * 1024;
         var request = new RawMessage(MessageType.LayoutRequest);
         if ((await transport.GetAsync(peer, request, maxBytes).ConfigureAwait(false)).Value is not { } theirs)
@@ -85,26 +91,25 @@ internal sealed class PeerContacts(
     {
         if (failure.Kind is FailureKind.Busy)
             return;
-        bool isFirstOfKind = false;
         if (failure.Kind == FailureKind.None)
         {
-            peer.Succeeded(context.Now);
-        }
-        else
-        {
-            isFirstOfKind = peer.Failed(context.Now, failure, cost, context.Peers.NextRandom());
-            _whyNoneIsAvailable = $"{NoneAvailable}. Last failure: {failure.Sentence}";
+            NoteSuccess(peer);
+            return;
         }
 
+        bool isFirstOfKind = peer.Failed(context.Now, failure, cost, context.Peers.NextRandom());
+        _whyNoneIsAvailable = $"{NoneAvailable}. Last failure: {failure.Sentence}";
         if (isFirstOfKind)
-        {
             LogFailure(peer, failure);
-        }
-        else if (failure.Kind == FailureKind.None && peer.HasWarning)
-        {
-            peer.HasWarning = false;
-            context.Log.PeerRecovered(context.NameOf(peer.Id));
-        }
+    }
+
+    private void NoteSuccess(PeerRecord peer)
+    {
+        peer.Succeeded(context.Now);
+        if (!peer.HasWarning)
+            return;
+        peer.HasWarning = false;
+        context.Log.PeerRecovered(context.NameOf(peer.Id));
     }
 
     private void LogFailure(PeerRecord peer, in Failure failure)

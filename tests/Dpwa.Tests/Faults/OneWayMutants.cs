@@ -36,7 +36,7 @@ internal static class OneWayMutants
         ["loaded weights are treated as a residual"] = ("sparse", module =>
             Returns(Method(module, typeof(OneWayHost), nameof(OneWayHost.WeightsLoaded)), null)),
         ["messages cross the isolation after a load"] = ("sparse", module =>
-            EachResult(Method(module, typeof(OneWayHost), "Receive"), nameof(LoadIsolation.KeepsApart), 0)),
+            EachResult(Method(module, typeof(PacketReceiver), "Decide"), nameof(LoadIsolation.KeepsApart), 0)),
         ["models with other initial weights are combined"] = ("sparse", module =>
             Returns(Method(module, typeof(Staleness), nameof(Staleness.DecideOneWay)), (int)ExchangeAction.Average)),
         ["a stale worker never copies"] = ("sparse", module =>

@@ -45,10 +45,7 @@ internal sealed class ActiveExchanges(WorkerContext context, WorkerPolicies poli
     }
 
     /// <summary>The number of overdue exchanges that do not count towards the limit: 0 or 1.</summary>
-    private int Overdue =>
-        _all.Count > 0 && policies.StepTime is { Ticks: > 0 } step && context.Now - _all[0].Since > (step > MinOverdue ? step : MinOverdue)
-            ? 1
-            : 0;
+    private int Overdue => IsOldestOverdue() ? 1 : 0;
 
     /// <summary>Starts or stops accepting offers.</summary>
     public void Accept(bool accepts)
@@ -79,28 +76,22 @@ internal sealed class ActiveExchanges(WorkerContext context, WorkerPolicies poli
         }
     }
 
-    /// <summary>
-    /// Registers a peer's offer, or returns false if this worker is busy. An unanswered offer of its own does not make it
-    /// busy, because workers in lockstep would otherwise all reject each other. If two workers send each other offers on
-    /// separate connections, one of them rejects.
-    /// </summary>
+    /// <summary>Registers a peer's offer, or returns false if this worker is busy.</summary>
     public bool TryAnswer(ICall call)
     {
         lock (_lock)
         {
-            for (int i = 0, overdue = Overdue; i < _all.Count; i++)
+            if (!_accepts)
+                return false;
+            int overdue = Overdue;
+            for (int i = 0; i < _all.Count; i++)
             {
-                ulong peer = _all[i].Peer;
-                bool mustYield = _all[i].Call is null
-                    ? peer == call.Message.Sender && peer > context.Id && !call.ReplacesOwnOffer
-                    : peer == call.Message.Sender || i >= overdue;
-                if (mustYield)
+                if (Blocks(_all[i], call, isOverdue: i < overdue))
                     return false;
             }
 
-            if (_accepts)
-                _all.Add(new(call.Message.Sender, IsOwn: false, context.Now, call));
-            return _accepts;
+            _all.Add(new(call.Message.Sender, IsOwn: false, context.Now, call));
+            return true;
         }
     }
 
@@ -108,6 +99,29 @@ internal sealed class ActiveExchanges(WorkerContext context, WorkerPolicies poli
     {
         lock (_lock)
             _all.RemoveAt(IndexOf(peer, isOwn));
+    }
+
+    /// <summary>Returns true if a swap in progress keeps this worker from accepting an offer.</summary>
+    private bool Blocks(ActiveSwap swap, ICall offer, bool isOverdue)
+    {
+        bool isSamePeer = swap.Peer == offer.Message.Sender;
+        if (swap.Call is not null)
+            return isSamePeer || !isOverdue;
+
+        // This worker's own offer is still unanswered. That does not make it busy, or workers in lockstep would all reject each
+        // other. But if two workers have sent each other offers on separate connections, the one with the lower ID rejects.
+        return isSamePeer && swap.Peer > context.Id && !offer.ReplacesOwnOffer;
+    }
+
+    private bool IsOldestOverdue()
+    {
+        if (_all.Count == 0)
+            return false;
+        TimeSpan step = policies.StepTime;
+        if (step <= TimeSpan.Zero)
+            return false;
+        TimeSpan age = context.Now - _all[0].Since;
+        return age > step && age > MinOverdue;
     }
 
     private int IndexOf(ulong peer, bool isOwn)

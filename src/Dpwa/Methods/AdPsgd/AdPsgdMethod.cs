@@ -12,18 +12,26 @@ namespace Dpwa.Methods.AdPsgd;
 /// <summary>
 /// The training thread's side of <see cref="ModelSwap"/>: it starts the swaps, and syncs the live model with their results.
 /// </summary>
+/// <remarks>
+/// A step begins by starting a swap, which runs in the background while the program computes its gradient. The step ends with
+/// a sync, which adds the results of finished swaps to the live model and publishes that. If the model is on a device that
+/// can queue copies, a <see cref="SyncJob"/> usually does this without blocking the training thread.
+/// </remarks>
 internal sealed class AdPsgdMethod : IMethod
 {
     private readonly MethodParts _parts;
     private readonly LiveModel _live;
     private readonly Replica _replica;
-    private readonly SyncJob? _job;
-    private readonly StagingQueue? _staging;
     private readonly Action _beginExchange;
     private readonly Func<bool> _hasExchanged;
 
-    /// <summary>The number of exchanges that the last step has started early, and when it began with that.</summary>
-    private (int Count, TimeSpan Since) _ahead;
+    // Both are null unless the model is on a device that can queue copies.
+    private readonly SyncJob? _job;
+    private readonly StagingQueue? _staging;
+
+    /// <summary>The number of exchanges that the last step has started early, in place of the next step's.</summary>
+    private int _earlyExchanges;
+    private TimeSpan _firstEarlyExchangeAt;
 
     private bool _hasSeenNonIid;
 
@@ -39,9 +47,12 @@ internal sealed class AdPsgdMethod : IMethod
         _hasExchanged = () => !Exchange.IsUnderWay;
         _beginExchange = Exchange.Begin;
         parts.Transport.Pool.ExchangesAreMutual = true;
-        if ((_staging = _live.Queue) is null)
+
+        _staging = _live.Queue;
+        if (_staging is null)
             return;
-        _staging.Use(_job = new(parts, _staging.Device));
+        _job = new(parts, _staging.Device);
+        _staging.Use(_job);
         Swaps.Applied = () => _staging.Refresh(_job);
     }
 
@@ -51,19 +62,24 @@ internal sealed class AdPsgdMethod : IMethod
 
     public StepExchange Exchange { get; }
 
-    private bool IsSyncDue => _replica.HasRemoteUpdates || _parts.Steps.ExchangesNext;
-
     public bool IsExchanging => Exchange.IsUnderWay || Swaps.IsAnswering;
+
+    private bool IsSyncDue => _replica.HasRemoteUpdates || _parts.Steps.ExchangesNext;
 
     public void BeginStep(double loss)
     {
         if (_replica.Newest is null)
             _live.Sync();
-        bool exchanges = _parts.Steps.Begin() && _ahead.Count == 0;
-        _ahead = default;
+        bool isLocalStep = !_parts.Steps.Begin();
+        bool hasExchangedEarly = _earlyExchanges > 0;
+        _earlyExchanges = 0;
+        if (isLocalStep || hasExchangedEarly)
+            return;
 
-        // The exchange waits until the last read has been published, so that the peer does not get an older model.
-        if (exchanges && _staging?.TryDefer(_beginExchange) != true)
+        // The last step's weights may still be on their way from the device. The exchange then waits until they have been
+        // published, so that the peer does not get an older model.
+        bool isDeferred = _staging?.TryDefer(_beginExchange) ?? false;
+        if (!isDeferred)
             Exchange.Begin();
     }
 
@@ -72,16 +88,17 @@ internal sealed class AdPsgdMethod : IMethod
     {
         UpdateOutcome quiet = Exchange.IsUnderWay ? UpdateOutcome.InProgress : UpdateOutcome.Skipped;
         UpdateResult result = _parts.Results.Take(StepResults.Nothing(quiet));
-        result = result with { ModelWasReplaced = ShareProgress() };
-        while (TryExchangeAhead() is { } time)
+        bool isRestored = ShareProgress();
+        while (TimeForEarlyExchange() is { } time)
         {
+            BeginEarlyExchange();
             await wait(_hasExchanged, time).ConfigureAwait(false);
             ApplyRemoteUpdates();
         }
 
         WarnOfBatchNorm();
         _parts.Decisions.Stepped();
-        return result;
+        return result with { ModelWasReplaced = isRestored };
     }
 
     public LateJoin BeginJoin() => _parts.NewLateJoin();
@@ -99,15 +116,14 @@ internal sealed class AdPsgdMethod : IMethod
 
     public LastModel? TryFinish()
     {
-        // A change since the last sync is a constraint, which averaging would undo, unless a step was local or has not been read.
-        bool mayBeConstrained = _parts.Context.Options.ExchangeEvery == 1 && _staging is not { HasSkippedStep: true };
-        if (mayBeConstrained && _live.TryPublishConstrained())
+        if (TryPublishConstrained())
             return LastModel.StopsGossiping;
+
         SyncResult result = _live.Sync();
         if (result.IsFinite)
             return result.IsPublished ? LastModel.KeepsGossiping : null;
 
-        // The shared state has replaced the model, if there is one.
+        // The model was not finite. The sync has restored it if that is enabled and there is a shared state.
         return _live.Recovers && _replica.Newest is not null ? LastModel.KeepsGossiping : LastModel.NotFinite;
     }
 
@@ -120,37 +136,73 @@ internal sealed class AdPsgdMethod : IMethod
 
     public void Dispose() => _job?.Drop(isLost: false);
 
+    /// <summary>Publishes the model as it is if the program has applied a constraint that averaging would undo.</summary>
+    private bool TryPublishConstrained()
+    {
+        // If a step was local or has not been read from the device, a change since the last sync may be ordinary training.
+        if (_parts.Context.Options.ExchangeEvery != 1 || _staging is { HasSkippedStep: true })
+            return false;
+        return _live.TryPublishConstrained();
+    }
+
     /// <summary>Shares the progress of a step. Returns true if the model was not finite and has been replaced.</summary>
     private bool ShareProgress()
     {
-        // UpdateSend creates the shared state, because it may copy the model of a peer first.
+        // Before the first step, there is no shared state. UpdateSend creates it, because that may copy a peer's model first.
         if (_replica.Newest is null || !IsSyncDue)
             return false;
-
-        // On the device, a NaN is found one or two steps late, and then handled by a sync.
-        bool mayQueue = _job is { Fits: true } && !_live.HasInfinities && _parts.Policies.NextWait() is null;
-        bool needsSync = !mayQueue || _job!.HasFoundNotFinite || _live.HasLostStep || _replica.NeedsSync;
-        _parts.Decisions.StagesAsynchronously = mayQueue && (needsSync || _staging!.TryStart());
-        if (!needsSync && _staging!.IsRunning && _staging.TryQueue())
+        if (TryQueueSync())
             return false;
+
         bool isFinite = _live.Sync().IsFinite;
         _job?.HasFoundNotFinite = false;
         return !isFinite && _live.Recovers;
     }
 
-    /// <summary>
-    /// Starts the next step's exchange early if <see cref="TrainerWaitPolicy"/> says so. Returns how long to wait
-    /// for it, or null if none was started.
-    /// </summary>
-    private TimeSpan? TryExchangeAhead()
+    /// <summary>Leaves this step's sync to the device. Returns false if the training thread must do it.</summary>
+    private bool TryQueueSync()
     {
-        TimeSpan now = _parts.Context.Now, since = _ahead.Count == 0 ? now : _ahead.Since;
-        TimeSpan? wait = _parts.Policies.NextWait(_ahead.Count, now - since);
-        if (wait is null || Exchange.IsUnderWay || !_parts.Steps.ExchangesNext || _parts.Context.IsClosing)
+        bool mayQueue = _job is { Fits: true } && !_live.HasInfinities && _parts.Policies.NextWait() is null;
+        if (!mayQueue)
+        {
+            _parts.Decisions.StagesAsynchronously = false;
+            return false;
+        }
+
+        // A rare event needs the training thread for one sync, which the log does not report as a change of the mode. A NaN is
+        // such an event, and the device's job finds it one or two steps late.
+        if (_job!.HasFoundNotFinite || _live.HasLostStep || _replica.NeedsSync)
+        {
+            _parts.Decisions.StagesAsynchronously = true;
+            return false;
+        }
+
+        _parts.Decisions.StagesAsynchronously = _staging!.TryStart();
+        if (!_staging.IsRunning)
+            return false;
+        return _staging.TryQueue();
+    }
+
+    /// <summary>
+    /// Returns how long the <see cref="TrainerWaitPolicy"/> would wait if the next step's exchange started now; null if it
+    /// should not start early.
+    /// </summary>
+    private TimeSpan? TimeForEarlyExchange()
+    {
+        TimeSpan waited = _earlyExchanges == 0 ? TimeSpan.Zero : _parts.Context.Now - _firstEarlyExchangeAt;
+        if (_parts.Policies.NextWait(_earlyExchanges, waited) is not { } wait)
             return null;
-        _ahead = (_ahead.Count + 1, since);
-        Exchange.Begin();
+        if (Exchange.IsUnderWay || !_parts.Steps.ExchangesNext || _parts.Context.IsClosing)
+            return null;
         return wait;
+    }
+
+    private void BeginEarlyExchange()
+    {
+        if (_earlyExchanges == 0)
+            _firstEarlyExchangeAt = _parts.Context.Now;
+        _earlyExchanges++;
+        Exchange.Begin();
     }
 
     private void WarnOfBatchNorm()

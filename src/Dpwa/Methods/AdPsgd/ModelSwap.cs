@@ -21,8 +21,9 @@ internal sealed class ModelSwap(
     WorkerContext context, ITransport transport, Replica replica, ReplicaClock clock, WorkerPolicies policies, ModelComparison comparison,
     DecisionLog decisions, StepResults results, RunEntry entry) : IExchange
 {
-    /// <summary>A swap is slow if it takes longer than both of these.</summary>
-    private const double SlowSteps = 4, SlowSeconds = 0.5;
+    // A swap is slow if it takes longer than both of these.
+    private const double SlowSteps = 4;
+    private const double SlowSeconds = 0.5;
 
     private static readonly Pool<Ledger> Ledgers = new(static () => new());
 
@@ -108,10 +109,16 @@ internal sealed class ModelSwap(
         {
             var offer = Offer.Read(call, ledger);
             using Snapshot? own = replica.LeaseNewest();
-            ModelInfo info = own is null ? default : Describe(own, peer);
-            if (own is null || LoadIsolation.KeepsApart(info, offer.Model))
+            if (own is null)
             {
-                call.Refuse(own is null ? RefusalReason.Busy : RefusalReason.Isolated);
+                call.Refuse(RefusalReason.Busy);
+                return;
+            }
+
+            ModelInfo info = Describe(own, peer);
+            if (LoadIsolation.KeepsApart(info, offer.Model))
+            {
+                call.Refuse(RefusalReason.Isolated);
                 return;
             }
 
@@ -194,20 +201,27 @@ internal sealed class ModelSwap(
         }
     }
 
-    /// <summary>One slow swap may be due to a peer that has hung, and no other method would save the round trips.</summary>
+    /// <summary>Warns after two slow swaps in a row. A single one may be due to a peer that has hung.</summary>
     private void WarnIfSlow(TimeSpan duration, ICall call)
     {
-        double seconds = (duration - 2 * (call.Record?.Estimate.RoundTrip ?? default)).TotalSeconds, step = policies.StepTime.TotalSeconds;
-        _slowSwaps = step > 0 && seconds > Math.Max(SlowSeconds, SlowSteps * step) ? _slowSwaps + 1 : 0;
+        // The round trips do not count, because no other method would save them.
+        TimeSpan roundTrip = call.Record?.Estimate.RoundTrip ?? TimeSpan.Zero;
+        double seconds = (duration - 2 * roundTrip).TotalSeconds;
+        double step = policies.StepTime.TotalSeconds;
+        bool isSlow = step > 0 && seconds > Math.Max(SlowSeconds, SlowSteps * step);
+        _slowSwaps = isSlow ? _slowSwaps + 1 : 0;
         if (_slowSwaps > 1)
             context.Log.Visible.Once("slow swaps")?.SwapsAreSlow(duration / policies.StepTime);
     }
 
     /// <summary>Estimates the steps that the workers have taken during an exchange.</summary>
-    private double WorkSince(TimeSpan began, ICall call) =>
-        (call.Record?.Estimate.Step ?? policies.StepTime) is { Ticks: > 0 } step
-            ? comparison.Pace.Workers * ((context.Now - began) / step)
-            : 0;
+    private double WorkSince(TimeSpan began, ICall call)
+    {
+        TimeSpan step = call.Record?.Estimate.Step ?? policies.StepTime;
+        if (step <= TimeSpan.Zero)
+            return 0;
+        return comparison.Pace.Workers * ((context.Now - began) / step);
+    }
 
     private ModelInfo Describe(Snapshot own, PeerRecord peer) =>
         policies.Annotate(clock.InfoOf(own, context.Now) with { Rejects = peer.IsRejected }, clock.Step);

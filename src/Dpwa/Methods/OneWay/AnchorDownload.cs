@@ -31,8 +31,9 @@ internal sealed class AnchorDownload(MethodParts parts, MethodRunner runner, Mis
     /// <summary>The description that came with the first response; null before that.</summary>
     private ModelInfo? _source;
 
-    /// <summary>The time before which no download begins from a peer, or from any if that is null.</summary>
-    private (TimeSpan Until, PeerRecord? Peer) _backOff;
+    /// <summary>The time before which no download begins from <see cref="_backOffPeer"/>, or from any peer if that is null.</summary>
+    private TimeSpan _backOffUntil;
+    private PeerRecord? _backOffPeer;
 
     private bool _hasReplaced;
     private DiscardedWork _discarded;
@@ -93,29 +94,12 @@ internal sealed class AnchorDownload(MethodParts parts, MethodRunner runner, Mis
         var request = new DownloadRequest(DownloadRequest.ToCatchUp, FetchPurpose.Copy);
         lock (_lock)
         {
-            bool backsOff = _context.Now < _backOff.Until && (_backOff.Peer ?? peer) == peer;
-            if (_current is not null || backsOff || HasTrainingEnded || !(runner.HasAnchor || IsModelLost))
+            if (!MayBeginFrom(peer))
                 return;
             request = Start(request);
         }
 
-        _context.RunInBackground(async () =>
-        {
-            ModelInfo own = parts.Clock.Info;
-            TimeSpan began = _context.Now;
-            Response<ModelInfo> copied = await RunAsync(peer, request).ConfigureAwait(false);
-            string name = _context.NameOf(peer.Id);
-            if (copied.IsSuccess)
-            {
-                parts.Results.Add(parts.Results.Of(copied.Value, factor: 1, began, parts.Replica.Layout.PayloadLength));
-                parts.Decisions.Met(ExchangeAction.Adopt, own, copied.Value, _discarded);
-                parts.Entry.BeginFetch(peer.Id);
-            }
-            else if (!copied.Failure.IsNormal)
-            {
-                _context.Log.Visible.Sometimes("transfer failed", name)?.StateTransferFailed(name, copied.Failure.Text);
-            }
-        });
+        _context.RunInBackground(() => CatchUpAsync(peer, request));
     }
 
     /// <summary>Downloads a peer's anchor before the first step; see <see cref="CopyModel"/>.</summary>
@@ -135,12 +119,42 @@ internal sealed class AnchorDownload(MethodParts parts, MethodRunner runner, Mis
                 runner.Release()?.Dispose();
 
             // The random part separates two workers that have each tried to copy the other.
-            _backOff = (_context.Now + _context.Options.Timeout * (0.5 + _context.Peers.NextRandom()), failed);
+            _backOffUntil = _context.Now + _context.Options.Timeout * (0.5 + _context.Peers.NextRandom());
+            _backOffPeer = failed;
             _current = null;
             _source = null;
         }
     }
 
+    private bool MayBeginFrom(PeerRecord peer)
+    {
+        if (IsActive || HasTrainingEnded)
+            return false;
+        if (_context.Now < _backOffUntil && (_backOffPeer ?? peer) == peer)
+            return false;
+        return runner.HasAnchor || IsModelLost;
+    }
+
+    /// <summary>Runs a download during the training, and reports its outcome.</summary>
+    private async Task CatchUpAsync(PeerRecord peer, DownloadRequest request)
+    {
+        ModelInfo own = parts.Clock.Info;
+        TimeSpan began = _context.Now;
+        Response<ModelInfo> copied = await RunAsync(peer, request).ConfigureAwait(false);
+        if (copied.IsSuccess)
+        {
+            parts.Results.Add(parts.Results.Of(copied.Value, factor: 1, began, parts.Replica.Layout.PayloadLength));
+            parts.Decisions.Met(ExchangeAction.Adopt, own, copied.Value, _discarded);
+            parts.Entry.BeginFetch(peer.Id);
+        }
+        else if (!copied.Failure.IsNormal)
+        {
+            string name = _context.NameOf(peer.Id);
+            _context.Log.Visible.Sometimes("transfer failed", name)?.StateTransferFailed(name, copied.Failure.Text);
+        }
+    }
+
+    /// <summary>Gives up the anchor, and returns the request that is now current. The caller holds the lock.</summary>
     private DownloadRequest Start(DownloadRequest request)
     {
         runner.Release()?.Dispose();
@@ -156,8 +170,10 @@ internal sealed class AnchorDownload(MethodParts parts, MethodRunner runner, Mis
     /// </summary>
     private bool TryCopyOnlyStartOf(ModelInfo source)
     {
+        if (!isShared)
+            return false;
         ModelInfo own = parts.Clock.Info;
-        if (!isShared || !own.Version.InitialWeights.DifferFrom(source.Version.InitialWeights) || Math.Max(own.Work, source.Work) > Slack)
+        if (!own.Version.InitialWeights.DifferFrom(source.Version.InitialWeights) || Math.Max(own.Work, source.Work) > Slack)
             return false;
 
         // The tensors that are not copied lack the source's first steps.
@@ -199,18 +215,27 @@ internal sealed class AnchorDownload(MethodParts parts, MethodRunner runner, Mis
 
     private bool IsCurrent(DownloadRequest request) => ReferenceEquals(_current, request);
 
-    private bool HasStartOfSource(in ModelInfo theirs) =>
-        _source?.Version is { } source && !source.InitialWeights.DifferFrom(theirs.Version.InitialWeights)
-        && source.Loads == theirs.Version.Loads;
+    /// <summary>Returns true if a model descends from the same initial or loaded weights as the one that is being copied.</summary>
+    private bool HasStartOfSource(in ModelInfo theirs)
+    {
+        if (_source?.Version is not { } source)
+            return false;
+        return !source.InitialWeights.DifferFrom(theirs.Version.InitialWeights) && source.Loads == theirs.Version.Loads;
+    }
 
-    /// <summary>The part from a helper lacks what that has missed, so its anchor must have about the work of the copy.</summary>
+    /// <summary>
+    /// Returns true if another peer may send parts of the copy. Its parts lack the messages that it has missed, so its anchor must
+    /// have about the same work as the copy.
+    /// </summary>
     private bool AcceptsHelper(ModelInfo helper, Ledger ledger)
     {
         double slack = Slack;
         lock (_lock)
         {
+            if (!HasStartOfSource(helper))
+                return false;
             bool isAsComplete = ledger.MissingSamples <= _ledger.MissingSamples + _ledger.Tolerance && ledger.Work > _ledger.Work - slack;
-            return HasStartOfSource(helper) && isAsComplete && _ledger.WorkUnknownTo(ledger) <= slack;
+            return isAsComplete && _ledger.WorkUnknownTo(ledger) <= slack;
         }
     }
 
@@ -239,18 +264,27 @@ internal sealed class AnchorDownload(MethodParts parts, MethodRunner runner, Mis
     private bool IsAhead(Ledger copy)
     {
         Ledger own = parts.Clock.SharedLedger(new());
-        return copy.Work > own.Work || (copy.WorkUnknownTo(own) > 0 && !Reunion.HasOvertaken(own, copy));
+        if (copy.Work > own.Work)
+            return true;
+        return copy.WorkUnknownTo(own) > 0 && !Reunion.HasOvertaken(own, copy);
     }
 
+    private bool IsWorthAdopting(DownloadedModel model)
+    {
+        ModelInfo own = parts.Clock.Info;
+        if (own.Step == 0 || IsModelLost || parts.LastSaver is not null)
+            return true;
+
+        // The source may only have forwarded the packet that caused the download, and be as far behind as this worker.
+        return IsAhead(model.Ledger) || own.Version.InitialWeights.DifferFrom(model.Info.Version.InitialWeights);
+    }
+
+    /// <summary>Makes a downloaded model the anchor, unless it turns out not to be newer. The caller holds the lock.</summary>
     private Response<ModelInfo> Complete(DownloadedModel model)
     {
         if (model.Body is null)
             return new(model.Failure);
-
-        // A forwarding peer may be as far behind as this worker.
-        ModelInfo own = parts.Clock.Info;
-        bool isNewer = IsAhead(model.Ledger) || own.Version.InitialWeights.DifferFrom(model.Info.Version.InitialWeights);
-        if (own.Step > 0 && !isNewer && !IsModelLost && parts.LastSaver is null)
+        if (!IsWorthAdopting(model))
             return new(new(FailureKind.NothingNewer, $"the model of {_context.Describe(model.Info.Sender)} is not newer"));
 
         // The first fragments lack what the source has received later, unless this worker has received that too.

@@ -104,14 +104,28 @@ internal sealed class AnchorFollower(WorkerContext context, OneWayMethod method)
         {
             bool isFirst = PacketFormat.ReadStatus(ref reader, _current).IsFirstPacket;
             long step = _current.Steps[counter];
-            bool isNext = _last.TryGetValue(worker.Id, out (ushort Sequence, long Step) last) && sequence == (ushort)(last.Sequence + 1);
+            var origin = new Origin(worker.Id, counter, step, Follows: PrecedingStep(worker.Id, sequence, step, isFirst));
             _last[worker.Id] = (sequence, step);
+            if (!_isIntact)
+                return;
 
-            // A step can have several packets, so one that was lost may belong to this step.
-            var origin = new Origin(worker.Id, counter, step, isFirst ? step - StepsOfFirstPacket : isNext ? last.Step : step + 1);
-            if (_isIntact && !(_clock is null ? TryHold(origin, packet) : TryApply(origin, packet)))
+            bool isDownloading = _clock is null;
+            bool isAccepted = isDownloading ? TryHold(origin, packet) : TryApply(origin, packet);
+            if (!isAccepted)
                 Stop();
         }
+    }
+
+    /// <summary>Returns the step up to which the copy must have a worker's packets, so that this one leaves no gap.</summary>
+    private long PrecedingStep(ulong worker, ushort sequence, long step, bool isFirst)
+    {
+        if (isFirst)
+            return step - StepsOfFirstPacket;
+        if (_last.TryGetValue(worker, out (ushort Sequence, long Step) last) && sequence == (ushort)(last.Sequence + 1))
+            return last.Step;
+
+        // The previous packet has not arrived. A step can have several packets, so it may even belong to this step.
+        return step + 1;
     }
 
     private void Begin(Snapshot anchor, ModelVersion version, Ledger ledger)
@@ -132,15 +146,18 @@ internal sealed class AnchorFollower(WorkerContext context, OneWayMethod method)
 
     private bool TryHold(Origin origin, ReadOnlySpan<byte> packet)
     {
-        _held.Add((origin, Frame.Of(FrameKind.Direct, [], packet, context.Now)));
-        return (_room -= _held[^1].Packet.Buffer.Length) >= 0;
+        var frame = Frame.Of(FrameKind.Direct, [], packet, context.Now);
+        _held.Add((origin, frame));
+        _room -= frame.Buffer.Length;
+        return _room >= 0;
     }
 
     private void Release(Predicate<Origin> isDue)
     {
         foreach ((Origin origin, Frame packet) in _held.Where(held => isDue(held.Origin)))
         {
-            _isIntact = _isIntact && TryApply(origin, packet.Buffer.AsSpan(Frame.HeaderSize..packet.Length));
+            if (_isIntact)
+                _isIntact = TryApply(origin, packet.Buffer.AsSpan(Frame.HeaderSize..packet.Length));
             _room += packet.Buffer.Length;
             packet.Dispose();
         }
@@ -154,8 +171,11 @@ internal sealed class AnchorFollower(WorkerContext context, OneWayMethod method)
         var messages = new WireReader(packet);
         ModelInfo theirs = PacketFormat.ReadStatus(ref messages, _current);
         bool isOtherModel = theirs.Version.Loads != version.Loads || theirs.Version.InitialWeights.DifferFrom(version.InitialWeights);
-        if (isOtherModel || origin.Follows > _heard.Steps[origin.Counter] || !TryReceive(origin, messages))
+        if (isOtherModel || origin.Follows > _heard.Steps[origin.Counter])
             return false;
+        if (!TryReceive(origin, messages))
+            return false;
+
         _heard.Steps[origin.Counter] = Math.Max(_heard.Steps[origin.Counter], _current.Steps[origin.Counter]);
         if (_clock is null)
         {
@@ -181,7 +201,10 @@ internal sealed class AnchorFollower(WorkerContext context, OneWayMethod method)
         {
             ReadOnlySpan<byte> message = PacketFormat.ReadMessage(ref messages, anchor.Layout.Blocks.Length, out int index);
             block.Select(anchor, lastResidual: null, index, origin.Id);
-            if (messages.HasFailed || !method.Receive("", block, message) || block.TimesUsual > 0)
+            if (messages.HasFailed)
+                return false;
+            bool isValid = method.Receive("", block, message);
+            if (!isValid || block.TimesUsual > 0)
                 return false;
         }
 

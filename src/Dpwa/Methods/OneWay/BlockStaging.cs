@@ -16,10 +16,19 @@ internal sealed class BlockStaging
     private readonly MethodParts _parts;
     private readonly MethodRunner _runner;
     private readonly LiveModel _live;
-    private readonly List<int> _round = [], _part = [];
+
+    /// <summary>The blocks that the current step visits.</summary>
+    private readonly List<int> _round = [];
+
+    /// <summary>The blocks that are staged at the moment.</summary>
+    private readonly List<int> _part = [];
     private readonly bool[] _isDue;
-    private readonly Func<int, bool> _claim, _needsUpdate;
+
+    // These delegates are created once, so that a step allocates nothing.
+    private readonly Func<int, bool> _claim;
+    private readonly Func<int, bool> _needsUpdate;
     private readonly Action<int> _update;
+
     private bool _hasJobs;
 
     public BlockStaging(MethodParts parts, MethodRunner runner)
@@ -28,7 +37,7 @@ internal sealed class BlockStaging
         _runner = runner;
         _live = parts.Live;
         _isDue = new bool[runner.Blocks.Length];
-        _claim = block => _isDue[block] = true;
+        _claim = Claim;
         _needsUpdate = block => _isDue[block] || runner.Affects(block);
         _update = position => Update(_part[position]);
     }
@@ -45,7 +54,7 @@ internal sealed class BlockStaging
     public bool Step()
     {
         StagingQueue? queue = _live.Queue;
-        if (queue is { IsRunning: true } && !_runner.NeedsHost && !_runner.HasFoundNotFinite && queue.TryQueue())
+        if (TryQueueStep())
             return true;
         _live.AwaitDevice();
         queue?.Flush();
@@ -86,11 +95,29 @@ internal sealed class BlockStaging
     /// <inheritdoc cref="MethodRunner.Finish"/>
     public void Finish(bool takesChanges) => Stage(_ => true, at => _runner.Finish(_part[at], ElementsOf(_part[at]), takesChanges));
 
+    /// <summary>Leaves the step to the device. Returns false if the training thread must do it.</summary>
+    private bool TryQueueStep()
+    {
+        if (_live.Queue is not { IsRunning: true } queue)
+            return false;
+        if (_runner.NeedsHost || _runner.HasFoundNotFinite)
+            return false;
+        return queue.TryQueue();
+    }
+
+    /// <summary>Marks a block for a visit. The training thread can read any block, so this always succeeds.</summary>
+    private bool Claim(int block)
+    {
+        _isDue[block] = true;
+        return true;
+    }
+
     private Span<byte> ElementsOf(int block) => _runner.Blocks[block].In(_live.Parameters);
 
     private void Update(int block)
     {
-        if (_runner.Update(block, ElementsOf(block), visits: _isDue[block]))
+        bool hasChanged = _runner.Update(block, ElementsOf(block), visits: _isDue[block]);
+        if (hasChanged)
             _live.Plan.MarkChanged(_runner.Blocks[block]);
         _isDue[block] = false;
     }

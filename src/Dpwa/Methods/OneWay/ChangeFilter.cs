@@ -10,11 +10,17 @@ namespace Dpwa.Methods.OneWay;
 /// <remarks>Time is counted in <i>cycles</i>, in which this worker or its peers visit every block. All lanes share it.</remarks>
 internal sealed class ChangeFilter(bool isOn, int tensors, float largestWeight = 0)
 {
+    /// <summary>The source that stands for this worker. Other sources are the IDs of peers.</summary>
+    public const ulong Self = 0;
+
+    /// <summary>The ratio to the usual change above which a change is unusual.</summary>
+    private const float ManyTimes = 15;
+
     /// <summary>
-    /// The ratio to the usual change above which a change is unusual, and the lower one for a worker that has just had an outlier or a
-    /// jump. A diverging worker does harm before all of its blocks exceed the first limit.
+    /// The lower ratio for a worker that has just had an outlier or a jump. A diverging worker does harm before all of its blocks
+    /// exceed <see cref="ManyTimes"/>.
     /// </summary>
-    private const float ManyTimes = 15, SeveralTimes = 3;
+    private const float SeveralTimes = 3;
 
     /// <summary>The number of cycles with changes that a tensor needs for a verdict. In a warm-up, the first ones grow quickly.</summary>
     private const int MinCycles = 3;
@@ -62,10 +68,11 @@ internal sealed class ChangeFilter(bool isOn, int tensors, float largestWeight =
                 history.RejectedCycles = 0;
             history.Outlier = source;
 
-            // A worker judges its own statistics only while it is suspect, so these must not prolong that.
-            if (source != 0 || block.Tensor.Role == TensorRole.Parameter)
+            // This worker judges its own running statistics only while it is suspect. If they renewed the suspicion, it might not end.
+            if (source != Self || block.Tensor.Role == TensorRole.Parameter)
                 Suspect(source);
-            history.Rejected = IsHuge(change) ? history.Rejected : Math.Max(history.Rejected, change);
+            if (!IsHuge(change))
+                history.Rejected = Math.Max(history.Rejected, change);
             return change / history.Usual;
         }
     }
@@ -85,9 +92,11 @@ internal sealed class ChangeFilter(bool isOn, int tensors, float largestWeight =
                 return false;
         }
 
+        if (!IsLarge(residual.Largest, block.Anchor))
+            return false;
         double overlap = -TensorPrimitives.Dot(block.Anchor, block.Residual);
-        return IsLarge(residual.Largest, block.Anchor) && overlap > residual.Squared / 4
-            && overlap > 4 * Math.Sqrt((double)residual.Squared * anchor.Squared / block.Length);
+        double deviationOfRandomOverlap = Math.Sqrt((double)residual.Squared * anchor.Squared / block.Length);
+        return overlap > residual.Squared / 4 && overlap > 4 * deviationOfRandomOverlap;
     }
 
     /// <summary>Forgets what is usual, because the model has been replaced with one from a later stage of the training.</summary>
@@ -112,18 +121,25 @@ internal sealed class ChangeFilter(bool isOn, int tensors, float largestWeight =
     private static void EndCycle(ref History history, float typical)
     {
         // A slower peer is not heard in every cycle, so only an accepted change of its own starts the count again.
-        history.RejectedCycles = history.Rejected > 0 ? history.RejectedCycles + 1 : history.HasRecovered ? 0 : history.RejectedCycles;
+        if (history.Rejected > 0)
+            history.RejectedCycles++;
+        else if (history.HasRecovered)
+            history.RejectedCycles = 0;
 
-        // The usual change rises slowly, so that a worker that diverges over several cycles does not take it along.
         if (history.RejectedCycles >= MaxRejectedCycles)
         {
             history.Usual = history.Rejected;
             history.RejectedCycles = 0;
         }
-        else if (history.Accepted > 0 && ++history.Cycles <= MinCycles)
-            history.Usual = history.Accepted;
         else if (history.Accepted > 0)
-            history.Usual = Math.Clamp(history.Accepted, 0.7f * history.Usual, 2 * history.Usual);
+        {
+            // After the first cycles, the usual change rises slowly, so that a gradually diverging worker does not take it along.
+            history.Cycles++;
+            history.Usual = history.Cycles <= MinCycles
+                ? history.Accepted
+                : Math.Clamp(history.Accepted, 0.7f * history.Usual, 2 * history.Usual);
+        }
+
         history.Usual = Math.Max(history.Usual, typical);
         history.Largest = Math.Max(history.Largest, history.Accepted);
         history.Accepted = 0;
@@ -135,24 +151,50 @@ internal sealed class ChangeFilter(bool isOn, int tensors, float largestWeight =
     private static bool IsLarge(float change, ReadOnlySpan<float> anchor) =>
         change > 0.5 * Math.Sqrt(TensorPrimitives.SumOfSquares(anchor) / anchor.Length);
 
-    /// <summary>A tensor that is rarely trained, such as an expert, changes in bursts. So a size that it has had is not sudden.</summary>
-    private bool IsSudden(in History history, float change) =>
-        isOn && history.Cycles >= MinCycles && change > SeveralTimes * history.Usual && change > 2 * history.Largest;
+    private bool IsSudden(in History history, float change)
+    {
+        if (!isOn || history.Cycles < MinCycles)
+            return false;
 
-    private bool IsUnusual(ulong source, in History history, float change) =>
-        IsSudden(history, change) && (change > ManyTimes * history.Usual || IsSuspect(source) || IsHuge(change));
+        // A tensor that is rarely trained, such as an expert, changes in bursts. So a size that it has had before is not sudden.
+        return change > SeveralTimes * history.Usual && change > 2 * history.Largest;
+    }
+
+    private bool IsUnusual(ulong source, in History history, float change)
+    {
+        if (!IsSudden(history, change))
+            return false;
+        return change > ManyTimes * history.Usual || IsSuspect(source) || IsHuge(change);
+    }
 
     /// <summary>A change of several times the largest weight that the model has had never becomes normal by being repeated.</summary>
     private bool IsHuge(float change) => change > SeveralTimes * _largestWeight;
 
-    /// <summary>A tensor's usual change, its largest in earlier cycles, and the largest accepted and rejected ones in this.</summary>
+    /// <summary>The sizes of the changes of one tensor.</summary>
     private struct History
     {
-        public float Usual, Largest, Accepted, Rejected;
-        public int Cycles, RejectedCycles;
+        /// <summary>The largest change of a typical recent cycle.</summary>
+        public float Usual;
 
-        /// <summary>The worker that was rejected last, and whether a change of that worker has been accepted in this cycle.</summary>
+        /// <summary>The largest change that was accepted in any earlier cycle.</summary>
+        public float Largest;
+
+        /// <summary>The largest change that was accepted in this cycle.</summary>
+        public float Accepted;
+
+        /// <summary>The largest change that was rejected in this cycle, apart from huge ones.</summary>
+        public float Rejected;
+
+        /// <summary>The number of cycles with an accepted change.</summary>
+        public int Cycles;
+
+        /// <summary>The number of cycles with a rejection since the last recovery.</summary>
+        public int RejectedCycles;
+
+        /// <summary>The worker that was rejected last.</summary>
         public ulong Outlier;
+
+        /// <summary>Whether a change of that worker has been accepted in this cycle.</summary>
         public bool HasRecovered;
     }
 }

@@ -1,3 +1,4 @@
+using System.Net;
 using Dpwa.Execution;
 using Dpwa.Peers;
 using Dpwa.Run.Policies;
@@ -14,6 +15,9 @@ internal sealed class CopyDecision(MethodParts parts, MissedStart start, bool sh
 
     /// <summary>The number of packets after which the speed of the links is read again.</summary>
     private const int PacketsPerMeasurement = 64;
+
+    /// <summary>The share of the plan that a late worker may have missed without copying a model.</summary>
+    private const double MaxMissedPlan = 0.1;
 
     private static readonly Pool<Ledger> Ledgers = new(static () => new());
 
@@ -32,13 +36,41 @@ internal sealed class CopyDecision(MethodParts parts, MissedStart start, bool sh
     /// <summary>Counts a packet that has been applied. The links are measured only then, because an outage makes them look slow.</summary>
     public void Applied(INeighbors neighbors)
     {
-        if (Interlocked.Increment(ref _packets) % PacketsPerMeasurement != 0)
+        int packets = Interlocked.Increment(ref _packets);
+        if (packets % PacketsPerMeasurement != 0)
             return;
-        double bytesPerStep = neighbors.UsualRate() * parts.Policies.StepTime.TotalSeconds;
+        double bytesPerStep = parts.BytesPerStep(neighbors);
         if (bytesPerStep > 0)
             _stepsPerCopy = (float)(parts.Replica.Layout.PayloadLength / bytesPerStep);
     }
 
+    /// <summary>
+    /// Returns true if a worker that joins late needs no copy of a peer's model. If it has the same initial weights and is not stale,
+    /// the peers' messages bring it most of their progress.
+    /// </summary>
+    public bool CatchesUpWith(ModelInfo peer)
+    {
+        // Within one machine, as after a staggered start, a copy costs next to nothing.
+        if (parts.Context.Options.MaxUpload is null && parts.Context.Peers.Find(peer.Sender)?.Host == IPAddress.Loopback.ToString())
+            return false;
+
+        ModelInfo own = parts.Clock.Info;
+        bool isComparable = (own.Version.InitialWeights == default) == (peer.Version.InitialWeights == default);
+        if (!isComparable || own.Version.InitialWeights.DifferFrom(peer.Version.InitialWeights))
+            return false;
+
+        // Rank 0's anchor becomes the final model, so it must lack nothing. A weight that changed only at the start is never sent again.
+        if (sharesAnchor && own.Version.IsFromFirst)
+            return false;
+
+        // In a short run, the learning rate would decay before the two models agree.
+        double missed = peer.Work - own.Work;
+        if (missed > MaxMissedPlan * parts.PlannedWork())
+            return false;
+        return missed <= Staleness.SlackOf(parts.Comparison.Pace, parts.Context.Options);
+    }
+
+    /// <summary>Returns Average to apply a packet, KeepOwn to ignore it, or Adopt to copy a model.</summary>
     /// <param name="own">This worker's model.</param>
     /// <param name="theirs">The status of the packet.</param>
     /// <param name="theirLedger">Its ledger.</param>
@@ -52,10 +84,15 @@ internal sealed class CopyDecision(MethodParts parts, MissedStart start, bool sh
             new(own.Version, ledger), new(theirs.Version, theirLedger), parts.Comparison.Pace, parts.Context.Options, ignored);
 
         bool canKeepGap = sharesAnchor && !own.Version.InitialWeights.DifferFrom(theirs.Version.InitialWeights);
-        if (action == ExchangeAction.Adopt && canKeepGap && !IsWorthCopy(ledger, theirLedger))
-            action = ExchangeAction.Average;
-        if (action == ExchangeAction.Average && canKeepGap && own.Version.Loads == theirs.Version.Loads && neighbors is not null)
-            action = start.Decide(ledger, theirs, theirLedger, neighbors);
+        if (canKeepGap)
+        {
+            // The size of the gap alone does not settle it: a copy may cost more than it gains, or make up for a missed start.
+            if (action == ExchangeAction.Adopt && !IsWorthCopy(ledger, theirLedger))
+                action = ExchangeAction.Average;
+            if (action == ExchangeAction.Average && own.Version.Loads == theirs.Version.Loads && neighbors is not null)
+                action = start.Decide(ledger, theirs, theirLedger, neighbors);
+        }
+
         Ledgers.Return(ledger);
 
         if (action == ExchangeAction.KeepOwn)

@@ -28,19 +28,14 @@ namespace Dpwa.Methods.OneWay;
 [SkipLocalsInit]
 internal sealed class MethodRunner
 {
-    /// <summary>The peers' cycles of visits after which the filter moves on without one of this worker, which may have paused.</summary>
-    private const int MaxPeerCycles = 3;
-
     private readonly MethodParts _parts;
     private readonly OneWayMethod _method;
     private readonly PendingChanges _pending;
     private readonly ChangeFilter _filter;
     private readonly Publisher _publisher;
     private readonly VisitSchedule _schedule;
+    private readonly VisitCycles _cycles;
     private readonly bool _sharesAnchor;
-
-    /// <summary>The squared norms of each block's residual and anchor at its last visit without an outlier.</summary>
-    private readonly (float Residual, float Anchor)[] _squared;
 
     private volatile Snapshot? _anchor;
 
@@ -50,12 +45,13 @@ internal sealed class MethodRunner
     /// <summary>For each block, the bytes that have arrived while the anchor is downloaded.</summary>
     private int[] _arrived = [];
 
-    /// <summary>The root mean square of the parameters' residuals in the last cycle of visits.</summary>
-    private float _typicalResidual;
+    /// <summary>The first of this worker's own updates that was discarded since the last ledger was sent, for the log.</summary>
+    private DiscardedUpdate? _discarded;
 
-    private int _visitsInCycle, _messagesInCycle;
-    private Tuple<string, double>? _discarded;
-    private volatile bool _hasWholeAnchor, _hasFoundNotFinite;
+    private volatile bool _hasWholeAnchor;
+    private volatile bool _hasFoundNotFinite;
+
+    /// <summary>The method's first exception. The method runs on any thread, so this is kept for <see cref="ThrowIfFailed"/>.</summary>
     private ExceptionDispatchInfo? _error;
 
     public MethodRunner(MethodParts parts, OneWayMethod method, bool sharesAnchor)
@@ -67,9 +63,9 @@ internal sealed class MethodRunner
         _method = method;
         _sharesAnchor = sharesAnchor;
         Blocks = layout.Blocks;
-        _squared = new (float, float)[Blocks.Length];
         _pending = new(Blocks, lanes);
         _filter = new(parts.Context.Options.Policies.OutlierFilter, layout.Tensors.Length);
+        _cycles = new(parts.Replica, _filter);
         _publisher = new(parts);
         _schedule = new(Blocks, Math.Max(1, method.VisitInterval), first: random.Next(Blocks.Length));
         Lanes = new(parts.Context, lanes, () => new(_pending, _filter, _publisher, parts.Context.Peers, new(random.Next())));
@@ -144,6 +140,7 @@ internal sealed class MethodRunner
             Replace(anchor.Lease(), isWhole: false);
         }
 
+        // The comparer never reports a match, so the search finds the first block that ends after the start of the range.
         int first = ~Array.BinarySearch(Blocks, default, Comparer<Piece>.Create((block, _) => block.End > range.Start ? 1 : -1));
         for (int block = first; block < Blocks.Length && Blocks[block].Offset < range.End; block++)
             _arrived[block] += Blocks[block].Within(range).Length;
@@ -206,7 +203,7 @@ internal sealed class MethodRunner
             return;
         _schedule.Begin(round, _publisher.Budget);
         if (_parts.Policies.HasJumped)
-            _filter.Suspect(source: 0);
+            _filter.Suspect(ChangeFilter.Self);
     }
 
     /// <summary>Sends the messages of a round, and records its duration.</summary>
@@ -219,16 +216,17 @@ internal sealed class MethodRunner
             SendLedger();
         if (_schedule.IsBehind && Workers > 1)
             _parts.Context.Log.Visible.Once("rare visits")?.VisitsAreRare(StepsPerVisit, _method.VisitInterval);
-        if ((_visitsInCycle += round.Count) >= Blocks.Length)
-            EndCycle();
+        _cycles.CountVisits(round.Count);
     }
 
     /// <summary>Sends the messages so far, or only the ledger.</summary>
     public void SendLedger()
     {
         _publisher.EndRound();
-        if (Interlocked.Exchange(ref _discarded, null) is var (tensor, times))
-            _parts.Context.Log.Visible.Sometimes("own updates")?.OwnUpdatesDiscarded(tensor, DecisionLog.Times(times));
+        DiscardedUpdate? discarded = Interlocked.Exchange(ref _discarded, null);
+        if (discarded is null)
+            return;
+        _parts.Context.Log.Visible.Sometimes("own updates")?.OwnUpdatesDiscarded(discarded.Tensor, DecisionLog.Times(discarded.TimesUsual));
     }
 
     /// <summary>Applies the pending changes of a block to the live model, and visits it if that is due.</summary>
@@ -238,8 +236,12 @@ internal sealed class MethodRunner
         using (Lanes.Enter(block))
         {
             bool hasChanged = Apply(block, elements);
-            hasChanged |= visits && Visit(block, elements, isLive: true);
-            return Apply(block, elements) || hasChanged;
+            if (visits)
+                hasChanged |= Visit(block, elements, isLive: true);
+
+            // The visit may have queued changes of its own.
+            hasChanged |= Apply(block, elements);
+            return hasChanged;
         }
     }
 
@@ -260,9 +262,12 @@ internal sealed class MethodRunner
     {
         using (Lanes.Enter(block))
         {
-            if (_pending[block] is { } change && tryTake(block, change))
+            if (_pending[block] is not { } change)
+                return true;
+            bool isTaken = tryTake(block, change);
+            if (isTaken)
                 _pending.Remove(block);
-            return _pending[block] is null;
+            return isTaken;
         }
     }
 
@@ -293,18 +298,8 @@ internal sealed class MethodRunner
         {
             if (takesChanges)
                 _pending[index]?.ApplyTo(copy);
-            if (TryMeasure(index, copy, out _) is { } block && CheckFinite(block))
-            {
-                // All workers make the same edit, so it belongs to the anchor.
-                bool isEdited = _filter.IsEdit(Blocks[index].Index, block);
-                if (block.Workers == 1 || isEdited || !HasDiverged(block))
-                {
-                    if (block.Tensor.Role == TensorRole.Parameter && !isEdited)
-                        Residual?.Set(index, block.Residual);
-                    copy.CopyTo(block.Elements);
-                }
-            }
-
+            if (TryMeasure(index, copy, out _) is { } block)
+                FinishBlock(block, copy);
             _pending.Reset(index);
         }
     }
@@ -323,7 +318,7 @@ internal sealed class MethodRunner
                     return false;
                 if (Blocks[index].Tensor.Role != TensorRole.Parameter)
                     continue;
-                WeightBlock block = Select(index, source: 0);
+                WeightBlock block = Select(index, ChangeFilter.Self);
                 block.Steps = steps;
                 block.Budget = budget * block.Length / _parts.Replica.Layout.Elements;
                 CallVisit(block, block.RestoreResidual());
@@ -364,32 +359,27 @@ internal sealed class MethodRunner
 
         if (hasAnswered)
             _publisher.Flush();
-        CountMessages(count);
+        _cycles.CountMessages(count, Workers);
         return reception with { IsSuspect = _filter.IsSuspect(origin) };
     }
 
-    private void CountMessages(int count)
+    private void FinishBlock(WeightBlock block, ReadOnlySpan<byte> elements)
     {
-        int limit = MaxPeerCycles * Blocks.Length * Math.Max(1, Workers - 1);
-        if (Interlocked.Add(ref _messagesInCycle, count) >= limit && Interlocked.Exchange(ref _messagesInCycle, 0) >= limit)
-            _filter.EndCycle(_typicalResidual);
-    }
+        if (!CheckFinite(block))
+            return;
 
-    private void EndCycle()
-    {
-        double residual = 0, size = 0, ofParameters = 0;
-        for (int block = 0; block < Blocks.Length; block++)
+        // If the program has edited the block, all workers have made the same edit. It belongs to the anchor, and is no residual.
+        if (_filter.IsEdit(Blocks[block.Index].Index, block))
         {
-            residual += _squared[block].Residual;
-            size += _squared[block].Anchor;
-            ofParameters += Blocks[block].Tensor.Role == TensorRole.Parameter ? _squared[block].Residual : 0;
+            elements.CopyTo(block.Elements);
+            return;
         }
 
-        _visitsInCycle = _messagesInCycle = 0;
-        _typicalResidual = (float)Math.Sqrt(ofParameters / _parts.Replica.Layout.Elements);
-        _filter.EndCycle(_typicalResidual);
-        if (residual > 0)
-            _parts.Replica.RecordDistance(residual, size);
+        if (block.Workers > 1 && HasDiverged(block))
+            return;
+        if (block.Tensor.Role == TensorRole.Parameter)
+            Residual?.Set(block.Index, block.Residual);
+        elements.CopyTo(block.Elements);
     }
 
     private void Replace(Snapshot anchor, bool isWhole)
@@ -431,36 +421,43 @@ internal sealed class MethodRunner
     /// <summary>Returns true if the visit has pulled the weights, which may have changed live elements; otherwise, false.</summary>
     private bool Visit(int index, Span<byte> elements, bool isLive)
     {
-        if (_hasFoundNotFinite || TryMeasure(index, elements, out ReadOnlySpan<float> weights) is not { } block || !CheckFinite(block))
+        if (_hasFoundNotFinite)
             return false;
-        Visit(block, elements, weights);
+        if (TryMeasure(index, elements, out ReadOnlySpan<float> weights) is not { } block)
+            return false;
+        if (!CheckFinite(block))
+            return false;
+        ShareResidual(block, elements, weights);
         return block.CompletePull(elements, isLive);
     }
 
-    private void Visit(WeightBlock block, ReadOnlySpan<byte> elements, ReadOnlySpan<float> weights)
+    /// <summary>Lets the method publish a block's residual, unless that is discarded, held back, or taken by the anchor alone.</summary>
+    private void ShareResidual(WeightBlock block, ReadOnlySpan<byte> elements, ReadOnlySpan<float> weights)
     {
         int index = block.Index;
         if (_filter.IsEdit(Blocks[index].Index, block))
         {
-            // All workers make the same edit, so publishing it would apply it twice.
+            // The program has edited the block, as by pruning. All workers make the same edit, so publishing it would apply it twice.
             elements.CopyTo(block.Elements);
             return;
         }
 
         if (HasDiverged(block))
         {
-            // Subtracting so large a residual would round the weights away. Without peers, the worker trains as it would alone.
+            // The block is reset to the anchor, because subtracting so large a residual would round the weights away. A worker
+            // without peers keeps its weights, as it would without Dpwa.
             if (block.Workers > 1)
                 _pending.Reset(index);
             return;
         }
 
         bool isPrivate = block.Tensor.Role == TensorRole.MovingAverage;
-        _squared[index] = (block.Norms.Residual.Squared, block.Norms.Anchor.Squared);
+        _cycles.Record(block);
 
         // Weight decay also moves the rows that no batch uses, so an idle block's residual need not be 0.
-        bool isIdle = isPrivate || (_sharesAnchor && block.Norms.Residual.Largest <= _typicalResidual / 10);
-        (block.Steps, block.Budget) = (_schedule.StepsSinceVisit(index), _schedule.TakeBudget(index, isIdle));
+        bool isIdle = isPrivate || (_sharesAnchor && block.Norms.Residual.Largest <= _cycles.TypicalResidual / 10);
+        block.Steps = _schedule.StepsSinceVisit(index);
+        block.Budget = _schedule.TakeBudget(index, isIdle);
         if (isPrivate || IsAlone)
             elements.CopyTo(block.Elements);
         else if (block.Workers > 1 && !IsConnecting)
@@ -502,13 +499,17 @@ internal sealed class MethodRunner
     /// <summary>Selects a block, and computes its residual. Returns null if it has no anchor, or is about to be reset to that.</summary>
     private WeightBlock? TryMeasure(int index, ReadOnlySpan<byte> elements, out ReadOnlySpan<float> weights)
     {
-        WeightBlock? block = _hasWholeAnchor && !_pending.Resets(index) ? Select(index, source: 0) : null;
-        weights = block is null ? [] : block.Measure(elements);
+        weights = [];
+        if (!_hasWholeAnchor || _pending.Resets(index))
+            return null;
+        WeightBlock block = Select(index, ChangeFilter.Self);
+        weights = block.Measure(elements);
         return block;
     }
 
     /// <summary>
-    /// One bad batch can make a running variance non-finite. Then only the statistic is restored, and not the whole model.
+    /// Returns true if a block is finite, and otherwise arranges for its repair. One bad batch can make a running variance
+    /// non-finite. Then only the statistic is restored, and not the whole model.
     /// </summary>
     private bool CheckFinite(WeightBlock block)
     {
@@ -524,13 +525,22 @@ internal sealed class MethodRunner
     /// <summary>Judges a residual. A program may reset its running statistics, so they count only while its parameters diverge.</summary>
     private bool HasDiverged(WeightBlock block)
     {
-        TensorRole role = block.Tensor.Role;
-        bool isJudged = role == TensorRole.Parameter || (role == TensorRole.Statistic && _sharesAnchor && _filter.IsSuspect(source: 0));
-        if (!isJudged || !block.IsOutlier(block.Norms.Residual.Largest))
+        bool isJudged = block.Tensor.Role switch
+        {
+            TensorRole.Parameter => true,
+            TensorRole.Statistic => _sharesAnchor && _filter.IsSuspect(ChangeFilter.Self),
+            _ => false,
+        };
+        if (!isJudged)
             return false;
-        _discarded ??= block.Workers > 1 ? new(block.Tensor.Name, block.TimesUsual) : null;
-        return true;
+
+        bool isOutlier = block.IsOutlier(block.Norms.Residual.Largest);
+        if (isOutlier && block.Workers > 1)
+            _discarded ??= new(block.Tensor.Name, block.TimesUsual);
+        return isOutlier;
     }
+
+    private sealed record DiscardedUpdate(string Tensor, double TimesUsual);
 }
 
 /// <summary>The result of <see cref="MethodRunner.Receive"/>.</summary>

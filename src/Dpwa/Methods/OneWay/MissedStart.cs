@@ -23,67 +23,74 @@ internal sealed class MissedStart(MethodParts parts)
     private readonly Lock _lock = new();
 
     /// <summary>The state of each step counter.</summary>
-    private readonly Meeting[] _meetings = new Meeting[Ledger.Counters];
+    private readonly StartGap[] _gaps = new StartGap[Ledger.Counters];
 
     /// <summary>Begins again with a copied model, which may lack other peers than the one that it has replaced.</summary>
     public void Reset()
     {
         lock (_lock)
-            Array.Clear(_meetings);
+            Array.Clear(_gaps);
     }
 
     /// <summary>Rules out a copy of a peer that has sent outliers. It has more work only because those were rejected.</summary>
     public void Distrust(in ModelInfo theirs)
     {
         lock (_lock)
-            _meetings[theirs.NewSteps.Counter].IsOver = true;
+            _gaps[theirs.NewSteps.Counter].IsOver = true;
     }
 
     /// <summary>Returns the action for a packet that would otherwise be applied.</summary>
     public ExchangeAction Decide(Ledger own, in ModelInfo theirs, Ledger peer, INeighbors neighbors)
     {
-        if (theirs.NewSteps.Count == 0 || own.Plan.Exists || peer.Plan.Exists || parts.Context.Options.Bootstrap == BootstrapSource.None)
+        if (parts.Context.Options.Bootstrap == BootstrapSource.None)
             return ExchangeAction.Average;
-        Meeting meeting = Count(own, peer, theirs.NewSteps.Counter, theirs.NewSteps.Count);
-        if (meeting.IsOver)
+        bool hasPlan = own.Plan.Exists || peer.Plan.Exists;
+        if (hasPlan || theirs.NewSteps.Count == 0)
             return ExchangeAction.Average;
 
-        // A packet that only some workers apply leaves their anchors different, even after its sender has copied one of them.
-        double bytesPerStep = neighbors.UsualRate() * parts.Policies.StepTime.TotalSeconds;
-        if (bytesPerStep == 0 && meeting.Packets <= PacketsToMeasure)
+        StartGap gap = Count(own, peer, theirs.NewSteps.Counter, theirs.NewSteps.Count);
+        if (gap.IsOver)
+            return ExchangeAction.Average;
+
+        // Until the link has been measured, the cost of a copy is unknown, and packets are ignored. A packet that only some workers
+        // applied would leave their anchors different, even after its sender has copied one of them.
+        double bytesPerStep = parts.BytesPerStep(neighbors);
+        if (bytesPerStep == 0 && gap.Packets <= PacketsToMeasure)
             return ExchangeAction.KeepOwn;
-        if (parts.Replica.Layout.PayloadLength > meeting.MissedSteps * bytesPerStep)
+        if (parts.Replica.Layout.PayloadLength > gap.MissedSteps * bytesPerStep)
             return ExchangeAction.Average;
 
-        ExchangeAction action = Reunion.DecideOneWay(own, peer, meeting.Packets);
-        bool breaksTie = action == ExchangeAction.KeepOwn && meeting.Packets > PacketsOfTie && parts.Context.Id < theirs.Sender;
-        return breaksTie ? ExchangeAction.Average : action;
+        ExchangeAction action = Reunion.DecideOneWay(own, peer, gap.Packets);
+        if (action != ExchangeAction.KeepOwn)
+            return action;
+        bool breaksTie = gap.Packets > PacketsOfTie && parts.Context.Id < theirs.Sender;
+        return breaksTie ? ExchangeAction.Average : ExchangeAction.KeepOwn;
     }
 
     /// <summary>Counts a packet, and returns the state of its sender's counter.</summary>
-    private Meeting Count(Ledger own, Ledger peer, int counter, uint newSteps)
+    private StartGap Count(Ledger own, Ledger peer, int counter, uint newSteps)
     {
         long missed = (long)peer.Received[counter] - newSteps - own.Received[counter];
         lock (_lock)
         {
-            ref Meeting meeting = ref _meetings[counter];
-            if (meeting.IsOver)
-                return meeting;
+            ref StartGap gap = ref _gaps[counter];
+            if (gap.IsOver)
+                return gap;
 
             // A checkpoint or a copy that has steps of this peer also has its start.
-            if (meeting.Packets == 0 && own.Received[counter] == 0)
-                meeting.MissedSteps = missed;
-            meeting.Packets++;
+            if (gap.Packets == 0 && own.Received[counter] == 0)
+                gap.MissedSteps = missed;
+            gap.Packets++;
 
             // The gap closes when the peer has copied this worker's model.
-            meeting.MissedSteps = Math.Min(meeting.MissedSteps, missed);
-            meeting.IsOver = meeting.MissedSteps < Staleness.FewSteps || meeting.Packets > MaxPackets;
-            return meeting;
+            gap.MissedSteps = Math.Min(gap.MissedSteps, missed);
+            gap.IsOver = gap.MissedSteps < Staleness.FewSteps || gap.Packets > MaxPackets;
+            return gap;
         }
     }
 
     /// <param name="Packets">The peer's packets with updates so far.</param>
     /// <param name="MissedSteps">The steps in its model that came before the first of them.</param>
     /// <param name="IsOver">Whether no copy can follow any more.</param>
-    private record struct Meeting(int Packets, long MissedSteps, bool IsOver);
+    private record struct StartGap(int Packets, long MissedSteps, bool IsOver);
 }

@@ -1,7 +1,5 @@
-using System.Net;
 using Dpwa.Execution;
 using Dpwa.Monitoring;
-using Dpwa.Peers;
 using Dpwa.Run.Ending;
 using Dpwa.Run.Policies;
 using Dpwa.Run.Progress;
@@ -12,59 +10,44 @@ using Dpwa.Transport.Wire;
 
 namespace Dpwa.Methods.OneWay;
 
-/// <summary>Makes a <see cref="OneWayMethod"/> a whole method: it follows the life of the run, and decides which packets count.</summary>
+/// <summary>Runs a <see cref="OneWayMethod"/> as a worker's method, from its first step to the final merge.</summary>
+/// <remarks>
+/// This class is the training thread's side. It opens the streams, shares each step's progress, and gives the worker a new anchor
+/// when the program loads weights or a download has ended. <see cref="MethodRunner"/> owns the anchor and calls the method, and
+/// <see cref="PacketReceiver"/> handles the peers' packets.
+/// </remarks>
 internal sealed class OneWayHost : IMethod
 {
     /// <summary>The share of missed broadcasts beyond which a worker counts as a slow receiver.</summary>
     private const double MaxMissedShare = 0.5;
 
-    /// <summary>The share of the plan that a late worker may have missed without copying a model.</summary>
-    private const double MaxMissedPlan = 0.1;
-
     /// <summary>The squared ratio to the step before beyond which loaded weights are not the same as before.</summary>
     private const double LoadThreshold = 5 * 5;
-
-    /// <summary>The steps after which the workers have published as many values as the model has, so that anchors agree again.</summary>
-    private const int StepsToMix = 50;
-
-    /// <summary>
-    /// The steps without peers for which a shared anchor waits, so that their progress is published afterwards. Then it follows the
-    /// weights, because a late joiner copies it, and a NaN falls back to it.
-    /// </summary>
-    private const int MaxOutageSteps = 50;
 
     /// <summary>The time for which a worker that leaves sends its residual. Clouds give at least 30 seconds of notice.</summary>
     private static readonly TimeSpan TimeToHandOver = TimeSpan.FromSeconds(2);
 
-    private static readonly Pool<Ledger> Ledgers = new(static () => new());
-
     private readonly MethodParts _parts;
-    private readonly bool _requiresCommonModel, _sharesAnchor;
+    private readonly bool _sharesAnchor;
     private readonly MethodRunner _runner;
     private readonly BlockStaging _staging;
-    private readonly MissedStart _start;
     private readonly AnchorDownload _download;
     private readonly CopyDecision _copies;
+    private readonly PeerPresence _presence;
+    private readonly PacketReceiver _receiver;
 
     /// <summary>The streams of the current run; null before its first step, and after its end.</summary>
     private volatile IStreams? _streams;
 
-    private bool _isInStep, _isLocal, _mayBeLoaded;
+    private StepKind _step;
 
-    /// <summary>The recent steps without peers. Each step with peers makes up for one.</summary>
-    private int _stepsAlone;
-
-    /// <summary>Whether the anchor took the progress of those steps, so that the residual lacks it.</summary>
-    private bool _isAnchorPrivate;
+    /// <summary>Whether the program has reported a load that has not been checked yet.</summary>
+    private bool _mayBeLoaded;
 
     /// <summary>Whether this worker has taken a step since its anchor was created or replaced.</summary>
     private bool _hasUnsent;
 
-    /// <summary>Whether a packet has arrived in this run, which shows that a peer has begun to train.</summary>
-    private volatile bool _hasReceived;
-
-    private long _stepsSinceFirstPacket;
-    private TimeSpan _openedAt, _finishedAt;
+    private TimeSpan _finishedAt;
 
     /// <param name="parts">The parts of the worker.</param>
     /// <param name="method">The method.</param>
@@ -75,16 +58,32 @@ internal sealed class OneWayHost : IMethod
     {
         _parts = parts;
         Name = method.Name;
-        _requiresCommonModel = method.RequiresCommonModel;
+        _sharesAnchor = sharesAnchor;
         _runner = new(parts, method, sharesAnchor);
-        _sharesAnchor = parts.Clock.IsSparse = sharesAnchor;
+        parts.Clock.IsSparse = sharesAnchor;
         _staging = new(parts, _runner);
-        _start = new(parts);
-        _download = new(parts, _runner, _start, _sharesAnchor);
-        _copies = new(parts, _start, _sharesAnchor);
+
+        var start = new MissedStart(parts);
+        _download = new(parts, _runner, start, sharesAnchor);
+        _copies = new(parts, start, sharesAnchor);
+        _presence = new(parts, _runner, sharesAnchor);
+        _receiver = new(parts, _runner, _download, _copies, start, _presence)
+        {
+            RequiresCommonModel = method.RequiresCommonModel,
+            NeighborsInTraining = () => _download.HasTrainingEnded ? null : _streams?.Neighbors,
+        };
 
         // After a resume, the peers may take several steps to connect.
-        _runner.OutageSteps = parts.Clock.Step > 1 && parts.Context.Peers.Count > 0 ? AllowedOutageSteps : 0;
+        if (parts.Clock.Step > 1 && parts.Context.Peers.Count > 0)
+            _presence.ExpectPeers();
+    }
+
+    /// <summary>The kind of the step that has begun and not ended yet.</summary>
+    private enum StepKind
+    {
+        None,
+        Local,
+        Exchanging,
     }
 
     public string Name { get; }
@@ -103,14 +102,10 @@ internal sealed class OneWayHost : IMethod
         }
     }
 
-    private INeighbors? NeighborsInTraining => _download.HasTrainingEnded ? null : _streams?.Neighbors;
-
     private double MissedShare => _streams?.MissedShare ?? 0;
 
     /// <summary>The ledger of a shared anchor tells exactly what that lacks, so only other methods need this estimate.</summary>
     private bool IsIncomplete => !_sharesAnchor && MissedShare > MaxMissedShare;
-
-    private int AllowedOutageSteps => _sharesAnchor && _parts.Context.Options.OutageTimeout > TimeSpan.Zero ? MaxOutageSteps : 0;
 
     /// <summary>Takes over the model's device, and opens the streams of this run. Does nothing while they are open.</summary>
     public void Open()
@@ -118,13 +113,11 @@ internal sealed class OneWayHost : IMethod
         _staging.TakeDevice();
         if (_streams is not null || _parts.Context.IsClosing)
             return;
-        IStreams streams = _parts.CreateStreams(new(Name, Receive, Opened: RepeatLastLedger, _parts.Contacts));
+        IStreams streams = _parts.CreateStreams(new(Name, _receiver.Receive, Opened: RepeatLastLedger, _parts.Contacts));
         _runner.Connect(streams.Neighbors);
-        _runner.IsConnecting = _sharesAnchor;
-        _hasReceived = false;
-        _stepsSinceFirstPacket = 0;
-        _openedAt = _parts.Context.Now;
-        (_streams = streams).Start();
+        _presence.BeginConnecting();
+        _streams = streams;
+        streams.Start();
     }
 
     public void BeginStep(double loss)
@@ -134,20 +127,20 @@ internal sealed class OneWayHost : IMethod
         _runner.Residual = null;
         if (_download.IsAnchorMissing)
             TryCreateAnchor();
-        _isLocal = !_parts.Steps.Begin();
-        if (!_isLocal && _runner.HasAnchor)
+        bool exchanges = _parts.Steps.Begin();
+        if (exchanges && _runner.HasAnchor)
             _runner.Step();
-        _isInStep = true;
+        _step = exchanges ? StepKind.Exchanging : StepKind.Local;
     }
 
     public ValueTask<UpdateResult?> EndStepAsync(double loss, WaitUntil wait, TimeSpan limit)
     {
         _runner.ThrowIfFailed();
-        bool isRestored = _streams is not null && Share();
+        bool isRestored = Share();
         _parts.Decisions.StagesAsynchronously = _parts.Live.Queue is { IsRunning: true };
         _parts.Decisions.Stepped();
-        bool isAlone = _runner.Workers == 1 && _isInStep && !_isLocal;
-        _isInStep = false;
+        bool isAlone = _runner.Workers == 1 && _step == StepKind.Exchanging;
+        _step = StepKind.None;
         UpdateResult quiet = isAlone ? StepResults.Nothing(UpdateOutcome.NoPeer, "no peer is connected") : StepResults.Nothing();
         return new(_parts.Results.Take(quiet) with { ModelWasReplaced = isRestored });
     }
@@ -155,7 +148,7 @@ internal sealed class OneWayHost : IMethod
     public LateJoin BeginJoin()
     {
         Open();
-        return _parts.NewLateJoin(_download.CopyAsync, CatchesUpWith);
+        return _parts.NewLateJoin(_download.CopyAsync, _receiver.RequiresCommonModel ? _copies.CatchesUpWith : null);
     }
 
     public void TakeJoinedModel()
@@ -174,7 +167,7 @@ internal sealed class OneWayHost : IMethod
 
         // A change since the last step is a constraint or a mask, which the peers' updates would violate.
         _parts.Live.AwaitDevice();
-        bool isConstrained = _parts.Live.Queue is not { HasSkippedStep: true } && _staging.Sample() > 0;
+        bool isConstrained = HasChangedSinceLastStep();
         if (!TryOverwriteAnchorWithWeights(isConstrained))
             return LastModel.NotFinite;
 
@@ -200,7 +193,7 @@ internal sealed class OneWayHost : IMethod
             return;
         }
 
-        bool hasFitted = _runner.PublishResidual(neighbors.Budget(TimeToHandOver), StepsToMix);
+        bool hasFitted = _runner.PublishResidual(neighbors.Budget(TimeToHandOver), PeerPresence.StepsToMix);
         TimeSpan sentAt = context.Now;
         while (neighbors.IsSending(sentAt) && context.Now < sentAt + 2 * TimeToHandOver)
             await context.PauseAsync(RunEnd.ShortPause).ConfigureAwait(false);
@@ -220,10 +213,14 @@ internal sealed class OneWayHost : IMethod
         Freeze();
     }
 
-    public ValueTask AnswerAsync(ICall call) =>
-        call.Message.Type != MessageType.StreamRequest ? MethodMismatch.RefuseAsync(call, Name)
-        : _streams is { } streams ? streams.AnswerAsync(call)
-        : call.RefuseAsync(RefusalReason.Busy);
+    public ValueTask AnswerAsync(ICall call)
+    {
+        if (call.Message.Type != MessageType.StreamRequest)
+            return MethodMismatch.RefuseAsync(call, Name);
+        if (_streams is not { } streams)
+            return call.RefuseAsync(RefusalReason.Busy);
+        return streams.AnswerAsync(call);
+    }
 
     public WorkerDecisions Describe(WorkerDecisions decisions) => decisions with
     {
@@ -248,12 +245,15 @@ internal sealed class OneWayHost : IMethod
     /// <summary>Applies the peers' updates, and visits the blocks that are due. Returns true if the model has been restored.</summary>
     private bool Share()
     {
+        if (_streams is null)
+            return false;
         TakeLoad();
         if (!_runner.HasAnchor)
             return false;
         TakeReplacement();
         CountStep();
-        if (!_staging.Step())
+        bool isFinite = _staging.Step();
+        if (!isFinite)
             return Recover();
         _parts.Live.Stepped();
         return false;
@@ -263,44 +263,19 @@ internal sealed class OneWayHost : IMethod
     private void CountStep()
     {
         _parts.Clock.JoinLedgers(IsIncomplete);
-        if (_isInStep)
+        if (_step != StepKind.None)
+        {
             _parts.Clock.DiscountOwnStep(_runner.Workers);
-        if (_hasReceived)
-            _stepsSinceFirstPacket++;
-        _runner.IsConnecting = _runner.IsConnecting && AwaitsPeers();
-        _stepsAlone = Math.Clamp(_stepsAlone + (_runner.Workers == 1 ? 1 : -1), 0, StepsToMix);
-        if (_runner.Workers > 1)
-            _runner.OutageSteps = AllowedOutageSteps;
-        else if (_runner.OutageSteps > 0 && --_runner.OutageSteps == 0)
-            _parts.Context.Log.TrainsAlone(MaxOutageSteps);
-        _isAnchorPrivate = _stepsAlone > 0 && (_isAnchorPrivate || _runner.IsAlone);
-        _hasUnsent |= _isInStep;
+            _hasUnsent = true;
+        }
 
-        // The anchor follows these steps, so no packet will ever stand for them.
+        _presence.Stepped(_streams?.Neighbors);
+
+        // While the worker is alone, its anchor takes each step's progress at once, so no packet will ever carry it.
         if (_runner.IsAlone)
             _parts.Clock.ForgetUnsent();
         if (MissedShare > MaxMissedShare)
             _parts.Context.Log.Visible.Once("missed messages")?.MissesMessages();
-    }
-
-    /// <summary>Returns true if the first updates are still held back, because some peers would miss them.</summary>
-    private bool AwaitsPeers()
-    {
-        WorkerContext context = _parts.Context;
-        if (context.Peers.Count == 0 || _parts.Clock.Step >= MaxOutageSteps || context.Now >= _openedAt + 2 * context.Options.Timeout)
-            return false;
-
-        // A peer that comes later may copy the anchor, which must then have this worker's progress.
-        if (_runner.Workers == 1)
-            return _parts.Clock.Step < Staleness.FewSteps;
-
-        // A peer that is still joining has its streams, but drops all packets.
-        if (_stepsSinceFirstPacket == 0)
-            return true;
-
-        // Only a direct stream is known to be open, so routes through another worker get a few steps.
-        bool reachesAll = _runner.Workers > context.Peers.Count && context.Peers.Ids.All(id => _streams?.Neighbors.SendsTo(id) is true);
-        return !reachesAll && _stepsSinceFirstPacket < Staleness.FewSteps;
     }
 
     /// <summary>Restores a model that is not finite from the anchor. Returns false if that is turned off.</summary>
@@ -337,27 +312,43 @@ internal sealed class OneWayHost : IMethod
             return;
         _mayBeLoaded = false;
         _parts.Live.AwaitDevice();
-        double usual = _parts.Live.Samples.LastStep;
-        if (_runner.HasAnchor && !_download.TakeReplaced())
-        {
-            // Weights that are not finite cannot be an anchor, so they are restored from the old one.
-            double step = _staging.Sample();
-            double distance = _staging.Measure();
-            _runner.HasFoundNotFinite |= !double.IsFinite(distance);
-            if (!double.IsFinite(distance) || (step <= LoadThreshold * usual && IsSmall(distance)))
-                return;
-        }
+        if (!CheckLoadedWeights())
+            return;
 
         _download.Cancel();
-        _stepsAlone = StepsToMix;
-        _isAnchorPrivate = true;
+        _presence.AnchorLoaded();
         _hasUnsent = false;
         _parts.Clock.Load();
         _parts.Policies.Loaded(_parts.Clock.Step);
         _runner.Release()?.Dispose();
         TryCreateAnchor();
+    }
 
-        bool IsSmall(double squared) => squared == 0 || _parts.Replica.IsSmallChange(squared);
+    /// <summary>Compares loaded weights with the anchor. Returns true if they must replace it.</summary>
+    private bool CheckLoadedWeights()
+    {
+        double usualStep = _parts.Live.Samples.LastStep;
+        if (!_runner.HasAnchor)
+            return true;
+
+        // If a download has ended since the last step, the load wins over the copied model.
+        bool wasReplaced = _download.TakeReplaced();
+        if (wasReplaced)
+            return true;
+
+        double step = _staging.Sample();
+        double distance = _staging.Measure();
+        if (!double.IsFinite(distance))
+        {
+            // Weights that are not finite cannot be an anchor, so they are restored from the old one.
+            _runner.HasFoundNotFinite = true;
+            return false;
+        }
+
+        bool isLikeStep = step <= LoadThreshold * usualStep;
+        if (!isLikeStep)
+            return true;
+        return distance != 0 && !_parts.Replica.IsSmallChange(distance);
     }
 
     /// <summary>
@@ -368,10 +359,10 @@ internal sealed class OneWayHost : IMethod
         if (!_download.TakeReplaced())
             return;
         _parts.Clock.Synced(isReplaced: true);
-        if (_hasUnsent && _parts.Clock.Step > MaxOutageSteps)
+        if (_hasUnsent && _parts.Clock.Step > PeerPresence.MaxOutageSteps)
             _copies.Copied();
         _streams?.ResetMissedShare();
-        _stepsAlone = 0;
+        _presence.AnchorCopied();
         LoseUnsent();
     }
 
@@ -392,7 +383,18 @@ internal sealed class OneWayHost : IMethod
         Open();
         TakeLoad();
         TakeReplacement();
-        return _runner.HasAnchor || TryCreateAnchor();
+        if (_runner.HasAnchor)
+            return true;
+        return TryCreateAnchor();
+    }
+
+    /// <summary>Samples the weights, and returns true if the program has changed them after the last step.</summary>
+    private bool HasChangedSinceLastStep()
+    {
+        // If the last step has not been read from the device, the samples would show that step's own change.
+        if (_parts.Live.Queue is { HasSkippedStep: true })
+            return false;
+        return _staging.Sample() > 0;
     }
 
     /// <summary>
@@ -408,13 +410,7 @@ internal sealed class OneWayHost : IMethod
         if (_runner.HasFoundNotFinite && _parts.Live.Recovers)
             _runner.ResetAll();
         _parts.Clock.JoinLedgers(IsIncomplete);
-        bool wasAlone = _stepsAlone >= Math.Min(Staleness.FewSteps, _parts.Clock.Step / 2);
-        _runner.Residual = !_sharesAnchor || _parts.Context.Peers.Count == 0 ? null : new(_parts.Replica.Layout)
-        {
-            IsPrivate = isConstrained || (wasAlone && _isAnchorPrivate),
-            HasStaleAnchor = wasAlone,
-            UsualRate = _streams?.Neighbors.UsualRate() ?? 0,
-        };
+        _runner.Residual = NewResidual(isConstrained);
 
         // The first call makes room for the residual, and the second for those of the peers.
         _runner.Trim();
@@ -423,7 +419,24 @@ internal sealed class OneWayHost : IMethod
         return !_runner.HasFoundNotFinite || _parts.Live.Recovers;
     }
 
-    /// <summary>A peer that has missed this worker's last packet would otherwise train on samples that have already been read.</summary>
+    /// <summary>Creates an empty residual for the final merge; null if there is no shared anchor, or no peer.</summary>
+    private Residual? NewResidual(bool isConstrained)
+    {
+        if (!_sharesAnchor || _parts.Context.Peers.Count == 0)
+            return null;
+        bool wasAlone = _presence.WasAlone;
+        return new(_parts.Replica.Layout)
+        {
+            IsPrivate = isConstrained || (wasAlone && _presence.IsAnchorPrivate),
+            HasStaleAnchor = wasAlone,
+            UsualRate = _streams?.Neighbors.UsualRate() ?? 0,
+        };
+    }
+
+    /// <summary>
+    /// Sends the ledger again when a stream opens after the last step. A peer that has missed this worker's last packet would
+    /// otherwise train on samples that have already been read.
+    /// </summary>
     private void RepeatLastLedger()
     {
         if (_download.HasTrainingEnded)
@@ -436,92 +449,5 @@ internal sealed class OneWayHost : IMethod
         using Snapshot? anchor = _runner.Release();
         if (anchor is not null)
             _parts.Replica.FreezeAnchor(anchor);
-    }
-
-    /// <summary>
-    /// A worker with the same initial weights that is not stale gets most of the peers' progress from their messages. That is not
-    /// enough for rank 0, whose anchor becomes the final model: a weight that changed only at the start is never sent again.
-    /// </summary>
-    private bool CatchesUpWith(ModelInfo peer)
-    {
-        // Within one machine, as after a staggered start, a copy costs next to nothing.
-        if (_parts.Context.Options.MaxUpload is null && _parts.Context.Peers.Find(peer.Sender)?.Host == IPAddress.Loopback.ToString())
-            return false;
-        ModelInfo own = _parts.Clock.Info;
-        bool hasSameStart = !own.Version.InitialWeights.DifferFrom(peer.Version.InitialWeights);
-        bool isComparable = (own.Version.InitialWeights == default) == (peer.Version.InitialWeights == default);
-
-        // In a short run, the learning rate would decay before the two models agree.
-        bool hasMissedMuch = peer.Work - own.Work > MaxMissedPlan * _parts.PlannedWork();
-        return _requiresCommonModel && !hasMissedMuch && hasSameStart && isComparable && !(_sharesAnchor && own.Version.IsFromFirst)
-            && peer.Work - own.Work <= Staleness.SlackOf(_parts.Comparison.Pace, _parts.Context.Options);
-    }
-
-    private bool Receive(ulong origin, PeerRecord neighbor, ReadOnlySpan<byte> packet)
-    {
-        Ledger ledger = Ledgers.Rent();
-        try
-        {
-            var messages = new WireReader(packet);
-            ModelInfo theirs = PacketFormat.ReadStatus(ref messages, ledger) with { Sender = origin };
-            if (!PacketFormat.HasValidMessages(messages, _runner.Blocks.Length))
-                return false;
-            _hasReceived = true;
-            if (_download.TryReceive(theirs, ledger, messages) is { } inCopy)
-                return !inCopy.IsMalformed;
-
-            ModelInfo own = _parts.Policies.Annotate(_parts.Clock.Info, _parts.Clock.Step);
-            if (_download.IsModelLost)
-                _download.Begin(neighbor);
-            if (!_runner.HasAnchor || LoadIsolation.KeepsApart(own, theirs))
-                return true;
-
-            // Staleness is judged before the ledgers merge, which would hide it.
-            ExchangeAction action = _requiresCommonModel
-                ? _copies.Decide(own, theirs, ledger, NeighborsInTraining)
-                : ExchangeAction.Average;
-            if (action == ExchangeAction.Adopt)
-                _download.Begin(neighbor);
-            if (action != ExchangeAction.Average)
-                return true;
-            Reception reception = _runner.Receive(origin, messages);
-            Note(reception, own, theirs, ledger, packet.Length);
-            return !reception.IsMalformed;
-        }
-        finally
-        {
-            Ledgers.Return(ledger);
-        }
-    }
-
-    private void Note(in Reception reception, in ModelInfo own, in ModelInfo theirs, Ledger ledger, int bytes)
-    {
-        if (reception.IsApplied)
-        {
-            if (NeighborsInTraining is { } neighbors)
-                _copies.Applied(neighbors);
-            _parts.Clock.Received(theirs, ledger, _runner.Workers);
-            _parts.Policies.Averaged(theirs, peerStep: null);
-            _parts.Results.Received(theirs, bytes);
-            _parts.Context.Peers.Record(theirs.Sender)?.MetInStep = _parts.Clock.Step;
-        }
-
-        // A diverging peer has all of its own updates, but its model must not count as the most complete one.
-        if (reception.IsSuspect)
-        {
-            _parts.Clock.Peers.Remove(theirs.Sender);
-            _start.Distrust(theirs);
-        }
-        else if (reception.IsApplied)
-        {
-            _parts.Clock.Peers.Set(theirs.Sender, ledger, _parts.Clock.Step);
-        }
-
-        // A diverging peer has outliers only in some packets, and stays reported as rejected in between.
-        if (reception.TimesUsual > 0 || (reception.IsApplied && !reception.IsSuspect))
-        {
-            var result = new CommitResult(reception.IsApplied ? CommitOutcome.Applied : CommitOutcome.Rejected, reception.TimesUsual);
-            _parts.Decisions.Exchanged(new(ExchangeAction.Average), own, theirs, result);
-        }
     }
 }

@@ -23,7 +23,8 @@ internal sealed class Publisher(MethodParts parts)
     private ulong? _drawn;
 
     private int _overhead = Frame.HeaderSize;
-    private (long Step, long Bytes) _last;
+    private long _stepOfLastRound;
+    private long _bytesInRound;
     private INeighbors? _sentTo;
 
     /// <summary>The peers of the current run; null between runs.</summary>
@@ -51,7 +52,7 @@ internal sealed class Publisher(MethodParts parts)
     public double Budget => Math.Max(0, (Neighbors?.Budget(Interval) ?? 0) - _overhead);
 
     /// <summary>The time since the last round of visits, without pauses of the training.</summary>
-    private TimeSpan Interval => parts.Policies.StepTime * Math.Clamp(parts.Clock.Step - _last.Step, 1, 1000);
+    private TimeSpan Interval => parts.Policies.StepTime * Math.Clamp(parts.Clock.Step - _stepOfLastRound, 1, 1000);
 
     public void ToAll(int block, ReadOnlySpan<byte> message)
     {
@@ -62,14 +63,25 @@ internal sealed class Publisher(MethodParts parts)
     public bool ToOne(int block, ReadOnlySpan<byte> message)
     {
         lock (_lock)
-            return (_drawn ??= DrawPeer()) != 0 && Queue(PacketFor(_drawn.Value), block, message);
+        {
+            _drawn ??= DrawPeer();
+            if (_drawn == 0)
+                return false;
+            Queue(PacketFor(_drawn.Value), block, message);
+            return true;
+        }
     }
 
     public bool To(string peer, int block, ReadOnlySpan<byte> message)
     {
         ulong id = NameHash.Of(peer);
         lock (_lock)
-            return IsConnected(id) && Queue(PacketFor(id), block, message);
+        {
+            if (!IsConnected(id))
+                return false;
+            Queue(PacketFor(id), block, message);
+            return true;
+        }
     }
 
     /// <summary>Sends the messages so far.</summary>
@@ -93,15 +105,17 @@ internal sealed class Publisher(MethodParts parts)
                 Begin(_toAll);
             Flush();
             double seconds = Interval.TotalSeconds;
-            Rate = seconds > 0 ? Rate + 0.1 * (_last.Bytes / seconds - Rate) : Rate;
-            _last = (parts.Clock.Step, 0);
+            if (seconds > 0)
+                Rate += 0.1 * (_bytesInRound / seconds - Rate);
+            _stepOfLastRound = parts.Clock.Step;
+            _bytesInRound = 0;
         }
     }
 
     private bool IsConnected(ulong peer) => Neighbors?.SendsTo(peer) is true;
 
-    /// <summary>Appends a message, and sends the packet if it is full. Returns true.</summary>
-    private bool Queue(Packet packet, int block, ReadOnlySpan<byte> message)
+    /// <summary>Appends a message, and sends the packet if it is full.</summary>
+    private void Queue(Packet packet, int block, ReadOnlySpan<byte> message)
     {
         if (packet.Length == 0)
             Begin(packet);
@@ -109,7 +123,6 @@ internal sealed class Publisher(MethodParts parts)
         packet.Length += PacketFormat.WriteMessage(packet.Reserve(PacketFormat.MessageOverhead + message.Length), block, message);
         if (packet.Length >= FullPacket)
             Send(packet);
-        return true;
     }
 
     /// <summary>Reuses an empty packet, so that a method with one peer at a time needs only one buffer.</summary>
@@ -120,11 +133,16 @@ internal sealed class Publisher(MethodParts parts)
         {
             if (packet.Peer == peer)
                 return packet;
-            empty ??= packet.Length == 0 ? packet : null;
+            if (packet.Length == 0)
+                empty ??= packet;
         }
 
         if (empty is null)
-            _toPeers.Add(empty = new(peer));
+        {
+            empty = new(peer);
+            _toPeers.Add(empty);
+        }
+
         empty.Peer = peer;
         return empty;
     }
@@ -132,8 +150,11 @@ internal sealed class Publisher(MethodParts parts)
     private ulong DrawPeer()
     {
         ulong exchange = parts.Contacts.NextExchange();
-        for (int tries = 0; tries < parts.Context.Peers.Count && parts.Contacts.Draw(exchange, out _) is { } peer; tries++)
+        for (int tries = 0; tries < parts.Context.Peers.Count; tries++)
         {
+            PeerRecord? peer = parts.Contacts.Draw(exchange, out _);
+            if (peer is null)
+                break;
             if (IsConnected(peer.Id))
                 return peer.Id;
         }
@@ -148,7 +169,8 @@ internal sealed class Publisher(MethodParts parts)
         var writer = new WireWriter(packet.Reserve(PacketFormat.MaxStatusBytes(_ledger)));
         PacketFormat.WriteStatus(ref writer, status with { Loss = parts.Live.Loss, IsFirstPacket = _sentTo != Neighbors }, _ledger);
         _sentTo = Neighbors;
-        (packet.Length, _overhead) = (writer.Length, Frame.HeaderSize + writer.Length);
+        packet.Length = writer.Length;
+        _overhead = Frame.HeaderSize + writer.Length;
     }
 
     private void Send(Packet packet)
@@ -159,7 +181,7 @@ internal sealed class Publisher(MethodParts parts)
             Neighbors?.Broadcast(packet.Bytes);
         else
             Neighbors?.Send(packet.Peer, packet.Bytes);
-        _last.Bytes += packet.Length;
+        _bytesInRound += packet.Length;
         BytesSent += packet.Length;
         packet.Length = 0;
     }

@@ -21,12 +21,25 @@ internal sealed class VisitJob : IDeviceJob
     private readonly WeightSampler _samples;
     private readonly Piece[] _blocks;
     private readonly Common _common;
-    private readonly int _dense;
-    private readonly DeviceTransfer[] _before, _after;
-    private readonly List<DeviceTransfer> _transfers = [], _updates = [];
 
-    /// <summary>The blocks that the job changes, those that it reads, and the offsets of these in the buffer.</summary>
-    private readonly List<int> _changed = [], _round = [], _offsets = [];
+    /// <summary>The number of this job's first host buffer, which carries whole blocks.</summary>
+    private readonly int _dense;
+
+    // The reads of the samples, before and after the changes are applied.
+    private readonly DeviceTransfer[] _before;
+    private readonly DeviceTransfer[] _after;
+
+    private readonly List<DeviceTransfer> _transfers = [];
+    private readonly List<DeviceTransfer> _updates = [];
+
+    /// <summary>The blocks that the job changes.</summary>
+    private readonly List<int> _changed = [];
+
+    /// <summary>The blocks that the job reads.</summary>
+    private readonly List<int> _round = [];
+
+    /// <summary>The offset in the buffer of each block that is read.</summary>
+    private readonly List<int> _offsets = [];
 
     private int _denseBytes;
 
@@ -76,7 +89,8 @@ internal sealed class VisitJob : IDeviceJob
     public void Complete()
     {
         TimeSpan began = _parts.Context.Now;
-        if (!double.IsFinite(_samples.Trained(_device.Buffer(_dense))))
+        double step = _samples.Trained(_device.Buffer(_dense));
+        if (!double.IsFinite(step))
             _runner.HasFoundNotFinite = true;
         _samples.Corrected(_device.Buffer(_dense)[_samples.Bytes..]);
         _runner.BeginRound(_round);
@@ -103,7 +117,9 @@ internal sealed class VisitJob : IDeviceJob
         for (int count = 0; count < _blocks.Length; count++)
         {
             int block = (_common.Next + count) % _blocks.Length;
-            if (!_common.IsRead[block] && _runner.Affects(block) && !_runner.TryHandOver(block, tryAdd))
+            if (_common.IsRead[block] || !_runner.Affects(block))
+                continue;
+            if (!_runner.TryHandOver(block, tryAdd))
                 left ??= block;
         }
 
@@ -114,7 +130,9 @@ internal sealed class VisitJob : IDeviceJob
     private void RequestBuffers()
     {
         (long before, TimeSpan since) = _common.Counted;
-        (long updates, TimeSpan now) = _common.Counted = (_runner.Updates, _parts.Context.Now);
+        long updates = _runner.Updates;
+        TimeSpan now = _parts.Context.Now;
+        _common.Counted = (updates, now);
         double share = double.MinNumber(1, _parts.Policies.StepTime / (now - since));
         _common.BytesPerStep = (_common.BytesPerStep + share * (updates - before) * IndexUpdate.Size) / 2;
         _device.WantBuffers(2 + 2 * (int)Math.Ceiling(_common.BytesPerStep / _device.BufferBytes));
@@ -126,17 +144,21 @@ internal sealed class VisitJob : IDeviceJob
         if (_common.IsRead[block] || !HasRoomFor(_blocks[block]))
             return false;
         _offsets.Add(Append(TransferAction.Read, _blocks[block], continues: _offsets.Count > 0));
-        return _common.IsRead[block] = true;
+        _common.IsRead[block] = true;
+        return true;
     }
 
     private bool TryAdd(int block, BlockChange change)
     {
         ref readonly Piece piece = ref _blocks[block];
         int bytes = IndexUpdate.Size * change.MaxUpdates;
-        if (bytes > _device.BufferBytes - _sparse.Offset && _sparse.Buffer + 2 < _device.Buffers)
+        if (!HasRoomForUpdates(bytes) && _sparse.Buffer + 2 < _device.Buffers)
             _sparse = (_sparse.Buffer + 2, 0);
-        if (change.IsCrowded || bytes > _device.BufferBytes - _sparse.Offset || (change.HasAddition && !HasRoomFor(piece)))
+        if (change.IsCrowded || !HasRoomForUpdates(bytes))
             return false;
+        if (change.HasAddition && !HasRoomFor(piece))
+            return false;
+
         _changed.Add(block);
         if (change.HasAddition)
             change.CopyAdditionTo(Copy(block, Append(piece.Tensor.Addition, piece, continues: true)));
@@ -158,21 +180,33 @@ internal sealed class VisitJob : IDeviceJob
 
     private bool HasRoomFor(in Piece piece) => (long)_denseBytes + sizeof(double) + piece.Length <= _device.BufferBytes;
 
+    private bool HasRoomForUpdates(int bytes) => bytes <= _device.BufferBytes - _sparse.Offset;
+
+    private bool FollowsLastTransfer(TransferAction action, in Piece piece)
+    {
+        if (_transfers is not [.., var last])
+            return false;
+        return last.Action == action && last.Range.Tensor == piece.Index && last.Range.Start + last.Range.Length == piece.Start;
+    }
+
     /// <summary>Adds a transfer of a whole block, or extends the last one if the block follows that. Returns the block's offset.</summary>
     private int Append(TransferAction action, in Piece piece, bool continues)
     {
-        if (continues && _transfers is [.., var last] && last.Action == action && last.Range.Tensor == piece.Index
-            && last.Range.Start + last.Range.Length == piece.Start)
+        if (continues && FollowsLastTransfer(action, piece))
         {
+            DeviceTransfer last = _transfers[^1];
             _transfers[^1] = last with { Range = last.Range with { Length = last.Range.Length + piece.Length } };
         }
         else
         {
+            // A new transfer starts at a multiple of the largest element size.
             _denseBytes += -_denseBytes & (sizeof(double) - 1);
             _transfers.Add(new(action, new(piece.Index, piece.Start, piece.Length), _dense, _denseBytes));
         }
 
-        return (_denseBytes += piece.Length) - piece.Length;
+        int offset = _denseBytes;
+        _denseBytes += piece.Length;
+        return offset;
     }
 
     /// <summary>The state that the two jobs share.</summary>

@@ -28,13 +28,20 @@ internal sealed class VisitSchedule
     private readonly int[] _order;
 
     private readonly (int Step, bool IsIdle)[] _lastVisits;
-    private int _next, _steps, _creditedSteps;
+
+    /// <summary>The position in <see cref="_order"/> at which the next round starts.</summary>
+    private int _next;
+    private int _steps;
+    private int _creditedSteps;
 
     /// <summary>The number of values that are due. It is negative after a round has ended with a block that was not wholly due.</summary>
     private double _credit;
 
     private double? _secondsPerValue;
-    private (double Equal, double Active) _bytesPerValue;
+
+    // The budget of the current round in bytes per value: divided among all of its blocks, and only among those that are not idle.
+    private double _equalShare;
+    private double _activeShare;
 
     /// <param name="blocks">The blocks.</param>
     /// <param name="interval">The number of steps in which each block should be visited.</param>
@@ -72,22 +79,27 @@ internal sealed class VisitSchedule
         if (!hasRoom && _credit < _values)
             return;
 
-        // In virtual time, visits take none.
-        double affordable = _secondsPerValue == 0 ? _values : time.TotalSeconds / _secondsPerValue ?? 0;
-        double limit = Math.Min(_credit, Math.Max(MinValues, affordable));
+        double limit = Math.Min(_credit, Math.Max(MinValues, AffordableValues(time)));
         long values = 0;
-        for (; round.Count < _order.Length && values < limit && tryClaim(_order[_next]); _next = (_next + 1) % _order.Length)
+        while (round.Count < _order.Length && values < limit)
         {
-            round.Add(_order[_next]);
-            values += _blocks[_order[_next]].Count;
+            int block = _order[_next];
+            if (!tryClaim(block))
+                break;
+            round.Add(block);
+            values += _blocks[block].Count;
+            _next = (_next + 1) % _order.Length;
         }
 
         _credit -= values;
     }
 
     /// <summary>Divides the bytes for each peer among the blocks of a round. An idle block that wakes up gets an equal share.</summary>
-    public void Begin(List<int> round, double budget) =>
-        _bytesPerValue = (budget / Math.Max(1, ValuesOf(round, withIdle: true)), budget / Math.Max(1, ValuesOf(round, withIdle: false)));
+    public void Begin(List<int> round, double budget)
+    {
+        _equalShare = budget / Math.Max(1, ValuesOf(round, withIdle: true));
+        _activeShare = budget / Math.Max(1, ValuesOf(round, withIdle: false));
+    }
 
     /// <summary>Returns the steps since the last visit of a block, at least 1.</summary>
     public int StepsSinceVisit(int block) => Math.Max(1, Volatile.Read(ref _steps) - _lastVisits[block].Step);
@@ -97,7 +109,9 @@ internal sealed class VisitSchedule
     {
         bool wasIdle = _lastVisits[block].IsIdle;
         _lastVisits[block].IsIdle = isIdle;
-        return _blocks[block].Count * (isIdle ? IdleShare * _bytesPerValue.Equal : wasIdle ? _bytesPerValue.Equal : _bytesPerValue.Active);
+        if (isIdle)
+            return _blocks[block].Count * (IdleShare * _equalShare);
+        return _blocks[block].Count * (wasIdle ? _equalShare : _activeShare);
     }
 
     /// <summary>Records the duration of a round. A slow one counts only a little, because it may be due to a busy machine.</summary>
@@ -110,16 +124,34 @@ internal sealed class VisitSchedule
         }
 
         long values = ValuesOf(round, withIdle: true);
+        if (values < MinValues / 2)
+            return;
         double sample = duration.TotalSeconds / values;
-        if (values >= MinValues / 2)
-            _secondsPerValue = _secondsPerValue is > 0 and var known ? known + 0.2 * (Math.Min(sample, 2 * known) - known) : sample;
+        if (_secondsPerValue is double known and > 0)
+            _secondsPerValue = known + 0.2 * (Math.Min(sample, 2 * known) - known);
+        else
+            _secondsPerValue = sample;
     }
+
+    /// <summary>Returns the number of values that can be visited in a time; 0 until a round has been measured.</summary>
+    private double AffordableValues(TimeSpan time) => _secondsPerValue switch
+    {
+        null => 0,
+
+        // In a simulation, visits take no time.
+        0 => _values,
+        double seconds => time.TotalSeconds / seconds,
+    };
 
     private long ValuesOf(List<int> round, bool withIdle)
     {
         long values = 0;
         foreach (int block in round)
-            values += withIdle || !_lastVisits[block].IsIdle ? _blocks[block].Count : 0;
+        {
+            if (withIdle || !_lastVisits[block].IsIdle)
+                values += _blocks[block].Count;
+        }
+
         return values;
     }
 }

@@ -17,9 +17,15 @@ internal sealed class StepExchange(WorkerContext context, ITransport transport, 
 
     private readonly Lock _lock = new();
 
-    /// <summary>The peers that a <see cref="Run"/> is asking, and those that are being connected to in the background.</summary>
-    private readonly HashSet<ulong> _asked = [], _dialing = [];
-    private Run? _first, _second;
+    /// <summary>The peers that are being asked for an exchange.</summary>
+    private readonly HashSet<ulong> _asked = [];
+
+    /// <summary>The peers that are being connected to in the background.</summary>
+    private readonly HashSet<ulong> _dialing = [];
+
+    // An exchange normally uses the first slot. The second lets another one start while that is overdue.
+    private Slot? _first;
+    private Slot? _second;
 
     /// <summary>Whether the exchange of this step, or of an earlier one, has not ended yet.</summary>
     public bool IsUnderWay => _first is { IsUnderWay: true } || _second is { IsUnderWay: true };
@@ -34,18 +40,30 @@ internal sealed class StepExchange(WorkerContext context, ITransport transport, 
     /// </summary>
     public void Begin()
     {
-        Run run;
+        Slot? slot = TryTakeSlot();
+        slot?.Begin();
+    }
+
+    private Slot? TryTakeSlot()
+    {
         lock (_lock)
         {
             if (IsUnderWay && !method.MayAskAgain)
-                return;
-            run = _first is { IsUnderWay: true } ? _second ??= new(this, context, ended) : _first ??= new(this, context, ended);
-            if (run.IsUnderWay)
-                return;
-            run.IsUnderWay = true;
-        }
+                return null;
 
-        run.Begin();
+            _first ??= new(this, context, ended);
+            Slot slot = _first;
+            if (slot.IsUnderWay)
+            {
+                _second ??= new(this, context, ended);
+                slot = _second;
+            }
+
+            if (slot.IsUnderWay)
+                return null;
+            slot.IsUnderWay = true;
+            return slot;
+        }
     }
 
     /// <summary>Opens a connection for a later exchange. It sends a ping, because peers close connections without a request.</summary>
@@ -53,19 +71,28 @@ internal sealed class StepExchange(WorkerContext context, ITransport transport, 
     {
         lock (_lock)
         {
-            if (_dialing.Count == IConnectionPool.MaxConnecting || !_dialing.Add(peer.Id))
+            if (_dialing.Count == IConnectionPool.MaxConnecting || _dialing.Contains(peer.Id))
                 return;
+            _dialing.Add(peer.Id);
         }
 
-        context.RunInBackground(async () =>
-        {
-            TimeSpan began = context.Now;
-            Failure failure = (await new Ping().SendAsync(transport, peer).ConfigureAwait(false)).Failure;
-            lock (_lock)
-                _dialing.Remove(peer.Id);
-            if (failure.Exists && !(peer.HasSaidGoodbye && failure.IsAway))
-                contacts.Note(peer, await contacts.ExplainAsync(peer, failure).ConfigureAwait(false), cost: context.Now - began);
-        });
+        context.RunInBackground(() => ConnectAsync(peer));
+    }
+
+    private async Task ConnectAsync(PeerRecord peer)
+    {
+        TimeSpan began = context.Now;
+        (Failure failure, _) = await new Ping().SendAsync(transport, peer).ConfigureAwait(false);
+        lock (_lock)
+            _dialing.Remove(peer.Id);
+        if (!failure.Exists)
+            return;
+
+        // A peer that has shut down does not listen any more. That is no failure.
+        if (peer.HasSaidGoodbye && failure.IsAway)
+            return;
+        failure = await contacts.ExplainAsync(peer, failure).ConfigureAwait(false);
+        contacts.Note(peer, failure, cost: context.Now - began);
     }
 
     /// <summary>Tries one peer after another. Returns true if an exchange succeeded.</summary>
@@ -75,7 +102,7 @@ internal sealed class StepExchange(WorkerContext context, ITransport transport, 
         ulong number = contacts.NextExchange();
         TimeSpan end = context.Now + context.Deadline;
 
-        // Bound the loop, because two concurrent runs overwrite each other's record of the peers that they have tried.
+        // Two concurrent exchanges overwrite each other's record of the peers that they have tried, so the loop needs a bound.
         for (int tried = 0; tried <= context.Peers.Count && context.Now < end; tried++)
         {
             if (Choose(number, out string? why) is not { } peer)
@@ -107,7 +134,8 @@ internal sealed class StepExchange(WorkerContext context, ITransport transport, 
                 return false;
             transport.Pool.Finished(peer);
 
-            if (contacts.Ended(peer, failure, cost: context.Now - asked))
+            bool hasSucceeded = contacts.Ended(peer, failure, cost: context.Now - asked);
+            if (hasSucceeded)
                 return true;
             transport.Pool.ConnectsAhead |= failure.Kind == FailureKind.ConnectTimedOut;
         }
@@ -119,7 +147,11 @@ internal sealed class StepExchange(WorkerContext context, ITransport transport, 
     private bool TryReserve(PeerRecord peer)
     {
         lock (_lock)
-            return !_dialing.Contains(peer.Id) && _asked.Add(peer.Id);
+        {
+            if (_dialing.Contains(peer.Id))
+                return false;
+            return _asked.Add(peer.Id);
+        }
     }
 
     private bool IsConnected(PeerRecord peer)
@@ -132,27 +164,60 @@ internal sealed class StepExchange(WorkerContext context, ITransport transport, 
     /// <summary>Chooses a peer that this exchange has not tried yet. Returns null and a reason if there is none.</summary>
     private PeerRecord? Choose(ulong number, out string? why)
     {
-        // A custom rule must not be bypassed, so call it until it returns a connected peer or null.
-        bool isUsersRule = context.Options.Rule is not null;
-        for (int skipped = 0; isUsersRule || skipped < IConnectionPool.MaxConnecting; skipped++)
-        {
-            why = null;
-            PeerRecord? peer = MayAsk ? contacts.Draw(number, out why) : null;
-            if (peer is null && skipped > 0)
-                break;
-            if (peer is null || !transport.Pool.ConnectsAhead || IsConnected(peer))
-                return peer;
-
-            // In a large cluster, a random peer is rarely connected. Connect to it now, and use one that an earlier step
-            // selected.
-            peer.IsDue = true;
-            Connect(peer);
-            if (!isUsersRule && TakeConnected(isDue: true) is { } earlier)
-                return earlier;
-        }
+        PeerRecord? peer = Draw(number, out why);
+        if (peer is null || CanAskNow(peer))
+            return peer;
 
         why = NoneConnected;
-        return isUsersRule ? null : TakeConnected(isDue: false);
+        return context.Options.Rule is null ? SubstituteFor(peer, number) : DrawUntilConnected(peer, number);
+    }
+
+    private PeerRecord? Draw(ulong number, out string? why)
+    {
+        why = null;
+        return MayAsk ? contacts.Draw(number, out why) : null;
+    }
+
+    private bool CanAskNow(PeerRecord peer) => !transport.Pool.ConnectsAhead || IsConnected(peer);
+
+    /// <summary>
+    /// Replaces a peer that is not connected, as most are in a large cluster. It is connected to for a later step, and this step
+    /// prefers a peer that an earlier one has drawn in the same way.
+    /// </summary>
+    private PeerRecord? SubstituteFor(PeerRecord peer, ulong number)
+    {
+        for (int skipped = 1; ; skipped++)
+        {
+            peer.IsDue = true;
+            Connect(peer);
+            if (TakeConnected(isDue: true) is { } earlier)
+                return earlier;
+            if (skipped == IConnectionPool.MaxConnecting)
+                break;
+
+            PeerRecord? next = Draw(number, out _);
+            if (next is null)
+                break;
+            if (CanAskNow(next))
+                return next;
+            peer = next;
+        }
+
+        return TakeConnected(isDue: false);
+    }
+
+    /// <summary>Calls a user's rule, which must not be bypassed, until it returns a connected peer or none.</summary>
+    private PeerRecord? DrawUntilConnected(PeerRecord unconnected, ulong number)
+    {
+        PeerRecord? peer = unconnected;
+        do
+        {
+            peer.IsDue = true;
+            Connect(peer);
+            peer = Draw(number, out _);
+        }
+        while (peer is not null && !CanAskNow(peer));
+        return peer;
     }
 
     private PeerRecord? TakeConnected(bool isDue)
@@ -162,7 +227,7 @@ internal sealed class StepExchange(WorkerContext context, ITransport transport, 
     }
 
     /// <summary>A reusable slot for one exchange, which starts on the training thread and may end on any other.</summary>
-    private sealed class Run(StepExchange exchange, WorkerContext context, Action ended)
+    private sealed class Slot(StepExchange exchange, WorkerContext context, Action ended)
     {
         private ConfiguredValueTaskAwaitable<bool>.ConfiguredValueTaskAwaiter _running;
         private Action? _end;
@@ -170,16 +235,17 @@ internal sealed class StepExchange(WorkerContext context, ITransport transport, 
 
         public bool IsUnderWay { get => _isUnderWay; set => _isUnderWay = value; }
 
-        public void Begin() => context.Dispatcher.Run(this, static run => run.Dispatch());
+        public void Begin() => context.Dispatcher.Run(this, static slot => slot.Dispatch());
 
         [SuppressMessage("Reliability", "CA2012", Justification = "End takes the result, once. A Task would allocate in each step.")]
         private void Dispatch()
         {
+            _end ??= End;
             _running = exchange.AskPeersAsync().ConfigureAwait(false).GetAwaiter();
             if (_running.IsCompleted)
                 End();
             else
-                _running.UnsafeOnCompleted(_end ??= End);
+                _running.UnsafeOnCompleted(_end);
         }
 
         private void End()

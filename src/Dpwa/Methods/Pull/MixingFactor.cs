@@ -22,24 +22,22 @@ internal sealed class MixingFactor(WorkerContext context, ReplicaClock replicaCl
     public string? Compute(ModelInfo theirs, TimeSpan age, double loss, out double a)
     {
         a = Configured(replicaClock.Version.Clock, theirs.Clock, loss, theirs.Loss);
-        string? problem = null;
-        if (context.Options.Rule is { } rule)
+        if (context.Options.Rule is not { } rule)
+            return null;
+
+        string problem;
+        try
         {
-            try
-            {
-                a = rule.Factor(new(replicaClock.Version.Clock, theirs.Clock, loss, theirs.Loss, age, a));
-                problem = a is >= 0 and <= 1
-                    ? null
-                    : $"the rule {rule.GetType().Name} returned {a}; a mixing factor must be between 0 and 1";
-            }
-            catch (Exception e)
-            {
-                problem = $"the rule {rule.GetType().Name} failed: {e.Message}";
-            }
+            a = rule.Factor(new(replicaClock.Version.Clock, theirs.Clock, loss, theirs.Loss, age, a));
+            if (a is >= 0 and <= 1)
+                return null;
+            problem = $"the rule {rule.GetType().Name} returned {a}; a mixing factor must be between 0 and 1";
+        }
+        catch (Exception e)
+        {
+            problem = $"the rule {rule.GetType().Name} failed: {e.Message}";
         }
 
-        if (problem is null)
-            return null;
         context.Log.Once("factor")?.FactorFailed(problem);
         return problem;
     }
@@ -47,7 +45,7 @@ internal sealed class MixingFactor(WorkerContext context, ReplicaClock replicaCl
     /// <summary>Returns why this worker's loss cannot be used, or null.</summary>
     public string? ProblemOf(double loss)
     {
-        if (!UsesLoss || IsUsable(loss))
+        if (Accepts(loss))
             return null;
         string user = context.Options.Interpolation == "loss" ? "interpolation 'loss'" : "divergence_threshold";
         string problem = $"the loss is {loss}, but {user} needs a finite, non-negative number, so this step has no exchange";
@@ -56,10 +54,13 @@ internal sealed class MixingFactor(WorkerContext context, ReplicaClock replicaCl
     }
 
     /// <summary>Returns a failure if a peer's loss cannot be used.</summary>
-    public Failure JudgeLossOf(ModelInfo theirs) => UsesLoss && !IsUsable(theirs.Loss)
-        ? new(FailureKind.BadState,
-            $"{context.Describe(theirs.Sender)} reported the loss {theirs.Loss}, which must be finite and non-negative")
-        : default;
+    public Failure JudgeLossOf(ModelInfo theirs)
+    {
+        if (Accepts(theirs.Loss))
+            return default;
+        string peer = context.Describe(theirs.Sender);
+        return new(FailureKind.BadState, $"{peer} reported the loss {theirs.Loss}, which must be finite and non-negative");
+    }
 
     /// <summary>
     /// Returns the factor of the original's three methods: constant, <c>c_j / (c_i + c_j)</c> or <c>l_i / (l_i + l_j)</c>. While
@@ -74,7 +75,9 @@ internal sealed class MixingFactor(WorkerContext context, ReplicaClock replicaCl
             _ => context.Options.ConstantValue,
         };
         double threshold = context.Options.DivergenceThreshold;
-        return threshold > 0 && loss < threshold ? factor * (loss / threshold) : factor;
+        if (threshold > 0 && loss < threshold)
+            factor *= loss / threshold;
+        return factor;
     }
 
     /// <summary>Returns <c>part / (part + other)</c>, or ½ if that is undefined (0/0).</summary>
@@ -87,5 +90,5 @@ internal sealed class MixingFactor(WorkerContext context, ReplicaClock replicaCl
         return part / 2 / (part / 2 + other / 2);
     }
 
-    private static bool IsUsable(double loss) => double.IsFinite(loss) && loss >= 0;
+    private bool Accepts(double loss) => !UsesLoss || (double.IsFinite(loss) && loss >= 0);
 }

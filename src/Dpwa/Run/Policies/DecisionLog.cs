@@ -12,9 +12,15 @@ namespace Dpwa.Run.Policies;
 internal sealed class DecisionLog(WorkerContext context, Func<long> currentStep, WorkerPolicies policies)
 {
     private readonly Lock _lock = new();
-    private Toggle _nonIid, _waits, _staging;
+    private Toggle _nonIid;
+    private Toggle _waits;
+    private Toggle _staging;
     private bool _isIsolated;
+
+    /// <summary>The number of consecutive exchanges in which a peer has reported that it rejects this worker's model.</summary>
     private int _timesRejected;
+
+    /// <summary>The last state transfer: its source, this worker's step at the time, and the steps that it has discarded.</summary>
     private (string? Peer, long Step, double Steps) _transfer;
 
     /// <summary>Whether this worker has loaded weights, and has not warned since that a peer has not.</summary>
@@ -54,12 +60,13 @@ internal sealed class DecisionLog(WorkerContext context, Func<long> currentStep,
     {
         long step = currentStep();
         PolicyState state = policies.StateIn(step);
-        bool isNonIid = state.IsNonIid;
-        if (_nonIid.Changes(isNonIid, step))
-            Log.DataDistribution(
-                isNonIid ? "The workers' data seem to be non-IID, because their updates consistently point in different "
-                    + "directions" : "The workers' data no longer appear to be "
-                    + "non-IID");
+        if (_nonIid.Changes(state.IsNonIid, step))
+        {
+            Log.DataDistribution(state.IsNonIid
+                ? "The workers' data seem to be non-IID, because their updates consistently point in different directions"
+                : "The workers' data no longer appear to be non-IID");
+        }
+
         if (_waits.Changes(state.Waits, step))
             context.Log.Switched(_waits.Verb, "waiting for short exchanges", "wait_for_exchange");
         if (_staging.Changes(StagesAsynchronously, step))
@@ -129,20 +136,23 @@ internal sealed class DecisionLog(WorkerContext context, Func<long> currentStep,
             Log.WeightsWereStale(context.Name, peer, theirs.Work - own.Work);
         else if (IsRejoining)
             Log.Rejoined(peer, theirs.Work);
-        else if (hasOtherWeights && context.Options.Bootstrap == BootstrapSource.First
-            && (theirs.Version.IsFromFirst || !own.Version.IsFromFirst))
-            Log.StartsFromPeer(peer);
-        else if (hasOtherWeights)
-            Log.InitialWeightsDiscarded(context.Name, peer, theirs.Work);
-        else
+        else if (!hasOtherWeights)
             Log.ModelCopied(peer, theirs.Work);
+        else if (IsIntendedStart(own.Version, theirs.Version))
+            Log.StartsFromPeer(peer);
+        else
+            Log.InitialWeightsDiscarded(context.Name, peer, theirs.Work);
     }
+
+    /// <summary>Returns true if all workers should start from the first one's weights, and this copy does not discard those.</summary>
+    private bool IsIntendedStart(in ModelVersion own, in ModelVersion theirs) =>
+        context.Options.Bootstrap == BootstrapSource.First && (theirs.IsFromFirst || !own.IsFromFirst);
 
     private void NoteVerdict(in ModelInfo theirs, in CommitResult result)
     {
         bool isRejected = result.Outcome == CommitOutcome.Rejected;
         PeerRecord? peer = context.Peers.Record(theirs.Sender);
-        bool isUrgent = peer is not null && peer.IsRejected != isRejected;
+        bool hasChanged = peer is not null && peer.IsRejected != isRejected;
         peer?.IsRejected = isRejected;
 
         _timesRejected = theirs.Rejects ? _timesRejected + 1 : 0;
@@ -150,7 +160,7 @@ internal sealed class DecisionLog(WorkerContext context, Func<long> currentStep,
             Log.Sometimes("own outlier")?.OwnModelIsRejected(_timesRejected);
         if (isRejected)
             DpwaMeter.OutlierRejected(context.Name);
-        if (!isUrgent)
+        if (!hasChanged)
             return;
         string name = context.NameOf(theirs.Sender);
         if (isRejected)
@@ -164,7 +174,8 @@ internal sealed class DecisionLog(WorkerContext context, Func<long> currentStep,
     /// <summary>The logged state of a decision. One that keeps changing is logged more and more rarely.</summary>
     private struct Toggle
     {
-        private long _quietUntil, _pause;
+        private long _quietUntil;
+        private long _pause;
 
         public bool IsOn { get; private set; }
 

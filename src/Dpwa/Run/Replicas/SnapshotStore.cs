@@ -26,8 +26,18 @@ internal sealed class SnapshotStore(ParameterLayout layout, ISlotMemory? memory 
     /// <param name="kept">The snapshots that the caller still needs.</param>
     public Snapshot? TryWrite(params ReadOnlySpan<Snapshot?> kept)
     {
-        for (int i = 0; i < Count && !_isClosed && (i < _snapshots.Count || TryAdd()); i++)
+        if (_isClosed)
+            return null;
+        for (int i = 0; i < Count; i++)
         {
+            // Memory is allocated only when all snapshots so far are in use.
+            if (i == _snapshots.Count)
+            {
+                if (TryCreate() is not { } added)
+                    return null;
+                _snapshots.Add(added);
+            }
+
             if (_snapshots[i].IsLeased || kept.Contains(_snapshots[i]))
                 continue;
             memory?.Withdraw(i);
@@ -60,17 +70,16 @@ internal sealed class SnapshotStore(ParameterLayout layout, ISlotMemory? memory 
         return array.AsMemory((int)(-address & (ParameterLayout.Alignment - 1)), length);
     }
 
-    private bool TryAdd()
+    private Snapshot? TryCreate()
     {
         IPayload? slot = memory?.TryAllocate(_snapshots.Count);
         if (memory is not null && slot is null)
-            return false;
+            return null;
         var snapshot = new Snapshot(layout, (offset, length) => slot?.Slice(offset, length) ?? Allocate(length));
 
         // The padding between tensors is sent too, and must not reveal old memory.
         foreach (Piece piece in layout.Pieces.Where(piece => piece.End % ParameterLayout.Alignment != 0))
             snapshot.Slice(piece.End, ParameterLayout.Aligned(piece.End) - piece.End).Span.Clear();
-        _snapshots.Add(snapshot);
-        return true;
+        return snapshot;
     }
 }

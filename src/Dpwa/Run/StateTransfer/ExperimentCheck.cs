@@ -9,7 +9,8 @@ internal sealed class ExperimentCheck(WorkerContext context, Heartbeats heartbea
 {
     public const string StartAnew = "To start anew, choose another name with 'dpwa run --run NAME'";
 
-    private volatile Fingerprint[] _own = [], _run = [];
+    private volatile Fingerprint[] _own = [];
+    private volatile Fingerprint[] _run = [];
 
     /// <summary>
     /// The fingerprints that later workers must match. Those of the run come first, because a program that has loaded a checkpoint no
@@ -56,7 +57,8 @@ internal sealed class ExperimentCheck(WorkerContext context, Heartbeats heartbea
         string text = InWords(DifferencesFrom(run));
         if (text is not "")
             context.Log.Visible.Once("other experiment", text)?.ContinuesOtherExperiment(text);
-        _run = text is "" || isLive || IsStrict ? run : [];
+        bool redefinesRun = text is not "" && !isLive && !IsStrict;
+        _run = redefinesRun ? [] : run;
     }
 
     private static string InWords(ILookup<FingerprintKind, string> found) =>

@@ -11,8 +11,12 @@ namespace Dpwa.Tensors.Selection;
 /// <param name="exclude">The tensors to leave out, even if they are included.</param>
 internal sealed class NameFilter(IReadOnlyList<string> include, IReadOnlyList<string> exclude)
 {
-    public bool Accepts(string name) =>
-        (include.Count == 0 || include.Any(p => Matches(p, name))) && !exclude.Any(p => Matches(p, name));
+    public bool Accepts(string name)
+    {
+        if (exclude.Any(pattern => Matches(pattern, name)))
+            return false;
+        return include.Count == 0 || include.Any(pattern => Matches(pattern, name));
+    }
 
     /// <summary>
     /// Returns true if an include pattern names a tensor: it matches, and does not end with <c>*</c>. So <c>codes</c> and

@@ -6,7 +6,9 @@ namespace Dpwa.Tensors.Staging;
 /// <summary>The pieces of the live model that a call reads, and those that it has changed. Only these are staged.</summary>
 internal sealed class CopyPlan(ParameterLayout layout)
 {
-    private const byte Copied = 1, Changed = 2;
+    // The marks of a piece. One that is not planned has 0, and one that has changed also counts as copied.
+    private const byte Copied = 1;
+    private const byte Changed = 2;
 
     private readonly byte[] _marks = new byte[layout.Pieces.Length];
     private readonly List<TensorRange> _ranges = [];
@@ -49,7 +51,11 @@ internal sealed class CopyPlan(ParameterLayout layout)
         _ranges.Clear();
         foreach (ref readonly Piece piece in layout.Pieces.AsSpan())
         {
-            int length = _marks[piece.Number] >= mark ? piece.Length : mark == Copied ? _alwaysRead[piece.Number] : 0;
+            int length = 0;
+            if (_marks[piece.Number] >= mark)
+                length = piece.Length;
+            else if (mark == Copied)
+                length = _alwaysRead[piece.Number];
             if (length == 0)
                 continue;
             if (_ranges is [.., var last] && last.Tensor == piece.Index && last.Start + last.Length == piece.Start)

@@ -1,0 +1,103 @@
+using Dpwa.Execution;
+using Dpwa.Peers;
+using Dpwa.Run.Policies;
+using Dpwa.Run.Progress;
+using Dpwa.Transport;
+using Dpwa.Transport.Wire;
+
+namespace Dpwa.Methods.OneWay;
+
+/// <summary>
+/// Handles each packet that arrives for a <see cref="OneWayHost"/>: it applies the packet, ignores it, or starts to copy a peer's
+/// model. The threads of the streams call it, concurrently with the training thread.
+/// </summary>
+internal sealed class PacketReceiver(
+    MethodParts parts, MethodRunner runner, AnchorDownload download, CopyDecision copies, MissedStart start, PeerPresence presence)
+{
+    private static readonly Pool<Ledger> Ledgers = new(static () => new());
+
+    /// <inheritdoc cref="OneWayMethod.RequiresCommonModel"/>
+    public required bool RequiresCommonModel { get; init; }
+
+    /// <summary>Returns the links to the peers; null if this worker no longer trains.</summary>
+    public required Func<INeighbors?> NeighborsInTraining { get; init; }
+
+    /// <summary>Handles a packet. Returns false if it is malformed.</summary>
+    /// <param name="origin">The worker that has created it.</param>
+    /// <param name="neighbor">The peer that has delivered it, which may only have forwarded it.</param>
+    /// <param name="packet">The status of its origin, followed by the method's messages.</param>
+    public bool Receive(ulong origin, PeerRecord neighbor, ReadOnlySpan<byte> packet)
+    {
+        Ledger ledger = Ledgers.Rent();
+        try
+        {
+            var messages = new WireReader(packet);
+            ModelInfo theirs = PacketFormat.ReadStatus(ref messages, ledger) with { Sender = origin };
+            if (!PacketFormat.HasValidMessages(messages, runner.Blocks.Length))
+                return false;
+            presence.PacketArrived();
+            if (download.TryReceive(theirs, ledger, messages) is { } inCopy)
+                return !inCopy.IsMalformed;
+
+            ModelInfo own = parts.Policies.Annotate(parts.Clock.Info, parts.Clock.Step);
+            if (download.IsModelLost)
+                download.Begin(neighbor);
+
+            // Staleness is judged before the ledgers merge, which would hide it.
+            ExchangeAction action = Decide(own, theirs, ledger);
+            if (action == ExchangeAction.Adopt)
+                download.Begin(neighbor);
+            if (action != ExchangeAction.Average)
+                return true;
+
+            Reception reception = runner.Receive(origin, messages);
+            Note(reception, own, theirs, ledger, packet.Length);
+            return !reception.IsMalformed;
+        }
+        finally
+        {
+            Ledgers.Return(ledger);
+        }
+    }
+
+    private ExchangeAction Decide(in ModelInfo own, in ModelInfo theirs, Ledger ledger)
+    {
+        if (!runner.HasAnchor || LoadIsolation.KeepsApart(own, theirs))
+            return ExchangeAction.KeepOwn;
+        if (!RequiresCommonModel)
+            return ExchangeAction.Average;
+        return copies.Decide(own, theirs, ledger, NeighborsInTraining());
+    }
+
+    /// <summary>Counts the work in a packet that the method has received, and reports the verdict of the outlier filter.</summary>
+    private void Note(in Reception reception, in ModelInfo own, in ModelInfo theirs, Ledger ledger, int bytes)
+    {
+        if (reception.IsApplied)
+        {
+            if (NeighborsInTraining() is { } neighbors)
+                copies.Applied(neighbors);
+            parts.Clock.Received(theirs, ledger, runner.Workers);
+            parts.Policies.Averaged(theirs, peerStep: null);
+            parts.Results.Received(theirs, bytes);
+            parts.Context.Peers.Record(theirs.Sender)?.MetInStep = parts.Clock.Step;
+        }
+
+        // A diverging peer has all of its own updates, but its model must not count as the most complete one.
+        if (reception.IsSuspect)
+        {
+            parts.Clock.Peers.Remove(theirs.Sender);
+            start.Distrust(theirs);
+        }
+        else if (reception.IsApplied)
+        {
+            parts.Clock.Peers.Set(theirs.Sender, ledger, parts.Clock.Step);
+        }
+
+        // A diverging peer has outliers only in some packets, and stays reported as rejected in between.
+        if (reception.TimesUsual > 0 || (reception.IsApplied && !reception.IsSuspect))
+        {
+            var result = new CommitResult(reception.IsApplied ? CommitOutcome.Applied : CommitOutcome.Rejected, reception.TimesUsual);
+            parts.Decisions.Exchanged(new(ExchangeAction.Average), own, theirs, result);
+        }
+    }
+}

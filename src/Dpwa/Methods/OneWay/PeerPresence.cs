@@ -1,0 +1,130 @@
+using Dpwa.Execution;
+using Dpwa.Monitoring;
+using Dpwa.Run.Policies;
+using Dpwa.Transport;
+
+namespace Dpwa.Methods.OneWay;
+
+/// <summary>Tracks whether peers are there to receive this worker's updates. <see cref="OneWayHost"/> calls it after each step.</summary>
+/// <remarks>
+/// A shared anchor publishes each update only once. So updates are held back while the peers connect, and during a short outage.
+/// After a longer one, the anchor follows the weights without publishing them, and becomes <i>private</i>: it has progress that
+/// the peers' anchors lack, which the final merge must know.
+/// </remarks>
+internal sealed class PeerPresence(MethodParts parts, MethodRunner runner, bool sharesAnchor)
+{
+    /// <summary>The steps after which the workers have published as many values as the model has, so that anchors agree again.</summary>
+    public const int StepsToMix = 50;
+
+    /// <summary>
+    /// The steps without peers for which a shared anchor waits, so that their progress is published afterwards. Then it follows the
+    /// weights, because a late joiner copies it, and a NaN falls back to it.
+    /// </summary>
+    public const int MaxOutageSteps = 50;
+
+    /// <summary>The recent steps without peers. Each step with peers makes up for one.</summary>
+    private int _stepsAlone;
+
+    /// <summary>Whether a packet has arrived in this run, which shows that a peer has begun to train.</summary>
+    private volatile bool _hasReceived;
+
+    private long _stepsSinceFirstPacket;
+    private TimeSpan _openedAt;
+
+    /// <summary>Whether the anchor took the progress of steps without peers, so that the residual lacks it.</summary>
+    public bool IsAnchorPrivate { get; private set; }
+
+    /// <summary>Whether so many of the recent steps had no peers that the anchor may differ from theirs.</summary>
+    public bool WasAlone => _stepsAlone >= Math.Min(Staleness.FewSteps, parts.Clock.Step / 2);
+
+    /// <summary>Lets a shared anchor wait for <see cref="MaxOutageSteps"/> from now on, if no peer is connected.</summary>
+    public void ExpectPeers()
+    {
+        bool waitsInOutage = sharesAnchor && parts.Context.Options.OutageTimeout > TimeSpan.Zero;
+        runner.OutageSteps = waitsInOutage ? MaxOutageSteps : 0;
+    }
+
+    /// <summary>Records that the streams of a run are about to start.</summary>
+    public void BeginConnecting()
+    {
+        runner.IsConnecting = sharesAnchor;
+        _hasReceived = false;
+        _stepsSinceFirstPacket = 0;
+        _openedAt = parts.Context.Now;
+    }
+
+    /// <summary>Records a valid packet. Any thread may call it.</summary>
+    public void PacketArrived() => _hasReceived = true;
+
+    /// <summary>Records that weights which the program has loaded are the anchor. The peers know nothing of them.</summary>
+    public void AnchorLoaded()
+    {
+        _stepsAlone = StepsToMix;
+        IsAnchorPrivate = true;
+    }
+
+    /// <summary>Records that a peer's anchor has replaced this worker's.</summary>
+    public void AnchorCopied() => _stepsAlone = 0;
+
+    /// <summary>Counts a step, and tells the runner whether to go on holding updates back.</summary>
+    public void Stepped(INeighbors? neighbors)
+    {
+        if (_hasReceived)
+            _stepsSinceFirstPacket++;
+        if (runner.IsConnecting)
+            runner.IsConnecting = AwaitsPeers(neighbors);
+
+        if (runner.Workers > 1)
+        {
+            _stepsAlone = Math.Max(_stepsAlone - 1, 0);
+            ExpectPeers();
+        }
+        else
+        {
+            _stepsAlone = Math.Min(_stepsAlone + 1, StepsToMix);
+            CountOutageStep();
+        }
+
+        if (_stepsAlone == 0)
+            IsAnchorPrivate = false;
+        else if (runner.IsAlone)
+            IsAnchorPrivate = true;
+    }
+
+    private void CountOutageStep()
+    {
+        if (runner.OutageSteps == 0)
+            return;
+        runner.OutageSteps--;
+        if (runner.OutageSteps == 0)
+            parts.Context.Log.TrainsAlone(MaxOutageSteps);
+    }
+
+    /// <summary>Returns true if the first updates are still held back, because some peers would miss them.</summary>
+    private bool AwaitsPeers(INeighbors? neighbors)
+    {
+        WorkerContext context = parts.Context;
+        if (context.Peers.Count == 0)
+            return false;
+        if (parts.Clock.Step >= MaxOutageSteps || context.Now >= _openedAt + 2 * context.Options.Timeout)
+            return false;
+
+        // A peer that comes later may copy the anchor, which must then have this worker's progress.
+        if (runner.Workers == 1)
+            return parts.Clock.Step < Staleness.FewSteps;
+
+        // A peer that is still joining has its streams, but drops all packets.
+        if (_stepsSinceFirstPacket == 0)
+            return true;
+
+        // Only a direct stream is known to be open, so routes through another worker get a few steps.
+        return !ReachesAllDirectly(neighbors) && _stepsSinceFirstPacket < Staleness.FewSteps;
+    }
+
+    private bool ReachesAllDirectly(INeighbors? neighbors)
+    {
+        if (neighbors is null)
+            return false;
+        return runner.Workers > parts.Context.Peers.Count && parts.Context.Peers.Ids.All(neighbors.SendsTo);
+    }
+}
