@@ -5,6 +5,7 @@ using Dpwa.Configuration;
 
 namespace Dpwa.Cli;
 
+/// <summary>Finds the workers of a run for the commands that only watch it, such as <c>dpwa status</c>.</summary>
 internal static class RunningCluster
 {
     /// <summary>Returns true if <c>dpwa run</c> has written a worker into the configuration of a token's run as its own.</summary>
@@ -35,9 +36,9 @@ internal static class RunningCluster
         try
         {
             IReadOnlyList<WorkerAddress> workers = await IDiscovery.Of(discovery).ReadAsync(ct);
-            return workers.Count > 0 || mayBeEmpty
-                ? options with { Workers = workers }
-                : throw new LaunchException($"{path}: no running worker was found (discovery: {discovery}).");
+            if (workers.Count == 0 && !mayBeEmpty)
+                throw new LaunchException($"{path}: no running worker was found (discovery: {discovery}).");
+            return options with { Workers = workers };
         }
         catch (SocketException e) when (mayBeEmpty && e.SocketErrorCode is SocketError.HostNotFound or SocketError.NoData)
         {

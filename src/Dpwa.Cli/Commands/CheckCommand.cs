@@ -12,6 +12,7 @@ using static Dpwa.Cli.CommonOptions;
 
 namespace Dpwa.Cli.Commands;
 
+/// <summary>The command <c>dpwa check</c>. It probes each worker, and prints the <see cref="Diagnosis"/> as text or JSON.</summary>
 internal sealed class CheckCommand : DpwaCommand
 {
     private readonly Option<string> _path = RunningConfig();
@@ -36,12 +37,17 @@ internal sealed class CheckCommand : DpwaCommand
         var timeout = TimeSpan.FromSeconds(arguments.GetValue(_timeout));
         (IReadOnlyList<WorkerReport> reports, ClusterView? view) = await CheckAsync(options, timeout, ct);
         IReadOnlyList<Finding> findings = Diagnosis.Examine(options, reports, view);
-        bool mustRun = arguments.GetValue(_running);
-        bool isRight = !reports.Any(report => report.IsProblem) && !findings.Any(finding => finding.IsProblem)
-            && (!mustRun || (reports.Count > 0 && reports.All(report => report.State is CheckState.Running)));
+        bool isRight = IsRight(reports, findings, mustRun: arguments.GetValue(_running));
         if (arguments.GetValue(_json)) PrintJson(path, options, isRight, reports, view, findings);
         else PrintText(path, options, reports, view, findings);
         return isRight ? ExitCode.Ok : ExitCode.Failed;
+    }
+
+    private static bool IsRight(IReadOnlyList<WorkerReport> reports, IReadOnlyList<Finding> findings, bool mustRun)
+    {
+        if (reports.Any(report => report.IsProblem) || findings.Any(finding => finding.IsProblem)) return false;
+        if (!mustRun) return true;
+        return reports.Count > 0 && reports.All(report => report.State is CheckState.Running);
     }
 
     private static async Task<(IReadOnlyList<WorkerReport>, ClusterView?)> CheckAsync(
@@ -134,25 +140,10 @@ internal sealed class CheckCommand : DpwaCommand
             return;
         }
 
-        string? running = view?.Running.Select(worker => worker.Status!.Decisions.Method).FirstOrDefault(name => name.Length > 0);
-        string method = options.Method
-            + (running is null || running == options.Method ? "" : $" (now {running})")
-            + (options.Method == GossipMethods.Pull ? $", interpolation {options.Interpolation}" : "")
-            + (options.MaxUpload is { } limit ? $", upload limited to {limit} Mbit/s per worker" : "");
+        string method = DescribeMethod(options, view);
         console.MarkupLineInterpolated($"[green]{path} is valid[/]: {Screen.Plural(reports.Count, "worker")}, method {method}.");
-        Table table = new Table().Border(Screen.Border).AddColumns("worker", "address", "resolves to", "machine", "state", "model");
-        foreach (WorkerReport report in reports)
-        {
-            table.AddRow(
-                new Text(report.Endpoint.Name),
-                new Text(report.Endpoint.Address),
-                new Text(string.Join(", ", report.Addresses)),
-                new Text(report.Addresses.Count == 0 ? "" : report.IsLocal ? "local" : "remote"),
-                new Markup(Describe(report.State)),
-                new Text(report.HasAnswered ? Model(report) ?? "none yet" : ""));
-        }
+        console.Write(TableOf(reports));
 
-        console.Write(table);
         // A larger table does not fit a terminal. Problems are also reported in words.
         if (view?.Running.Count() <= 8 && Links.Of(view) is { Count: > 0 } links)
             console.Write(Links.Table(links, [.. view.Running.Select(worker => worker.Endpoint.Name)]));
@@ -167,9 +158,43 @@ internal sealed class CheckCommand : DpwaCommand
 
         void Print(WorkerReport report, bool isProblem, string text)
         {
-            string prefix = $"{(options.Discovery?.Gossip is null ? $"{report.Endpoint.Source ?? path}: " : "")}{report.Endpoint.Name}:";
-            console.MarkupLineInterpolated($"[{(isProblem ? "red" : "yellow")}]{prefix}[/] {text}");
+            string source = options.Discovery?.Gossip is null ? $"{report.Endpoint.Source ?? path}: " : "";
+            string colour = isProblem ? "red" : "yellow";
+            console.MarkupLineInterpolated($"[{colour}]{source}{report.Endpoint.Name}:[/] {text}");
         }
+    }
+
+    private static string DescribeMethod(DpwaOptions options, ClusterView? view)
+    {
+        string? running = view?.Running.Select(worker => worker.Status!.Decisions.Method).FirstOrDefault(name => name.Length > 0);
+        string text = options.Method;
+        if (running is not null && running != options.Method) text += $" (now {running})";
+        if (options.Method == GossipMethods.Pull) text += $", interpolation {options.Interpolation}";
+        if (options.MaxUpload is { } limit) text += $", upload limited to {limit} Mbit/s per worker";
+        return text;
+    }
+
+    private static Table TableOf(IReadOnlyList<WorkerReport> reports)
+    {
+        Table table = new Table().Border(Screen.Border).AddColumns("worker", "address", "resolves to", "machine", "state", "model");
+        foreach (WorkerReport report in reports)
+        {
+            table.AddRow(
+                new Text(report.Endpoint.Name),
+                new Text(report.Endpoint.Address),
+                new Text(string.Join(", ", report.Addresses)),
+                new Text(MachineOf(report)),
+                new Markup(Describe(report.State)),
+                new Text(report.HasAnswered ? Model(report) ?? "none yet" : ""));
+        }
+
+        return table;
+    }
+
+    private static string MachineOf(WorkerReport report)
+    {
+        if (report.Addresses.Count == 0) return "";
+        return report.IsLocal ? "local" : "remote";
     }
 
     // Workers can average only if these are equal. A worker may not know its model before its first step.

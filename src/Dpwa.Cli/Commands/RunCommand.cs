@@ -2,17 +2,16 @@ using System.CommandLine;
 using Dpwa.Cli.Join;
 using Dpwa.Cli.Run;
 using Dpwa.Cli.Run.Machine;
-using Dpwa.Cli.Run.Processes;
 using Dpwa.Cli.Run.Workers;
 using Dpwa.Cluster.Launchers;
 using Dpwa.Cluster.Rendezvous;
 using Dpwa.Configuration;
-using Dpwa.Hosting;
 using Dpwa.Joining;
 using static Dpwa.Cli.CommonOptions;
 
 namespace Dpwa.Cli.Commands;
 
+/// <summary>The command <c>dpwa run</c>. It reads the options, joins a token's run, and starts a <see cref="RunSupervisor"/>.</summary>
 internal sealed class RunCommand : DpwaCommand
 {
     private const string OnFailure = "on-failure";
@@ -90,8 +89,7 @@ internal sealed class RunCommand : DpwaCommand
 
     protected override async Task<int> RunAsync(ParseResult arguments, CancellationToken ct)
     {
-        bool inBackground = arguments.GetValue(_background);
-        if (arguments.GetValue(_detach) && !inBackground)
+        if (arguments.GetValue(_detach) && !arguments.GetValue(_background))
         {
             string[] again = ["run", "--background", .. _all.SkipWhile(argument => argument != "run").Skip(1)];
             return await BackgroundRun.StartAsync(again);
@@ -99,66 +97,27 @@ internal sealed class RunCommand : DpwaCommand
 
         JoinRequest? joining = _joining.Request(arguments, arguments.GetValue(_method));
         RunRequest request = Request(arguments, isJoining: joining is not null);
-        bool isUnderScheduler = request.Launched is not null || RunDirectory.SchedulerTask(Environment.GetEnvironmentVariable).Length > 0;
-        TimeSpan grace = arguments.GetValue(_grace) is { } seconds ? TimeSpan.FromSeconds(seconds)
-            : isUnderScheduler ? WorkerGroup.SchedulerGrace : WorkerGroup.DefaultGrace;
-        using var directory = RunDirectory.Claim(RunDirectory.OfTask(arguments.GetRequiredValue(_logs)), grace, request.Names);
+        SupervisorOptions options = Supervision(arguments, request);
+        using var directory = RunDirectory.Claim(RunDirectory.OfTask(arguments.GetRequiredValue(_logs)), options.Grace, request.Names);
         using PublishedConfig? published =
             request.Launched is { } launched ? PublishedConfig.TryWrite(launched.RunFile, launched.Options) : null;
-        Action<LaunchEvent> show = Output(arguments);
-        if (joining is not null) joining = joining with { Command = request.Command, Logs = directory.Record.Logs! };
-        if (joining is { Invites: true }) joining = JoinState.Resume(joining);
-        await using JoinedRun? joined = joining is null ? null : await JoinAsync(joining, request, directory, show);
-        if (joining is not null && joined is null) return ExitCode.Ok;
-        if (joined is not null) request = request with { Config = directory.TemporaryConfig, Names = joined.Names, ArePortsChecked = true };
-        RunPlan plan = await RunPlan.MakeAsync(request, directory, ct);
-        plan = plan with { Notes = [.. plan.Notes, .. joined?.Notes ?? []] };
-        bool continuesRun = joined?.ContinuesRun ?? directory.JoinedConfig is not null;
-        plan = plan with { Workers = [.. plan.Workers.Select(worker => worker with { AppendsToLog = continuesRun })] };
-        using var claims = new WorkerClaims(plan);
-        using var group = new WorkerGroup(plan.Workers, what => show(what))
-        {
-            First = directory.JoinedConfig is null && request.Launched is not { LocalRank: > 0 } ? plan.Workers[0].Name : null,
-            StartsRun = plan.Workers[0].Rank == 0 && !TrainingSeries.IsRestarted
-                && !(joined?.HadStarted ?? await ProgressWatch.HasStartedAsync(plan, ct)),
-            Staggers = !arguments.GetValue(_noStagger) && Environment.GetEnvironmentVariable("DPWA_STAGGER") is not "0",
-            OnEnd = claims.Release,
-            RestartDelay = arguments.GetValue(_restart) == OnFailure ? FirstDelay : null,
-            Grace = grace,
-            IsUnderScheduler = isUnderScheduler,
-            FirstRestartCount = joined?.EarlierStarts ?? 0,
-            OnStart = restartCount => joined?.RecordStart(restartCount),
-            RunId = directory.Record.RunId,
-            Record = directory.Record.ToJson(),
-            Reports = directory.Record.Reports,
-        };
-        using CancellationTokenRegistration marking = group.Stopping.Register(directory.MarkStopping);
-        using var signals = new StopSignals(group);
-        if (joining is { Invites: true, Token: var token })
-            show(new RunInvites(new(token, request.Command, request.GpusPerWorker, request.Overrides.Method, request.Overrides.LrFactor)));
-        if (inBackground)
-        {
-            show(new RunPlanned(plan));
-            show(new RunDetached(directory));
-            BackgroundRun.Enter(directory.SupervisorLog, appends: continuesRun);
-            // The process has no terminal from here on.
-            show = Output(arguments);
-        }
+        Action<LaunchEvent> show = options.NewOutput();
+        if (joining is null) return await new RunSupervisor(request, options, directory, joined: null, show).RunAsync(ct);
 
-        group.Raise(new RunPlanned(plan));
-        IReadOnlyList<WorkerResult> results = await RunWorkersAsync(group, joined, arguments.GetValue(_json) ? null : plan);
-        if (results.All(result => result.IsSuccess)) joined?.Finish();
-        if (joined is not null && results.Max(result => result.RunEnd) is { } end)
-            await joined.ReportEndAsync(end, text => show(Notice.Waiting(text)), group.Stopping);
-        else if (joined is { RelayHasModel: true } && signals.ExitCode is not null)
-            show(Notice.Waiting("Run the same command to continue from a live worker, or from the relay's copy, which may be older."));
+        joining = joining with { Command = request.Command, Logs = directory.Record.Logs! };
+        if (joining.Invites) joining = JoinState.Resume(joining);
+        await using JoinedRun? joined = await JoinAsync(joining, request, directory, show);
+        if (joined is null) return ExitCode.Ok;
 
-        // SIGTERM alone may be a preemption, after which a replacement must be admitted even if its data differ.
-        bool isStoppedByUser = group.StopSignal == Libc.SigInt || directory.Record.HasStopCommand;
-        if (joined is not null && isStoppedByUser) await joined.ReportUserStopAsync();
+        request = request with { Config = directory.TemporaryConfig, Names = joined.Names, ArePortsChecked = true };
+        var supervisor = new RunSupervisor(request, options, directory, joined, show) { Invitation = InvitationOf(joining, request) };
+        return await supervisor.RunAsync(ct);
+    }
 
-        // A run that was stopped has not done its work: a shell loop must end, and Kubernetes must replace the pod.
-        return results.All(result => result.IsSuccess) ? ExitCode.Ok : signals.ExitCode ?? ExitCode.Failed;
+    private static Invitation? InvitationOf(JoinRequest joining, RunRequest request)
+    {
+        if (!joining.Invites) return null;
+        return new(joining.Token, request.Command, request.GpusPerWorker, request.Overrides.Method, request.Overrides.LrFactor);
     }
 
     /// <summary>Returns null if the run has ended, so that there is nothing to do.</summary>
@@ -191,35 +150,6 @@ internal sealed class RunCommand : DpwaCommand
         }
     }
 
-    /// <param name="watched">The workers to ask for the progress of the run; null if it is not shown.</param>
-    private static async Task<IReadOnlyList<WorkerResult>> RunWorkersAsync(WorkerGroup group, JoinedRun? joined, RunPlan? watched)
-    {
-        if (joined is not null) await joined.MeetAsync(text => group.Raise(Notice.Waiting(text)), group.Stopping);
-        using IDisposable housekeeping = Housekeeping.Start();
-        using var ended = new CancellationTokenSource();
-        var helpers = Task.WhenAll(
-            joined?.WatchAsync(MarkKeptModel, ended.Token) ?? Task.CompletedTask,
-            watched is null ? Task.CompletedTask : ProgressWatch.RunAsync(watched, what => group.Raise(what), ended.Token));
-        Task<IReadOnlyList<WorkerResult>> running = group.RunAsync();
-        if (joined is not null && await Task.WhenAny(running, joined.Lost) != running)
-        {
-            group.Raise(Notice.Error("rankLost", $"Another machine has taken over {(await joined.Lost).Name} while this one was "
-                + "unreachable, so this one stops. Run the same command again to get a free rank."));
-            group.Stop();
-        }
-
-        IReadOnlyList<WorkerResult> results = await running;
-        await ended.CancelAsync();
-        await helpers;
-        return results;
-
-        void MarkKeptModel()
-        {
-            foreach (string name in joined.Names.Where(name => group.Reports?.HasMark(name, WorkerMark.RelayHasModel) is false))
-                group.Reports!.Mark(name, WorkerMark.RelayHasModel);
-        }
-    }
-
     // Without the dashes, a misspelled option of this tool would be taken for the command, and options of the command
     // for options of this tool.
     private void RequireDashes(System.CommandLine.Parsing.ArgumentResult result)
@@ -227,24 +157,55 @@ internal sealed class RunCommand : DpwaCommand
         int ours = result.Tokens.Count - _all.SkipWhile(argument => argument != "--").Skip(1).Count();
         if (ours <= 0) return;
         string first = result.Tokens[0].Value;
-        result.AddError(
-            first.Contains(JoinToken.Prefix, StringComparison.Ordinal) ? "The token must come directly after --join."
-            : first.StartsWith('-') ? $"Unknown option '{first}'."
-            : $"Put '--' before the command: dpwa run -- {first} …");
+        if (first.Contains(JoinToken.Prefix, StringComparison.Ordinal))
+            result.AddError("The token must come directly after --join.");
+        else if (first.StartsWith('-'))
+            result.AddError($"Unknown option '{first}'.");
+        else
+            result.AddError($"Put '--' before the command: dpwa run -- {first} …");
     }
 
-    private Action<LaunchEvent> Output(ParseResult arguments) => arguments.GetValue(_json) ? RunJson.Show : new RunText().Show;
+    private SupervisorOptions Supervision(ParseResult arguments, RunRequest request)
+    {
+        bool isUnderScheduler = request.Launched is not null || RunDirectory.SchedulerTask(Environment.GetEnvironmentVariable).Length > 0;
+        TimeSpan grace = isUnderScheduler ? WorkerGroup.SchedulerGrace : WorkerGroup.DefaultGrace;
+        if (arguments.GetValue(_grace) is { } seconds) grace = TimeSpan.FromSeconds(seconds);
+        return new(
+            grace,
+            isUnderScheduler,
+            RestartDelay: arguments.GetValue(_restart) == OnFailure ? FirstDelay : null,
+            Staggers: !arguments.GetValue(_noStagger) && Environment.GetEnvironmentVariable("DPWA_STAGGER") is not "0",
+            InBackground: arguments.GetValue(_background),
+            PrintsJson: arguments.GetValue(_json));
+    }
+
+    /// <summary>Returns the worker that a scheduler has assigned to this process; null if there is no scheduler.</summary>
+    private static WorkerInfo? FindLaunched(string? config)
+    {
+        return WorkerInfo.FindLaunched(new() { Variable = Variable });
+
+        string? Variable(string name)
+        {
+            if (name == WorkerInfo.FileVariable && config is not null) return config;
+            return Environment.GetEnvironmentVariable(name);
+        }
+    }
 
     private RunRequest Request(ParseResult arguments, bool isJoining)
     {
         string? config = arguments.GetValue(_config);
-        int? workers = isJoining ? null : arguments.GetValue(_workers);
-        IReadOnlyList<string> names = isJoining ? [] : arguments.GetList(_names);
-        // A scheduler has assigned a rank to this process, unless the user selects workers.
-        WorkerInfo? launched = isJoining || workers is not null || names.Count > 0 ? null : WorkerInfo.FindLaunched(new()
+        int? workers = null;
+        IReadOnlyList<string> names = [];
+        WorkerInfo? launched = null;
+        if (!isJoining)
         {
-            Variable = name => name == WorkerInfo.FileVariable && config is not null ? config : Environment.GetEnvironmentVariable(name),
-        });
+            workers = arguments.GetValue(_workers);
+            names = arguments.GetList(_names);
+
+            // Workers that the user selects take precedence over the rank that a scheduler has assigned.
+            if (workers is null && names.Count == 0) launched = FindLaunched(config);
+        }
+
         string[] command = arguments.GetRequiredValue(_command);
         return new(command, config, launched, workers, names, Pin: !arguments.GetValue(_noPin), arguments.GetValue(_json))
         {

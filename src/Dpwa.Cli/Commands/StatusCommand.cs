@@ -9,6 +9,7 @@ using static Dpwa.Cli.CommonOptions;
 
 namespace Dpwa.Cli.Commands;
 
+/// <summary>The command <c>dpwa status</c>. It asks each worker once, and fails unless all are running or have exited.</summary>
 internal sealed class StatusCommand : DpwaCommand
 {
     private const int BarLength = 40;
@@ -58,22 +59,29 @@ internal sealed class StatusCommand : DpwaCommand
     /// <summary>Returns true if <c>dpwa run</c> is active here with this configuration, and none of its workers is listening.</summary>
     private static bool IsStarting(ClusterView view, string config)
     {
+        if (view.Running.Any()) return false;
         WorkerView[] own = [.. view.Workers.Where(worker => RunningCluster.IsHere(worker.Endpoint))];
-        return !view.Running.Any()
-            && (own.Length > 0 ? own : view.Workers).All(worker => worker is { State: WatchState.Waiting, IsAbsent: true })
-            && RunDirectory.ActiveRun(RunDirectory.DefaultPath) is { IsElsewhere: false, IsStopping: false }
+        IReadOnlyList<WorkerView> expected = own.Length > 0 ? own : view.Workers;
+        if (!expected.All(IsNotListening)) return false;
+        return RunDirectory.ActiveRun(RunDirectory.DefaultPath) is { IsElsewhere: false, IsStopping: false }
             && RunDirectory.ConfigToShow(RunDirectory.DefaultPath) == config;
     }
+
+    private static bool IsNotListening(WorkerView worker) => worker is { State: WatchState.Waiting, IsAbsent: true };
 
     /// <summary>Returns a line such as <c>4 of 4 workers running, consensus distance 0.12, clock spread 1.5 steps.</c></summary>
     private static string Summary(ClusterView view)
     {
-        bool isUnknown = view.Workers.All(worker => worker is { State: WatchState.Waiting, IsAbsent: true });
-        string why = isUnknown ? ": the run has ended or has not started yet" : "";
-        string of = view.Running.Any(worker => worker.Status!.Decisions.Method == GossipMethods.Sparse) ? " (published weights)" : "";
-        string distance = view.ConsensusDistance is { } apart ? $", consensus distance {Numbers.Show(apart)}{of}" : "";
-        string spread = view.ClockSpread is { } steps ? $", clock spread {Numbers.Show(steps)} steps" : "";
-        return $"{view.Headline}{why}{distance}{spread}.";
+        string text = view.Headline;
+        if (view.Workers.All(IsNotListening)) text += ": the run has ended or has not started yet";
+        if (view.ConsensusDistance is { } distance)
+        {
+            text += $", consensus distance {Numbers.Show(distance)}";
+            if (view.Running.Any(worker => worker.Status!.Decisions.Method == GossipMethods.Sparse)) text += " (published weights)";
+        }
+
+        if (view.ClockSpread is { } steps) text += $", clock spread {Numbers.Show(steps)} steps";
+        return $"{text}.";
     }
 
     private static IEnumerable<(string Worker, bool IsBad, string Text)> Remarks(ClusterView view)
@@ -81,18 +89,28 @@ internal sealed class StatusCommand : DpwaCommand
         foreach (WorkerView worker in view.Workers)
         {
             string name = worker.Endpoint.Name;
-            if (worker is { State: not WatchState.Left, Failure: { } failure } && (view.Running.Any() || !worker.IsAbsent))
-            {
-                // The name is already in front of the text.
-                int start = failure.Text.StartsWith($"{name} at ", StringComparison.Ordinal) ? $"{name} at ".Length : 0;
-                yield return (name, !worker.IsAbsent, $"{failure.Text[start..]}.");
-            }
-
-            // A few failures are normal, for example because a peer was restarted.
-            bool isNormal = worker.News.Count(exchange => exchange.Outcome.IsFailure()) * 20 <= worker.News.Count;
-            if (isNormal || worker is not { Status: { } status, LastFailure: { Reason: { } reason } last }) continue;
-            string ago = Numbers.Duration(status.Now - last.At);
-            yield return (name, false, $"an exchange failed {ago} ago, at step {Numbers.Count(last.Step)}: {reason}.");
+            if (WhyNoResponse(worker, view) is { } reason) yield return (name, !worker.IsAbsent, $"{reason}.");
+            if (DescribeFailedExchange(worker) is { } failure) yield return (name, false, failure);
         }
+    }
+
+    /// <summary>Returns why a worker has not responded; null if it has, or if its absence needs no explanation.</summary>
+    private static string? WhyNoResponse(WorkerView worker, ClusterView view)
+    {
+        if (worker is not { State: not WatchState.Left, Failure: { } failure }) return null;
+        if (worker.IsAbsent && !view.Running.Any()) return null;
+
+        // The remark is printed after the worker's name, so it should not repeat that.
+        string prefix = $"{worker.Endpoint.Name} at ";
+        return failure.Text.StartsWith(prefix, StringComparison.Ordinal) ? failure.Text[prefix.Length..] : failure.Text;
+    }
+
+    private static string? DescribeFailedExchange(WorkerView worker)
+    {
+        // Up to one failure in 20 exchanges is normal, for example because a peer was restarted.
+        int failures = worker.News.Count(exchange => exchange.Outcome.IsFailure());
+        if (failures * 20 <= worker.News.Count) return null;
+        if (worker is not { Status: { } status, LastFailure: { Reason: { } reason } last }) return null;
+        return $"an exchange failed {Numbers.Duration(status.Now - last.At)} ago, at step {Numbers.Count(last.Step)}: {reason}.";
     }
 }

@@ -50,24 +50,29 @@ internal sealed class TokenCommand : DpwaCommand
     }
 
     /// <summary>Returns a token with the given addresses or this machine's, followed by those of the run's own token.</summary>
-    private static JoinToken OfActiveRun(string logs, HostAndPort[] addresses)
-    {
-        if (RunDirectory.ConfigInUse(logs) is { } config
-            && DpwaOptions.Load(config) is { Discovery.Gossip: { } workers, ClusterKey.File: { } file } options
-            && options.Workers.FirstOrDefault(RunningCluster.IsHere) is { } own)
-        {
-            IEnumerable<WorkerAddress> first = addresses.Select(address => address.Of(own)).DefaultIfEmpty(own);
-            IEnumerable<WorkerAddress> rendezvous = options.Discovery.Seeds.Select(address => HostAndPort.TryParse(address)!.Anyone)
-                .Where(address => !OwnAddress.IsLoopback(address.Host));
-            string key = SecretFile.ReadSecret(options.Locate(file), "the cluster key").Trim();
-            if (JoinToken.Of(key, workers, first.Concat(rendezvous)) is { } token) return token;
-        }
+    private static JoinToken OfActiveRun(string logs, HostAndPort[] addresses) =>
+        FindInActiveRun(logs, addresses)
+        ?? throw new LaunchException($"No run with a token is using {logs}. To create the token of a new run, pass --workers.");
 
-        throw new LaunchException($"No run with a token is using {logs}. To create the token of a new run, pass --workers.");
+    private static JoinToken? FindInActiveRun(string logs, HostAndPort[] addresses)
+    {
+        if (RunDirectory.ConfigInUse(logs) is not { } config) return null;
+        var options = DpwaOptions.Load(config);
+        if (options is not { Discovery.Gossip: { } workers, ClusterKey.File: { } file }) return null;
+        if (options.Workers.FirstOrDefault(RunningCluster.IsHere) is not { } own) return null;
+
+        IEnumerable<WorkerAddress> first = addresses.Select(address => address.Of(own)).DefaultIfEmpty(own);
+        IEnumerable<WorkerAddress> rendezvous = options.Discovery.Seeds.Select(address => HostAndPort.TryParse(address)!.Anyone)
+            .Where(address => !OwnAddress.IsLoopback(address.Host));
+        string key = SecretFile.ReadSecret(options.Locate(file), "the cluster key").Trim();
+        return JoinToken.Of(key, workers, first.Concat(rendezvous));
     }
 
-    /// <summary>Also rejects an option, a lone port and a user name, which would be found out only on the machines.</summary>
-    private static HostAndPort Parse(string text) =>
-        (text.StartsWith('-') || text.Contains('@') || text.All(char.IsAsciiDigit) ? null : HostAndPort.TryParse(text))
-        ?? throw new LaunchException($"{Words.Quote(text)} is not a host with an optional port, such as relay.example.com:23700.");
+    private static HostAndPort Parse(string text)
+    {
+        // An option, a user name or a lone port would pass for a host, and the mistake would show only on the other machines.
+        bool isMistake = text.StartsWith('-') || text.Contains('@') || text.All(char.IsAsciiDigit);
+        if (!isMistake && HostAndPort.TryParse(text) is { } address) return address;
+        throw new LaunchException($"{Words.Quote(text)} is not a host with an optional port, such as relay.example.com:23700.");
+    }
 }

@@ -99,17 +99,16 @@ internal sealed class RequestGuard(DashboardOptions options)
     private bool IsOurs(HostString host)
     {
         if (!host.HasValue) return false;
-        return IPAddress.TryParse(host.Host.Trim('[', ']'), out IPAddress? address)
-            ? !options.IsLocal || IPAddress.IsLoopback(address)
-            : _names.Contains(host.Host);
+        if (!IPAddress.TryParse(host.Host.Trim('[', ']'), out IPAddress? address)) return _names.Contains(host.Host);
+        return !options.IsLocal || IPAddress.IsLoopback(address);
     }
 
     private static bool IsFromElsewhere(HttpRequest request)
     {
         string origin = request.Headers.Origin.ToString();
-        return origin.Length > 0
-            ? !origin.Equals($"{request.Scheme}://{request.Host.Value}", StringComparison.OrdinalIgnoreCase)
-            // Links to the page from other sites are fine, but not images or scripts.
-            : request.Headers["Sec-Fetch-Site"] == "cross-site" && request.Headers["Sec-Fetch-Mode"] != "navigate";
+        if (origin.Length > 0) return !origin.Equals($"{request.Scheme}://{request.Host.Value}", StringComparison.OrdinalIgnoreCase);
+
+        // Links to the page from other sites are fine, but not images or scripts.
+        return request.Headers["Sec-Fetch-Site"] == "cross-site" && request.Headers["Sec-Fetch-Mode"] != "navigate";
     }
 }

@@ -17,23 +17,24 @@ internal sealed record Invitation(
     private static readonly IPNetwork[] Private =
         [.. new[] { "10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "fc00::/7" }.Select(IPNetwork.Parse)];
 
-    public string Text =>
-        $"dpwa run --join {Token.Encode()}{(GpusPerWorker is null ? "" : $" --gpus-per-worker {GpusPerWorker}")}"
-        + (LrFactor is null ? "" : FormattableString.Invariant($" --lr-factor {LrFactor}"))
-        + $"{(Method is null ? "" : $" --method {Method}")} -- {Format(Command)}";
+    public string Text
+    {
+        get
+        {
+            string text = $"dpwa run --join {Token.Encode()}";
+            if (GpusPerWorker is not null) text += $" --gpus-per-worker {GpusPerWorker}";
+            if (LrFactor is not null) text += FormattableString.Invariant($" --lr-factor {LrFactor}");
+            if (Method is not null) text += $" --method {Method}";
+            return $"{text} -- {Format(Command)}";
+        }
+    }
 
     /// <summary>The notes that follow the command: which address it connects to, and how to handle the token.</summary>
     public IEnumerable<string> Advice
     {
         get
         {
-            string host = Token.Addresses[0].Host;
-            string address = Token.Addresses[0].Address;
-            yield return OwnAddress.IsLoopback(host)
-                ? $"Workers will connect to {address}, a loopback address, so other machines need a tunnel to this one."
-                : IPAddress.TryParse(host, out IPAddress? number) && Private.Any(network => network.Contains(number))
-                ? $"Workers will connect to {address}, which is reachable only from this network. Pass --address to change it."
-                : $"Workers will connect to {address}. That port must be open; the other machines need no open port.";
+            yield return DescribeAddress();
             yield return "The token contains the run's secret key, so treat it like a password.";
             if (GpusPerWorker is not null)
                 yield return "On a machine with a different number of GPUs, adjust --gpus-per-worker and the number of ranks.";
@@ -53,8 +54,23 @@ internal sealed record Invitation(
         foreach (string sentence in Advice) Console.Out.WriteLine(sentence);
     }
 
-    private static string Quote(string word) =>
-        word.Length > 0 && word.All(c => char.IsLetterOrDigit(c) || "-_./:=,@%+{}".Contains(c, StringComparison.Ordinal)) ? word
-        : OperatingSystem.IsWindows() ? (word.Contains(' ', StringComparison.Ordinal) ? $"\"{word}\"" : word)
-        : $"'{word.Replace("'", @"'\''", StringComparison.Ordinal)}'";
+    private string DescribeAddress()
+    {
+        string host = Token.Addresses[0].Host;
+        string address = Token.Addresses[0].Address;
+        if (OwnAddress.IsLoopback(host))
+            return $"Workers will connect to {address}, a loopback address, so other machines need a tunnel to this one.";
+        if (IPAddress.TryParse(host, out IPAddress? number) && Private.Any(network => network.Contains(number)))
+            return $"Workers will connect to {address}, which is reachable only from this network. Pass --address to change it.";
+        return $"Workers will connect to {address}. That port must be open; the other machines need no open port.";
+    }
+
+    private static string Quote(string word)
+    {
+        if (word.Length > 0 && word.All(NeedsNoQuotes)) return word;
+        if (OperatingSystem.IsWindows()) return word.Contains(' ', StringComparison.Ordinal) ? $"\"{word}\"" : word;
+        return $"'{word.Replace("'", @"'\''", StringComparison.Ordinal)}'";
+    }
+
+    private static bool NeedsNoQuotes(char c) => char.IsLetterOrDigit(c) || "-_./:=,@%+{}".Contains(c, StringComparison.Ordinal);
 }

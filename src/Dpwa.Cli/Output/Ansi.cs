@@ -14,15 +14,7 @@ internal sealed class Ansi(bool isOn)
 
     public static Ansi OnOutput => new(!Console.IsOutputRedirected && HasColours);
 
-    // Spectre only examines standard output. If that is redirected, decide by the name of the terminal.
-    public static Ansi OnError =>
-        new(
-            !Console.IsErrorRedirected
-                && (
-                    Console.IsOutputRedirected
-                        ? Environment.GetEnvironmentVariable("NO_COLOR") is null or ""
-                            && Environment.GetEnvironmentVariable("TERM") is not (null or "dumb")
-                        : HasColours));
+    public static Ansi OnError => new(ErrorHasColours());
 
     /// <summary>Returns a colour for a worker. The colours repeat.</summary>
     public static string ForIndex(int index) => Palette[index % Palette.Length];
@@ -31,4 +23,14 @@ internal sealed class Ansi(bool isOn)
 
     /// <summary>Resets colours at the end of a worker's line, in case the worker did not.</summary>
     public string Foreign(string text) => isOn && text.Contains('\e') ? text + Reset : text;
+
+    private static bool ErrorHasColours()
+    {
+        if (Console.IsErrorRedirected) return false;
+        if (!Console.IsOutputRedirected) return HasColours;
+
+        // Spectre only examines standard output. That is redirected, so decide by the name of the terminal.
+        return Environment.GetEnvironmentVariable("NO_COLOR") is null or ""
+            && Environment.GetEnvironmentVariable("TERM") is not (null or "dumb");
+    }
 }

@@ -21,20 +21,28 @@ internal sealed class Footer(TextWriter terminal, Func<int> height)
     public Func<bool> IsInBackground { get; init; } = static () => false;
 
     /// <summary>Returns the footer of standard output; null unless that is a terminal that can move its cursor.</summary>
-    public static Footer? OnTerminal() =>
-        Console.IsOutputRedirected || !AnsiConsole.Profile.Capabilities.Ansi
-            ? null
-            : new(Console.Out, () => Console.WindowHeight) { IsInBackground = IsBackgroundJob };
+    public static Footer? OnTerminal()
+    {
+        if (Console.IsOutputRedirected || !AnsiConsole.Profile.Capabilities.Ansi) return null;
+        return new(Console.Out, () => Console.WindowHeight) { IsInBackground = IsBackgroundJob };
+    }
 
     /// <summary>Replaces the lines. Those beyond half of the screen are left out from the top, and long ones are cut off.</summary>
     public void Draw(string[] lines)
     {
-        lines = [.. lines.TakeLast(lines.Length <= 1 ? 1 : Math.Max(1, (height() is > 0 and var rows ? rows : UsualHeight) / 2))];
-        if (IsInBackground()) lines = _shown = [];
+        if (IsInBackground())
+        {
+            _shown = [];
+            return;
+        }
+
+        lines = Fitting(lines);
         if (lines.SequenceEqual(_shown)) return;
 
         // One write, and no line is cleared before it is drawn, so nothing flickers.
-        StringBuilder text = new StringBuilder(_shown.Length > 0 ? $"\r\e[{_shown.Length}A" : "").Append(NoWrap);
+        var text = new StringBuilder();
+        if (_shown.Length > 0) text.Append(MoveUp(_shown.Length));
+        text.Append(NoWrap);
         foreach (string line in lines) text.Append(line).Append(ClearRestOfLine).Append("\r\n");
         terminal.Write(text.Append(Wrap).Append(ClearBelow).ToString());
         _shown = lines;
@@ -43,6 +51,20 @@ internal sealed class Footer(TextWriter terminal, Func<int> height)
     /// <summary>Removes the lines, and leaves the cursor where the first one was.</summary>
     public void Erase() => Draw([]);
 
-    private static bool IsBackgroundJob() =>
-        !OperatingSystem.IsWindows() && Libc.ForegroundGroupOf(descriptor: 1) is > 0 and var group && group != Libc.OwnGroup();
+    private static string MoveUp(int rows) => $"\r\e[{rows}A";
+
+    private string[] Fitting(string[] lines)
+    {
+        if (lines.Length <= 1) return [.. lines];
+        int rows = height();
+        if (rows <= 0) rows = UsualHeight;
+        return [.. lines.TakeLast(Math.Max(1, rows / 2))];
+    }
+
+    private static bool IsBackgroundJob()
+    {
+        if (OperatingSystem.IsWindows()) return false;
+        int foreground = Libc.ForegroundGroupOf(descriptor: 1);
+        return foreground > 0 && foreground != Libc.OwnGroup();
+    }
 }

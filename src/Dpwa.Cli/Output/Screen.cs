@@ -42,4 +42,7 @@ internal static class Screen
         <= MaxNames => $"{string.Join(", ", names.Take(names.Count - 1))} and {names[^1]}",
         _ => Words.List(names, MaxNames),
     };
+
+    /// <summary>Shortens a text to a number of columns, the last of which is then an ellipsis.</summary>
+    public static string Truncate(string text, int width) => text.Length <= width ? text : $"{text[..(width - 1)]}…";
 }

@@ -13,22 +13,32 @@ internal sealed class CommonLines
 
     /// <summary>For each recent line, the number of times that each worker has printed it.</summary>
     private readonly OrderedDictionary<string, Dictionary<string, int>> _counts = new(StringComparer.Ordinal);
-    private readonly HashSet<string> _repeating = new(StringComparer.Ordinal), _failing = new(StringComparer.Ordinal);
+
+    /// <summary>The workers whose current message has begun with a repeated line.</summary>
+    private readonly HashSet<string> _repeating = new(StringComparer.Ordinal);
+
+    /// <summary>The workers that have printed a stack trace.</summary>
+    private readonly HashSet<string> _failing = new(StringComparer.Ordinal);
 
     /// <summary>Returns true if a line only repeats one of another worker; otherwise, false.</summary>
     public bool IsRepeated(WorkerOutput output)
     {
         (string worker, string text, bool isError) = output;
-        bool isTrace = text.Contains("Traceback (most recent", StringComparison.Ordinal)
-            || text.StartsWith("Unhandled ", StringComparison.Ordinal);
-        if (isError && isTrace) _failing.Add(worker);
-        if (!isError || _failing.Contains(worker)) return false;
+        if (!isError) return false;
+        if (BeginsStackTrace(text)) _failing.Add(worker);
+        if (_failing.Contains(worker)) return false;
 
         bool isRepeated = Count(worker, text);
-        if (text.Length == 0 || char.IsWhiteSpace(text[0])) return isRepeated && _repeating.Contains(worker);
-        _ = isRepeated ? _repeating.Add(worker) : _repeating.Remove(worker);
+        bool continuesMessage = text.Length == 0 || char.IsWhiteSpace(text[0]);
+        if (continuesMessage) return isRepeated && _repeating.Contains(worker);
+
+        if (isRepeated) _repeating.Add(worker);
+        else _repeating.Remove(worker);
         return isRepeated;
     }
+
+    private static bool BeginsStackTrace(string text) =>
+        text.Contains("Traceback (most recent", StringComparison.Ordinal) || text.StartsWith("Unhandled ", StringComparison.Ordinal);
 
     /// <summary>Counts a line. Returns true if another worker has printed it at least as often.</summary>
     private bool Count(string worker, string text)
@@ -36,10 +46,12 @@ internal sealed class CommonLines
         if (!_counts.TryGetValue(text, out Dictionary<string, int>? counts))
         {
             if (_counts.Count == MaxRemembered) _counts.RemoveAt(0);
-            _counts[text] = counts = new(StringComparer.Ordinal);
+            counts = new(StringComparer.Ordinal);
+            _counts[text] = counts;
         }
 
-        int own = counts[worker] = counts.GetValueOrDefault(worker) + 1;
+        int own = counts.GetValueOrDefault(worker) + 1;
+        counts[worker] = own;
         return counts.Any(other => other.Key != worker && other.Value >= own);
     }
 }

@@ -13,6 +13,7 @@ internal enum StopOutcome
     CleanedUp,
 }
 
+/// <summary>Carries out <c>dpwa stop</c>: finds the supervisor of a run by its <see cref="LaunchRecord"/>, and signals it.</summary>
 internal static class RunStopper
 {
     // The supervisor needs a little longer than its workers.
@@ -36,7 +37,6 @@ internal static class RunStopper
         if (run.IsElsewhere) throw new LaunchException($"The run that uses {directory} is on {run.Machine}. Run 'dpwa stop' there.");
         var most = TimeSpan.FromSeconds(run.GraceSeconds);
         var processes = new MarkedTree(run.RunId);
-        StopOutcome outcome = StopOutcome.Stopped;
         if (!run.IsOver && grace > most)
         {
             throw new LaunchException($"--grace cannot exceed the run's grace period of {most.TotalSeconds:0.#} s. "
@@ -50,38 +50,55 @@ internal static class RunStopper
         }
 
         if (!run.IsOver) run.MarkStopCommand();
-        if (run.IsOver)
-        {
-            outcome = processes.CountAlive() > 0 ? StopOutcome.CleanedUp : StopOutcome.NotRunning;
-            await processes.EndAsync(grace ?? most, CancellationToken.None);
-        }
-        else if (!await AskAsync(run, PosixSignal.SIGTERM, grace ?? most + Margin))
-        {
-            // Ask the supervisor to kill its workers. If that fails too, kill everything.
-            outcome = StopOutcome.Forced;
-            if (!await AskAsync(run, PosixSignal.SIGQUIT, Margin)) run.Supervisor.Kill(Margin);
-            processes.Kill();
-        }
+        StopOutcome outcome = run.IsOver
+            ? await CleanUpAsync(processes, grace ?? most)
+            : await StopSupervisorAsync(run, processes, grace ?? (most + Margin));
 
         // A supervisor that was killed leaves its record.
         if (run.IsOver) run.Delete(directory);
         return (outcome, run.Supervisor.Id);
     }
 
+    /// <summary>Ends the processes that a killed supervisor has left behind.</summary>
+    private static async Task<StopOutcome> CleanUpAsync(MarkedTree processes, TimeSpan grace)
+    {
+        StopOutcome outcome = processes.CountAlive() > 0 ? StopOutcome.CleanedUp : StopOutcome.NotRunning;
+        await processes.EndAsync(grace, CancellationToken.None);
+        return outcome;
+    }
+
+    private static async Task<StopOutcome> StopSupervisorAsync(LaunchRecord run, MarkedTree processes, TimeSpan limit)
+    {
+        bool hasStopped = await AskAsync(run, PosixSignal.SIGTERM, limit);
+        if (hasStopped) return StopOutcome.Stopped;
+
+        // Ask the supervisor to kill its workers. If that fails too, kill everything.
+        bool hasQuit = await AskAsync(run, PosixSignal.SIGQUIT, Margin);
+        if (!hasQuit) run.Supervisor.Kill(Margin);
+        processes.Kill();
+        return StopOutcome.Forced;
+    }
+
     /// <summary>Sends a signal to the supervisor, and returns true if it ends in time.</summary>
     private static async Task<bool> AskAsync(LaunchRecord run, PosixSignal signal, TimeSpan limit)
     {
         // A second SIGTERM would kill workers that are saving.
-        if (signal is PosixSignal.SIGTERM && run.IsStopping) return await ProcessTree.WaitAsync(() => !run.Supervisor.IsAlive, limit);
-        if (OperatingSystem.IsWindows())
+        bool needsSignal = signal is not PosixSignal.SIGTERM || !run.IsStopping;
+        if (needsSignal)
         {
-            if (!StopEvent.Send(StopSignals.EventName(run.RunId, signal))) return false;
-        }
-        else if (Libc.Kill(run.Supervisor.Id, signal is PosixSignal.SIGQUIT ? Libc.SigQuit : Libc.SigTerm) != 0 && run.Supervisor.IsAlive)
-        {
-            throw new LaunchException($"Cannot stop the run (pid {run.Supervisor.Id}): it belongs to another user.");
+            bool isSent = TrySignal(run, signal);
+            if (!isSent) return false;
         }
 
         return await ProcessTree.WaitAsync(() => !run.Supervisor.IsAlive, limit);
+    }
+
+    private static bool TrySignal(LaunchRecord run, PosixSignal signal)
+    {
+        if (OperatingSystem.IsWindows()) return StopEvent.Send(StopSignals.EventName(run.RunId, signal));
+        int result = Libc.Kill(run.Supervisor.Id, signal is PosixSignal.SIGQUIT ? Libc.SigQuit : Libc.SigTerm);
+        if (result != 0 && run.Supervisor.IsAlive)
+            throw new LaunchException($"Cannot stop the run (pid {run.Supervisor.Id}): it belongs to another user.");
+        return true;
     }
 }

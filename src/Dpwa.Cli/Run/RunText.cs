@@ -52,8 +52,7 @@ internal sealed class RunText
             case RunProgressed progressed:
                 _progress = progressed.Progress;
                 _lastProgress = progressed.Progress ?? _lastProgress;
-                if (_footer is null && _progress is { } now && IsDue(Us, progressed.Time))
-                    Say($"{now.Percent} of the run{DetailsOf(now)}");
+                if (_footer is null) ShowSometimes(progressed);
                 break;
             default:
                 _footer?.Erase();
@@ -87,37 +86,52 @@ internal sealed class RunText
             case WorkerOutput output:
                 // A line that overwrites a bar counts as a bar at first, so it may have been shown as one.
                 bool isShown = _shownBars.GetValueOrDefault(output.Worker)?.Remove(output.Text) is true;
-                if (!_common.IsRepeated(output) && !isShown) Write(output);
+                bool isRepeated = _common.IsRepeated(output);
+                if (!isRepeated && !isShown) Write(output);
                 break;
             case GroupFinished finished:
-                // The summary has a table of all workers, to which that of the local processes adds nothing if all went well.
-                if (finished.Summaries is [] || finished.Results.Any(one => one.Outcome != WorkerOutcome.Succeeded || one.Restarts > 0))
-                    Summarize(finished.Results);
-                foreach (string line in finished.Summaries.SelectMany(text => text.Split('\n'))) Console.Out.WriteLine(_out.Foreign(line));
-                if (finished.Summaries.Count == 0 && _lastProgress is { Done: > 0 and < 1 } last)
-                {
-                    Console.Out.WriteLine($"This machine's workers ended at about {last.Percent} of the run, without a final merge. "
-                        + "They could not pass their last updates on.");
-                }
-
-                if (finished.Results.Any(result => result.HasFailedAsSaver)) Console.Out.WriteLine(FailedAsSaver);
-                if (finished.Results.Any(result => result.Outcome is WorkerOutcome.NeverJoined)) Console.Out.WriteLine(NeverJoined);
+                PrintEnd(finished);
                 break;
             case Notice notice:
                 foreach (string line in notice.Text.Split('\n')) Say(line.TrimEnd(), isWrong: notice.Level is LogLevel.Error);
                 break;
-            case WorkerStarted { Restarts: 0, Cpus: var cpus } started:
-                string pinned = cpus is null ? "" : $", {(cpus.Count == 1 ? "CPU" : "CPUs")} {cpus}";
-                Say($"{started.Worker} started (pid {started.ProcessId}{pinned}).");
-                break;
             case WorkerStarted started:
-                Say($"{started.Worker} started again (pid {started.ProcessId}, restart {started.Restarts}).");
+                Say(Describe(started));
                 break;
             case WorkerExited(var worker, var exitCode, var outcome):
                 string result = outcome is WorkerOutcome.Killed ? "was killed" : Describe(outcome, exitCode);
                 Say($"{worker} {result}.", isWrong: outcome is not (WorkerOutcome.Succeeded or WorkerOutcome.Stopped));
                 break;
         }
+    }
+
+    private void PrintEnd(GroupFinished finished)
+    {
+        // The summary has a table of all workers, to which that of the local processes adds nothing if all went well.
+        bool hasSummary = finished.Summaries.Count > 0;
+        bool wentWell = finished.Results.All(result => result.Outcome == WorkerOutcome.Succeeded && result.Restarts == 0);
+        if (!hasSummary || !wentWell) Summarize(finished.Results);
+
+        if (hasSummary)
+        {
+            foreach (string line in finished.Summaries.SelectMany(text => text.Split('\n'))) Console.Out.WriteLine(_out.Foreign(line));
+        }
+        else if (_lastProgress is { Done: > 0 and < 1 } last)
+        {
+            Console.Out.WriteLine($"This machine's workers ended at about {last.Percent} of the run, without a final merge. "
+                + "They could not pass their last updates on.");
+        }
+
+        if (finished.Results.Any(result => result.HasFailedAsSaver)) Console.Out.WriteLine(FailedAsSaver);
+        if (finished.Results.Any(result => result.Outcome is WorkerOutcome.NeverJoined)) Console.Out.WriteLine(NeverJoined);
+    }
+
+    private static string Describe(WorkerStarted started)
+    {
+        if (started.Restarts > 0) return $"{started.Worker} started again (pid {started.ProcessId}, restart {started.Restarts}).";
+        if (started.Cpus is not { } cpus) return $"{started.Worker} started (pid {started.ProcessId}).";
+        string noun = cpus.Count == 1 ? "CPU" : "CPUs";
+        return $"{started.Worker} started (pid {started.ProcessId}, {noun} {cpus}).";
     }
 
     private static string Describe(WorkerOutcome outcome, int exitCode) => outcome switch
@@ -149,14 +163,23 @@ internal sealed class RunText
 
     private void ShowSometimes(WorkerBars bars)
     {
-        if (!IsDue(bars.Worker, bars.Time)) return;
+        if (!TryTakeTurn(bars.Worker, bars.Time)) return;
         _shownBars[bars.Worker] = [.. bars.Bars];
         foreach (string bar in bars.Bars) Write(new(bars.Worker, bar, bars.IsError));
     }
 
-    private bool IsDue(string source, DateTimeOffset now)
+    private void ShowSometimes(RunProgressed progressed)
     {
-        if (_barShownAt.TryAdd(source, now) || now < _barShownAt[source] + BarInterval) return false;
+        if (progressed.Progress is not { } progress) return;
+        if (!TryTakeTurn(Us, progressed.Time)) return;
+        Say($"{progress.Percent} of the run{DetailsOf(progress)}");
+    }
+
+    /// <summary>Returns true at most once per <see cref="BarInterval"/> for a source, and not during its first one.</summary>
+    private bool TryTakeTurn(string source, DateTimeOffset now)
+    {
+        _barShownAt.TryAdd(source, now);
+        if (now < _barShownAt[source] + BarInterval) return false;
         _barShownAt[source] = now;
         return true;
     }

@@ -34,14 +34,18 @@ internal sealed record ClusterDecision(
 
         ClusterDecision Describe(Decision decision, string[] workers)
         {
-            string names = workers.Length > 2 && workers.Length == view.Workers.Count
-                ? $"All {workers.Length} workers"
-                : Screen.Names(workers);
+            string names = NamesOf(workers, view);
             bool isOne = workers.Length == 1;
             bool isAboutPeer = decision.Kind is DecisionKind.Rejection && view.Workers.Any(worker => worker.Endpoint.Name == decision.Peer);
-            string text = hasEnded ? decision.DescribeEnd(names, isOne) : decision.Describe(names, isOne);
-            return new(
-                decision.Kind, decision.Topic, isAboutPeer ? decision.Peer! : workers[0], workers, text, hasEnded ? null : decision.Advice);
+            string concerned = isAboutPeer ? decision.Peer! : workers[0];
+            if (hasEnded) return new(decision.Kind, decision.Topic, concerned, workers, decision.DescribeEnd(names, isOne), Advice: null);
+            return new(decision.Kind, decision.Topic, concerned, workers, decision.Describe(names, isOne), decision.Advice);
         }
+    }
+
+    private static string NamesOf(string[] workers, ClusterView view)
+    {
+        if (workers.Length > 2 && workers.Length == view.Workers.Count) return $"All {workers.Length} workers";
+        return Screen.Names(workers);
     }
 }

@@ -44,29 +44,26 @@ internal sealed class ClusterEvents
         _before = view;
         if (before is null) return _decisions.Next(view);
         IEnumerable<ClusterEvent> ofWorkers =
-            before.Workers.Zip(view.Workers).SelectMany(pair => OfWorker(pair.First, pair.Second, view.At));
+            before.Workers.Zip(view.Workers, (first, second) => OfWorker(first, second, view.At)).OfType<ClusterEvent>();
         return [.. ofWorkers, .. OfLinks(before, view), .. _decisions.Next(view)];
     }
 
-    private static IEnumerable<ClusterEvent> OfWorker(WorkerView before, WorkerView after, DateTimeOffset at)
+    private static ClusterEvent? OfWorker(WorkerView before, WorkerView after, DateTimeOffset at)
     {
         string name = after.Endpoint.Name;
         if (after.State is WatchState.Running && !IsSameProcess(before, after))
         {
             string what = before.Status is null || before.State is WatchState.Left ? "started" : "restarted";
-            yield return new(at, name, ClusterEventKind.Started, $"{name} {what} (pid {after.Status!.Process})");
+            return new(at, name, ClusterEventKind.Started, $"{name} {what} (pid {after.Status!.Process})");
         }
-        else if (after.State is WatchState.Running)
+
+        if (before.State == after.State) return null;
+        return after.State switch
         {
-            if (before.State is not WatchState.Running)
-                yield return new(at, name, ClusterEventKind.Recovered, $"{name} is responding again");
-        }
-        else if (before.State != after.State)
-        {
-            yield return after.State is WatchState.Left
-                ? new(at, name, ClusterEventKind.Left, $"{name} exited")
-                : new(at, name, ClusterEventKind.Silent, $"{name} stopped responding: {after.Failure?.Text}");
-        }
+            WatchState.Running => new(at, name, ClusterEventKind.Recovered, $"{name} is responding again"),
+            WatchState.Left => new(at, name, ClusterEventKind.Left, $"{name} exited"),
+            _ => new(at, name, ClusterEventKind.Silent, $"{name} stopped responding: {after.Failure?.Text}"),
+        };
     }
 
     private IEnumerable<ClusterEvent> OfLinks(ClusterView before, ClusterView after)
@@ -74,42 +71,57 @@ internal sealed class ClusterEvents
         // Workers outside the configuration are not queried, so only the reports of their peers count.
         var away = before.Workers.Concat(after.Workers).Where(worker => worker.State is not WatchState.Running)
             .Select(worker => worker.Endpoint.Name).ToHashSet(StringComparer.Ordinal);
-        List<(string Asker, string Peer, string? Error)> changes = [];
-        foreach ((WorkerView first, WorkerView second) in
-            before.Workers.Zip(after.Workers).Where(pair => pair.Second.State is WatchState.Running))
+        List<LinkChange> changes = [];
+        foreach ((WorkerView first, WorkerView second) in before.Workers.Zip(after.Workers))
         {
-            string asker = second.Endpoint.Name;
-            if (!IsSameProcess(first, second))
-            {
-                // A peer that was missing when the worker started may be there now.
-                _failing.RemoveWhere(link => link.Asker == asker);
-                continue;
-            }
-
-            ILookup<string, long> failures = first.Status!.Peers.ToLookup(peer => peer.Name, peer => peer.Failures, StringComparer.Ordinal);
-            foreach (PeerStatus peer in second.Status!.Peers)
-            {
-                (string asker, string Name) link = (asker, peer.Name);
-                bool hasFailed = peer.IsFailing && peer.Failures > failures[peer.Name].FirstOrDefault() && !away.Contains(peer.Name);
-                bool hasChanged = peer.LastError is null ? _failing.Remove(link) : hasFailed && _failing.Add(link);
-                if (hasChanged) changes.Add((asker, peer.Name, peer.LastError));
-            }
-
-            var known = second.Status.Peers.Select(peer => peer.Name).ToHashSet(StringComparer.Ordinal);
-            _failing.RemoveWhere(link => link.Asker == asker && !known.Contains(link.Peer));
+            if (second.State is WatchState.Running) changes.AddRange(UpdateLinks(first, second, away));
         }
 
-        foreach (IGrouping<(string Peer, bool IsFailing), (string Asker, string Peer, string? Error)> change in
-            changes.GroupBy(link => (link.Peer, IsFailing: link.Error is not null)).Take(MaxLinks))
+        return changes.GroupBy(change => (change.Peer, change.IsFailing)).Take(MaxLinks).Select(same => Describe([.. same], after.At));
+    }
+
+    /// <summary>Updates which links of a running worker are failing, and returns those that have begun or ceased to.</summary>
+    private List<LinkChange> UpdateLinks(WorkerView before, WorkerView after, HashSet<string> away)
+    {
+        string asker = after.Endpoint.Name;
+        if (!IsSameProcess(before, after))
         {
-            string peer = change.Key.Peer;
-            string askers = Screen.Names([.. change.Select(link => link.Asker)]);
-            string verb = change.Count() == 1 ? "exchanges" : "exchange";
-            yield return change.Key.IsFailing
-                ? new(after.At, peer, ClusterEventKind.Failing, $"{askers} failed to exchange with {peer}: {change.First().Error}")
-                : new(after.At, peer, ClusterEventKind.Recovered, $"{askers} {verb} with {peer} again");
+            // A peer that was missing when the worker started may be there now.
+            _failing.RemoveWhere(link => link.Asker == asker);
+            return [];
         }
+
+        List<LinkChange> changes = [];
+        ILookup<string, long> failures = before.Status!.Peers.ToLookup(peer => peer.Name, peer => peer.Failures, StringComparer.Ordinal);
+        foreach (PeerStatus peer in after.Status!.Peers)
+        {
+            bool hasFailed = peer.IsFailing && peer.Failures > failures[peer.Name].FirstOrDefault() && !away.Contains(peer.Name);
+            bool hasChanged = false;
+            if (peer.LastError is null) hasChanged = _failing.Remove((asker, peer.Name));
+            else if (hasFailed) hasChanged = _failing.Add((asker, peer.Name));
+            if (hasChanged) changes.Add(new(asker, peer.Name, peer.LastError));
+        }
+
+        var known = after.Status.Peers.Select(peer => peer.Name).ToHashSet(StringComparer.Ordinal);
+        _failing.RemoveWhere(link => link.Asker == asker && !known.Contains(link.Peer));
+        return changes;
+    }
+
+    /// <summary>Makes one event of the same change that several workers have seen with one peer.</summary>
+    private static ClusterEvent Describe(LinkChange[] same, DateTimeOffset at)
+    {
+        string peer = same[0].Peer;
+        string askers = Screen.Names([.. same.Select(change => change.Asker)]);
+        if (same[0].IsFailing) return new(at, peer, ClusterEventKind.Failing, $"{askers} failed to exchange with {peer}: {same[0].Error}");
+        string verb = same.Length == 1 ? "exchanges" : "exchange";
+        return new(at, peer, ClusterEventKind.Recovered, $"{askers} {verb} with {peer} again");
     }
 
     private static bool IsSameProcess(WorkerView before, WorkerView after) => before.Status?.Incarnation == after.Status!.Incarnation;
+
+    /// <summary>A link that has begun to fail with an error, or has recovered if there is none.</summary>
+    private sealed record LinkChange(string Asker, string Peer, string? Error)
+    {
+        public bool IsFailing => Error is not null;
+    }
 }

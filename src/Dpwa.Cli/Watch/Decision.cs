@@ -102,8 +102,7 @@ internal sealed record Decision(DecisionKind Kind, string? Peer = null)
         return Kind switch
         {
             DecisionKind.Rejection => $"{workers} reject{s} the model of {Peer} as an outlier",
-            DecisionKind.StateTransfer => $"{workers} copied the model of {Peer} at step {Numbers.Count(Step)}"
-                + (DiscardedSteps <= 0 ? "" : $", discarding {Numbers.Count(DiscardedSteps)} step{(DiscardedSteps == 1 ? "" : "s")}"),
+            DecisionKind.StateTransfer => $"{workers} copied the model of {Peer} at step {Numbers.Count(Step)}{DescribeDiscarded()}",
             DecisionKind.Isolation => $"{workers} loaded new weights and average{s} only with peers that did the same",
             DecisionKind.NonIid => $"{workers} detect{s} non-IID data",
             DecisionKind.Waiting => $"{workers} wait{s} for fast exchanges to finish",
@@ -127,10 +126,20 @@ internal sealed record Decision(DecisionKind Kind, string? Peer = null)
         };
     }
 
-    private string Figures(bool isOne) => StepsPerVisit == 0 ? ""
-        : $": {(isOne ? "it" : "each")} visits every block of the model at least once "
-            + $"{(StepsPerVisit == 1 ? "per step" : $"in {Numbers.Count(StepsPerVisit)} steps")}, "
-            + $"and publishes up to {Numbers.Bytes(SendRate)}/s";
+    private string DescribeDiscarded() => DiscardedSteps switch
+    {
+        <= 0 => "",
+        1 => ", discarding 1 step",
+        _ => $", discarding {Numbers.Count(DiscardedSteps)} steps",
+    };
+
+    private string Figures(bool isOne)
+    {
+        if (StepsPerVisit == 0) return "";
+        string subject = isOne ? "it" : "each";
+        string interval = StepsPerVisit == 1 ? "per step" : $"in {Numbers.Count(StepsPerVisit)} steps";
+        return $": {subject} visits every block of the model at least once {interval}, and publishes up to {Numbers.Bytes(SendRate)}/s";
+    }
 
     private static bool HasJoinedLate(WorkerView worker, ClusterView view) =>
         view.Running.Any(other => other.Uptime > worker.Uptime + StartupSkew);

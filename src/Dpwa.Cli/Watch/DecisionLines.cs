@@ -1,3 +1,4 @@
+using Dpwa.Cli.Output;
 using Spectre.Console;
 using Spectre.Console.Rendering;
 
@@ -28,8 +29,8 @@ internal static class DecisionLines
     public static IEnumerable<IRenderable> Short(IReadOnlyList<ClusterDecision> decisions, int width)
     {
         int room = width - TopicWidth(decisions);
-        return room <= 1 ? [] : decisions.Select((decision, i) => Topic(decisions, i).Append(
-            decision.Text.Length <= room ? decision.Text : $"{decision.Text[..(room - 1)]}…"));
+        if (room <= 1) return [];
+        return decisions.Select((decision, i) => Topic(decisions, i).Append(Screen.Truncate(decision.Text, room)));
     }
 
     private static int TopicWidth(IReadOnlyList<ClusterDecision> decisions) =>
@@ -38,7 +39,11 @@ internal static class DecisionLines
     private static Paragraph Topic(IReadOnlyList<ClusterDecision> decisions, int index)
     {
         ClusterDecision decision = decisions[index];
-        bool isRepeated = index > 0 && decisions[index - 1].Topic == decision.Topic && !decision.IsWarning;
-        return new((isRepeated ? "" : decision.Topic).PadRight(TopicWidth(decisions)), decision.IsWarning ? Warning : Note);
+        int width = TopicWidth(decisions);
+        if (decision.IsWarning) return new(decision.Topic.PadRight(width), Warning);
+
+        bool isRepeated = index > 0 && decisions[index - 1].Topic == decision.Topic;
+        string topic = isRepeated ? "" : decision.Topic;
+        return new(topic.PadRight(width), Note);
     }
 }

@@ -11,7 +11,8 @@ internal sealed class Rates
     private static readonly TimeSpan Shortest = TimeSpan.FromSeconds(3);
     private static readonly TimeSpan Longest = TimeSpan.FromMinutes(1);
 
-    private readonly Queue<(TimeSpan At, WorkerStatus Status)> _answers = [];
+    /// <summary>The recent answers of the worker's current process, the oldest first.</summary>
+    private readonly List<Answer> _answers = [];
 
     /// <summary>Returns a view with the rates up to a new answer.</summary>
     /// <param name="at">The time of the answer, on a monotonic clock.</param>
@@ -25,15 +26,16 @@ internal sealed class Rates
             return view;
         }
 
-        // Start again after a restart. The sketch is not needed here.
-        if (_answers.TryPeek(out (TimeSpan At, WorkerStatus Status) oldest) && oldest.Status.Incarnation != status.Incarnation)
-            _answers.Clear();
-        while (_answers.TryPeek(out oldest) && at - oldest.At > Longest) _answers.Dequeue();
-        (TimeSpan At, WorkerStatus Status) before = _answers.Reverse()
-            .FirstOrDefault(answer => at - answer.At >= Shortest && status.Step - answer.Status.Step >= Steps, oldest);
-        _answers.Enqueue((at, status with { Sketch = [], Exchanges = [] }));
+        _answers.RemoveAll(answer => answer.Status.Incarnation != status.Incarnation || at - answer.At > Longest);
+        Answer? before = _answers.FindLast(answer => at - answer.At >= Shortest && status.Step - answer.Status.Step >= Steps)
+            ?? _answers.FirstOrDefault();
+
+        // The rates need neither the sketch nor the exchanges, which are large.
+        _answers.Add(new(at, status with { Sketch = [], Exchanges = [] }));
+        if (before is null || at <= before.At) return ByExchanges(view);
+
         double seconds = (at - before.At).TotalSeconds;
-        return before.Status is null || seconds <= 0 ? ByExchanges(view) : view with
+        return view with
         {
             StepsPerSecond = PerSecond(worker => worker.Step),
             SamplesPerSecond = status.Samples is null ? null : PerSecond(worker => worker.Samples ?? 0),
@@ -59,4 +61,6 @@ internal sealed class Rates
         double steps = (status.Step - from.Step) / seconds;
         return view with { StepsPerSecond = steps, SamplesPerSecond = status.Samples * steps / status.Outcomes.Sum() };
     }
+
+    private sealed record Answer(TimeSpan At, WorkerStatus Status);
 }

@@ -25,10 +25,17 @@ internal sealed record RunProgress(double Done, double? SecondsLeft)
     public double? SamplesPerSecond { get; init; }
 
     /// <summary>The loss, the throughput and the time left, as far as they are known, each after a comma.</summary>
-    public string Details => string.Concat(
-        Loss is { } loss ? $", loss {loss:G4}" : "",
-        SamplesPerSecond is { } rate ? rate < 10 ? $", {rate:0.0#} samples/s" : $", {rate:N0} samples/s" : "",
-        TimeLeft is { } time ? $", {time}" : "");
+    public string Details
+    {
+        get
+        {
+            string text = "";
+            if (Loss is { } loss) text += $", loss {loss:G4}";
+            if (SamplesPerSecond is { } rate) text += rate < 10 ? $", {rate:0.0#} samples/s" : $", {rate:N0} samples/s";
+            if (TimeLeft is { } time) text += $", {time}";
+            return text;
+        }
+    }
 
     /// <summary>The time left in words, as coarse as the estimate is; null if it is not known.</summary>
     public string? TimeLeft => SecondsLeft switch
@@ -54,18 +61,25 @@ internal sealed record RunProgress(double Done, double? SecondsLeft)
     }
 
     /// <summary>Leaves out the time if a program's tqdm bar shows about the same progress, and so has its own estimate.</summary>
-    public RunProgress Beside(IEnumerable<string> bars) =>
-        bars.Any(bar => bar.Split("%|") is [var head, _] && int.TryParse(head.Split(' ')[^1], out int percent)
-            && Math.Abs(percent - 100 * Done) <= MaxBarLead)
-            ? this with { SecondsLeft = null }
-            : this;
+    public RunProgress Beside(IEnumerable<string> bars) => bars.Any(ShowsSameProgress) ? this with { SecondsLeft = null } : this;
 
     /// <summary>Returns a line with a bar of this length, and the text. A bar that is too short to read is left out.</summary>
     public Markup Line(int length)
     {
+        string text = $"[bold]{Percent}[/]";
+        if (TimeLeft is { } left) text += $", {left}";
+        if (length < ShortestBar) return new(text);
+
         // The two parts differ in thickness too, for terminals without colours.
         int filled = (int)(Done * length);
-        string bar = length < ShortestBar ? "" : $"[aqua]{new string('━', filled)}[/][dim]{new string('─', length - filled)}[/]  ";
-        return new($"{bar}[bold]{Percent}[/]{(TimeLeft is { } left ? $", {left}" : "")}");
+        return new($"[aqua]{new string('━', filled)}[/][dim]{new string('─', length - filled)}[/]  {text}");
+    }
+
+    /// <summary>Compares this progress with a tqdm bar, such as <c>Epoch 1:  42%|####      | 42/100</c>.</summary>
+    private bool ShowsSameProgress(string bar)
+    {
+        if (bar.Split("%|") is not [var head, _]) return false;
+        if (!int.TryParse(head.Split(' ')[^1], out int percent)) return false;
+        return Math.Abs(percent - 100 * Done) <= MaxBarLead;
     }
 }

@@ -80,9 +80,14 @@ internal sealed class TopScreen : IDisposable
             Text.Empty,
             WorkerTable.Build(view, rows, width, _history),
         ];
-        if (hidden > 0) lines.Add(new Markup($"[dim]and {Screen.Plural(hidden, "more worker")}[/]"));
+        int left = room - rows.Length;
+        if (hidden > 0)
+        {
+            lines.Add(new Markup($"[dim]and {Screen.Plural(hidden, "more worker")}[/]"));
+            left--;
+        }
+
         lines.AddRange(decisions);
-        int left = room - rows.Length - (hidden > 0 ? 1 : 0);
         if (left > 0)
         {
             lines.Add(Text.Empty);
@@ -100,11 +105,16 @@ internal sealed class TopScreen : IDisposable
         return [.. all.OrderBy(i => view.Workers[i].State is WatchState.Running).Take(Math.Max(1, most)).Order()];
     }
 
+    private static string HeadlineColour(ClusterView view)
+    {
+        if (view.Workers.Any(worker => worker.State is WatchState.NotAnswering)) return "red";
+        if (view.Workers.All(worker => worker.State is WatchState.Running)) return "green";
+        return "default";
+    }
+
     private IRenderable Title(ClusterView view, int width)
     {
-        string colour = view.Workers.Any(worker => worker.State is WatchState.NotAnswering) ? "red"
-            : view.Workers.All(worker => worker.State is WatchState.Running) ? "green"
-            : "default";
+        string colour = HeadlineColour(view);
         var title = new Markup($"[bold]dpwa top[/]  {Markup.Escape(_config)}  [{colour}]{view.Headline}[/]");
         var hint = new Markup($"[dim]{Time(view.At)}  q to quit[/]");
         if (width < title.Length + 2 + hint.Length) return title;
@@ -128,18 +138,18 @@ internal sealed class TopScreen : IDisposable
         bool hasSamples = view.SamplesPerSecond is not null;
         string rate = hasSamples ? "samples/s" : "steps/s";
         grid.AddRow([
-            .. Figure(isNarrow ? "distance" : "consensus distance", one => one.ConsensusDistance),
-            .. Figure(isNarrow ? "loss" : "mean loss", one => one.MeanLoss),
+            .. Figure("consensus distance", "distance", one => one.ConsensusDistance),
+            .. Figure("mean loss", "loss", one => one.MeanLoss),
         ]);
         grid.AddRow([
-            .. Figure(isNarrow ? "spread" : "clock spread", one => one.ClockSpread, isRate: true),
-            .. Figure(isNarrow ? rate : $"{rate}, total", one => hasSamples ? one.SamplesPerSecond : one.StepsPerSecond, isRate: true),
+            .. Figure("clock spread", "spread", one => one.ClockSpread, isRate: true),
+            .. Figure($"{rate}, total", rate, one => hasSamples ? one.SamplesPerSecond : one.StepsPerSecond, isRate: true),
         ]);
         return grid;
 
-        IRenderable[] Figure(string what, Func<ClusterView, double?> of, bool isRate = false) =>
+        IRenderable[] Figure(string name, string shortName, Func<ClusterView, double?> of, bool isRate = false) =>
         [
-            new Text(what, new Style(decoration: Decoration.Dim)),
+            new Text(isNarrow ? shortName : name, new Style(decoration: Decoration.Dim)),
             new Text(Numbers.Show(of(view)), new Style(decoration: Decoration.Bold)),
             new Text(_history.Draw(of, curve, isRate), new Style(Color.Aqua)),
         ];
@@ -148,8 +158,10 @@ internal sealed class TopScreen : IDisposable
     private static Text Line(ClusterEvent what, int width)
     {
         string text = $"{Time(what.At)}  {what.Text}";
-        Color? colour = what.IsBad ? Color.Red : what.Kind is ClusterEventKind.DecisionWarning ? Color.Yellow : null;
-        return new(text.Length <= width ? text : $"{text[..(width - 1)]}…", new Style(colour));
+        Color? colour = null;
+        if (what.IsBad) colour = Color.Red;
+        else if (what.Kind is ClusterEventKind.DecisionWarning) colour = Color.Yellow;
+        return new(Screen.Truncate(text, width), new Style(colour));
     }
 
     private static string Time(DateTimeOffset at) => at.ToLocalTime().ToString("HH:mm:ss");

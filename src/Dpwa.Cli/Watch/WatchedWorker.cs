@@ -65,8 +65,11 @@ internal sealed class WatchedWorker(WorkerAddress worker, IWorkerQuery query, Ti
     /// <summary>
     /// Marks the worker as shut down because its peers say so. This is remembered, because the peers may shut down too.
     /// </summary>
-    public WorkerView HasLeft() =>
-        _last = _last!.State is WatchState.Left ? _last : _last with { State = WatchState.Left, Since = time.GetUtcNow() };
+    public WorkerView HasLeft()
+    {
+        if (_last!.State is not WatchState.Left) _last = _last with { State = WatchState.Left, Since = time.GetUtcNow() };
+        return _last;
+    }
 
     public void Dispose()
     {
@@ -86,29 +89,29 @@ internal sealed class WatchedWorker(WorkerAddress worker, IWorkerQuery query, Ti
     private WorkerView Answered(WorkerStatus status, DateTimeOffset asked, TimeSpan roundTrip)
     {
         DateTimeOffset now = time.GetUtcNow();
-        bool isSameProcess = _last?.Status?.Incarnation == status.Incarnation;
+        WorkerView? ofSameProcess = _last?.Status?.Incarnation == status.Incarnation ? _last : null;
+        DateTimeOffset since = ofSameProcess is { State: WatchState.Running } ? ofSameProcess.Since : now;
         IEnumerable<ExchangeRecord?> failures =
             status.Exchanges.Where(exchange => exchange.Outcome.IsFailure()).Select(exchange => (ExchangeRecord?)exchange);
-        return _last = _rates.Apply(
-            new(worker, WatchState.Running, _last is { State: WatchState.Running } && isSameProcess ? _last.Since : now)
-            {
-                Status = status,
-                AnsweredAt = now,
-                Through = _route?.Peer,
-                News = status.Exchanges,
-                LastFailure = failures.LastOrDefault() ?? (isSameProcess ? _last?.LastFailure : null),
-                RoundTrip = roundTrip,
-                ClockOffset = status.Now - (asked + roundTrip / 2),
-            },
-            time.GetElapsedTime(_start));
+        var view = new WorkerView(worker, WatchState.Running, since)
+        {
+            Status = status,
+            AnsweredAt = now,
+            Through = _route?.Peer,
+            News = status.Exchanges,
+            LastFailure = failures.LastOrDefault() ?? ofSameProcess?.LastFailure,
+            RoundTrip = roundTrip,
+            ClockOffset = status.Now - (asked + roundTrip / 2),
+        };
+        _last = _rates.Apply(view, time.GetElapsedTime(_start));
+        return _last;
     }
 
     private WorkerView Failed(Failure failure)
     {
-        // A worker that has shut down stays in that state while nothing listens at its address.
-        bool hasLeft = failure.Kind is FailureKind.Leaving || (_last is { State: WatchState.Left } && failure.IsAway);
-        WatchState state = hasLeft ? WatchState.Left : _last?.Status is null ? WatchState.Waiting : WatchState.NotAnswering;
-        return _last = new(worker, state, _last?.State == state ? _last.Since : time.GetUtcNow())
+        WatchState state = StateAfter(failure);
+        DateTimeOffset since = _last?.State == state ? _last.Since : time.GetUtcNow();
+        _last = new(worker, state, since)
         {
             Status = _last?.Status,
             AnsweredAt = _last?.AnsweredAt,
@@ -117,5 +120,15 @@ internal sealed class WatchedWorker(WorkerAddress worker, IWorkerQuery query, Ti
             ClockOffset = _last?.ClockOffset,
             Failure = failure,
         };
+        return _last;
+    }
+
+    private WatchState StateAfter(Failure failure)
+    {
+        if (failure.Kind is FailureKind.Leaving) return WatchState.Left;
+
+        // A worker that has shut down stays in that state while nothing listens at its address.
+        if (_last is { State: WatchState.Left } && failure.IsAway) return WatchState.Left;
+        return _last?.Status is null ? WatchState.Waiting : WatchState.NotAnswering;
     }
 }

@@ -55,13 +55,7 @@ internal static class WorkerTable
         for (int i = 0; i < workers.Length; i++)
         {
             WorkerView worker = workers[i];
-            table.AddRow(cells.Select((cell, at) => new Text(cell.Texts[i], worker.State switch
-            {
-                WatchState.Running => at == 1 ? Good : cell.Style,
-                WatchState.Left => Gone,
-                WatchState.Waiting when worker.IsAbsent => Gone,
-                _ => at < 2 ? Bad : Gone,
-            })));
+            table.AddRow(cells.Select((cell, column) => new Text(cell.Texts[i], StyleOf(worker, column, cell.Style))));
         }
 
         return table;
@@ -76,6 +70,15 @@ internal static class WorkerTable
             NoWrap = true,
         });
     }
+
+    /// <summary>Returns the style of a cell. The first two columns, the name and the state, show how the worker is doing.</summary>
+    private static Style? StyleOf(WorkerView worker, int column, Style? usual) => worker.State switch
+    {
+        WatchState.Running => column == 1 ? Good : usual,
+        WatchState.Left => Gone,
+        WatchState.Waiting when worker.IsAbsent => Gone,
+        _ => column < 2 ? Bad : Gone,
+    };
 
     private sealed record Column(string Header, int Priority, Func<WorkerView, string> Text, bool IsLeft = false)
     {

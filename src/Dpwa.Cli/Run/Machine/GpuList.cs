@@ -50,28 +50,34 @@ internal sealed record GpuList(IReadOnlyList<string> Devices)
     /// Returns the value of <see cref="Variable"/> for a worker; null if there is no GPU. If there are fewer GPUs than workers, workers
     /// share them.
     /// </summary>
-    public string? For(int worker, int? perWorker) => Devices.Count == 0
-        ? null
-        : string.Join(',', Devices.Skip(worker * (perWorker ?? 1) % Devices.Count).Take(perWorker ?? 1));
+    public string? For(int worker, int? perWorker)
+    {
+        if (Devices.Count == 0) return null;
+        int count = perWorker ?? 1;
+        return string.Join(',', Devices.Skip(worker * count % Devices.Count).Take(count));
+    }
 
     /// <summary>
     /// Describes how <paramref name="workers"/> workers use the GPUs, in one sentence; null if there is nothing to
     /// report.
     /// </summary>
-    public string? Describe(int workers, int? perWorker) => Devices.Count switch
+    public string? Describe(int workers, int? perWorker)
     {
-        0 => perWorker is null ? null : "No GPU was found on this machine, so --gpus-per-worker is ignored.",
-        var count when perWorker > 1 => $"The run uses {workers * perWorker} of {count} GPUs, {perWorker} per worker.",
-        var count when count < workers => $"{workers} workers share {Screen.Plural(count, "GPU")}.",
-        var count when count == workers => workers == 1 ? null : $"Each worker has its own GPU ({string.Join(", ", Devices)}).",
-        var count => $"The run uses {workers} of {count} GPUs, one per worker. Pass --gpus-per-worker to use more.",
-    };
+        int count = Devices.Count;
+        if (count == 0) return perWorker is null ? null : "No GPU was found on this machine, so --gpus-per-worker is ignored.";
+        if (perWorker > 1) return $"The run uses {workers * perWorker} of {count} GPUs, {perWorker} per worker.";
+        if (count < workers) return $"{workers} workers share {Screen.Plural(count, "GPU")}.";
+        if (count > workers) return $"The run uses {workers} of {count} GPUs, one per worker. Pass --gpus-per-worker to use more.";
+        if (workers == 1) return null;
+        return $"Each worker has its own GPU ({string.Join(", ", Devices)}).";
+    }
 
     // The driver creates a file for each GPU. A container has files only for its own GPUs, and CUDA numbers these from 0.
     private static int CountDevices()
     {
-        string[] files = OperatingSystem.IsLinux() ? Directory.GetFiles("/dev", "nvidia*") : [];
-        return files.Count(file => int.TryParse(file["/dev/nvidia".Length..], out _)) is > 0 and var count ? count : AskDriver();
+        if (!OperatingSystem.IsLinux()) return AskDriver();
+        int count = Directory.GetFiles("/dev", "nvidia*").Count(file => int.TryParse(file["/dev/nvidia".Length..], out _));
+        return count > 0 ? count : AskDriver();
     }
 
     // Windows and WSL 2 have no such files. In WSL 2, the driver's folder is not on every PATH.

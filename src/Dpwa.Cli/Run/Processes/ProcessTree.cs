@@ -26,7 +26,8 @@ internal abstract class ProcessTree
     /// <summary>Asks <paramref name="isOver"/> until it is true, and returns false if that takes too long.</summary>
     public static async Task<bool> WaitAsync(Func<bool> isOver, TimeSpan limit, CancellationToken killing = default)
     {
-        for (long began = Stopwatch.GetTimestamp(); !isOver();)
+        long began = Stopwatch.GetTimestamp();
+        while (!isOver())
         {
             if (killing.IsCancellationRequested || Stopwatch.GetElapsedTime(began) >= limit) return false;
             await Task.Delay(Poll, CancellationToken.None);
@@ -38,7 +39,8 @@ internal abstract class ProcessTree
     /// <summary>Asks all processes to end, kills them if they do not, and returns whether they ended by themselves.</summary>
     public async Task<bool> EndAsync(TimeSpan grace, CancellationToken killing)
     {
-        for (long began = Stopwatch.GetTimestamp(); !killing.IsCancellationRequested && Stopwatch.GetElapsedTime(began) < grace;)
+        long began = Stopwatch.GetTimestamp();
+        while (!killing.IsCancellationRequested && Stopwatch.GetElapsedTime(began) < grace)
         {
             // Each process that ends may leave others behind, which have not been asked yet.
             Signal(Libc.SigTerm);
@@ -71,9 +73,26 @@ internal sealed class SessionTree(int leader, string runId, string worker) : Pro
         ProcessEntry[] alive = [.. Alive()];
         var parents = alive.Where(process => !IsInSession(process)).Select(rank => rank.Parent).ToHashSet();
         ProcessEntry[] others = [.. alive.Where(process => !parents.Contains(process.Id) || BelongsToRank(process))];
-        if (signal == Libc.SigTerm && ProcessTable.IsSupported) AskPrograms(others);
-        else if (others.Length < alive.Length) Array.ForEach(others, process => Libc.Kill(process.Id, signal));
-        else if (signal != Libc.SigTerm || _asked.Add(leader)) SignalAll(signal);
+        if (signal == Libc.SigTerm && ProcessTable.IsSupported)
+        {
+            AskPrograms(others);
+            return;
+        }
+
+        bool hasTorchrun = others.Length < alive.Length;
+        if (hasTorchrun)
+        {
+            foreach (ProcessEntry process in others) _ = Libc.Kill(process.Id, signal);
+            return;
+        }
+
+        if (signal == Libc.SigTerm)
+        {
+            bool isFirstRequest = _asked.Add(leader);
+            if (!isFirstRequest) return;
+        }
+
+        SignalAll(signal);
     }
 
     public override void Kill() => SignalAll(Libc.SigKill);
@@ -156,9 +175,18 @@ internal sealed class ChildTree(Process process, string stopEvent) : ProcessTree
 {
     public override void Signal(int signal)
     {
-        if (!OperatingSystem.IsWindows()) _ = Libc.Kill(process.Id, signal);
-        // Ctrl-C in a console reaches all its processes. A process that does not listen ends at once, as with SIGTERM.
-        else if (signal != Libc.SigInt && !StopEvent.Send(stopEvent)) Kill();
+        if (!OperatingSystem.IsWindows())
+        {
+            _ = Libc.Kill(process.Id, signal);
+            return;
+        }
+
+        // Ctrl-C in a console has already reached all its processes.
+        if (signal == Libc.SigInt) return;
+
+        // A process that does not listen for the event ends at once, as with SIGTERM.
+        bool isHeard = StopEvent.Send(stopEvent);
+        if (!isHeard) Kill();
     }
 
     public override void Kill()

@@ -52,7 +52,8 @@ internal static class Programs
     {
         if (OperatingSystem.IsWindows()) return null;
         if (Find("setsid") is { } setsid) return [setsid];
-        return Find("perl") is { } perl ? [perl, "-e", Perl] : null;
+        if (Find("perl") is { } perl) return [perl, "-e", Perl];
+        return null;
     }
 
     private static IEnumerable<string> FileNames(string command)

@@ -76,16 +76,20 @@ internal sealed class OutputScreen
         Row row = _rows[_cursor];
         row.LeftAt = now;
         _hasReturned = false;
-        if (++_cursor == _rows.Count) _rows.Add(new());
+        _cursor++;
+        if (_cursor == _rows.Count) _rows.Add(new());
 
-        // An empty row between two bars is only passed. Any other plain line ends the bars above it.
+        // The cursor crosses empty rows on its way from one bar to the next. Any other plain line ends the bars above it.
         bool isPlain = !row.IsBar && (row.Text.Length > 0 || _cursor == 1);
-        while (_cursor > (isPlain ? 0 : MaxRows)) FinishFirst();
+        int openRows = isPlain ? 0 : MaxRows;
+        while (_cursor > openRows) FinishFirst();
     }
 
     private void FinishFirst()
     {
-        if (!(_rows[0].IsBar && _rows[0].IsBlank)) _lines.Add(_rows[0].ToString());
+        Row first = _rows[0];
+        bool isErasedBar = first.IsBar && first.IsBlank;
+        if (!isErasedBar) _lines.Add(first.ToString());
         _rows.RemoveAt(0);
         _cursor--;
     }

@@ -59,12 +59,25 @@ internal sealed class StopSignals : IDisposable
                 _ => 15,
             };
             _first ??= _time.GetTimestamp();
-            // Slurm repeats SIGTERM at the end of the time limit, while the workers may be saving.
-            bool isFromUser = signal is PosixSignal.SIGINT || (signal is PosixSignal.SIGTERM && !_group.IsUnderScheduler);
-            bool isImpatient = isFromUser && _time.GetElapsedTime(_first.Value) >= OneRequest;
-            if (isImpatient || signal is PosixSignal.SIGQUIT) _group.Kill();
+            bool isLaterRequest = _time.GetElapsedTime(_first.Value) >= OneRequest;
+            if (Kills(signal, isLaterRequest))
+            {
+                _group.Kill();
+                return;
+            }
+
             // Workers that save at the end handle SIGTERM, but rarely SIGHUP.
-            else _group.Stop(signal is PosixSignal.SIGINT ? Libc.SigInt : Libc.SigTerm);
+            _group.Stop(signal is PosixSignal.SIGINT ? Libc.SigInt : Libc.SigTerm);
         }
     }
+
+    private bool Kills(PosixSignal signal, bool isLaterRequest) => signal switch
+    {
+        PosixSignal.SIGQUIT => true,
+        PosixSignal.SIGINT => isLaterRequest,
+
+        // Slurm repeats SIGTERM at the end of the time limit, while the workers may be saving.
+        PosixSignal.SIGTERM => isLaterRequest && !_group.IsUnderScheduler,
+        _ => false,
+    };
 }

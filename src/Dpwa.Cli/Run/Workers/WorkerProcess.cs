@@ -82,17 +82,24 @@ internal sealed class WorkerProcess
     public async Task<WorkerResult> RunAsync()
     {
         long began = Stopwatch.GetTimestamp();
-        for ((int restarts, int inRow) = (0, 0); ; restarts++, inRow++)
+        int restarts = 0;
+        int restartsInRow = 0;
+        while (true)
         {
             long started = Stopwatch.GetTimestamp();
             (WorkerOutcome outcome, int exitCode) = await RunOnceAsync(restarts);
             _group.Reports?.Unmark(Name, WorkerMark.Preparing);
-            if (Stopwatch.GetElapsedTime(started) >= Recovered) inRow = 0;
+            if (Stopwatch.GetElapsedTime(started) >= Recovered) restartsInRow = 0;
 
-            // After the end of its run, a restarted worker would train it again, or repeat the same error forever.
-            RankAction? end = !Has(WorkerMark.Ended) ? null : _group.Reports!.WasStopped(Name) ? RankAction.Stop : RankAction.Complete;
-            string? obstacle = end is not null ? "its run has ended" : Has(WorkerMark.CannotJoin) ? "it cannot join the run" : null;
-            if (outcome is WorkerOutcome.Failed && await WaitForRestartAsync(inRow, restarts + 1, obstacle)) continue;
+            RankAction? end = EndOfRun();
+            bool isRestarting = await WaitForRestartAsync(outcome, end, restartsInRow, restarts + 1);
+            if (isRestarting)
+            {
+                restarts++;
+                restartsInRow++;
+                continue;
+            }
+
             _group.OnEnd(Name);
             await CloseLogAsync();
             return new(Name, outcome, exitCode, restarts, Stopwatch.GetElapsedTime(began), _spec.LogFile)
@@ -141,7 +148,8 @@ internal sealed class WorkerProcess
         var output = Task.WhenAll(ReadAsync(process.StandardOutput, isError: false), ReadAsync(process.StandardError, isError: true));
         await process.WaitForExitAsync(CancellationToken.None);
 
-        int left = await tree.IsGoneWithinAsync(Settle, _group.Killing) ? 0 : tree.CountAlive();
+        bool areAllGone = await tree.IsGoneWithinAsync(Settle, _group.Killing);
+        int left = areAllGone ? 0 : tree.CountAlive();
         if (left == 0) await FinishReadingAsync();
         WorkerOutcome outcome = Judge(process.ExitCode);
         _group.Raise(new WorkerExited(Name, process.ExitCode, outcome));
@@ -176,21 +184,9 @@ internal sealed class WorkerProcess
         ProcessStartInfo start = Programs.InSession([.. LineBuffered, .. _spec.Command]);
         start.StandardOutputEncoding = Encoding.UTF8;
         start.StandardErrorEncoding = Encoding.UTF8;
-        start.Environment[WorkerGroup.RunIdVariable] = _group.RunId;
-        start.Environment[WorkerGroup.RestartCountVariable] = $"{restartCount}";
-        start.Environment[LaunchRecord.Variable] = _group.Record;
-        start.Environment[WorkerReports.Variable] = _group.Reports?.Folder;
-        start.Environment[WorkerReports.StartVariable] = $"{DateTimeOffset.UtcNow.ToUnixTimeMilliseconds()}";
-        bool isFirst = Name == _group.First && !Has(WorkerMark.Joined);
-        start.Environment["DPWA_FIRST_ON_MACHINE"] = isFirst ? "1" : "0";
-        start.Environment["DPWA_STARTS_RUN"] = isFirst && _group.StartsRun && restartCount == 0 ? "1" : "0";
-        start.Environment["DPWA_HOLD"] =
-            isFirst || _group.First is null ? null : _group.Reports?.PathOf(_group.First, WorkerMark.Preparing);
-        if (_spec.HasPeers && _group.Hooks is { } hooks) PythonHooks.AddTo(start.Environment, hooks);
-        foreach (string variable in UnbufferedVariables) start.Environment.TryAdd(variable, "1");
-        // Otherwise, each Python process orders a set of strings differently, and so the labels that a script numbers from one.
-        // The seed is a constant, so that it also holds for a new run that resumes from a checkpoint. Python ignores an empty one.
-        if (string.IsNullOrEmpty(Environment.GetEnvironmentVariable(HashSeedVariable))) start.Environment[HashSeedVariable] = "0";
+        SetRunVariables(start.Environment, restartCount);
+        SetStartOrderVariables(start.Environment, restartCount);
+        SetLanguageVariables(start.Environment);
         string stopEvent = $"dpwa-{Guid.NewGuid():N}";
         if (OperatingSystem.IsWindows())
         {
@@ -216,11 +212,65 @@ internal sealed class WorkerProcess
         return (process, tree);
     }
 
-    /// <summary>Returns false if the worker should not be restarted.</summary>
-    private async Task<bool> WaitForRestartAsync(int inRow, int restart, string? obstacle)
+    /// <summary>Tells the program which launch it belongs to, and where it reports to the launcher.</summary>
+    private void SetRunVariables(IDictionary<string, string?> variables, int restartCount)
     {
+        variables[WorkerGroup.RunIdVariable] = _group.RunId;
+        variables[WorkerGroup.RestartCountVariable] = $"{restartCount}";
+        variables[LaunchRecord.Variable] = _group.Record;
+        variables[WorkerReports.Variable] = _group.Reports?.Folder;
+        variables[WorkerReports.StartVariable] = $"{DateTimeOffset.UtcNow.ToUnixTimeMilliseconds()}";
+    }
+
+    /// <summary>Tells the program whether it is the first on this machine. The others get the mark that shows it is preparing.</summary>
+    private void SetStartOrderVariables(IDictionary<string, string?> variables, int restartCount)
+    {
+        bool isFirst = Name == _group.First && !Has(WorkerMark.Joined);
+        if (isFirst)
+        {
+            variables["DPWA_FIRST_ON_MACHINE"] = "1";
+            variables["DPWA_STARTS_RUN"] = _group.StartsRun && restartCount == 0 ? "1" : "0";
+            variables["DPWA_HOLD"] = null;
+        }
+        else
+        {
+            variables["DPWA_FIRST_ON_MACHINE"] = "0";
+            variables["DPWA_STARTS_RUN"] = "0";
+            variables["DPWA_HOLD"] = _group.First is null ? null : _group.Reports?.PathOf(_group.First, WorkerMark.Preparing);
+        }
+    }
+
+    private void SetLanguageVariables(IDictionary<string, string?> variables)
+    {
+        if (_spec.HasPeers && _group.Hooks is { } hooks) PythonHooks.AddTo(variables, hooks);
+        foreach (string variable in UnbufferedVariables) variables.TryAdd(variable, "1");
+
+        // Without a fixed seed, each Python process orders a set of strings differently, and so the labels that a script numbers from one.
+        // The seed is a constant, so that it also holds for a new run that resumes from a checkpoint. Python ignores an empty one.
+        if (string.IsNullOrEmpty(Environment.GetEnvironmentVariable(HashSeedVariable))) variables[HashSeedVariable] = "0";
+    }
+
+    /// <summary>Returns how the worker's run has ended, as the worker has reported it; null if it has not.</summary>
+    private RankAction? EndOfRun()
+    {
+        if (!Has(WorkerMark.Ended)) return null;
+        return _group.Reports!.WasStopped(Name) ? RankAction.Stop : RankAction.Complete;
+    }
+
+    private string? WhyRestartIsUseless(RankAction? end)
+    {
+        // After the end of its run, a restarted worker would train it again, or repeat the same error forever.
+        if (end is not null) return "its run has ended";
+        if (Has(WorkerMark.CannotJoin)) return "it cannot join the run";
+        return null;
+    }
+
+    /// <summary>Returns false if the worker should not be restarted.</summary>
+    private async Task<bool> WaitForRestartAsync(WorkerOutcome outcome, RankAction? end, int inRow, int restart)
+    {
+        if (outcome is not WorkerOutcome.Failed) return false;
         if (_group.RestartDelay is not { } first || _group.Stopping.IsCancellationRequested) return false;
-        if (obstacle is not null)
+        if (WhyRestartIsUseless(end) is { } obstacle)
         {
             _group.Raise(Notice.Warning("notRestarting", $"{Name} will not restart, because {obstacle}."));
             return false;
@@ -236,7 +286,8 @@ internal sealed class WorkerProcess
     {
         if (_group.Killing.IsCancellationRequested && exitCode == ExitCodes.BySignal(Libc.SigKill)) return WorkerOutcome.Killed;
         if (_group.StopSignal is { } signal && (exitCode == 0 || exitCode == ExitCodes.BySignal(signal))) return WorkerOutcome.Stopped;
-        return exitCode != 0 ? WorkerOutcome.Failed : HasYetToJoin ? WorkerOutcome.NeverJoined : WorkerOutcome.Succeeded;
+        if (exitCode != 0) return WorkerOutcome.Failed;
+        return HasYetToJoin ? WorkerOutcome.NeverJoined : WorkerOutcome.Succeeded;
     }
 
     private bool Has(WorkerMark mark) => _group.Reports?.HasMark(Name, mark) ?? false;
@@ -245,7 +296,9 @@ internal sealed class WorkerProcess
     {
         _group.Raise([.. lines.Select(line => new WorkerOutput(Name, line, isError))]);
         _log?.Add(lines);
-        if (_log is not { Trouble: { } why } || Interlocked.Exchange(ref _hasWarned, 1) == 1) return;
+        if (_log is not { Trouble: { } why }) return;
+        bool hasWarned = Interlocked.Exchange(ref _hasWarned, 1) == 1;
+        if (hasWarned) return;
         _group.Raise(Notice.Error(
             "logIncomplete", $"{Name} is still training, but its output cannot be written to {_spec.LogFile}: {why}."));
     }
