@@ -40,8 +40,10 @@ internal sealed class PullCommand : DpwaCommand
     protected override async Task<int> RunAsync(ParseResult arguments, CancellationToken ct)
     {
         // A single argument is the file.
-        string? first = arguments.GetValue(_token), second = arguments.GetValue(_file);
-        string path = second ?? first ?? "", name = $"pull-{Guid.NewGuid():N}";
+        string? first = arguments.GetValue(_token);
+        string? second = arguments.GetValue(_file);
+        string path = second ?? first ?? "";
+        string name = $"pull-{Guid.NewGuid():N}";
         if (Path.GetExtension(path) != ".safetensors")
             throw new LaunchException("The last argument must name a safetensors file, as in 'dpwa pull TOKEN model.safetensors'.");
         JoinToken token = TokenArgument.Read(second is null ? null : first, "'dpwa pull'");

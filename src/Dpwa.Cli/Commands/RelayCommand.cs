@@ -149,8 +149,10 @@ internal sealed class RelayCommand : DpwaCommand
         {
             foreach (Relay relay in host.Relays)
             {
-                string run = relay.Endpoint.Options.Run, traffic = $"{Numbers.Bytes(relay.BytesForwarded)} forwarded";
-                HashSet<string> connected = known[run] = known.GetValueOrDefault(run) ?? [];
+                string run = relay.Endpoint.Options.Run;
+                string traffic = $"{Numbers.Bytes(relay.BytesForwarded)} forwarded";
+                HashSet<string> connected = known.GetValueOrDefault(run) ?? [];
+                known[run] = connected;
                 string[] now = relay.CircuitBroker.Connected;
                 foreach (string name in connected.Except(now).ToList().Where(connected.Remove))
                     Say($"{name} disconnected ({connected.Count} of {workers} workers, {traffic}).", run);

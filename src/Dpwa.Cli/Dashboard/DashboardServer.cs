@@ -55,7 +55,8 @@ internal sealed class DashboardServer : IAsyncDisposable
             var bound = new Uri(_app.Urls.First());
             // 0.0.0.0 and :: cannot be opened in a browser, so use the name of this machine.
             bool isEvery = _options.Listen.Equals(IPAddress.Any) || _options.Listen.Equals(IPAddress.IPv6Any);
-            string host = _options.Names is [var name, ..] ? name : isEvery ? Environment.MachineName : bound.Host;
+            string host = isEvery ? Environment.MachineName : bound.Host;
+            if (_options.Names is [var name, ..]) host = name;
             return new UriBuilder(bound) { Host = host, Query = _options.Token is null ? "" : $"token={_options.Token}" }.Uri;
         }
     }

@@ -113,7 +113,8 @@ internal sealed class RunStore : IDisposable
                     run, what.At.ToUnixTimeMilliseconds(), what.Worker, (int)what.Kind, what.Text);
             }
 
-            if (++_sinceMerge >= MaxPoints) Merge(run);
+            _sinceMerge++;
+            if (_sinceMerge >= MaxPoints) Merge(run);
         }
 
         _connection.Run(

@@ -5,7 +5,10 @@ namespace Dpwa.Cli.Output;
 /// <summary>Adds colours to standard output or standard error if it is a terminal with colours and NO_COLOR is not set.</summary>
 internal sealed class Ansi(bool isOn)
 {
-    public const string Red = "31", Bold = "1", Dim = "2", Reset = "\e[0m";
+    public const string Red = "31";
+    public const string Bold = "1";
+    public const string Dim = "2";
+    public const string Reset = "\e[0m";
 
     // Readable on dark and on light backgrounds. Red is reserved for errors.
     private static readonly string[] Palette = ["36", "33", "32", "35", "34", "96", "93", "92", "95", "94"];

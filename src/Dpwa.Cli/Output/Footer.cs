@@ -12,7 +12,10 @@ namespace Dpwa.Cli.Output;
 /// <param name="height">Returns its number of rows; 0 if that is unknown.</param>
 internal sealed class Footer(TextWriter terminal, Func<int> height)
 {
-    private const string NoWrap = "\e[?7l", Wrap = "\e[?7h", ClearRestOfLine = "\e[K", ClearBelow = "\e[J";
+    private const string NoWrap = "\e[?7l";
+    private const string Wrap = "\e[?7h";
+    private const string ClearRestOfLine = "\e[K";
+    private const string ClearBelow = "\e[J";
     private const int UsualHeight = 24;
 
     private string[] _shown = [];

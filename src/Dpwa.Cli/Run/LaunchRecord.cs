@@ -20,7 +20,9 @@ internal sealed record LaunchRecord(string RunId, ProcessIdentity Supervisor, do
     /// </summary>
     public const string Variable = "DPWA_RUN";
 
-    private const string Entry = "run.json", StoppingEntry = "stopping", StopCommandEntry = "stop-command";
+    private const string Entry = "run.json";
+    private const string StoppingEntry = "stopping";
+    private const string StopCommandEntry = "stop-command";
 
     /// <summary>Gets the full path of the log directory on the run's machine.</summary>
     public string? Logs { get; init; }

@@ -23,7 +23,8 @@ internal sealed class RunDirectory : IDisposable
 
     private readonly StateStore _logs;
     private StateStore? _state;
-    private IDisposable? _stateLock, _logsLock;
+    private IDisposable? _stateLock;
+    private IDisposable? _logsLock;
 
     private RunDirectory(string path, TimeSpan grace)
     {

@@ -41,7 +41,7 @@ internal sealed class RunSupervisor(
         plan = plan with { Workers = [.. plan.Workers.Select(worker => worker with { AppendsToLog = continuesRun })] };
 
         using var claims = new WorkerClaims(plan);
-        using WorkerGroup group = NewGroup(plan, claims, await StartsRunAsync(plan, ct));
+        using WorkerGroup group = await CreateGroupAsync(plan, claims, ct);
         using CancellationTokenRegistration marking = group.Stopping.Register(directory.MarkStopping);
         using var signals = new StopSignals(group);
         if (Invitation is not null) Show(new RunInvites(Invitation));
@@ -66,13 +66,13 @@ internal sealed class RunSupervisor(
         return !hasStarted;
     }
 
-    private WorkerGroup NewGroup(RunPlan plan, WorkerClaims claims, bool startsRun)
+    private async Task<WorkerGroup> CreateGroupAsync(RunPlan plan, WorkerClaims claims, CancellationToken ct)
     {
         bool isFirstOnMachine = directory.JoinedConfig is null && request.Launched is not { LocalRank: > 0 };
         return new(plan.Workers, Show)
         {
             First = isFirstOnMachine ? plan.Workers[0].Name : null,
-            StartsRun = startsRun,
+            StartsRun = await StartsRunAsync(plan, ct),
             Staggers = options.Staggers,
             OnEnd = claims.Release,
             RestartDelay = options.RestartDelay,

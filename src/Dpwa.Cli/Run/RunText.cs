@@ -13,7 +13,8 @@ namespace Dpwa.Cli.Run;
 internal sealed class RunText
 {
     private const string Us = "dpwa";
-    private const int Utf8 = 65001, BarLength = 20;
+    private const int Utf8 = 65001;
+    private const int BarLength = 20;
 
     private const string FailedAsSaver = "But the program has failed after the training. If no worker has saved the model, run the same "
         + "command again. With 'dpwa relay --keep', that takes no training step.";
@@ -37,7 +38,8 @@ internal sealed class RunText
     private readonly Dictionary<string, List<string>> _shownBars = new(StringComparer.Ordinal);
     private readonly Footer? _footer = Footer.OnTerminal();
     private readonly CommonLines _common = new();
-    private RunProgress? _progress, _lastProgress;
+    private RunProgress? _progress;
+    private RunProgress? _lastProgress;
     private bool _isFinished;
     private int _width = Us.Length;
 

@@ -8,7 +8,9 @@ namespace Dpwa.Cli.Watch;
 internal static class DecisionLines
 {
     private const int Gap = 2;
-    private static readonly Style Warning = new(Color.Yellow), Note = new(Color.Aqua), Dim = new(decoration: Decoration.Dim);
+    private static readonly Style Warning = new(Color.Yellow);
+    private static readonly Style Note = new(Color.Aqua);
+    private static readonly Style Dim = new(decoration: Decoration.Dim);
 
     /// <summary>Returns the decisions with their advice. Long sentences wrap.</summary>
     public static IRenderable Full(IReadOnlyList<ClusterDecision> decisions)

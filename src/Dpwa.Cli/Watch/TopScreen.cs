@@ -10,16 +10,22 @@ namespace Dpwa.Cli.Watch;
 /// </summary>
 internal sealed class TopScreen : IDisposable
 {
-    private const string Enter = "\e[?1049h\e[?25l", Leave = "\e[?25h\e[?1049l";
+    private const string Enter = "\e[?1049h\e[?25l";
+    private const string Leave = "\e[?25h\e[?1049l";
 
     // Each frame overwrites the previous one line by line, and terminals that support it show it at once. Lines are
     // cleared before they are written: after a line of full width, the cursor stays on the last character and clearing
     // would remove it.
-    private const string Begin = "\e[?2026h\e[H", ClearLine = "\e[2K", End = "\e[?2026l";
+    private const string Begin = "\e[?2026h\e[H";
+    private const string ClearLine = "\e[2K";
+    private const string End = "\e[?2026l";
 
     // In a narrower terminal there is only room for the table.
     private const int NarrowestFigures = 40;
-    private const int HeadLines = 5, TableHead = 1, MinEvents = 3, EventsKept = 200;
+    private const int HeadLines = 5;
+    private const int TableHead = 1;
+    private const int MinEvents = 3;
+    private const int EventsKept = 200;
 
     private readonly string _config;
     private readonly History _history = new();
@@ -127,7 +133,9 @@ internal sealed class TopScreen : IDisposable
     /// <summary>Builds two lines with two figures of the cluster each, and their curves.</summary>
     private Grid Figures(ClusterView view, int width)
     {
-        const int value = 6, gap = 1, curveGap = 3;
+        const int value = 6;
+        const int gap = 1;
+        const int curveGap = 3;
         bool isNarrow = width < 64;
         int label = isNarrow ? 9 : 18;
         int curve = Math.Max(1, Math.Min(width / 2 - label - value - 2 * gap - curveGap, 40));

@@ -9,8 +9,12 @@ namespace Dpwa.Cli.Watch;
 /// </summary>
 internal static class WorkerTable
 {
-    private const int Padding = 2, ShortestCurve = 8, LongestCurve = 40;
-    private static readonly Style Good = new(Color.Green), Bad = new(Color.Red), Drawn = new(Color.Aqua);
+    private const int Padding = 2;
+    private const int ShortestCurve = 8;
+    private const int LongestCurve = 40;
+    private static readonly Style Good = new(Color.Green);
+    private static readonly Style Bad = new(Color.Red);
+    private static readonly Style Drawn = new(Color.Aqua);
     private static readonly Style Gone = new(decoration: Decoration.Dim);
 
     // The second argument is the priority; 0 is the most important column.

@@ -48,7 +48,8 @@ internal sealed class StepResults(WorkerContext context)
     /// <summary>Returns the result of an exchange that has begun at a time, and has changed the model.</summary>
     public UpdateResult Of(in ModelInfo theirs, double factor, TimeSpan began, long bytes)
     {
-        TimeSpan transfer = context.Now - began, age = TimeSpan.FromMicroseconds(Math.Min(theirs.AgeMicroseconds, 3.2e15)) + transfer;
+        TimeSpan transfer = context.Now - began;
+        TimeSpan age = TimeSpan.FromMicroseconds(Math.Min(theirs.AgeMicroseconds, 3.2e15)) + transfer;
         return new(UpdateOutcome.Averaged, context.NameOf(theirs.Sender), factor, theirs.Clock, theirs.Loss, bytes, default)
         {
             Age = age,

@@ -14,7 +14,8 @@ internal static class Affinity
     /// <summary>Returns the CPUs that this process may use. A container or <c>taskset</c> may have limited them.</summary>
     public static CpuSet Own()
     {
-        const string status = "/proc/self/status", allowed = "Cpus_allowed_list:";
+        const string status = "/proc/self/status";
+        const string allowed = "Cpus_allowed_list:";
         if (File.Exists(status))
         {
             string list = File.ReadLines(status).Single(line => line.StartsWith(allowed, StringComparison.Ordinal));

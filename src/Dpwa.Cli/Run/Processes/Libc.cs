@@ -5,7 +5,10 @@ namespace Dpwa.Cli.Run.Processes;
 /// <summary>Functions of the C library that .NET does not provide.</summary>
 internal static partial class Libc
 {
-    public const int SigInt = 2, SigQuit = 3, SigKill = 9, SigTerm = 15;
+    public const int SigInt = 2;
+    public const int SigQuit = 3;
+    public const int SigKill = 9;
+    public const int SigTerm = 15;
 
     /// <summary>The size of a CPU mask for 8,192 CPUs, the maximum of Linux.</summary>
     public const int CpuMaskWords = 128;

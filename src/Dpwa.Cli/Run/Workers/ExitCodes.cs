@@ -5,7 +5,8 @@ namespace Dpwa.Cli.Run.Workers;
 internal static class ExitCodes
 {
     // Of a process that did not handle Ctrl-C (STATUS_CONTROL_C_EXIT), or that Process.Kill has ended.
-    private const int WindowsControlC = unchecked((int)0xC000013A), WindowsKilled = -1;
+    private const int WindowsControlC = unchecked((int)0xC000013A);
+    private const int WindowsKilled = -1;
 
     /// <summary>Returns the exit code of a process that was ended by a signal.</summary>
     public static int BySignal(int signal)

@@ -16,7 +16,9 @@ internal sealed class LineQueue<T>
     private readonly Action<IReadOnlyList<T>> _write;
     private readonly Func<int, string, T> _gap;
     private readonly Task _written;
-    private int _leftOut, _failed, _unwritten;
+    private int _leftOut;
+    private int _failed;
+    private int _unwritten;
 
     /// <param name="write">Writes lines. It may block or throw an <see cref="IOException"/>. The first call has no lines.</param>
     /// <param name="gap">Returns the message for a number of dropped lines and the reason.</param>

@@ -11,7 +11,8 @@ internal static class PythonHooks
     /// <summary>The environment variable that turns the hooks off with the value 0.</summary>
     public const string Switch = "DPWA_AUTO";
 
-    private const string Module = "sitecustomize.py", PathVariable = "PYTHONPATH";
+    private const string Module = "sitecustomize.py";
+    private const string PathVariable = "PYTHONPATH";
 
     /// <summary>Writes the module, and returns its folder; null if the hooks are off or it cannot be written.</summary>
     public static string? TryWrite(StateStore launch)

@@ -31,9 +31,11 @@ internal sealed class WorkerGroup : IDisposable
 
     private readonly WorkerProcess[] _workers;
     private readonly LineQueue<LaunchEvent> _events;
-    private readonly CancellationTokenSource _stopping = new(), _killing = new();
+    private readonly CancellationTokenSource _stopping = new();
+    private readonly CancellationTokenSource _killing = new();
     private readonly TaskCompletionSource _ended = new();
-    private ITimer? _deadline, _reminder;
+    private ITimer? _deadline;
+    private ITimer? _reminder;
 
     /// <param name="show">Shows an event. It may block: the workers continue, and lines of their output are left out.</param>
     public WorkerGroup(IReadOnlyList<WorkerSpec> workers, Action<LaunchEvent> show)

@@ -12,8 +12,10 @@ internal sealed class SyncJob : IDeviceJob
 {
     private readonly MethodParts _parts;
     private readonly WeightSampler _samples;
-    private readonly HostBuffer _read, _correction;
-    private readonly DeviceTransfer[] _correctAndRead, _readOnly;
+    private readonly HostBuffer _read;
+    private readonly HostBuffer _correction;
+    private readonly DeviceTransfer[] _correctAndRead;
+    private readonly DeviceTransfer[] _readOnly;
     private readonly Ledger _ledger = new();
     private double _loss;
 
@@ -26,7 +28,8 @@ internal sealed class SyncJob : IDeviceJob
         _samples = parts.Live.Samples;
         _read = new(device, parts.Replica.Layout, Index: 0, Offset: (int)ParameterLayout.Aligned(2 * _samples.Bytes));
         _correction = _read with { Index = 1, Offset = 0 };
-        DeviceTransfer[] before = _samples.Transfers(_read.Index, offset: 0), after = _samples.Transfers(_read.Index, _samples.Bytes);
+        DeviceTransfer[] before = _samples.Transfers(_read.Index, offset: 0);
+        DeviceTransfer[] after = _samples.Transfers(_read.Index, _samples.Bytes);
         _correctAndRead = [.. before, .. _correction.Transfers(isRead: false), .. after, .. _read.Transfers(isRead: true)];
         _readOnly = [.. before, .. _read.Transfers(isRead: true)];
     }

@@ -16,7 +16,8 @@ namespace Dpwa.Methods.OneWay;
 internal sealed class BlockChange(SpareMemory spare)
 {
     private readonly List<UpdateChunk> _chunks = [];
-    private byte[]? _addition, _factors;
+    private byte[]? _addition;
+    private byte[]? _factors;
 
     /// <summary>The block. Set it while there are no changes.</summary>
     public Piece Block { get; set; }
@@ -43,7 +44,8 @@ internal sealed class BlockChange(SpareMemory spare)
     public void Add<T>(ReadOnlySpan<T> y, ReadOnlySpan<T> z, float scale)
         where T : unmanaged, INumberBase<T>
     {
-        bool isFirst = TryCreateAddition(), isVariance = Block.Tensor.IsNeverNegative;
+        bool isFirst = TryCreateAddition();
+        bool isVariance = Block.Tensor.IsNeverNegative;
         if (Type == ElementType.BFloat16)
             BlockKernels.Add<ushort, T>(Addition, y, z, scale, overwrites: isFirst);
         else
@@ -103,7 +105,8 @@ internal sealed class BlockChange(SpareMemory spare)
     {
         // Positions count from 1, so that 0 means none.
         Span<short> positions = stackalloc short[Block.Count];
-        int count = 0, first = Block.Start / Type.Size();
+        int count = 0;
+        int first = Block.Start / Type.Size();
         foreach (UpdateChunk chunk in _chunks)
         {
             for (int i = 0; i < chunk.Count; i++)
@@ -142,7 +145,8 @@ internal sealed class BlockChange(SpareMemory spare)
         // A worker that has only paused no longer needs the memory of the dense form.
         if (_addition is not null && !IsCrowded)
             spare.Additions.Push(_addition);
-        _addition = _factors = null;
+        _addition = null;
+        _factors = null;
         ReleaseChunks();
     }
 
@@ -167,7 +171,8 @@ internal sealed class BlockChange(SpareMemory spare)
     [SkipLocalsInit]
     private void ApplyInFloat64(Span<byte> elements)
     {
-        Span<double> x = NarrowTypes.ToDoubles(elements, Type, stackalloc double[Block.Count]), other = stackalloc double[Block.Count];
+        Span<double> x = NarrowTypes.ToDoubles(elements, Type, stackalloc double[Block.Count]);
+        Span<double> other = stackalloc double[Block.Count];
         if (IsCrowded)
             TensorPrimitives.Multiply(x, NarrowTypes.ToDoubles(_factors, DenseType, other), x);
         NarrowTypes.ToDoubles(Addition, DenseType, other);

@@ -2,7 +2,6 @@ using Dpwa.Execution;
 using Dpwa.Monitoring;
 using Dpwa.Run.Ending;
 using Dpwa.Run.Policies;
-using Dpwa.Run.Progress;
 using Dpwa.Run.Replicas;
 using Dpwa.Run.StateTransfer;
 using Dpwa.Transport;

@@ -12,7 +12,10 @@ internal static class PacketFormat
     /// <summary>The maximum size of the index and the length before a message.</summary>
     public const int MessageOverhead = 8;
 
-    private const int FromFirstBit = 1, IsolatedBit = 2, JumpedBit = 4, FirstPacketBit = 8;
+    private const int FromFirstBit = 1;
+    private const int IsolatedBit = 2;
+    private const int JumpedBit = 4;
+    private const int FirstPacketBit = 8;
 
     /// <summary>Returns the maximum size of the part before the messages.</summary>
     public static int MaxStatusBytes(Ledger ledger) => 32 + LedgerFormat.MaxBytes(ledger);

@@ -21,7 +21,8 @@ internal sealed class PendingChanges(Piece[] blocks, LaneMap lanes)
     private readonly SpareMemory[] _spare = [.. Enumerable.Range(0, lanes.Count).Select(_ => new SpareMemory())];
     private readonly long _weights = blocks.Sum(block => (long)block.Count);
     private int _forHost;
-    private long _updates, _updateBytes;
+    private long _updates;
+    private long _updateBytes;
 
     /// <summary>The number of updates of single values so far. It needs no lock.</summary>
     public long Updates => Volatile.Read(ref _updates);

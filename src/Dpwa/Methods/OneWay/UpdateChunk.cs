@@ -9,7 +9,8 @@ namespace Dpwa.Methods.OneWay;
 /// <summary>Some updates <c>x[i] ← scale·x[i] + offset</c> of a block. All chunks have one size, so they leave no garbage.</summary>
 internal sealed class UpdateChunk
 {
-    public const int Capacity = 64, Bytes = Capacity * (sizeof(ushort) + sizeof(float));
+    public const int Capacity = 64;
+    public const int Bytes = Capacity * (sizeof(ushort) + sizeof(float));
 
     private Entries<ushort> _indices;
     private Entries<float> _offsets;

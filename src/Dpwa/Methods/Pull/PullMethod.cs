@@ -49,7 +49,9 @@ internal sealed class PullMethod : IMethod, IExchange
 
     public void BeginStep(double loss)
     {
-        bool isUsable = _factor.ProblemOf(loss) is null, publishes = _parts.Steps.ExchangesNext, exchanges = _parts.Steps.Begin();
+        bool isUsable = _factor.ProblemOf(loss) is null;
+        bool publishes = _parts.Steps.ExchangesNext;
+        bool exchanges = _parts.Steps.Begin();
 
         // Without a valid loss, send the largest one, so that peers give these parameters almost no weight.
         if (publishes)
@@ -97,7 +99,9 @@ internal sealed class PullMethod : IMethod, IExchange
     public LastModel? TryFinish()
     {
         SyncResult result = _parts.Live.PublishCopy(_parts.Live.Loss);
-        return !result.IsFinite ? LastModel.NotFinite : result.IsPublished ? LastModel.StopsGossiping : null;
+        if (!result.IsFinite)
+            return LastModel.NotFinite;
+        return result.IsPublished ? LastModel.StopsGossiping : null;
     }
 
     /// <summary>Drops the parameters of a last pull, which the final model supersedes.</summary>

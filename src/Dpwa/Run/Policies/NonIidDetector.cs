@@ -11,8 +11,11 @@ namespace Dpwa.Run.Policies;
 /// </remarks>
 internal sealed class NonIidDetector(bool isOn)
 {
-    /// <summary>The number of corrections in the running mean, and the minimum number for a verdict.</summary>
-    private const int Window = 150, MinCount = 40;
+    /// <summary>The number of corrections in the running mean.</summary>
+    private const int Window = 150;
+
+    /// <summary>The minimum number of corrections for a verdict.</summary>
+    private const int MinCount = 40;
 
     /// <summary>
     /// The threshold of ‖bias‖² / mean ‖correction‖². With LeNet, the ratio is 0.02 for IID data, and from 0.2 to 0.5 if each
@@ -52,9 +55,12 @@ internal sealed class NonIidDetector(bool isOn)
     private const int GroupSize = 64;
 
     // Steps are summed from one correction to the next, so that both means cover the same time.
-    private float[] _meanCorrection = [], _meanSteps = [], _steps = [];
+    private float[] _meanCorrection = [];
+    private float[] _meanSteps = [];
+    private float[] _steps = [];
     private (double SquaredCorrection, double SquaredSteps, int Count)[] _groups = [];
-    private int _disturbed, _stragglerSeesBias;
+    private int _disturbed;
+    private int _stragglerSeesBias;
     private bool _isBiased;
 
     /// <summary>Whether this worker's own corrections are biased. Peers are told.</summary>
@@ -120,7 +126,9 @@ internal sealed class NonIidDetector(bool isOn)
         if (corrected == 0)
             return;
         Range samples = SamplesOf(group);
-        Span<float> steps = _steps.AsSpan(samples), meanSteps = _meanSteps.AsSpan(samples), mean = _meanCorrection.AsSpan(samples);
+        Span<float> steps = _steps.AsSpan(samples);
+        Span<float> meanSteps = _meanSteps.AsSpan(samples);
+        Span<float> mean = _meanCorrection.AsSpan(samples);
         if (TensorPrimitives.SumOfSquares<float>(steps) is var stepped and < float.PositiveInfinity)
         {
             ref (double SquaredCorrection, double SquaredSteps, int Count) sums = ref _groups[group];
@@ -147,7 +155,8 @@ internal sealed class NonIidDetector(bool isOn)
             (double squaredCorrection, double squaredSteps, int count) = _groups[group];
             if (count < MinCount)
                 continue;
-            ReadOnlySpan<float> c = _meanCorrection.AsSpan(SamplesOf(group)), s = _meanSteps.AsSpan(SamplesOf(group));
+            ReadOnlySpan<float> c = _meanCorrection.AsSpan(SamplesOf(group));
+            ReadOnlySpan<float> s = _meanSteps.AsSpan(SamplesOf(group));
             cc += TensorPrimitives.Dot(c, c);
             cs += TensorPrimitives.Dot(c, s);
             ss += TensorPrimitives.Dot(s, s);
@@ -185,7 +194,8 @@ internal sealed class NonIidDetector(bool isOn)
             if (_groups[group].Count < MinCount)
                 continue;
             ReadOnlySpan<float> s = _meanSteps.AsSpan(SamplesOf(group));
-            Span<float> m = buffer[..s.Length], rest = buffer[^s.Length..];
+            Span<float> m = buffer[..s.Length];
+            Span<float> rest = buffer[^s.Length..];
             TensorPrimitives.Add(s, _meanCorrection.AsSpan(SamplesOf(group)), m);
             TensorPrimitives.MultiplyAdd(m, -speed, s, rest);
 

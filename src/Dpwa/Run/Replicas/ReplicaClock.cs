@@ -18,7 +18,8 @@ namespace Dpwa.Run.Replicas;
 internal sealed class ReplicaClock(ulong incarnation, int counter)
 {
     private readonly Lock _lock = new();
-    private readonly Ledger _live = new(), _shared = new();
+    private readonly Ledger _live = new();
+    private readonly Ledger _shared = new();
     private ModelVersion _version;
     private long _step;
     private uint _newSteps;

@@ -10,7 +10,8 @@ namespace Dpwa.Run.Replicas;
 /// </summary>
 internal sealed class StreamingAverage(Snapshot result) : IncomingPayload(result)
 {
-    private Snapshot? _own, _basis;
+    private Snapshot? _own;
+    private Snapshot? _basis;
     private bool _nonTemporal;
 
     /// <summary>The mean, after <see cref="TryComplete"/>.</summary>

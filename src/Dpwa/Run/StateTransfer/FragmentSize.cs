@@ -8,8 +8,11 @@ namespace Dpwa.Run.StateTransfer;
 /// </summary>
 internal sealed class FragmentSize(TimeSpan heartbeatInterval, PeerRecord peer)
 {
-    /// <summary>The size of the first fragment and the least size of any, in bytes, and the growth from one to the next.</summary>
-    private const int FirstBytes = 16 * 1024, MinBytes = 1024, MaxGrowth = 8;
+    private const int FirstBytes = 16 * 1024;
+    private const int MinBytes = 1024;
+
+    /// <summary>The largest ratio of a fragment's size to that of the one before.</summary>
+    private const int MaxGrowth = 8;
 
     public long Bytes { get; private set; } = FirstBytes;
 

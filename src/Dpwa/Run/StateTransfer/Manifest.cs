@@ -14,7 +14,8 @@ namespace Dpwa.Run.StateTransfer;
 /// <param name="Run">Its run.</param>
 internal sealed record Manifest(ModelOffer Offer, ulong Sequence, string Infinite, ParameterLayout Layout, RunDescription Run)
 {
-    private const int MaxBytes = 16 << 20, MaxDimensions = 64;
+    private const int MaxBytes = 16 << 20;
+    private const int MaxDimensions = 64;
 
     /// <summary>Whether the model is a relay's, and no connected worker of its run has a model.</summary>
     public bool IsOrphaned { get; init; }

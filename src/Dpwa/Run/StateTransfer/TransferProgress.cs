@@ -11,11 +11,13 @@ namespace Dpwa.Run.StateTransfer;
 internal sealed class TransferProgress(WorkerContext context, string source, string reason, double total)
 {
     /// <summary>The time until progress is first logged. Each later interval is longer by the same amount, up to a minute.</summary>
-    private static readonly TimeSpan ReportAfter = TimeSpan.FromSeconds(3), MaxPause = TimeSpan.FromMinutes(1);
+    private static readonly TimeSpan ReportAfter = TimeSpan.FromSeconds(3);
+    private static readonly TimeSpan MaxPause = TimeSpan.FromMinutes(1);
 
     private readonly Lock _lock = new();
     private readonly TimeSpan _began = context.Now;
-    private TimeSpan _due = context.Now + ReportAfter, _pause = ReportAfter;
+    private TimeSpan _due = context.Now + ReportAfter;
+    private TimeSpan _pause = ReportAfter;
     private string _source = source;
     private double _share;
 

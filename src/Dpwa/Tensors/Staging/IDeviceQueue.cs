@@ -7,8 +7,11 @@ namespace Dpwa.Tensors.Staging;
 /// </summary>
 internal interface IDeviceQueue
 {
-    /// <summary>The number of host buffers at the start, and its limit, at which they hold about as much as a large model.</summary>
-    const int MinBuffers = 4, MaxBuffers = 16;
+    /// <summary>The number of host buffers at the start.</summary>
+    const int MinBuffers = 4;
+
+    /// <summary>The limit of that number, at which the buffers hold about as much as a large model.</summary>
+    const int MaxBuffers = 16;
 
     /// <summary>The number of host buffers, which never falls. Any thread may read it.</summary>
     int Buffers { get; }

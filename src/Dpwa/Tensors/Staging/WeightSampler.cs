@@ -9,7 +9,8 @@ namespace Dpwa.Tensors.Staging;
 /// </summary>
 internal sealed class WeightSampler
 {
-    private const int Size = 4096, MinPerTensor = 64;
+    private const int Size = 4096;
+    private const int MinPerTensor = 64;
 
     /// <summary>The maximum number of sampled tensors. On a device, each needs a separate copy.</summary>
     private const int MaxTensors = 32;
@@ -18,14 +19,17 @@ internal sealed class WeightSampler
     private readonly ParameterLayout _layout;
     private readonly Piece[] _parts;
     private readonly byte[] _samples;
-    private readonly float[] _last, _change, _correction;
+    private readonly float[] _last;
+    private readonly float[] _change;
+    private readonly float[] _correction;
 
     /// <param name="layout">The layout.</param>
     /// <param name="stepped">Called with each finite step, and with the correction since the step before.</param>
     public WeightSampler(ParameterLayout layout, Action<ReadOnlySpan<float>, ReadOnlySpan<float>> stepped)
     {
         int[] trained = [.. layout.Tensors.Index().Where(t => t.Item.Role == TensorRole.Parameter).Select(t => t.Index)];
-        int tensors = Math.Min(trained.Length, MaxTensors), perTensor = Math.Max(MinPerTensor, Size / Math.Max(1, tensors));
+        int tensors = Math.Min(trained.Length, MaxTensors);
+        int perTensor = Math.Max(MinPerTensor, Size / Math.Max(1, tensors));
         HashSet<int> sampled = [.. Enumerable.Range(0, tensors).Select(i => trained[i * (trained.Length - 1) / Math.Max(1, tensors - 1)])];
         _parts =
         [
