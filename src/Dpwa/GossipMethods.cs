@@ -50,9 +50,12 @@ internal static class GossipMethods
     /// settings.
     /// </summary>
     /// <exception cref="ArgumentException">No method has this name.</exception>
-    public static DpwaOptions Options(string method) => Names.Contains(method)
-        ? new() { Method = method }
-        : throw new ArgumentException($"Unknown method '{method}'. The available methods are {string.Join(", ", Names)}.", nameof(method));
+    public static DpwaOptions Options(string method)
+    {
+        if (Names.Contains(method))
+            return new DpwaOptions { Method = method };
+        throw new ArgumentException($"Unknown method '{method}'. The available methods are {string.Join(", ", Names)}.", nameof(method));
+    }
 
     /// <summary>Returns the settings that the method cannot follow: the key to change, and the reason.</summary>
     internal static IEnumerable<(string Key, string Message)> Conflicts(DpwaOptions options)

@@ -122,8 +122,12 @@ public sealed class ParameterLayout
         range.Length == 0 ? [] : Pieces.AsSpan()[PieceAt(range.Start)..(PieceAt(range.End - 1) + 1)];
 
     /// <summary>Returns the index of the last piece that starts at or before an offset.</summary>
-    private int PieceAt(long offset) =>
-        Array.BinarySearch(_starts ??= [.. Pieces.Select(piece => piece.Offset)], offset) is var found && found >= 0 ? found : ~found - 1;
+    private int PieceAt(long offset)
+    {
+        _starts ??= [.. Pieces.Select(piece => piece.Offset)];
+        int found = Array.BinarySearch(_starts, offset);
+        return found >= 0 ? found : ~found - 1;
+    }
 
     /// <summary>Returns the offset of a tensor in a payload, in bytes.</summary>
     internal long Offset(int index) => _offsets[index];

@@ -219,7 +219,9 @@ public sealed class WeightBlock
         Source = source;
         Length = _piece.Count;
         Workers = _publisher?.Workers ?? _peers.WorkerCount;
-        _isWidened = _isMeasured = HasSent = false;
+        _isWidened = false;
+        _isMeasured = false;
+        HasSent = false;
         _pull = 0;
         Steps = 0;
         Budget = 0;

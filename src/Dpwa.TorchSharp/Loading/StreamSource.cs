@@ -42,11 +42,18 @@ internal sealed class StreamSource<TItem, TBatch>(
     public IEnumerable<TBatch> Next(DpwaConnection connection)
     {
         TrainingLoop loop = connection.Worker.Loop;
-        IReadOnlyList<TItem>? items;
-        while ((items = Read(loop.Batches.DrawInOrder(batchSize), out long length)) is null)
+        while (true)
+        {
+            IReadOnlyList<TItem>? items = TryRead(loop.Batches.DrawInOrder(batchSize), out long length);
+            if (items is not null)
+            {
+                loop.Batches.Consume();
+                return load(items);
+            }
+
+            // The batch lies beyond the end of its shard. The next draw takes that length into account.
             loop.Batches.ShardEnded(length);
-        loop.Batches.Consume();
-        return load(items);
+        }
     }
 
     public void Dispose()
@@ -55,26 +62,31 @@ internal sealed class StreamSource<TItem, TBatch>(
         _own?.Dispose();
     }
 
-    private IReadOnlyList<TItem>? Read(DrawnBatch batch, out long length)
+    /// <inheritdoc cref="StreamShare{T}.TryRead"/>
+    private IReadOnlyList<TItem>? TryRead(DrawnBatch batch, out long length)
     {
+        if (_own is null)
+            return _share!.TryRead(batch, out length);
         length = 0;
-        return _own is null ? _share!.TryRead(batch, out length) : _own.MoveNext() ? _own.Current : [];
+        return _own.MoveNext() ? _own.Current : [];
     }
 
     private IEnumerable<TItem> Open(int shard, int count) => shards.Where((_, index) => index % count == shard).SelectMany(items => items);
 
+    /// <summary>Repeats the stream without end.</summary>
     private IEnumerable<TItem> Passes()
     {
-        for (bool hasItems = true; hasItems;)
+        while (true)
         {
-            hasItems = false;
+            bool hasItems = false;
             foreach (TItem item in Open(0, 1))
             {
                 hasItems = true;
                 yield return item;
             }
-        }
 
-        throw new InvalidOperationException("The stream has no items in this pass. It must be possible to enumerate it again.");
+            if (!hasItems)
+                throw new InvalidOperationException("The stream has no items in this pass. It must be possible to enumerate it again.");
+        }
     }
 }

@@ -37,8 +37,13 @@ internal sealed class WorkerParts
         Rejections = new(endpoint, Heartbeats);
         Loop = new(endpoint, Heartbeats, Clock, Watch, start.Shard);
         if (endpoint.Options.HasToken)
-            endpoint.Dialer.Relays = Relays = new(endpoint, Addresses!, Heartbeats, () => Model?.Supply.Offer ?? default);
-        endpoint.Owner = _handler = new(endpoint, Heartbeats, Clock, Addresses, Rejections);
+        {
+            Relays = new(endpoint, Addresses!, Heartbeats, () => Model?.Supply.Offer ?? default);
+            endpoint.Dialer.Relays = Relays;
+        }
+
+        _handler = new(endpoint, Heartbeats, Clock, Addresses, Rejections);
+        endpoint.Owner = _handler;
         endpoint.Dialer.ThroughPeerRelay = _handler.PeerRelay.TryConnectAsync;
     }
 

@@ -75,10 +75,10 @@ internal sealed class WorkerQuery : IWorkerQuery
         (ulong sender, Greeting greeting, RunStamp stamp) = await AskAsync(
             Greeting.Request, static (link, _) => (link.Message.Sender, Greeting.Read(link), RunStamp.Of(link)), maxBody: 0, ct)
             .ConfigureAwait(false);
-        return sender == _worker.Id
-            ? stamp.Fingerprint
-            : throw new TransportException(new(FailureKind.WrongWorker,
-                $"a different worker is listening at the address of {_address}: {greeting.Name}"));
+        if (sender == _worker.Id)
+            return stamp.Fingerprint;
+        throw new TransportException(
+            new(FailureKind.WrongWorker, $"a different worker is listening at the address of {_address}: {greeting.Name}"));
     }
 
     /// <summary>Sends a request for a rank to whoever listens at the address: a worker, a rank server or a relay.</summary>
@@ -88,9 +88,9 @@ internal sealed class WorkerQuery : IWorkerQuery
         (RankAnswer? answer, ulong sender) = await AskAsync(
             request with { Run = _self.Options.Run }, static (link, _) => (RankAnswer.TryRead(link.Message.Fields), link.Message.Sender),
             maxBody: 0, ct).ConfigureAwait(false);
-        return answer is not null
-            ? answer with { IsFromRelay = sender == Relay.Id }
-            : throw new TransportException(new(FailureKind.Protocol, $"{_address} sent an invalid answer"));
+        if (answer is null)
+            throw new TransportException(new(FailureKind.Protocol, $"{_address} sent an invalid answer"));
+        return answer with { IsFromRelay = sender == Relay.Id };
     }
 
     /// <inheritdoc/>
@@ -116,8 +116,9 @@ internal sealed class WorkerQuery : IWorkerQuery
         await _self.Host.YieldAsync().ConfigureAwait(false);
         if (response.IsSuccess)
             return response.Value!;
-        Failure failure =
-            _worker.HasSaidGoodbye && response.Failure.IsAway ? new(FailureKind.Leaving, $"{_address} has shut down") : response.Failure;
+        Failure failure = response.Failure;
+        if (_worker.HasSaidGoodbye && failure.IsAway)
+            failure = new Failure(FailureKind.Leaving, $"{_address} has shut down");
         throw new TransportException(failure, response.Cause);
     }
 }

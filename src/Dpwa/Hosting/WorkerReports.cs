@@ -59,11 +59,8 @@ internal static class WorkerReports
     public static bool TryWriteSummary(this StateStore reports, uint run, string worker, MergeResult result)
     {
         RunSummary summary = result.Summary;
-        bool hasModel = summary.Outcome is not (RunOutcome.Left or RunOutcome.AlreadyEnded);
         string text = $"{summary}".Replace("This worker", worker, StringComparison.Ordinal);
-
-        // The saver's times end with the final model, whereas the others may have waited for their copies.
-        int priority = !hasModel ? 0 : (summary.SavedTo is null ? 1 : 3) + (summary.SavedBy == worker ? 1 : 0);
+        int priority = PriorityOf(summary, worker);
         if (summary.IsFinal)
             reports.TryWrite(NameOf(worker, WorkerMark.Ended), $"{summary.Outcome}");
         else
@@ -82,6 +79,21 @@ internal static class WorkerReports
         IEnumerable<string> best = summaries.Entries.GroupBy(name => name.Split('.')[0])
             .Select(run => run.OrderBy(name => name.Split('.').ElementAtOrDefault(1), StringComparer.Ordinal).Last());
         return [.. best.Select(summaries.Read).OfType<string>()];
+    }
+
+    /// <summary>Ranks the workers' summaries of one run, of which the launcher prints the highest.</summary>
+    private static int PriorityOf(RunSummary summary, string worker)
+    {
+        if (summary.Outcome is RunOutcome.Left or RunOutcome.AlreadyEnded)
+            return 0;
+
+        // A summary that knows where the model is saved is best. Among equals, the saver's own wins.
+        int priority = 1;
+        if (summary.SavedTo is not null)
+            priority += 2;
+        if (summary.SavedBy == worker)
+            priority++;
+        return priority;
     }
 
     private static string NameOf(string worker, WorkerMark mark) => $"{mark}-{StateStore.Hash(worker)}";

@@ -44,9 +44,12 @@ internal sealed record StoredTensor(string Name, StoredType Type, ImmutableArray
     public static StoredTensor Of(ModelTensor tensor)
     {
         int type = Array.IndexOf(TorchTypes, tensor.Type);
-        return (tensor.FrameworkProblem ?? (type < 0 ? $"has elements of type {tensor.Type}" : null)) is { } problem
-            ? throw new ArgumentException($"Tensor '{tensor.Name}' cannot be saved or loaded: it {problem}.")
-            : new(tensor.Name, (StoredType)type, [.. tensor.Shape]);
+        string? problem = tensor.FrameworkProblem;
+        if (type < 0)
+            problem ??= $"has elements of type {tensor.Type}";
+        if (problem is not null)
+            throw new ArgumentException($"Tensor '{tensor.Name}' cannot be saved or loaded: it {problem}.");
+        return new StoredTensor(tensor.Name, (StoredType)type, [.. tensor.Shape]);
     }
 
     public bool Equals(StoredTensor? other) => other is not null && ToString() == other.ToString();

@@ -9,6 +9,10 @@ using Dpwa.Run.StateTransfer;
 namespace Dpwa.Run.Ending;
 
 /// <summary>Judges the workers of the final merge by their profiles, before any weights are downloaded.</summary>
+/// <remarks>
+/// No training follows the merge, so nothing would repair the harm of one stale or diverged model in the mean. The saver
+/// therefore compares each peer's ledger and sketch of the weights with its own. Either of the two may be left out.
+/// </remarks>
 internal sealed class ProfileJudge(WorkerContext context, Replica replica, ModelComparison comparison, DecisionLog decisions)
 {
     private double Slack => Staleness.SlackOf(comparison.Pace, context.Options);

@@ -8,11 +8,15 @@ namespace Dpwa.Run.Ending;
 /// </summary>
 internal sealed class Residual(ParameterLayout layout)
 {
-    // Levels are stored plus <see cref="Zero"/>. A byte has one from each half of the block, which suits vectors.
     private const int MaxLevel = 7;
+
+    /// <summary>The offset that is added to each level, so that it fits into four unsigned bits.</summary>
     private const int Zero = 8;
+
+    /// <summary>The number of values that share a step.</summary>
     private const int Group = 64;
 
+    /// <summary>The blocks; null for one of zeros. A byte has a level from each half of its block, which suits SIMD.</summary>
     private readonly (float[] Steps, byte[] Levels)?[] _blocks = new (float[], byte[])?[layout.Blocks.Length];
 
     /// <summary>

@@ -12,9 +12,7 @@ namespace Dpwa.Run.Progress;
 /// </remarks>
 internal readonly struct Permutation
 {
-    /// <summary>
-    /// Small halves need more rounds than the usual four, and a few bits at least, for all orders to be about equally likely.
-    /// </summary>
+    // Small halves need more rounds than the usual four, and a few bits at least, for all orders to be about equally likely.
     private const int Rounds = 8;
     private const int MinHalfBits = 3;
 

@@ -142,7 +142,7 @@ internal sealed class PlanBuilder(PlanRequest request, Ledger ledger, int rank)
         if (old.Data != request.Data || !hasSimilarSize)
             return 0;
 
-        // After a complete run, a plan that is no longer is the next run, such as the next fold of a cross-validation.
+        // After a complete run, only a longer plan continues it. Any other is a new run, as in a cross-validation.
         if (ledger.IsFull && request.Length <= old.Length)
             return 0;
         if (request.Unit == LengthUnit.Epochs)

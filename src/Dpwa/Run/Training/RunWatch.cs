@@ -8,6 +8,10 @@ using Dpwa.Storage;
 namespace Dpwa.Run.Training;
 
 /// <summary>Tells a worker that trains whether its run has ended, and warns before it trains on alone.</summary>
+/// <remarks>
+/// A worker that finds no peers cannot see whether they have failed, or have finished the run while it was away. Only
+/// a relay or the <see cref="EndMarkers"/> can tell. The training thread calls <see cref="Check"/> in each step.
+/// </remarks>
 /// <param name="context">This worker.</param>
 /// <param name="heartbeats">The record.</param>
 /// <param name="data">Compares the hashes in the record.</param>
@@ -98,6 +102,18 @@ internal sealed class RunWatch(WorkerContext context, Heartbeats heartbeats, Dat
         CheckWhetherAlone(record);
     }
 
+    /// <summary>Forgets the end of the last run.</summary>
+    public void BeginNextRun()
+    {
+        EndedBy = null;
+        _markers.BeginNextRun();
+        _isAlone = false;
+        _warnsAt = null;
+    }
+
+    /// <inheritdoc cref="EndMarkers.Write"/>
+    public void MarkEnded(IEnumerable<string> absent, string saver) => _markers.Write(absent, heartbeats.Id.Value, saver);
+
     private void CheckWhetherAlone(RecordView record)
     {
         if (_isAlone && record.HasLivePeer)
@@ -115,18 +131,6 @@ internal sealed class RunWatch(WorkerContext context, Heartbeats heartbeats, Dat
         if (hasLostPeers || _isAlone)
             FoundNobody(_markers.Take(context.Name, heartbeats.Id.Value));
     }
-
-    /// <summary>Forgets the end of the last run.</summary>
-    public void BeginNextRun()
-    {
-        EndedBy = null;
-        _markers.BeginNextRun();
-        _isAlone = false;
-        _warnsAt = null;
-    }
-
-    /// <inheritdoc cref="EndMarkers.Write"/>
-    public void MarkEnded(IEnumerable<string> absent, string saver) => _markers.Write(absent, heartbeats.Id.Value, saver);
 
     private static bool HasCompleteModel(RecordView record) =>
         record.Saved is { Model.IsComplete: true }
