@@ -3,7 +3,6 @@ using Dpwa.Execution;
 using Dpwa.Methods;
 using Dpwa.Monitoring;
 using Dpwa.Run.Ending;
-using Dpwa.Run.Replicas;
 using Dpwa.Tensors;
 
 namespace Dpwa.Hosting;
