@@ -8,7 +8,8 @@ internal static class Gathering
 {
     public static readonly TimeSpan DefaultWait = TimeSpan.FromMinutes(5);
 
-    private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(50), ReportAfter = TimeSpan.FromSeconds(1.5);
+    private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(50);
+    private static readonly TimeSpan ReportAfter = TimeSpan.FromSeconds(1.5);
 
     /// <summary>Waits until all ranks are held or a machine has started its workers, and reports each worker that joins.</summary>
     /// <param name="keeper">Has the answers of the run.</param>
@@ -28,24 +29,42 @@ internal static class Gathering
         for (; !ct.IsCancellationRequested && !keeper.Lost.IsCompleted; await Task.Delay(Pause, keeper.Time, CancellationToken.None))
         {
             RankAnswer[] answers = [.. keeper.Replies.Select(reply => reply.Answer).OfType<RankAnswer>()];
-            IEnumerable<int> held = answers.SelectMany(answer => answer.Held.Index()).Where(rank => rank.Item).Select(rank => rank.Index);
             bool hasStarted = answers.Any(answer => answer.HasStarted);
-            foreach (int rank in held.Where(rank => (hasSaidWait || !hasStarted) && present.Add(rank)))
-                say($"{WorkerNames.NameOf(rank)} joined ({present.Count} of {workers} workers).");
-            if (hasStarted || present.Count >= workers) return;
 
-            if (keeper.Replies.Count == 0 && wait != TimeSpan.Zero) continue;
+            // A machine that joins a running training has not waited for anyone, so it does not list the others.
+            if (hasSaidWait || !hasStarted)
+                ReportNewWorkers(answers, present, workers, say);
+            if (hasStarted || present.Count >= workers)
+                return;
+
+            if (keeper.Replies.Count == 0 && wait != TimeSpan.Zero)
+                continue;
             TimeSpan waited = keeper.Time.GetElapsedTime(start);
-            if (waited >= limit && limit > TimeSpan.Zero && answers is [])
-                throw new DpwaJoinException($"Cannot join the run: {RunContacts.Explain(keeper.Replies.First())}");
             if (waited >= limit)
             {
+                if (limit > TimeSpan.Zero && answers is [])
+                    throw new DpwaJoinException($"Cannot join the run: {RunContacts.Explain(keeper.Replies.First())}");
                 say($"The run starts with {present.Count} of {workers} workers. The others can still join later.");
                 return;
             }
 
-            if (!hasSaidWait && (hasSaidWait = waited > ReportAfter))
+            if (!hasSaidWait && waited > ReportAfter)
+            {
+                hasSaidWait = true;
                 say($"Waiting up to {limit.TotalSeconds:0} s for the other workers to join. Pass --wait 0 to start immediately.");
+            }
+        }
+    }
+
+    /// <summary>Adds the ranks that are held to <paramref name="present"/>, and reports each new one.</summary>
+    private static void ReportNewWorkers(RankAnswer[] answers, HashSet<int> present, int workers, Action<string> say)
+    {
+        foreach ((int rank, bool isHeld) in answers.SelectMany(answer => answer.Held.Index()))
+        {
+            if (!isHeld || present.Contains(rank))
+                continue;
+            present.Add(rank);
+            say($"{WorkerNames.NameOf(rank)} joined ({present.Count} of {workers} workers).");
         }
     }
 }

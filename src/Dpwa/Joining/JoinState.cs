@@ -38,7 +38,9 @@ internal sealed record JoinRecord(string Cluster, int Workers, string Logs, bool
 /// </summary>
 internal sealed class JoinState(StateStore store, JoinRecord record) : IDisposable
 {
-    private const string RecordEntry = "join.json", KeyEntry = "key", ConfigEntry = "dpwa.yaml";
+    private const string RecordEntry = "join.json";
+    private const string KeyEntry = "key";
+    private const string ConfigEntry = "dpwa.yaml";
 
     private readonly Lock _gate = new();
     private IDisposable? _lock;
@@ -130,9 +132,11 @@ internal sealed class JoinState(StateStore store, JoinRecord record) : IDisposab
     /// <summary>Releases the state, and deletes what this machine will not need to rejoin.</summary>
     public void Dispose()
     {
-        if (Record.IsFinished) store.Delete(KeyEntry);
+        if (Record.IsFinished)
+            store.Delete(KeyEntry);
         _lock?.Dispose();
-        if (Record.Leases is []) store.DeleteAll();
+        if (Record.Leases is [])
+            store.DeleteAll();
     }
 
     private bool TryLock() => (_lock = store.TryLock()) is not null;

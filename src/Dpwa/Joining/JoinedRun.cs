@@ -31,7 +31,9 @@ internal sealed class JoinedRun : IAsyncDisposable
     private readonly RunContacts _contacts;
     private readonly LeaseKeeper _keeper;
     private SocketHost? _rankServerHost;
-    private bool _goesAlone, _isGathering, _relayHadModel;
+    private bool _goesAlone;
+    private bool _isGathering;
+    private bool _relayHadModel;
 
     private JoinedRun(JoinRequest request, JoinState saved, LocalAddresses local, DpwaOptions settings, Action<DpwaOptions>? writeConfig)
     {
@@ -111,18 +113,22 @@ internal sealed class JoinedRun : IAsyncDisposable
             saved.Save(same => same);
             int count = request.Names.Count > 0 ? request.Names.Count : request.Local ?? Math.Max(1, saved.Record.Leases.Length);
             joined = new(request, saved, await LocalAddresses.ChooseAsync(request, count, saved.Record.Port), settings, writeConfig);
-            if (request.Note is { } note) joined.Notes.Add(note);
+            if (request.Note is { } note)
+                joined.Notes.Add(note);
             if (settings.Source is { } file)
                 joined.Notes.Add($"This run uses the settings in {file}, except for its workers and encryption.");
-            if (saved.Record.IsFinished) await joined.ReopenAsync();
+            if (saved.Record.IsFinished)
+                await joined.ReopenAsync();
             joined.OpenRankServer();
             await joined.TakeRanksAsync(count, say, ct);
             return joined;
         }
         catch
         {
-            if (joined is null) saved.Dispose();
-            else await joined.DisposeAsync();
+            if (joined is null)
+                saved.Dispose();
+            else
+                await joined.DisposeAsync();
             throw;
         }
     }
@@ -132,7 +138,8 @@ internal sealed class JoinedRun : IAsyncDisposable
     public async Task MeetAsync(Action<string> say, CancellationToken ct)
     {
         await Gathering.WaitAsync(_keeper, _request.Token.Workers, _request.Wait, _isGathering, say, ct);
-        if (ct.IsCancellationRequested) return;
+        if (ct.IsCancellationRequested)
+            return;
         _keeper.Start();
         if (_rankServerHost is not null && _request.Wait != TimeSpan.Zero && Names.Count < _request.Token.Workers)
             await Task.Delay(TimeToSpread, ct).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
@@ -151,7 +158,8 @@ internal sealed class JoinedRun : IAsyncDisposable
         using WorkerQuery query = Operator.Of(options, options.Timeout).Query(new(Names[0], "127.0.0.1", _saved.Record.Port));
         while (!ct.IsCancellationRequested)
         {
-            if (RelayHasModel) markKeptModel();
+            if (RelayHasModel)
+                markKeptModel();
             await Task.Delay(RememberEvery, ct).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             try
             {
@@ -177,7 +185,8 @@ internal sealed class JoinedRun : IAsyncDisposable
     /// <summary>Stores that this machine's workers have succeeded, so that it does not train again by mistake.</summary>
     public void Finish(bool isFinished = true)
     {
-        if (isFinished != _saved.Record.IsFinished) BestEffort.Run(() => _saved.Save(saved => saved with { IsFinished = isFinished }));
+        if (isFinished != _saved.Record.IsFinished)
+            BestEffort.Run(() => _saved.Save(saved => saved with { IsFinished = isFinished }));
     }
 
     /// <inheritdoc cref="LeaseKeeper.ReportEndAsync"/>
@@ -210,10 +219,13 @@ internal sealed class JoinedRun : IAsyncDisposable
     /// <summary>Answers at this machine's address in the token until its first worker does, so that machines can join meanwhile.</summary>
     private void OpenRankServer()
     {
-        if (!_local.HostsRendezvous) return;
+        if (!_local.HostsRendezvous)
+            return;
         _rankServerHost = new(_settings, RankServer.Name);
-        var server = new RankServer(_settings, _rankServerHost, isNew: _request.Invites && Names.Count == 0, isGathering: _request.Invites);
-        WorkerListener.Open(_rankServerHost, _local.Of(RankServer.Name, 0), _settings, server.Endpoint.Log, server.Endpoint.Connections.AcceptedAsync);
+        bool isNew = _request.Invites && Names.Count == 0;
+        var server = new RankServer(_settings, _rankServerHost, isNew, isGathering: _request.Invites);
+        WorkerAddress address = _local.Of(RankServer.Name, 0);
+        WorkerListener.Open(_rankServerHost, address, _settings, server.Endpoint.Log, server.Endpoint.Connections.AcceptedAsync);
     }
 
     private ValueTask CloseRankServerAsync() => Interlocked.Exchange(ref _rankServerHost, null)?.DisposeAsync() ?? default;
@@ -227,7 +239,8 @@ internal sealed class JoinedRun : IAsyncDisposable
             int? wanted = _request.Names.Count > 0 ? WorkerNames.IndexOf(_request.Names[i], _request.Token.Workers) : null;
             IEnumerable<RankLease> fitting = wanted is null ? earlier.Skip(i) : earlier.Where(lease => lease.Rank == wanted);
             _keeper.Add(await search.AcquireAsync(fitting.Cast<RankLease?>().FirstOrDefault(), wanted));
-            if (i == 0) HadStarted = search.HadStarted;
+            if (i == 0)
+                HadStarted = search.HadStarted;
         }
 
         _goesAlone = search.GoesAlone;
@@ -235,9 +248,20 @@ internal sealed class JoinedRun : IAsyncDisposable
         _saved.Save(saved => saved with { Leases = [.. _keeper.Leases], Port = _local.First.ListenPort!.Value });
         _writeConfig(Options);
         _relayHadModel = search.RelayHasModel;
-        if (_settings.Run is not "") Notes.Add($"This {(HadStarted ? "continues" : "starts")} {Words.Run(_settings.Run)}.");
-        string share = $"{string.Join(", ", Names)} ({count} of {_request.Token.Workers} worker{(_request.Token.Workers > 1 ? "s" : "")})";
-        Notes.Add(earlier.Length == 0 ? $"This machine runs {share}." : $"This machine rejoins as {share}.");
+        NoteRanks(count, isRejoining: earlier.Length > 0);
+    }
+
+    private void NoteRanks(int count, bool isRejoining)
+    {
+        if (_settings.Run is not "")
+        {
+            string verb = HadStarted ? "continues" : "starts";
+            Notes.Add($"This {verb} {Words.Run(_settings.Run)}.");
+        }
+
+        string workers = _request.Token.Workers > 1 ? "workers" : "worker";
+        string share = $"{string.Join(", ", Names)} ({count} of {_request.Token.Workers} {workers})";
+        Notes.Add(isRejoining ? $"This machine rejoins as {share}." : $"This machine runs {share}.");
     }
 
     private void Remember(IEnumerable<PeerStatus> peers)
@@ -246,7 +270,8 @@ internal sealed class JoinedRun : IAsyncDisposable
             .Select(peer => HostAndPort.TryParse(peer.Endpoint)?.Of(new(peer.Name, "", 0)));
         string addresses = Encoding.UTF8.GetString(AddressList.Encode(others.OfType<WorkerAddress>()));
         bool isRecent = TimeProvider.System.GetUtcNow().UtcDateTime - Directory.GetLastWriteTimeUtc(_saved.Folder) < RefreshEvery;
-        if (addresses == _saved.Record.Addresses && isRecent) return;
+        if (addresses == _saved.Record.Addresses && isRecent)
+            return;
 
         // The run needs neither file at this moment, and the next change tries again.
         BestEffort.Run(() =>

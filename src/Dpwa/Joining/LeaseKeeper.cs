@@ -25,7 +25,8 @@ internal sealed class LeaseKeeper : IDisposable
     public LeaseKeeper(RunContacts contacts)
     {
         _contacts = contacts;
-        foreach (WorkerAddress address in contacts.Rendezvous) _ = RenewAsync(address, _disposed.Token);
+        foreach (WorkerAddress address in contacts.Rendezvous)
+            _ = RenewAsync(address, _disposed.Token);
     }
 
     public TimeProvider Time => _contacts.Time;
@@ -48,7 +49,8 @@ internal sealed class LeaseKeeper : IDisposable
     /// </summary>
     public async Task DefendAsync(RankLease lease)
     {
-        foreach (RankReply reply in await _contacts.AskAsync(_contacts.All, new(_action, lease.Rank, lease.Lease))) Note(reply, lease);
+        foreach (RankReply reply in await _contacts.AskAsync(_contacts.All, new(_action, lease.Rank, lease.Lease)))
+            Note(reply, lease);
     }
 
     /// <summary>Tells the relays that the run has ended, so that machines that start later do not train it again.</summary>
@@ -61,7 +63,8 @@ internal sealed class LeaseKeeper : IDisposable
         for (bool isFirst = true; !_relays.IsEmpty && (isFirst || !ct.IsCancellationRequested); isFirst = false)
         {
             RankReply[] replies = await _contacts.AskAsync(_relays.Keys, new(end, _leases[0].Rank));
-            if (replies.Any(reply => reply.Answer is not null) || Time.GetElapsedTime(start) > TimeToReport) return;
+            if (replies.Any(reply => reply.Answer is not null) || Time.GetElapsedTime(start) > TimeToReport)
+                return;
             if (isFirst)
             {
                 say($"Trying for up to {TimeToReport.TotalSeconds:0} s to tell the relay that the run has ended. Until it knows, a new "
@@ -87,7 +90,8 @@ internal sealed class LeaseKeeper : IDisposable
             {
                 RankReply reply = _replies[address] = await RunContacts.AskAsync(query, address, new(_action, lease.Rank, lease.Lease), ct);
                 Note(reply, lease);
-                if (reply.Answer is null) break;
+                if (reply.Answer is null)
+                    break;
             }
 
             await Task.Delay(_action == RankAction.Wait ? WhileWaiting : Admission.RenewEvery, Time, ct)
@@ -97,7 +101,9 @@ internal sealed class LeaseKeeper : IDisposable
 
     private void Note(RankReply reply, RankLease lease)
     {
-        if (reply.Answer is { IsFromRelay: true }) _relays[reply.From] = true;
-        if (reply.Answer?.Verdict == RankVerdict.Taken) _lost.TrySetResult(lease);
+        if (reply.Answer is { IsFromRelay: true })
+            _relays[reply.From] = true;
+        if (reply.Answer?.Verdict == RankVerdict.Taken)
+            _lost.TrySetResult(lease);
     }
 }

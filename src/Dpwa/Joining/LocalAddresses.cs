@@ -19,20 +19,27 @@ internal sealed record LocalAddresses(WorkerAddress First, IReadOnlyList<WorkerA
     /// <exception cref="DpwaJoinException">The user has chosen a port that is in use.</exception>
     public static async Task<LocalAddresses> ChooseAsync(JoinRequest request, int count, int earlierPort)
     {
-        WorkerAddress[] rendezvous = [.. request.Token.Addresses.Select((address, i) => i == 0 ? request.Via?.Of(address) ?? address : address)];
+        WorkerAddress[] rendezvous = [.. request.Token.Addresses];
+        if (request.Via is { } via)
+            rendezvous[0] = via.Of(rendezvous[0]);
+
         WorkerAddress? own = request.Address is { } given
             ? Array.Find(rendezvous, address => given.Of(address) == address)
             : await FindOwnAsync(rendezvous);
-        bool takesIt = own is not null && FreePorts.AreFree(IPAddress.Any, request.Port ?? own.Port, count);
-        HostAndPort? address = takesIt ? new(own!.Host, own.Port) : request.Address;
+        if (own is null || !FreePorts.AreFree(IPAddress.Any, request.Port ?? own.Port, count))
+            return new(FirstWorkerAt(request.Address), [.. rendezvous.Distinct()], HostsRendezvous: false);
 
-        int port = ChoosePort(request.Port ?? address?.Port, earlierPort, count, address?.Port ?? 0);
-        var first = new WorkerAddress("", OwnAddress.Find(), port) { Listen = OwnAddress.AllAddresses, ListenPort = port };
-        first = address?.Of(first) ?? first;
+        // The token may have the address of a router, which often works only from outside. So this machine uses the loopback.
+        WorkerAddress first = FirstWorkerAt(new(own.Host, own.Port));
+        var loopback = new WorkerAddress("", "127.0.0.1", first.ListenPort!.Value);
+        return new(first, [.. rendezvous.Select(address => address == own ? loopback : address).Distinct()], HostsRendezvous: true);
 
-        // The address of a router often works only from outside.
-        var here = new WorkerAddress("", "127.0.0.1", port);
-        return new(first, [.. rendezvous.Select(address => takesIt && address == own ? here : address).Distinct()], takesIt);
+        WorkerAddress FirstWorkerAt(HostAndPort? announced)
+        {
+            int port = ChoosePort(request.Port ?? announced?.Port, earlierPort, count, announced?.Port ?? 0);
+            var local = new WorkerAddress("", OwnAddress.Find(), port) { Listen = OwnAddress.AllAddresses, ListenPort = port };
+            return announced?.Of(local) ?? local;
+        }
     }
 
     /// <summary>Returns the first address that belongs to a network card of this machine. A loopback address may be a tunnel.</summary>
@@ -54,10 +61,14 @@ internal sealed record LocalAddresses(WorkerAddress First, IReadOnlyList<WorkerA
         int port = chosen ?? earlier;
         if (Math.Max(port, announced) + count - 1 > IPEndPoint.MaxPort)
             throw new DpwaJoinException($"The port is too high: {count} workers need {count} consecutive ports. Choose a lower port.");
-        if (port > 0 && FreePorts.AreFree(IPAddress.Any, port, count)) return port;
-        return chosen is null
-            ? FreePorts.FindRange(IPAddress.Any, count)
-            : throw new DpwaJoinException($"Cannot listen on port {port}{(count > 1 ? $" or one of the next {count - 1}" : "")}: it is in "
-                + "use or not permitted. Stop the program that uses it, or choose another port with --port.");
+        if (port > 0 && FreePorts.AreFree(IPAddress.Any, port, count))
+            return port;
+        if (chosen is null)
+            return FreePorts.FindRange(IPAddress.Any, count);
+
+        string others = count > 1 ? $" or one of the next {count - 1}" : "";
+        throw new DpwaJoinException(
+            $"Cannot listen on port {port}{others}: it is in use or not permitted. Stop the program that uses it, or choose "
+            + "another port with --port.");
     }
 }

@@ -24,7 +24,8 @@ internal sealed class RankSearch(RunContacts contacts, TimeSpan? wait, Action<st
 
     private readonly long _start = contacts.Time.GetTimestamp();
     private readonly TimeSpan _limit = wait ?? DefaultWait;
-    private bool _hasSaidSilent, _hasSaidFull;
+    private bool _hasSaidSilent;
+    private bool _hasSaidFull;
 
     /// <summary>Whether the machine starts without having reached the run, because its user does not want to wait at all.</summary>
     public bool GoesAlone { get; private set; }
@@ -46,22 +47,39 @@ internal sealed class RankSearch(RunContacts contacts, TimeSpan? wait, Action<st
     /// <exception cref="DpwaJoinException">The run has ended, cannot be reached, belongs to another token, or has no free rank.</exception>
     public async Task<RankLease> AcquireAsync(RankLease? earlier, int? wanted)
     {
-        // The lease must outrank its saved self, because a copy of this machine's disk may be using that.
-        earlier = earlier is { } saved ? saved with { Lease = saved.Lease + NewNumber() % MaxIncrement + 1 } : null;
-        for (ulong number = NewNumber(); ; await Task.Delay(Pause, contacts.Time, ct))
+        // A copy of this machine's disk may be using the saved lease, so the new one must be greater.
+        if (earlier is { } saved)
+            earlier = saved with { Lease = saved.Lease + NewNumber() % MaxIncrement + 1 };
+
+        ulong number = NewNumber();
+        while (true)
         {
             WorkerAddress[] reached = await ReachAsync(mayGoAlone: earlier is not null);
-            if ((earlier ?? (reached is [] ? null : await TryAcquireAsync(reached[0], wanted, number))) is not { } lease) continue;
-            if (reached is [] && _limit > TimeSpan.Zero) continue;
-            GoesAlone = reached is [];
+            RankLease? candidate = await FindCandidateAsync(reached, earlier, wanted, number);
+            if (candidate is { } lease)
+            {
+                GoesAlone = reached is [];
 
-            // Another relay or worker may have given the same rank to another machine.
-            RankReply[] replies = await contacts.AskAsync(reached, new(RankAction.Wait, lease.Rank, lease.Lease));
-            if (replies.All(reply => reply.Answer?.Verdict != RankVerdict.Taken)) return lease;
-            if (earlier is not null) say($"Another machine has taken over {lease.Name}, so this one needs a new rank.");
-            earlier = null;
-            number = NewNumber();
+                // Another relay or worker may have given the same rank to another machine.
+                RankReply[] replies = await contacts.AskAsync(reached, new(RankAction.Wait, lease.Rank, lease.Lease));
+                if (replies.All(reply => reply.Answer?.Verdict != RankVerdict.Taken))
+                    return lease;
+                if (earlier is not null)
+                    say($"Another machine has taken over {lease.Name}, so this one needs a new rank.");
+                earlier = null;
+                number = NewNumber();
+            }
+
+            await Task.Delay(Pause, contacts.Time, ct);
         }
+    }
+
+    /// <summary>Returns the lease that all addresses should confirm, or null to try again later.</summary>
+    private async Task<RankLease?> FindCandidateAsync(WorkerAddress[] reached, RankLease? earlier, int? wanted, ulong number)
+    {
+        if (reached is [])
+            return _limit > TimeSpan.Zero ? null : earlier;
+        return earlier ?? await TryAcquireAsync(reached[0], wanted, number);
     }
 
     private static ulong NewNumber() => (uint)RandomNumberGenerator.GetInt32(1, int.MaxValue);
@@ -77,10 +95,13 @@ internal sealed class RankSearch(RunContacts contacts, TimeSpan? wait, Action<st
             [.. replies.Where(reply => reply.Answer is not null).OrderBy(reply => !reply.Answer!.HasStarted).Select(reply => reply.From)];
 
         // A machine must not train alone by mistake, unless its user does not want to wait at all.
-        if (reached.Length > 0 || (mayGoAlone && _limit == TimeSpan.Zero)) return reached;
+        if (reached.Length > 0 || (mayGoAlone && _limit == TimeSpan.Zero))
+            return reached;
         bool isHopeless = replies.Take(contacts.Rendezvous.Count).All(reply => reply.Failure is { IsAway: false, IsNormal: false });
-        if (IsOver || isHopeless) throw new DpwaJoinException($"Cannot join the run: {RunContacts.Explain(replies[0])}");
-        if (!_hasSaidSilent) say($"Waiting up to {_limit.TotalSeconds:0} s (--wait) for the run: {RunContacts.Explain(replies[0])}");
+        if (IsOver || isHopeless)
+            throw new DpwaJoinException($"Cannot join the run: {RunContacts.Explain(replies[0])}");
+        if (!_hasSaidSilent)
+            say($"Waiting up to {_limit.TotalSeconds:0} s (--wait) for the run: {RunContacts.Explain(replies[0])}");
         _hasSaidSilent = true;
         return [];
     }
@@ -91,28 +112,42 @@ internal sealed class RankSearch(RunContacts contacts, TimeSpan? wait, Action<st
         for (long start = contacts.Time.GetTimestamp(); ; await Task.Delay(Pause, contacts.Time, ct))
         {
             RankReply[] replies = await contacts.ProbeAsync(contacts.All);
-            if (replies.FirstOrDefault(reply => reply.Answer?.Verdict == RankVerdict.Occupied)?.Answer is not { } answer) return replies;
-            if (contacts.Time.GetElapsedTime(start) < 1.5 * Admission.LeaseTime) continue;
+            if (replies.FirstOrDefault(reply => reply.Answer?.Verdict == RankVerdict.Occupied)?.Answer is not { } answer)
+                return replies;
+            if (contacts.Time.GetElapsedTime(start) < 1.5 * Admission.LeaseTime)
+                continue;
             string other = Words.Run(answer.Occupant);
             throw new DpwaJoinException($"Cannot start this run: {other} has live workers, and the relay serves one run at a time. "
                 + "Wait for its end, or stop it on all its machines.");
         }
     }
 
+    /// <summary>Repeats a request. The other side decides within the time of a lease, but only if it keeps hearing from somebody.</summary>
+    private async Task<RankAnswer?> AskUntilDecidedAsync(WorkerAddress address, RankRequest request)
+    {
+        while (true)
+        {
+            RankReply[] replies = await contacts.AskAsync([address], request);
+            if (replies[0].Answer is not { Verdict: RankVerdict.NotYet })
+                return replies[0].Answer;
+            await Task.Delay(Pause, contacts.Time, ct);
+        }
+    }
+
     private async Task<RankLease?> TryAcquireAsync(WorkerAddress address, int? wanted, ulong number)
     {
-        // The other side decides within the time of a lease, but only if it keeps hearing from somebody.
-        var request = new RankRequest(RankAction.Acquire, wanted, number);
-        RankAnswer? answer;
-        while ((answer = (await contacts.AskAsync([address], request))[0].Answer) is { Verdict: RankVerdict.NotYet })
-            await Task.Delay(Pause, contacts.Time, ct);
+        RankAnswer? answer = await AskUntilDecidedAsync(address, new(RankAction.Acquire, wanted, number));
         HadStarted |= answer is { HasStarted: true };
-        if (answer is { Verdict: RankVerdict.Granted }) return new(answer.Rank, answer.Lease);
-        if (answer is not { Verdict: RankVerdict.Taken }) return null;
+        if (answer is { Verdict: RankVerdict.Granted })
+            return new(answer.Rank, answer.Lease);
+        if (answer is not { Verdict: RankVerdict.Taken })
+            return null;
         string full = wanted is { } rank ? $"{WorkerNames.NameOf(rank)} is still running" : $"all {answer.Held.Length} ranks are in use";
         full += ". A rank becomes free a few seconds after its machine has failed";
-        if (IsOver) throw new DpwaJoinException($"Cannot join the run: {full}.");
-        if (!_hasSaidFull) say($"Waiting up to {_limit.TotalSeconds:0} s (--wait) for a free rank: {full}.");
+        if (IsOver)
+            throw new DpwaJoinException($"Cannot join the run: {full}.");
+        if (!_hasSaidFull)
+            say($"Waiting up to {_limit.TotalSeconds:0} s (--wait) for a free rank: {full}.");
         _hasSaidFull = true;
         return null;
     }

@@ -50,9 +50,9 @@ internal sealed class RunContacts(Operator me, IReadOnlyList<WorkerAddress> rend
     public async Task<RankReply[]> ProbeAsync(IEnumerable<WorkerAddress> addresses)
     {
         RankReply[] replies = await AskAsync(addresses, new(RankAction.Probe));
-        return replies.FirstOrDefault(reply => reply.Answer?.Verdict is RankVerdict.Completed or RankVerdict.Stopped) is { } ended
-            ? throw Ended(ended, me.Options.Run)
-            : replies;
+        if (replies.FirstOrDefault(reply => reply.Answer?.Verdict is RankVerdict.Completed or RankVerdict.Stopped) is { } ended)
+            throw new DpwaJoinException(DescribeEnd(ended, me.Options.Run), hasRunEnded: true);
+        return replies;
     }
 
     /// <summary>Returns the description of a failed attempt to reach the run, with its remedies.</summary>
@@ -70,10 +70,13 @@ internal sealed class RunContacts(Operator me, IReadOnlyList<WorkerAddress> rend
         _ => $"{reply.Failure.Sentence}.",
     };
 
-    private static DpwaJoinException Ended(RankReply reply, string name) => new(
-        $"The run {(name is "" ? "of this token" : $"'{name}'")} " + (reply.Answer!.Verdict == RankVerdict.Completed
-            ? $"is already complete, as {reply.From} reports. To train again, choose a new name with --run or the option 'run'."
-            : $"was stopped before it was complete, as {reply.From} reports. If that was not early stopping, continue it: "
-                + "choose a new name with --run or the option 'run', and let the program resume from its last checkpoint."),
-        hasRunEnded: true);
+    private static string DescribeEnd(RankReply reply, string name)
+    {
+        const string chooseName = "choose a new name with --run or the option 'run'";
+        string run = name is "" ? "The run of this token" : $"The run '{name}'";
+        if (reply.Answer!.Verdict == RankVerdict.Completed)
+            return $"{run} is already complete, as {reply.From} reports. To train again, {chooseName}.";
+        return $"{run} was stopped before it was complete, as {reply.From} reports. If that was not early stopping, continue it: "
+            + $"{chooseName}, and let the program resume from its last checkpoint.";
+    }
 }

@@ -21,15 +21,7 @@ namespace Dpwa.Keeping;
 /// <param name="interval">The time between two saves, and the least time between two downloads.</param>
 internal sealed class Keeper(RpcEndpoint endpoint, CircuitBroker broker, KeptFile file, TimeSpan interval) : IKeeper
 {
-    /// <summary>The pause after a download, in its durations, so that downloads take at most a fifth of one worker's upload.</summary>
-    private const int PauseAfterDownload = 4;
-
-    /// <summary>The pauses after which even an intact copy is refreshed. Moving averages and pruning are never broadcast.</summary>
-    private const int PausesWhileFollowing = 30;
-
-    /// <summary>The steps by which a worker may be ahead of an intact copy, because their packets are under way.</summary>
-    private const int MaxLag = 128;
-
+    /// <summary>The time between two checks whether to download or to save.</summary>
     private static readonly TimeSpan Tick = TimeSpan.FromMilliseconds(250);
 
     private readonly Lock _lock = new();
@@ -38,22 +30,18 @@ internal sealed class Keeper(RpcEndpoint endpoint, CircuitBroker broker, KeptFil
     private readonly Lock _saveLock = new();
 
     private readonly AnchorFollower _follower = MethodFactory.CreateFollower(endpoint);
+    private readonly RefreshSchedule _refresh = new(minPause: interval);
+    private readonly RunReports _reports = new();
     private volatile ModelCopy? _copy;
 
     /// <summary>The model whose broadcasts are heard.</summary>
     private volatile Manifest? _followed;
 
-    /// <summary>The last report of a checkpoint, and the one that is in the file.</summary>
-    private volatile RunDescription? _reported, _savedReport;
-
-    /// <summary>The work of the run when a user stopped one of its machines; null if a worker has trained since, or none did.</summary>
-    private long? _workAtUserStop;
-
-    private volatile bool _savedUserStop;
-    private bool _wasFollowing, _isStopped;
+    private bool _wasFollowing;
+    private bool _isStopped;
     private ModelOffer _saved;
-    private (ModelOffer Offer, TimeSpan At) _advanced;
-    private TimeSpan _downloadedAt, _pause, _savesAt, _retriesAt;
+    private TimeSpan _savesAt;
+    private TimeSpan _retriesAt;
 
     public ModelOffer Saved
     {
@@ -70,19 +58,9 @@ internal sealed class Keeper(RpcEndpoint endpoint, CircuitBroker broker, KeptFil
         }
     }
 
-    public bool HasUnsaved => Held != Saved || (Held != default && HasUnsavedReport);
+    public bool HasUnsaved => Held != Saved || (Held != default && _reports.HasUnsaved);
 
-    private bool HasUnsavedReport => !ReferenceEquals(_reported, _savedReport) || WasStoppedByUser != _savedUserStop;
-
-    private bool WasStoppedByUser
-    {
-        get
-        {
-            lock (_lock)
-                return _workAtUserStop is not null;
-        }
-    }
-
+    /// <summary>The model in memory; <c>default</c> if there is none, or a download is overwriting it.</summary>
     private ModelOffer Held => _copy?.Offer ?? default;
 
     private WorkerLog Log => endpoint.Log.Visible;
@@ -92,9 +70,12 @@ internal sealed class Keeper(RpcEndpoint endpoint, CircuitBroker broker, KeptFil
     {
         var keeper = new Keeper(relay.Endpoint, relay.CircuitBroker, file, interval);
         keeper.Restore();
-        keeper._savedUserStop = keeper._copy is { Manifest.WasStoppedByUser: true };
-        if (keeper._savedUserStop)
+        if (keeper._copy is { Manifest.WasStoppedByUser: true })
+        {
+            keeper._reports.MarkSaved(checkpoint: null, wasStoppedByUser: true);
             keeper.NoteUserStop();
+        }
+
         relay.Admission.Interrupted += keeper.NoteUserStop;
         relay.Keeper = keeper;
         relay.Endpoint.RunInBackground(keeper.RunAsync);
@@ -105,23 +86,20 @@ internal sealed class Keeper(RpcEndpoint endpoint, CircuitBroker broker, KeptFil
         lock (_saveLock)
         {
             // A download overwrites the copy, which was saved before it began. Its source still has the model.
-            bool isSaved = Held == default || TryWrite();
+            bool isSaved = true;
+            if (Held != default)
+                isSaved = TryWrite();
             _isStopped = true;
             return isSaved;
         }
     }
 
     /// <summary>Sets <see cref="Manifest.WasStoppedByUser"/>, until a worker trains again.</summary>
-    public void NoteUserStop()
-    {
-        long work = (broker.Furthest?.Offer ?? Held).Work;
-        lock (_lock)
-            _workAtUserStop = work;
-    }
+    public void NoteUserStop() => _reports.NoteUserStop((broker.Furthest?.Offer ?? Held).Work);
 
     public void Hear(Link stream, ReadOnlySpan<byte> broadcast)
     {
-        if (_followed is { } model && !IsOf(model, RunStamp.Of(stream)))
+        if (_followed is { } model && !IsSameTraining(model, RunStamp.Of(stream)))
             _follower.Stop();
         _follower.Hear(stream.Record!, broadcast);
     }
@@ -132,7 +110,7 @@ internal sealed class Keeper(RpcEndpoint endpoint, CircuitBroker broker, KeptFil
     {
         if (link.Message.Type == MessageType.WriterRequest && RecordFormat.TryDecode(link.Message.Fields.Rest) is { } record)
         {
-            _reported = new(RunStamp.Of(link), record, []);
+            _reports.Checkpoint = new(RunStamp.Of(link), record, []);
             return link.AnswerAsync(new RawMessage(MessageType.Writer));
         }
 
@@ -143,35 +121,16 @@ internal sealed class Keeper(RpcEndpoint endpoint, CircuitBroker broker, KeptFil
             copy.Server.Pinned.Release(link.Peer);
         return link.Message.Type switch
         {
-            MessageType.ManifestRequest => (WithReport(copy.Manifest) with { Sequence = 0, IsOrphaned = isOrphaned }).SendAsync(link),
+            MessageType.ManifestRequest => (_reports.AddTo(copy.Manifest) with { Sequence = 0, IsOrphaned = isOrphaned }).SendAsync(link),
             MessageType.Ping => link.AnswerAsync(new Pong(copy.Clock.Info)),
             MessageType.Fetch => copy.Server.AnswerAsync(link, FetchRequest.Read(link)),
             _ => link.RefuseAsync(RefusalReason.Unsupported),
         };
     }
 
-    private static bool IsOf(Manifest model, in RunStamp stamp) =>
+    /// <summary>Returns true if a stamp comes from the same training of the program as a model, with the same settings.</summary>
+    public static bool IsSameTraining(Manifest model, in RunStamp stamp) =>
         stamp.Run.Number == model.Offer.Run && stamp.ConflictWith(model.Stamp) is null;
-
-    private Manifest WithReport(Manifest model)
-    {
-        if (_reported is { Record.Writer: { } writer } report && IsOf(model, report.Stamp) && writer.Supersedes(model.Run.Record.Writer))
-            model = model with { Run = model.Run with { Record = model.Run.Record with { Writer = writer } } };
-        return model with { WasStoppedByUser = WasStoppedByUser };
-    }
-
-    /// <summary>If a worker trains on, the user has stopped only a machine, or has continued the run.</summary>
-    private void ForgetUserStopBefore(Supplier? furthest)
-    {
-        if (furthest is null)
-            return;
-        bool isNextRun = furthest.Offer.Run > Saved.Run;
-        lock (_lock)
-        {
-            if (isNextRun || furthest.Offer.Work > _workAtUserStop)
-                _workAtUserStop = null;
-        }
-    }
 
     private async Task RunAsync()
     {
@@ -196,56 +155,78 @@ internal sealed class Keeper(RpcEndpoint endpoint, CircuitBroker broker, KeptFil
     {
         if (Held == default && Saved != default)
             Restore();
-        if (Held != _advanced.Offer)
-            _advanced = (Held, endpoint.Now);
+        _refresh.Observe(Held, endpoint.Now);
 
-        // The next workers may start from a checkpoint of their program.
-        Supplier? furthest = broker.Furthest;
-        if (furthest is null)
+        if (broker.Furthest is not { } furthest)
+        {
+            // No worker has a model. The next ones may start from a checkpoint of their program, and not from this copy.
             _follower.Stop();
-        else if (_wasFollowing && !_follower.IsIntact)
-            Log.HasGap(_pause.TotalSeconds);
-        _wasFollowing &= _follower.IsIntact;
-        ForgetUserStopBefore(furthest);
-        bool needsDownload = furthest is not null && NeedsDownload(furthest.Offer);
-        bool needsSave = HasUnsaved && (endpoint.Now >= _savesAt || furthest is null || Held.IsFinal);
-        return needsDownload || needsSave ? UpdateAsync(furthest, needsDownload) : default;
+            _wasFollowing = false;
+            Save();
+            return default;
+        }
+
+        if (_wasFollowing && !_follower.IsIntact)
+        {
+            Log.HasGap(_refresh.Pause.TotalSeconds);
+            _wasFollowing = false;
+        }
+
+        _reports.NoteProgress(furthest.Offer, Saved);
+        if (NeedsDownload(furthest.Offer))
+            return SaveAndReplaceAsync(furthest);
+        if (NeedsSave())
+            return SaveWithDescriptionAsync(furthest);
+        return default;
+    }
+
+    private bool NeedsSave()
+    {
+        if (!HasUnsaved)
+            return false;
+        return endpoint.Now >= _savesAt || Held.IsFinal;
     }
 
     private bool NeedsDownload(in ModelOffer offer)
     {
-        // A worker that has not continued from this copy must not set it back. Offers are a moment old.
+        // A worker that has not continued from this copy must not set it back. The margin allows for an offer that is a moment old.
         ModelOffer contained = Held with { Work = _copy?.Clock.Work ?? 0 };
-        if (offer.Run == Held.Run && offer.Work < 0.9 * contained.Work && !offer.Final.IsComplete)
+        bool isFarBehind = offer.Run == Held.Run && offer.Work < 0.9 * contained.Work;
+        if (isFarBehind && !offer.Final.IsComplete)
             return false;
         if (offer.IsMerged || Held == default)
             return offer.Supersedes(Held);
         if (_copy!.Server.Pinned.IsDownloading())
             return false;
 
-        // The broadcasts of a worker that reaches only its peers leave no gap in the sequence numbers.
-        bool isUpToDate = endpoint.Now < _advanced.At + _pause && offer.Work <= Held.Work + MaxLag;
-        return _follower.IsIntact && isUpToDate
-            ? endpoint.Now >= _downloadedAt + PausesWhileFollowing * _pause
-            : endpoint.Now >= _downloadedAt + _pause && offer.Supersedes(contained);
+        TimeSpan now = endpoint.Now;
+        if (_follower.IsIntact && _refresh.KeepsUp(Held, offer, now))
+            return _refresh.IsDueWhileFollowing(now);
+        return _refresh.IsDue(now) && offer.Supersedes(contained);
     }
 
-    /// <summary>Saves the copy with the present description of the run, and then replaces it if that is wanted.</summary>
-    private async ValueTask UpdateAsync(Supplier? worker, bool downloads)
+    private async ValueTask SaveWithDescriptionAsync(Supplier worker)
     {
-        using ModelReader? reader = worker is null ? null : new(endpoint, worker.Name, worker.Timeout, () => broker.DialAsync(worker));
-        Manifest? manifest = reader is null ? null : (await reader.DescribeAsync().ConfigureAwait(false)).Value;
-        if (manifest is not null && _follower.IsIntact && !manifest.Offer.IsMerged && IsOf(_copy!.Manifest, manifest.Stamp))
-            _copy.Manifest = _copy.Manifest with { Run = manifest.Run };
+        using ModelReader reader = OpenReader(worker);
+        Manifest? manifest = (await reader.DescribeAsync().ConfigureAwait(false)).Value;
+        UpdateDescription(manifest);
         Save();
-        if (!downloads)
-            return;
-        _retriesAt = endpoint.Now + worker!.Timeout;
+    }
+
+    /// <summary>Downloads a worker's model. That overwrites the copy, so this is saved first, and restored after a failure.</summary>
+    private async ValueTask SaveAndReplaceAsync(Supplier worker)
+    {
+        using ModelReader reader = OpenReader(worker);
+        Manifest? manifest = (await reader.DescribeAsync().ConfigureAwait(false)).Value;
+        UpdateDescription(manifest);
+        Save();
+
+        _retriesAt = endpoint.Now + worker.Timeout;
         if (manifest is null)
             return;
         try
         {
-            await DownloadAsync(worker, reader!, manifest).ConfigureAwait(false);
+            await DownloadAsync(worker, reader, manifest).ConfigureAwait(false);
             _retriesAt = default;
             Save();
         }
@@ -256,48 +237,80 @@ internal sealed class Keeper(RpcEndpoint endpoint, CircuitBroker broker, KeptFil
         }
     }
 
+    private ModelReader OpenReader(Supplier worker) => new(endpoint, worker.Name, worker.Timeout, () => broker.DialAsync(worker));
+
+    /// <summary>While broadcasts update the weights, the description of the run gets old, so take it from a worker's manifest.</summary>
+    private void UpdateDescription(Manifest? latest)
+    {
+        if (latest is not { Offer.IsMerged: false })
+            return;
+        if (_follower.IsIntact && IsSameTraining(_copy!.Manifest, latest.Stamp))
+            _copy.Manifest = _copy.Manifest with { Run = latest.Run };
+    }
+
     private async ValueTask DownloadAsync(Supplier worker, ModelReader reader, Manifest manifest)
     {
         _follower.Stop();
-        if (manifest is { Stamp.Method.IsSparse: true, Offer.IsMerged: false })
-        {
-            // The source needs time to receive the packets from before those that are held.
-            _followed = manifest;
-            _follower.Hold(maxBytes: (32 << 20) + manifest.Layout.PayloadLength / 8);
-            await endpoint.PauseAsync(worker.Timeout / 2).ConfigureAwait(false);
-
-            // The state of the callbacks should be as new as the weights.
-            if (manifest.Run.History is not ""
-                && (await reader.DescribeAsync().ConfigureAwait(false)).Value is { Offer.IsMerged: false } now
-                && IsOf(manifest, now.Stamp))
-                _followed = manifest = manifest with { Run = now.Run };
-        }
+        bool follows = manifest is { Stamp.Method.IsSparse: true, Offer.IsMerged: false };
+        if (follows)
+            manifest = await HoldBroadcastsAsync(worker, reader, manifest).ConfigureAwait(false);
 
         while (!TryWithdraw())
             await endpoint.PauseAsync(Tick).ConfigureAwait(false);
         ModelCopy copy = MemoryFor(manifest);
         TimeSpan began = endpoint.Now;
-        Failure failure = await reader.ReadAsync(manifest, copy, Arrived, IsWanted).ConfigureAwait(false);
+        Failure failure = await reader.ReadAsync(manifest, copy, Arrived, () => IsStillWanted(manifest)).ConfigureAwait(false);
         if (failure.Exists)
             throw new TransportException(failure);
+
         _follower.Follow(copy.Clock);
-        _downloadedAt = endpoint.Now;
-        _pause = TimeSpan.FromTicks(Math.Max(interval.Ticks, PauseAfterDownload * (_downloadedAt - began).Ticks));
+        _refresh.Downloaded(began, endpoint.Now);
         Log.CopiedModel(copy.Description, worker.Name);
-        _wasFollowing = ReferenceEquals(_followed, manifest);
+        _wasFollowing = follows;
 
         void Arrived(long bytes, DownloadSource source) => _follower.Arrived(copy.Memory, source.Info!.Value, source.Ledger);
+    }
 
-        bool IsWanted() => broker.Furthest?.Offer is { } best && !(best.IsMerged && best.Supersedes(manifest.Offer));
+    /// <summary>Starts to collect the broadcasts that the download may not contain. Returns the manifest to download.</summary>
+    private async ValueTask<Manifest> HoldBroadcastsAsync(Supplier worker, ModelReader reader, Manifest manifest)
+    {
+        _followed = manifest;
+        _follower.Hold(maxBytes: (32 << 20) + manifest.Layout.PayloadLength / 8);
+
+        // Earlier broadcasts are not held, so the worker needs time to receive them before its model is read.
+        await endpoint.PauseAsync(worker.Timeout / 2).ConfigureAwait(false);
+        if (manifest.Run.History is "")
+            return manifest;
+
+        // The worker has trained on during the pause, and the state of its callbacks should be as new as the weights.
+        Manifest? latest = (await reader.DescribeAsync().ConfigureAwait(false)).Value;
+        if (latest is { Offer.IsMerged: false } && IsSameTraining(manifest, latest.Stamp))
+        {
+            manifest = manifest with { Run = latest.Run };
+            _followed = manifest;
+        }
+
+        return manifest;
+    }
+
+    /// <summary>Returns false to cancel a download, because all workers are gone, or one waits to hand over a merged model.</summary>
+    private bool IsStillWanted(Manifest manifest)
+    {
+        if (broker.Furthest?.Offer is not { } best)
+            return false;
+        return !best.IsMerged || !best.Supersedes(manifest.Offer);
     }
 
     private ModelCopy MemoryFor(Manifest manifest)
     {
         if (_copy?.Manifest.Layout.Fingerprint == manifest.Layout.Fingerprint)
             return _copy;
+
+        // Release the old copy first, because the machine may not have the memory for both.
         _copy?.Replica.Dispose();
         _copy = null;
-        return _copy = new(endpoint, manifest);
+        _copy = new(endpoint, manifest);
+        return _copy;
     }
 
     private bool TryWithdraw()
@@ -318,16 +331,15 @@ internal sealed class Keeper(RpcEndpoint endpoint, CircuitBroker broker, KeptFil
     private bool TryWrite()
     {
         ModelOffer held = Held;
-        RunDescription? reported = _reported;
+        RunDescription? reported = _reports.Checkpoint;
         if (!HasUnsaved)
             return true;
         try
         {
             string description = _copy!.Description;
-            _copy.Manifest = WithReport(_copy.Manifest);
+            _copy.Manifest = _reports.AddTo(_copy.Manifest);
             file.Save(_copy);
-            _savedReport = reported;
-            _savedUserStop = _copy.Manifest.WasStoppedByUser;
+            _reports.MarkSaved(reported, _copy.Manifest.WasStoppedByUser);
             Saved = held;
             Log.SavedModel(description);
             return true;
@@ -349,8 +361,12 @@ internal sealed class Keeper(RpcEndpoint endpoint, CircuitBroker broker, KeptFil
     private void Restore()
     {
         _follower.Stop();
-        foreach (string path in new[] { file.Newest, file.Previous }.Where(path => Held == default && File.Exists(path)))
+        foreach (string path in new[] { file.Newest, file.Previous })
         {
+            if (Held != default)
+                break;
+            if (!File.Exists(path))
+                continue;
             try
             {
                 KeptFile.Load(path, MemoryFor);
@@ -358,6 +374,7 @@ internal sealed class Keeper(RpcEndpoint endpoint, CircuitBroker broker, KeptFil
             }
             catch (DpwaCheckpointException e) when (!File.Exists(path))
             {
+                // The file was damaged, so KeptFile has renamed it.
                 Log.CannotLoadModel(e.Message);
             }
         }

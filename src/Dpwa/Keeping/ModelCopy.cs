@@ -15,10 +15,7 @@ internal sealed class ModelCopy
     /// <exception cref="DpwaCheckpointException">The machine has too little memory.</exception>
     public ModelCopy(WorkerContext context, Manifest manifest)
     {
-        // The kernel would end the process, and with it the forwarding.
-        double needed = 1.25 * manifest.Layout.PayloadLength, available = GC.GetGCMemoryInfo().TotalAvailableMemoryBytes;
-        if (needed + GC.GetTotalMemory(forceFullCollection: false) > available && needed + GC.GetTotalMemory(true) > available)
-            throw new DpwaCheckpointException(Invariant($"The model needs {needed / 1e9:0.0} GB of memory, more than is available."));
+        RequireMemory(1.25 * manifest.Layout.PayloadLength);
         Manifest = manifest;
         Clock = new(context.Incarnation, counter: 0);
         Replica = new(new(manifest.Layout), Clock, new(context.Options, manifest.Layout), () => context.Now);
@@ -53,11 +50,19 @@ internal sealed class ModelCopy
     }
 
     /// <summary>A phrase such as "the model at 42 % of the run (1,234 steps)".</summary>
-    public string Description =>
-        (Manifest.Offer.IsFinal ? "the final model" : "the model")
-        + (Manifest.Offer.Run > 1 ? $" of training {Manifest.Offer.Run}" : "")
-        + (Ledger is { Plan.Exists: true, IsFull: false } ledger ? Invariant($" at {Math.Floor(100 * ledger.Coverage)} % of the run") : "")
-        + Invariant($" ({Ledger.Work:N0} steps)");
+    public string Description
+    {
+        get
+        {
+            Ledger ledger = Ledger;
+            string phrase = Manifest.Offer.IsFinal ? "the final model" : "the model";
+            if (Manifest.Offer.Run > 1)
+                phrase += $" of training {Manifest.Offer.Run}";
+            if (ledger is { Plan.Exists: true, IsFull: false })
+                phrase += Invariant($" at {Math.Floor(100 * ledger.Coverage)} % of the run");
+            return phrase + Invariant($" ({ledger.Work:N0} steps)");
+        }
+    }
 
     /// <summary>Stops giving the model out. Returns false if a reader is still receiving a fragment of it.</summary>
     public bool TryWithdraw()
@@ -89,5 +94,16 @@ internal sealed class ModelCopy
             ["dpwa.progress"] = Ledger.Plan.Exists ? Invariant($"{Ledger.Coverage}") : "unknown",
         };
         CheckpointFile.Write(path, LiveTensor.Of(Memory), texts, hasDigest: false);
+    }
+
+    /// <summary>Fails early if a model does not fit. Otherwise, the kernel would kill the relay, and with it the forwarding.</summary>
+    private static void RequireMemory(double needed)
+    {
+        double available = GC.GetGCMemoryInfo().TotalAvailableMemoryBytes;
+        if (needed + GC.GetTotalMemory(forceFullCollection: false) <= available)
+            return;
+        long usedAfterCollection = GC.GetTotalMemory(forceFullCollection: true);
+        if (needed + usedAfterCollection > available)
+            throw new DpwaCheckpointException(Invariant($"The model needs {needed / 1e9:0.0} GB of memory, more than is available."));
     }
 }

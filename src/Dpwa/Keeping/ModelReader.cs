@@ -48,12 +48,15 @@ internal sealed class ModelReader : IEndpointOwner, IDisposable
     /// <param name="isWanted">Returns false to give up.</param>
     public async ValueTask<Failure> ReadAsync(Manifest manifest, ModelCopy copy, Action<long, DownloadSource> arrived, Func<bool> isWanted)
     {
-        TimeSpan interval = _client.Options.Timeout / 5, progressedAt = _client.Now;
+        TimeSpan interval = _client.Options.Timeout / 5;
+        TimeSpan progressedAt = _client.Now;
         var source = new DownloadSource(_client, _client, copy.Replica, _source, new(Sequence: manifest.Sequence), new(interval, _source));
         _fingerprint = manifest.Layout.Fingerprint;
         ModelInfo first = default;
         var ledger = new Ledger();
-        for (long start = 0, length = copy.Memory.Length; start < length;)
+        long length = copy.Memory.Length;
+        long start = 0;
+        while (start < length)
         {
             var range = new ByteRange(start, Math.Min(length, start + ParameterLayout.Aligned(source.FragmentBytes)));
             Failure failure = isWanted()

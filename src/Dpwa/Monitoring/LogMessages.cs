@@ -422,7 +422,7 @@ internal static partial class LogMessages
     public static partial void StandsInAsMain(this ILogger logger);
 
     [LoggerMessage(
-        230,
+        233,
         LogLevel.Information,
         "The main process is late or busy. So that the tracker gets only one run, this worker writes no checkpoints and logs unless that "
         + "lasts for {Seconds:0} s (outage_timeout_ms).")]

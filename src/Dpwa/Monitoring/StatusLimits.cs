@@ -12,27 +12,38 @@ internal static class StatusLimits
     /// Whether the lists are short enough, the numbers finite and the counts, alone and summed over all peers, from 0
     /// to 2^53, the limit of exact integers in a double.
     /// </summary>
-    public static bool Admit(WorkerStatus s) =>
-        s.Peers.Count <= WorkerStatus.MaxPeers
-        && s.DuplicateNames.Count <= WorkerStatus.MaxPeers
-        && s.Decisions.RejectedPeers.Count <= WorkerStatus.MaxPeers
-        && AreFinite(s.Decisions.DiscardedSteps, s.Decisions.StepsPerVisit, s.Decisions.SendRate, s.Decisions.MissedShare)
-        && IsCount(s.Decisions.StateTransferStep)
-        && s.Exchanges.Count <= StepHistory.Kept
-        && s.Sketch.Count <= ParameterSketch.Length
-        && s.Outcomes.Count <= MaxOutcomes
+    public static bool Admit(WorkerStatus status) =>
+        HasShortLists(status) && HasFiniteNumbers(status) && HasValidCounts(status) && HasValidTimes(status);
+
+    private static bool HasShortLists(WorkerStatus status) => status is
+    {
+        Peers.Count: <= WorkerStatus.MaxPeers,
+        DuplicateNames.Count: <= WorkerStatus.MaxPeers,
+        Decisions.RejectedPeers.Count: <= WorkerStatus.MaxPeers,
+        Exchanges.Count: <= StepHistory.Kept,
+        Sketch.Count: <= ParameterSketch.Length,
+        Outcomes.Count: <= MaxOutcomes,
+    };
+
+    private static bool HasFiniteNumbers(WorkerStatus s) =>
+        AreFinite(s.Decisions.DiscardedSteps, s.Decisions.StepsPerVisit, s.Decisions.SendRate, s.Decisions.MissedShare)
         && AreFinite(s.Clock, s.Loss, s.RunLoss, s.BlockedSeconds, s.LrFactor)
-        && AreCounts(s.Step, s.Samples, s.RunSamples, s.ModelReplacements, s.Elements, s.SnapshotBytes, s.BytesSent, s.PublishedStep)
-        && s.BlockedSeconds >= 0
-        && s.Progress is null or (>= 0 and <= 1)
-        && s.SecondsLeft is null or (>= 0 and <= MaxCounted)
         && s.Sketch.All(float.IsFinite)
+        && s.Peers.All(peer => AreFinite(peer.Score, peer.Throughput))
+        && s.Exchanges.All(exchange => AreFinite(exchange.Factor, exchange.Waited));
+
+    private static bool HasValidCounts(WorkerStatus s) =>
+        AreCounts(s.Step, s.PublishedStep, s.Decisions.StateTransferStep, s.Samples, s.RunSamples)
+        && AreCounts(s.ModelReplacements, s.Elements, s.SnapshotBytes, s.BytesSent)
         && s.Outcomes.All(IsCount)
-        && s.Peers.All(p =>
-            AreFinite(p.Score, p.Throughput)
-            && AreCounts(p.BytesReceived, p.BytesSent, p.Exchanges, p.Failures, p.FailuresInARow, p.BadPayloads))
+        && s.Peers.All(p => AreCounts(p.BytesReceived, p.BytesSent, p.Exchanges, p.Failures, p.FailuresInARow, p.BadPayloads))
         && s.Peers.Sum(p => (double)p.BytesReceived + p.BytesSent + p.Exchanges + p.Failures) <= MaxCounted
-        && s.Exchanges.All(e => AreFinite(e.Factor, e.Waited) && AreCounts(e.Number, e.Step, e.Bytes));
+        && s.Exchanges.All(exchange => AreCounts(exchange.Number, exchange.Step, exchange.Bytes));
+
+    private static bool HasValidTimes(WorkerStatus status) =>
+        status.BlockedSeconds >= 0
+        && status.Progress is null or (>= 0 and <= 1)
+        && status.SecondsLeft is null or (>= 0 and <= MaxCounted);
 
     private static bool AreFinite(params double?[] values) => values.OfType<double>().All(double.IsFinite);
 

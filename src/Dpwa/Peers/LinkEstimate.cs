@@ -30,12 +30,19 @@ internal struct LinkEstimate
     public void Answered(TimeSpan latency)
     {
         float seconds = (float)latency.TotalSeconds;
-        _latency = _hasAnswered ? 0.875f * _latency + 0.125f * seconds : seconds;
+        if (!_hasAnswered)
+        {
+            _latency = seconds;
+            _roundTrip = seconds;
+            _hasAnswered = true;
+            return;
+        }
+
+        _latency = Smooth(_latency, seconds);
 
         // On a saturated link, few responses find an empty queue, so track the minimum. It rises slowly, in case the route
         // changes.
-        _roundTrip = _hasAnswered ? Math.Min(seconds, 1.002f * _roundTrip + 1e-6f) : seconds;
-        _hasAnswered = true;
+        _roundTrip = Math.Min(seconds, 1.002f * _roundTrip + 1e-6f);
     }
 
     /// <summary>Records how many steps the peer has started.</summary>
@@ -56,6 +63,9 @@ internal struct LinkEstimate
         if (bytes < MinBytes || time <= TimeSpan.Zero)
             return;
         float secondsPerByte = (float)(time.TotalSeconds / bytes);
-        _secondsPerByte = _secondsPerByte > 0 ? 0.875f * _secondsPerByte + 0.125f * secondsPerByte : secondsPerByte;
+        _secondsPerByte = _secondsPerByte > 0 ? Smooth(_secondsPerByte, secondsPerByte) : secondsPerByte;
     }
+
+    /// <summary>Updates an exponential moving average, in which a new sample has the weight 1/8.</summary>
+    private static float Smooth(float average, float sample) => 0.875f * average + 0.125f * sample;
 }

@@ -11,6 +11,6 @@ internal static class NameHash
     {
         Span<byte> utf8 = stackalloc byte[256];
         ReadOnlySpan<byte> bytes = Encoding.UTF8.TryGetBytes(name, utf8, out int length) ? utf8[..length] : Encoding.UTF8.GetBytes(name);
-        return XxHash3.HashToUInt64(bytes) is var id and not 0 ? id : 1;
+        return Math.Max(XxHash3.HashToUInt64(bytes), 1);
     }
 }

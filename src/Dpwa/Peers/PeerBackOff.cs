@@ -58,10 +58,23 @@ internal sealed class PeerBackOff
     /// <summary>The number of bad payloads: damaged, not finite or against the protocol.</summary>
     public long BadPayloads { get; private set; }
 
-    public double Score(TimeSpan now) =>
-        _score == MaxScore ? MaxScore : MaxScore - (MaxScore - _score) * Math.Pow(2, -((now - _scoredAt) / ScoreHalfLife));
+    /// <summary>Returns the flow-control score, including its recovery since the last change.</summary>
+    public double Score(TimeSpan now)
+    {
+        if (_score == MaxScore)
+            return MaxScore;
+        double halfLives = (now - _scoredAt) / ScoreHalfLife;
+        return MaxScore - (MaxScore - _score) * Math.Pow(2, -halfLives);
+    }
 
     public bool IsAvailable(TimeSpan now) => now >= _retryAt;
+
+    public PeerState StateAt(TimeSpan now)
+    {
+        if (Left)
+            return PeerState.Left;
+        return IsAvailable(now) ? PeerState.Available : PeerState.BackingOff;
+    }
 
     /// <summary>Whether two processes with this peer's name have recently sent messages to this worker.</summary>
     public bool HasDuplicateName(TimeSpan now) => _returns >= MinReturnsOfDuplicate && now < _returnedAt + DuplicateNameMemory;
@@ -83,21 +96,20 @@ internal sealed class PeerBackOff
     /// </summary>
     public bool Failed(TimeSpan now, in Failure failure, TimeSpan cost, double jitter, bool mayBeStarting = false)
     {
-        uint kind = 1u << (int)(mayBeStarting ? FailureKind.NotReady : failure.IsAway ? FailureKind.Unreachable : failure.Kind);
+        uint kind = 1u << (int)KindToReport(failure, mayBeStarting);
         bool isFirstOfKind = (_kindsReported & kind) == 0;
         _kindsReported |= kind;
         _score = Math.Max(MinScore, Score(now) - Penalty);
         _scoredAt = now;
         LastFailure = failure;
-        Failures += failure.IsNormal ? 0 : 1;
-        BadPayloads += failure.IsBadPayload ? 1 : 0;
         FailuresInARow++;
+        if (!failure.IsNormal)
+            Failures++;
+        if (failure.IsBadPayload)
+            BadPayloads++;
 
-        // A fast failure costs little, so it is retried soon. After a timeout, the peer is skipped for at least as long
-        // again.
-        TimeSpan first = cost > FirstBackOff ? cost : FirstBackOff, max = cost > MaxBackOff ? cost : MaxBackOff;
-        TimeSpan next = first * Math.Pow(2, Math.Min(_backOffs++, 10));
-        BackOff(now, next < max ? next : max, jitter);
+        BackOff(now, DelayAfter(cost), jitter);
+        _backOffs++;
         if (cost > Stall && !failure.IsConnectFailure)
             _stalledUntil = _retryAt;
         return isFirstOfKind;
@@ -127,35 +139,56 @@ internal sealed class PeerBackOff
     /// <summary>Records a message of the peer. If it was restarted, its score and its back-off are reset.</summary>
     public void MessageReceived(TimeSpan now, bool isRenewed)
     {
-        bool wasAway =
-            Left
-            || LastFailure.Kind
-                is FailureKind.Unreachable
-                    or FailureKind.Closed
-                    or FailureKind.Broken
-                    or FailureKind.Leaving
-                    or FailureKind.NoRoute
-                    or FailureKind.NotReady;
         if (isRenewed)
         {
             _score = MaxScore;
             _scoredAt = now;
+            EndBackOff();
+            return;
         }
 
-        if (isRenewed || (wasAway && _stalledUntil is null))
-            EndBackOff();
-        else if (wasAway)
+        // A message proves that an absent peer is back. It does not excuse one that was slow, or sent bad data.
+        if (!Left && !IsAbsence(LastFailure.Kind))
+            return;
+        if (_stalledUntil is { } stalledUntil)
         {
             Left = false;
-            _retryAt = _stalledUntil!.Value;
+            _retryAt = stalledUntil;
         }
+        else
+        {
+            EndBackOff();
+        }
+    }
+
+    private static bool IsAbsence(FailureKind kind) =>
+        kind is FailureKind.Unreachable or FailureKind.Closed or FailureKind.Broken
+            or FailureKind.Leaving or FailureKind.NoRoute or FailureKind.NotReady;
+
+    /// <summary>Groups the failures that mean the same to a user, so that only the first of each group is logged.</summary>
+    private static FailureKind KindToReport(in Failure failure, bool mayBeStarting)
+    {
+        if (mayBeStarting)
+            return FailureKind.NotReady;
+        return failure.IsAway ? FailureKind.Unreachable : failure.Kind;
+    }
+
+    /// <summary>Returns the back-off after an attempt of a given duration. It doubles with each failure in a row.</summary>
+    private TimeSpan DelayAfter(TimeSpan cost)
+    {
+        // A fast failure costs little, so it is retried soon. After a timeout, the peer is skipped for at least as long again.
+        var first = TimeSpan.FromTicks(Math.Max(cost.Ticks, FirstBackOff.Ticks));
+        long maxTicks = Math.Max(cost.Ticks, MaxBackOff.Ticks);
+        TimeSpan doubled = first * Math.Pow(2, Math.Min(_backOffs, 10));
+        return TimeSpan.FromTicks(Math.Min(doubled.Ticks, maxTicks));
     }
 
     /// <summary>Starts a back-off with ±25 % jitter. It never shortens a back-off that is already running.</summary>
     private void BackOff(TimeSpan now, TimeSpan delay, double jitter)
     {
         TimeSpan next = now + delay * (0.75 + 0.5 * jitter);
-        _retryAt = next > _retryAt ? next : _retryAt;
+        if (next > _retryAt)
+            _retryAt = next;
     }
 
     private void EndBackOff()

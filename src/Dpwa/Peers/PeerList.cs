@@ -32,7 +32,7 @@ internal sealed class PeerList
     public WorkerAddress? Find(ulong id) => _indexById.TryGetValue(id, out int index) ? Workers[index] : null;
 
     /// <summary>Returns the index of a worker, or −1.</summary>
-    public int IndexOf(ulong id) => _indexById.TryGetValue(id, out int index) ? index : -1;
+    public int IndexOf(ulong id) => _indexById.GetValueOrDefault(id, -1);
 
     /// <summary>Returns the index of the worker with a name, or −1.</summary>
     public int IndexOf(string name) => IndexOf(NameHash.Of(name));
@@ -41,9 +41,13 @@ internal sealed class PeerList
     public IEnumerable<int> OnMachineOf(int index) => _byHost.Value[Workers[index].Host];
 
     /// <summary>Returns the list with one more worker, or with a changed address.</summary>
-    public PeerList With(WorkerAddress worker) => IndexOf(worker.Name) is var index and >= 0
-        ? new(Workers.SetItem(index, worker))
-        : new(Workers.Add(worker));
+    public PeerList With(WorkerAddress worker)
+    {
+        int index = IndexOf(worker.Name);
+        if (index < 0)
+            return new(Workers.Add(worker));
+        return new(Workers.SetItem(index, worker));
+    }
 
     /// <summary>Returns the list without a worker.</summary>
     public PeerList Without(string name) => new(Workers.Where(n => n.Name != name));

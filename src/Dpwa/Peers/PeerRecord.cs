@@ -25,7 +25,9 @@ internal sealed class PeerRecord(ulong id)
     private readonly Lock _lock = new();
     private PeerBackOff? _backOff;
     private LinkEstimate _estimate;
-    private long _bytesReceived, _bytesSent, _exchanges;
+    private long _bytesReceived;
+    private long _bytesSent;
+    private long _exchanges;
 
     public ulong Id => id;
 
@@ -149,7 +151,7 @@ internal sealed class PeerRecord(ulong id)
     public bool Failed(TimeSpan now, in Failure failure, TimeSpan cost, double jitter)
     {
         lock (_lock)
-            return (_backOff ??= new()).Failed(now, failure, cost, jitter, MayBeStarting(now, failure));
+            return EnsureBackOff().Failed(now, failure, cost, jitter, MayBeStarting(now, failure));
     }
 
     /// <summary>Clears the failures from before the peer's address was known.</summary>
@@ -168,9 +170,9 @@ internal sealed class PeerRecord(ulong id)
     {
         lock (_lock)
         {
-            if (BackOff.Left || (Incarnation != 0 && Incarnation != incarnation))
+            if (BackOff.Left || KnowsOtherProcessThan(incarnation))
                 return false;
-            (_backOff ??= new()).SaidGoodbye(now, jitter);
+            EnsureBackOff().SaidGoodbye(now, jitter);
             return true;
         }
     }
@@ -183,13 +185,21 @@ internal sealed class PeerRecord(ulong id)
     {
         lock (_lock)
         {
-            // A restarted peer may have been unreachable only because it was not running.
-            bool isRestarted = incarnation != Incarnation;
-            IsUnreachable &= !isRestarted;
-            if (isRestarted && Incarnation != 0)
-                (_backOff ??= new()).Restarted(now, Incarnation, incarnation);
-            _backOff?.MessageReceived(now, isRestarted);
-            WasMetDirectly = !isRelayed || (WasMetDirectly && !isRestarted);
+            bool isNewProcess = incarnation != Incarnation;
+            if (isNewProcess)
+            {
+                // A restarted peer may have been unreachable only because it was not running.
+                IsUnreachable = false;
+                WasMetDirectly = !isRelayed;
+            }
+            else if (!isRelayed)
+            {
+                WasMetDirectly = true;
+            }
+
+            if (KnowsOtherProcessThan(incarnation))
+                EnsureBackOff().Restarted(now, Incarnation, incarnation);
+            _backOff?.MessageReceived(now, isNewProcess);
             Incarnation = incarnation;
             HeardAt = now;
             HungUpAt = TimeSpan.MinValue;
@@ -208,7 +218,7 @@ internal sealed class PeerRecord(ulong id)
         lock (_lock)
         {
             PeerBackOff backOff = BackOff;
-            PeerState state = backOff.Left ? PeerState.Left : backOff.IsAvailable(now) ? PeerState.Available : PeerState.BackingOff;
+            PeerState state = backOff.StateAt(now);
             return new(
                 worker.Name, worker.Address, backOff.Score(now), state, backOff.LastFailure.Text, _bytesReceived, _bytesSent, _exchanges,
                 backOff.Failures)
@@ -221,4 +231,8 @@ internal sealed class PeerRecord(ulong id)
             };
         }
     }
+
+    private bool KnowsOtherProcessThan(ulong incarnation) => Incarnation != 0 && Incarnation != incarnation;
+
+    private PeerBackOff EnsureBackOff() => _backOff ??= new();
 }

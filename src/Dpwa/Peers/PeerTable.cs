@@ -129,21 +129,21 @@ internal sealed class PeerTable
     {
         lock (_lock)
         {
-            return (_configured.GetValueOrDefault(id), Find(id)) switch
-            {
-                (_, not { HasAddress: true }) => [],
-                ({ HasAddress: true } configured, var announced) when configured.Address != announced.Address => [configured, announced],
-                (_, var only) => [only],
-            };
+            if (Find(id) is not { HasAddress: true } announced)
+                return [];
+            if (_configured.GetValueOrDefault(id) is { HasAddress: true } configured && configured.Address != announced.Address)
+                return [configured, announced];
+            return [announced];
         }
     }
 
+    /// <summary>Removes a peer with its record. Returns false if no peer has the name.</summary>
     public bool Remove(string name)
     {
         lock (_lock)
         {
             ulong id = NameHash.Of(name);
-            if (id == _self || _workers.IndexOf(id) < 0)
+            if (!IsPeer(id))
                 return false;
             Use(_workers.Without(name));
             _records.Remove(id);
@@ -152,7 +152,7 @@ internal sealed class PeerTable
     }
 
     /// <summary>Returns a worker, or null. This needs no lock, because the list is immutable.</summary>
-    public WorkerAddress? Find(ulong id) => _workers.Find(id) ?? (IsRelay(id) ? Relay!.Address : null);
+    public WorkerAddress? Find(ulong id) => _workers.Find(id) ?? FindRelay(id)?.Address;
 
     public bool IsRelay(ulong id) => id == Relay?.Record.Id;
 
@@ -163,9 +163,11 @@ internal sealed class PeerTable
         {
             if (_records.TryGetValue(id, out PeerRecord? record))
                 return record;
-            if (id == _self || _workers.IndexOf(id) < 0)
-                return IsRelay(id) ? Relay!.Record : null;
-            return _records[id] = new PeerRecord(id);
+            if (!IsPeer(id))
+                return FindRelay(id)?.Record;
+            record = new PeerRecord(id);
+            _records[id] = record;
+            return record;
         }
     }
 
@@ -180,12 +182,14 @@ internal sealed class PeerTable
         {
             Prepare(now, exchange, step);
             string? name = rule.ChoosePeer(_choice);
-            choseNone = name is null && (Count > _records.Count || _records.Values.Any(IsEligible));
             if (name is null)
+            {
+                choseNone = Count > _records.Count || _records.Values.Any(IsEligible);
                 return null;
-            PeerRecord peer = Record(NameHash.Of(name))
-                ?? throw new ArgumentException(
-                    $"it chose '{name}', which is {(NameHash.Of(name) == _self ? "this worker itself" : "not a worker")}");
+            }
+
+            choseNone = false;
+            PeerRecord peer = Record(NameHash.Of(name)) ?? throw InvalidChoice(name);
             return TryTake(peer) ? peer : null;
         }
     }
@@ -223,7 +227,9 @@ internal sealed class PeerTable
     public bool IsAvailable(string name)
     {
         ulong id = NameHash.Of(name);
-        return _records.TryGetValue(id, out PeerRecord? record) ? IsEligible(record) : id != _self && _workers.IndexOf(id) >= 0;
+        if (_records.TryGetValue(id, out PeerRecord? record))
+            return IsEligible(record);
+        return IsPeer(id);
     }
 
     /// <summary>
@@ -233,7 +239,8 @@ internal sealed class PeerTable
     public WorkerAddress? DrawByScore()
     {
         const int maxTries = 64;
-        const double low = 10, high = PeerBackOff.MaxScore;
+        const double low = 10;
+        const double high = PeerBackOff.MaxScore;
 
         // The maximum of n uniform numbers is distributed as U^(1/n). A peer reaches this threshold with the probability
         // with which it would win against peers without failures.
@@ -284,11 +291,26 @@ internal sealed class PeerTable
     private bool IsEligible(PeerRecord record) => record.TriedIn != _exchange && record.ScoreIfAvailable(_now) is not null;
 
     /// <summary>Returns the score of a worker; null if this exchange cannot ask it.</summary>
-    private double? ScoreOf(int index) =>
-        index == Self ? null
-        : !_records.TryGetValue(_workers.Ids[index], out PeerRecord? peer) ? PeerBackOff.MaxScore
-        : peer.TriedIn != _exchange ? peer.ScoreIfAvailable(_now)
-        : null;
+    private double? ScoreOf(int index)
+    {
+        if (index == Self)
+            return null;
+        if (!_records.TryGetValue(_workers.Ids[index], out PeerRecord? peer))
+            return PeerBackOff.MaxScore;
+        if (peer.TriedIn == _exchange)
+            return null;
+        return peer.ScoreIfAvailable(_now);
+    }
+
+    private bool IsPeer(ulong id) => id != _self && _workers.IndexOf(id) >= 0;
+
+    private RelayContact? FindRelay(ulong id) => IsRelay(id) ? Relay : null;
+
+    private ArgumentException InvalidChoice(string name)
+    {
+        string what = NameHash.Of(name) == _self ? "this worker itself" : "not a worker";
+        return new($"it chose '{name}', which is {what}");
+    }
 
     /// <summary>Sets the list of workers, and caches this worker's index in it.</summary>
     [MemberNotNull(nameof(_workers))]

@@ -31,8 +31,14 @@ internal readonly record struct AddressRequest(ulong ListHash) : IMessage
 /// </remarks>
 internal sealed class AddressGossip(WorkerContext context, ITransport transport)
 {
-    /// <summary>The pause between list exchanges: after a new address, while ranks are unassigned, and otherwise.</summary>
-    private static readonly TimeSpan MinPause = TimeSpan.FromMilliseconds(100), PauseWhileFree = 5 * MinPause, MaxPause = 20 * MinPause;
+    /// <summary>The pause between list exchanges after a new address. It then doubles each time.</summary>
+    private static readonly TimeSpan MinPause = TimeSpan.FromMilliseconds(100);
+
+    /// <summary>The longest pause while ranks are unassigned.</summary>
+    private static readonly TimeSpan PauseWhileFree = 5 * MinPause;
+
+    /// <summary>The longest pause once all addresses are known.</summary>
+    private static readonly TimeSpan MaxPause = 20 * MinPause;
 
     /// <summary>The time after which a worker warns that it has found no peer.</summary>
     private static readonly TimeSpan LongSearch = TimeSpan.FromSeconds(30);
@@ -48,7 +54,8 @@ internal sealed class AddressGossip(WorkerContext context, ITransport transport)
     private byte[] _list = [];
     private TimeSpan _pause = MinPause;
     private Failure _lastFailure = new(FailureKind.Unreachable, "no other worker has joined");
-    private bool _hasMet, _hasFailed;
+    private bool _hasMet;
+    private bool _hasFailed;
     private int _untriedRendezvous = context.Options.Discovery!.Seeds.Count;
 
     /// <summary>Whether the first attempts to reach a peer or a rendezvous address are still in progress.</summary>
@@ -57,7 +64,12 @@ internal sealed class AddressGossip(WorkerContext context, ITransport transport)
         get
         {
             lock (_lock)
-                return !_hasMet && (_untriedRendezvous > 0 || (!_hasFailed && _asking.Count > 0));
+            {
+                if (_hasMet)
+                    return false;
+                bool isAskingFirstPeers = !_hasFailed && _asking.Count > 0;
+                return _untriedRendezvous > 0 || isAskingFirstPeers;
+            }
         }
     }
 
@@ -96,7 +108,8 @@ internal sealed class AddressGossip(WorkerContext context, ITransport transport)
                 _announced[NameHash.Of(worker.Name)] = worker;
             context.Peers.Learn(addresses);
             _list = AddressList.Encode(_announced.Values);
-            _pause = _announced.Count > before ? MinPause : _pause;
+            if (_announced.Count > before)
+                _pause = MinPause;
         }
     }
 
@@ -148,7 +161,8 @@ internal sealed class AddressGossip(WorkerContext context, ITransport transport)
         lock (_lock)
         {
             _untriedRendezvous--;
-            _lastFailure = !failure.Exists ? _lastFailure : failure;
+            if (failure.Exists)
+                _lastFailure = failure;
         }
     }
 
@@ -168,7 +182,8 @@ internal sealed class AddressGossip(WorkerContext context, ITransport transport)
     {
         lock (_lock)
         {
-            TimeSpan pause = _pause, longest = _announced.Count == context.Peers.WorkerCount ? MaxPause : PauseWhileFree;
+            TimeSpan pause = _pause;
+            TimeSpan longest = _announced.Count == context.Peers.WorkerCount ? MaxPause : PauseWhileFree;
             _pause = 2 * pause < longest ? 2 * pause : longest;
             return pause;
         }
@@ -182,13 +197,9 @@ internal sealed class AddressGossip(WorkerContext context, ITransport transport)
     {
         lock (_lock)
         {
-            ulong[] connected = [.. context.Peers.Ids.Where(transport.IsConnected)];
-            IEnumerable<ulong> candidates = connected.Length > 0
-                ? [connected[context.Peers.NextRandom(connected.Length)]]
-                : context.Peers.Ids.Where(id => context.Peers.AddressesOf(id).Length > 0);
             PeerRecord[] chosen =
             [
-                .. candidates.Except(_asking).Select(id => context.Peers.Record(id)).OfType<PeerRecord>()
+                .. Candidates().Except(_asking).Select(id => context.Peers.Record(id)).OfType<PeerRecord>()
                     .OrderByDescending(peer => peer.HasAccepted)
                     .ThenBy(peer => _askedAt.GetValueOrDefault(peer.Id, TimeSpan.MinValue))
                     .Take(IConnectionPool.MaxConnecting - _asking.Count),
@@ -203,6 +214,14 @@ internal sealed class AddressGossip(WorkerContext context, ITransport transport)
         }
     }
 
+    private IEnumerable<ulong> Candidates()
+    {
+        ulong[] connected = [.. context.Peers.Ids.Where(transport.IsConnected)];
+        if (connected.Length > 0)
+            return [connected[context.Peers.NextRandom(connected.Length)]];
+        return context.Peers.Ids.Where(id => context.Peers.AddressesOf(id).Length > 0);
+    }
+
     private async Task AskAsync(PeerRecord peer)
     {
         Failure failure = await SwapAsync(transport, peer).ConfigureAwait(false);
@@ -212,7 +231,8 @@ internal sealed class AddressGossip(WorkerContext context, ITransport transport)
             if (failure.Exists)
             {
                 _lastFailure = failure;
-                _hasFailed = _hasFailed || _asking.Count == 0;
+                if (_asking.Count == 0)
+                    _hasFailed = true;
             }
         }
     }
@@ -229,11 +249,15 @@ internal sealed class AddressGossip(WorkerContext context, ITransport transport)
     {
         int workers = context.Options.Discovery!.Gossip!.Value;
         int length = BitConverter.ToInt32(await call.ReceiveAsync(sizeof(int)).ConfigureAwait(false));
-        if (length <= 0 || length > AddressList.MaxBytes(workers)
-            || AddressList.TryDecode(await call.ReceiveAsync(length).ConfigureAwait(false), workers) is not { } addresses)
-            throw call.Violation($"sent an address list that is invalid for {workers} workers");
+        if (length <= 0 || length > AddressList.MaxBytes(workers))
+            throw InvalidList();
+
+        byte[] bytes = await call.ReceiveAsync(length).ConfigureAwait(false);
+        IReadOnlyList<WorkerAddress> addresses = AddressList.TryDecode(bytes, workers) ?? throw InvalidList();
         lock (_lock)
             Announce([.. addresses.Where(worker => IsUpdate(worker, from: call.Message.Sender))]);
+
+        TransportException InvalidList() => call.Violation($"sent an address list that is invalid for {workers} workers");
     }
 
     /// <summary>
@@ -245,7 +269,12 @@ internal sealed class AddressGossip(WorkerContext context, ITransport transport)
         ulong id = NameHash.Of(worker.Name);
         if (context.Peers.Record(id) is not { } peer)
             return false;
-        return !_announced.TryGetValue(id, out WorkerAddress? known)
-            || (known.Address != worker.Address && (id == from || (peer.IsUnreachable && !transport.IsConnected(id))));
+        if (!_announced.TryGetValue(id, out WorkerAddress? known))
+            return true;
+        if (known.Address == worker.Address)
+            return false;
+        if (id == from)
+            return true;
+        return peer.IsUnreachable && !transport.IsConnected(id);
     }
 }

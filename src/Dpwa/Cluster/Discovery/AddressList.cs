@@ -26,7 +26,9 @@ internal static class AddressList
         foreach (string line in Encoding.UTF8.GetString(bytes).Split('\n', StringSplitOptions.RemoveEmptyEntries))
         {
             WorkerAddress? worker = IDiscovery.Parse(line.Split(' '));
-            if (worker is null || WorkerNames.IndexOf(worker.Name, workers) is null || !addresses.TryAdd(worker.Name, worker))
+            if (worker is null || WorkerNames.IndexOf(worker.Name, workers) is null)
+                return null;
+            if (!addresses.TryAdd(worker.Name, worker))
                 return null;
         }
 

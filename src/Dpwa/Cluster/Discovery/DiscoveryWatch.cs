@@ -36,6 +36,10 @@ internal sealed class DiscoveryWatch : IAsyncDisposable
     private readonly TaskCompletionSource _over = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private readonly NameReservation? _name;
     private readonly int _workers;
+    private bool _hasWarnedOfDuplicate;
+
+    /// <summary>Whether all workers have been seen once. After that, a missing one has finished or is restarting.</summary>
+    private bool _hasFoundAll;
 
     /// <param name="list">The list.</param>
     /// <param name="self">The worker, with the port that it listens on.</param>
@@ -103,28 +107,18 @@ internal sealed class DiscoveryWatch : IAsyncDisposable
     private void Run()
     {
         long start = _time.GetTimestamp();
-        bool hasWarned = false, hasWarnedOfDuplicate = false, haveMet = false;
+        bool hasWarned = false;
         while (!_stop.IsCancellationRequested)
         {
             int found = _known.Count;
-            string? problem = null;
+            string? problem;
             try
             {
-                if (_list.Join(_self) is { } duplicate && !hasWarnedOfDuplicate)
-                {
-                    _warn(duplicate);
-                    hasWarnedOfDuplicate = true;
-                }
-
+                PublishSelf();
                 found = Refresh();
                 _firstRead.TrySetResult();
-
-                // After all workers have been seen once, a missing one is normal: it has finished or is restarting.
-                haveMet |= found >= Math.Max(_workers, 2);
-                if (!haveMet && _time.GetElapsedTime(start) > DiscoveryTimeout)
-                    problem =
-                        $"{(_workers == 0 ? "no other worker was" : $"only {found} of {_workers} workers were")} found within "
-                            + $"{DiscoveryTimeout.TotalSeconds:0} s. Check that all workers have started and can access it";
+                _hasFoundAll |= found >= Math.Max(_workers, 2);
+                problem = DescribeMissing(found, _time.GetElapsedTime(start));
             }
             catch (Exception e)
             {
@@ -136,10 +130,9 @@ internal sealed class DiscoveryWatch : IAsyncDisposable
                 _warn(problem);
             hasWarned = problem is not null;
 
-            // Poll a folder faster at the start. It is cheap, and in a short run, workers must find each other before the
-            // final merge.
-            bool isStarting = !haveMet && _list is FolderDiscovery && _workers is > 1 and <= FewWorkers && problem is null;
-            TimeSpan pause = Interval(found, _random) / (isStarting ? 10 : 1);
+            TimeSpan pause = Interval(found, _random);
+            if (problem is null && PollsFast())
+                pause /= 10;
             Task.Delay(pause, _time, _stop.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing).GetAwaiter().GetResult();
         }
 
@@ -148,6 +141,27 @@ internal sealed class DiscoveryWatch : IAsyncDisposable
         Leave();
         _over.TrySetResult();
     }
+
+    private void PublishSelf()
+    {
+        string? duplicate = _list.Join(_self);
+        if (duplicate is null || _hasWarnedOfDuplicate)
+            return;
+        _warn(duplicate);
+        _hasWarnedOfDuplicate = true;
+    }
+
+    /// <summary>Returns a warning if workers are still missing long after the start; otherwise, null.</summary>
+    private string? DescribeMissing(int found, TimeSpan elapsed)
+    {
+        if (_hasFoundAll || elapsed <= DiscoveryTimeout)
+            return null;
+        string subject = _workers == 0 ? "no other worker was" : $"only {found} of {_workers} workers were";
+        return $"{subject} found within {DiscoveryTimeout.TotalSeconds:0} s. Check that all workers have started and can access it";
+    }
+
+    /// <summary>In a short run, the workers must find each other before the final merge, and a small folder is cheap to poll.</summary>
+    private bool PollsFast() => !_hasFoundAll && _list is FolderDiscovery && _workers is > 1 and <= FewWorkers;
 
     /// <summary>Reads the list and updates the peers. Returns the number of workers.</summary>
     private int Refresh()
@@ -166,7 +180,7 @@ internal sealed class DiscoveryWatch : IAsyncDisposable
             _remove(gone);
         }
 
-        foreach (WorkerAddress peer in peers.Where(peer => !_known.TryGetValue(peer.Name, out WorkerAddress? known) || known != peer))
+        foreach (WorkerAddress peer in peers.Where(peer => _known.GetValueOrDefault(peer.Name) != peer))
         {
             _known[peer.Name] = peer;
             _add(peer);

@@ -73,9 +73,9 @@ internal sealed record LaunchEnvironment
         if (Number(index) is not { } worker)
             return null;
         int workers = Number(count, because: index);
-        return worker < workers
-            ? new(worker, workers)
-            : throw Wrong($"{index} is {worker}, but must be less than {count}, which is {workers}");
+        if (worker >= workers)
+            throw Wrong($"{index} is {worker}, but must be less than {count}, which is {workers}");
+        return new(worker, workers);
     }
 
     /// <summary>Returns this worker's address for a run with discovery. The worker listens on any free port.</summary>
@@ -92,10 +92,14 @@ internal sealed record LaunchEnvironment
         Wrong($"{because} is set, but {variable} is not");
 
     private T? Parse<T>(string variable)
-        where T : struct, INumber<T> =>
-        Text(variable) is not { } text ? null
-        : T.TryParse(text, NumberStyles.None, CultureInfo.InvariantCulture, out T number) ? number
-        : throw Wrong($"{variable} must be a non-negative integer, but is {Words.Quote(text)}");
+        where T : struct, INumber<T>
+    {
+        if (Text(variable) is not { } text)
+            return null;
+        if (!T.TryParse(text, NumberStyles.None, CultureInfo.InvariantCulture, out T number))
+            throw Wrong($"{variable} must be a non-negative integer, but is {Words.Quote(text)}");
+        return number;
+    }
 
     public static DpwaConfigurationException Wrong(string message) => ErrorList.Fatal(default, message);
 

@@ -78,7 +78,7 @@ internal sealed record LaunchedTask(string By, string Name, int Index, int Count
     /// <exception cref="DpwaConfigurationException">The variables contradict each other.</exception>
     public static LaunchedTask? Find(LaunchEnvironment here)
     {
-        LaunchedTask? task = TorchRun(here) ?? Numbered(here) ?? SlurmStep(here) ?? SlurmArray(here) ?? KubernetesJob(here);
+        LaunchedTask? task = TorchRun(here) ?? KnownLauncher(here) ?? SlurmStep(here) ?? SlurmArray(here) ?? KubernetesJob(here);
         if (task is { Count: > 1 } && here.Number(LaunchEnvironment.WorldSizeVariable) is { } workers && workers != task.Count)
         {
             throw LaunchEnvironment.Wrong(
@@ -140,30 +140,42 @@ internal sealed record LaunchedTask(string By, string Name, int Index, int Count
 
     private static LaunchedTask? TorchRun(LaunchEnvironment here)
     {
-        if (here.Text("TORCHELASTIC_RUN_ID") is not { } run)
+        if (here.Text("TORCHELASTIC_RUN_ID") is not { } id)
             return null;
         Rank rank = here.Rank("RANK", "WORLD_SIZE") ?? throw LaunchEnvironment.Wrong("TORCHELASTIC_RUN_ID is set, but RANK is not");
 
+        string run = $"{TorchRunAttempt(here, id, rank.Count)}-{here.Text("MASTER_PORT")}";
+        LaunchedTask task = FromRank(here, "torchrun", rank, "LOCAL_RANK", "LOCAL_WORLD_SIZE", run);
+        if (task.IsOnOneMachine)
+            return task;
+        if (here.Text("MASTER_ADDR") is not { } host || here.Number("MASTER_PORT") is not { } port)
+            return task;
+
+        // torchrun may listen on MASTER_PORT itself, so derive another port from it, which keeps concurrent runs apart.
+        return task with { First = new(WorkerNames.NameOf(0), host, FirstPort + port % (Runs * PortsOfARun)) };
+    }
+
+    private static string TorchRunAttempt(LaunchEnvironment here, string id, int worldSize)
+    {
         // By default, torchrun's run ID and port are the same for all runs. On one machine, its log folder distinguishes
         // the runs, and the attempts of a run: /tmp/torchelastic_x/none_y/attempt_0/0/error.json
         string[] logs = here.Text("TORCHELASTIC_ERROR_FILE")?.Split('/', '\\') ?? [];
-        string attempt = here.Number("LOCAL_WORLD_SIZE") == rank.Count && logs.Length > 3
-            ? string.Join('-', logs[^4..^2])
-            : $"{run}-{here.Text("MASTER_ADDR")}";
-        LaunchedTask task = FromRank(here, "torchrun", rank, "LOCAL_RANK", "LOCAL_WORLD_SIZE", $"{attempt}-{here.Text("MASTER_PORT")}");
-
-        // torchrun may listen on MASTER_PORT itself, so derive another port from it, which keeps concurrent runs apart.
-        return !task.IsOnOneMachine && here.Text("MASTER_ADDR") is { } host && here.Number("MASTER_PORT") is { } port
-            ? task with { First = new(WorkerNames.NameOf(0), host, FirstPort + port % (Runs * PortsOfARun)) }
-            : task;
+        if (here.Number("LOCAL_WORLD_SIZE") == worldSize && logs.Length > 3)
+            return string.Join('-', logs[^4..^2]);
+        return $"{id}-{here.Text("MASTER_ADDR")}";
     }
 
-    private static LaunchedTask? Numbered(LaunchEnvironment here)
+    private static LaunchedTask? KnownLauncher(LaunchEnvironment here)
     {
         foreach ((string by, string index, string count, string localIndex, string localCount, string[] run) in KnownLaunchers)
         {
-            if (here.Rank(index, count) is { } rank && !(by == Mpich && here.Number("SLURM_STEP_NUM_TASKS") == rank.Count))
-                return FromRank(here, by, rank, localIndex, localCount, run.Select(here.Text).FirstOrDefault(id => id is not null));
+            if (here.Rank(index, count) is not { } rank)
+                continue;
+
+            // If srun has set MPICH's variables, prefer Slurm's own, which also provide the addresses.
+            if (by == Mpich && here.Number("SLURM_STEP_NUM_TASKS") == rank.Count)
+                continue;
+            return FromRank(here, by, rank, localIndex, localCount, run.Select(here.Text).FirstOrDefault(id => id is not null));
         }
 
         return null;
@@ -171,7 +183,10 @@ internal sealed record LaunchedTask(string By, string Name, int Index, int Count
 
     private static LaunchedTask? SlurmStep(LaunchEnvironment here)
     {
-        if (here.Text("SLURM_STEP_NODELIST") is not { } list || here.Number("SLURM_STEP_NUM_TASKS") is not { } count || count < 2)
+        if (here.Text("SLURM_STEP_NODELIST") is not { } list)
+            return null;
+        int count = here.Number("SLURM_STEP_NUM_TASKS") ?? 0;
+        if (count < 2)
             return null;
 
         // Each task may have started several workers, for example with DeepSpeed, which numbers them in RANK.
@@ -180,31 +195,37 @@ internal sealed record LaunchedTask(string By, string Name, int Index, int Count
         const string because = "SLURM_STEP_NODELIST";
         ulong job = here.JobNumber("SLURM_JOB_ID", because);
         int step = here.Number("SLURM_STEP_ID", because);
-        int worker = here.Number("SLURM_NODEID", because), local = here.Number("SLURM_LOCALID", because);
+        int node = here.Number("SLURM_NODEID", because);
+        int local = here.Number("SLURM_LOCALID", because);
         string[] hosts = [.. SlurmLists.Hosts(list)];
         int[] tasks = [.. SlurmLists.Counts(here.Text("SLURM_STEP_TASKS_PER_NODE")
             ?? throw LaunchEnvironment.Wrong($"{because} is set, but SLURM_STEP_TASKS_PER_NODE is not"))];
         if (hosts.Length != tasks.Length)
             throw LaunchEnvironment.Wrong(
                 $"SLURM_STEP_NODELIST has {hosts.Length} nodes, but SLURM_STEP_TASKS_PER_NODE has {tasks.Length}");
-        if (worker >= hosts.Length || local >= tasks[worker])
-            throw LaunchEnvironment.Wrong($"SLURM_NODEID is {worker} and SLURM_LOCALID is {local}, "
+        if (node >= hosts.Length || local >= tasks[node])
+            throw LaunchEnvironment.Wrong($"SLURM_NODEID is {node} and SLURM_LOCALID is {local}, "
                 + "but SLURM_STEP_TASKS_PER_NODE has no such task");
 
-        // Slurm can be configured to reserve ports for each step, the same ones on all machines.
-        int port = here.Text("SLURM_STEP_RESV_PORTS") is { } reserved
-            ? SlurmLists.FirstPort(reserved)
-            : FirstPort + (int)((job + (uint)step * 17UL) % Runs) * PortsOfARun;
-        return new($"Slurm job {job}", $"{hosts[worker]}-{local}", tasks[..worker].Sum() + local, tasks.Sum(), $"slurm-{job}-{step}")
+        int port = FirstPortOfStep(here, job, step);
+        return new($"Slurm job {job}", $"{hosts[node]}-{local}", tasks[..node].Sum() + local, tasks.Sum(), $"slurm-{job}-{step}")
         {
             LocalRank = local,
-            LocalCount = tasks[worker],
+            LocalCount = tasks[node],
             RunFile = FileOf(here.Text("SLURM_SUBMIT_DIR") ?? here.Directory, $"slurm-{job}-{step}"),
 
             // Not ordered by SLURM_PROCID, whose assignment to machines depends on --distribution.
             Workers = [.. hosts.SelectMany((host, i) => Enumerable.Range(0, tasks[i])
                 .Select(task => new WorkerAddress($"{host}-{task}", host, port + task) { Listen = OwnAddress.AllAddresses }))],
         };
+    }
+
+    private static int FirstPortOfStep(LaunchEnvironment here, ulong job, int step)
+    {
+        // Slurm can be configured to reserve ports for each step, the same ones on all machines.
+        if (here.Text("SLURM_STEP_RESV_PORTS") is { } reserved)
+            return SlurmLists.FirstPort(reserved);
+        return FirstPort + (int)((job + (uint)step * 17UL) % Runs) * PortsOfARun;
     }
 
     /// <summary>
@@ -220,13 +241,14 @@ internal sealed record LaunchedTask(string By, string Name, int Index, int Count
         int last = here.Number("SLURM_ARRAY_TASK_MAX", because);
         int count = here.Number("SLURM_ARRAY_TASK_COUNT", because);
         int stride = here.Number("SLURM_ARRAY_TASK_STEP") ?? 1;
-        if (task < first || task > last || stride < 1 || (last - first) / stride + 1 != count)
+        bool hasGaps = stride < 1 || (last - first) / stride + 1 != count;
+        if (task < first || task > last || hasGaps)
             throw LaunchEnvironment.Wrong($"this is task {task} of a Slurm array of {count} tasks from {first} to {last}: number the tasks "
                 + $"without gaps, as in --array=0-{Math.Max(0, count - 1)}");
         string? array = here.Text("SLURM_ARRAY_JOB_ID");
         int index = (task - first) / stride;
         return new LaunchedTask($"Slurm array {array}", $"task{index}", index, count, $"slurm-{array}")
-            .ContextOf(here.Text("SLURM_SUBMIT_DIR") ?? here.Directory);
+            .WithFilesIn(here.Text("SLURM_SUBMIT_DIR") ?? here.Directory);
     }
 
     /// <summary>Detects an indexed Job.</summary>
@@ -278,12 +300,12 @@ internal sealed record LaunchedTask(string By, string Name, int Index, int Count
         {
             LocalRank = here.Number(localIndex) ?? 0,
             LocalCount = here.Number(localCount) ?? 0,
-        }.ContextOf(here.Text("OMPI_MCA_initial_wdir") ?? here.StartFolder);
+        }.WithFilesIn(here.Text("OMPI_MCA_initial_wdir") ?? here.StartFolder);
         return task.IsOnOneMachine ? task with { Folder = Path.Combine(here.TemporaryFolder, task.Run) } : task;
     }
 
     private static string FileOf(string directory, string run) => Path.Combine(directory, PublishedConfig.Folder, $"{run}.yaml");
 
-    private LaunchedTask ContextOf(string directory) =>
+    private LaunchedTask WithFilesIn(string directory) =>
         this with { Folder = Path.Combine(directory, PublishedConfig.Folder, Run), RunFile = FileOf(directory, Run) };
 }

@@ -25,7 +25,7 @@ internal sealed class PublishedConfig(StateStore store, string name, string? dis
         string name = Path.GetFileName(path);
 
         // If the workers find each other at run time, the first one writes the file. The others would write the same.
-        if (options.Discovery is null or { Gossip: not null } || !store.Has(name))
+        if (ListsWorkers(options) || !store.Has(name))
             store.TryWrite(name, Format(options));
         return store.Has(name) ? new(store, name, options.Discovery?.Folder) : null;
     }
@@ -33,17 +33,17 @@ internal sealed class PublishedConfig(StateStore store, string name, string? dis
     /// <summary>Returns the options as YAML with absolute paths, for a file in another folder.</summary>
     public static string Format(DpwaOptions options)
     {
-        return Settings.Write(options with
+        DpwaOptions published = options with
         {
-            // With discovery, tools get the current workers from the discovery source. With gossip, they ask those with a
-            // known port.
-            Workers = options.Discovery is null or { Gossip: not null } ? [.. options.Workers.Where(worker => worker.Port > 0)] : [],
-            Discovery = options.Discovery is { Folder: { } folder } discovery
-                ? discovery with { Folder = Path.GetFullPath(folder) }
-                : options.Discovery,
-            ClusterKey = options.ClusterKey is { File: { } file } ? new(FullPath(file)) : options.ClusterKey,
-            Tls = options.Tls is { } tls ? new(FullPath(tls.Authority), FullPath(tls.Certificate), FullPath(tls.Key)) : null,
-        });
+            Workers = ListsWorkers(options) ? [.. options.Workers.Where(worker => worker.Port > 0)] : [],
+        };
+        if (options.Discovery is { Folder: { } folder } discovery)
+            published = published with { Discovery = discovery with { Folder = Path.GetFullPath(folder) } };
+        if (options.ClusterKey is { File: { } keyFile })
+            published = published with { ClusterKey = new(FullPath(keyFile)) };
+        if (options.Tls is { } tls)
+            published = published with { Tls = new(FullPath(tls.Authority), FullPath(tls.Certificate), FullPath(tls.Key)) };
+        return Settings.Write(published);
 
         string FullPath(string file) => Path.GetFullPath(options.Locate(file));
     }
@@ -70,6 +70,9 @@ internal sealed class PublishedConfig(StateStore store, string name, string? dis
         if (!Directory.Exists(discoveryFolder))
             store.Delete(name);
     }
+
+    /// <summary>Returns false if tools get the current workers from a discovery folder or from DNS, and not from the file.</summary>
+    private static bool ListsWorkers(DpwaOptions options) => options.Discovery is null or { Gossip: not null };
 
     /// <summary>Returns true if the workers were killed: those that meet in a folder update their files there while they run.</summary>
     private static bool IsOver(FileInfo run)

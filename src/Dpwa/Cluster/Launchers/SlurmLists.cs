@@ -25,22 +25,28 @@ internal static partial class SlurmLists
     public static IEnumerable<int> Counts(string text) => text.Split(',').SelectMany(part =>
     {
         Match match = Count().Match(part);
-        return match.Success
-            ? Enumerable.Repeat(Number(match.Groups[1].Value), match.Groups[2].Success ? Number(match.Groups[2].Value) : 1)
-            : throw LaunchEnvironment.Wrong($"SLURM_STEP_TASKS_PER_NODE is {Words.Quote(text)}, which is not a list of numbers");
+        if (!match.Success)
+            throw LaunchEnvironment.Wrong($"SLURM_STEP_TASKS_PER_NODE is {Words.Quote(text)}, which is not a list of numbers");
+        int tasks = Number(match.Groups[1].Value);
+        int repeats = match.Groups[2].Success ? Number(match.Groups[2].Value) : 1;
+        return Enumerable.Repeat(tasks, repeats);
     });
 
     /// <summary>Returns the first port in a list such as <c>12000-12003</c>.</summary>
-    public static int FirstPort(string text) =>
-        int.TryParse(text.Split('-', ',')[0], NumberStyles.None, CultureInfo.InvariantCulture, out int port) && port is > 0 and < 65_536
-        ? port
-        : throw LaunchEnvironment.Wrong($"SLURM_STEP_RESV_PORTS is {Words.Quote(text)}, which is not a list of ports");
+    public static int FirstPort(string text)
+    {
+        string first = text.Split('-', ',')[0];
+        if (int.TryParse(first, NumberStyles.None, CultureInfo.InvariantCulture, out int port) && port is > 0 and < 65_536)
+            return port;
+        throw LaunchEnvironment.Wrong($"SLURM_STEP_RESV_PORTS is {Words.Quote(text)}, which is not a list of ports");
+    }
 
     private static IEnumerable<string> Expand(string name)
     {
         if (Range().Match(name) is not { Success: true } bracket)
             return [name];
-        string before = name[..bracket.Index], after = name[(bracket.Index + bracket.Length)..];
+        string before = name[..bracket.Index];
+        string after = name[(bracket.Index + bracket.Length)..];
         return bracket.Groups[1].Value.Split(',').SelectMany(Numbers)
             .SelectMany(number => Expand(after).Select(rest => before + number + rest));
     }
@@ -53,10 +59,12 @@ internal static partial class SlurmLists
             yield return i.ToString(CultureInfo.InvariantCulture).PadLeft(ends[0].Length, '0');
     }
 
-    private static int Number(string digits) =>
-        int.TryParse(digits, NumberStyles.None, CultureInfo.InvariantCulture, out int number) && number <= MaxNumber
-        ? number
-        : throw LaunchEnvironment.Wrong($"Slurm's node list contains the number {digits}, which is too large");
+    private static int Number(string digits)
+    {
+        if (int.TryParse(digits, NumberStyles.None, CultureInfo.InvariantCulture, out int number) && number <= MaxNumber)
+            return number;
+        throw LaunchEnvironment.Wrong($"Slurm's node list contains the number {digits}, which is too large");
+    }
 
     [GeneratedRegex(@"(?:[^\[\],]|\[[0-9,-]+\])+")]
     private static partial Regex Name();

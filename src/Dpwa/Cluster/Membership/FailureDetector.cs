@@ -63,8 +63,12 @@ internal sealed class FailureDetector
         _heard.TryGetValue(peer, out (long At, FailureCause) last) ? (int)Math.Min(Ticks - last.At, Dead) : Dead;
 
     /// <summary>Returns the ticks since the last sign of life if a peer has been alive and the cause is unknown; otherwise, null.</summary>
-    public long? TicksMissing(ulong peer) =>
-        _heard.TryGetValue(peer, out (long At, FailureCause Cause) last) && last.Cause == FailureCause.Unknown && !IsAlive(peer)
-            ? Ticks - last.At
-            : null;
+    public long? TicksMissing(ulong peer)
+    {
+        if (!_heard.TryGetValue(peer, out (long At, FailureCause Cause) last))
+            return null;
+        if (last.Cause != FailureCause.Unknown || IsAlive(peer))
+            return null;
+        return Ticks - last.At;
+    }
 }

@@ -15,7 +15,9 @@ internal readonly record struct FinalId(uint Nonce, double Progress, int Workers
     public static FinalId Read(ref WireReader reader)
     {
         uint nonce = (uint)reader.Number(uint.MaxValue);
-        FinalId id = nonce == 0 ? default : new(nonce, reader.Fixed<double>(), (int)reader.Number(int.MaxValue), reader.Flag());
+        if (nonce == 0)
+            return default;
+        var id = new FinalId(nonce, reader.Fixed<double>(), (int)reader.Number(int.MaxValue), reader.Flag());
         return reader.Require(double.IsFinite(id.Progress) && id.Progress >= 0) ? id : default;
     }
 

@@ -9,11 +9,17 @@ namespace Dpwa.Cluster.Membership;
 /// <param name="opened">Called with each connection that it has opened.</param>
 internal sealed class HeartbeatTargets(RpcEndpoint endpoint, Action<Link> opened)
 {
-    /// <summary>The maximum number of connection attempts per tick, and of peers that are considered for them.</summary>
-    private const int MaxDials = 3, MaxCandidates = 64;
+    /// <summary>The maximum number of connection attempts per tick.</summary>
+    private const int MaxDials = 3;
 
-    /// <summary>The longest pause between two attempts to reach a peer, in ticks: while this worker trains, and at the end.</summary>
-    private const int MaxPause = 32, MaxPauseAtEnd = 4;
+    /// <summary>The maximum number of peers that are considered for them.</summary>
+    private const int MaxCandidates = 64;
+
+    /// <summary>The longest pause between two attempts to reach a peer while this worker trains, in ticks.</summary>
+    private const int MaxPause = 32;
+
+    /// <summary>The longest such pause after its last step.</summary>
+    private const int MaxPauseAtEnd = 4;
 
     /// <summary>For each peer that could not be reached, the tick of the next attempt and the pause before it.</summary>
     private readonly Dictionary<ulong, (long Tick, int Pause)> _retries = [];
@@ -27,8 +33,9 @@ internal sealed class HeartbeatTargets(RpcEndpoint endpoint, Action<Link> opened
     /// <summary>Returns the next connections in round-robin order, skipping those that have just carried a heartbeat.</summary>
     public Link[] Next(Link[] links, int count, TimeSpan quietSince)
     {
-        int first = _nextLink = links.Length == 0 ? 0 : (_nextLink + count) % links.Length;
-        return [.. links.Skip(first).Concat(links.Take(first)).Take(count).Where(link => link.HeartbeatSentAt <= quietSince)];
+        _nextLink = links.Length == 0 ? 0 : (_nextLink + count) % links.Length;
+        IEnumerable<Link> rotated = links.Skip(_nextLink).Concat(links.Take(_nextLink));
+        return [.. rotated.Take(count).Where(link => link.HeartbeatSentAt <= quietSince)];
     }
 
     /// <summary>Clears the back-off, so that the next <see cref="Dial"/> may try every peer.</summary>
@@ -41,28 +48,49 @@ internal sealed class HeartbeatTargets(RpcEndpoint endpoint, Action<Link> opened
     /// <summary>Connects to a few peers whose heartbeats are missing, or to any peer if there are too few connections.</summary>
     public void Dial(long tick, HashSet<ulong> heard, bool needsAny)
     {
+        if (tick == _dialedAt)
+            return;
+        _dialedAt = tick;
+
         // In a large cluster, most peers are not in the record. One new connection in a tick keeps the gossip mixing.
         IReadOnlyList<ulong> ids = endpoint.Peers.List.Ids;
-        int left = tick == _dialedAt ? 0 : ids.Count > RecordFormat.MaxEntries ? 1 : MaxDials;
-        _dialedAt = tick;
-        for (int tried = 0; tried < Math.Min(ids.Count, MaxCandidates) && left > 0; tried++)
+        int dialsLeft = ids.Count > RecordFormat.MaxEntries ? 1 : MaxDials;
+        for (int tried = 0; tried < Math.Min(ids.Count, MaxCandidates) && dialsLeft > 0; tried++)
         {
             ulong id = ids[(int)(_nextPeer++ % ids.Count)];
-            (long due, int pause) = _retries.GetValueOrDefault(id);
             if (endpoint.IsConnected(id))
             {
                 _retries.Remove(id);
+                continue;
             }
-            else if (tick >= due && (needsAny || !heard.Contains(id)) && endpoint.Peers.Find(id) is { HasAddress: true }
-                && endpoint.Peers.Record(id) is { } peer)
+
+            bool isWanted = needsAny || !heard.Contains(id);
+            if (isWanted && FindDialable(id, tick) is { } peer)
             {
-                pause = Math.Clamp(2 * pause, 1, endpoint.HasFinished ? MaxPauseAtEnd : MaxPause);
-                _retries[id] = (tick + pause, pause);
+                BackOff(id, tick);
                 needsAny = false;
-                left--;
+                dialsLeft--;
                 endpoint.RunInBackground(() => OpenAsync(peer));
             }
         }
+    }
+
+    /// <summary>Returns a peer if its backoff is over and its address is known; otherwise, null.</summary>
+    private PeerRecord? FindDialable(ulong id, long tick)
+    {
+        if (tick < _retries.GetValueOrDefault(id).Tick)
+            return null;
+        if (endpoint.Peers.Find(id) is not { HasAddress: true })
+            return null;
+        return endpoint.Peers.Record(id);
+    }
+
+    /// <summary>Doubles the pause before the next attempt to reach a peer.</summary>
+    private void BackOff(ulong id, long tick)
+    {
+        int maxPause = endpoint.HasFinished ? MaxPauseAtEnd : MaxPause;
+        int pause = Math.Clamp(2 * _retries.GetValueOrDefault(id).Pause, 1, maxPause);
+        _retries[id] = (tick + pause, pause);
     }
 
     private async Task OpenAsync(PeerRecord peer)

@@ -22,8 +22,11 @@ internal static class RecordFormat
     /// <summary>The maximum number of entries.</summary>
     public const int MaxEntries = 128;
 
-    /// <summary>The number of final models that a record passes on, and the maximum size of each.</summary>
-    private const int MaxAnnounced = 3, MaxAnnouncedBytes = 60 + 14 * MaxEntries;
+    /// <summary>The number of final models that a record passes on.</summary>
+    private const int MaxAnnounced = 3;
+
+    /// <summary>The maximum size of the description of a final model.</summary>
+    private const int MaxAnnouncedBytes = 60 + 14 * MaxEntries;
 
     /// <summary>The maximum length of a reason or a path. Longer strings are truncated at the start.</summary>
     private const int MaxText = 186;
@@ -31,35 +34,117 @@ internal static class RecordFormat
     /// <summary>The maximum length of a host name, in ASCII characters.</summary>
     public const int MaxHost = 32;
 
-    /// <summary>The maximum sizes of an entry with the longest name, and of all that follows the entries.</summary>
-    private const int MaxEntryBytes = 402 + MaxHost, MaxEndBytes = 2600 + WriterState.MaxLength + MaxAnnounced * MaxAnnouncedBytes;
-    private const long MaxCount = 1L << 53, MaxMilliseconds = 1L << 40;
-    private const int StoppedWaitingBit = 1, AnnouncesBit = 2, HasRanksBit = 4, StalledBit = 8, HasHashesBit = 16, HoldsModelBit = 32;
-    private const int HasDetailsBit = 64;
-    private const int HasStopBit = 1, HasSavedBit = 2, HasWriterBit = 4;
+    /// <summary>The maximum size of an entry with the longest name.</summary>
+    private const int MaxEntryBytes = 402 + MaxHost;
 
-    /// <summary>A full record with the longest names has no room for the details, which no worker needs to end its run.</summary>
-    public static byte[] Encode(RecordMessage record) =>
-        Encode(record, hasDetails: true) is { Length: <= Envelope.MaxContent - byte.MaxValue } bytes ? bytes : Encode(record, false);
+    /// <summary>The maximum size of everything else in a record.</summary>
+    private const int MaxEndBytes = 2600 + WriterState.MaxLength + MaxAnnounced * MaxAnnouncedBytes;
+    private const long MaxCount = 1L << 53;
+    private const long MaxMilliseconds = 1L << 40;
+
+    /// <summary>The flags of an entry. Most say which of its optional fields follow.</summary>
+    [Flags]
+    private enum EntryBits
+    {
+        None = 0,
+        StoppedWaiting = 1,
+        Announces = 2,
+        HasRanks = 4,
+        Stalled = 8,
+        HasHashes = 16,
+        HoldsModel = 32,
+        HasDetails = 64,
+        All = 127,
+    }
+
+    /// <summary>The optional sections that follow the entries.</summary>
+    [Flags]
+    private enum Sections
+    {
+        None = 0,
+        Stop = 1,
+        Saved = 2,
+        MainState = 4,
+        All = 7,
+    }
+
+    /// <summary>Encodes a record so that it fits into one message.</summary>
+    public static byte[] Encode(RecordMessage record)
+    {
+        byte[] detailed = Encode(record, hasDetails: true);
+        if (detailed.Length <= Envelope.MaxContent - byte.MaxValue)
+            return detailed;
+
+        // A full record with the longest names has no room for the details, which no worker needs to end its run.
+        return Encode(record with { Writer = null }, hasDetails: false);
+    }
+
+    /// <summary>Reads untrusted bytes. Returns null if they are invalid.</summary>
+    public static RecordMessage? TryDecode(ReadOnlySpan<byte> bytes)
+    {
+        var reader = new WireReader(bytes);
+        var entries = new (WorkerEntry, int)[reader.Number(MaxEntries)];
+        for (int i = 0; i < entries.Length; i++)
+            entries[i] = (ReadEntry(ref reader), (int)reader.Number(FailureDetector.Dead + (int)FailureCause.Lost));
+        TimeSpan age = ReadTime(ref reader);
+
+        var sections = (Sections)reader.Number((long)Sections.All);
+        StopRequest? stop = sections.HasFlag(Sections.Stop) ? new(ReadName(ref reader), reader.Text()) : null;
+        SavedResult? saved = sections.HasFlag(Sections.Saved) ? ReadSaved(ref reader) : null;
+        WriterState? state = sections.HasFlag(Sections.MainState) ? ReadMainState(ref reader) : null;
+        if (!reader.IsComplete)
+            return null;
+        return new(entries, stop, saved) { Age = age, Writer = state };
+    }
 
     private static byte[] Encode(RecordMessage record, bool hasDetails)
     {
         byte[] bytes = ArrayPool<byte>.Shared.Rent(MaxEndBytes + record.Entries.Count * MaxEntryBytes);
         var writer = new WireWriter(bytes);
+        WriteEntries(ref writer, record, hasDetails);
+        Write(ref writer, record.Age);
+        WriteSections(ref writer, record);
+
+        byte[] encoded = bytes[..writer.Length];
+        ArrayPool<byte>.Shared.Return(bytes);
+        return encoded;
+    }
+
+    private static void WriteEntries(ref WireWriter writer, RecordMessage record, bool hasDetails)
+    {
+        // There is room for only a few announcements of final models, so those of live workers come first.
+        List<WorkerEntry> savers =
+        [
+            .. record.Entries
+                .Where(one => one.Entry.Announced is not null)
+                .OrderBy(one => (one.Silence >= FailureDetector.Dead, one.Entry.Stage))
+                .Select(one => one.Entry)
+                .Take(hasDetails ? MaxAnnounced : 1),
+        ];
         writer.Number(record.Entries.Count);
-        List<WorkerEntry> authors = [.. record.Entries.Where(one => one.Entry.Announced is not null)
-            .OrderBy(one => (one.Silence >= FailureDetector.Dead, one.Entry.Stage)).Select(one => one.Entry)
-            .Take(hasDetails ? MaxAnnounced : 1)];
         foreach ((WorkerEntry entry, int silence) in record.Entries)
         {
-            Write(ref writer, entry, authors.Remove(entry) ? entry.Announced : null, hasDetails);
+            bool announces = savers.Remove(entry);
+            WriteEntry(ref writer, entry, BitsOf(entry, announces, hasDetails));
             writer.Number(silence);
         }
+    }
 
-        Write(ref writer, record.Age);
-        WriterState? state = hasDetails ? record.Writer : null;
-        writer.Number(
-            (record.Stop is null ? 0 : HasStopBit) | (record.Saved is null ? 0 : HasSavedBit) | (state is null ? 0 : HasWriterBit));
+    private static Sections SectionsOf(RecordMessage record)
+    {
+        Sections sections = Sections.None;
+        if (record.Stop is not null)
+            sections |= Sections.Stop;
+        if (record.Saved is not null)
+            sections |= Sections.Saved;
+        if (record.Writer is not null)
+            sections |= Sections.MainState;
+        return sections;
+    }
+
+    private static void WriteSections(ref WireWriter writer, RecordMessage record)
+    {
+        writer.Number((long)SectionsOf(record));
         if (record.Stop is { } stop)
         {
             writer.Text(stop.Worker);
@@ -76,31 +161,19 @@ internal static class RecordFormat
                 writer.Fixed(save);
         }
 
-        if (state is not null)
+        if (record.Writer is { } state)
         {
             writer.Fixed(state.Progress);
             writer.Number(Math.Min(state.Revision, MaxCount));
             writer.Text(state.Text);
         }
-
-        byte[] encoded = bytes[..writer.Length];
-        ArrayPool<byte>.Shared.Return(bytes);
-        return encoded;
     }
 
-    /// <summary>Reads untrusted bytes. Returns null if they are invalid.</summary>
-    public static RecordMessage? TryDecode(ReadOnlySpan<byte> bytes)
+    private static WriterState ReadMainState(ref WireReader reader)
     {
-        var reader = new WireReader(bytes);
-        var entries = new (WorkerEntry, int)[reader.Number(MaxEntries)];
-        for (int i = 0; i < entries.Length; i++)
-            entries[i] = (ReadEntry(ref reader), (int)reader.Number(FailureDetector.Dead + (int)FailureCause.Lost));
-        TimeSpan age = ReadTime(ref reader);
-        long bits = reader.Number(HasStopBit | HasSavedBit | HasWriterBit);
-        StopRequest? stop = (bits & HasStopBit) == 0 ? null : new(ReadName(ref reader), reader.Text());
-        SavedResult? saved = (bits & HasSavedBit) == 0 ? null : ReadSaved(ref reader);
-        WriterState? state = (bits & HasWriterBit) == 0 ? null : new(reader.Fixed<double>(), reader.Number(MaxCount), reader.RawText());
-        return reader.IsComplete && state is not { IsValid: false } ? new(entries, stop, saved) { Age = age, Writer = state } : null;
+        var state = new WriterState(reader.Fixed<double>(), reader.Number(MaxCount), reader.RawText());
+        reader.Require(state.IsValid);
+        return state;
     }
 
     private static void Write(ref WireWriter writer, FinalModel final)
@@ -155,30 +228,40 @@ internal static class RecordFormat
         return reader.Require(host.Length <= MaxHost && host.All(char.IsAscii)) ? host : "";
     }
 
-    private static void Write(ref WireWriter writer, WorkerEntry entry, FinalModel? final, bool hasDetails)
+    private static EntryBits BitsOf(WorkerEntry entry, bool announces, bool hasDetails)
+    {
+        return BitIf(entry.HasStoppedWaiting, EntryBits.StoppedWaiting)
+            | BitIf(announces, EntryBits.Announces)
+            | BitIf(entry.Ranks > 1, EntryBits.HasRanks)
+            | BitIf(entry.IsStalled, EntryBits.Stalled)
+            | BitIf(entry.Data != default, EntryBits.HasHashes)
+            | BitIf(entry.HoldsModel, EntryBits.HoldsModel)
+            | BitIf(hasDetails, EntryBits.HasDetails);
+
+        static EntryBits BitIf(bool isSet, EntryBits bit) => isSet ? bit : EntryBits.None;
+    }
+
+    private static void WriteEntry(ref WireWriter writer, WorkerEntry entry, EntryBits bits)
     {
         writer.Text(entry.Name);
         writer.Number(entry.Rank);
-        writer.Number(
-            (entry.HasStoppedWaiting ? StoppedWaitingBit : 0) | (final is null ? 0 : AnnouncesBit) | (entry.Ranks > 1 ? HasRanksBit : 0)
-            | (entry.IsStalled ? StalledBit : 0) | (entry.Data != default ? HasHashesBit : 0) | (entry.HoldsModel ? HoldsModelBit : 0)
-            | (hasDetails ? HasDetailsBit : 0));
-        if (entry.Ranks > 1)
+        writer.Number((long)bits);
+        if (bits.HasFlag(EntryBits.HasRanks))
             writer.Number(entry.Ranks);
         writer.Fixed(entry.Incarnation);
         writer.Number(Math.Min(entry.Heartbeat, MaxCount));
         writer.Number((long)entry.Stage);
         writer.Number(entry.Accepted);
         writer.Number(entry.KnownSaves);
-        if (final is not null)
-            Write(ref writer, final);
+        if (bits.HasFlag(EntryBits.Announces))
+            Write(ref writer, entry.Announced!);
         writer.Number(Math.Min(entry.Steps, MaxCount));
         writer.Number(Math.Min(entry.Samples, MaxCount));
         writer.Number(entry.OwnSamples);
         writer.Number(Math.Min(entry.BytesSent, MaxCount));
-        if (entry.Data != default)
+        if (bits.HasFlag(EntryBits.HasHashes))
             writer.Fixed(entry.Data);
-        if (!hasDetails)
+        if (!bits.HasFlag(EntryBits.HasDetails))
             return;
         writer.Text(entry.Host);
         Write(ref writer, entry.TrainingTime);
@@ -191,28 +274,30 @@ internal static class RecordFormat
     {
         string name = ReadName(ref reader);
         int rank = (int)reader.Number(int.MaxValue);
-        long bits = reader.Number(2 * HasDetailsBit - 1);
-        int ranks = (bits & HasRanksBit) == 0 ? 1 : (int)reader.Number(DpwaOptions.MaxRanks);
+        var bits = (EntryBits)reader.Number((long)EntryBits.All);
+        int ranks = bits.HasFlag(EntryBits.HasRanks) ? (int)reader.Number(DpwaOptions.MaxRanks) : 1;
         reader.Require(ranks > 0);
         var entry = new WorkerEntry(name, rank)
         {
             Ranks = ranks,
-            HasStoppedWaiting = (bits & StoppedWaitingBit) != 0,
-            IsStalled = (bits & StalledBit) != 0,
-            HoldsModel = (bits & HoldsModelBit) != 0,
+            HasStoppedWaiting = bits.HasFlag(EntryBits.StoppedWaiting),
+            IsStalled = bits.HasFlag(EntryBits.Stalled),
+            HoldsModel = bits.HasFlag(EntryBits.HoldsModel),
             Incarnation = reader.Fixed<ulong>(),
             Heartbeat = reader.Number(MaxCount),
             Stage = (RunStage)reader.Number((long)RunStage.Left),
             Accepted = (uint)reader.Number(uint.MaxValue),
             KnownSaves = (int)reader.Number(SavedResult.MaxSaves),
-            Announced = (bits & AnnouncesBit) == 0 ? null : ReadFinal(ref reader),
+            Announced = bits.HasFlag(EntryBits.Announces) ? ReadFinal(ref reader) : null,
             Steps = reader.Number(MaxCount),
             Samples = reader.Number(MaxCount),
             OwnSamples = reader.Number(MaxCount),
             BytesSent = reader.Number(MaxCount),
-            Data = (bits & HasHashesBit) == 0 ? default : reader.Fixed<DataHashes>(),
+            Data = bits.HasFlag(EntryBits.HasHashes) ? reader.Fixed<DataHashes>() : default,
         };
-        return (bits & HasDetailsBit) == 0 ? entry : entry with
+        if (!bits.HasFlag(EntryBits.HasDetails))
+            return entry;
+        return entry with
         {
             Host = ReadHost(ref reader),
             TrainingTime = ReadTime(ref reader),

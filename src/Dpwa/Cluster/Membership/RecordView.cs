@@ -60,7 +60,11 @@ internal sealed record RecordView(WorkerEntry Self, WorkerEntry[] Live, WorkerEn
         {
             int count = 1;
             foreach (WorkerEntry peer in Live)
-                count += peer is { Heartbeat: > 0, Steps: > 0, Stage: RunStage.Training } ? 1 : 0;
+            {
+                if (peer is { Heartbeat: > 0, Steps: > 0, Stage: RunStage.Training })
+                    count++;
+            }
+
             return count;
         }
     }
@@ -87,7 +91,7 @@ internal sealed record RecordView(WorkerEntry Self, WorkerEntry[] Live, WorkerEn
         {
             foreach (WorkerEntry peer in Live)
             {
-                if (peer.Stage == RunStage.Training && (peer.IsStalled == Self.IsStalled ? peer.Precedes(Self) : Self.IsStalled))
+                if (peer.Stage == RunStage.Training && IsPreferredAsMain(peer))
                     return false;
             }
 
@@ -109,4 +113,11 @@ internal sealed record RecordView(WorkerEntry Self, WorkerEntry[] Live, WorkerEn
 
     /// <summary>Returns true if a live peer is in a stage; otherwise, false.</summary>
     public bool AnyIs(RunStage stage) => Array.Exists(Live, peer => peer.Stage == stage);
+
+    private bool IsPreferredAsMain(WorkerEntry peer)
+    {
+        if (peer.IsStalled != Self.IsStalled)
+            return Self.IsStalled;
+        return peer.Precedes(Self);
+    }
 }

@@ -41,15 +41,32 @@ internal readonly record struct RunId(uint Value, byte Number, RunStanding Stand
     /// Whether a checkpoint continues with this ID: only if peers share it and the run has not ended, because training on from a final
     /// model is a new run. A replacement always needs it to join a program's later run.
     /// </summary>
-    public bool IsResumable =>
-        this is { Standing: RunStanding.Shared or RunStanding.Restored } or { Standing: RunStanding.Drawn, Number: > 1 };
+    public bool IsResumable => Standing switch
+    {
+        RunStanding.Shared or RunStanding.Restored => true,
+        RunStanding.Drawn => Number > 1,
+        _ => false,
+    };
 
     /// <summary>Returns true if the two workers are in different runs of their programs; otherwise, false.</summary>
-    public bool HasOtherNumberThan(in RunId peer) =>
-        peer.Value != 0 && Number != peer.Number && !Resumes(peer) && !peer.Resumes(this);
+    public bool HasOtherNumberThan(in RunId peer)
+    {
+        if (peer.Value == 0 || Number == peer.Number)
+            return false;
+        return !Resumes(peer) && !peer.Resumes(this);
+    }
 
     /// <summary>Returns true if the peer is in a later run of its program; otherwise, false.</summary>
-    public bool Precedes(in RunId peer) => peer.Number != 1 && (Number == 1 || (sbyte)(peer.Number - Number) > 0);
+    public bool Precedes(in RunId peer)
+    {
+        if (peer.Number == 1)
+            return false;
+        if (Number == 1)
+            return true;
+
+        // The later numbers wrap around, so compare them by their signed distance.
+        return (sbyte)(peer.Number - Number) > 0;
+    }
 
     /// <summary>Returns true if the two workers have resumed different runs; otherwise, false.</summary>
     public bool HasOtherCheckpointThan(in RunId peer) =>
@@ -62,17 +79,41 @@ internal readonly record struct RunId(uint Value, byte Number, RunStanding Stand
     {
         if (peer.Value == 0)
             return this;
-
-        // A fresh start never joins a run that has ended, and checkpoints of two experiments are never averaged.
-        (RunStanding weaker, RunStanding firmer) = Standing < peer.Standing ? (Standing, peer.Standing) : (peer.Standing, Standing);
-        bool hasEnded = firmer == RunStanding.Ended && weaker != RunStanding.Returning && !isKnown && Value != peer.Value;
-        if (hasEnded || HasOtherNumberThan(peer) || HasOtherCheckpointThan(peer))
+        if (HasOtherNumberThan(peer) || HasOtherCheckpointThan(peer))
             return null;
-
-        uint value = (Standing, peer.Value).CompareTo((peer.Standing, Value)) >= 0 ? Value : peer.Value;
-        RunStanding standing = Standing == RunStanding.Ended || firmer == RunStanding.Restored ? firmer : RunStanding.Shared;
-        return new(value, Math.Max(Number, peer.Number), standing);
+        if (!isKnown && IsSeparatedByEndFrom(peer))
+            return null;
+        return new(AgreedValue(peer), Math.Max(Number, peer.Number), StandingAfterMeeting(peer));
     }
+
+    /// <summary>Returns true if the run of one worker has ended, and the other is neither part of it nor returning to it.</summary>
+    private bool IsSeparatedByEndFrom(in RunId peer)
+    {
+        if (Value == peer.Value)
+            return false;
+        return EitherIs(RunStanding.Ended, peer) && !EitherIs(RunStanding.Returning, peer);
+    }
+
+    /// <summary>Returns the value with the higher standing, or the smaller of two with the same standing.</summary>
+    private uint AgreedValue(in RunId peer)
+    {
+        if (Standing == peer.Standing)
+            return Math.Min(Value, peer.Value);
+        return Standing > peer.Standing ? Value : peer.Value;
+    }
+
+    private RunStanding StandingAfterMeeting(in RunId peer)
+    {
+        if (Standing == RunStanding.Ended)
+            return RunStanding.Ended;
+
+        // The peer's end does not carry over, because this worker has not accepted the final model yet.
+        if (peer.Standing == RunStanding.Ended)
+            return RunStanding.Shared;
+        return EitherIs(RunStanding.Restored, peer) ? RunStanding.Restored : RunStanding.Shared;
+    }
+
+    private bool EitherIs(RunStanding standing, in RunId peer) => Standing == standing || peer.Standing == standing;
 
     /// <summary>A new process may skip the runs that are finished, but only a checkpoint proves which one it has reached.</summary>
     private bool Resumes(in RunId peer) => Number == 1 && Standing == RunStanding.Restored && Value == peer.Value;

@@ -30,8 +30,11 @@ internal sealed class RunRecord(WorkerEntry self, Func<long>? bytesSent = null, 
     /// <summary>Whether no address of the token has led anywhere at the last <see cref="Judge"/>.</summary>
     private bool _isUnanswered;
 
-    /// <summary>This worker's counts from before its last restart, and since.</summary>
-    private (long Steps, long Samples, TimeSpan Time) _before, _own;
+    /// <summary>This worker's counts from before its last restart.</summary>
+    private StepCounts _before;
+
+    /// <summary>The counts of this process.</summary>
+    private StepCounts _own;
     private readonly long _sentInOtherRuns = bytesSent?.Invoke() ?? 0;
     private long _sentBefore;
     private WorkerEntry _self = self with { Heartbeat = 1 };
@@ -63,7 +66,9 @@ internal sealed class RunRecord(WorkerEntry self, Func<long>? bytesSent = null, 
     public void Expect(string name, int rank)
     {
         var entry = new WorkerEntry(name, rank);
-        if (entry.Id != _self.Id && _peers.Count < RecordFormat.MaxEntries - 1 && _peers.TryAdd(entry.Id, entry))
+        if (entry.Id == _self.Id || _peers.Count >= RecordFormat.MaxEntries - 1)
+            return;
+        if (_peers.TryAdd(entry.Id, entry))
             _detector.Heard(entry.Id);
     }
 
@@ -134,9 +139,14 @@ internal sealed class RunRecord(WorkerEntry self, Func<long>? bytesSent = null, 
     }
 
     /// <summary>Returns true if a peer has been quiet for longer than usual, but may still return; otherwise, false.</summary>
-    public bool MayBeInOutage(ulong id) =>
-        OutageTicks > 0 && _peers.GetValueOrDefault(id) is { Heartbeat: > 0 } peer
-        && (IsLive(peer) ? _detector.SilenceOf(id) > FailureDetector.Usual : IsSilent(peer));
+    public bool MayBeInOutage(ulong id)
+    {
+        if (OutageTicks <= 0 || _peers.GetValueOrDefault(id) is not { Heartbeat: > 0 } peer)
+            return false;
+        if (IsLive(peer))
+            return _detector.SilenceOf(id) > FailureDetector.Usual;
+        return IsSilent(peer);
+    }
 
     /// <summary>Replaces this worker's entry.</summary>
     public void Publish(WorkerEntry entry) => _self = entry with
@@ -149,7 +159,7 @@ internal sealed class RunRecord(WorkerEntry self, Func<long>? bytesSent = null, 
     /// <summary>Counts a step of this process, and returns their number. The next heartbeat tells the peers.</summary>
     public long CountStep(long samples, TimeSpan duration)
     {
-        _own = (_own.Steps + 1, _own.Samples + samples, _own.Time + duration);
+        _own = new(_own.Steps + 1, _own.Samples + samples, _own.Time + duration);
         _stall.Stepped();
         return _own.Steps;
     }
@@ -208,25 +218,31 @@ internal sealed class RunRecord(WorkerEntry self, Func<long>? bytesSent = null, 
     /// <summary>Merges a stop request. All workers resolve a conflict in the same way. Returns true if the record changed.</summary>
     public bool Merge(StopRequest? stop)
     {
-        bool wins = stop is not null && (Stop is null || string.CompareOrdinal(stop.Worker, Stop.Worker) < 0);
-        Stop = wins ? stop : Stop;
-        return wins;
+        if (stop is null)
+            return false;
+        if (Stop is not null && string.CompareOrdinal(stop.Worker, Stop.Worker) >= 0)
+            return false;
+        Stop = stop;
+        return true;
     }
 
     /// <summary>Merges a saved result, unless a better model is known to be saved. Returns true if the record changed.</summary>
     public bool Merge(SavedResult? saved)
     {
+        if (saved is null)
+            return false;
         SavedResult? before = Saved;
-        Saved = saved is null ? before : before?.Join(saved) ?? saved;
+        Saved = before?.Join(saved) ?? saved;
         return !ReferenceEquals(Saved, before);
     }
 
-    /// <summary>Merges the main worker's state. Returns true if the record changed.</summary>
+    /// <summary>Merges the main process's state. Returns true if the record changed.</summary>
     public bool Merge(WriterState? state)
     {
-        bool wins = state?.Supersedes(Writer) is true;
-        Writer = wins ? state : Writer;
-        return wins;
+        if (state?.Supersedes(Writer) is not true)
+            return false;
+        Writer = state;
+        return true;
     }
 
     /// <summary>Returns the record for a heartbeat. It includes the dead, whose counts the summary needs.</summary>
@@ -239,7 +255,8 @@ internal sealed class RunRecord(WorkerEntry self, Func<long>? bytesSent = null, 
     /// <param name="awaitsSilent">true to count silent peers as live, as the end of a run does.</param>
     public RecordView ToView(bool awaitsSilent = false)
     {
-        WorkerEntry[] live = [.. _peers.Values.Where(Counts)], gone = [.. _peers.Values.Where(peer => !Counts(peer))];
+        WorkerEntry[] live = [.. _peers.Values.Where(CountsAsLive)];
+        WorkerEntry[] gone = [.. _peers.Values.Where(peer => !CountsAsLive(peer))];
         return new(Self, live, gone, Stop, Saved)
         {
             Silent = Array.FindAll(awaitsSilent ? live : gone, IsSilent),
@@ -248,14 +265,19 @@ internal sealed class RunRecord(WorkerEntry self, Func<long>? bytesSent = null, 
             Lost = Array.FindAll(gone, peer => peer.Stage != RunStage.Left && _detector.CauseOf(peer.Id) == FailureCause.Lost),
         };
 
-        bool Counts(WorkerEntry peer) => IsLive(peer) || (awaitsSilent && IsSilent(peer));
+        bool CountsAsLive(WorkerEntry peer) => IsLive(peer) || (awaitsSilent && IsSilent(peer));
     }
 
-    /// <summary>A worker that has met nobody, and cannot ask, does not know whether it is alone in the run.</summary>
-    private WorkerEntry[] CutOff() =>
-        _isUnanswered && _peers.Values.All(peer => peer.Heartbeat == 0) ? [.. _peers.Values]
-        : _cutOff.Count == 0 ? []
-        : [.. _peers.Values.Where(peer => _cutOff.Contains(peer.Id) && IsMissing(peer))];
+    /// <summary>Returns the peers for <see cref="RecordView.CutOff"/>.</summary>
+    private WorkerEntry[] CutOff()
+    {
+        // A worker that has met nobody, and cannot ask, does not know whether it is alone in the run.
+        if (_isUnanswered && _peers.Values.All(peer => peer.Heartbeat == 0))
+            return [.. _peers.Values];
+        if (_cutOff.Count == 0)
+            return [];
+        return [.. _peers.Values.Where(peer => _cutOff.Contains(peer.Id) && IsMissing(peer))];
+    }
 
     private static WorkerEntry Restarted(WorkerEntry old) =>
         old with { Stage = RunStage.Training, Announced = null, Accepted = 0, HoldsModel = false, HasStoppedWaiting = false };
@@ -265,8 +287,15 @@ internal sealed class RunRecord(WorkerEntry self, Func<long>? bytesSent = null, 
     private bool IsMissing(WorkerEntry peer) =>
         peer is { Heartbeat: > 0, Stage: not RunStage.Left } && _detector.TicksMissing(peer.Id) is not null;
 
-    private bool IsSilent(WorkerEntry peer) =>
-        IsMissing(peer) && (!_cutOff.Contains(peer.Id) || _detector.TicksMissing(peer.Id) < OutageTicks);
+    /// <summary>Returns true if a peer has timed out for an unknown reason, and may still return.</summary>
+    private bool IsSilent(WorkerEntry peer)
+    {
+        if (!IsMissing(peer))
+            return false;
+
+        // Without a route to the peer, Judge never declares it lost, so the wait needs a limit here.
+        return !_cutOff.Contains(peer.Id) || _detector.TicksMissing(peer.Id) < OutageTicks;
+    }
 
     private int SilenceToTell(ulong peer) => _detector.SilenceOf(peer) + (int)_detector.CauseOf(peer);
 
@@ -280,12 +309,16 @@ internal sealed class RunRecord(WorkerEntry self, Func<long>? bytesSent = null, 
             return false;
         _peers[entry.Id] = entry;
 
-        // An evicted entry can return by gossip. It must keep its age, or a dead worker would appear alive forever.
-        bool isFresh = known is not null && silence < FailureDetector.Dead;
-        _detector.Heard(entry.Id, isFresh ? 0 : silence + 1);
-        return known is null
-            ? entry.Stage != RunStage.Training && _peers.Count < RecordFormat.MaxEntries
-            : UrgentFieldsOf(known) != UrgentFieldsOf(entry);
+        if (known is null)
+        {
+            // An evicted entry can return by gossip. It must keep its age, or a dead worker would appear alive forever.
+            _detector.Heard(entry.Id, ticksAgo: silence + 1);
+            return entry.Stage != RunStage.Training && _peers.Count < RecordFormat.MaxEntries;
+        }
+
+        if (silence < FailureDetector.Dead)
+            _detector.Heard(entry.Id);
+        return UrgentFieldsOf(known) != UrgentFieldsOf(entry);
 
         static (RunStage, uint, int, bool, bool, bool) UrgentFieldsOf(WorkerEntry one) =>
             (one.Stage, one.Accepted, one.KnownSaves, one.HoldsModel, one.HasStoppedWaiting, one.IsStalled);
@@ -297,23 +330,25 @@ internal sealed class RunRecord(WorkerEntry self, Func<long>? bytesSent = null, 
         if (old.Incarnation == _self.Incarnation)
             return false;
         CarryOver(old);
-        bool isHidden = old.Heartbeat >= _self.Heartbeat, isFirst = _self.Heartbeat < old.Heartbeat - FailureDetector.Timeout;
-        if (isHidden)
+        bool isLargeJump = _self.Heartbeat < old.Heartbeat - FailureDetector.Timeout;
+        if (old.Heartbeat >= _self.Heartbeat)
             _self = _self with { Heartbeat = old.Heartbeat + 1 };
 
         // Two live processes with the same name keep outbidding each other, so only a large jump is forwarded immediately.
-        return isFirst;
+        return isLargeJump;
     }
 
     private void CarryOver(WorkerEntry old)
     {
-        // Newer entries may already include this process's counts, which must not be added twice.
-        if ((old.Incarnation < _self.Incarnation || _before == default) && old.Steps > _before.Steps)
-        {
-            _before = (old.Steps, old.Samples, old.TrainingTime);
-            _sentBefore = Math.Max(_sentBefore, old.BytesSent);
-            _self = _self with { Resets = Math.Max(_self.Resets, old.Resets + 1) };
-        }
+        if (old.Steps <= _before.Steps)
+            return;
+
+        // An entry that is not older than this process may already include its counts, which must not be added twice.
+        if (old.Incarnation >= _self.Incarnation && _before != default)
+            return;
+        _before = new(old.Steps, old.Samples, old.TrainingTime);
+        _sentBefore = Math.Max(_sentBefore, old.BytesSent);
+        _self = _self with { Resets = Math.Max(_self.Resets, old.Resets + 1) };
     }
 
     private void Trim()
@@ -332,4 +367,6 @@ internal sealed class RunRecord(WorkerEntry self, Func<long>? bytesSent = null, 
     private (bool, bool, bool, int, int, ulong) Importance(WorkerEntry peer) =>
         (peer.Stage == RunStage.Saver || peer.Announced is not null, IsLive(peer), peer.Heartbeat > 0,
             -(int)peer.Stage, -peer.Rank, peer.Id);
+
+    private readonly record struct StepCounts(long Steps, long Samples, TimeSpan Time);
 }

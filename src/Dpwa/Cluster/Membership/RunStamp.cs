@@ -32,10 +32,15 @@ internal readonly record struct RunStamp(RunId Run, RunTerms Terms, ulong Finger
     }
 
     /// <summary>Returns why the two workers can never train together; null if their models and terms match, or are not known yet.</summary>
-    public RefusalReason? ConflictWith(in RunStamp theirs) =>
-        Fingerprint != 0 && theirs.Fingerprint != 0 && Fingerprint != theirs.Fingerprint ? RefusalReason.OtherModel
-        : Terms.ConflictWith(theirs.Terms) ? RefusalReason.OtherTerms
-        : null;
+    public RefusalReason? ConflictWith(in RunStamp theirs)
+    {
+        bool areModelsKnown = Fingerprint != 0 && theirs.Fingerprint != 0;
+        if (areModelsKnown && Fingerprint != theirs.Fingerprint)
+            return RefusalReason.OtherModel;
+        if (Terms.ConflictWith(theirs.Terms))
+            return RefusalReason.OtherTerms;
+        return null;
+    }
 
     /// <summary>Returns true if the peer is known to have this model, in the same training of its program; otherwise, false.</summary>
     public bool TrainsLike(in RunStamp theirs) => Fingerprint == theirs.Fingerprint && !Run.HasOtherNumberThan(theirs.Run);
@@ -45,16 +50,16 @@ internal readonly record struct RunStamp(RunId Run, RunTerms Terms, ulong Finger
     {
         if (Run.HasOtherNumberThan(theirs.Run))
         {
-            return Run.Precedes(theirs.Run)
-                ? new(FailureKind.Leaving, $"{peer} has finished this run and is training the next model in its program")
-                : new(FailureKind.NotReady, $"{peer} is still training an earlier model in its program");
+            if (Run.Precedes(theirs.Run))
+                return new(FailureKind.Leaving, $"{peer} has finished this run and is training the next model in its program");
+            return new(FailureKind.NotReady, $"{peer} is still training an earlier model in its program");
         }
 
         if (theirs.Run.Standing == RunStanding.Ended || Run.Standing == RunStanding.Ended)
             return new(FailureKind.NotReady, $"{peer} and this worker belong to different runs, one of which has ended");
-        return Terms.ConflictWith(theirs.Terms)
-            ? new(FailureKind.OtherRun, $"{peer} {Terms.DifferenceOf(theirs.Terms)}. Use the same settings in every worker")
-            : new(FailureKind.OtherRun, $"{peer} has resumed a different run. Load checkpoints from the same run in every worker");
+        if (Terms.ConflictWith(theirs.Terms))
+            return new(FailureKind.OtherRun, $"{peer} {Terms.DifferenceOf(theirs.Terms)}. Use the same settings in every worker");
+        return new(FailureKind.OtherRun, $"{peer} has resumed a different run. Load checkpoints from the same run in every worker");
     }
 
     /// <summary>Ends a call whose response comes from a peer with another model, before its parameters are read.</summary>

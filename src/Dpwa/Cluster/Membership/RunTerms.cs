@@ -47,29 +47,30 @@ internal readonly record struct RunTerms(DataKind Data, LengthUnit Unit, long Sa
     public bool ConflictWith(in RunTerms other) => Data != DataKind.None && other.Data != DataKind.None && !Match(other);
 
     /// <summary>Returns true if the terms are equal except for estimates; otherwise, false.</summary>
-    public bool Match(in RunTerms other) =>
-        HaveDataOf(other) && Unit == other.Unit && (Length == other.Length || (Unit == LengthUnit.Steps && IsNear(Length, other.Length)));
+    public bool Match(in RunTerms other) => HaveDataOf(other) && HaveLengthOf(other);
 
-    public bool HaveDataOf(in RunTerms other) =>
-        Data == other.Data && BatchedItems == other.BatchedItems && (Samples == other.Samples || IsNear(Samples, other.Samples));
+    /// <summary>Returns true if both workers get their data in the same way, and its size matches; otherwise, false.</summary>
+    public bool HaveDataOf(in RunTerms other)
+    {
+        if (Data != other.Data || BatchedItems != other.BatchedItems)
+            return false;
+        return Samples == other.Samples || IsNear(Samples, other.Samples);
+    }
 
     /// <summary>
     /// Describes the first setting in which a peer differs, as the rest of a sentence that starts with the peer's name.
     /// </summary>
-    public string DifferenceOf(in RunTerms peer) =>
-        Data != peer.Data ? $"{peer.DataInWords}, but this worker {DataInWords}"
-        : !HaveDataOf(peer) ? $"has a dataset of {peer.SizeInWords}, but this worker has {SizeInWords}{AdviceOnSize(peer)}"
-        : $"trains for {peer.LengthInWords}, but this worker trains for {LengthInWords}";
+    public string DifferenceOf(in RunTerms peer)
+    {
+        if (Data != peer.Data)
+            return $"{peer.DataInWords}, but this worker {DataInWords}";
+        if (!HaveDataOf(peer))
+            return $"has a dataset of {peer.SizeInWords()}, but this worker has {SizeInWords()}{AdviceOnSize(peer)}";
+        return $"trains for {peer.LengthInWords()}, but this worker trains for {LengthInWords()}";
+    }
 
     /// <summary>A sampler that packs shuffled samples can only estimate its batches, and programs derive their steps from that.</summary>
     private bool IsEstimate => BatchedItems > 0 && BatchedItems != Samples;
-
-    private string SizeInWords =>
-        (IsEstimate ? Invariant($"{BatchedItems:N0} samples in ") : "")
-        + Invariant($"{Samples:N0} {(BatchedItems == 0 ? "samples" : "batches")}");
-
-    private string LengthInWords =>
-        Invariant($"{Length:#,0.###} {(Unit == LengthUnit.Epochs ? "epoch" : "step")}{(Length == 1 ? "" : "s")}");
 
     private string DataInWords => Data switch
     {
@@ -79,11 +80,39 @@ internal readonly record struct RunTerms(DataKind Data, LengthUnit Unit, long Sa
         _ => "selects its own samples",
     };
 
-    /// <summary>Each process that packs samples leaves its own remainder, so their number changes the size slightly.</summary>
-    private string AdviceOnSize(in RunTerms peer) => Math.Abs(Samples - peer.Samples) <= Tolerance * Samples
-        ? ". If the program packs its samples, use the same number of processes (num_proc or dataset_num_proc) on all machines, and a "
-            + "fixed date in the chat template"
-        : "";
+    /// <summary>Returns the size of the data, such as "1,000 samples".</summary>
+    private string SizeInWords()
+    {
+        if (BatchedItems == 0)
+            return Invariant($"{Samples:N0} samples");
+        if (IsEstimate)
+            return Invariant($"{BatchedItems:N0} samples in {Samples:N0} batches");
+        return Invariant($"{Samples:N0} batches");
+    }
+
+    private string LengthInWords()
+    {
+        string unit = Unit == LengthUnit.Epochs ? "epoch" : "step";
+        return Length == 1 ? $"1 {unit}" : Invariant($"{Length:#,0.###} {unit}s");
+    }
+
+    /// <summary>When several processes pack the samples, each leaves a remainder, so their number changes the size slightly.</summary>
+    private string AdviceOnSize(in RunTerms peer)
+    {
+        if (Math.Abs(Samples - peer.Samples) > Tolerance * Samples)
+            return "";
+        return ". If the program packs its samples, use the same number of processes (num_proc or dataset_num_proc) on all "
+            + "machines, and a fixed date in the chat template";
+    }
+
+    private bool HaveLengthOf(in RunTerms other)
+    {
+        if (Unit != other.Unit)
+            return false;
+        if (Length == other.Length)
+            return true;
+        return Unit == LengthUnit.Steps && IsNear(Length, other.Length);
+    }
 
     private bool IsNear(double one, double other) => IsEstimate && Math.Abs(one - other) <= Math.Ceiling(Tolerance * Math.Min(one, other));
 }

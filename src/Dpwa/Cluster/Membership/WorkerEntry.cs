@@ -24,27 +24,6 @@ internal enum RunStage : byte
     Left,
 }
 
-/// <summary>A hash of those parts of something that were equal in two local reads. <c>default</c> means that none were.</summary>
-/// <param name="Parts">A hash of the names and types of these parts.</param>
-/// <param name="Values">A hash of their values.</param>
-internal readonly record struct StableHash(uint Parts, uint Values)
-{
-    /// <summary>Returns true if another worker has hashed the same parts, and their values differ; otherwise, false.</summary>
-    public bool Contradicts(StableHash other) => Parts != 0 && Parts == other.Parts && Values != other.Values;
-}
-
-/// <summary>Hashes by which workers compare their data and the tensors that they do not average. 0 is unknown.</summary>
-/// <param name="FirstBatches">The inputs of the first steps, which should differ.</param>
-/// <param name="Order">The order of the samples that the workers divide, which should be equal.</param>
-/// <param name="Content">A few of these samples, which should be equal.</param>
-/// <param name="Frozen">The tensors that are neither trained nor averaged, which should be equal.</param>
-internal readonly record struct DataHashes(uint FirstBatches, uint Order, StableHash Content = default, StableHash Frozen = default)
-{
-    /// <summary>Returns true if another worker is known to divide other samples, or to have another order; otherwise, false.</summary>
-    public bool DividesOtherDataThan(in DataHashes other) =>
-        (Order != 0 && other.Order != 0 && Order != other.Order) || Content.Contradicts(other.Content);
-}
-
 /// <summary>One worker's entry in the record. Only that worker writes it, and the copy with the greater heartbeat wins.</summary>
 /// <param name="Name">The worker's name.</param>
 /// <param name="Rank">Its rank.</param>
@@ -82,7 +61,7 @@ internal sealed record WorkerEntry(string Name, int Rank)
     /// </summary>
     public bool HasStoppedWaiting { get; init; }
 
-    /// <summary>Whether the worker has taken no step for a while, although its peers have. It is then not the main worker.</summary>
+    /// <summary>Whether the worker has taken no step for a while, although its peers have. It is then not the main process.</summary>
     public bool IsStalled { get; init; }
 
     /// <summary>The number of confirmed saves that the worker has heard of, so that it will not repeat them.</summary>
@@ -116,7 +95,12 @@ internal sealed record WorkerEntry(string Name, int Rank)
     public bool IsHeardOf => Heartbeat > 0 || Steps > 0;
 
     /// <summary>Returns true if this worker sorts before another, by rank and then by name; otherwise, false.</summary>
-    public bool Precedes(WorkerEntry other) => Rank != other.Rank ? Rank < other.Rank : string.CompareOrdinal(Name, other.Name) < 0;
+    public bool Precedes(WorkerEntry other)
+    {
+        if (Rank != other.Rank)
+            return Rank < other.Rank;
+        return string.CompareOrdinal(Name, other.Name) < 0;
+    }
 }
 
 /// <summary>An explicit end of the run.</summary>
@@ -124,10 +108,10 @@ internal sealed record WorkerEntry(string Name, int Rank)
 /// <param name="Reason">The reason that its program has given.</param>
 internal sealed record StopRequest(string Worker, string Reason);
 
-/// <summary>What the main worker hands over with its role, such as the best checkpoint. Only the adapter reads the text.</summary>
+/// <summary>The state that the main process hands over with its role, such as the best checkpoint.</summary>
 /// <param name="Progress">The position of the run at the last checkpoint, from 0 to 1.</param>
 /// <param name="Revision">The number of states before this one.</param>
-/// <param name="Text">At most <see cref="MaxLength"/> ASCII characters.</param>
+/// <param name="Text">At most <see cref="MaxLength"/> ASCII characters, which only the adapter reads.</param>
 internal sealed record WriterState(double Progress, long Revision, string Text)
 {
     public const int MaxLength = 4096;
@@ -135,26 +119,15 @@ internal sealed record WriterState(double Progress, long Revision, string Text)
     public bool IsValid => Progress is >= 0 and <= 1 && Text.Length <= MaxLength && Text.All(char.IsAscii);
 
     /// <summary>The newer checkpoint wins, so a worker that has lost the role during a slow write changes nothing.</summary>
-    public bool Supersedes(WriterState? other) =>
-        other is null || (Progress, Revision, string.CompareOrdinal(Text, other.Text)).CompareTo((other.Progress, other.Revision, 0)) > 0;
-}
-
-/// <summary>The confirmed saves of a final model.</summary>
-/// <param name="Model">The model.</param>
-/// <param name="Worker">The worker that has saved it to <paramref name="Path"/>.</param>
-/// <param name="Path">The first file or folder, on that worker's machine; empty if its program has not told it.</param>
-/// <param name="Saves">The keys of the saves whose write has returned, in descending order.</param>
-internal sealed record SavedResult(FinalId Model, string Worker, string Path, uint[] Saves)
-{
-    /// <summary>The number of saves that are remembered. A save that is forgotten is repeated by the next worker.</summary>
-    public const int MaxSaves = 64;
-
-    /// <summary>Returns the result that includes the saves of another, or this instance if those add nothing.</summary>
-    public SavedResult Join(SavedResult other)
+    public bool Supersedes(WriterState? other)
     {
-        if (other.Model.Nonce != Model.Nonce)
-            return other.Model.IsBetterThan(Model) || (!Model.IsBetterThan(other.Model) && other.Model.Nonce > Model.Nonce) ? other : this;
-        uint[] saves = [.. Saves.Union(other.Saves).OrderDescending().Take(MaxSaves)];
-        return saves.SequenceEqual(Saves) ? this : (Path.Length == 0 ? other : this) with { Saves = saves };
+        if (other is null)
+            return true;
+        int order = (Progress, Revision).CompareTo((other.Progress, other.Revision));
+        if (order != 0)
+            return order > 0;
+
+        // Two workers have written at the same position. Any rule will do, as long as all workers use the same one.
+        return string.CompareOrdinal(Text, other.Text) > 0;
     }
 }

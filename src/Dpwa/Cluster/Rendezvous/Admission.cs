@@ -10,8 +10,11 @@ namespace Dpwa.Cluster.Rendezvous;
 /// <param name="isNew">true if the run has just been created.</param>
 internal sealed class Admission(WorkerContext context, bool isNew = false)
 {
-    /// <summary>The time after which a lease expires, and the time between two renewals.</summary>
-    public static readonly TimeSpan LeaseTime = TimeSpan.FromSeconds(6), RenewEvery = TimeSpan.FromSeconds(1);
+    /// <summary>The time without a renewal after which a lease expires.</summary>
+    public static readonly TimeSpan LeaseTime = TimeSpan.FromSeconds(6);
+
+    /// <summary>The time between two renewals.</summary>
+    public static readonly TimeSpan RenewEvery = TimeSpan.FromSeconds(1);
 
     private readonly Lock _lock = new();
     private readonly RankLeases _leases = new(context.Peers.WorkerCount, LeaseTime, isNew);
@@ -65,8 +68,7 @@ internal sealed class Admission(WorkerContext context, bool isNew = false)
         if (RankRequest.TryRead(call, context.Peers.WorkerCount) is not { } request)
             return call.RefuseAsync(RefusalReason.Unsupported);
 
-        // Renewals pass, so a run that returns from an outage is never ended for another.
-        if (request.Action <= RankAction.Acquire && End is null && !IsLive && Occupant() is { } other)
+        if (FindOccupant(request) is { } other)
             return call.AnswerAsync(new RankAnswer(RankVerdict.Occupied) { Occupant = other });
         HashSet<int?> running = [.. Running().Select(name => WorkerNames.IndexOf(name, context.Peers.WorkerCount))];
         RankAnswer answer;
@@ -84,5 +86,16 @@ internal sealed class Admission(WorkerContext context, bool isNew = false)
         bool hasModel = Saved() is { Run: > 0 };
         answer = answer with { HasStarted = answer.HasStarted || hasModel || running.Count > 0, IsGathering = IsGathering };
         return call.AnswerAsync(answer with { HasModel = hasModel });
+    }
+
+    /// <summary>A relay serves one run at a time. Returns the name of the run that keeps this one from starting, or null.</summary>
+    private string? FindOccupant(in RankRequest request)
+    {
+        // Another run may have started during an outage of this one. Renewals pass, so that this does not end it.
+        if (request.Action > RankAction.Acquire)
+            return null;
+        if (End is not null || IsLive)
+            return null;
+        return Occupant();
     }
 }

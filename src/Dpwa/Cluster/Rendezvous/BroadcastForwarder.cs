@@ -7,7 +7,7 @@ using Dpwa.Transport.Wire;
 
 namespace Dpwa.Cluster.Rendezvous;
 
-/// <summary>Makes a relay a neighbor of all workers, which forwards their broadcasts as a worker does. So each is uploaded once.</summary>
+/// <summary>Forwards the workers' broadcasts in a relay, so that a worker uploads each one once, and not once per circuit.</summary>
 /// <remarks>It serves one run at a time. Workers that have already begun the next one use their circuits meanwhile.</remarks>
 internal sealed class BroadcastForwarder(RpcEndpoint relay, Action<Link, ReadOnlySpan<byte>> heard)
 {
@@ -72,7 +72,8 @@ internal sealed class BroadcastForwarder(RpcEndpoint relay, Action<Link, ReadOnl
     {
         lock (_lock)
         {
-            if (--_streams > 0)
+            _streams--;
+            if (_streams > 0)
                 return;
             _forwardedBefore = BytesForwarded;
             _mesh = null;

@@ -40,7 +40,7 @@ internal static class Circuit
             bool isSent = await TrySendAsync(to, buffer.AsMemory(0, count)).ConfigureAwait(false);
             ArrayPool<byte>.Shared.Return(buffer);
 
-            // The other direction first delivers what a receiver has sent before it left, such as its goodbye.
+            // The receiver has left. Do not abort yet, so that the other direction still delivers its last bytes, such as a goodbye.
             if (!isSent)
                 return;
             if (count == 0)
@@ -53,14 +53,15 @@ internal static class Circuit
 
     private static async ValueTask<bool> TrySendAsync(Link to, ReadOnlyMemory<byte> bytes)
     {
-        for (int sent; !bytes.IsEmpty; bytes = bytes[sent..])
+        while (!bytes.IsEmpty)
         {
             to.Watchdog.Start(MaxStall * to.Endpoint.Options.Timeout);
-            sent = (await to.Duplex.MoveAsync(bytes, default).ConfigureAwait(false)).Sent;
+            int sent = (await to.Duplex.MoveAsync(bytes, default).ConfigureAwait(false)).Sent;
             if (sent == 0)
                 return false;
             to.Watchdog.Stop();
             to.Endpoint.Upload.CountPayload(peer: null, sent);
+            bytes = bytes[sent..];
         }
 
         return true;

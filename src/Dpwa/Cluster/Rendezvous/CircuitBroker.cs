@@ -16,7 +16,7 @@ internal sealed record Supplier(string Name, TimeSpan Timeout, ModelOffer Offer)
 internal sealed class CircuitBroker(RpcEndpoint endpoint, Admission? admission)
 {
     private readonly Lock _lock = new();
-    private readonly Dictionary<ulong, Line> _lines = [];
+    private readonly Dictionary<ulong, Callee> _callees = [];
 
     /// <summary>The names of the workers that are connected.</summary>
     public string[] Connected
@@ -24,7 +24,7 @@ internal sealed class CircuitBroker(RpcEndpoint endpoint, Admission? admission)
         get
         {
             lock (_lock)
-                return [.. _lines.Where(line => IsOpen(line.Value)).Select(line => endpoint.NameOf(line.Key))];
+                return [.. _callees.Where(callee => IsListening(callee.Value)).Select(callee => endpoint.NameOf(callee.Key))];
         }
     }
 
@@ -36,10 +36,10 @@ internal sealed class CircuitBroker(RpcEndpoint endpoint, Admission? admission)
             Supplier? best = null;
             lock (_lock)
             {
-                foreach ((ulong id, Line line) in _lines)
+                foreach ((ulong id, Callee callee) in _callees)
                 {
-                    if (IsOpen(line) && line.Offer.Supersedes(best?.Offer ?? default))
-                        best = new(endpoint.NameOf(id), line.Timeout, line.Offer);
+                    if (IsListening(callee) && callee.Offer.Supersedes(best?.Offer ?? default))
+                        best = new(endpoint.NameOf(id), callee.Timeout, callee.Offer);
                 }
             }
 
@@ -54,7 +54,7 @@ internal sealed class CircuitBroker(RpcEndpoint endpoint, Admission? admission)
     public TimeSpan? TimeoutOf(ulong worker)
     {
         lock (_lock)
-            return _lines.GetValueOrDefault(worker)?.Timeout;
+            return _callees.GetValueOrDefault(worker)?.Timeout;
     }
 
     /// <summary>Answers a worker's request for its calls when there is one, or in time to show that the relay is alive.</summary>
@@ -65,26 +65,35 @@ internal sealed class CircuitBroker(RpcEndpoint endpoint, Admission? admission)
         link.Watchdog.EndCall();
         lock (_lock)
         {
-            Line line = _lines.GetValueOrDefault(link.Peer) ?? (_lines[link.Peer] = new());
-            bool isDue = line.Unannounced > 0 || line.Link != link;
-            line.WasSteady = line.Link == link && IsOpen(line);
-            line.Link = link;
-            line.AskedAt = endpoint.Now;
-            line.Timeout = timeout;
-            line.Offer = offer;
-            request = line.Request = new(link);
-            request.Timer = After(isDue ? TimeSpan.Zero : 0.4 * line.Timeout, () => Announce(line, request));
+            if (!_callees.TryGetValue(link.Peer, out Callee? callee))
+            {
+                callee = new();
+                _callees[link.Peer] = callee;
+            }
+
+            bool isDue = callee.Unannounced > 0 || callee.Link != link;
+            callee.WasSteady = callee.Link == link && IsListening(callee);
+            callee.Link = link;
+            callee.AskedAt = endpoint.Now;
+            callee.Timeout = timeout;
+            callee.Offer = offer;
+            request = new(link);
+            callee.Request = request;
+            request.Timer = After(isDue ? TimeSpan.Zero : 0.4 * callee.Timeout, () => Announce(callee, request));
         }
 
         return new(request.Done.Task);
     }
 
     /// <summary>Holds a worker's connection until the peer that it calls has accepted, and their circuit has ended.</summary>
-    public ValueTask CallAsync(Link link, ulong callee)
+    public ValueTask CallAsync(Link link, ulong calleeId)
     {
         var call = new Pending(link);
         link.Watchdog.EndCall();
-        return Place(call, callee) is { } refusal ? link.RefuseAsync(refusal) : new(call.Done.Task);
+        RefusalReason? refusal = Place(call, calleeId);
+        if (refusal is not null)
+            return link.RefuseAsync(refusal.Value);
+        return new(call.Done.Task);
     }
 
     /// <summary>Calls a worker for the relay itself.</summary>
@@ -93,32 +102,28 @@ internal sealed class CircuitBroker(RpcEndpoint endpoint, Admission? admission)
     {
         var call = new Pending(link: null);
         RefusalReason? refusal = Place(call, NameHash.Of(worker.Name));
-        if (refusal is null)
-            await call.Done.Task.ConfigureAwait(false);
-        return call.Accepted
-            ?? throw new TransportException(new(refusal is null ? FailureKind.NoRoute : FailureKind.Leaving, "it does not respond"));
+        if (refusal is not null)
+            throw NoResponse(FailureKind.Leaving);
+        await call.Done.Task.ConfigureAwait(false);
+        return call.Accepted ?? throw NoResponse(FailureKind.NoRoute);
+
+        static TransportException NoResponse(FailureKind kind) => new(new(kind, "it does not respond"));
     }
 
     /// <summary>Connects a worker to the oldest call for it, and serves the circuit until it ends.</summary>
     public async ValueTask AcceptAsync(Link link)
     {
-        Pending? call;
-        lock (_lock)
-        {
-            List<Pending>? calls = _lines.GetValueOrDefault(link.Peer)?.Calls;
-            if ((call = calls?.FirstOrDefault()) is not null)
-                calls!.Remove(call);
-        }
-
+        Pending? call = TakeOldestCall(link.Peer);
         if (call is null)
         {
             link.Refuse(RefusalReason.NotReady);
             return;
         }
 
-        Connect(link, call.Link is null ? endpoint.Name : NameOf(call.Link));
         if (call.Link is null)
         {
+            // The relay itself has called, so DialAsync gets the connection until it is disposed.
+            Connect(link, endpoint.Name);
             TaskCompletionSource ended = new();
             call.Accepted = new RelayedDuplex(link.Duplex, NameOf(link), dispose: () => ended.TrySetResult());
             call.End();
@@ -126,24 +131,38 @@ internal sealed class CircuitBroker(RpcEndpoint endpoint, Admission? admission)
             throw link.Abort(new(FailureKind.Closed, "the call has ended"));
         }
 
+        Connect(link, NameOf(call.Link));
         Connect(call.Link, NameOf(link));
         await Circuit.RunAsync(link, call.Link).ConfigureAwait(false);
         call.End();
     }
 
+    private Pending? TakeOldestCall(ulong calleeId)
+    {
+        lock (_lock)
+        {
+            if (_callees.GetValueOrDefault(calleeId)?.Calls is not [var oldest, ..] calls)
+                return null;
+            calls.RemoveAt(0);
+            return oldest;
+        }
+    }
+
     /// <summary>Queues a call for a worker. Returns the reason if that is not possible.</summary>
-    private RefusalReason? Place(Pending call, ulong callee)
+    private RefusalReason? Place(Pending call, ulong calleeId)
     {
         lock (_lock)
         {
             if (IsPeerRelay)
-                _lines.TryAdd(callee, new() { Timeout = endpoint.Options.Timeout });
-            if (!_lines.TryGetValue(callee, out Line? line) || !IsOpen(line))
-                return line is not null && HasHungUp(line) ? RefusalReason.Leaving : RefusalReason.NotReady;
-            call.Timer = After(line.Timeout, () => Expire(line, call));
-            line.Calls.Add(call);
-            line.Unannounced++;
-            line.Request?.Timer!.Change(TimeSpan.Zero, Timeout.InfiniteTimeSpan);
+                _callees.TryAdd(calleeId, new() { Timeout = endpoint.Options.Timeout });
+            if (!_callees.TryGetValue(calleeId, out Callee? callee))
+                return RefusalReason.NotReady;
+            if (!IsListening(callee))
+                return HasHungUp(callee) ? RefusalReason.Leaving : RefusalReason.NotReady;
+            call.Timer = After(callee.Timeout, () => Expire(callee, call));
+            callee.Calls.Add(call);
+            callee.Unannounced++;
+            callee.Request?.Timer!.Change(TimeSpan.Zero, Timeout.InfiniteTimeSpan);
             return null;
         }
     }
@@ -157,16 +176,23 @@ internal sealed class CircuitBroker(RpcEndpoint endpoint, Admission? admission)
 
     private string NameOf(Link link) => link.Duplex.Identity ?? endpoint.NameOf(link.Peer);
 
-    private bool IsOpen(Line line) => IsPeerRelay || (!line.Link!.HasEnded && endpoint.Now < line.AskedAt + line.Timeout);
+    /// <summary>Returns true if a worker would hear of a call. At a relay, it must keep asking for its calls.</summary>
+    private bool IsListening(Callee callee)
+    {
+        if (IsPeerRelay)
+            return true;
+        return !callee.Link!.HasEnded && endpoint.Now < callee.AskedAt + callee.Timeout;
+    }
 
-    /// <summary>After an outage, a worker's last request arrives together with the end of the connection that it has given up.</summary>
-    private static bool HasHungUp(Line line) =>
-        line is { WasSteady: true, Link.HasEnded: true } && line.Link.Record!.HungUpAt >= line.AskedAt;
+    /// <summary>Returns true if a worker has closed its connection while it was asking regularly, as it does when it exits.</summary>
+    /// <remarks>After an outage, a worker's last request arrives together with the end of the connection. That is no exit.</remarks>
+    private static bool HasHungUp(Callee callee) =>
+        callee is { WasSteady: true, Link.HasEnded: true } && callee.Link.Record!.HungUpAt >= callee.AskedAt;
 
     private ITimer After(TimeSpan time, Action action) =>
         endpoint.Time.CreateTimer(_ => action(), state: null, time, Timeout.InfiniteTimeSpan);
 
-    private void Announce(Line line, Pending request)
+    private void Announce(Callee callee, Pending request)
     {
         uint calls;
         lock (_lock)
@@ -175,9 +201,10 @@ internal sealed class CircuitBroker(RpcEndpoint endpoint, Admission? admission)
             if (request.IsAnswered)
                 return;
             request.IsAnswered = true;
-            calls = line.Unannounced;
-            line.Unannounced = 0;
-            line.Request = line.Request == request ? null : line.Request;
+            calls = callee.Unannounced;
+            callee.Unannounced = 0;
+            if (callee.Request == request)
+                callee.Request = null;
         }
 
         ulong completedBy = admission!.End?.Rank is { } rank ? NameHash.Of(WorkerNames.NameOf(rank)) : 0;
@@ -185,13 +212,13 @@ internal sealed class CircuitBroker(RpcEndpoint endpoint, Admission? admission)
         request.End();
     }
 
-    private void Expire(Line line, Pending call)
+    private void Expire(Callee callee, Pending call)
     {
         lock (_lock)
         {
-            if (!line.Calls.Remove(call))
+            if (!callee.Calls.Remove(call))
                 return;
-            line.Unannounced = Math.Min(line.Unannounced, (uint)line.Calls.Count);
+            callee.Unannounced = Math.Min(callee.Unannounced, (uint)callee.Calls.Count);
         }
 
         call.Link?.Refuse(RefusalReason.NotReady);
@@ -221,7 +248,7 @@ internal sealed class CircuitBroker(RpcEndpoint endpoint, Admission? admission)
     }
 
     /// <summary>The state of one worker.</summary>
-    private sealed class Line
+    private sealed class Callee
     {
         /// <summary>The connection on which the worker asks for its calls, and its pending request.</summary>
         public Link? Link { get; set; }

@@ -23,7 +23,9 @@ internal sealed class JoinToken(byte[] key, int workers, IReadOnlyList<WorkerAdd
     public const int MaxAddresses = 8;
 
     // Layout: the key; the world size as u16; the addresses as text, separated by spaces; a CRC-32 of all of these.
-    private const int KeyBytes = 16, AddressOffset = KeyBytes + sizeof(ushort), MaxLength = 3000;
+    private const int KeyBytes = 16;
+    private const int AddressOffset = KeyBytes + sizeof(ushort);
+    private const int MaxLength = 3000;
 
     /// <summary>The cluster key in hexadecimal, as a key file has it.</summary>
     public string Key => Convert.ToHexStringLower(key);
@@ -55,10 +57,12 @@ internal sealed class JoinToken(byte[] key, int workers, IReadOnlyList<WorkerAdd
     public static string NewKey() => RandomNumberGenerator.GetHexString(2 * KeyBytes, lowercase: true);
 
     /// <summary>Returns the token for a hexadecimal key, or null if the key does not have the format of <see cref="NewKey"/>.</summary>
-    public static JoinToken? Of(string key, int workers, params IEnumerable<WorkerAddress> addresses) =>
-        key.Length == 2 * KeyBytes && key.All(char.IsAsciiHexDigit)
-            ? new(Convert.FromHexString(key), workers, [.. addresses.Select(Nameless).Distinct().Take(MaxAddresses)])
-            : null;
+    public static JoinToken? Of(string key, int workers, params IEnumerable<WorkerAddress> addresses)
+    {
+        if (key.Length != 2 * KeyBytes || !key.All(char.IsAsciiHexDigit))
+            return null;
+        return new(Convert.FromHexString(key), workers, [.. addresses.Select(Nameless).Distinct().Take(MaxAddresses)]);
+    }
 
     /// <summary>Reads an untrusted token. White space is ignored, because mail and chat programs break long lines.</summary>
     /// <exception cref="DpwaConfigurationException">The text is no token, or a damaged one. The message does not repeat it.</exception>
@@ -88,15 +92,22 @@ internal sealed class JoinToken(byte[] key, int workers, IReadOnlyList<WorkerAdd
 
     private static JoinToken? TryDecode(ReadOnlySpan<char> text)
     {
-        if (text.Length > MaxLength || !Base64Url.IsValid(text, out int length) || length <= AddressOffset + sizeof(uint))
+        if (text.Length > MaxLength || !Base64Url.IsValid(text))
             return null;
-        byte[] all = Base64Url.DecodeFromChars(text), bytes = all[..^sizeof(uint)];
-        if (!Crc32.Hash(bytes).SequenceEqual(all.AsSpan(^sizeof(uint))))
+        byte[] bytes = Base64Url.DecodeFromChars(text);
+        if (bytes.Length <= AddressOffset + sizeof(uint))
             return null;
-        int count = ReadUInt16LittleEndian(bytes.AsSpan(KeyBytes));
-        HostAndPort?[] found = [.. Encoding.UTF8.GetString(bytes.AsSpan(AddressOffset)).Split(' ').Select(HostAndPort.TryParse)];
-        return count is > 0 and <= WorkerNames.MaxWorkers && found.Length <= MaxAddresses && found.All(address => address?.Port is not null)
-            ? new(bytes[..KeyBytes], count, [.. found.Select(address => address!.Anyone)])
-            : null;
+
+        byte[] fields = bytes[..^sizeof(uint)];
+        if (!Crc32.Hash(fields).SequenceEqual(bytes.AsSpan(^sizeof(uint))))
+            return null;
+        int worldSize = ReadUInt16LittleEndian(fields.AsSpan(KeyBytes));
+        if (worldSize is 0 or > WorkerNames.MaxWorkers)
+            return null;
+
+        HostAndPort?[] found = [.. Encoding.UTF8.GetString(fields.AsSpan(AddressOffset)).Split(' ').Select(HostAndPort.TryParse)];
+        if (found.Length > MaxAddresses || found.Any(address => address?.Port is null))
+            return null;
+        return new(fields[..KeyBytes], worldSize, [.. found.Select(address => address!.Anyone)]);
     }
 }

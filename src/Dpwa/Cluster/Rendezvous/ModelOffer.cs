@@ -32,9 +32,13 @@ internal readonly record struct ModelOffer(byte Run, long Work, FinalId Final = 
     }
 
     /// <summary>Returns true if a relay should replace another model with this one; otherwise, false.</summary>
-    public bool Supersedes(in ModelOffer other) => Run == other.Run || Run == 0 || other.Run == 0
-        ? Final.Nonce == other.Final.Nonce
-            ? Order.CompareTo(other.Order) > 0
-            : Final.IsBetterThan(other.Final)
-        : new RunId { Number = other.Run }.Precedes(new() { Number = Run });
+    public bool Supersedes(in ModelOffer other)
+    {
+        bool bothExist = Run != 0 && other.Run != 0;
+        if (bothExist && Run != other.Run)
+            return new RunId { Number = other.Run }.Precedes(new() { Number = Run });
+        if (Final.Nonce != other.Final.Nonce)
+            return Final.IsBetterThan(other.Final);
+        return Order.CompareTo(other.Order) > 0;
+    }
 }

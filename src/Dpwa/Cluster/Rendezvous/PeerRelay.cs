@@ -6,9 +6,13 @@ using Dpwa.Transport.Wire;
 namespace Dpwa.Cluster.Rendezvous;
 
 /// <summary>
-/// Lets a worker that others can reach connect two of them as a <see cref="Relay"/> does, so that the calls of the final merge take the
-/// routes of the broadcasts. The peer relay has a connection to the callee, on which it asks that to call back.
+/// Lets a worker act as a <see cref="Relay"/> during the final merge, for two peers that cannot reach each other.
 /// </summary>
+/// <remarks>
+/// During training, a reachable worker forwards the broadcasts of workers behind NAT. The final merge needs calls between them too.
+/// The caller asks the reachable worker for a circuit, and that worker asks the callee, on their existing connection, to call back.
+/// This class implements all three roles.
+/// </remarks>
 internal sealed class PeerRelay(RpcEndpoint endpoint)
 {
     private const int MaxCandidates = 3;
@@ -19,7 +23,8 @@ internal sealed class PeerRelay(RpcEndpoint endpoint)
     public async ValueTask<IDuplex?> TryConnectAsync(PeerRecord peer)
     {
         IEnumerable<PeerRecord> connected = endpoint.ConnectedPeers.Distinct().Select(endpoint.Peers.Record).OfType<PeerRecord>();
-        foreach (PeerRecord relay in connected.Where(one => one.Route == PeerRoute.Direct).OrderByDescending(one => one.HeardAt).Take(MaxCandidates))
+        IEnumerable<PeerRecord> candidates = connected.Where(one => one.Route == PeerRoute.Direct).OrderByDescending(one => one.HeardAt);
+        foreach (PeerRecord relay in candidates.Take(MaxCandidates))
         {
             if (await TryOpenAsync(relay, endpoint.NameOf(peer.Id)).ConfigureAwait(false) is { } duplex)
                 return duplex;
@@ -67,7 +72,7 @@ internal sealed class PeerRelay(RpcEndpoint endpoint)
         {
             try
             {
-                return await new RendezvousClient(endpoint, address).OpenCircuitAsync(peer, isPeerRelay: true).ConfigureAwait(false);
+                return await new RendezvousClient(endpoint, address).OpenPeerCircuitAsync(peer).ConfigureAwait(false);
             }
             catch (TransportException)
             {

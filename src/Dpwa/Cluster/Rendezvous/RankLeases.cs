@@ -16,11 +16,11 @@ internal sealed class RankLeases(int workers, TimeSpan lifetime, bool isNew)
     private readonly (ulong Lease, TimeSpan RenewedAt)[] _ranks = new (ulong, TimeSpan)[workers];
     private TimeSpan? _askedAt;
 
-    /// <summary>
-    /// The time of the first request, and of the first after a long silence. Leases do not expire while this side may be the one that
-    /// is unreachable.
-    /// </summary>
-    private TimeSpan _firstAt, _reachableSince;
+    /// <summary>The time of the first request.</summary>
+    private TimeSpan _firstAt;
+
+    /// <summary>The time of the first request after the last long silence, during which this side may have been unreachable.</summary>
+    private TimeSpan _reachableSince;
 
     /// <summary>Whether a machine has started its workers.</summary>
     public bool HasStarted { get; private set; }
@@ -35,11 +35,12 @@ internal sealed class RankLeases(int workers, TimeSpan lifetime, bool isNew)
     /// <param name="isRunning">Returns true if the worker of a rank is known to run, whoever has admitted it.</param>
     public RankAnswer Answer(RankRequest request, TimeSpan now, DateTimeOffset date, Func<int, bool> isRunning)
     {
-        _firstAt = _askedAt is null ? now : _firstAt;
-        _reachableSince = now - _askedAt < lifetime ? _reachableSince : now;
-        _askedAt = now;
-        HasStarted |= request.Action == RankAction.Run;
-        End ??= request.Action >= RankAction.Complete ? request : null;
+        NoteRequest(now);
+        if (request.Action == RankAction.Run)
+            HasStarted = true;
+        if (request.Action >= RankAction.Complete)
+            End ??= request;
+
         RankAnswer answer = (End ?? request).Action switch
         {
             RankAction.Complete => new(RankVerdict.Completed),
@@ -56,6 +57,16 @@ internal sealed class RankLeases(int workers, TimeSpan lifetime, bool isNew)
 
     private bool IsHeld(int rank, TimeSpan now) => _ranks[rank].Lease != 0 && now < _ranks[rank].RenewedAt + lifetime;
 
+    private void NoteRequest(TimeSpan now)
+    {
+        if (_askedAt is null)
+            _firstAt = now;
+        bool wasAskedRecently = now - _askedAt < lifetime;
+        if (!wasAskedRecently)
+            _reachableSince = now;
+        _askedAt = now;
+    }
+
     private RankAnswer Renew(int rank, ulong lease, TimeSpan now)
     {
         if (_ranks[rank].Lease > lease && IsHeld(rank, now))
@@ -67,6 +78,7 @@ internal sealed class RankLeases(int workers, TimeSpan lifetime, bool isNew)
     /// <summary>Prefers a rank that was never used, and then the one that has been free longest: a holder may still return.</summary>
     private RankAnswer Acquire(RankRequest request, TimeSpan now, DateTimeOffset date, Func<int, bool> isRunning)
     {
+        // The low 32 bits of a lease are the random number of its request, so a retry gets the same rank again.
         int earlier = Array.FindIndex(_ranks, held => held.Lease != 0 && (uint)held.Lease == (uint)request.Lease);
         if (earlier >= 0)
             return Renew(earlier, _ranks[earlier].Lease, now);
@@ -76,10 +88,19 @@ internal sealed class RankLeases(int workers, TimeSpan lifetime, bool isNew)
         if (free is [])
             return new(RankVerdict.Taken);
         int chosen = free.MinBy(rank => (_ranks[rank].Lease != 0, _ranks[rank].RenewedAt));
-        bool isUnused = _ranks[chosen].Lease == 0;
-        if (now < (isUnused ? _firstAt : _reachableSince) + lifetime && !(isUnused && isNew))
+        if (MayStillBeRenewed(chosen, now))
             return new(RankVerdict.NotYet);
         ulong time = Math.Max((ulong)date.ToUnixTimeSeconds(), (_ranks[chosen].Lease >> 32) + 1);
         return Renew(chosen, time << 32 | (uint)request.Lease, now);
+    }
+
+    /// <summary>Returns true if a rank only looks free, because its holder has not had the time to reach this side.</summary>
+    private bool MayStillBeRenewed(int rank, TimeSpan now)
+    {
+        if (_ranks[rank].Lease != 0)
+            return now < _reachableSince + lifetime;
+
+        // Unless the run is new, this side may have been restarted and have forgotten the lease.
+        return !isNew && now < _firstAt + lifetime;
     }
 }

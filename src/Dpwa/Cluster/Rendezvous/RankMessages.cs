@@ -67,7 +67,8 @@ internal readonly record struct RankRequest(RankAction Action, int? Rank = null,
         int rank = (int)fields.Number(workers) - 1;
         var request = new RankRequest(action, rank < 0 ? null : rank, fields.Fixed<ulong>(), fields.Text());
         fields.Require(TextRules.Run(request.Run) is null);
-        return fields.IsComplete && (rank >= 0 || action <= RankAction.Acquire) ? request : null;
+        fields.Require(request.Rank is not null || action <= RankAction.Acquire);
+        return fields.IsComplete ? request : null;
     }
 
     public void Write(ref WireWriter writer)
@@ -118,9 +119,11 @@ internal sealed record RankAnswer(RankVerdict Verdict, int Rank = 0, ulong Lease
             Held = new bool[reader.Number(WorkerNames.MaxWorkers)],
         };
         ReadOnlySpan<byte> bits = reader.Take((answer.Held.Length + 7) / 8);
-        for (int rank = 0; rank < answer.Held.Length && !reader.HasFailed; rank++)
-            answer.Held[rank] = (bits[rank / 8] >> rank % 8 & 1) == 1;
-        return reader.IsComplete ? answer : null;
+        if (!reader.IsComplete)
+            return null;
+        for (int rank = 0; rank < answer.Held.Length; rank++)
+            answer.Held[rank] = (bits[rank / 8] & (1 << (rank % 8))) != 0;
+        return answer;
     }
 
     public void Write(ref WireWriter writer)

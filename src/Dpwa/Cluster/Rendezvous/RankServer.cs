@@ -7,11 +7,15 @@ using Dpwa.Transport.Wire;
 namespace Dpwa.Cluster.Rendezvous;
 
 /// <summary>
-/// A peer without a model that assigns ranks. It answers at an address of the token until the worker of that machine takes over.
+/// Assigns ranks to the machines that join a run. It has no model.
 /// </summary>
+/// <remarks>
+/// Machines may join before any worker has started. A launcher whose machine has a rendezvous address therefore runs this server
+/// there, until its first worker takes over the port.
+/// </remarks>
 internal class RankServer : IEndpointOwner
 {
-    /// <summary>The name in the certificate of a rank server.</summary>
+    /// <summary>The name in the certificate of a rank server. It is part of the protocol.</summary>
     public const string Name = "lobby";
 
     /// <summary>Creates a rank server. The caller then lets the endpoint accept connections.</summary>

@@ -6,10 +6,12 @@ using Dpwa.Transport.Wire;
 namespace Dpwa.Cluster.Rendezvous;
 
 /// <summary>
-/// A rank server that stays for the whole run, and connects workers that cannot reach each other, as TURN does (RFC 6062). It copies bytes
-/// without reading them, so heartbeats, exchanges, streams and transfers need no code for it, and a restart loses only connections.
-/// Only broadcasts take a shorter way, through the <see cref="BroadcastForwarder"/>.
+/// A rank server that stays for the whole run, and connects workers that cannot reach each other, as TURN does (RFC 6062).
 /// </summary>
+/// <remarks>
+/// It copies bytes without reading them, so heartbeats, exchanges, streams and transfers need no code for it, and a restart loses
+/// only connections. Only broadcasts take a shorter way, through the <see cref="BroadcastForwarder"/>.
+/// </remarks>
 internal sealed class Relay : RankServer, IEndpointOwner
 {
     /// <summary>The name in the certificate of every relay.</summary>

@@ -69,13 +69,13 @@ internal sealed class RelayHost
         {
             foreach ((string name, OpenRun run) in _open)
             {
-                Relay relay = run.Relay;
-                if (run.IsPinned || relay.Endpoint.Connections.All().Length > 0 || relay.Keeper is { HasUnsaved: true })
+                if (run.IsInUse)
                     run.UsedAt = Endpoint.Now;
-                if (Endpoint.Now > run.UsedAt + Admission.LeaseTime && _open.Count > 1 && _open.TryRemove(name, out _))
+                if (Endpoint.Now > run.UsedAt + Admission.LeaseTime && _open.Count > 1)
                 {
-                    relay.Endpoint.IsClosing = true;
-                    _forwarded += relay.BytesForwarded;
+                    _open.TryRemove(name, out _);
+                    run.Relay.Endpoint.IsClosing = true;
+                    _forwarded += run.Relay.BytesForwarded;
                 }
             }
         }
@@ -93,15 +93,15 @@ internal sealed class RelayHost
         RankRequest? request = link.Message.Type == MessageType.RankRequest ? RankRequest.TryRead(link, Endpoint.Peers.WorkerCount) : null;
         if (request is { Run: var named })
             Add(named);
+        if (!_names.TryGetValue(link.Message.Envelope.Cluster, out string? name))
+            return null;
         try
         {
-            return _names.TryGetValue(link.Message.Envelope.Cluster, out string? name)
-                ? Open(name, mayBeRefused: request?.Action <= RankAction.Acquire).Endpoint
-                : null;
+            return Open(name, mayBeRefused: request?.Action <= RankAction.Acquire).Endpoint;
         }
         catch (DpwaCheckpointException e)
         {
-            // Without its model, the run would start again and overwrite that.
+            // If the run were admitted without its kept model, it would start from scratch and overwrite the file.
             Endpoint.Log.Visible.Sometimes("load", e.Message)?.CannotKeepModel(e.Message);
             throw new TransportException(new(FailureKind.Closed, "the model of the run cannot be loaded"));
         }
@@ -116,8 +116,10 @@ internal sealed class RelayHost
 
         public TimeSpan UsedAt { get; set; }
 
-        /// <summary>Whether its model is being loaded, or waits for the retry of a client that a slow load has made give up.</summary>
-        public bool IsPinned => relay.Endpoint.Now.Ticks < Volatile.Read(ref _keptUntil);
+        public bool IsInUse => IsPinned || relay.Endpoint.Connections.All().Length > 0 || relay.Keeper is { HasUnsaved: true };
+
+        /// <summary>Whether its model is being loaded, or has just been. A client may time out during a slow load, and retry.</summary>
+        private bool IsPinned => relay.Endpoint.Now.Ticks < Volatile.Read(ref _keptUntil);
 
         /// <summary>Loads the model once. Only the requests for this run wait meanwhile.</summary>
         public void Load(Action<Relay> load)

@@ -5,7 +5,7 @@ using Dpwa.Transport.Wire;
 
 namespace Dpwa.Cluster.Rendezvous;
 
-/// <summary>Makes those calls to an address of a token that need a connection of their own.</summary>
+/// <summary>Greets a rendezvous address, or asks it for a circuit. Each call opens a connection of its own.</summary>
 internal sealed class RendezvousClient(RpcEndpoint endpoint, WorkerAddress address)
 {
     /// <summary>The address, if a relay answers there.</summary>
@@ -15,25 +15,31 @@ internal sealed class RendezvousClient(RpcEndpoint endpoint, WorkerAddress addre
     /// <exception cref="TransportException">No member of the run answers.</exception>
     public async ValueTask<string> GreetAsync()
     {
-        // As a tool, so that a worker does not take this connection for its own requests.
+        // The incarnation 0 marks the sender as a tool, so that a worker does not use this connection for its own requests.
         Envelope envelope = endpoint.NewEnvelope(MessageType.GreetingRequest, to: 0) with { Incarnation = 0 };
         (IDuplex duplex, Envelope greeting, byte[] fields) = await CallAsync(address, envelope, Greeting.Request).ConfigureAwait(false);
         duplex.Dispose();
-        return greeting.Cluster == endpoint.Cluster
-            ? new WireReader(fields).Text()
-            : throw new TransportException(new(FailureKind.OtherCluster, $"{address} belongs to a different cluster"));
+        if (greeting.Cluster != endpoint.Cluster)
+            throw new TransportException(new(FailureKind.OtherCluster, $"{address} belongs to a different cluster"));
+        return new WireReader(fields).Text();
     }
 
-    /// <summary>Asks the relay or a <see cref="PeerRelay"/> for a connection to a worker or, without a name, to whoever calls this one.</summary>
+    /// <summary>Asks the relay for a connection to a worker or, without a name, to whoever calls this one.</summary>
     /// <exception cref="TransportException">The relay cannot be reached, or has no connection to the peer.</exception>
-    public async ValueTask<IDuplex> OpenCircuitAsync(string peer = "", bool isPeerRelay = false)
+    public ValueTask<IDuplex> OpenCircuitAsync(string peer = "") =>
+        RequestCircuitAsync(AsRelay, endpoint.NewEnvelope(MessageType.CircuitRequest, Relay.Id), peer);
+
+    /// <summary>Like <see cref="OpenCircuitAsync"/>, if the address is that of a <see cref="PeerRelay"/>.</summary>
+    public ValueTask<IDuplex> OpenPeerCircuitAsync(string peer)
+    {
+        Envelope envelope = endpoint.NewEnvelope(MessageType.CircuitRequest, NameHash.Of(address.Name)) with { Incarnation = 0 };
+        return RequestCircuitAsync(address, envelope, peer);
+    }
+
+    private async ValueTask<IDuplex> RequestCircuitAsync(WorkerAddress relay, Envelope envelope, string peer)
     {
         var request = new CircuitMessage(MessageType.CircuitRequest, peer);
-        Envelope envelope = isPeerRelay
-            ? endpoint.NewEnvelope(request.Type, NameHash.Of(address.Name)) with { Incarnation = 0 }
-            : endpoint.NewEnvelope(request.Type, Relay.Id);
-        (IDuplex duplex, Envelope answer, byte[] fields) =
-            await CallAsync(isPeerRelay ? address : AsRelay, envelope, request).ConfigureAwait(false);
+        (IDuplex duplex, Envelope answer, byte[] fields) = await CallAsync(relay, envelope, request).ConfigureAwait(false);
         if (answer.Type == MessageType.Circuit)
             return new RelayedDuplex(duplex, new WireReader(fields).Text(), duplex.Dispose);
         duplex.Dispose();
@@ -76,10 +82,13 @@ internal sealed class RendezvousClient(RpcEndpoint endpoint, WorkerAddress addre
         async ValueTask<byte[]> ReceiveAsync(int length)
         {
             byte[] bytes = new byte[length];
-            for (int have = 0, count; have < length; have += count)
+            int have = 0;
+            while (have < length)
             {
-                if ((count = (await duplex.MoveAsync(default, bytes.AsMemory(have)).ConfigureAwait(false)).Received) == 0)
+                Moved moved = await duplex.MoveAsync(default, bytes.AsMemory(have)).ConfigureAwait(false);
+                if (moved.Received == 0)
                     throw new TransportException(new(FailureKind.Unreachable, $"{to} did not respond"));
+                have += moved.Received;
             }
 
             return bytes;

@@ -8,15 +8,19 @@ using Dpwa.Transport.Rpc;
 namespace Dpwa.Cluster.Rendezvous;
 
 /// <summary>
-/// Keeps a worker in touch with one address of its token. A relay or any worker may answer there, now or later, and another one after a
-/// restart.
+/// Keeps a worker in touch with one rendezvous address, in the background.
 /// </summary>
+/// <remarks>
+/// A relay or any worker may answer there, now or later, and another one after a restart. From a worker, the session only learns
+/// addresses. At a relay, it also keeps a request pending, through which it hears of peers that want a circuit to this worker.
+/// </remarks>
 internal sealed class RendezvousSession(RpcEndpoint endpoint, AddressGossip addresses, Heartbeats heartbeats, WorkerAddress address)
 {
     private readonly Lock _lock = new();
     private ModelOffer? _saved;
     private TimeSpan? _relaysSince;
-    private bool _wasTried, _hasLostRelay;
+    private bool _wasTried;
+    private bool _hasLostRelay;
 
     /// <summary>The worker that has answered last; 0 if none has.</summary>
     private ulong _worker;
@@ -64,16 +68,21 @@ internal sealed class RendezvousSession(RpcEndpoint endpoint, AddressGossip addr
     /// <summary>Runs until the worker shuts down, or finds that the address is its own.</summary>
     public async Task RunAsync()
     {
-        // Connecting blocks, so it must follow a pause, which resumes on a thread of its own.
-        for (TimeSpan pause = TimeSpan.Zero; _worker != endpoint.Id; pause = heartbeats.Interval)
+        // Connecting blocks, so even the first attempt must follow a pause, which resumes on a thread of its own.
+        TimeSpan pause = TimeSpan.Zero;
+        while (_worker != endpoint.Id)
         {
             await endpoint.PauseAsync(pause).ConfigureAwait(false);
             if (endpoint.IsClosing)
                 return;
-            if (!endpoint.IsConnected(_worker) && !heartbeats.View.Live.Any(peer => peer.Id == _worker && peer.Heartbeat > 0))
-                Tried(await VisitAsync().ConfigureAwait(false));
+            if (!IsInTouchWithWorker())
+                ReportFirstAttempt(await VisitAsync().ConfigureAwait(false));
+            pause = heartbeats.Interval;
         }
     }
+
+    private bool IsInTouchWithWorker() =>
+        endpoint.IsConnected(_worker) || heartbeats.View.Live.Any(peer => peer.Id == _worker && peer.Heartbeat > 0);
 
     /// <summary>Finds out who answers at the address. If that is a relay, returns only when it is lost.</summary>
     private async ValueTask<Failure> VisitAsync()
@@ -111,12 +120,12 @@ internal sealed class RendezvousSession(RpcEndpoint endpoint, AddressGossip addr
             (failure, Calls calls) = await client.GetAsync(relay, request, static (link, _) => Calls.Read(link)).ConfigureAwait(false);
             if (failure.Exists)
                 break;
-            Attached(calls);
+            RecordRelayAnswer(calls);
             for (uint call = 0; call < Math.Min(calls.Count, endpoint.Options.MaxConnections); call++)
                 endpoint.Host.Run(AcceptAsync);
             if (calls.Count == 0 || isFirst)
                 failure = await addresses.SwapAsync(client, relay).ConfigureAwait(false);
-            Tried(failure);
+            ReportFirstAttempt(failure);
         }
 
         client.Connections.Drop(Relay.Id);
@@ -130,7 +139,7 @@ internal sealed class RendezvousSession(RpcEndpoint endpoint, AddressGossip addr
         return failure;
     }
 
-    private void Attached(in Calls calls)
+    private void RecordRelayAnswer(in Calls calls)
     {
         lock (_lock)
             _saved = calls.Saved;
@@ -142,7 +151,7 @@ internal sealed class RendezvousSession(RpcEndpoint endpoint, AddressGossip addr
         _hasLostRelay = false;
     }
 
-    private void Tried(in Failure failure)
+    private void ReportFirstAttempt(in Failure failure)
     {
         if (!_wasTried)
             addresses.RendezvousWasTried(failure);

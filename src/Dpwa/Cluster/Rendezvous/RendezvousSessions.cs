@@ -6,7 +6,8 @@ using Dpwa.Transport.Rpc;
 
 namespace Dpwa.Cluster.Rendezvous;
 
-/// <summary>All addresses of a worker's token. Those at which a relay answers are its routes to peers that it cannot reach.</summary>
+/// <summary>A worker's sessions with all of its rendezvous addresses.</summary>
+/// <remarks>The addresses at which a relay answers are the worker's routes to peers that it cannot reach directly.</remarks>
 internal sealed class RendezvousSessions : IRelays
 {
     private readonly Lock _lock = new();
@@ -20,7 +21,8 @@ internal sealed class RendezvousSessions : IRelays
         _all =
         [
             .. from text in endpoint.Options.Discovery!.Seeds
-               select new RendezvousSession(endpoint, addresses, heartbeats, HostAndPort.TryParse(text)!.Anyone) { Offer = offer, Answered = Choose },
+               let address = HostAndPort.TryParse(text)!.Anyone
+               select new RendezvousSession(endpoint, addresses, heartbeats, address) { Offer = offer, Answered = Choose },
         ];
     }
 
@@ -66,7 +68,8 @@ internal sealed class RendezvousSessions : IRelays
     {
         lock (_lock)
         {
-            RendezvousSession session = _chosen = _all.OrderBy(one => (one.RelaysSince is null, one.Saved is null)).First();
+            RendezvousSession session = _all.OrderBy(one => (one.RelaysSince is null, one.Saved is null)).First();
+            _chosen = session;
             if (_endpoint.Peers.Relay is var (address, keeps) && address == session.Client.AsRelay && keeps == session.Saved.HasValue)
                 return;
             _endpoint.Peers.Relay = new(session.Client.AsRelay, session.Saved.HasValue);

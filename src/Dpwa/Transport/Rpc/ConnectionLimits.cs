@@ -13,7 +13,9 @@ internal sealed class ConnectionLimits(RpcEndpoint endpoint)
 
     // Accepted connections, each list in LRU order: those without a request yet, those of tools and unknown workers, and
     // those of peers.
-    private readonly LinkedList<Link> _pending = [], _guests = [], _peers = [];
+    private readonly LinkedList<Link> _pending = [];
+    private readonly LinkedList<Link> _guests = [];
+    private readonly LinkedList<Link> _peers = [];
 
     // In the order in which this worker has opened them.
     private readonly LinkedList<Link> _outgoing = [];
@@ -29,7 +31,16 @@ internal sealed class ConnectionLimits(RpcEndpoint endpoint)
     /// <summary>The few connections that this worker has opened and kept, the newest first.</summary>
     public IEnumerable<Link> Kept => _outgoing.Reverse();
 
-    private int MaxKept => endpoint.Pool.ConnectsAhead ? IConnectionPool.MaxConnecting : RarelyMeetsAgain ? 1 : 8;
+    /// <summary>The number of outgoing connections that stay open for later calls.</summary>
+    private int MaxKept
+    {
+        get
+        {
+            if (endpoint.Pool.ConnectsAhead)
+                return IConnectionPool.MaxConnecting;
+            return RarelyMeetsAgain ? 1 : 8;
+        }
+    }
 
     /// <summary>Adds a connection that this worker has opened.</summary>
     /// <returns>The connection that must be closed, or null.</returns>
@@ -37,9 +48,11 @@ internal sealed class ConnectionLimits(RpcEndpoint endpoint)
     {
         MoveTo(link, _outgoing);
 
-        // A connection that has just been opened is about to be used.
+        // If even the oldest connection is still unused, it has just been opened for a call, and must stay.
         Link oldest = _outgoing.First!.Value;
-        return _outgoing.Count > MaxKept && oldest.IsUsed ? Evict(oldest) : null;
+        if (_outgoing.Count <= MaxKept || !oldest.IsUsed)
+            return null;
+        return Evict(oldest);
     }
 
     /// <summary>Adds a new connection. At the limit, a pending one is evicted, perhaps the new one.</summary>
@@ -47,7 +60,9 @@ internal sealed class ConnectionLimits(RpcEndpoint endpoint)
     public Link? Accepted(Link link)
     {
         MoveTo(link, _pending);
-        return _pending.Count > endpoint.Options.MaxConnections ? Evict(_eviction.Choose(_pending)) : null;
+        if (_pending.Count <= endpoint.Options.MaxConnections)
+            return null;
+        return Evict(_eviction.Choose(_pending));
     }
 
     /// <summary>
@@ -59,11 +74,16 @@ internal sealed class ConnectionLimits(RpcEndpoint endpoint)
     {
         if (link.IsOutgoing || link.ListNode.List == _evicted)
             return null;
-        bool isPeer = endpoint.Peers.Find(link.Peer) is not null, isNew = link.ListNode.List == _pending;
+        bool isPeer = endpoint.Peers.Find(link.Peer) is not null;
+        bool isNew = link.ListNode.List == _pending;
         MoveTo(link, isPeer ? _peers : _guests);
         if (!isNew || _guests.Count + _peers.Count <= endpoint.Options.MaxConnections)
             return null;
-        return Evict(OldestIdle(_guests) ?? (isPeer ? OldestIdle(_peers) : null) ?? link);
+
+        Link? idle = OldestIdle(_guests);
+        if (isPeer)
+            idle ??= OldestIdle(_peers);
+        return Evict(idle ?? link);
     }
 
     public void Remove(Link link) => link.ListNode.List?.Remove(link.ListNode);

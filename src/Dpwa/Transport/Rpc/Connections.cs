@@ -1,6 +1,5 @@
 using System.Runtime.CompilerServices;
 using Dpwa.Execution;
-using Dpwa.Monitoring;
 using Dpwa.Peers;
 using Dpwa.Transport.Wire;
 
@@ -17,13 +16,19 @@ internal sealed class Connections(RpcEndpoint endpoint) : IConnectionPool
     private readonly RequestQueue _requests = new(endpoint.Dispatcher, endpoint.Host);
 
     // For each peer, the outgoing connection, and the incoming connection on which it last sent a request.
-    private readonly Dictionary<ulong, Link> _mine = [], _theirs = [];
+    private readonly Dictionary<ulong, Link> _mine = [];
+    private readonly Dictionary<ulong, Link> _theirs = [];
     private Action<ulong>? _endTurn;
 
     private enum Purpose
     {
+        /// <summary>A request waits for the connection, which is then kept for later ones.</summary>
         Call,
+
+        /// <summary>The connection is opened ahead of any request.</summary>
         Spare,
+
+        /// <summary>The caller owns the connection, as for a stream.</summary>
         Exclusive,
     }
 
@@ -49,7 +54,9 @@ internal sealed class Connections(RpcEndpoint endpoint) : IConnectionPool
         await _requests.WaitForTurnAsync(peer.Id).ConfigureAwait(false);
         try
         {
-            return await AskOnAnyAsync(peer, request).ConfigureAwait(false) with { Turn = (_endTurn ??= _requests.EndTurn, peer.Id) };
+            ResponseLease response = await AskOnAnyAsync(peer, request).ConfigureAwait(false);
+            _endTurn ??= _requests.EndTurn;
+            return response with { Turn = (_endTurn, peer.Id) };
         }
         catch
         {
@@ -88,9 +95,17 @@ internal sealed class Connections(RpcEndpoint endpoint) : IConnectionPool
         where T : IMessage
     {
         Link? open = Find(peer, isForExchange: request.Type is MessageType.Offer or MessageType.MapRequest);
-        TimeSpan began = endpoint.Now, idle = began - (open?.LastUsed ?? default);
-        ResponseLease response = open is null ? default : await AskOnAsync(open, peer, request).ConfigureAwait(false);
-        if (open is null || (response.Call is null && WasStale(open, idle) && !endpoint.IsClosing))
+        TimeSpan began = endpoint.Now;
+        ResponseLease response = default;
+        bool needsNewConnection = true;
+        if (open is not null)
+        {
+            TimeSpan idle = began - open.LastUsed;
+            response = await AskOnAsync(open, peer, request).ConfigureAwait(false);
+            needsNewConnection = response.Call is null && WasStale(open, idle) && !endpoint.IsClosing;
+        }
+
+        if (needsNewConnection)
         {
             try
             {
@@ -105,7 +120,9 @@ internal sealed class Connections(RpcEndpoint endpoint) : IConnectionPool
         }
 
         bool hasFailed = response is { Call: null, Failure.IsNormal: false } && !endpoint.IsClosing;
-        if (!hasFailed || Find(_theirs, peer.Id) is not { } theirs || theirs == open)
+        if (!hasFailed)
+            return response;
+        if (Find(_theirs, peer.Id) is not { } theirs || theirs == open)
             return response;
 
         // If the incoming connection has been silent too, the peer is stalled, and retrying there would only double the
@@ -158,7 +175,9 @@ internal sealed class Connections(RpcEndpoint endpoint) : IConnectionPool
 
         endpoint.MessageReceived(link);
         peer.Answered(endpoint.Now, endpoint.Now - asked, isOnOwnConnection: link.IsOutgoing);
-        return new(link, link.Message.Type == MessageType.Refusal ? MessageChecks.OfRefusal(link, link.Message.Envelope.Reason) : default);
+        if (link.Message.Type == MessageType.Refusal)
+            return new(link, MessageChecks.OfRefusal(link, link.Message.Envelope.Reason));
+        return new(link, default);
     }
 
     /// <summary>
@@ -172,9 +191,16 @@ internal sealed class Connections(RpcEndpoint endpoint) : IConnectionPool
         if (Find(_theirs, peer.Id) is not { } theirs)
             return null;
 
-        // A connection attempt may time out, and after its last step, a worker has no exchanges that could collide.
-        bool isEnough = (isForExchange && ExchangesAreMutual) || ((ConnectsAhead || endpoint.HasFinished) && !peer.HasAccepted);
-        return peer.IsUnreachable || isEnough ? theirs : null;
+        if (peer.IsUnreachable)
+            return theirs;
+        if (isForExchange && ExchangesAreMutual)
+            return theirs;
+        if (peer.HasAccepted)
+            return null;
+
+        // The peer has never accepted a connection, so an attempt may time out. With ConnectsAhead, no step should wait for that,
+        // and after its last step, a worker has no exchanges that could collide.
+        return ConnectsAhead || endpoint.HasFinished ? theirs : null;
     }
 
     /// <summary>Returns true if a connection to a peer is open, whichever side has opened it; otherwise, false.</summary>
@@ -241,10 +267,16 @@ internal sealed class Connections(RpcEndpoint endpoint) : IConnectionPool
     /// </summary>
     private void Notified(Link link)
     {
-        bool isExpected = endpoint.Misdirected(link.Message.Envelope) is null && (link.Peer == 0 || link.Message.Sender == link.Peer);
-        if (isExpected && link.Message.Type != MessageType.Goodbye)
+        bool isFromOtherPeer = link.Peer != 0 && link.Message.Sender != link.Peer;
+        if (endpoint.Misdirected(link.Message.Envelope) is not null || isFromOtherPeer)
+        {
+            link.Abort();
+            return;
+        }
+
+        if (link.Message.Type != MessageType.Goodbye)
             Register(link);
-        if (isExpected && link.Record is not null)
+        if (link.Record is not null)
             endpoint.Owner?.Notified(link);
         else
             link.Abort();
@@ -253,7 +285,7 @@ internal sealed class Connections(RpcEndpoint endpoint) : IConnectionPool
     /// <summary>Records the sender of a request or a heartbeat as the peer of its connection.</summary>
     private void Register(Link link)
     {
-        // Otherwise, requests to two peers would share the connection.
+        // Once this worker uses a connection for its own requests, its peer is fixed. Otherwise, two peers would share it.
         if (link.CarriesOwnRequests && link.Message.Sender != link.Peer)
             throw new TransportException(new(FailureKind.Protocol, $"{link.PeerName} sent a request under another worker's name"));
         endpoint.MessageReceived(link);
@@ -362,7 +394,8 @@ internal sealed class Connections(RpcEndpoint endpoint) : IConnectionPool
                 return;
             }
 
-            link.Record = purpose == Purpose.Spare ? peer : null;
+            if (purpose == Purpose.Spare)
+                link.Record = peer;
             if (purpose != Purpose.Exclusive)
                 Keep(link, isSpare: purpose == Purpose.Spare);
             using (endpoint.Dispatcher.Continue())
@@ -376,13 +409,21 @@ internal sealed class Connections(RpcEndpoint endpoint) : IConnectionPool
     /// <summary>Keeps a new connection for later calls. A spare one is closed if another was opened in the meantime.</summary>
     private void Keep(Link link, bool isSpare)
     {
-        Link? evicted, redundant;
+        Link? evicted = null;
+        Link? redundant;
         lock (_lock)
         {
-            redundant = Find(_mine, link.Peer) is { } other ? isSpare ? link : other : null;
-            if (redundant != link)
+            Link? existing = Find(_mine, link.Peer);
+            if (isSpare && existing is not null)
+            {
+                redundant = link;
+            }
+            else
+            {
+                redundant = existing;
                 _mine[link.Peer] = link;
-            evicted = redundant == link ? null : _limits.Opened(link);
+                evicted = _limits.Opened(link);
+            }
         }
 
         evicted?.Retire();
@@ -400,36 +441,6 @@ internal sealed class Connections(RpcEndpoint endpoint) : IConnectionPool
                 links.Remove(link.Peer);
         }
 
-        if (link is { Record: { } peer, End.WasClosedByPeer: { } wasClosed, Duplex.IsRelayed: false })
-            NoteEnd(peer, link, wasClosed);
-        Failure failure = link.End.Failure;
-        if (!link.End.IsReported && (failure.IsBadPayload || failure.Kind is FailureKind.TimedOut or FailureKind.NotAuthenticated))
-            Rejected(link, failure);
-        if (failure.Kind == FailureKind.Leaving && link.Message.Sender == link.Peer && endpoint.Misdirected(link.Message.Envelope) is null)
-            SaidGoodbye(link);
-    }
-
-    /// <summary>A process that exits hangs up out of the blue. After a silence, the peer has rather timed out, as in an outage.</summary>
-    private void NoteEnd(PeerRecord peer, Link link, bool wasClosedByPeer)
-    {
-        TimeSpan recently = endpoint.Now - 0.8 * endpoint.Options.Timeout;
-        if (!wasClosedByPeer)
-            peer.HungUpAt = TimeSpan.MinValue;
-        else if (peer.HeardAt > recently || link.ReceivedAt > recently)
-            peer.HungUpAt = endpoint.Now;
-    }
-
-    /// <summary>Reports a client that misbehaves. Each one is counted, but only the first of its kind is logged.</summary>
-    private void Rejected(Link link, in Failure failure)
-    {
-        DpwaMeter.ClientRejected(endpoint.Name, failure.Kind.ToString());
-        string client = endpoint.Peers.Find(link.Peer)?.Name ?? "a client";
-        endpoint.Log.Once("rejected", $"{failure.Kind} {failure.Identity}")?.ClientRejected(client, failure.Kind, failure.Text);
-    }
-
-    private void SaidGoodbye(Link link)
-    {
-        if (endpoint.Peers.Record(link.Peer)?.SaidGoodbye(endpoint.Now, link.Message.Incarnation, endpoint.Peers.NextRandom()) is true)
-            endpoint.Log.PeerLeft(endpoint.NameOf(link.Peer));
+        LinkEndReport.Publish(endpoint, link);
     }
 }

@@ -35,9 +35,11 @@ internal sealed class Dialer(WorkerContext context, IHost host)
     /// <summary>Like <see cref="ConnectAsync"/>, but after the last step, a peer behind NAT is called through another worker.</summary>
     public async ValueTask<IDuplex> CallAsync(PeerRecord peer, WorkerAddress[] addresses)
     {
-        bool needsHub = context.HasFinished && peer is { IsUnreachable: true, Route: not PeerRoute.Direct } && ThroughPeerRelay is not null;
-        return (needsHub ? await ThroughPeerRelay!(peer).ConfigureAwait(false) : null)
-            ?? await ConnectAsync(peer, addresses).ConfigureAwait(false);
+        IDuplex? circuit = null;
+        bool mayBeBehindNat = peer is { IsUnreachable: true, Route: not PeerRoute.Direct };
+        if (context.HasFinished && mayBeBehindNat && ThroughPeerRelay is not null)
+            circuit = await ThroughPeerRelay(peer).ConfigureAwait(false);
+        return circuit ?? await ConnectAsync(peer, addresses).ConfigureAwait(false);
     }
 
     /// <summary>Opens a connection. It may block the thread.</summary>
@@ -46,37 +48,65 @@ internal sealed class Dialer(WorkerContext context, IHost host)
     {
         if (OnlyRoute is not null)
             return await OnlyRoute().ConfigureAwait(false);
-        IEnumerable<(WorkerAddress Address, bool IsRelayed)> routes = addresses.Select(address => (address, false));
-        bool hasRelay = Relays?.ReachableSince is not null || peer.Route == PeerRoute.Relayed;
-        if (peer.Route == PeerRoute.Relayed)
-            routes = routes.Prepend((addresses[^1], true));
-        else if (hasRelay && !context.Peers.IsRelay(peer.Id))
-            routes = routes.Append((addresses[^1], true));
 
+        bool hasRelay = Relays?.ReachableSince is not null || peer.Route == PeerRoute.Relayed;
         TransportException? failed = null;
-        foreach ((WorkerAddress address, bool isRelayed) in routes)
+        foreach (Attempt attempt in PlanAttempts(peer, addresses, hasRelay))
         {
             try
             {
-                IDuplex duplex = await OpenAsync(address, isRelayed).ConfigureAwait(false);
-                peer.Route = isRelayed && peer.Route != PeerRoute.Direct ? PeerRoute.Relayed : PeerRoute.Direct;
+                IDuplex duplex = await OpenAsync(peer, attempt, hasRelay).ConfigureAwait(false);
+                if (peer.Route != PeerRoute.Direct)
+                    peer.Route = attempt.IsRelayed ? PeerRoute.Relayed : PeerRoute.Direct;
                 return duplex;
             }
             catch (TransportException e)
             {
-                // A refusal at an address that has never worked may come from a firewall, or from another machine.
-                if (isRelayed || peer.Route == PeerRoute.Direct)
-                    peer.HungUpAt = e.Failure.IsRefused ? context.Now : isRelayed ? peer.HungUpAt : TimeSpan.MinValue;
-                failed = isRelayed || peer.Route != PeerRoute.Relayed ? e : failed ?? e;
+                NoteFailure(peer, attempt, e.Failure);
+
+                // For a peer that only a relay has ever reached, a direct attempt must not hide the relay's failure.
+                if (attempt.IsRelayed || peer.Route != PeerRoute.Relayed)
+                    failed = e;
+                else
+                    failed ??= e;
             }
         }
 
         throw failed!;
-
-        // Most addresses in a run with a relay are behind NAT, and never answer.
-        ValueTask<IDuplex> OpenAsync(WorkerAddress address, bool isRelayed) =>
-            isRelayed ? Relays!.ConnectAsync(address)
-            : hasRelay && peer.Route != PeerRoute.Direct ? host.ConnectAsync(address, context.Options.Timeout / 5)
-            : host.ConnectAsync(address);
     }
+
+    private IEnumerable<Attempt> PlanAttempts(PeerRecord peer, WorkerAddress[] addresses, bool hasRelay)
+    {
+        IEnumerable<Attempt> direct = addresses.Select(address => new Attempt(address, IsRelayed: false));
+        if (peer.Route == PeerRoute.Relayed)
+            return direct.Prepend(new(addresses[^1], IsRelayed: true));
+        if (hasRelay && !context.Peers.IsRelay(peer.Id))
+            return direct.Append(new(addresses[^1], IsRelayed: true));
+        return direct;
+    }
+
+    private ValueTask<IDuplex> OpenAsync(PeerRecord peer, Attempt attempt, bool hasRelay)
+    {
+        if (attempt.IsRelayed)
+            return Relays!.ConnectAsync(attempt.Address);
+
+        // Most addresses in a run with a relay are behind NAT and never answer, so an unproven one gets a short timeout.
+        if (hasRelay && peer.Route != PeerRoute.Direct)
+            return host.ConnectAsync(attempt.Address, context.Options.Timeout / 5);
+        return host.ConnectAsync(attempt.Address);
+    }
+
+    /// <summary>Records whether a failed attempt suggests that the peer's process has exited.</summary>
+    private void NoteFailure(PeerRecord peer, Attempt attempt, in Failure failure)
+    {
+        // A refusal at an address that has never worked may come from a firewall, or from another machine.
+        if (!attempt.IsRelayed && peer.Route != PeerRoute.Direct)
+            return;
+        if (failure.IsRefused)
+            peer.HungUpAt = context.Now;
+        else if (!attempt.IsRelayed)
+            peer.HungUpAt = TimeSpan.MinValue;
+    }
+
+    private readonly record struct Attempt(WorkerAddress Address, bool IsRelayed);
 }

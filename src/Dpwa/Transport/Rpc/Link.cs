@@ -37,7 +37,9 @@ internal sealed class Link : ICall, IDisposable
     private TimeSpan _yieldsUntil;
 
     // The causes of the end.
-    private volatile bool _isRetired, _isAborted, _hasFailedInOwnCall;
+    private volatile bool _isRetired;
+    private volatile bool _isAborted;
+    private volatile bool _hasFailedInOwnCall;
 
     /// <param name="duplex">The connection.</param>
     /// <param name="endpoint">This worker.</param>
@@ -81,9 +83,15 @@ internal sealed class Link : ICall, IDisposable
     public string PeerName => Endpoint.Describe(Peer);
 
     /// <summary>The failure of a request to a busy peer. That happens often, so it is cached.</summary>
-    public Failure Busy => field.Exists
-        ? field
-        : field = new(FailureKind.Busy, $"{PeerName} is busy with another exchange or has finished training; this is normal");
+    public Failure Busy
+    {
+        get
+        {
+            if (!field.Exists)
+                field = new(FailureKind.Busy, $"{PeerName} is busy with another exchange or has finished training; this is normal");
+            return field;
+        }
+    }
 
     /// <summary>Whether this worker has opened the connection.</summary>
     public bool IsOutgoing { get; }
@@ -165,11 +173,13 @@ internal sealed class Link : ICall, IDisposable
     public ValueTask AskAsync<T>(in Envelope envelope, in T request)
         where T : IMessage
     {
-        (_request ??= new(Endpoint)).Set(envelope, request);
+        _request ??= new(Endpoint);
+        _request.Set(envelope, request);
         Endpoint.Dispatcher.BeforeWait();
         lock (_lock)
         {
-            if (IsIdle && !(_request.IsOffer && Endpoint.Now < _yieldsUntil))
+            bool yieldsToPeer = _request.IsOffer && Endpoint.Now < _yieldsUntil;
+            if (IsIdle && !yieldsToPeer)
                 SendRequest();
             else if (_state == LinkState.Answering && !_request.IsOffer)
                 _state = LinkState.AnsweringFirst;
@@ -277,10 +287,12 @@ internal sealed class Link : ICall, IDisposable
         {
             await Duplex.WhenReadableAsync().ConfigureAwait(false);
             int count = (await Duplex.MoveAsync(default, _envelope.AsMemory(have)).ConfigureAwait(false)).Received;
-            if (count == 0 && (have > 0 || _state == LinkState.Asking || (Watchdog.HasExpired && !IsUsed)))
-                throw Broken(isMidMessage: have > 0);
             if (count == 0)
+            {
+                ThrowIfEndIsUnexpected(isMidMessage: have > 0);
                 return false;
+            }
+
             if (have == 0 && count < Envelope.Size)
                 Watchdog.Restart();
             have += count;
@@ -294,11 +306,22 @@ internal sealed class Link : ICall, IDisposable
         {
             await Duplex.WhenReadableAsync().ConfigureAwait(false);
             int count = (await Duplex.MoveAsync(default, content[have..]).ConfigureAwait(false)).Received;
-            have += count > 0 ? count : throw Broken(isMidMessage: true);
+            if (count == 0)
+                throw Broken(isMidMessage: true);
+            have += count;
         }
 
         MessageChecks.CheckContent(content.Span, Duplex);
         return true;
+    }
+
+    /// <summary>A connection may end between two calls. Any other end is a failure, as is a timeout before its first use.</summary>
+    private void ThrowIfEndIsUnexpected(bool isMidMessage)
+    {
+        if (isMidMessage || _state == LinkState.Asking)
+            throw Broken(isMidMessage);
+        if (Watchdog.HasExpired && !IsUsed)
+            throw Broken(isMidMessage: false);
     }
 
     /// <exception cref="TransportException">The peer shuts down, or its record is invalid.</exception>
@@ -337,11 +360,22 @@ internal sealed class Link : ICall, IDisposable
     {
         lock (_lock)
         {
-            bool hasPeerLost = _state == LinkState.Asking && IsOutgoing;
-            _yieldsUntil = hasPeerLost && Message.Type != MessageType.Offer ? AfterThisCall : default;
-            if (HasEnded || hasPeerLost)
+            if (_state == LinkState.Asking && IsOutgoing)
+            {
+                // Both sides have asked at once, and this one wins. The peer retries any request but an offer, so make room for it.
+                _yieldsUntil = Message.Type == MessageType.Offer ? default : AfterThisCall;
                 return false;
-            _state = IsIdle ? LinkState.Answering : _request!.IsOffer ? LinkState.AnsweringInstead : LinkState.AnsweringFirst;
+            }
+
+            _yieldsUntil = default;
+            if (HasEnded)
+                return false;
+            if (IsIdle)
+                _state = LinkState.Answering;
+            else if (_request!.IsOffer)
+                _state = LinkState.AnsweringInstead;
+            else
+                _state = LinkState.AnsweringFirst;
         }
 
         Watchdog.BeginCall(isAsking: false);
@@ -372,17 +406,28 @@ internal sealed class Link : ICall, IDisposable
 
     private void Close(Failure failure)
     {
-        bool hasCaller, isEndedHere = _isAborted || failure is { Exists: true, IsAway: false };
+        bool hasCaller;
+        bool isEndedHere = _isAborted || failure is { Exists: true, IsAway: false };
         lock (_lock)
         {
             hasCaller = _state is LinkState.Asking or LinkState.AnsweringFirst or LinkState.AnsweringInstead;
             bool isReported = _hasFailedInOwnCall || _state == LinkState.Asking || (IsOutgoing && !IsUsed);
-            End = new(failure, isReported, WasClosedByPeer: Watchdog.HasExpired ? false : isEndedHere ? null : true);
+            End = new(failure, isReported, WasClosedByPeer(isEndedHere));
             _state = LinkState.Closed;
         }
 
         if (hasCaller)
             _request!.ResumeCaller();
+    }
+
+    /// <summary>Returns false after a timeout, null if this side has ended the link for another reason, and otherwise true.</summary>
+    private bool? WasClosedByPeer(bool isEndedHere)
+    {
+        if (Watchdog.HasExpired)
+            return false;
+        if (isEndedHere)
+            return null;
+        return true;
     }
 
     /// <summary>Sends the request on an idle link. The caller holds the lock.</summary>
@@ -396,7 +441,9 @@ internal sealed class Link : ICall, IDisposable
     /// <summary>Sends the heartbeat that waits, unless the connection is in use. The caller holds the lock.</summary>
     private void FlushHeartbeat()
     {
-        if (_heartbeat is not var (message, expectsReply) || !IsIdle || _isDraining)
+        if (_heartbeat is not var (message, expectsReply))
+            return;
+        if (!IsIdle || _isDraining)
             return;
         _heartbeat = null;
         HeartbeatSentAt = Endpoint.Now;

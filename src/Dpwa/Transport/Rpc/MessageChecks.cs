@@ -51,9 +51,10 @@ internal static class MessageChecks
         if (request.Receiver != 0 && link.Message.Sender != request.Receiver)
             return OfRefusal(link, RefusalReason.WrongWorker);
         bool isForThisWorker = link.Endpoint.Misdirected(link.Message.Envelope) is null;
-        return isForThisWorker && link.Message.Envelope.Request == request.Request && link.Message.Type.Answers(request.Type)
-            ? default
-            : new(FailureKind.Protocol, $"{link.PeerName} sent an unexpected response");
+        bool answersRequest = link.Message.Envelope.Request == request.Request && link.Message.Type.Answers(request.Type);
+        if (!isForThisWorker || !answersRequest)
+            return new(FailureKind.Protocol, $"{link.PeerName} sent an unexpected response");
+        return default;
     }
 
     /// <summary>Converts a refusal to a failure. <c>Busy</c> is routine, so that case allocates nothing.</summary>

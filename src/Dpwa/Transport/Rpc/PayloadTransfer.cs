@@ -22,12 +22,14 @@ internal sealed class PayloadTransfer : IPayloadTransfer
     private static readonly Pool<PayloadTransfer> Free = new(static () => new());
 
     private readonly byte[] _trailers = new byte[4 * ChecksumSize];
-    private readonly XxHash3 _sent = new(), _received = new();
+    private readonly XxHash3 _sent = new();
+    private readonly XxHash3 _received = new();
     private Link _link = null!;
     private IPayload? _outgoing;
     private IPayloadSink? _incoming;
     private ByteRange _range;
-    private long _sendAt, _receiveAt;
+    private long _sendAt;
+    private long _receiveAt;
     private byte[]? _stableCopy;
     private ReadOnlyMemory<byte> _next;
     private bool _hasSentAll;
@@ -84,8 +86,12 @@ internal sealed class PayloadTransfer : IPayloadTransfer
         return incoming is null ? default : Validate(incoming, IsIntact());
     }
 
-    public ValueTask<Failure> SwapAsync(IPublishedPayload outgoing, IPayloadSink incoming, ulong sequence) =>
-        _link.Memory is { } memory ? new(Read(memory, outgoing, incoming, sequence)) : MoveAsync(outgoing, incoming, incoming.Range);
+    public ValueTask<Failure> SwapAsync(IPublishedPayload outgoing, IPayloadSink incoming, ulong sequence)
+    {
+        if (_link.Memory is not { } memory)
+            return MoveAsync(outgoing, incoming, incoming.Range);
+        return new(Read(memory, outgoing, incoming, sequence));
+    }
 
     public async ValueTask<Failure> CopyAsync(IPublishedPayload? outgoing, IPayloadSink? incoming, ByteRange range, ulong sequence)
     {
@@ -128,7 +134,8 @@ internal sealed class PayloadTransfer : IPayloadTransfer
         // Each side repeats the checksum of the received payload, or its complement if the payload is unusable.
         ulong received = ReadUInt64LittleEndian(ReceivedChecksum.Span);
         WriteUInt64LittleEndian(MyReceipt.Span, isGood ? received : ~received);
-        Memory<byte> send = _incoming is null ? default : MyReceipt, receive = _outgoing is null ? default : TheirReceipt;
+        Memory<byte> send = _incoming is null ? default : MyReceipt;
+        Memory<byte> receive = _outgoing is null ? default : TheirReceipt;
         try
         {
             while (!send.IsEmpty || !receive.IsEmpty)
@@ -138,17 +145,28 @@ internal sealed class PayloadTransfer : IPayloadTransfer
                 receive = receive[moved.Received..];
             }
 
-            ulong sent = ReadUInt64LittleEndian(SentChecksum.Span), receipt = ReadUInt64LittleEndian(TheirReceipt.Span);
-            if (_outgoing is not null && receipt != sent && receipt != ~sent)
-                throw new TransportException(new(FailureKind.Checksum,
-                    $"{_link.PeerName} sent an acknowledgment that was corrupted in transit"));
-            return _outgoing is null || receipt == sent;
+            return CheckReceipt();
         }
         catch (TransportException e) when (swapTime is not null && isGood && send.IsEmpty)
         {
             _link.Endpoint.ReportOneSided(_link.Peer, e.Failure.Text);
             throw;
         }
+    }
+
+    /// <summary>Returns false if the peer's receipt says that this side's payload was unusable.</summary>
+    /// <exception cref="TransportException">The receipt is damaged.</exception>
+    private bool CheckReceipt()
+    {
+        if (_outgoing is null)
+            return true;
+        ulong sent = ReadUInt64LittleEndian(SentChecksum.Span);
+        ulong receipt = ReadUInt64LittleEndian(TheirReceipt.Span);
+        if (receipt == sent)
+            return true;
+        if (receipt == ~sent)
+            return false;
+        throw new TransportException(new(FailureKind.Checksum, $"{_link.PeerName} sent an acknowledgment that was corrupted in transit"));
     }
 
     /// <summary>Counts the bytes of a send or receive, and returns them.</summary>
@@ -187,7 +205,8 @@ internal sealed class PayloadTransfer : IPayloadTransfer
         {
             // Send chunks of the size that is received, so that a chunk is still in the cache when the peer's chunk arrives.
             Memory<byte> chunk = _outgoing!.Slice(_sendAt, Math.Min(_incoming is null ? OneWayChunk : Chunk, _range.End - _sendAt));
-            chunk = _outgoing is IPublishedPayload { ChangesInPlace: true } ? StableCopyOf(chunk) : chunk;
+            if (_outgoing is IPublishedPayload { ChangesInPlace: true })
+                chunk = StableCopyOf(chunk);
             _sendAt += chunk.Length;
             _sent.Append(chunk.Span);
             return chunk;
@@ -201,14 +220,20 @@ internal sealed class PayloadTransfer : IPayloadTransfer
     /// <summary>Copies a chunk that may change, so that its checksum matches the bytes that are sent.</summary>
     private Memory<byte> StableCopyOf(Memory<byte> chunk)
     {
-        chunk.CopyTo(_stableCopy ??= ArrayPool<byte>.Shared.Rent(OneWayChunk));
+        _stableCopy ??= ArrayPool<byte>.Shared.Rent(OneWayChunk);
+        chunk.CopyTo(_stableCopy);
         return _stableCopy.AsMemory(0, chunk.Length);
     }
 
-    private Memory<byte> NextToReceive() =>
-        _incoming is null ? default
-        : _receiveAt < _range.End ? _incoming.Slice(_receiveAt, Math.Min(Chunk, _range.End - _receiveAt))
-        : ReceivedChecksum[_trailerOffset..];
+    /// <summary>Returns the memory for the next chunk, then that for the rest of the checksum, then none.</summary>
+    private Memory<byte> NextToReceive()
+    {
+        if (_incoming is null)
+            return default;
+        if (_receiveAt < _range.End)
+            return _incoming.Slice(_receiveAt, Math.Min(Chunk, _range.End - _receiveAt));
+        return ReceivedChecksum[_trailerOffset..];
+    }
 
     private void Arrived(int count)
     {
@@ -220,13 +245,18 @@ internal sealed class PayloadTransfer : IPayloadTransfer
 
         _received.Append(NextToReceive().Span[..count]);
 
-        _incoming!.ArrivedUntil(_receiveAt += count);
+        _receiveAt += count;
+        _incoming!.ArrivedUntil(_receiveAt);
     }
 
     private bool IsIntact() => _received.GetCurrentHashAsUInt64() == ReadUInt64LittleEndian(ReceivedChecksum.Span);
 
-    private Failure Validate(IPayloadSink received, bool isIntact) =>
-        !isIntact ? new(FailureKind.Checksum, $"{_link.PeerName} sent data that was corrupted in transit")
-        : !received.IsFinite ? new(FailureKind.NotFinite, $"{_link.PeerName} sent parameters with a NaN or an infinity")
-        : default;
+    private Failure Validate(IPayloadSink received, bool isIntact)
+    {
+        if (!isIntact)
+            return new(FailureKind.Checksum, $"{_link.PeerName} sent data that was corrupted in transit");
+        if (!received.IsFinite)
+            return new(FailureKind.NotFinite, $"{_link.PeerName} sent parameters with a NaN or an infinity");
+        return default;
+    }
 }

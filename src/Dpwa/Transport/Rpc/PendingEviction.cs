@@ -42,7 +42,8 @@ internal sealed class PendingEviction(WorkerContext context)
             CollectionsMarshal.GetValueRefOrAddDefault(_bySource, link.Duplex.Source, out _)++;
         }
 
-        Link newest = pending.Last!.Value, chosen = newest;
+        Link newest = pending.Last!.Value;
+        Link chosen = newest;
         (int OfStage, int OfSource) most = default;
         foreach (Link link in pending)
         {
@@ -54,7 +55,9 @@ internal sealed class PendingEviction(WorkerContext context)
             }
         }
 
-        return most.OfSource <= CountOfSource(newest) && IsProtected(chosen) ? newest : chosen;
+        if (most.OfSource > CountOfSource(newest))
+            return chosen;
+        return IsProtected(chosen) ? newest : chosen;
     }
 
     private int CountOfSource(Link link) => Math.Max(FewPerSource, _bySource[link.Duplex.Source]);
@@ -62,8 +65,10 @@ internal sealed class PendingEviction(WorkerContext context)
     private bool IsProtected(Link link)
     {
         TimeSpan age = context.Now - link.LastUsed;
-        return link.Duplex.Stage == HandshakeStage.Waiting
-            ? age < FirstMessageGrace
-            : age < HandshakeGrace && context.Peers.NextRandom(AdmitOneIn) != 0;
+        if (link.Duplex.Stage == HandshakeStage.Waiting)
+            return age < FirstMessageGrace;
+        if (age >= HandshakeGrace)
+            return false;
+        return context.Peers.NextRandom(AdmitOneIn) != 0;
     }
 }

@@ -10,7 +10,8 @@ internal sealed class Upload(WorkerContext context)
     private static readonly TimeSpan Burst = TimeSpan.FromMilliseconds(20);
 
     private readonly Lock _lock = new();
-    private long _bytes, _payloadBytes;
+    private long _bytes;
+    private long _payloadBytes;
 
     /// <summary>The time at which the bytes so far would have been sent at the maximum rate.</summary>
     private TimeSpan _paidUntil;

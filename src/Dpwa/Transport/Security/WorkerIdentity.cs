@@ -59,9 +59,9 @@ internal sealed class WorkerIdentity
         if (options is { Tls: null, ClusterKey: null })
             return null;
         options.Validate();
-        return options.ClusterKey is { } key
-            ? ClusterKey.Load(options, key).Mint(options.Cluster, name)
-            : FromFiles(options, options.Tls!, name, expected: name);
+        if (options.ClusterKey is { } key)
+            return ClusterKey.Load(options, key).Mint(options.Cluster, name);
+        return FromFiles(options, options.Tls!, name, expected: name);
     }
 
     /// <summary>
@@ -120,15 +120,20 @@ internal sealed class WorkerIdentity
         using var chain = new X509Chain { ChainPolicy = Certificates.Policy(authority, now) };
         if (chain.Build(certificate))
             return;
-        bool isLate = now.UtcDateTime > Certificates.Until(certificate) || now.UtcDateTime > Certificates.Until(authority);
+
+        X509ChainStatus[] problems = chain.ChainStatus;
+        if (problems.Length == 0 || problems.Any(problem => problem.Status != X509ChainStatusFlags.NotTimeValid))
+        {
+            throw SecretFile.Wrong(
+                path, $"this certificate was not signed by the authority {authorityPath}; all workers need certificates from the same one");
+        }
+
+        bool hasExpired = now.UtcDateTime > Certificates.Until(certificate) || now.UtcDateTime > Certificates.Until(authority);
+        string remedy = hasExpired ? "renew it" : "check the clock of this machine";
         throw SecretFile.Wrong(
             path,
-            chain.ChainStatus.Any(s => s.Status == X509ChainStatusFlags.NotTimeValid)
-            && chain.ChainStatus.All(s => s.Status == X509ChainStatusFlags.NotTimeValid)
-                ? $"this certificate is valid from {Certificates.From(certificate):u} to {Certificates.Until(certificate):u}, its "
-                    + $"authority until {Certificates.Until(authority):u}, and it is {now:u} now: "
-                    + $"{(isLate ? "renew it" : "check the clock of this machine")}"
-                : $"this certificate was not signed by the authority {authorityPath}; all workers need certificates from the same one");
+            $"this certificate is valid from {Certificates.From(certificate):u} to {Certificates.Until(certificate):u}, its "
+                + $"authority until {Certificates.Until(authority):u}, and it is {now:u} now: {remedy}");
     }
 
     private static X509Certificate2 Parse(string path, Func<X509Certificate2> read)

@@ -18,9 +18,13 @@ internal static partial class Memfd
     [SupportedOSPlatformGuard("linux")]
     public static bool IsSupported => OperatingSystem.IsLinux() && Environment.Is64BitProcess;
 
-    private const uint CloseOnExec = 1, AllowSealing = 2;
-    private const int AddSeals = 1033, GetSeals = 1034;
-    private const int SealSeal = 1, SealShrink = 2, SealGrow = 4;
+    private const uint CloseOnExec = 1;
+    private const uint AllowSealing = 2;
+    private const int AddSeals = 1033;
+    private const int GetSeals = 1034;
+    private const int SealSeal = 1;
+    private const int SealShrink = 2;
+    private const int SealGrow = 4;
     private const int OwnerOnly = 0b110_000_000;
 
     /// <summary>

@@ -8,7 +8,8 @@ internal static class FreePorts
 {
     // Systems use higher ports for outgoing connections (Linux from 32768, others from 49152), so these ports stay free
     // until the workers bind them.
-    private const int First = 20_000, End = 32_000;
+    private const int First = 20_000;
+    private const int End = 32_000;
 
     /// <summary>
     /// Returns the first of <paramref name="count"/> consecutive ports that are free on <paramref name="address"/>.
@@ -20,7 +21,8 @@ internal static class FreePorts
         for (int attempt = 0; attempt < 100 && count <= End - First; attempt++)
         {
             int start = random.Next(First, End - count + 1);
-            if (AreFree(address, start, count)) return start;
+            if (AreFree(address, start, count))
+                return start;
         }
 
         throw new IOException($"Cannot find {count} consecutive free ports between {First} and {End - 1} on {address}.");
@@ -35,7 +37,8 @@ internal static class FreePorts
         try
         {
             using var socket = new Socket(address.AddressFamily, SocketType.Stream, ProtocolType.Tcp);
-            if (OperatingSystem.IsWindows()) socket.ExclusiveAddressUse = true;
+            if (OperatingSystem.IsWindows())
+                socket.ExclusiveAddressUse = true;
             socket.Bind(new IPEndPoint(address, port));
             socket.Listen(1);
             return true;

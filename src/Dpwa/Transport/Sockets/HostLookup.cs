@@ -35,7 +35,8 @@ internal sealed class SystemHostLookup(
 
     public async Task<IReadOnlyList<IPAddress>?> ResolveAsync(string host, CancellationToken ct)
     {
-        if (IPAddress.TryParse(host, out IPAddress? address)) return [address];
+        if (IPAddress.TryParse(host, out IPAddress? address))
+            return [address];
         try
         {
             // Use WaitAsync, because a running lookup cannot be cancelled on Unix.
@@ -63,15 +64,18 @@ internal sealed class SystemHostLookup(
     {
         const string below = "lower_";
         var folder = new DirectoryInfo(Path.Combine(LinuxCards, card));
-        if (!folder.Exists) return false;
-        if (Directory.Exists(Path.Combine(folder.FullName, "device"))) return true;
+        if (!folder.Exists)
+            return false;
+        if (Directory.Exists(Path.Combine(folder.FullName, "device")))
+            return true;
         return folder.EnumerateFileSystemInfos(below + "*").Any(lower => HasHardware(lower.Name[below.Length..]));
     }
 
     // fe80::1%eth0 and fe80::1%2 are the same address, and so are ::ffff:10.0.0.1 and 10.0.0.1.
     private static IPAddress WithoutScope(IPAddress address)
     {
-        if (address.IsIPv4MappedToIPv6) return address.MapToIPv4();
+        if (address.IsIPv4MappedToIPv6)
+            return address.MapToIPv4();
         return address.AddressFamily is AddressFamily.InterNetworkV6 ? new(address.GetAddressBytes()) : address;
     }
 }

@@ -31,10 +31,12 @@ internal sealed class NonBlockingSocket : IDisposable
     /// </summary>
     private readonly Lock _running = new();
     private readonly Socket _socket;
-    private readonly List<Socket> _readable = new(1), _writable = new(1);
+    private readonly List<Socket> _readable = new(1);
+    private readonly List<Socket> _writable = new(1);
     private readonly InlineSignal _arrival;
     private CancellationTokenRegistration _end;
-    private volatile bool _isAborted, _isDisposed;
+    private volatile bool _isAborted;
+    private volatile bool _isDisposed;
 
     /// <param name="socket">The socket, which is disposed with this object.</param>
     /// <param name="isAccepted">Whether a client has opened the connection.</param>
@@ -132,8 +134,15 @@ internal sealed class NonBlockingSocket : IDisposable
     /// Waits until data has arrived, or the connection has ended. After two seconds it no longer blocks the thread, and
     /// continues on another one.
     /// </summary>
-    public ValueTask WhenReadableAsync() =>
-        !IsPending && (_socket.Poll(MaxPollTime, SelectMode.SelectRead) || _isAborted) ? default : _arrival.WaitAsync();
+    public ValueTask WhenReadableAsync()
+    {
+        if (IsPending)
+            return _arrival.WaitAsync();
+        bool isReadable = _socket.Poll(MaxPollTime, SelectMode.SelectRead);
+        if (isReadable || _isAborted)
+            return default;
+        return _arrival.WaitAsync();
+    }
 
     /// <summary>Starts to serve this connection on the calling thread, until it has to wait for data.</summary>
     public void Run(Action begin)
@@ -166,8 +175,11 @@ internal sealed class NonBlockingSocket : IDisposable
         HandshakeThreads.Leave();
         Shutdown(SocketShutdown.Send);
         Span<byte> ignored = stackalloc byte[1024];
-        for (int left = LingerBytes; left > 0 && !_isAborted && _socket.Poll(LingerTime, SelectMode.SelectRead);)
+        int left = LingerBytes;
+        while (left > 0 && !_isAborted)
         {
+            if (!_socket.Poll(LingerTime, SelectMode.SelectRead))
+                return;
             if (!TryReceive(ignored, out int count))
                 return;
             left -= count;
@@ -212,10 +224,12 @@ internal sealed class NonBlockingSocket : IDisposable
         }
     }
 
-    private bool IsWithinHost() =>
-        _socket.RemoteEndPoint is IPEndPoint there
-        && _socket.LocalEndPoint is IPEndPoint here
-        && (IPAddress.IsLoopback(there.Address) || there.Address.Equals(here.Address));
+    private bool IsWithinHost()
+    {
+        if (_socket.RemoteEndPoint is not IPEndPoint there || _socket.LocalEndPoint is not IPEndPoint here)
+            return false;
+        return IPAddress.IsLoopback(there.Address) || there.Address.Equals(here.Address);
+    }
 
     /// <summary>
     /// Enables keep-alive packets, because firewalls forget connections that are idle for minutes, and a machine
@@ -224,7 +238,9 @@ internal sealed class NonBlockingSocket : IDisposable
     /// </summary>
     private void KeepAlive()
     {
-        const int idleSeconds = 30, intervalSeconds = 10, probes = 3;
+        const int idleSeconds = 30;
+        const int intervalSeconds = 10;
+        const int probes = 3;
         Set(SocketOptionLevel.Socket, SocketOptionName.KeepAlive, 1);
         Set(SocketOptionLevel.Tcp, SocketOptionName.TcpKeepAliveTime, idleSeconds);
         Set(SocketOptionLevel.Tcp, SocketOptionName.TcpKeepAliveInterval, intervalSeconds);

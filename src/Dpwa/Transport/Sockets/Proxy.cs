@@ -11,8 +11,15 @@ namespace Dpwa.Transport.Sockets;
 /// <remarks>.NET has both only inside <c>HttpClient</c>, which does not give up its socket.</remarks>
 internal sealed class Proxy(string variable, Uri url)
 {
-    private const int MaxResponseBytes = 8 * 1024, SocksPort = 1080;
-    private const byte Socks = 5, NoAuthentication = 0, Password = 2, ConnectCommand = 1, IPv4 = 1, Name = 3, IPv6 = 4;
+    private const int MaxResponseBytes = 8 * 1024;
+    private const int SocksPort = 1080;
+    private const byte Socks = 5;
+    private const byte NoAuthentication = 0;
+    private const byte Password = 2;
+    private const byte ConnectCommand = 1;
+    private const byte IPv4 = 1;
+    private const byte Name = 3;
+    private const byte IPv6 = 4;
 
     public WorkerAddress Address => new("", url.IdnHost, url.Port > 0 ? url.Port : SocksPort);
 
@@ -24,14 +31,19 @@ internal sealed class Proxy(string variable, Uri url)
     public static Proxy? For(WorkerAddress target, Func<string, string?> environment)
     {
         string? variable = Find("https_proxy", "HTTPS_PROXY", "all_proxy", "ALL_PROXY");
-        string[] exceptions = (Find("no_proxy", "NO_PROXY") is { } list ? environment(list)! : "")
-            .Split([',', ' '], StringSplitOptions.RemoveEmptyEntries);
-        if (variable is null || OwnAddress.IsLoopback(target.Host) || exceptions.Any(pattern => Matches(pattern, target)))
+        if (variable is null || OwnAddress.IsLoopback(target.Host))
             return null;
+        if (Find("no_proxy", "NO_PROXY") is { } exceptions)
+        {
+            string[] patterns = environment(exceptions)!.Split([',', ' '], StringSplitOptions.RemoveEmptyEntries);
+            if (patterns.Any(pattern => Matches(pattern, target)))
+                return null;
+        }
+
         string text = environment(variable)!.Trim();
-        return Uri.TryCreate(text.Contains("://", StringComparison.Ordinal) ? text : $"http://{text}", UriKind.Absolute, out Uri? url)
-            ? new(variable, url)
-            : null;
+        if (!text.Contains("://", StringComparison.Ordinal))
+            text = $"http://{text}";
+        return Uri.TryCreate(text, UriKind.Absolute, out Uri? url) ? new(variable, url) : null;
 
         string? Find(params string[] names) => Array.Find(names, name => !string.IsNullOrWhiteSpace(environment(name)));
     }
@@ -65,9 +77,10 @@ internal sealed class Proxy(string variable, Uri url)
     private static byte[] Read(Stream stream, int count)
     {
         byte[] bytes = new byte[count];
-        return stream.ReadAtLeast(bytes, count, throwOnEndOfStream: false) == count
-            ? bytes
-            : throw new IOException("it closed the connection");
+        int received = stream.ReadAtLeast(bytes, count, throwOnEndOfStream: false);
+        if (received < count)
+            throw new IOException("it closed the connection");
+        return bytes;
     }
 
     private static byte[] Counted(string text) => [(byte)Encoding.UTF8.GetByteCount(text), .. Encoding.UTF8.GetBytes(text)];
@@ -87,19 +100,34 @@ internal sealed class Proxy(string variable, Uri url)
             throw new IOException($"it answered '{UntrustedText.Printable(status)}'");
     }
 
-    private void OpenSocks(Stream stream, WorkerAddress target)
+    private static byte[] EncodeSocksHost(string host)
+    {
+        if (!IPAddress.TryParse(host, out IPAddress? address))
+            return [Name, .. Counted(host)];
+        byte type = address.AddressFamily == AddressFamily.InterNetwork ? IPv4 : IPv6;
+        return [type, .. address.GetAddressBytes()];
+    }
+
+    private bool TryAuthenticateSocks(Stream stream)
     {
         stream.Write(url.UserInfo is "" ? [Socks, 1, NoAuthentication] : [Socks, 2, NoAuthentication, Password]);
         byte[] choice = Read(stream, 2);
-        if (choice is [Socks, Password])
-            stream.Write([1, .. Credentials.SelectMany(Counted)]);
-        if (choice is not [Socks, NoAuthentication] && (choice is not [Socks, Password] || Read(stream, 2) is not [_, 0]))
+        if (choice is [Socks, NoAuthentication])
+            return true;
+        if (choice is not [Socks, Password])
+            return false;
+
+        stream.Write([1, .. Credentials.SelectMany(Counted)]);
+        byte status = Read(stream, 2)[1];
+        return status == 0;
+    }
+
+    private void OpenSocks(Stream stream, WorkerAddress target)
+    {
+        if (!TryAuthenticateSocks(stream))
             throw new IOException("it did not accept the user name and password");
 
-        byte[] host = IPAddress.TryParse(target.Host, out IPAddress? address)
-            ? [address.AddressFamily == AddressFamily.InterNetwork ? IPv4 : IPv6, .. address.GetAddressBytes()]
-            : [Name, .. Counted(target.Host)];
-        stream.Write([Socks, ConnectCommand, 0, .. host, (byte)(target.Port >> 8), (byte)target.Port]);
+        stream.Write([Socks, ConnectCommand, 0, .. EncodeSocksHost(target.Host), (byte)(target.Port >> 8), (byte)target.Port]);
         byte[] reply = Read(stream, 4);
         if (reply[1] != 0)
             throw new IOException($"it answered with the SOCKS error {reply[1]}");

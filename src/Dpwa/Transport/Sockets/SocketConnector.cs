@@ -34,9 +34,12 @@ internal static class SocketConnector
     /// Returns the addresses of a name with IPv4 first, both for listening and for connecting, because most programs
     /// use IPv4 for names such as localhost.
     /// </summary>
-    public static IPAddress[] InOrder(IPAddress[] addresses) => addresses.Length > 0
-        ? [.. addresses.OrderBy(a => a.AddressFamily == AddressFamily.InterNetwork ? 0 : 1)]
-        : throw new SocketException((int)SocketError.HostNotFound);
+    public static IPAddress[] InOrder(IPAddress[] addresses)
+    {
+        if (addresses.Length == 0)
+            throw new SocketException((int)SocketError.HostNotFound);
+        return [.. addresses.OrderByDescending(address => address.AddressFamily == AddressFamily.InterNetwork)];
+    }
 
     private static string Reason(Exception e) =>
         e is SocketException { SocketErrorCode: SocketError.ConnectionRefused } ? "connection refused" : e.Message;

@@ -30,7 +30,8 @@ internal sealed class TcpDuplex(NonBlockingSocket socket, string remote) : IDupl
     {
         while (true)
         {
-            int sent = 0, received = 0;
+            int sent = 0;
+            int received = 0;
             if (!send.IsEmpty && !socket.TrySend(send.Span, out sent))
                 return default;
             if (!receive.IsEmpty && !socket.TryReceive(receive.Span, out received))

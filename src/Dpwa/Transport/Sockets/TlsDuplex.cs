@@ -42,8 +42,15 @@ internal sealed class TlsDuplex : IDuplex
 
     public ulong Source => _socket.Source;
 
-    public HandshakeStage Stage =>
-        Identity is not null ? HandshakeStage.Authenticated : _handshake.HasAnswered ? HandshakeStage.Answered : HandshakeStage.Waiting;
+    public HandshakeStage Stage
+    {
+        get
+        {
+            if (Identity is not null)
+                return HandshakeStage.Authenticated;
+            return _handshake.HasAnswered ? HandshakeStage.Answered : HandshakeStage.Waiting;
+        }
+    }
 
     /// <summary>Performs the handshake of the side that has connected. Without an expected name, any member may answer.</summary>
     /// <exception cref="TransportException">The other side is not the expected worker, or rejects this one.</exception>
@@ -100,10 +107,14 @@ internal sealed class TlsDuplex : IDuplex
             while (Identity is not null)
             {
                 int sent = send.IsEmpty ? 0 : Send(send);
-                bool hasArrived = !receive.IsEmpty && HasArrived();
-                int received = hasArrived ? Receive(receive) : 0;
-                if (hasArrived && received == 0)
-                    break;
+                int received = 0;
+                if (!receive.IsEmpty && HasArrived())
+                {
+                    received = Receive(receive);
+                    if (received == 0)
+                        break;
+                }
+
                 if (sent > 0 || received > 0)
                     return new(new Moved(sent, received));
                 _socket.Wait(!send.IsEmpty, !receive.IsEmpty);
@@ -167,7 +178,8 @@ internal sealed class TlsDuplex : IDuplex
     /// </summary>
     private int Receive(Memory<byte> bytes)
     {
-        int received = 0, count;
+        int received = 0;
+        int count;
         do
         {
             _isReading = false;

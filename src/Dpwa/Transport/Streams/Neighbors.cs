@@ -46,7 +46,11 @@ internal sealed class Neighbors(WorkerContext context, Upload upload, StreamOwne
             bool usesRelay = false;
             for (int i = 0; i < _all.Count; i++)
             {
-                if (NextHopTo(_all.GetValueAtIndex(i)) is not { } hop || (hop == Relay && usesRelay))
+                if (NextHopTo(_all.GetValueAtIndex(i)) is not { } hop)
+                    continue;
+
+                // All peers behind the relay share one stream, which counts once.
+                if (hop == Relay && usesRelay)
                     continue;
                 usesRelay |= hop == Relay;
                 rates[count++] = hop.Outbox.BytesPerSecond(context.Now);
@@ -108,20 +112,34 @@ internal sealed class Neighbors(WorkerContext context, Upload upload, StreamOwne
         }
     }
 
-    /// <summary>Counts a stream from a peer that begins (1) or ends (−1).</summary>
-    public void CountReceiver(ulong peer, int change, bool isRelayed = false)
+    /// <summary>Counts a new stream from a peer.</summary>
+    public void BeginReceiving(ulong peer, bool isRelayed)
     {
         lock (_lock)
         {
             Neighbor neighbor = Get(peer);
-            neighbor.Receivers += change;
-            if (change > 0)
-                neighbor.IsRelayed = isRelayed;
-            if (neighbor.Receivers == (change > 0 ? 1 : 0))
-            {
-                _sources += context.Peers.IsRelay(peer) ? 0 : change;
-                neighbor.Routes = Routes.None;
-            }
+            neighbor.Receivers++;
+            neighbor.IsRelayed = isRelayed;
+            if (neighbor.Receivers > 1)
+                return;
+            if (!context.Peers.IsRelay(peer))
+                _sources++;
+            neighbor.Routes = Routes.None;
+        }
+    }
+
+    /// <summary>Counts the end of a stream from a peer. After its last one, the peer's routes no longer hold.</summary>
+    public void EndReceiving(ulong peer)
+    {
+        lock (_lock)
+        {
+            Neighbor neighbor = Get(peer);
+            neighbor.Receivers--;
+            if (neighbor.Receivers > 0)
+                return;
+            if (!context.Peers.IsRelay(peer))
+                _sources--;
+            neighbor.Routes = Routes.None;
         }
     }
 
@@ -143,8 +161,10 @@ internal sealed class Neighbors(WorkerContext context, Upload upload, StreamOwne
             HashSet<ulong> routed = [.. heard, .. relayed, context.Id];
             foreach ((ulong id, Neighbor neighbor) in _all.Where(peer => peer.Value.Sender is not null))
             {
-                IEnumerable<ulong> wanted = neighbor.Routes.Heard.Where(one => context.Peers.Find(one) is not null && routed.Add(one));
-                Tell(neighbor, neighbor == Relay ? new([], relayed) : new(heard, [.. wanted], UsesRelay: relayed.Contains(id)));
+                if (neighbor == Relay)
+                    Tell(neighbor, new(Heard: [], Wanted: relayed));
+                else
+                    Tell(neighbor, new(heard, RouteThrough(neighbor, routed), UsesRelay: relayed.Contains(id)));
             }
 
             _sources = routed.Count - 1;
@@ -155,11 +175,13 @@ internal sealed class Neighbors(WorkerContext context, Upload upload, StreamOwne
     {
         lock (_lock)
         {
-            ReadOnlySpan<byte> sequence = [(byte)++_sequence, (byte)(_sequence >> 8)];
+            _sequence++;
+            ReadOnlySpan<byte> sequence = [(byte)_sequence, (byte)(_sequence >> 8)];
             bool needsRelay = owner.Method == GossipMethods.Sparse && context.Peers.Relay is { Keeps: true };
             for (int i = 0; i < _all.Count; i++)
             {
-                Neighbor? neighbor = _all.GetValueAtIndex(i), hop = NextHopTo(neighbor);
+                Neighbor? neighbor = _all.GetValueAtIndex(i);
+                Neighbor? hop = NextHopTo(neighbor);
                 if (hop == neighbor)
                     Queue(neighbor, FrameKind.Broadcast, sequence, packet);
                 else
@@ -200,8 +222,11 @@ internal sealed class Neighbors(WorkerContext context, Upload upload, StreamOwne
                 backlogs[count++] = neighbor.Outbox.Backlog(context.Now);
             }
 
+            if (count == 0)
+                return TimeSpan.Zero;
             backlogs[..count].Sort();
-            return TimeSpan.FromSeconds(count == 0 ? 0 : Math.Min(backlogs[(count - 1) / 2], context.Options.Timeout.TotalSeconds));
+            double median = backlogs[(count - 1) / 2];
+            return TimeSpan.FromSeconds(Math.Min(median, context.Options.Timeout.TotalSeconds));
         }
     }
 
@@ -215,9 +240,18 @@ internal sealed class Neighbors(WorkerContext context, Upload upload, StreamOwne
             int count = 0;
             for (int i = 0; i < _all.Count; i++)
             {
-                // Each call advances the estimates of a stream by one interval.
-                if (NextHopTo(_all.GetValueAtIndex(i)) is { } hop)
-                    budgets[count++] = hop == Relay ? ofRelay ??= BudgetOf(hop) : BudgetOf(hop);
+                if (NextHopTo(_all.GetValueAtIndex(i)) is not { } hop)
+                    continue;
+                if (hop == Relay)
+                {
+                    // Several peers may be behind the relay. Ask its stream only once, because each call advances the estimates.
+                    ofRelay ??= BudgetOf(hop);
+                    budgets[count++] = ofRelay.Value;
+                }
+                else
+                {
+                    budgets[count++] = BudgetOf(hop);
+                }
             }
 
             return SendingRate.BudgetForAll(budgets[..count]);
@@ -228,10 +262,40 @@ internal sealed class Neighbors(WorkerContext context, Upload upload, StreamOwne
     }
 
     /// <summary>Returns the neighbor that carries the broadcasts for a worker: itself or the relay. Otherwise, it returns null.</summary>
-    private Neighbor? NextHopTo(Neighbor neighbor) =>
-        neighbor.Sender is null || neighbor == Relay ? null : neighbor.Routes.UsesRelay && !_sendsToOne ? Relay ?? neighbor : neighbor;
+    private Neighbor? NextHopTo(Neighbor neighbor)
+    {
+        if (neighbor.Sender is null || neighbor == Relay)
+            return null;
+        if (neighbor.Routes.UsesRelay && !_sendsToOne)
+            return Relay ?? neighbor;
+        return neighbor;
+    }
 
-    private Neighbor Get(ulong peer) => _all.TryGetValue(peer, out Neighbor? neighbor) ? neighbor : _all[peer] = new();
+    /// <summary>Returns the workers that a neighbor hears and that have no route yet, and adds them to those that have one.</summary>
+    private ulong[] RouteThrough(Neighbor neighbor, HashSet<ulong> routed)
+    {
+        List<ulong> wanted = [];
+        foreach (ulong worker in neighbor.Routes.Heard)
+        {
+            if (context.Peers.Find(worker) is null)
+                continue;
+            if (routed.Add(worker))
+                wanted.Add(worker);
+        }
+
+        return [.. wanted];
+    }
+
+    private Neighbor Get(ulong peer)
+    {
+        if (!_all.TryGetValue(peer, out Neighbor? neighbor))
+        {
+            neighbor = new();
+            _all[peer] = neighbor;
+        }
+
+        return neighbor;
+    }
 
     private void Queue(Neighbor neighbor, FrameKind kind, ReadOnlySpan<byte> head, ReadOnlySpan<byte> body)
     {

@@ -13,8 +13,11 @@ internal sealed class SendingRate
     /// <summary>The backlog to aim for, in round trips. Each batch leaves the link idle for one.</summary>
     private const int RoundTrips = 4;
 
-    /// <summary>The backlog to aim for after a packet, and the least that a packet may add, in intervals between two packets.</summary>
-    private const double MaxIntervals = 1.25, MinIntervals = 0.5;
+    /// <summary>The backlog to aim for after a packet, in intervals between two packets.</summary>
+    private const double MaxIntervals = 1.25;
+
+    /// <summary>The least backlog that a packet may add, in the same unit.</summary>
+    private const double MinIntervals = 0.5;
 
     /// <summary>The weight of earlier batches in the estimate of the rate.</summary>
     private const double Decay = 0.8;
@@ -27,7 +30,8 @@ internal sealed class SendingRate
 
     private (long Bytes, TimeSpan Began) _batch;
     private (double Bytes, double Seconds) _delivered;
-    private double _shortest = double.MaxValue, _lateness;
+    private double _shortest = double.MaxValue;
+    private double _lateness;
 
     /// <summary>The longest recent interval in seconds. On a very slow link, a packet waits for several steps.</summary>
     private double _interval;
@@ -52,17 +56,12 @@ internal sealed class SendingRate
     /// <summary>Records that the peer has confirmed the batch.</summary>
     public void Delivered(TimeSpan now)
     {
-        (long bytes, double seconds) = (_batch.Bytes, (now - _batch.Began).TotalSeconds);
+        long bytes = _batch.Bytes;
+        double seconds = (now - _batch.Began).TotalSeconds;
         Abandon();
         if (bytes == 0 || seconds <= 0)
             return;
-        if (seconds < _shortest)
-            RoundTrip = _shortest = seconds;
-        else if (Math.Abs(seconds - RoundTrip) >= RoundTrip / 2)
-            RoundTrip = Math.Max(_shortest, SlowDecay * RoundTrip);
-        _lateness = Math.Max(0, _lateness + Math.Min(1, seconds / TargetFor(_interval) - 1));
-        if (_lateness >= MaxLateness)
-            (RoundTrip, _lateness) = (Math.Min(seconds, (1 - Decay) * _delivered.Seconds), 0);
+        UpdateRoundTrip(seconds);
 
         // A small batch that leaves the link idle shows only a lower bound of the rate.
         bool isSmall = seconds < _interval / 2 && bytes < (1 - Decay) * _delivered.Bytes / 2;
@@ -86,7 +85,10 @@ internal sealed class SendingRate
     public double Backlog(TimeSpan now, long queued)
     {
         double rate = BytesPerSecond(now);
-        return rate == 0 ? 0 : Math.Max(0, _batch.Bytes / rate - (now - _batch.Began).TotalSeconds) + queued / rate;
+        if (rate == 0)
+            return 0;
+        double restOfBatch = Math.Max(0, _batch.Bytes / rate - (now - _batch.Began).TotalSeconds);
+        return restOfBatch + queued / rate;
     }
 
     /// <summary>Returns the size of a packet that keeps the link busy until the next one, without letting the queue grow.</summary>
@@ -98,6 +100,27 @@ internal sealed class SendingRate
         double seconds = interval.TotalSeconds;
         _interval = Math.Max(seconds, SlowDecay * _interval);
         return BytesPerSecond(now) * Math.Max(TargetFor(seconds) - Backlog(now, queued), MinIntervals * seconds);
+    }
+
+    private void UpdateRoundTrip(double seconds)
+    {
+        if (seconds < _shortest)
+        {
+            _shortest = seconds;
+            RoundTrip = seconds;
+        }
+        else if (Math.Abs(seconds - RoundTrip) >= RoundTrip / 2)
+        {
+            RoundTrip = Math.Max(_shortest, SlowDecay * RoundTrip);
+        }
+
+        _lateness = Math.Max(0, _lateness + Math.Min(1, seconds / TargetFor(_interval) - 1));
+        if (_lateness >= MaxLateness)
+        {
+            // The batches have stayed late although they became smaller, so the round trip itself has grown.
+            RoundTrip = Math.Min(seconds, (1 - Decay) * _delivered.Seconds);
+            _lateness = 0;
+        }
     }
 
     /// <summary>Returns the seconds of backlog to aim for.</summary>

@@ -55,18 +55,20 @@ internal sealed class StreamMesh(RpcEndpoint endpoint, StreamOwner owner) : IStr
     /// <summary>Called in a relay with the content of each broadcast, after that has been forwarded.</summary>
     public Action<Link, ReadOnlySpan<byte>>? Heard { get; init; }
 
+    private bool IsRunning => !_isClosed && !endpoint.IsClosing;
+
     public void ResetMissedShare() => _sequences.Reset();
 
     public void Start() => endpoint.RunInBackground(async () =>
     {
-        while (!_isClosed && !endpoint.IsClosing)
+        while (IsRunning)
         {
             foreach (ulong id in endpoint.Peers.Ids.Take(GossipMethods.MaxOneWayWorkers))
                 DialIfMissing(id);
             PeerRecord? relay = endpoint.Peers.Relay?.Record;
             if (relay is not null)
                 DialIfMissing(relay.Id);
-            Abort(link => link.Peer == relay?.Id ? link.Record != relay : endpoint.Peers.Find(link.Peer) is null);
+            Abort(link => IsObsolete(link, relay));
             _neighbors.UpdateRoutes();
             await _alarm.WaitAsync(Tick).ConfigureAwait(false);
         }
@@ -104,11 +106,23 @@ internal sealed class StreamMesh(RpcEndpoint endpoint, StreamOwner owner) : IStr
         await ServeAsync(link, peer, sends).ConfigureAwait(false);
     }
 
+    /// <summary>Returns true if a stream leads to a relay that another has replaced, or to a peer that has been removed.</summary>
+    private bool IsObsolete(Link link, PeerRecord? relay)
+    {
+        if (link.Peer == relay?.Id)
+            return link.Record != relay;
+        return endpoint.Peers.Find(link.Peer) is null;
+    }
+
     private void DialIfMissing(ulong id)
     {
         (TimeSpan? sendsSince, bool receives) = _neighbors.StateOf(id);
-        bool isMissing = sendsSince is null || (!receives && endpoint.Now >= sendsSince + Tick);
-        if (!isMissing || endpoint.Peers.Find(id) is not { HasAddress: true } || endpoint.Peers.Record(id) is not { } peer)
+
+        // Once this worker sends, the peer has one tick to open the opposite stream itself.
+        bool isIncomingOverdue = !receives && endpoint.Now >= sendsSince + Tick;
+        if (sendsSince is not null && !isIncomingOverdue)
+            return;
+        if (endpoint.Peers.Find(id) is not { HasAddress: true } || endpoint.Peers.Record(id) is not { } peer)
             return;
         lock (_lock)
         {
@@ -144,7 +158,7 @@ internal sealed class StreamMesh(RpcEndpoint endpoint, StreamOwner owner) : IStr
         Failure failure = await owner.Contacts.ExplainAsync(peer, response.Failure).ConfigureAwait(false);
 
         // A peer that sends to this worker is healthy, although it cannot be reached, and will open the other stream too.
-        if (!_isClosed && !endpoint.IsClosing && !_neighbors.StateOf(peer.Id).Receives)
+        if (IsRunning && !_neighbors.StateOf(peer.Id).Receives)
             owner.Contacts.Ended(peer, failure, cost: endpoint.Now - began);
     }
 
@@ -182,16 +196,17 @@ internal sealed class StreamMesh(RpcEndpoint endpoint, StreamOwner owner) : IStr
 
     private async Task ReceiveAsync(Link link, PeerRecord peer)
     {
-        _neighbors.CountReceiver(peer.Id, 1, link.Duplex.IsRelayed);
+        _neighbors.BeginReceiving(peer.Id, link.Duplex.IsRelayed);
         try
         {
             var receiver = new FrameReceiver(endpoint, endpoint.Upload, link.Duplex, (kind, content) => Handle(link, peer, kind, content));
-            if (!await receiver.RunAsync().ConfigureAwait(false))
+            bool wasIntact = await receiver.RunAsync().ConfigureAwait(false);
+            if (!wasIntact)
                 owner.Contacts?.Note(peer, new(FailureKind.Checksum, $"{link.PeerName} sent data that was corrupted in transit"));
         }
         finally
         {
-            _neighbors.CountReceiver(peer.Id, -1);
+            _neighbors.EndReceiving(peer.Id);
         }
     }
 
@@ -200,30 +215,48 @@ internal sealed class StreamMesh(RpcEndpoint endpoint, StreamOwner owner) : IStr
     /// </summary>
     private TimeSpan Handle(Link link, PeerRecord neighbor, FrameKind kind, ReadOnlySpan<byte> content)
     {
-        TimeSpan backlog = kind == FrameKind.Broadcast ? _neighbors.Forward(neighbor.Id, content) : TimeSpan.Zero;
+        TimeSpan backlog = TimeSpan.Zero;
         if (kind == FrameKind.Broadcast)
+        {
+            backlog = _neighbors.Forward(neighbor.Id, content);
             Heard?.Invoke(link, content);
+        }
+
         if (!TryDeliver(neighbor, kind, content))
             owner.Contacts?.Note(neighbor, new(FailureKind.Protocol, $"{endpoint.Describe(neighbor.Id)} sent a malformed message"));
         return backlog;
     }
 
-    private bool TryDeliver(PeerRecord neighbor, FrameKind kind, ReadOnlySpan<byte> content)
+    /// <summary>Returns false if the frame is malformed.</summary>
+    private bool TryDeliver(PeerRecord neighbor, FrameKind kind, ReadOnlySpan<byte> content) => kind switch
     {
-        if (kind == FrameKind.Routes && Routes.TryDecode(content) is { } routes)
-        {
-            _neighbors.Learn(neighbor.Id, routes);
-            return true;
-        }
+        FrameKind.Broadcast or FrameKind.Forwarded => TryDeliverBroadcast(neighbor, kind, content),
+        FrameKind.Direct => owner.Receive(neighbor.Id, neighbor, content),
+        FrameKind.Routes => TryLearnRoutes(neighbor, content),
+        FrameKind.KeepAlive => true,
+        _ => false,
+    };
 
-        if (kind is not (FrameKind.Broadcast or FrameKind.Forwarded))
-            return kind == FrameKind.Direct ? owner.Receive(neighbor.Id, neighbor, content) : kind == FrameKind.KeepAlive;
+    private bool TryLearnRoutes(PeerRecord neighbor, ReadOnlySpan<byte> content)
+    {
+        if (Routes.TryDecode(content) is not { } routes)
+            return false;
+        _neighbors.Learn(neighbor.Id, routes);
+        return true;
+    }
+
+    private bool TryDeliverBroadcast(PeerRecord neighbor, FrameKind kind, ReadOnlySpan<byte> content)
+    {
         var reader = new WireReader(content);
         ulong origin = kind == FrameKind.Forwarded ? reader.Fixed<ulong>() : neighbor.Id;
         ushort sequence = reader.Fixed<ushort>();
         if (reader.HasFailed)
             return false;
-        if (endpoint.Peers.Record(origin) is not { } sender || !_sequences.IsNew(origin, sequence))
+
+        // A broadcast from an unknown worker, or one that has already arrived, is ignored but not malformed.
+        if (endpoint.Peers.Record(origin) is not { } sender)
+            return true;
+        if (!_sequences.IsNew(origin, sequence))
             return true;
         return owner.Receive(origin, endpoint.Peers.IsRelay(neighbor.Id) ? sender : neighbor, reader.Rest);
     }

@@ -24,7 +24,8 @@ internal readonly record struct Envelope
 
     public const byte CurrentVersion = 26;
 
-    private const int FieldsOffset = 5, ChecksumOffset = Size - ChecksumSize;
+    private const int FieldsOffset = 5;
+    private const int ChecksumOffset = Size - ChecksumSize;
 
     private static ReadOnlySpan<byte> Magic => "DPWA"u8;
 

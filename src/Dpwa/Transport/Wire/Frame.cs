@@ -29,17 +29,22 @@ internal enum FrameKind
 /// </summary>
 internal readonly record struct Frame(byte[] Buffer, int Length, TimeSpan QueuedAt) : IDisposable
 {
-    public const int HeaderSize = 8, MaxContent = 1 << 20;
+    public const int HeaderSize = 8;
+    public const int MaxContent = 1 << 20;
 
-    /// <summary>The bytes that a receiver returns: while a frame arrives slowly, and when it has been processed.</summary>
-    public const byte Progress = 0, Receipt = 1;
+    /// <summary>The byte that a receiver returns while a frame arrives slowly.</summary>
+    public const byte Progress = 0;
+
+    /// <summary>The byte that a receiver returns when it has processed a frame.</summary>
+    public const byte Receipt = 1;
 
     private const int KindBits = 3;
 
     /// <summary>Creates a frame whose content has two parts.</summary>
     public static Frame Of(FrameKind kind, ReadOnlySpan<byte> head, ReadOnlySpan<byte> body, TimeSpan now)
     {
-        int length = head.Length + body.Length, prefix = length << KindBits | (int)kind;
+        int length = head.Length + body.Length;
+        int prefix = length << KindBits | (int)kind;
         byte[] buffer = ArrayPool<byte>.Shared.Rent(HeaderSize + length);
         head.CopyTo(buffer.AsSpan(HeaderSize));
         body.CopyTo(buffer.AsSpan(HeaderSize + head.Length));

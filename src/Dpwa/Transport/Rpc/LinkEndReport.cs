@@ -1,0 +1,56 @@
+using Dpwa.Monitoring;
+using Dpwa.Peers;
+
+namespace Dpwa.Transport.Rpc;
+
+/// <summary>Records what the end of a connection says about its peer: that it has exited, misbehaved or shut down.</summary>
+internal static class LinkEndReport
+{
+    /// <summary>Updates the peer's record, the metrics and the log. <see cref="Connections"/> calls it once for each link.</summary>
+    public static void Publish(RpcEndpoint endpoint, Link link)
+    {
+        if (link is { Record: { } peer, End.WasClosedByPeer: { } wasClosedByPeer, Duplex.IsRelayed: false })
+            NoteHangUp(endpoint, link, peer, wasClosedByPeer);
+
+        Failure failure = link.End.Failure;
+        if (!link.End.IsReported && IsMisbehavior(failure))
+            ReportRejected(endpoint, link, failure);
+        if (failure.Kind == FailureKind.Leaving)
+            NoteGoodbye(endpoint, link);
+    }
+
+    private static bool IsMisbehavior(in Failure failure) =>
+        failure.IsBadPayload || failure.Kind is FailureKind.TimedOut or FailureKind.NotAuthenticated;
+
+    /// <summary>
+    /// A process that exits closes its connections while they are still active. If the peer closes one after a silence, it has
+    /// more likely timed out, as in an outage.
+    /// </summary>
+    private static void NoteHangUp(RpcEndpoint endpoint, Link link, PeerRecord peer, bool wasClosedByPeer)
+    {
+        TimeSpan recently = endpoint.Now - 0.8 * endpoint.Options.Timeout;
+        if (!wasClosedByPeer)
+            peer.HungUpAt = TimeSpan.MinValue;
+        else if (peer.HeardAt > recently || link.ReceivedAt > recently)
+            peer.HungUpAt = endpoint.Now;
+    }
+
+    /// <summary>Reports a client that misbehaves. Each one is counted, but only the first of its kind is logged.</summary>
+    private static void ReportRejected(RpcEndpoint endpoint, Link link, in Failure failure)
+    {
+        DpwaMeter.ClientRejected(endpoint.Name, failure.Kind.ToString());
+        string client = endpoint.Peers.Find(link.Peer)?.Name ?? "a client";
+        endpoint.Log.Once("rejected", $"{failure.Kind} {failure.Identity}")?.ClientRejected(client, failure.Kind, failure.Text);
+    }
+
+    private static void NoteGoodbye(RpcEndpoint endpoint, Link link)
+    {
+        if (link.Message.Sender != link.Peer || endpoint.Misdirected(link.Message.Envelope) is not null)
+            return;
+        if (endpoint.Peers.Record(link.Peer) is not { } peer)
+            return;
+        bool isFirst = peer.SaidGoodbye(endpoint.Now, link.Message.Incarnation, endpoint.Peers.NextRandom());
+        if (isFirst)
+            endpoint.Log.PeerLeft(endpoint.NameOf(link.Peer));
+    }
+}
