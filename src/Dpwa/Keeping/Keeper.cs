@@ -99,7 +99,7 @@ internal sealed class Keeper(RpcEndpoint endpoint, CircuitBroker broker, KeptFil
 
     public void Hear(Link stream, ReadOnlySpan<byte> broadcast)
     {
-        if (_followed is { } model && !IsSameTraining(model, RunStamp.Of(stream)))
+        if (_followed is { } model && !model.IsOfSameTraining(RunStamp.Of(stream)))
             _follower.Stop();
         _follower.Hear(stream.Record!, broadcast);
     }
@@ -127,10 +127,6 @@ internal sealed class Keeper(RpcEndpoint endpoint, CircuitBroker broker, KeptFil
             _ => link.RefuseAsync(RefusalReason.Unsupported),
         };
     }
-
-    /// <summary>Returns true if a stamp comes from the same training of the program as a model, with the same settings.</summary>
-    public static bool IsSameTraining(Manifest model, in RunStamp stamp) =>
-        stamp.Run.Number == model.Offer.Run && stamp.ConflictWith(model.Stamp) is null;
 
     private async Task RunAsync()
     {
@@ -244,7 +240,7 @@ internal sealed class Keeper(RpcEndpoint endpoint, CircuitBroker broker, KeptFil
     {
         if (latest is not { Offer.IsMerged: false })
             return;
-        if (_follower.IsIntact && IsSameTraining(_copy!.Manifest, latest.Stamp))
+        if (_follower.IsIntact && _copy!.Manifest.IsOfSameTraining(latest.Stamp))
             _copy.Manifest = _copy.Manifest with { Run = latest.Run };
     }
 
@@ -284,7 +280,7 @@ internal sealed class Keeper(RpcEndpoint endpoint, CircuitBroker broker, KeptFil
 
         // The worker has trained on during the pause, and the state of its callbacks should be as new as the weights.
         Manifest? latest = (await reader.DescribeAsync().ConfigureAwait(false)).Value;
-        if (latest is { Offer.IsMerged: false } && IsSameTraining(manifest, latest.Stamp))
+        if (latest is { Offer.IsMerged: false } && manifest.IsOfSameTraining(latest.Stamp))
         {
             manifest = manifest with { Run = latest.Run };
             _followed = manifest;

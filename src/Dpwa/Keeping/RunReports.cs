@@ -74,7 +74,7 @@ internal sealed class RunReports
     {
         if (_checkpoint is not { Record.Writer: { } state } report)
             return null;
-        if (!Keeper.IsSameTraining(model, report.Stamp))
+        if (!model.IsOfSameTraining(report.Stamp))
             return null;
         return state.Supersedes(model.Run.Record.Writer) ? state : null;
     }

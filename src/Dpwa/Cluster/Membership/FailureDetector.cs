@@ -31,9 +31,14 @@ internal sealed class FailureDetector
     /// <summary>The number of ticks without a sign of life that a healthy peer does not exceed.</summary>
     public const int Usual = Timeout / 3;
 
+    private const int TicksPerRequestTimeout = 5;
+
     private readonly Dictionary<ulong, (long At, FailureCause Cause)> _heard = [];
 
     public long Ticks { get; private set; }
+
+    /// <summary>Returns the time from one tick to the next.</summary>
+    public static TimeSpan IntervalOf(DpwaOptions options) => options.Timeout / TicksPerRequestTimeout;
 
     public void Tick() => Ticks++;
 

@@ -1,6 +1,6 @@
 namespace Dpwa.Cluster.Membership;
 
-/// <summary>Decides when urgent changes of the record are sent. The caller holds the record's lock.</summary>
+/// <summary>Decides when urgent changes of the record are sent. The lock of <see cref="SharedRecord"/> serializes the calls.</summary>
 /// <remarks>
 /// Normally, an urgent change sends the whole record to all peers at once. At the end of a run, every worker changes its entry
 /// several times, which would fill a slow link. If the link's speed is set, only this worker's own entry goes out at once, and
@@ -11,7 +11,7 @@ internal sealed class HeartbeatPacing
     /// <summary>The share of the link's bandwidth that broadcasts of the whole record may take.</summary>
     private const double MaxShareOfLink = 0.02;
 
-    private bool _hasUrgentChange;
+    private volatile bool _hasUrgentChange;
     private bool _isOwnEntryDue;
 
     /// <summary>The speed of this worker's link; 0 not to delay anything.</summary>
@@ -20,7 +20,7 @@ internal sealed class HeartbeatPacing
     public bool IsLimited => BytesPerSecond > 0;
 
     /// <summary>Whether a change waits for a broadcast. This may be read without the lock.</summary>
-    public bool HasUrgentChange => Volatile.Read(ref _hasUrgentChange);
+    public bool HasUrgentChange => _hasUrgentChange;
 
     /// <summary>The time until which a broadcast has been delayed; null if none has.</summary>
     public TimeSpan? BroadcastAt { get; private set; }

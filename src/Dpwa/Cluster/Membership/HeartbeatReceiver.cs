@@ -7,68 +7,70 @@ namespace Dpwa.Cluster.Membership;
 
 /// <summary>Merges the records that peers send, and rejects peers that belong to a different run.</summary>
 /// <remarks>The worker's request handler calls it on the thread of the connection on which a message has arrived.</remarks>
-internal sealed class HeartbeatReceiver(RpcEndpoint endpoint, Heartbeats heartbeats, SharedRecord shared, HeartbeatPacing pacing)
+internal sealed class HeartbeatReceiver(
+    RpcEndpoint endpoint,
+    SharedRecord shared,
+    RunIdentity identity,
+    PeerLiveness liveness,
+    RecordHistory history,
+    HeartbeatPacing pacing,
+    HeartbeatSender sender)
 {
-    private PreviousRun? _previous;
+    private volatile PreviousRun? _previous;
+
+    /// <summary>Called after each heartbeat once the record says that the final model has been saved.</summary>
+    public required Action HeardOfSaves { get; init; }
 
     /// <summary>Checks the sender of a link's last message. If it belongs to this run, the two agree on the run's ID.</summary>
     /// <returns>The reason to reject the sender; null if it belongs to this run.</returns>
-    public RefusalReason? Admit(Link link)
-    {
-        Envelope message = link.Message.Envelope;
-        var theirs = RunStamp.Of(link);
-        lock (shared.Lock)
-        {
-            RunRecord record = shared.Current;
-            RefusalReason? refusal = heartbeats.Identity.Meet(theirs, record.Knows(message.Sender, message.Incarnation));
-            if (refusal is null && heartbeats.Liveness.IsTracking && record.HasRestarted(message.Sender, message.Incarnation))
-                MarkRestarted(message.Sender);
-
-            // In a sweep, a peer may still be in the previous trial. Wait for it, or it would never catch up with this worker.
-            bool isOneRunBehind = theirs.Run.Value != 0 && theirs.Run.NextNumber == heartbeats.Id.Number;
-            if (isOneRunBehind && message.Type != MessageType.Goodbye)
-                record.MarkComing(message.Sender);
-            if (refusal is RefusalReason.OtherModel or RefusalReason.OtherTerms)
-                Exclude(message.Sender);
-            return refusal;
-        }
-    }
+    public RefusalReason? Admit(Link link) =>
+        shared.Use((Receiver: this, Link: link), static (record, call) => call.Receiver.AdmitTo(record, call.Link));
 
     /// <summary>Merges the record in the heartbeat or goodbye that has just arrived, and replies if the peer expects it.</summary>
     /// <exception cref="TransportException">The record is invalid.</exception>
     public void Received(Link link)
     {
         // The training thread may begin the next run at any time, so remember the run to which the sender was admitted.
-        RefusalReason? refusal;
-        RunRecord record;
-        lock (shared.Lock)
-        {
-            refusal = Admit(link);
-            record = shared.Current;
-        }
-
+        (RunRecord record, RefusalReason? refusal) = shared.Use(current => (current, AdmitTo(current, link)));
         if (refusal is null)
             MergeInto(record, link);
         if (record.Saved is not null)
-            heartbeats.Publish(self => self with { KnownSaves = shared.Current.Saved?.Saves.Length ?? 0 });
+            HeardOfSaves();
         if (refusal is not null)
             LogRejection(link, refusal.Value);
         if (link.Message.Type == MessageType.Heartbeat)
         {
-            byte[] reply = refusal is null ? heartbeats.Sender.Encode(MessageType.HeartbeatReply) : ReplyToOtherRun(RunStamp.Of(link));
+            byte[] reply = refusal is null ? sender.Encode(MessageType.HeartbeatReply) : ReplyToOtherRun(RunStamp.Of(link));
             link.SendHeartbeat(reply, expectsReply: false);
         }
 
         if (pacing.HasUrgentChange)
-            heartbeats.Sender.Wake();
+            sender.Wake();
         else
             shared.NotifyChanged();
     }
 
-    /// <summary>Keeps the last heartbeat of a run, for peers that still wait for that run to end. The caller holds the lock.</summary>
+    /// <summary>Keeps the last heartbeat of a run, for peers that still wait for that run to end.</summary>
     public void RememberRun(RunId id, byte[] lastHeartbeat) => _previous = new(id, lastHeartbeat);
 
-    // These two are methods so that Admit, which runs for every request, allocates no closure.
+    private RefusalReason? AdmitTo(RunRecord record, Link link)
+    {
+        Envelope message = link.Message.Envelope;
+        var theirs = RunStamp.Of(link);
+        RefusalReason? refusal = identity.Meet(theirs, record.Knows(message.Sender, message.Incarnation));
+        if (refusal is null && liveness.IsTracking && record.HasRestarted(message.Sender, message.Incarnation))
+            MarkRestarted(message.Sender);
+
+        // In a sweep, a peer may still be in the previous trial. Wait for it, or it would never catch up with this worker.
+        bool isOneRunBehind = theirs.Run.Value != 0 && theirs.Run.NextNumber == identity.Id.Number;
+        if (isOneRunBehind && message.Type != MessageType.Goodbye)
+            record.MarkComing(message.Sender);
+        if (refusal is RefusalReason.OtherModel or RefusalReason.OtherTerms)
+            Exclude(message.Sender);
+        return refusal;
+    }
+
+    // These two are methods so that AdmitTo, which runs for every request, allocates no closure.
     private void MarkRestarted(ulong peer) => shared.Edit(record => record.MarkRestarted(peer));
 
     private void Exclude(ulong peer) => shared.Edit(record => record.Exclude(peer));
@@ -79,24 +81,21 @@ internal sealed class HeartbeatReceiver(RpcEndpoint endpoint, Heartbeats heartbe
             return;
         RecordMessage theirs = RecordFormat.TryDecode(link.Message.Fields.Rest)
             ?? throw new TransportException(new(FailureKind.Protocol, $"{link.PeerName} sent an invalid heartbeat"));
-        heartbeats.Sender.Start();
+        sender.Start();
         shared.Edit(current =>
         {
             bool isUrgent = record.Merge(theirs);
             if (isUrgent)
                 pacing.AddUrgentChange();
             if (record == current)
-                heartbeats.History.MarkBegunBy(endpoint.Now - theirs.Age);
+                history.MarkBegunBy(endpoint.Now - theirs.Age);
         });
     }
 
     private byte[] ReplyToOtherRun(in RunStamp theirs)
     {
-        lock (shared.Lock)
-        {
-            if (_previous?.Id.Meet(theirs.Run, isKnown: false) is not null)
-                return _previous.LastHeartbeat;
-        }
+        if (_previous is { } previous && previous.Id.Meet(theirs.Run, isKnown: false) is not null)
+            return previous.LastHeartbeat;
 
         // The reply needs no record, because its stamp is enough for the peer to see why it was rejected.
         return endpoint.Encode(new RawMessage(MessageType.HeartbeatReply), to: 0);

@@ -11,8 +11,6 @@ namespace Dpwa.Cluster.Membership;
 /// </remarks>
 internal sealed class HeartbeatSender
 {
-    private const int TicksPerTimeout = 5;
-
     /// <summary>The number of connections that get a heartbeat in each tick.</summary>
     private const int Fanout = 2;
 
@@ -42,10 +40,7 @@ internal sealed class HeartbeatSender
         _targets = new(endpoint, opened: link => link.SendHeartbeat(Encode(MessageType.Heartbeat), expectsReply: true));
     }
 
-    private TimeSpan Interval => IntervalOf(_endpoint.Options);
-
-    /// <summary>Returns the time from one tick to the next.</summary>
-    public static TimeSpan IntervalOf(DpwaOptions options) => options.Timeout / TicksPerTimeout;
+    private TimeSpan Interval => FailureDetector.IntervalOf(_endpoint.Options);
 
     /// <summary>Starts the loop, unless the cluster is large.</summary>
     public void StartIfSmall()
@@ -57,14 +52,8 @@ internal sealed class HeartbeatSender
     /// <summary>Starts the loop, unless it is already running.</summary>
     public void Start()
     {
-        lock (_record.Lock)
-        {
-            if (_liveness.IsTracking)
-                return;
-            _liveness.StartTracking();
-        }
-
-        _endpoint.RunInBackground(RunAsync);
+        if (_liveness.TryStartTracking())
+            _endpoint.RunInBackground(RunAsync);
     }
 
     /// <summary>Wakes the loop and all who wait for the record, after an urgent change or when the worker shuts down.</summary>
@@ -74,14 +63,13 @@ internal sealed class HeartbeatSender
         _record.NotifyChanged();
     }
 
-    /// <summary>Makes the loop retry unreachable peers without their backoff. The caller holds the lock.</summary>
+    /// <summary>Makes the loop retry unreachable peers without their backoff. Call it during an edit.</summary>
     public void RequestRedial() => _mustRedial = true;
 
     /// <summary>Keeps the record from filling a slow link at the end of this run. See <see cref="HeartbeatPacing"/>.</summary>
     public void Pace(double bytesPerSecond)
     {
-        lock (_record.Lock)
-            _pacing.BytesPerSecond = bytesPerSecond;
+        _record.Use(_ => _pacing.BytesPerSecond = bytesPerSecond);
         ConnectToLowestRank();
     }
 
@@ -93,11 +81,7 @@ internal sealed class HeartbeatSender
     }
 
     /// <summary>Encodes the current record under the lock, so that it belongs to the same run as the message's stamp.</summary>
-    public byte[] Encode(MessageType type)
-    {
-        lock (_record.Lock)
-            return Encode(type, _record.Current.ToMessage());
-    }
+    public byte[] Encode(MessageType type) => _record.Use(record => Encode(type, record.ToMessage()));
 
     private byte[] Encode(MessageType type, RecordMessage record) =>
         _endpoint.Encode(new RawMessage(type, RecordFormat.Encode(record with { Age = _history.Age })), to: 0);
@@ -129,7 +113,8 @@ internal sealed class HeartbeatSender
             if (isTick)
                 nextTick = _endpoint.Now + Interval;
             Link[] links = _targets.Open();
-            Beat beat = Prepare(links, isTick);
+            WorkerEntry[] lateStarters = _liveness.FindLateStarters();
+            Beat beat = _record.Use(record => Prepare(record, links, lateStarters, isTick));
             Send(beat, links);
             _record.NotifyChanged();
             if (beat.Audience == Audience.All)
@@ -138,32 +123,26 @@ internal sealed class HeartbeatSender
     }
 
     /// <summary>Brings the record up to date, and encodes the messages that are due.</summary>
-    private Beat Prepare(Link[] links, bool isTick)
+    private Beat Prepare(RunRecord record, Link[] links, WorkerEntry[] lateStarters, bool isTick)
     {
-        WorkerEntry[] lateStarters = _liveness.FindLateStarters();
-        lock (_record.Lock)
-        {
-            if (isTick)
-                _record.Edit(Tick);
-            _liveness.Update(links, lateStarters);
+        if (isTick)
+            _record.Edit(Tick);
+        _liveness.Update(links, lateStarters);
+        if (_mustRedial)
+            _targets.RetryAll();
+        _mustRedial = false;
 
-            RecordMessage record = _record.Current.ToMessage();
-            Audience audience = ChooseAudience(record, links.Length, isTick);
-            bool sendsRecord = audience != Audience.Nobody && links.Length > 0;
-            bool sendsOwnEntry = _pacing.TakeOwnEntry();
-            var beat = new Beat(
-                audience,
-                OwnEntry: sendsOwnEntry ? Encode(MessageType.HeartbeatReply, record with { Entries = [record.Entries[0]] }) : null,
-                WholeRecord: sendsRecord ? Encode(MessageType.Heartbeat, record) : [],
-                record.Entries.Count,
-                _record.Current.Ticks,
-                _record.Current.RecentlyHeard());
-
-            if (_mustRedial)
-                _targets.RetryAll();
-            _mustRedial = false;
-            return beat;
-        }
+        RecordMessage message = record.ToMessage();
+        Audience audience = ChooseAudience(message, links.Length, isTick);
+        bool sendsRecord = audience != Audience.Nobody && links.Length > 0;
+        bool sendsOwnEntry = _pacing.TakeOwnEntry();
+        return new(
+            audience,
+            OwnEntry: sendsOwnEntry ? Encode(MessageType.HeartbeatReply, message with { Entries = [message.Entries[0]] }) : null,
+            WholeRecord: sendsRecord ? Encode(MessageType.Heartbeat, message) : [],
+            message.Entries.Count,
+            record.Ticks,
+            record.RecentlyHeard());
     }
 
     private void Tick(RunRecord record)

@@ -31,11 +31,11 @@ internal sealed class Heartbeats
         _rank = rank;
         _host = string.Concat(host.Where(char.IsAscii).Take(RecordFormat.MaxHost));
         _record = new(NewRecord());
-        Identity = new(endpoint, _record.Lock, number, isReturning ? RunStanding.Returning : RunStanding.Drawn);
+        Identity = new(endpoint, number, isReturning ? RunStanding.Returning : RunStanding.Drawn);
         History = new(endpoint, _record, Identity);
         Liveness = new(endpoint, _record, isStarting);
         Sender = new(endpoint, _record, Liveness, History, _pacing);
-        Receiver = new(endpoint, this, _record, _pacing);
+        Receiver = new(endpoint, _record, Identity, Liveness, History, _pacing, Sender) { HeardOfSaves = AcknowledgeSaves };
     }
 
     /// <summary>Occurs on any thread when the record has changed.</summary>
@@ -65,7 +65,7 @@ internal sealed class Heartbeats
     public RunStamp Stamp => Identity.Stamp;
 
     /// <summary>The time from one tick to the next.</summary>
-    public TimeSpan Interval => HeartbeatSender.IntervalOf(_endpoint.Options);
+    public TimeSpan Interval => FailureDetector.IntervalOf(_endpoint.Options);
 
     /// <summary>Whether the first step is published at once, so that peers need not wait for a tick to count this trainer.</summary>
     public bool AnnouncesFirstStep { get; set; }
@@ -93,15 +93,9 @@ internal sealed class Heartbeats
     /// <summary>Counts a step of this worker. The cached view stays, so that a step allocates nothing.</summary>
     public void CountStep(long samples, TimeSpan duration)
     {
-        bool isFirst;
-        lock (_record.Lock)
-        {
-            long steps = _record.Current.CountStep(samples, duration);
-            isFirst = steps == 1 && Liveness.IsTracking;
-            History.MarkStep();
-        }
-
-        if (isFirst && AnnouncesFirstStep)
+        long steps = _record.Use((samples, duration), static (record, step) => record.CountStep(step.samples, step.duration));
+        History.MarkStep();
+        if (steps == 1 && Liveness.IsTracking && AnnouncesFirstStep)
             Publish(static self => self with { Heartbeat = self.Heartbeat + 1 });
     }
 
@@ -134,51 +128,56 @@ internal sealed class Heartbeats
     /// <summary>Leaves a run that has ended, and begins the next one of this process.</summary>
     public void BeginNextRun()
     {
-        byte[] lastHeartbeat;
-        lock (_record.Lock)
-        {
-            if (_isClosed)
-                return;
-            lastHeartbeat = _endpoint.Encode(new RawMessage(MessageType.HeartbeatReply, Leave()), to: 0);
-            Receiver.RememberRun(Id, lastHeartbeat);
-
-            Identity.BeginNextRun();
-            _record.Replace(NewRecord());
-            History.BeginRun();
-            _pacing.BytesPerSecond = 0;
-            Liveness.ExpectPeers();
-        }
-
-        Sender.SendToAll(lastHeartbeat);
+        byte[]? lastHeartbeat = _record.Use(SwitchToNextRun);
+        if (lastHeartbeat is not null)
+            Sender.SendToAll(lastHeartbeat);
     }
 
     /// <summary>Leaves the run permanently, and returns the encoded record for the goodbye message.</summary>
-    public byte[] Close()
+    public byte[] Close() => _record.Use(record =>
     {
-        lock (_record.Lock)
-        {
-            _isClosed = true;
-            return Leave();
-        }
+        _isClosed = true;
+        return Leave(record);
+    });
+
+    /// <summary>Returns the last heartbeat of the run that has ended; null if the worker has shut down.</summary>
+    private byte[]? SwitchToNextRun(RunRecord ended)
+    {
+        if (_isClosed)
+            return null;
+        byte[] lastHeartbeat = _endpoint.Encode(new RawMessage(MessageType.HeartbeatReply, Leave(ended)), to: 0);
+        Receiver.RememberRun(Id, lastHeartbeat);
+
+        Identity.BeginNextRun();
+        _record.Replace(NewRecord());
+        History.BeginRun();
+        _pacing.BytesPerSecond = 0;
+        Liveness.ExpectPeers();
+        return lastHeartbeat;
     }
 
-    private byte[] Leave()
+    private byte[] Leave(RunRecord current)
     {
         _record.Edit(record => record.Publish(record.Self with { Stage = RunStage.Left }));
-        return Liveness.IsTracking ? RecordFormat.Encode(_record.Current.ToMessage()) : [];
+        return Liveness.IsTracking ? RecordFormat.Encode(current.ToMessage()) : [];
     }
+
+    private void AcknowledgeSaves() =>
+        Publish(self => self with { KnownSaves = _record.Use(record => record.Saved?.Saves.Length ?? 0) });
 
     /// <summary>Edits the record. If the function returns true, the change is sent without waiting for a tick.</summary>
     private void PublishEdit(Func<RunRecord, bool> tryChange)
     {
-        lock (_record.Lock)
+        bool hasChanged = _record.TryEdit(record =>
         {
-            if (!_record.TryEdit(tryChange))
-                return;
+            if (!tryChange(record))
+                return false;
             _pacing.AddOwnChange();
             Liveness.ExpectNewPeers();
-        }
-
+            return true;
+        });
+        if (!hasChanged)
+            return;
         Sender.Start();
         Sender.Wake();
     }

@@ -28,27 +28,26 @@ internal sealed class PeerLiveness(RpcEndpoint endpoint, SharedRecord shared, Fu
     /// <inheritdoc cref="IRelays.EndedBy"/>
     public string? EndedByAtRelay => endpoint.Dialer.Relays?.EndedBy;
 
-    private TimeSpan Interval => HeartbeatSender.IntervalOf(endpoint.Options);
+    private TimeSpan Interval => FailureDetector.IntervalOf(endpoint.Options);
 
     /// <summary>Returns true if this machine's launcher has started a worker that has neither joined nor exited yet.</summary>
     public bool IsStarting(string worker) => isStarting(worker);
 
     /// <inheritdoc cref="RunRecord.MayBeInOutage"/>
-    public bool MayBeInOutage(ulong peer)
-    {
-        lock (shared.Lock)
-            return shared.Current.MayBeInOutage(peer);
-    }
+    public bool MayBeInOutage(ulong peer) => shared.Use(peer, static (record, id) => record.MayBeInOutage(id));
 
     /// <inheritdoc cref="SharedRecord.AwaitSilent"/>
     public void AwaitSilent(bool awaits) => shared.AwaitSilent(awaits);
 
-    /// <summary>Starts to judge peers by their heartbeats. The caller holds the lock.</summary>
-    public void StartTracking()
+    /// <summary>Starts to judge peers by their heartbeats. Returns false if that has already started.</summary>
+    public bool TryStartTracking() => shared.TryEdit(_ =>
     {
+        if (_isTracking)
+            return false;
         _isTracking = true;
         ExpectPeers();
-    }
+        return true;
+    });
 
     /// <summary>Assumes that all known peers are alive. Otherwise, a short run could end without waiting for them.</summary>
     public void ExpectPeers() => shared.Edit(record =>
@@ -58,7 +57,7 @@ internal sealed class PeerLiveness(RpcEndpoint endpoint, SharedRecord shared, Fu
             record.Expect(name, rank);
     });
 
-    /// <summary>Calls <see cref="ExpectPeers"/> if discovery has changed the list of peers. The caller holds the lock.</summary>
+    /// <summary>Calls <see cref="ExpectPeers"/> if discovery has changed the list of peers. Call it during an edit.</summary>
     public void ExpectNewPeers()
     {
         if (IsTracking && endpoint.Peers.List != _expected)
@@ -67,7 +66,7 @@ internal sealed class PeerLiveness(RpcEndpoint endpoint, SharedRecord shared, Fu
 
     /// <summary>
     /// Returns the peers that are still starting although this worker has finished. The end of the run waits for them, because
-    /// they would otherwise repeat a short training, or miss the next one. This reads files, so do not hold the lock.
+    /// they would otherwise repeat a short training, or miss the next one. This reads files, so never call it during an edit.
     /// </summary>
     public WorkerEntry[] FindLateStarters()
     {

@@ -6,6 +6,7 @@ namespace Dpwa.Cluster.Membership;
 /// <remarks>A checkpoint stores the result of <see cref="Counts"/>, and loading it calls <see cref="Restore"/>.</remarks>
 internal sealed class RecordHistory
 {
+    private readonly Lock _lock = new();
     private readonly RpcEndpoint _endpoint;
     private readonly SharedRecord _record;
     private readonly RunIdentity _identity;
@@ -32,7 +33,7 @@ internal sealed class RecordHistory
     {
         get
         {
-            lock (_record.Lock)
+            lock (_lock)
                 return _endpoint.Now - _earliestBeginning;
         }
     }
@@ -40,7 +41,7 @@ internal sealed class RecordHistory
     /// <summary>Sets the <see cref="Age"/> to zero.</summary>
     public void BeginRun()
     {
-        lock (_record.Lock)
+        lock (_lock)
         {
             _ownBeginning = _endpoint.Now;
             _earliestBeginning = _ownBeginning;
@@ -50,7 +51,7 @@ internal sealed class RecordHistory
     /// <summary>Notes that the run had already begun at a time of this worker's clock.</summary>
     public void MarkBegunBy(TimeSpan time)
     {
-        lock (_record.Lock)
+        lock (_lock)
         {
             if (time < _earliestBeginning)
                 _earliestBeginning = time;
@@ -60,7 +61,7 @@ internal sealed class RecordHistory
     /// <summary>Adds the time before this worker was created to the <see cref="Age"/>, unless a peer has already reported it.</summary>
     public void Backdate(TimeSpan time)
     {
-        lock (_record.Lock)
+        lock (_lock)
         {
             _ownBeginning -= time;
             MarkBegunBy(_ownBeginning);
@@ -122,7 +123,7 @@ internal sealed class RecordHistory
     /// <summary>Returns true for this process before its first step, and for a worker that was merged into this model.</summary>
     private bool HasNothingToLose(WorkerEntry entry)
     {
-        if (entry.Id == _endpoint.Id && !_record.Current.HasStepped)
+        if (entry.Id == _endpoint.Id && !_record.Use(record => record.HasStepped))
             return true;
         if (_record.View.Self is not { HoldsModel: true, Announced: { } final })
             return false;

@@ -11,16 +11,15 @@ namespace Dpwa.Cluster.Membership;
 internal sealed class RunIdentity
 {
     private readonly RpcEndpoint _endpoint;
-    private readonly Lock _lock;
+    private readonly Lock _lock = new();
     private RunId _id;
     private RunTerms _terms;
     private MethodVote _method;
     private bool _isMethodFixed;
 
-    public RunIdentity(RpcEndpoint endpoint, Lock recordLock, byte number, RunStanding standing)
+    public RunIdentity(RpcEndpoint endpoint, byte number, RunStanding standing)
     {
         _endpoint = endpoint;
-        _lock = recordLock;
         _id = DrawId(number, standing);
     }
 

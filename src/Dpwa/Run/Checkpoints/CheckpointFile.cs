@@ -143,7 +143,8 @@ internal sealed class CheckpointFile : IDisposable
 
                 void Put(Span<byte> bytes)
                 {
-                    hash.AppendData(bytes);
+                    if (hasDigest)
+                        hash.AppendData(bytes);
                     file.Stream.Write(bytes);
                     written += bytes.Length;
                 }
