@@ -5,7 +5,6 @@ import json
 import os
 import subprocess
 import sys
-from unittest import mock
 
 import markers
 import torch
@@ -14,7 +13,6 @@ from teams import TIMEOUT, InFolder, Net, Settings, needs, weights_in
 from torch.utils.data import DataLoader
 
 import dpwa
-from dpwa.integrations import auto
 
 pytestmark = markers.versions
 
@@ -67,7 +65,6 @@ class Unchanged(InFolder):
 
         (saver,) = self.assert_one_training(run, "out/model.safetensors")
         self.assertEqual(1, saver["local"])
-        self.assertNotIn("DPWA_EXCLUDE has no effect", run.stdout)
         self.assertEqual(
             ["first-w1", "prepared-w1"],
             sorted(
@@ -223,25 +220,6 @@ class Unchanged(InFolder):
         """
         run = self.launch("-c", program, DPWA_STAGGER="1", DPWA_REQUIRE_JOIN="0")
         self.assertEqual("w1 True\nw2 True\n", (self.folder / "order").read_text(), run.stdout)
-
-    @needs()
-    def test_a_program_that_calls_dpwa_is_told_that_a_variable_has_no_effect(self):
-        net = torch.nn.Linear(1, 1)
-        with (
-            mock.patch.dict(os.environ, DPWA_SCALE_LR="0"),
-            self.assertLogs("dpwa", "WARNING") as logs,
-        ):
-            dpwa.Training(net, torch.optim.SGD(net.parameters(), 0.1), steps=1).close()
-        self.assertIn("DPWA_SCALE_LR has no effect", logs.output[0])
-
-    def test_an_invalid_option_is_an_error(self):
-        with mock.patch.dict(os.environ, DPWA_SCALE_LR="0", DPWA_INCLUDE="a.*, b"):
-            self.assertEqual({"scale_lr": False, "include": ["a.*", "b"]}, auto.options())
-        with (
-            mock.patch.dict(os.environ, DPWA_SCALE_LR="no"),
-            self.assertRaisesRegex(dpwa.ConfigurationError, "must be 0 or 1"),
-        ):
-            auto.options()
 
 
 @needs("lightning")

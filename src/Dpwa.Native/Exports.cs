@@ -1,6 +1,7 @@
 using System.Runtime.CompilerServices;
 using System.Runtime.InteropServices;
 using System.Text;
+using Dpwa.Cluster.Launchers;
 using Dpwa.Run.Checkpoints;
 using Dpwa.Run.Replicas;
 using Dpwa.Simulation;
@@ -12,7 +13,7 @@ namespace Dpwa.Native;
 /// <summary>Implements the functions of <c>dpwa.h</c>. Exceptions never reach the caller.</summary>
 internal static unsafe partial class Exports
 {
-    private const int Version = 23;
+    private const int Version = 24;
 
     /// <summary>How long a call blocks before it returns <see cref="Status.Pending"/>. Python handles Ctrl-C only between calls.</summary>
     private static readonly TimeSpan MaxWait = TimeSpan.FromMilliseconds(200);
@@ -37,6 +38,13 @@ internal static unsafe partial class Exports
         (DataShard shard, At(localRank)) = CallerWorker.Find(At(options));
         At(rank) = shard.Rank;
         At(worldSize) = shard.WorldSize;
+    });
+
+    [UnmanagedCallersOnly(EntryPoint = "dpwa_environment_options")]
+    public static Status GetEnvironmentOptions(NativeOptions* options, nint* json) => Call(() =>
+    {
+        CallerWorker.UseEnvironment(At(options).Environment);
+        At(json) = Texts.Return(OptionsJson.Of(EnvironmentOptions.Current));
     });
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_open")]

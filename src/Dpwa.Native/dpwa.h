@@ -19,7 +19,7 @@
 extern "C" {
 #endif
 
-#define DPWA_ABI 23
+#define DPWA_ABI 24
 
 enum dpwa_status {
   DPWA_OK = 0,
@@ -393,6 +393,10 @@ int32_t dpwa_sockets(uint8_t **table, int32_t *count);
 /* Returns the rank, world size and local rank of this worker, without connecting to other workers. Only the name,
  * config and environment options are read. */
 int32_t dpwa_worker_info(const dpwa_options *options, int32_t *rank, int32_t *world_size, int32_t *local_rank);
+
+/* Returns the values of DPWA_SCALE_LR and the other variables for a training's options, as a JSON object by the names of Python's
+ * arguments, with null for those that are not set. Use them for the options that the program omits. Only the environment is read. */
+int32_t dpwa_environment_options(const dpwa_options *options, const char **json);
 
 /* Takes a rank in the run of a token, for a process without a launcher. If token is NULL, it starts a run of that many workers, and
  * sets invitation to its token as soon as that is known. The address and the name of the run may be NULL. It returns DPWA_PENDING

@@ -123,6 +123,7 @@ public sealed class DpwaTorchAdapter : IDisposable
         nn.Module net, IEnumerable<OptimizerHelper> optimizers, DpwaTorchOptions? torchOptions, Func<IParameterSet, DpwaConnection> join,
         IReadOnlyList<MovingAverage>? averages = null)
     {
+        torchOptions ??= new();
         _parameters = new ModuleParameterSet(net, torchOptions, optimizers: optimizers, averages: averages);
         _frozen = new(net, _parameters.Frozen);
         try
@@ -132,7 +133,7 @@ public sealed class DpwaTorchAdapter : IDisposable
             _parameters.Log = Connection.Worker.Log;
             if (WorldSize > 1 && typeof(Tensor).Assembly.GetCustomAttribute<DebuggableAttribute>() is not { IsJITOptimizerDisabled: true })
                 Connection.Worker.Log.TorchSharpIsUnprotected();
-            _comparison = new(net, new(torchOptions?.Include ?? [], torchOptions?.Exclude ?? []), Connection);
+            _comparison = new(net, new(torchOptions.Include, torchOptions.Exclude), Connection);
             WeightsLoaded();
         }
         catch

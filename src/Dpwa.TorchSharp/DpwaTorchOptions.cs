@@ -1,3 +1,4 @@
+using Dpwa.Cluster.Launchers;
 using TorchSharp.Modules;
 
 namespace Dpwa.TorchSharp;
@@ -24,6 +25,10 @@ public enum FrozenParameters
 /// Selects which tensors of a model are exchanged. All workers must use the same selection, or their exchanges are
 /// rejected.
 /// </summary>
+/// <remarks>
+/// The environment variables <c>DPWA_INCLUDE</c>, <c>DPWA_EXCLUDE</c> and <c>DPWA_INCLUDE_FROZEN</c> replace the defaults
+/// of the properties that you do not set.
+/// </remarks>
 public sealed class DpwaTorchOptions
 {
     /// <summary>
@@ -35,19 +40,20 @@ public sealed class DpwaTorchOptions
     /// dots, and <c>?</c> matches one character. To average another floating-point buffer, such as a codebook, add a
     /// pattern for it that does not end with <c>*</c>: <c>["*", "*.codebook"]</c>.
     /// </remarks>
-    public IReadOnlyList<string> Include { get; init; } = [];
+    public IReadOnlyList<string> Include { get; init; } = EnvironmentOptions.Current.Include ?? [];
 
     /// <summary>
     /// Glob patterns for the names of tensors to exclude. They take precedence over <see cref="Include"/>. The default is
     /// empty.
     /// </summary>
-    public IReadOnlyList<string> Exclude { get; init; } = [];
+    public IReadOnlyList<string> Exclude { get; init; } = EnvironmentOptions.Current.Exclude ?? [];
 
     /// <summary>
     /// Specifies whether frozen parameters are exchanged. The default is <see cref="FrozenParameters.Exclude"/>, which
     /// saves bandwidth. The adapter logs a warning if an excluded parameter changes.
     /// </summary>
-    public FrozenParameters FrozenParameters { get; init; } = FrozenParameters.Exclude;
+    public FrozenParameters FrozenParameters { get; init; } =
+        EnvironmentOptions.Current.IncludeFrozen is true ? FrozenParameters.Include : FrozenParameters.Exclude;
 
     /// <summary>The model's optimizer, for the constructors that have no optimizer parameter. The default is null.</summary>
     public OptimizerHelper? Optimizer { get; init; }

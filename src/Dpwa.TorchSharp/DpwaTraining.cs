@@ -433,7 +433,8 @@ public abstract partial class DpwaTraining : IDisposable
         _hasStarted = true;
         Worker.BeginPlan(_request);
         Data.Describe(Connection);
-        var filter = new NameFilter(_options.Tensors?.Include ?? [], _options.Tensors?.Exclude ?? []);
+        DpwaTorchOptions selection = _options.Tensors ?? new();
+        var filter = new NameFilter(selection.Include, selection.Exclude);
         if (WorldSize > 1)
             Worker.Entry.Experiment.Set([.. _settings, .. Fingerprints.Of(Net, Worker.Parts.Layout!, filter)]);
         _schedules.Begin(isRestored: _request.StepsDone > 0);

@@ -1,9 +1,14 @@
+using Dpwa.Cluster.Launchers;
 using Microsoft.Extensions.Logging;
 using static TorchSharp.torch;
 
 namespace Dpwa.TorchSharp;
 
 /// <summary>The optional settings of a <see cref="DpwaTraining"/>.</summary>
+/// <remarks>
+/// The environment variables <c>DPWA_DDP_RANKS</c>, <c>DPWA_DIVIDE_DATA</c> and <c>DPWA_SCALE_LR</c> replace the defaults
+/// of the properties that you do not set.
+/// </remarks>
 public sealed class DpwaTrainingOptions
 {
     /// <summary>
@@ -40,18 +45,18 @@ public sealed class DpwaTrainingOptions
     /// The number of DDP ranks for which the program's step counts were written: that many steps of any workers count as one. With 1, the
     /// steps are those of a single process. The default, null, is the world size.
     /// </summary>
-    public int? DdpRanks { get; init; }
+    public int? DdpRanks { get => field ?? EnvironmentOptions.Current.DdpRanks; init; }
 
     /// <summary>
     /// true (the default) to shard the data among the workers; false if each worker has its own data set. The sizes can then differ.
     /// </summary>
-    public bool DivideData { get; init; } = true;
+    public bool DivideData { get; init; } = EnvironmentOptions.Current.DivideData ?? true;
 
     /// <summary>
     /// Whether to apply <see cref="DpwaConnection.Scale"/> to the optimizer during each step. Schedulers and
     /// checkpoints still see your values. The default, null, does so unless <see cref="DivideData"/> is false.
     /// </summary>
-    public bool? ScaleLearningRate { get; init; }
+    public bool? ScaleLearningRate { get => field ?? EnvironmentOptions.Current.ScaleLearningRate; init; }
 
     /// <summary>The seed for shuffling. All workers use the first worker's seed. The default is 0.</summary>
     public long Seed { get; init; }

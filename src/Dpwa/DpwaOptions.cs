@@ -1,3 +1,4 @@
+using Dpwa.Cluster.Launchers;
 using Microsoft.Extensions.Logging;
 using Microsoft.Extensions.Logging.Abstractions;
 
@@ -265,9 +266,11 @@ public sealed record DpwaOptions
     }
 
     /// <summary>Loads options from a YAML file. Configuration files of the original dpwa library are supported too.</summary>
+    /// <remarks>In a worker of <c>dpwa run</c>, its options, such as <c>--method</c>, override the file.</remarks>
     /// <exception cref="DpwaConfigurationException">The file does not exist or is invalid. The exception lists every
     /// error with its line and column.</exception>
-    public static DpwaOptions Load(string path) => Configuration.ConfigurationReader.Load(path);
+    public static DpwaOptions Load(string path) =>
+        SettingOverrides.Read(new LaunchEnvironment()).ApplyTo(Configuration.ConfigurationReader.Load(path));
 
     /// <summary>Parses options from YAML text.</summary>
     /// <exception cref="DpwaConfigurationException">The text is invalid. The exception lists every error with its line

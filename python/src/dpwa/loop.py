@@ -14,6 +14,7 @@ import torch
 from . import launch
 from ._native.engine import LOGGER, tell
 from ._process import common_seed, identity
+from ._process.options import with_environment
 from ._training.batch_counts import BatchCounts
 from ._training.core import Stage
 from .data import Feed, divide, length_of, steps_per_epoch
@@ -81,13 +82,13 @@ def join(
         raise TypeError("Specify the length of the run: pass either steps or epochs.")
     launch.require_no_group_of_workers()
     common_seed.end()
+    chosen = with_environment(divide_data=divide_data, ddp_ranks=options.get("ddp_ranks"))
+    divide_data = chosen["divide_data"]
 
     # A notebook cell that runs again passes the loader that it got the first time.
     whole = loader.training.core.feed.whole if isinstance(loader, Loader) else loader
     info = identity.worker_info(options.get("name"), options.get("config_file"))
-    divided = divide(
-        whole, info, divide_data=divide_data, seed=seed, ddp_ranks=options.get("ddp_ranks")
-    )
+    divided = divide(whole, info, divide_data=divide_data, seed=seed, ddp_ranks=chosen["ddp_ranks"])
     per_epoch = steps_per_epoch(divided, accumulation)
     feed = Feed(
         divided,

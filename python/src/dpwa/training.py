@@ -11,6 +11,7 @@ import torch
 from . import launch
 from ._frameworks import tell_of_untested_versions
 from ._process import common_seed
+from ._process.options import with_environment
 from ._training.core import Stage, TrainingCore
 from ._training.recipe import Recipe, as_list, unwrap
 from .adapters.pytorch import DpwaPyTorchAdapter
@@ -37,6 +38,9 @@ class Training:
 
     In an island (see :func:`dpwa.init`), all ranks must create the ``Training``, read batches, step
     and finish together. Once the run has started, any rank can read the attributes on its own.
+
+    Environment variables such as ``DPWA_SCALE_LR`` set the options that you do not pass; see
+    docs/reference/frameworks.md#options.
 
     Args:
         model: The model, or a list of models.
@@ -124,6 +128,7 @@ class Training:
     ) -> None:
         launch.require_no_group_of_workers()
         common_seed.end()
+        chosen = with_environment(ddp_ranks=ddp_ranks, scale_lr=scale_lr)
         recipe = Recipe(
             model=model,
             optimizers=[unwrap(one) for one in as_list(optimizer)],
@@ -132,7 +137,7 @@ class Training:
             ema=as_list(ema),
             steps=steps,
             steps_done=steps_done,
-            scale_lr=scale_lr,
+            scale_lr=chosen["scale_lr"],
         )
         if not hasattr(getattr(torch, "compiler", None), "is_compiling"):
             raise RuntimeError(
@@ -145,8 +150,8 @@ class Training:
         # counts steps.
         self._has_loader = _feed is not None
         feed = _feed or Feed()
-        if ddp_ranks is not None:
-            feed.workers_per_step = workers_per_step(ddp_ranks) * feed.split
+        if chosen["ddp_ranks"] is not None:
+            feed.workers_per_step = workers_per_step(chosen["ddp_ranks"]) * feed.split
 
         self._core = TrainingCore(recipe, feed, name, config_file, options)
         self.rank: int = self._core.rank

@@ -3,6 +3,7 @@ using Dpwa.Cli.Output;
 using Dpwa.Cli.Run.Machine;
 using Dpwa.Cli.Run.Processes;
 using Dpwa.Cli.Run.Workers;
+using Dpwa.Cluster.Launchers;
 using Dpwa.Configuration;
 using Dpwa.Transport.Security;
 using Dpwa.Transport.Sockets;
@@ -151,6 +152,7 @@ internal sealed record RunPlan(string Config, IReadOnlyList<WorkerSpec> Workers,
             ["DPWA_RANK"] = $"{rank}",
             ["DPWA_WORLD_SIZE"] = $"{worldSize}",
         };
+        request.Overrides.AddTo(environment);
         if (request.JsonLogs) environment["DPWA_LOG_FORMAT"] = "json";
         if (gpu is not null) environment[GpuList.Variable] = gpu;
         // The worker inherits the variables of a torchrun that has started this process, but is not a rank of an island.

@@ -17,7 +17,7 @@ from typing import Any
 
 Callback = CFUNCTYPE(None, c_void_p)
 
-ABI = 23
+ABI = 24
 BUFFERS = 16
 OK = 0
 PENDING = 1
@@ -371,6 +371,7 @@ FUNCTIONS: Any = {
             POINTER(c_int32),
         ],
     ),
+    "dpwa_environment_options": (c_int32, [POINTER(Options), POINTER(c_char_p)]),
     "dpwa_take_rank": (
         c_int32,
         [

@@ -1,50 +1,41 @@
-"""The options of the integrations, and the environment variables that set them in a program without edits."""
+"""The options of a training, and the environment variables that set those which a program omits.
+
+docs/reference/configuration.md has the order of precedence. The engine reads the variables, so that
+they mean the same in Python and C#.
+"""
 
 from __future__ import annotations
 
-import os
+import json
 from typing import Any
 
-from .._native.engine import LOGGER, ConfigurationError
+from .._native import engine, library
 
-# The keyword arguments of dpwa.join() that the framework does not determine, with a type if a variable DPWA_<NAME> sets them too.
+# The keyword arguments of the integrations: those of dpwa.join() that a framework leaves open.
 OPTIONS = {
-    "ddp_ranks": int,
-    "include": list,
-    "exclude": list,
-    "divide_data": bool,
-    "divide_accumulation": bool,
-    "scale_lr": bool,
-    "include_frozen": bool,
-    "ema": None,
-    "method": None,
-    "name": None,
-    "config_file": None,
+    "config_file",
+    "ddp_ranks",
+    "divide_accumulation",
+    "divide_data",
+    "ema",
+    "exclude",
+    "include",
+    "include_frozen",
+    "method",
+    "name",
+    "scale_lr",
 }
 
 
-def options() -> dict[str, Any]:
-    """Returns the keyword arguments of the integrations that are set in environment variables."""
-    found: dict[str, Any] = {}
-    for name, kind in OPTIONS.items():
-        if not kind or not (value := os.environ.get(variable := f"DPWA_{name.upper()}")):
-            continue
-        if kind is list:
-            found[name] = [pattern.strip() for pattern in value.split(",")]
-        elif kind is int:
-            found[name] = int(value) if value.isdecimal() else value
-        elif value.lower() in ("0", "1", "false", "true"):
-            found[name] = value.lower() in ("1", "true")
-        else:
-            raise ConfigurationError(f"{variable} must be 0 or 1, but is '{value}'.")
-    return found
+def with_environment(**arguments: object) -> dict[str, Any]:
+    """Returns the arguments, with the value of ``DPWA_<NAME>`` for any that is missing or ``None``.
 
-
-def warn_of_ignored_variables() -> None:
-    for name, kind in OPTIONS.items():
-        if kind and os.environ.get(variable := f"DPWA_{name.upper()}"):
-            LOGGER.warning(
-                "%s has no effect, because this program calls Dpwa itself. Use the arguments in "
-                "docs/reference/frameworks.md#options instead.",
-                variable,
-            )
+    Raises:
+        ConfigurationError: If a variable has an invalid value.
+    """
+    request = library.options(None, None, engine.environment())
+    variables = json.loads(engine.read_text(engine.load().dpwa_environment_options, request))
+    for name, value in variables.items():
+        if value is not None and arguments.get(name) is None:
+            arguments[name] = value
+    return arguments

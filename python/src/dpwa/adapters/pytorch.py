@@ -7,6 +7,7 @@ from collections.abc import Iterable, Sequence
 
 import torch
 
+from .._process.options import with_environment
 from .._worker.handle import WorkerOptions
 from ..methods import OneWayMethod
 from ..worker import Worker
@@ -38,10 +39,11 @@ class DpwaPyTorchAdapter(Worker):
             ``dpwa.yaml``. Without a file and without a launcher, the worker trains alone.
         include: Patterns for the names of the tensors to average, such as ``"encoder.*"``. A
             pattern that does not end with ``*`` also selects buffers, as in
-            ``["*", "*.codebook"]``. Default: all.
-        exclude: Patterns for the names of tensors that are not averaged.
+            ``["*", "*.codebook"]``. Default: ``$DPWA_INCLUDE``, or else all.
+        exclude: Patterns for the names of tensors that are not averaged. Default:
+            ``$DPWA_EXCLUDE``, or else none.
         include_frozen: Whether to also average parameters that currently have
-            ``requires_grad=False``.
+            ``requires_grad=False``. Default: ``$DPWA_INCLUDE_FROZEN``, or else ``False``.
         same_start: If ``True``, all workers start from the weights of rank 0, as with DDP (this
             sets ``bootstrap: first``). If ``False``, different initial weights are averaged, with a
             warning.
@@ -82,16 +84,23 @@ class DpwaPyTorchAdapter(Worker):
         name: str | None = None,
         config_file: str | os.PathLike[str] | None = None,
         *,
-        include: Iterable[str] = (),
-        exclude: Iterable[str] = (),
-        include_frozen: bool = False,
+        include: Iterable[str] | None = None,
+        exclude: Iterable[str] | None = None,
+        include_frozen: bool | None = None,
         same_start: bool = False,
         ema: Sequence[object] = (),
         optimizer: torch.optim.Optimizer | Sequence[torch.optim.Optimizer] | None = None,
         method: str | OneWayMethod | None = None,
     ) -> None:
+        chosen = with_environment(include=include, exclude=exclude, include_frozen=include_frozen)
         options = WorkerOptions(
-            name, config_file, include, exclude, include_frozen, same_start, method
+            name,
+            config_file,
+            chosen["include"] or (),
+            chosen["exclude"] or (),
+            bool(chosen["include_frozen"]),
+            same_start,
+            method,
         )
         super().__init__(self._create_core(ModelParts(net, ema, optimizer), options))
 

@@ -12,7 +12,7 @@ from .. import launch
 from .._native import abi
 from .._native.engine import ConfigurationError, tell
 from .._process import identity
-from .._process.options import OPTIONS
+from .._process.options import OPTIONS, with_environment
 from .._training.core import Stage, TrainingCore
 from .._training.resumption import saved_split
 from ..adapters._changes import sample_of
@@ -60,6 +60,7 @@ class Session:
                 f"Unknown argument {unknown.pop()!r}. The options are {', '.join(sorted(OPTIONS))}."
             )
         launch.require_no_group_of_workers()
+        options = with_environment(**options)
         self.ddp_ranks: int | None = options.pop("ddp_ranks", None)
         self._divide_data: bool | None = options.pop("divide_data", None)
         self._divide_accumulation: bool | None = options.pop("divide_accumulation", None)
