@@ -131,6 +131,7 @@ class Training:
         chosen = with_environment(ddp_ranks=ddp_ranks, scale_lr=scale_lr)
         recipe = Recipe(
             model=model,
+            models=as_list(model),
             optimizers=[unwrap(one) for one in as_list(optimizer)],
             schedulers=as_list(scheduler),
             scheduler_interval=scheduler_interval,

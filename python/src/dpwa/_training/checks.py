@@ -208,6 +208,6 @@ def _values_in(batch: object) -> Iterator[Any]:
 
 def _is_readable(tensor: torch.Tensor) -> bool:
     """Returns whether a tensor is an ordinary, dense one that has values."""
-    if tensor.is_meta or tensor.is_nested:
+    if type(tensor) is not torch.Tensor:
         return False
-    return type(tensor) is torch.Tensor and tensor.layout == torch.strided
+    return tensor.layout == torch.strided and not (tensor.is_meta or tensor.is_nested)

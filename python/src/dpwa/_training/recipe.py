@@ -18,6 +18,7 @@ class Recipe:
 
     #: The model as the script has passed it. A list gives the tensors other names than a module.
     model: torch.nn.Module | Sequence[torch.nn.Module]
+    models: list[torch.nn.Module]
     optimizers: list[torch.optim.Optimizer]
     schedulers: list[Any]
     scheduler_interval: str | Sequence[str] | None
@@ -25,10 +26,6 @@ class Recipe:
     steps: float
     steps_done: int
     scale_lr: bool | None
-
-    @property
-    def models(self) -> list[torch.nn.Module]:
-        return as_list(self.model)
 
     @property
     def may_scale(self) -> bool:

@@ -323,7 +323,7 @@ class Session:
     # The end.
 
     def stand_by(self) -> None:
-        """Once the run of an unchanged program has ended, this returns only in the saver."""
+        """Once the run of an unchanged program has ended, waits for the saver; see ``standby``."""
         if self.is_unchanged_program and self.training.done:
             standby.stand_by(self.core)
 
