@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import weakref
 from types import ModuleType
 from typing import Any, Callable
 
@@ -17,8 +16,8 @@ REMEDY = """Create it with Dpwa's strategy:
     from dpwa.lightning import DpwaStrategy
     trainer = Trainer(..., strategy=DpwaStrategy())"""
 
-# The strategies whose current fit() has passed require_joined().
-_accepted: weakref.WeakSet[object] = weakref.WeakSet()
+# The attribute that marks a strategy whose current fit() has passed require_joined().
+ACCEPTED = "_dpwa_has_joined"
 
 
 def patch_fabric(module: ModuleType) -> None:
@@ -42,7 +41,7 @@ def patch_trainer(module: ModuleType) -> None:
 
 
 def _on_train_start(call: Callable[..., None], strategy: object) -> None:
-    _accepted.discard(strategy)
+    vars(strategy).pop(ACCEPTED, None)
     call(strategy)
 
 
@@ -54,9 +53,9 @@ def _on_train_batch_start(
     A program with its own adapter may create it as late as in that batch's hooks, and may merge or
     close it before the last batch.
     """
-    if strategy not in _accepted:
+    if ACCEPTED not in vars(strategy):
         require_joined(REMEDY)
-        _accepted.add(strategy)
+        vars(strategy)[ACCEPTED] = True
     call(strategy, *arguments, **options)
 
 

@@ -25,7 +25,7 @@ from .._native.engine import tell
 from .._patches import patch_module
 from .._patches.members import wrap
 from .._process import identity
-from .._process.options import options
+from .._process.options import with_environment
 from .lightning import package as lightning_package
 
 if TYPE_CHECKING:
@@ -86,7 +86,7 @@ def _create_trainer(
     if _applies():
         from .transformers import prepare_unchanged_trainer
 
-        prepare_unchanged_trainer(trainer, **options())
+        prepare_unchanged_trainer(trainer)
 
 
 # Lightning.
@@ -149,13 +149,13 @@ def _replace_hardware(arguments: dict[str, Any]) -> None:
         base = None
         devices = 1
 
-    strategy = DpwaStrategy(base, **options())
+    strategy = DpwaStrategy(base)
     strategy.mark_unchanged_program()
     arguments.update(strategy=strategy, devices=devices, num_nodes=1)
 
 
 def _warn_of_max_steps(ranks: int, max_steps: int) -> None:
-    if ranks > 1 and max_steps > 0 and "ddp_ranks" not in options():
+    if ranks > 1 and max_steps > 0 and "ddp_ranks" not in with_environment():
         tell(
             logging.WARNING,
             "max_steps counts the steps of all workers together. If it was written for %d devices, "

@@ -96,7 +96,7 @@ def seed_torch(torch):
     is_claimed = claim_common_seed()
     if is_claimed:
         torch.manual_seed(TORCH_SEED)
-        torch._dpwa_common_seed = TORCH_SEED  # noqa: SLF001 (Dpwa's own mark)
+        torch._dpwa_common_seed = TORCH_SEED
 
 
 def seed_random(module):

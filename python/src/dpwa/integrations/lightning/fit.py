@@ -27,7 +27,7 @@ FILE_LOGGERS = {"CSVLogger", "TensorBoardLogger"}
 
 
 class FitStage(enum.Enum):
-    """The life cycle of a ``fit()``. It only moves down this list."""
+    """The life cycle of a ``fit()``. Lightning's tuners repeat it from ``TRAINING`` on."""
 
     #: Lightning restores its checkpoint and runs the program's start hooks.
     STARTING = enum.auto()

@@ -94,7 +94,7 @@ class RunLoops:
         patches.enter_context(internals.wrap_log_metrics(trainer, self._loss.log_metrics))
         if self._accumulation:
             self._accumulation.install(patches)
-        patches.callback(self._show_plain_numbers)
+        patches.callback(self._show_final_position)
 
         self._show_step(self._session.step)
         if self._follows is Follows.STEPS_AND_EPOCHS:
@@ -104,7 +104,7 @@ class RunLoops:
         """Removes the patches. Further calls do nothing."""
         self._patches.close()
 
-    def _show_plain_numbers(self) -> None:
+    def _show_final_position(self) -> None:
         self._counters.set_epoch(internals.current_epoch(self._trainer))
         self._show_step(self._session.step)
 

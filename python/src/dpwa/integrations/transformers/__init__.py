@@ -88,9 +88,9 @@ def prepare_trainer(trainer: T, **options: Any) -> T:
     return trainer
 
 
-def prepare_unchanged_trainer(trainer: Trainer, **options: Any) -> None:
+def prepare_unchanged_trainer(trainer: Trainer) -> None:
     """Like :func:`prepare_trainer`, for a program under ``dpwa run`` that does not mention Dpwa."""
-    worker = _attach_worker(trainer, options)
+    worker = _attach_worker(trainer, {})
     worker.session.is_unchanged_program = True
 
 
