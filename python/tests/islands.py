@@ -45,7 +45,7 @@ class Island:
         False  #: before each step, which leaves gathered copies of the shards in the model
     )
     nan_at: int = 0  #: the batch after which the last rank gets a NaN
-    save_at: int = 0  #: the step after which the main worker writes a checkpoint, and all die
+    save_at: int = 0  #: the step after which the main process writes a checkpoint, and all die
     resumes: bool = False
     kill_at: int = (
         0  #: the batch before which the last rank of w1 dies, and the others wait for its return

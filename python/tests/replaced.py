@@ -11,7 +11,7 @@ import time
 from pathlib import Path
 
 import torch
-from test_writer import callback, until
+from test_main_process import callback, until
 from torch import nn
 from torch.utils.data import DataLoader
 

@@ -24,8 +24,8 @@ import torch
 from replaced import BEST, EVERY, LOST_AT, RATE, STEPS, TURN
 from teams import TIMEOUT, InFolder, Team, needs
 from test_adapters import free_ports
+from test_main_process import callback, until
 from test_scripts import heard
-from test_writer import callback, until
 from torch import nn
 from torch.utils.data import DataLoader
 

@@ -14,8 +14,8 @@ from pathlib import Path
 
 import markers
 from teams import TIMEOUT, InFolder, Net, Settings, needs, weights_in
+from test_main_process import callback
 from test_scripts import heard
-from test_writer import callback
 
 import dpwa
 

@@ -71,18 +71,18 @@ internal static unsafe partial class Exports
     public static Status TakeState(long worker, int part, nint* state) =>
         Call(() => At(state) = Texts.Return(NativeWorker.Of(worker).Worker.Entry.Take(Defined<ProgramPart>(part))));
 
-    [UnmanagedCallersOnly(EntryPoint = "dpwa_publish_writer")]
-    public static Status PublishWriter(long worker, double progress, byte* text) => Call(() =>
+    [UnmanagedCallersOnly(EntryPoint = "dpwa_publish_main_state")]
+    public static Status PublishMainState(long worker, double progress, byte* text) => Call(() =>
     {
-        var state = new WriterState(progress, 0, Texts.Read(text) ?? "");
+        var state = new MainState(progress, 0, Texts.Read(text) ?? "");
         if (!state.IsValid)
-            throw new ArgumentException($"The progress must be from 0 to 1, and the text up to {WriterState.MaxLength} ASCII characters.");
-        NativeWorker.Of(worker).Worker.PublishWriter(state);
+            throw new ArgumentException($"The progress must be from 0 to 1, and the text up to {MainState.MaxLength} ASCII characters.");
+        NativeWorker.Of(worker).Worker.PublishMainState(state);
     });
 
-    [UnmanagedCallersOnly(EntryPoint = "dpwa_read_writer")]
-    public static Status ReadWriter(long worker, nint* text) =>
-        Call(() => At(text) = Texts.Return(NativeWorker.Of(worker).Worker.Parts.Heartbeats.View.Writer?.Text));
+    [UnmanagedCallersOnly(EntryPoint = "dpwa_read_main_state")]
+    public static Status ReadMainState(long worker, nint* text) =>
+        Call(() => At(text) = Texts.Return(NativeWorker.Of(worker).Worker.Parts.Heartbeats.View.MainState?.Text));
 
     private static FoundCheckpoint Describe(in NativeCheckpoint checkpoint)
     {

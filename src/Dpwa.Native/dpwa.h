@@ -481,10 +481,10 @@ int32_t dpwa_take_state(int64_t worker, int32_t part, const char **state);
 
 /* Gossips what the next main process must know about the checkpoints, as at most 4096 ASCII characters. progress is the position
  * of the last checkpoint, from 0 to 1. All workers keep the text with the greatest progress, and of those the latest. */
-int32_t dpwa_publish_writer(int64_t worker, double progress, const char *text);
+int32_t dpwa_publish_main_state(int64_t worker, double progress, const char *text);
 
 /* Returns that text, or NULL if no worker has published one in this run. */
-int32_t dpwa_read_writer(int64_t worker, const char **text);
+int32_t dpwa_read_main_state(int64_t worker, const char **text);
 
 /* Returns the progress of the run, as of the last call to dpwa_next_batch, dpwa_step or dpwa_final_merge. */
 int32_t dpwa_progress(int64_t worker, dpwa_position *position);

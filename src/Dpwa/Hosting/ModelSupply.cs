@@ -54,13 +54,13 @@ internal sealed class ModelSupply(MethodParts parts)
     }
 
     /// <summary>Tells the relay of a checkpoint now, because it reads a manifest only once in each of its intervals.</summary>
-    public void SendWriter()
+    public void SendMainState()
     {
         if (parts.Context.Peers.Relay is not { Keeps: true } relay)
             return;
-        byte[] record = RecordFormat.Encode(new([], null, null) { Writer = parts.Heartbeats.View.Writer });
+        byte[] record = RecordFormat.Encode(new([], null, null) { MainState = parts.Heartbeats.View.MainState });
         parts.Context.RunInBackground(
-            () => parts.Transport.GetAsync(relay.Record, new RawMessage(MessageType.WriterRequest, record), maxBody: 0).AsTask());
+            () => parts.Transport.GetAsync(relay.Record, new RawMessage(MessageType.MainStateRequest, record), maxBody: 0).AsTask());
     }
 
     /// <summary>Sets the result of a merge, or null when the worker trains again. Unless it is final, others may continue.</summary>

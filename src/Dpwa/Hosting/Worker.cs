@@ -159,10 +159,10 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
     }
 
     /// <summary>Tells the peers and the relay about the checkpoints, for the next main process.</summary>
-    public void PublishWriter(WriterState state)
+    public void PublishMainState(MainState state)
     {
         Parts.Heartbeats.Publish(state);
-        Parts.Model!.Supply.SendWriter();
+        Parts.Model!.Supply.SendMainState();
     }
 
     /// <summary>Copies the model of a peer that is already training.</summary>

@@ -108,10 +108,10 @@ internal sealed class Keeper(RpcEndpoint endpoint, CircuitBroker broker, KeptFil
 
     public ValueTask AnswerAsync(Link link)
     {
-        if (link.Message.Type == MessageType.WriterRequest && RecordFormat.TryDecode(link.Message.Fields.Rest) is { } record)
+        if (link.Message.Type == MessageType.MainStateRequest && RecordFormat.TryDecode(link.Message.Fields.Rest) is { } record)
         {
             _reports.Checkpoint = new(RunStamp.Of(link), record, []);
-            return link.AnswerAsync(new RawMessage(MessageType.Writer));
+            return link.AnswerAsync(new RawMessage(MessageType.MainState));
         }
 
         bool isOrphaned = broker.Furthest?.Offer.Run != _copy?.Manifest.Offer.Run;

@@ -66,16 +66,16 @@ internal sealed class RunReports
     public Manifest AddTo(Manifest model)
     {
         if (NewerStateFor(model) is { } state)
-            model = model with { Run = model.Run with { Record = model.Run.Record with { Writer = state } } };
+            model = model with { Run = model.Run with { Record = model.Run.Record with { MainState = state } } };
         return model with { WasStoppedByUser = WasStoppedByUser };
     }
 
-    private WriterState? NewerStateFor(Manifest model)
+    private MainState? NewerStateFor(Manifest model)
     {
-        if (_checkpoint is not { Record.Writer: { } state } report)
+        if (_checkpoint is not { Record.MainState: { } state } report)
             return null;
         if (!model.IsOfSameTraining(report.Stamp))
             return null;
-        return state.Supersedes(model.Run.Record.Writer) ? state : null;
+        return state.Supersedes(model.Run.Record.MainState) ? state : null;
     }
 }

@@ -195,11 +195,11 @@ class WorkerCore:
 
     def publish_main_state(self, progress: float, text: bytes) -> None:
         """Gossips what the next main process must know about the checkpoints."""
-        self._handle.notify(self._engine.dpwa_publish_writer, progress, text)
+        self._handle.notify(self._engine.dpwa_publish_main_state, progress, text)
 
     def read_main_state(self) -> bytes:
         """Returns what the main process has published. In an island, only rank 0 can call it."""
-        return engine.read_text(self._engine.dpwa_read_writer, self._handle.number)
+        return engine.read_text(self._engine.dpwa_read_main_state, self._handle.number)
 
     # The end of a run
 

@@ -122,8 +122,8 @@ internal sealed class Heartbeats
     public void Publish(SavedResult saved) => PublishEdit(record => record.Merge(saved));
 
     /// <summary>Publishes the next revision of the main process's state.</summary>
-    public void Publish(WriterState state) =>
-        PublishEdit(record => record.Merge(state with { Revision = record.Writer?.Revision + 1 ?? 0 }));
+    public void Publish(MainState state) =>
+        PublishEdit(record => record.Merge(state with { Revision = record.MainState?.Revision + 1 ?? 0 }));
 
     /// <summary>Leaves a run that has ended, and begins the next one of this process.</summary>
     public void BeginNextRun()

@@ -13,7 +13,7 @@ internal sealed record RecordMessage(IReadOnlyList<(WorkerEntry Entry, int Silen
     /// <summary>The time since the first worker of the run was started.</summary>
     public TimeSpan Age { get; init; }
 
-    public WriterState? Writer { get; init; }
+    public MainState? MainState { get; init; }
 }
 
 /// <summary>Encodes and decodes a <see cref="RecordMessage"/>.</summary>
@@ -38,7 +38,7 @@ internal static class RecordFormat
     private const int MaxEntryBytes = 402 + MaxHost;
 
     /// <summary>The maximum size of everything else in a record.</summary>
-    private const int MaxEndBytes = 2600 + WriterState.MaxLength + MaxAnnounced * MaxAnnouncedBytes;
+    private const int MaxEndBytes = 2600 + MainState.MaxLength + MaxAnnounced * MaxAnnouncedBytes;
     private const long MaxCount = 1L << 53;
     private const long MaxMilliseconds = 1L << 40;
 
@@ -76,7 +76,7 @@ internal static class RecordFormat
             return detailed;
 
         // A full record with the longest names has no room for the details, which no worker needs to end its run.
-        return Encode(record with { Writer = null }, hasDetails: false);
+        return Encode(record with { MainState = null }, hasDetails: false);
     }
 
     /// <summary>Reads untrusted bytes. Returns null if they are invalid.</summary>
@@ -91,10 +91,10 @@ internal static class RecordFormat
         var sections = (Sections)reader.Number((long)Sections.All);
         StopRequest? stop = sections.HasFlag(Sections.Stop) ? new(ReadName(ref reader), reader.Text()) : null;
         SavedResult? saved = sections.HasFlag(Sections.Saved) ? ReadSaved(ref reader) : null;
-        WriterState? state = sections.HasFlag(Sections.MainState) ? ReadMainState(ref reader) : null;
+        MainState? state = sections.HasFlag(Sections.MainState) ? ReadMainState(ref reader) : null;
         if (!reader.IsComplete)
             return null;
-        return new(entries, stop, saved) { Age = age, Writer = state };
+        return new(entries, stop, saved) { Age = age, MainState = state };
     }
 
     private static byte[] Encode(RecordMessage record, bool hasDetails)
@@ -137,7 +137,7 @@ internal static class RecordFormat
             sections |= Sections.Stop;
         if (record.Saved is not null)
             sections |= Sections.Saved;
-        if (record.Writer is not null)
+        if (record.MainState is not null)
             sections |= Sections.MainState;
         return sections;
     }
@@ -161,7 +161,7 @@ internal static class RecordFormat
                 writer.Fixed(save);
         }
 
-        if (record.Writer is { } state)
+        if (record.MainState is { } state)
         {
             writer.Fixed(state.Progress);
             writer.Number(Math.Min(state.Revision, MaxCount));
@@ -169,9 +169,9 @@ internal static class RecordFormat
         }
     }
 
-    private static WriterState ReadMainState(ref WireReader reader)
+    private static MainState ReadMainState(ref WireReader reader)
     {
-        var state = new WriterState(reader.Fixed<double>(), reader.Number(MaxCount), reader.RawText());
+        var state = new MainState(reader.Fixed<double>(), reader.Number(MaxCount), reader.RawText());
         reader.Require(state.IsValid);
         return state;
     }

@@ -94,7 +94,7 @@ internal sealed class RecordHistory
     {
         foreach ((WorkerEntry entry, _) in saved.Entries)
             record.Restore(entry);
-        record.Merge(saved.Writer);
+        record.Merge(saved.MainState);
     });
 
     /// <inheritdoc cref="RunRecord.Recount"/>

@@ -19,7 +19,7 @@ internal sealed record RecordView(WorkerEntry Self, WorkerEntry[] Live, WorkerEn
     /// <summary>The peers that count as dead only because they have stayed silent.</summary>
     public WorkerEntry[] Lost { get; init; } = [];
 
-    public WriterState? Writer { get; init; }
+    public MainState? MainState { get; init; }
 
     /// <summary>The entries of all workers.</summary>
     public IEnumerable<WorkerEntry> All => Live.Concat(Gone).Prepend(Self);

@@ -57,7 +57,7 @@ internal sealed class RunRecord(WorkerEntry self, Func<long>? bytesSent = null, 
 
     public SavedResult? Saved { get; private set; }
 
-    public WriterState? Writer { get; private set; }
+    public MainState? MainState { get; private set; }
 
     /// <summary>
     /// Assumes that a peer is alive for one failure timeout, so that this worker does not end the run before hearing from
@@ -208,7 +208,7 @@ internal sealed class RunRecord(WorkerEntry self, Func<long>? bytesSent = null, 
     /// </summary>
     public bool Merge(RecordMessage theirs)
     {
-        bool isUrgent = Merge(theirs.Stop) | Merge(theirs.Saved) | Merge(theirs.Writer);
+        bool isUrgent = Merge(theirs.Stop) | Merge(theirs.Saved) | Merge(theirs.MainState);
         foreach ((WorkerEntry entry, int silence) in theirs.Entries)
             isUrgent |= entry.Id == _self.Id ? ContinueAfter(entry) : Merge(entry, silence);
         Trim();
@@ -237,11 +237,11 @@ internal sealed class RunRecord(WorkerEntry self, Func<long>? bytesSent = null, 
     }
 
     /// <summary>Merges the main process's state. Returns true if the record changed.</summary>
-    public bool Merge(WriterState? state)
+    public bool Merge(MainState? state)
     {
-        if (state?.Supersedes(Writer) is not true)
+        if (state?.Supersedes(MainState) is not true)
             return false;
-        Writer = state;
+        MainState = state;
         return true;
     }
 
@@ -249,7 +249,7 @@ internal sealed class RunRecord(WorkerEntry self, Func<long>? bytesSent = null, 
     public RecordMessage ToMessage() => new(
         [(Self, 0), .. _peers.Values.Where(peer => peer.Heartbeat > 0).Select(peer => (peer, SilenceToTell(peer.Id)))], Stop, Saved)
     {
-        Writer = Writer,
+        MainState = MainState,
     };
 
     /// <param name="awaitsSilent">true to count silent peers as live, as the end of a run does.</param>
@@ -261,7 +261,7 @@ internal sealed class RunRecord(WorkerEntry self, Func<long>? bytesSent = null, 
         {
             Silent = Array.FindAll(awaitsSilent ? live : gone, IsSilent),
             CutOff = CutOff(),
-            Writer = Writer,
+            MainState = MainState,
             Lost = Array.FindAll(gone, peer => peer.Stage != RunStage.Left && _detector.CauseOf(peer.Id) == FailureCause.Lost),
         };
 

@@ -112,14 +112,14 @@ internal sealed record StopRequest(string Worker, string Reason);
 /// <param name="Progress">The position of the run at the last checkpoint, from 0 to 1.</param>
 /// <param name="Revision">The number of states before this one.</param>
 /// <param name="Text">At most <see cref="MaxLength"/> ASCII characters, which only the adapter reads.</param>
-internal sealed record WriterState(double Progress, long Revision, string Text)
+internal sealed record MainState(double Progress, long Revision, string Text)
 {
     public const int MaxLength = 4096;
 
     public bool IsValid => Progress is >= 0 and <= 1 && Text.Length <= MaxLength && Text.All(char.IsAscii);
 
     /// <summary>The newer checkpoint wins, so a worker that has lost the role during a slow write changes nothing.</summary>
-    public bool Supersedes(WriterState? other)
+    public bool Supersedes(MainState? other)
     {
         if (other is null)
             return true;

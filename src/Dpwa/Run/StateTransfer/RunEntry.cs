@@ -45,7 +45,7 @@ internal sealed class RunEntry(WorkerContext context, ITransport transport, Hear
             return run with { Stamp = run.Stamp.Run.IsResumable ? run.Stamp : default };
         return run with
         {
-            Record = run.Record with { Writer = heartbeats.View.Writer },
+            Record = run.Record with { MainState = heartbeats.View.MainState },
             Schedules = _own[(int)ProgramPart.Schedules],
             History = _own[(int)ProgramPart.History],
         };

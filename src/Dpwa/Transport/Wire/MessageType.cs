@@ -70,9 +70,9 @@ internal enum MessageType : byte
     GreetingRequest = 29,
     Greeting = 30,
 
-    /// <summary>Gives a relay a record with the state of the main worker's checkpoints.</summary>
-    WriterRequest = 31,
-    Writer = 32,
+    /// <summary>Gives a relay a record with the state of the main process's checkpoints.</summary>
+    MainStateRequest = 31,
+    MainState = 32,
 
     /// <summary>Asks for the description of the receiver's last model, by which the saver judges it.</summary>
     ProfileRequest = 33,
@@ -95,7 +95,7 @@ internal static class MessageTypes
         type is MessageType.Fetch or MessageType.LayoutRequest or MessageType.Ping or MessageType.MapRequest or MessageType.Offer
             or MessageType.StreamRequest or MessageType.StatusRequest or MessageType.CallBackRequest or MessageType.AddressRequest
             or MessageType.RankRequest or MessageType.CircuitRequest or MessageType.CallsRequest or MessageType.GreetingRequest
-            or MessageType.WriterRequest or MessageType.ProfileRequest or MessageType.BlocksRequest or MessageType.ManifestRequest;
+            or MessageType.MainStateRequest or MessageType.ProfileRequest or MessageType.BlocksRequest or MessageType.ManifestRequest;
 
     /// <summary>Returns true if a message is neither a request nor a response.</summary>
     public static bool IsNotice(this MessageType type) =>

@@ -120,7 +120,7 @@ public sealed class RunEntryTests
         PollingWorker next = Enter(fleet);
 
         RecordView record = next.Dpwa.Worker.Parts.Heartbeats.View;
-        Assert.Equal(("log", "best"), (next.Dpwa.Worker.Entry.Take(ProgramPart.History), record.Writer?.Text));
+        Assert.Equal(("log", "best"), (next.Dpwa.Worker.Entry.Take(ProgramPart.History), record.MainState?.Text));
         Assert.Empty(fleet.Logs.Of(nameof(LogMessages.ContinuesOtherExperiment)));
     }
 
@@ -184,7 +184,7 @@ public sealed class RunEntryTests
         PollingWorker first = Enter(fleet, rank: 1);
         first.Dpwa.Worker.Entry.Publish(ProgramPart.History, "log");
         fleet.RunUntil(() => fleet.Saved.Work > 300);
-        first.Dpwa.Worker.PublishWriter(new(Progress: 0.25, Revision: 0, "best"));
+        first.Dpwa.Worker.PublishMainState(new(Progress: 0.25, Revision: 0, "best"));
         fleet.Cluster.Run(PollingWorker.StepTime);
         if (isLive)
             return fleet;

@@ -119,8 +119,8 @@ internal static class GoldenFrames
         new("calls", Answering, new Calls(Count: 2, EndedBy: 0, Saved: new(Run: 1, Work: 4)), [2, .. Bytes(0L), 1, 1, 4, 0, 0]),
         new("greeting-request", Asking with { Receiver = 0, Fingerprint = 0 }, Greeting.Request),
         new("greeting", Answering, new Greeting("w2", Clock: 4), [2, .. "w2"u8, .. Bytes(4.0)]),
-        new("writer-request", Asking, new RawMessage(MessageType.WriterRequest, Written), [0, 0, 4, .. Bytes(0.5), 3, 2, .. "{}"u8]),
-        new("writer", Answering, new RawMessage(MessageType.Writer)),
+        new("main-state-request", Asking, new RawMessage(MessageType.MainStateRequest, Written), [0, 0, 4, .. Bytes(0.5), 3, 2, .. "{}"u8]),
+        new("main-state", Answering, new RawMessage(MessageType.MainState)),
         new("manifest-request", Asking, new RawMessage(MessageType.ManifestRequest)),
         new("manifest", Answering, new RawMessage(MessageType.Manifest), Body: Described.Encode()),
     ];
@@ -129,7 +129,7 @@ internal static class GoldenFrames
 
     private static WireMessage Offered => Asking with { Sequence = 7, Terms = Terms };
 
-    private static byte[] Written => RecordFormat.Encode(new([], null, null) { Writer = new(Progress: 0.5, Revision: 3, "{}") });
+    private static byte[] Written => RecordFormat.Encode(new([], null, null) { MainState = new(Progress: 0.5, Revision: 3, "{}") });
 
     private static Manifest Described => new(
         new(Run: 1, Work: 8), Sequence: 0, "", Layout,
