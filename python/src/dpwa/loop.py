@@ -351,7 +351,9 @@ class Loader:
         """Returns the running iteration over the loader, or starts a new one."""
         # If another loop took batches without a step, it only inspected or evaluated them. They
         # have to be drawn again, as after an interrupt, which closes the generator.
-        is_abandoned = reader is not self._reader and self._feed.draws and self._feed.has_consumed
+        is_abandoned = (
+            reader is not self._reader and self._feed.engine_chooses and self._feed.has_consumed
+        )
         self._reader = reader
         if self._batches is None:
             self._batches = self._passes()

@@ -155,7 +155,8 @@ def pass_messages() -> None:
 def tell(level: int, message: str, *arguments: object, extra: dict[str, str] | None = None) -> None:
     """Logs a decision that affects the model.
 
-    It is printed unless the script has chosen a logging level that hides it.
+    Python hides ``LOGGER.info`` by default. This message is printed anyway, unless the script has
+    chosen a logging level that hides it. For a warning, ``LOGGER.warning`` is enough.
     """
     logger = LOGGER.logger
     if LOGGER.is_muted or _has_chosen_level(logger):

@@ -252,7 +252,7 @@ class TrainingCore:
         identity.set_training(self)
         machine.preparation.end()
         self.enter(will_train)
-        if self.has_peers or self.feed.draws:
+        if self.has_peers or self.feed.engine_chooses:
             self._checks.begin()
 
         # The engine's first step has nothing to end. It only reads the position of the run.

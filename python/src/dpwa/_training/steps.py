@@ -46,7 +46,7 @@ class StepBoundaries:
 
     def require_batch(self) -> None:
         """Raises an error if the script steps, but still iterates over its own loader."""
-        if self._feed.draws and not self._feed.has_begun_pass:
+        if self._feed.engine_chooses and not self._feed.has_begun_pass:
             raise RuntimeError(
                 "optimizer.step() was called, but no batch has come from Dpwa's loader, so every "
                 "worker would train on the whole dataset. Iterate over the loader that "
@@ -84,7 +84,7 @@ class StepBoundaries:
         """Ends the current step."""
         self._stepped = []
         self.taken += 1
-        if self._feed.draws and not self._feed.has_consumed:
+        if self._feed.engine_chooses and not self._feed.has_consumed:
             self._steps_without_batch += 1
         else:
             self._steps_without_batch = 0

@@ -35,7 +35,11 @@ def enter_run(
     if received == NO_MODEL:
         return
 
-    _restart(list(known_weight_copies(optimizers)), "The optimizer's copy of the weights")
+    _restart(
+        list(known_weight_copies(optimizers)),
+        "The optimizer's copy of the weights begins again from the weights that this worker has "
+        "received.",
+    )
     if received == STALE_AVERAGES:
         _restart_averages(worker)
     for name, pairs in undeclared.items():
@@ -56,7 +60,11 @@ def _restart_averages(worker: DpwaPyTorchAdapter) -> None:
         for average, weight in sources.items()
         if weight in tensors
     ]
-    _restart(pairs, "The relay's moving average is out of date, so it")
+    _restart(
+        pairs,
+        "The relay's moving average is out of date, so it begins again from the weights that "
+        "this worker has received.",
+    )
     if worker.core.averages.names - sources.keys():
         LOGGER.warning(
             "The relay's moving average is out of date, and stays so because it matches no "
@@ -65,13 +73,11 @@ def _restart_averages(worker: DpwaPyTorchAdapter) -> None:
 
 
 @torch.no_grad()
-def _restart(pairs: list[tuple[torch.Tensor, torch.Tensor]], subject: str) -> None:
+def _restart(pairs: list[tuple[torch.Tensor, torch.Tensor]], message: str) -> None:
     for copy, weight in pairs:
         copy.data.copy_(weight)
     if pairs:
-        tell(
-            logging.INFO, "%s begins again from the weights that this worker has received.", subject
-        )
+        tell(logging.INFO, message)
 
 
 def _find_undeclared_copies(

@@ -20,7 +20,7 @@ from ._names import named_parameters
 from ._shards import has_plain_memory
 
 SAMPLES = 64
-SPREAD = 2654435761  # a prime, so that the samples of a matrix do not lie in one column
+PRIME_STRIDE = 2654435761  # a prime, so that the samples of a matrix do not lie in one column
 
 
 class Sample(NamedTuple):
@@ -164,7 +164,7 @@ def sample_of(tensor: torch.Tensor) -> Sample | None:
     tensor = torch_internals.local_tensor(tensor)
     if not has_plain_memory(tensor):
         return None
-    indices = torch.arange(SAMPLES, device=tensor.device) * SPREAD % tensor.numel()
+    indices = torch.arange(SAMPLES, device=tensor.device) * PRIME_STRIDE % tensor.numel()
     try:
         return Sample(tensor.dtype, str(tensor.detach().reshape(-1)[indices].tolist()))
     except RuntimeError:  # not implemented for this type, such as float8

@@ -36,6 +36,7 @@ class TorchModel:
     """Everything that a worker trains, without wrappers such as DDP and ``torch.compile``."""
 
     def __init__(self, parts: ModelParts, is_island: bool) -> None:
+        # A new PyTorch may lack a private member that Dpwa uses. That must fail now, not in a step.
         require_members(torch, torch.nn.Module(), parts.optimizer)
         self.net = as_module(parts.net)
         require_members(*self.net.modules(), *self.net.parameters())
@@ -97,13 +98,13 @@ def _describe(name: str, tensor: torch.Tensor, problem_of_shards: str | None) ->
         kind=abi.PARAMETER if isinstance(tensor, torch.nn.Parameter) else abi.BUFFER,
         type=_type_of(tensor),
         shape=tensor.shape,
-        strides=tensor.shape,
+        strides=tensor.shape,  # a placeholder, like the address
         address=0,
         is_frozen=not tensor.requires_grad,
         problem=problem_of_shards or _problem_of_storage(tensor),
     )
     if description.problem or is_sharded(tensor):
-        return description  # it has no plain memory, so the strides and address are placeholders
+        return description  # it has no plain memory
     return description._replace(strides=tensor.stride(), address=tensor.data_ptr())
 
 

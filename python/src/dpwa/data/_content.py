@@ -14,9 +14,9 @@ from torch.utils.data import DataLoader
 
 from .._process.randomness import Generators
 from ._feed import Feed
-from ._hashes import SPREAD, StableHash, combined, fields_of, stable_hash
+from ._hashes import PRIME_STRIDE, StableHash, combined, fields_of, stable_hash
 from ._loaders import data_loader_of, length_of, processes_of
-from ._orders import INSPECTED, ComputedOrder
+from ._orders import HASHED_INDICES, ComputedOrder
 from ._plans import DataMode
 from ._samplers import is_length_grouped, layers_of
 from ._share import Share
@@ -27,7 +27,13 @@ COMPARED = 32
 
 
 class DataHashes:
-    """The hashes of a feed. A hash is 0, or empty, if there is nothing to compare."""
+    """The hashes of a feed.
+
+    Call :meth:`sample` before the worker enters the run, and the others after.
+
+    A hash of 0, or an empty one, tells the peers not to compare. That is the case if each worker
+    has its own data, or if the data cannot be read twice with the same result.
+    """
 
     def __init__(self, feed: Feed) -> None:
         self._feed = feed
@@ -39,7 +45,7 @@ class DataHashes:
         return self._sampled
 
     def content(self) -> StableHash:
-        """Returns the hash of the content once the plan has been declared."""
+        """Returns the result of :meth:`sample`, or a divided stream's hash of what it has read."""
         stream = self._feed.planned_stream
         if stream is None:
             return self._sampled
@@ -70,7 +76,7 @@ def _hash_order(feed: Feed) -> int:
     subset = getattr(data_loader_of(feed.loader).dataset, "indices", ())
     indices = []
     if hasattr(subset, "__getitem__"):
-        indices = [int(index) for index in subset[:INSPECTED]]
+        indices = [int(index) for index in subset[:HASHED_INDICES]]
     return zlib.crc32(repr(indices).encode(), feed.share.order.hash())
 
 
@@ -125,5 +131,5 @@ def _indices_to_compare(loader: DataLoader, share: Share) -> list[Any]:
     if is_grouped or isinstance(share.order, ComputedOrder):
         size = length_of(loader.dataset)
         if size:
-            return [number * SPREAD % size for number in range(min(size, COMPARED))]
+            return [number * PRIME_STRIDE % size for number in range(min(size, COMPARED))]
     return first

@@ -109,7 +109,7 @@ class Feed:
         self._batches_in_step = 0  #: consumed and not skipped
 
     @property
-    def draws(self) -> bool:
+    def engine_chooses(self) -> bool:
         """Whether the engine chooses the samples. If not, it only counts the steps."""
         return self._drawn_share is not None
 
@@ -123,7 +123,7 @@ class Feed:
         """Whether the run has epochs. With a stream, they end where the engine finds its end."""
         if self.steps_per_epoch is not None:
             return True
-        return self.is_common_stream and self.draws
+        return self.is_common_stream and self.engine_chooses
 
     @property
     def reads_loader(self) -> bool:
@@ -148,7 +148,9 @@ class Feed:
 
     # Entering the run.
 
-    def will_draw(self, world_size: int, saved_data: int | None, needs_position: bool) -> bool:
+    def engine_will_choose(
+        self, world_size: int, saved_data: int | None, needs_position: bool
+    ) -> bool:
         """Returns whether the engine will choose the samples.
 
         Args:
@@ -171,19 +173,21 @@ class Feed:
     def create_plan(
         self, steps: int | None, world_size: int, saved_data: int | None, is_resumed: bool
     ) -> Plan:
-        """Decides whether the engine :attr:`draws`, and returns the plan of the run.
+        """Decides whether the engine chooses the samples, and returns the plan of the run.
 
         Args:
             steps: The number of global steps, or ``None`` for epochs of an unknown length.
             saved_data: The :class:`DataMode` in the checkpoint, if there is one.
         """
-        draws = self.will_draw(world_size, saved_data, needs_position=is_resumed or steps is None)
-        self._drawn_share = self.share if draws else None
+        chooses = self.engine_will_choose(
+            world_size, saved_data, needs_position=is_resumed or steps is None
+        )
+        self._drawn_share = self.share if chooses else None
         return plan_for(self, steps or 0)
 
     def begin(self, worker: Worker, plan: Plan, stream_state: StreamState | None) -> None:
         """Declares the plan to the engine. ``stream_state`` comes from a checkpoint."""
-        if self.draws:
+        if self.engine_chooses:
             install(self.loader)
             if stream_state:
                 self._resume_stream(stream_state)
@@ -243,7 +247,6 @@ class Feed:
         """Records that the current step does not train on some of its consumed batches.
 
         Args:
-            batches: Their number. A negative number takes an earlier call back.
             is_held: Whether a later step will train on them, for which the run then waits.
         """
         self._batches_in_step -= batches
@@ -252,9 +255,13 @@ class Feed:
             draws = int(batches / share.order.repeats)
             self._draws.skip(draws * share.samples_per_batch, is_held)
 
+    def _undo_skip(self, batches: int, is_held: bool = False) -> None:
+        """Records that the current step trains on batches that have counted as skipped."""
+        self.skip(-batches, is_held)
+
     def release(self) -> list[Any]:
         """Returns one of the :attr:`held` batches, repeated often enough to fill a step."""
-        self.skip(-1, is_held=True)
+        self._undo_skip(1, is_held=True)
         self.has_consumed = True
         return [self.held.pop()] * self.accumulation
 
@@ -270,12 +277,12 @@ class Feed:
         # A script that reads ahead takes more batches than a step trains on. These count as skipped
         # until a later step takes no batch, and therefore must have trained on them.
         if not self.has_consumed:
-            self.skip(-self.accumulation)
+            self._undo_skip(self.accumulation)
         elif self._batches_in_step > self.accumulation:
             self.skip(self._batches_in_step - self.accumulation)
         self.has_consumed = False
         self._batches_in_step = 0
-        chosen_by_script = 0 if self.draws else self._samples_per_step
+        chosen_by_script = 0 if self.engine_chooses else self._samples_per_step
         return self._draws.take_consumed(), chosen_by_script
 
     def has_run_out(self) -> bool:

@@ -20,7 +20,7 @@ import torch
 ELEMENTS = 64
 
 # The distance between these elements. It is a prime, so that they do not lie in one column.
-SPREAD = 2654435761
+PRIME_STRIDE = 2654435761
 
 # A short sequence, such as (image, label), has a field for each element. A longer one is one field.
 MAX_FIELDS = 8
@@ -97,7 +97,7 @@ def summary_of_tensor(tensor: torch.Tensor) -> tuple[tuple[int, ...], list[float
         return None
 
     count = ELEMENTS if tensor.numel() else 0
-    indices = torch.arange(count, device=tensor.device) * SPREAD % max(1, tensor.numel())
+    indices = torch.arange(count, device=tensor.device) * PRIME_STRIDE % max(1, tensor.numel())
     try:
         values = tensor.detach().reshape(-1)[indices].cpu()
         if values.is_floating_point():
@@ -166,7 +166,7 @@ def _summary_of_array(value: object) -> object:
     if array.dtype.kind not in "biuf":  # Boolean, integer, unsigned or float
         return None
     count = ELEMENTS if array.size else 0
-    elements = array.flat[numpy.arange(count) * SPREAD % max(1, array.size)]
+    elements = array.flat[numpy.arange(count) * PRIME_STRIDE % max(1, array.size)]
     return array.shape, summary_of_tensor(torch.tensor(elements.tolist(), device="cpu"))
 
 

@@ -19,7 +19,7 @@ from ._reader import Reader
 from ._samplers import SizedSampler, common_settings, generators_of, layers_of, set_epoch
 
 # The number of leading entries from which an order's structure and hash are computed.
-INSPECTED = 4096
+HASHED_INDICES = 4096
 
 # The number of entries that are computed, or read from a sampler, at once.
 BLOCK_SIZE = 4096
@@ -57,7 +57,7 @@ class Order:
 
     def hash(self) -> int:
         """Returns a hash that is equal in workers that have the same order."""
-        entries = list(itertools.islice(self.one_pass(seed=0, epoch=0), INSPECTED))
+        entries = list(itertools.islice(self.one_pass(seed=0, epoch=0), HASHED_INDICES))
         return zlib.crc32(repr(_plain(entries)).encode())
 
 
@@ -215,7 +215,7 @@ class SamplerOrder(Order):
         first: list[Any] = []
         missing = length
         for entry in itertools.islice(self.one_pass(seed, epoch, batch_size), length):
-            if len(first) < INSPECTED:
+            if len(first) < HASHED_INDICES:
                 first.append(entry)
             missing -= 1
             yield entry
@@ -223,7 +223,7 @@ class SamplerOrder(Order):
 
     def _count_repeats(self) -> int:
         """Finds out how many times in a row the sampler yields each batch."""
-        entries = itertools.islice(self.one_pass(seed=0, epoch=0), INSPECTED)
+        entries = itertools.islice(self.one_pass(seed=0, epoch=0), HASHED_INDICES)
         counts = [len(list(equal)) for _, equal in itertools.groupby(map(_plain, entries))]
         complete_counts = counts[:-1]  # The last one may have been cut off.
         if not complete_counts:

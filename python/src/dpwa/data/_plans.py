@@ -44,7 +44,7 @@ def plan_for(feed: Feed, steps: int) -> abi.Plan:
     plan.recipe_accumulation = feed.accumulation * feed.split
     plan.batched_items = _batched_items(feed)
 
-    if feed.draws:
+    if feed.engine_chooses:
         _describe_draws(plan, feed, steps)
     elif feed.epochs is not None:
         steps_per_epoch = max(1, round(steps / feed.epochs))
@@ -55,7 +55,7 @@ def plan_for(feed: Feed, steps: int) -> abi.Plan:
 def _mode_of(feed: Feed) -> DataMode:
     if feed.has_own_data and feed.epochs is not None:
         return DataMode.OWN_DATA
-    if not feed.draws:
+    if not feed.engine_chooses:
         return DataMode.COUNTED
     if feed.is_common_stream:
         return DataMode.STREAM

@@ -63,6 +63,7 @@ class Reader(Generic[SourceT]):
         """Returns the items at some positions, and forgets those before ``first_unread``.
 
         Args:
+            first_unread: The first position that the model has not trained on.
             length: The number of items in a pass, or ``UNKNOWN``.
 
         Raises:

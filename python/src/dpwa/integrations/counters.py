@@ -90,7 +90,7 @@ class Count(int):
         return was_skipped or other == value
 
     __ne__ = object.__ne__  # unlike that of int, it negates __eq__
-    __hash__ = int.__hash__
+    __hash__ = int.__hash__  # so a set or a dict sees only the value, not the skipped numbers
 
     def __add__(self, other: int) -> int:
         if type(other) is not int:

@@ -143,6 +143,7 @@ class MainProcessRole(abc.ABC, Generic[State]):
         if not had_role:
             self._adopt_record()
             has_predecessor = was_training or record is not self._initial
+            # Rank 0 only takes its usual role back, which needs no message.
             if has_predecessor and self._training.rank != 0:
                 self._tell_of_takeover()
         elif has_other_published:

@@ -6,9 +6,9 @@ import ctypes
 import inspect
 import math
 import warnings
-from typing import Any, Callable, NamedTuple
+from typing import TYPE_CHECKING, Any, Callable, NamedTuple
 
-from torch.optim.lr_scheduler import LambdaLR, LRScheduler
+from torch.optim.lr_scheduler import LambdaLR
 
 from .._frameworks import torch_internals
 from .._native import engine
@@ -17,6 +17,9 @@ from ..data._position import TOLERANCE
 from ._groups import set_rates
 from ._length import declared_length, ends_near
 from ._wrappers import MethodWrappers
+
+if TYPE_CHECKING:
+    from torch.optim.lr_scheduler import LRScheduler
 
 # How often a script can step its scheduler, in the order in which dpwa_schedule_pace numbers them.
 INTERVALS = ("step", "batch", "epoch")

@@ -84,7 +84,12 @@ class TransferredState:
         return json.dumps(state)
 
     def load(self, text: str, catch_up: Callable[[], None]) -> None:
-        """Loads the state of a peer; see :meth:`Schedules.copy`."""
+        """Loads as much of a peer's state as fits this program.
+
+        Args:
+            text: The JSON that the peer has published, or "".
+            catch_up: Steps the schedulers to the position of the run.
+        """
         peer = _PeerSchedules()
         # The peer may run another program, even in another language, so the text can be anything.
         with contextlib.suppress(ValueError, TypeError, KeyError):

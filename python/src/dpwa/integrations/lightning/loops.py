@@ -44,7 +44,7 @@ class Follows(enum.Enum):
         core = session.core
         if not core.position.has_plan:
             return cls.NOTHING
-        if not (session.has_peers or core.feed.draws):
+        if not (session.has_peers or core.feed.engine_chooses):
             return cls.NOTHING
         return cls.STEPS_AND_EPOCHS if core.feed.has_epochs else cls.STEPS
 
@@ -110,7 +110,7 @@ class RunLoops:
 
     # Epochs.
 
-    def _run_epoch(self) -> int:
+    def _epoch_of_run(self) -> int:
         """Returns the epoch that the run has reached, which may be ahead of the Trainer's."""
         if self._feed.steps_per_epoch:
             return self._session.step // self._feed.steps_per_epoch
@@ -119,7 +119,7 @@ class RunLoops:
     def _enter_run_epoch(self) -> None:
         """Takes a worker that joins late from its own epoch to the run's."""
         own = internals.current_epoch(self._trainer)
-        reached = self._start.epochs_before + self._run_epoch()
+        reached = self._start.epochs_before + self._epoch_of_run()
         if internals.resumes_started_epoch(self._trainer):
             # The checkpoint's epoch has had its start hooks, so Lightning omits the next ones.
             self._replay_epoch_starts(range(own + 1, reached + 1))
@@ -130,10 +130,11 @@ class RunLoops:
     def _skip_missed_epochs(self) -> None:
         """Catches up if the run has passed whole epochs during one batch of this worker."""
         own = self._start.epochs_before + self._epoch
-        reached = self._start.epochs_before + self._run_epoch()
+        reached = self._start.epochs_before + self._epoch_of_run()
         if reached > own + 1:
             self._replay_epoch_starts(range(own + 1, reached))
-            # Lightning now validates and saves once, for the ends of all of these epochs.
+            # Lightning now validates and saves once, for the ends of all of these epochs. It adds 1
+            # when an epoch ends, so the counter is set to the last one that is over.
             self._counters.set_epoch(Count(reached - 1, before=own - 1))
 
     def _replay_epoch_starts(self, epochs: range) -> None:
@@ -159,7 +160,7 @@ class RunLoops:
         if self._follows is not Follows.NOTHING:
             self._show_step(self._session.shown_step)
         if self._follows is Follows.STEPS_AND_EPOCHS:
-            self._epoch = self._run_epoch()
+            self._epoch = self._epoch_of_run()
             per_epoch = self._feed.steps_per_epoch
             self._epoch_start_step = self._epoch * per_epoch if per_epoch else self._session.step
             self._counters.set_epoch(self._start.epochs_before + self._epoch)
@@ -209,6 +210,7 @@ class RunLoops:
     ) -> STEP_OUTPUT:
         """Shows ``batch_idx`` and ``global_step`` as counts that know this worker's own count."""
         counters = self._counters
+        # The index starts again in each epoch. It then counts as having advanced by 1.
         shown_indices = [
             Count(index, before=min(self._previous_batch_index, index - 1), own=self._own_batches)
             for index in indices
@@ -272,7 +274,7 @@ class RunLoops:
 
     def _show_batches(self) -> None:
         """Sets the position within the epoch, which makes Lightning end it when the run has."""
-        is_over = self._run_epoch() > self._epoch
+        is_over = self._epoch_of_run() > self._epoch
         if is_over and self._feed.steps_per_epoch:
             batches = self._trainer.num_training_batches
         else:

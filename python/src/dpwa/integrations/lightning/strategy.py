@@ -104,6 +104,7 @@ class DpwaStrategy(LateBase):
 
     @property
     def launcher(self) -> Launcher:
+        # _prepare_data comes from the mixin for one process or an island; see bases.py.
         return Launcher(self._session, super().launcher, self._prepare_data, lambda: self._last_fit)
 
     def setup(self, trainer: Trainer) -> None:

@@ -199,12 +199,12 @@ def load_optimizer_and_scheduler(
 
 
 def _will_engine_choose_samples(worker: TrainerWorker) -> bool:
-    """Predicts ``feed.draws`` for a resumed training that has not been created yet."""
+    """Predicts ``feed.engine_chooses`` for a resumed training that has not been created yet."""
     session = worker.session
     feed = worker.create_feed()
     feed.workers_per_step = workers_per_step(session.ddp_ranks or 1)
     saved_data = resumption.saved_data(worker.trainer.optimizer)
-    return feed.will_draw(session.info.world_size, saved_data, needs_position=True)
+    return feed.engine_will_choose(session.info.world_size, saved_data, needs_position=True)
 
 
 def load_rng_state(worker: TrainerWorker, original: Function, checkpoint: str | None) -> None:

@@ -175,7 +175,7 @@ class TrainerWorker:
         history = TrainerHistory(session, state, callbacks)
         history.load()
         main_process.begin()
-        if training.core.feed.draws:
+        if training.core.feed.engine_chooses:
             self.disable_data_skip()
         if training.done:
             # Trick: the run has no steps left, but the Trainer would take one before it notices.
