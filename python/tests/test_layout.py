@@ -126,3 +126,27 @@ class Declarations(unittest.TestCase):
             for name, (_, parameters) in abi.FUNCTIONS.items()
         }
         self.assertEqual(declared, exported)
+
+
+class ArchitecturePage(unittest.TestCase):
+    def setUp(self):
+        self.page = (PROJECT.parent / "docs/concepts/architecture.md").read_text(encoding="utf-8")
+
+    def test_each_test_that_it_names_exists(self):
+        named = re.findall(r"`(\w+\.py)::(\w+)`", self.page)
+        self.assertTrue(named)
+        missing = [
+            f"{file}::{name}"
+            for file, name in named
+            if f"def {name}(" not in (PROJECT / "tests" / file).read_text(encoding="utf-8")
+        ]
+        self.assertEqual([], missing)
+
+    def test_it_links_to_each_file_with_a_trick(self):
+        root = PROJECT.parent
+        sources = [*MODULES.values(), *root.glob("src/**/*.py"), *root.glob("src/**/*.cs")]
+        with_tricks = [
+            path.relative_to(root).as_posix() for path in sources if b"Trick:" in path.read_bytes()
+        ]
+        self.assertTrue(with_tricks)
+        self.assertEqual([], [path for path in with_tricks if f"(../../{path})" not in self.page])
