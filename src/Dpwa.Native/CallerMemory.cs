@@ -126,12 +126,25 @@ internal sealed unsafe class CallerMemory(IReadOnlyList<TensorInfo> tensors) : I
             Staging->Copy(Staging);
         }
 
-        while (Staging->Buffers is not null && Buffers < _buffers.Length && (_buffers[Buffers] = (nint)Staging->Buffers[Buffers]) != 0)
-            _bufferCount++;
-
-        if (Staging->Answer == CallerAnswer.Done || (Staging->Answer, request) is (CallerAnswer.Refused, StagingRequest.Queue))
-            return Staging->Answer == CallerAnswer.Done;
+        AdoptNewBuffers();
+        if (Staging->Answer == CallerAnswer.Done)
+            return true;
+        if (Staging->Answer == CallerAnswer.Refused && request == StagingRequest.Queue)
+            return false;
         throw new InvalidOperationException($"The staging callback failed to {request.ToString().ToLowerInvariant()} the tensors.");
+    }
+
+    /// <summary>Records the buffers that the callback has added to its list. A null pointer ends the list.</summary>
+    private void AdoptNewBuffers()
+    {
+        while (Staging->Buffers is not null && Buffers < _buffers.Length)
+        {
+            nint buffer = (nint)Staging->Buffers[Buffers];
+            if (buffer == 0)
+                return;
+            _buffers[Buffers] = buffer;
+            _bufferCount++;
+        }
     }
 
     private void Reserve(int ranges)

@@ -61,6 +61,7 @@ internal sealed unsafe class CallerMethod : OneWayMethod
     {
         fixed (byte* bytes = data, sender = Texts.Terminated(peer), tensor = Texts.Terminated(block.Tensor.Name))
         {
+            _seed ??= block.Random.NextInt64();
             var call = new NativeCall
             {
                 Event = kind,
@@ -71,7 +72,7 @@ internal sealed unsafe class CallerMethod : OneWayMethod
                 Steps = block.Steps,
                 Bytes = data.Length,
                 Budget = block.Budget,
-                Seed = _seed ??= block.Random.NextInt64(),
+                Seed = _seed.Value,
                 Tensor = tensor,
                 Peer = sender,
                 Data = bytes,

@@ -47,7 +47,8 @@ internal sealed unsafe class CallerSimulation(NativeSimulation* simulation)
         ModelTensor[] tensors = NativeTensor.ReadAll(simulation->Tensors, simulation->Count);
         var memory = new CallerMemory(new TensorSelector(new([], []), includesFrozen: true).Select(tensors).Tensors);
         memory.Use(simulation->Memory, simulation->Count);
-        (OptimizerKind optimizer, int ranks) = (simulation->Optimizer, Math.Max(1, simulation->DdpRanks));
+        OptimizerKind optimizer = simulation->Optimizer;
+        int ranks = Math.Max(1, simulation->DdpRanks);
         return new(memory, Train) { Evaluate = () => Ask(TrainerTask.Evaluate, worker) };
 
         double Train()

@@ -9,8 +9,8 @@ internal static unsafe class CallerWorker
     public static (DataShard Shard, int LocalRank) Find(in NativeOptions options)
     {
         UseEnvironment(options.Environment);
-        if (Inline(options) is var (name, parsed))
-            return (DataShard.Of(parsed, name), 0);
+        if (Inline(options) is { } inline)
+            return (DataShard.Of(inline.Options, inline.Name), 0);
         WorkerInfo info = Launched(options);
         return (info.Shard, info.LocalRank);
     }
@@ -19,8 +19,8 @@ internal static unsafe class CallerWorker
     public static DpwaConnection Join(in NativeOptions options, CallerMemory memory, CallerMethod? method)
     {
         UseEnvironment(options.Environment);
-        if (Inline(options) is var (name, parsed))
-            return new(name, Adjusted(parsed, options, method), memory);
+        if (Inline(options) is { } inline)
+            return new(inline.Name, Adjusted(inline.Options, options, method), memory);
         WorkerInfo info = Launched(options);
         return new(info.With(Adjusted(info.Options, options, method)), memory);
     }

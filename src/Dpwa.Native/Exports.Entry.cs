@@ -59,7 +59,12 @@ internal static unsafe partial class Exports
         if (own.Worker.Enter(MaxWait) is not { } joined)
             return false;
         own.Worker.Loop.Progress.Refresh();
-        At(received) = joined.HasStaleAverages ? Received.StaleAverages : joined.HasModel ? Received.Model : Received.Nothing;
+        At(received) = joined switch
+        {
+            { HasStaleAverages: true } => Received.StaleAverages,
+            { HasModel: true } => Received.Model,
+            _ => Received.Nothing,
+        };
         return true;
     });
 

@@ -35,7 +35,9 @@ internal static unsafe partial class Exports
     [UnmanagedCallersOnly(EntryPoint = "dpwa_worker_info")]
     public static Status GetWorkerInfo(NativeOptions* options, int* rank, int* worldSize, int* localRank) => Call(() =>
     {
-        (DataShard shard, At(localRank)) = CallerWorker.Find(At(options));
+        ref int localRankResult = ref At(localRank);
+        (DataShard shard, int local) = CallerWorker.Find(At(options));
+        localRankResult = local;
         At(rank) = shard.Rank;
         At(worldSize) = shard.WorldSize;
     });

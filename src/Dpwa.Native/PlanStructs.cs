@@ -42,16 +42,29 @@ internal struct NativePlan
     private readonly bool NeedsNoSamples =>
         Data == (int)DataKind.Stream || (Data == (int)DataKind.Counted && Unit == (int)LengthUnit.Steps);
 
-    private readonly string? Problem() =>
-        Data is < (int)DataKind.Divided or > (int)DataKind.Stream || Unit is not ((int)LengthUnit.Steps or (int)LengthUnit.Epochs)
-            ? "The plan has an unknown data kind or length unit."
-        : Data == (int)DataKind.Own && Unit == (int)LengthUnit.Steps ? "If each worker has its own data, the length must be given in "
-            + "epochs."
-        : !double.IsFinite(Length) || Length < 0 ? "The number of epochs or steps must be finite and at least 0."
-        : Samples < (NeedsNoSamples ? 0 : 1) || Samples > TrainingPlan.MaxSamples ? "The number of samples must be from 1 to 2^52."
-        : Batch < 1 ? "The batch size must be at least 1."
-        : Prefetch < 0 || !double.IsFinite(StepsDone) || StepsDone < 0 ? "The prefetch and the steps done must be at least 0."
-        : null;
+    /// <summary>Returns the error message for the first invalid member, or null if the plan is valid.</summary>
+    private readonly string? Problem()
+    {
+        var data = (DataKind)Data;
+        var unit = (LengthUnit)Unit;
+        bool isKnownData = Data is >= (int)DataKind.Divided and <= (int)DataKind.Stream;
+        bool isKnownUnit = Unit is (int)LengthUnit.Steps or (int)LengthUnit.Epochs;
+        if (!isKnownData || !isKnownUnit)
+            return "The plan has an unknown data kind or length unit.";
+        if (data == DataKind.Own && unit == LengthUnit.Steps)
+            return "If each worker has its own data, the length must be given in epochs.";
+        if (!double.IsFinite(Length) || Length < 0)
+            return "The number of epochs or steps must be finite and at least 0.";
+
+        int minSamples = NeedsNoSamples ? 0 : 1;
+        if (Samples < minSamples || Samples > TrainingPlan.MaxSamples)
+            return "The number of samples must be from 1 to 2^52.";
+        if (Batch < 1)
+            return "The batch size must be at least 1.";
+        if (Prefetch < 0 || !double.IsFinite(StepsDone) || StepsDone < 0)
+            return "The prefetch and the steps done must be at least 0.";
+        return null;
+    }
 }
 
 /// <summary><c>struct dpwa_position</c></summary>

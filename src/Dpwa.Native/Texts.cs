@@ -49,7 +49,8 @@ internal static unsafe class Texts
     public static nint ReturnMessage(string? message)
     {
         Marshal.FreeCoTaskMem(s_message);
-        return s_message = Marshal.StringToCoTaskMemUTF8(message);
+        s_message = Marshal.StringToCoTaskMemUTF8(message);
+        return s_message;
     }
 
     /// <summary>Returns a string as null-terminated bytes.</summary>

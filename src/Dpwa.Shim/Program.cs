@@ -1,6 +1,11 @@
 using System.Runtime.InteropServices;
 
-string name = OperatingSystem.IsWindows() ? "dpwa.dll" : OperatingSystem.IsMacOS() ? "libdpwa.dylib" : "libdpwa.so";
+string name = "libdpwa.so";
+if (OperatingSystem.IsWindows())
+    name = "dpwa.dll";
+else if (OperatingSystem.IsMacOS())
+    name = "libdpwa.dylib";
+
 string path = Path.GetFullPath(Path.Combine(AppContext.BaseDirectory, "..", name));
 nint command;
 try

@@ -8,7 +8,9 @@ namespace Dpwa.Simulation;
 /// </summary>
 public sealed class Distribution
 {
-    private readonly double _min, _max, _sigma;
+    private readonly double _min;
+    private readonly double _max;
+    private readonly double _sigma;
 
     private Distribution(double min, double max, double sigma = 0)
     {
@@ -50,8 +52,12 @@ public sealed class Distribution
         return new(median, median, sigma);
     }
 
-    internal double Draw(ref NormalStream random) =>
-        _sigma > 0 ? _min * Math.Exp(_sigma * random.NextNormal())
-        : _max > _min ? _min + (_max - _min) * random.NextUniform()
-        : _min;
+    internal double Draw(ref NormalStream random)
+    {
+        if (_sigma > 0)
+            return _min * Math.Exp(_sigma * random.NextNormal());
+        if (_max > _min)
+            return _min + (_max - _min) * random.NextUniform();
+        return _min;
+    }
 }

@@ -70,10 +70,16 @@ public sealed record MethodComparison
         }
     }
 
-    private string? Problem() =>
-        Workers < 1 ? "The number of workers must be at least 1."
-        : Duration <= TimeSpan.Zero || Settings.StepTime <= TimeSpan.Zero ? "The duration and the step time must be positive."
-        : Points < 1 ? "The number of points must be at least 1."
-        : Settings.Network.MessageLoss is not (>= 0 and <= 1) ? "The message loss must be from 0 to 1."
-        : WorkerOutage.ProblemOf(Outages, Workers, Duration);
+    private string? Problem()
+    {
+        if (Workers < 1)
+            return "The number of workers must be at least 1.";
+        if (Duration <= TimeSpan.Zero || Settings.StepTime <= TimeSpan.Zero)
+            return "The duration and the step time must be positive.";
+        if (Points < 1)
+            return "The number of points must be at least 1.";
+        if (Settings.Network.MessageLoss is not (>= 0 and <= 1))
+            return "The message loss must be from 0 to 1.";
+        return WorkerOutage.ProblemOf(Outages, Workers, Duration);
+    }
 }

@@ -40,8 +40,12 @@ public sealed class SimulatedMethod
     public static implicit operator SimulatedMethod(string name) => new(name);
 
     /// <summary>Returns the options with this method; null for synchronous training.</summary>
-    internal DpwaOptions? Configure(DpwaOptions options) =>
-        _create is not null ? options with { Method = GossipMethods.Auto, CustomMethod = _create }
-        : Name is AllReduce or Alone ? null
-        : options with { Method = Name, CustomMethod = null };
+    internal DpwaOptions? Configure(DpwaOptions options)
+    {
+        if (_create is not null)
+            return options with { Method = GossipMethods.Auto, CustomMethod = _create };
+        if (Name is AllReduce or Alone)
+            return null;
+        return options with { Method = Name, CustomMethod = null };
+    }
 }

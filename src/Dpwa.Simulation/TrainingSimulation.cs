@@ -67,18 +67,7 @@ public sealed class TrainingSimulation
         _pausedUntil = new TimeSpan[trainers.Count];
         if (settings.Options is not { } options)
             return;
-        if (options.Workers.Count == 0)
-            options = options with { Workers = [.. trainers.Select((_, i) => new WorkerAddress($"w{i + 1}", "virtual", i + 1))] };
-        if (options.Workers.Count != trainers.Count)
-            throw new ArgumentException(
-                $"The options list {options.Workers.Count} workers, but there are {trainers.Count} trainers. Leave the list of workers "
-                    + "empty to use any number of trainers.",
-                nameof(settings));
-        options = options with { Seed = settings.Seed };
-        options.Validate();
-        _cluster = new VirtualCluster(
-            options, i => new VirtualModel(trainers[i].Parameters), settings.Seed,
-            settings.Network with { FailureInterval = settings.StepTime });
+        _cluster = CreateCluster(options, settings, trainers);
         StartTrainers();
     }
 
@@ -203,7 +192,8 @@ public sealed class TrainingSimulation
             return [.. shares.Select(share => new MergeResult(share.Name, saving: null) { Summary = summary })];
         }
 
-        MergeResult?[] results = _merged ??= new MergeResult?[_trainers.Length];
+        _merged ??= new MergeResult?[_trainers.Length];
+        MergeResult?[] results = _merged;
         Run(() => Running.All(worker => results[worker] is not null), ct);
         _merged = null;
         _cluster.Events.At(_cluster.Now, EventPhase.Send, StartTrainers);
@@ -234,6 +224,22 @@ public sealed class TrainingSimulation
         return null;
     }
 
+    private static VirtualCluster CreateCluster(DpwaOptions options, TrainingSettings settings, IReadOnlyList<VirtualTrainer> trainers)
+    {
+        if (options.Workers.Count == 0)
+            options = options with { Workers = [.. trainers.Select((_, i) => new WorkerAddress($"w{i + 1}", "virtual", i + 1))] };
+        if (options.Workers.Count != trainers.Count)
+            throw new ArgumentException(
+                $"The options list {options.Workers.Count} workers, but there are {trainers.Count} trainers. Leave the list of workers "
+                    + "empty to use any number of trainers.",
+                nameof(settings));
+        options = options with { Seed = settings.Seed };
+        options.Validate();
+        return new VirtualCluster(
+            options, i => new VirtualModel(trainers[i].Parameters), settings.Seed,
+            settings.Network with { FailureInterval = settings.StepTime });
+    }
+
     private void Run(Func<bool> isDone, CancellationToken ct)
     {
         // Within a task of another scheduler, .NET would run the continuations of workers on the thread pool.
@@ -261,6 +267,7 @@ public sealed class TrainingSimulation
             _cluster!.Events.Watch(TrainAsync(worker, isLate: false));
     }
 
+    /// <summary>Runs the program of one worker: it copies a peer's model if it needs one, trains, and joins the final merge.</summary>
     private async ValueTask TrainAsync(int worker, bool isLate)
     {
         VirtualTrainer? trainer = _trainers[worker];
@@ -268,7 +275,8 @@ public sealed class TrainingSimulation
         if (trainer is null)
             return;
         DpwaOptions options = simulated.Worker.Endpoint.Options;
-        if ((isLate || simulated.Steps.Merge.OtherSaver is not null) && options.Bootstrap != BootstrapSource.None)
+        bool needsModel = isLate || simulated.Steps.Merge.OtherSaver is not null;
+        if (needsModel && options.Bootstrap != BootstrapSource.None)
         {
             trainer.Parameters.Load();
             await simulated.Steps.JoinAsync(options.Timeout, isOptional: true, simulated.Wait, NoLimit).ConfigureAwait(false);
@@ -321,7 +329,8 @@ public sealed class TrainingSimulation
     private TimeSpan NextStepTogether()
     {
         long bytes = TrainerOf(Running.First()).Parameters.Layout.PayloadLength;
-        TimeSpan slowest = Running.Max(StepTimeOf), paused = _pausedUntil.Max() - _time;
+        TimeSpan slowest = Running.Max(StepTimeOf);
+        TimeSpan paused = _pausedUntil.Max() - _time;
         return (paused > slowest ? paused : slowest) + AllReduceTime.Of(_settings.Network, Running.Count(), bytes, _settings.Seed);
     }
 

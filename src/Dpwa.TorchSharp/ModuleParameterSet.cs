@@ -135,7 +135,10 @@ public sealed class ModuleParameterSet : IParameterSet, IDisposable
             WarnOfSelection();
         _hasWarnedOfSelection = true;
         bool isBound = TryRefresh(ranges);
-        if (!isBound || _loads++ % LoadsUntilSearch == 0)
+        bool isSearchDue = _loads % LoadsUntilSearch == 0;
+        if (isBound)
+            _loads++;
+        if (!isBound || isSearchDue)
         {
             FollowModel(isBound);
             TryRefresh(ranges);

@@ -90,8 +90,12 @@ public static class TorchCheckpoint
     /// The file is missing, is damaged or does not match the model. The message lists the differences. Nothing was changed.
     /// </exception>
     public static IReadOnlyDictionary<string, string> Load(
-        string path, nn.Module net, OptimizerHelper? optimizer = null, DpwaTorchAdapter? adapter = null) =>
-        optimizer is null && adapter is null ? LoadWeights(path, net) : Read(path, net, optimizer is null ? [] : [optimizer], adapter);
+        string path, nn.Module net, OptimizerHelper? optimizer = null, DpwaTorchAdapter? adapter = null)
+    {
+        if (optimizer is null && adapter is null)
+            return LoadWeights(path, net);
+        return Read(path, net, optimizer is null ? [] : [optimizer], adapter);
+    }
 
     /// <summary>Loads only a model, from a checkpoint or from the file of <c>dpwa pull</c>, of a relay or of a rescue.</summary>
     /// <remarks>

@@ -52,7 +52,8 @@ internal sealed class TopCommand : DpwaCommand
                 if (isJson) Json.PrintLine(ViewJson.Of(view, path, news));
                 else if (screen is null) PrintLines(view, news);
                 else screen.Show(view, news);
-                if (--rounds == 0) break;
+                rounds--;
+                if (rounds == 0) break;
             }
         }
         catch (OperationCanceledException) when (quit.Token.IsCancellationRequested)

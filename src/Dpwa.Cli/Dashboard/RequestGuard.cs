@@ -33,11 +33,11 @@ internal sealed class RequestGuard(DashboardOptions options)
         headers["Cross-Origin-Resource-Policy"] = "same-origin";
         headers["Permissions-Policy"] = "camera=(), geolocation=(), microphone=()";
         headers.CacheControl = "no-cache";
-        if (WhyNot(context) is var (status, text))
+        if (WhyNot(context) is { } refusal)
         {
-            context.Response.StatusCode = status;
+            context.Response.StatusCode = refusal.Status;
             context.Response.ContentType = "text/plain; charset=utf-8";
-            await context.Response.WriteAsync($"{text}\n");
+            await context.Response.WriteAsync($"{refusal.Text}\n");
         }
         else if (_token is not null && context.Request.Query.ContainsKey("token"))
         {

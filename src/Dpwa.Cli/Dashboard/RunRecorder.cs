@@ -33,11 +33,11 @@ internal sealed class RunRecorder
         _store = store;
         _title = title;
         _indexes = workers.Select((name, index) => (name, index)).ToDictionary(StringComparer.Ordinal);
-        if (store.Last() is var (run, incarnations))
+        if (store.Last() is { } last)
         {
-            _run = run.Id;
-            _started = run.Started;
-            _incarnations = incarnations;
+            _run = last.Run.Id;
+            _started = last.Run.Started;
+            _incarnations = last.Incarnations;
         }
     }
 

@@ -190,7 +190,9 @@ internal sealed class RunText
     {
         if (_progress is not { } progress) return [];
         int filled = (int)(progress.Done * BarLength);
-        (char done, char left) = _bar == '│' ? ('━', '─') : ('#', '-');
+        bool isUnicode = _bar == '│';
+        char done = isUnicode ? '━' : '#';
+        char left = isUnicode ? '─' : '-';
         string bar = _out.Colour(new(done, filled), Ansi.Bold) + _out.Colour(new(left, BarLength - filled), Ansi.Dim);
         string text = $"{_out.Colour(progress.Percent, Ansi.Bold)} of the run{DetailsOf(progress)}";
         return [$"{_out.Colour(Us.PadRight(_width), Ansi.Dim)} {_bar} {bar}  {text}"];

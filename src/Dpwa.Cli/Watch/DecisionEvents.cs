@@ -57,7 +57,11 @@ internal sealed class DecisionEvents
         string name = worker.Endpoint.Name;
         ulong incarnation = worker.Status!.Incarnation;
         if (!_workers.TryGetValue(name, out Reported? reported) || reported.Incarnation != incarnation)
-            _workers[name] = reported = new(incarnation, []);
+        {
+            reported = new(incarnation, []);
+            _workers[name] = reported;
+        }
+
         return reported.Seen;
     }
 

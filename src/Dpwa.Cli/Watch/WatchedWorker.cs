@@ -41,9 +41,9 @@ internal sealed class WatchedWorker(WorkerAddress worker, IWorkerQuery query, Ti
                 ? new(FailureKind.TimedOut, $"{worker} did not respond within {timeout.TotalSeconds:0.###} s")
                 : ((TransportException)e).Failure;
             bool isAbsent = !worker.HasAddress || e.InnerException is SocketException { SocketErrorCode: SocketError.ConnectionRefused };
-            if (_route is var (peer, _))
+            if (_route is { } route)
             {
-                failure = new(FailureKind.TimedOut, $"{worker} no longer responds through {peer}");
+                failure = new(FailureKind.TimedOut, $"{worker} no longer responds through {route.Peer}");
                 isAbsent = false;
             }
 

@@ -36,13 +36,15 @@ internal static class Models
     public static double ConsensusDistance(IParameterSet[] models)
     {
         Array.ForEach(models, model => model.Load());
-        Span<float> buffer = new float[WeightBlock.MaxLength], differences = new float[WeightBlock.MaxLength];
+        Span<float> buffer = new float[WeightBlock.MaxLength];
+        Span<float> differences = new float[WeightBlock.MaxLength];
         Span<float> means = new float[WeightBlock.MaxLength];
         double squared = 0;
         foreach (Piece block in models[0].Layout.Blocks)
         {
             // Welford's algorithm gives exactly 0 for equal models.
-            Span<float> mean = means[..block.Count], difference = differences[..block.Count];
+            Span<float> mean = means[..block.Count];
+            Span<float> difference = differences[..block.Count];
             mean.Clear();
             for (int seen = 0; seen < models.Length; seen++)
             {

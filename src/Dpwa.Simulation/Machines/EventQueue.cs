@@ -76,7 +76,8 @@ internal sealed class EventQueue
     public bool RunNext()
     {
         // Calls without an event count too, so that a caller cannot spin on an empty queue.
-        if (++_count > MaxEvents)
+        _count++;
+        if (_count > MaxEvents)
             throw new SimulationException($"The simulation hangs: it has not ended after {MaxEvents:N0} events, at virtual time {Now}.");
         if (!_instants.TryPeek(out long instant, out _))
             return false;

@@ -50,7 +50,8 @@ internal sealed class VirtualCluster
         Network = new VirtualNetwork(network ?? new(), options.Workers.Count, seed);
         Buffers = ArrayPool<byte>.Create(maxArrayLength: int.MaxValue, maxArraysPerBucket: 2 * options.Workers.Count + 1);
         _log = StrictLogger.Of(options, Events);
-        (_hosts, _series) = (new VirtualHost?[options.Workers.Count], new TrainingSeries?[options.Workers.Count]);
+        _hosts = new VirtualHost?[options.Workers.Count];
+        _series = new TrainingSeries?[options.Workers.Count];
     }
 
     public EventQueue Events { get; } = new();
@@ -131,7 +132,8 @@ internal sealed class VirtualCluster
             Seed = HashCode(index, _incarnations),
             LoggerFactory = StrictLogger.Of(options, Events),
         };
-        TrainingSeries series = _series[index] ??= new(isRestarted, _ => Store) { RescueFolder = RescueFolder };
+        TrainingSeries series = _series[index] ?? new(isRestarted, _ => Store) { RescueFolder = RescueFolder };
+        _series[index] = series;
         return new(new Worker(_peers.Names[index], options, host, new VirtualWaiter(host), series), parameters);
     }
 

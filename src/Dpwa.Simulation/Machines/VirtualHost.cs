@@ -119,7 +119,8 @@ internal sealed class VirtualHost(VirtualCluster cluster, int index, WorkerAddre
     {
         private static readonly TimeSpan Never = TimeSpan.MaxValue;
 
-        private TimeSpan _due, _queued = Never;
+        private TimeSpan _due;
+        private TimeSpan _queued = Never;
         private int _event;
 
         public bool Change(TimeSpan dueTime, TimeSpan period)

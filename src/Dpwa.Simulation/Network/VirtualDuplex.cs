@@ -29,9 +29,14 @@ internal sealed class VirtualDuplex : IDuplex, IValueTaskSource<Moved>
     private TimeSpan _arrivesAt;
     private int _arrival;
     private byte[] _bytes = [];
-    private int _head, _filled, _ready;
+    private int _head;
+    private int _filled;
+    private int _ready;
     private long _total;
-    private bool _isClosed, _isCut, _hasEnded, _isForgotten;
+    private bool _isClosed;
+    private bool _isCut;
+    private bool _hasEnded;
+    private bool _isForgotten;
 
     // The pending call.
     private ReadOnlyMemory<byte> _send;
@@ -45,7 +50,8 @@ internal sealed class VirtualDuplex : IDuplex, IValueTaskSource<Moved>
 
     private VirtualDuplex(VirtualHost owner, int window)
     {
-        (_owner, _incoming.LastSent) = (owner, owner.Cluster.Now);
+        _owner = owner;
+        _incoming.LastSent = owner.Cluster.Now;
         _fault = Cluster.Faults?.Invoke(Cluster.Random) ?? ConnectionFault.None;
         _window = Math.Min(_fault.Window, window);
         owner.Add(this);
@@ -60,8 +66,10 @@ internal sealed class VirtualDuplex : IDuplex, IValueTaskSource<Moved>
     public static (VirtualDuplex Here, VirtualDuplex There) Pair(VirtualHost here, VirtualHost there)
     {
         int window = here.Cluster.Network.WindowBetween(here.Index, there.Index);
-        VirtualDuplex a = new(here, window), b = new(there, window);
-        (a._other, b._other) = (b, a);
+        var a = new VirtualDuplex(here, window);
+        var b = new VirtualDuplex(there, window);
+        a._other = b;
+        b._other = a;
         return (a, b);
     }
 
@@ -83,7 +91,11 @@ internal sealed class VirtualDuplex : IDuplex, IValueTaskSource<Moved>
         if (hesitates)
             WakeLater();
         if (_continuation is not null)
-            return new((_second = new(send, receive, new())).Done.Task);
+        {
+            _second = new(send, receive, new());
+            return new(_second.Done.Task);
+        }
+
         _send = send;
         _receive = receive;
         return new(this, token: 0);
@@ -119,11 +131,13 @@ internal sealed class VirtualDuplex : IDuplex, IValueTaskSource<Moved>
         _state = state;
     }
 
+    /// <summary>Moves what can move now. Returns null if the call must wait, and zero bytes if the connection has ended.</summary>
     private Moved? TryMove(ReadOnlyMemory<byte> send, Memory<byte> receive)
     {
         if (_isClosed)
             return default(Moved);
-        int sent = send.IsEmpty ? 0 : _other.Put(send.Span, _other._window), received = Math.Min(receive.Length, _ready);
+        int sent = send.IsEmpty ? 0 : _other.Put(send.Span, _other._window);
+        int received = Math.Min(receive.Length, _ready);
         if (received > 0)
         {
             _bytes.AsSpan(_head, received).CopyTo(receive.Span);
@@ -157,6 +171,13 @@ internal sealed class VirtualDuplex : IDuplex, IValueTaskSource<Moved>
             return 0;
         MakeRoom(count);
         bytes[..count].CopyTo(_bytes.AsSpan(_head + _filled));
+        Deliver(count);
+        return count;
+    }
+
+    /// <summary>Applies the connection's faults to the bytes that were just buffered, and schedules those that arrive.</summary>
+    private void Deliver(int count)
+    {
         if (_fault.DamagedAt >= _total && _fault.DamagedAt < _total + count)
             _bytes[_head + _filled + (int)(_fault.DamagedAt - _total)] ^= 0x10;
         _isForgotten |= Cluster.Now - _incoming.LastSent > _fault.ForgottenAfter;
@@ -169,7 +190,6 @@ internal sealed class VirtualDuplex : IDuplex, IValueTaskSource<Moved>
             Arrive(Math.Min(delivered, packet));
         if (_total == _fault.CutAt)
             Cut();
-        return count;
     }
 
     private void Cut()

@@ -93,7 +93,12 @@ internal sealed class VirtualNetwork(VirtualNetworkSettings settings, int worker
     public bool Carries(int from, int to, int bytes, ref VirtualStream stream, TimeSpan now)
     {
         Send(from, to, bytes, ref stream, now);
-        return bytes == 0 || !(IsSeparated(from, to, now) || (settings.MessageLoss > 0 && _random.NextUniform() < settings.MessageLoss));
+        if (bytes == 0)
+            return true;
+        if (IsSeparated(from, to, now))
+            return false;
+        bool isLost = settings.MessageLoss > 0 && _random.NextUniform() < settings.MessageLoss;
+        return !isLost;
     }
 
     private void Send(int from, int to, int bytes, ref VirtualStream stream, TimeSpan now)

@@ -34,7 +34,8 @@ internal static class ModuleTensors
             {
                 if (!places.Contains(weight.Handle))
                     throw new ArgumentException("A moving average must follow the model that is trained, or one of its submodules.");
-                if (places[mean.Handle].FirstOrDefault(-1) is >= 0 and var inside)
+                int inside = places[mean.Handle].FirstOrDefault(-1);
+                if (inside >= 0)
                     all[inside] = all[inside] with { Kind = TensorKind.MovingAverage };
                 else
                     all.Add(($"{all[places[weight.Handle].First()].Name}.ema{number:#}", mean, TensorKind.MovingAverage));

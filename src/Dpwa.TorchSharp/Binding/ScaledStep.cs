@@ -52,7 +52,7 @@ internal sealed class ScaledStep(OptimizerHelper[] optimizers, bool isScaled)
         {
             group.LearningRate = rate * scale.LearningRate;
             (group.Options as AdamW.Options)?.weight_decay = decay * scale.WeightDecay;
-            if (betas is var (beta1, beta2))
+            if (betas is (double beta1, double beta2))
                 ((IBetas)group).Betas = (scale.Beta1(beta1), scale.Beta2(beta2));
         }
     }

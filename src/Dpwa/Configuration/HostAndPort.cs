@@ -24,11 +24,12 @@ internal sealed record HostAndPort(string Host, int? Port)
         int colon = text.LastIndexOf(':');
         bool hasPort = colon >= 0 && (text.IndexOf(':', StringComparison.Ordinal) == colon || text[..colon].EndsWith(']'));
         string host = (hasPort ? text[..colon] : text).TrimStart('[').TrimEnd(']');
-        if (TextRules.Host(host) is not null || host is "0.0.0.0" or "::") return null;
-        if (!hasPort) return new(host, null);
-        return int.TryParse(text.AsSpan(colon + 1), NumberStyles.None, CultureInfo.InvariantCulture, out int port)
-            && port is > 0 and <= IPEndPoint.MaxPort
-            ? new(host, port)
-            : null;
+        if (TextRules.Host(host) is not null || host is "0.0.0.0" or "::")
+            return null;
+        if (!hasPort)
+            return new(host, null);
+        if (!int.TryParse(text.AsSpan(colon + 1), NumberStyles.None, CultureInfo.InvariantCulture, out int port))
+            return null;
+        return port is > 0 and <= IPEndPoint.MaxPort ? new(host, port) : null;
     }
 }

@@ -49,7 +49,7 @@ internal static class OptionsValidator
         if (o.Discovery?.Gossip is { } workers
             && o.Workers.FirstOrDefault(worker => WorkerNames.IndexOf(worker.Name, workers) is null) is { } other)
             yield return ("workers", $"with 'gossip: {workers}', the workers are named w1 to w{workers}, not {Words.Quote(other.Name)}");
-        if (o.ClusterKey is { } key && key.File is null == key.Environment is null)
+        if (o.ClusterKey is { } key && (key.File is null) == (key.Environment is null))
             yield return ("cluster_key", "cluster_key needs exactly one of file and environment");
         if (o is { Tls: not null, ClusterKey: not null })
             yield return ("cluster_key", "tls and cluster_key cannot be combined; remove one of them");

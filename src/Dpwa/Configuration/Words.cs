@@ -37,8 +37,12 @@ internal static partial class Words
     /// <summary>
     /// Returns <c>; did you mean 'clock'?</c> if a known name is near; otherwise <c>; expected: clock, loss</c>.
     /// </summary>
-    public static string Suggest(string text, IReadOnlyCollection<string> known) =>
-        Nearest(text, known) is { } nearest ? $"; did you mean {Quote(nearest)}?" : known.Count == 0 ? "" : $"; expected: {List(known)}";
+    public static string Suggest(string text, IReadOnlyCollection<string> known)
+    {
+        if (Nearest(text, known) is { } nearest)
+            return $"; did you mean {Quote(nearest)}?";
+        return known.Count == 0 ? "" : $"; expected: {List(known)}";
+    }
 
     /// <summary>Returns the name that a misspelt one most likely means, or null if none is near.</summary>
     public static string? Nearest(string text, IEnumerable<string> known)

@@ -14,11 +14,15 @@ internal static class WorkerNames
     public static string NameOf(int index) => string.Create(CultureInfo.InvariantCulture, $"w{index + 1}");
 
     /// <summary>Returns the rank for a name, or null if the name is not one of w1 to wN.</summary>
-    public static int? IndexOf(string name, int workers) =>
-        name is ['w', not '0', ..] && int.TryParse(name.AsSpan(1), NumberStyles.None, CultureInfo.InvariantCulture, out int number)
-            && number <= workers && name == NameOf(number - 1)
-            ? number - 1
-            : null;
+    public static int? IndexOf(string name, int workers)
+    {
+        if (name is not ['w', not '0', ..])
+            return null;
+        if (!int.TryParse(name.AsSpan(1), NumberStyles.None, CultureInfo.InvariantCulture, out int number))
+            return null;
+        int rank = number - 1;
+        return number <= workers && name == NameOf(rank) ? rank : null;
+    }
 
     /// <summary>Returns all workers. With gossip discovery, workers that the options do not list have no address yet.</summary>
     public static IReadOnlyList<WorkerAddress> AllWorkers(DpwaOptions options)

@@ -22,7 +22,8 @@ internal static class ConcurrentCalls
         var succeeded = new ConcurrentQueue<(int Index, TimeSpan Took)>();
         var alarm = new Alarm(context);
         long lastStart = context.Now.Ticks;
-        int next = -1, running = Math.Min(atOnce, items.Count);
+        int next = -1;
+        int running = Math.Min(atOnce, items.Count);
         for (int lanes = running; lanes > 0; lanes--)
             context.RunInBackground(CallInTurnAsync);
         while (Volatile.Read(ref running) > 0 && TimeLeft() is { Ticks: > 0 } left)
@@ -44,8 +45,12 @@ internal static class ConcurrentCalls
         {
             try
             {
-                while (Interlocked.Increment(ref next) is var index && index < items.Count)
+                while (true)
                 {
+                    int index = Interlocked.Increment(ref next);
+                    if (index >= items.Count)
+                        return;
+
                     TimeSpan began = context.Now;
                     Volatile.Write(ref lastStart, began.Ticks);
                     if (await call(items[index]).ConfigureAwait(false))

@@ -15,10 +15,17 @@ internal struct ReusingMethodBuilder<TResult>
     private TResult? _result;
     private Exception? _failure;
 
-    public readonly ValueTask<TResult> Task =>
-        _frame is { } frame ? new(frame, token: 0)
-        : _failure is { } failure ? ValueTask.FromException<TResult>(failure)
-        : new(_result!);
+    public readonly ValueTask<TResult> Task
+    {
+        get
+        {
+            if (_frame is { } frame)
+                return new(frame, token: 0);
+            if (_failure is { } failure)
+                return ValueTask.FromException<TResult>(failure);
+            return new(_result!);
+        }
+    }
 
     public static ReusingMethodBuilder<TResult> Create() => default;
 
@@ -86,10 +93,12 @@ internal struct ReusingMethodBuilder<TResult>
             Resume();
         }
 
-        public ValueTaskSourceStatus GetStatus(short token) =>
-            !IsSet ? ValueTaskSourceStatus.Pending
-            : _end.Failure is null ? ValueTaskSourceStatus.Succeeded
-            : ValueTaskSourceStatus.Faulted;
+        public ValueTaskSourceStatus GetStatus(short token)
+        {
+            if (!IsSet)
+                return ValueTaskSourceStatus.Pending;
+            return _end.Failure is null ? ValueTaskSourceStatus.Succeeded : ValueTaskSourceStatus.Faulted;
+        }
 
         public TResult GetResult(short token)
         {

@@ -12,7 +12,8 @@ internal sealed class StepReporter(string name, WorkerRuntime runtime)
 
     public void Sent()
     {
-        if (++_sendsWithoutWait == ForgottenWaits)
+        _sendsWithoutWait++;
+        if (_sendsWithoutWait == ForgottenWaits)
             runtime.Log.Visible.UpdateWaitMissing(ForgottenWaits);
     }
 

@@ -82,9 +82,15 @@ internal sealed class ThreadWaiter : IWaiter
     {
         lock (_monitor)
         {
-            bool isTrue = holds();
-            nextChange = isTrue ? Task.CompletedTask : (_change ??= new(TaskCreationOptions.RunContinuationsAsynchronously)).Task;
-            return isTrue;
+            if (holds())
+            {
+                nextChange = Task.CompletedTask;
+                return true;
+            }
+
+            _change ??= new(TaskCreationOptions.RunContinuationsAsynchronously);
+            nextChange = _change.Task;
+            return false;
         }
     }
 

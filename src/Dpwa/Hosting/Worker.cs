@@ -379,8 +379,8 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
 
     private void ThrowIfRejected()
     {
-        if (Parts.Rejections.Take() is var (peer, reason))
-            throw Rejected(peer, reason);
+        if (Parts.Rejections.Take() is { } rejection)
+            throw Rejected(rejection.Peer, rejection.Reason);
         if (Options.HeldRank is { Lost.IsCompleted: true })
             throw new DpwaJoinException($"Another machine has taken over {_self.Name} while this one was unreachable. Join the run again.");
     }

@@ -100,7 +100,7 @@ internal sealed class WorkerParts
     {
         Endpoint.PayloadBytes = model.Layout.PayloadLength;
         Heartbeats.Identity.Fingerprint = model.Layout.Fingerprint;
-        return _handler.Model = new(new(Endpoint, transport: Endpoint, Heartbeats, Clock, model, memory, Start.IsRejoining)
+        ModelParts bound = new(new(Endpoint, transport: Endpoint, Heartbeats, Clock, model, memory, Start.IsRejoining)
         {
             Entry = Entry,
             RelayHasModel = () => Relays?.Saved is { Run: > 0 } || Endpoint.Options.HeldRank is { RelayHasModel: true }
@@ -110,6 +110,8 @@ internal sealed class WorkerParts
             ExchangeEnded = Waiter.Changed,
             CreateStreams = owner => new StreamMesh(Endpoint, owner),
         });
+        _handler.Model = bound;
+        return bound;
     }
 
     /// <summary>

@@ -89,11 +89,16 @@ internal sealed class JoinState(StateStore store, JoinRecord record) : IDisposab
                 + "The other machines must join with the new token.",
         };
 
-        string? Difference(JoinRecord saved) =>
-            saved.IsFinished ? "has completed"
-            : saved.Workers != token.Workers ? $"had --workers {saved.Workers}"
-            : !saved.Command.SequenceEqual(request.Command) ? $"used a different command ({string.Join(' ', saved.Command)})"
-            : null;
+        string? Difference(JoinRecord saved)
+        {
+            if (saved.IsFinished)
+                return "has completed";
+            if (saved.Workers != token.Workers)
+                return $"had --workers {saved.Workers}";
+            if (!saved.Command.SequenceEqual(request.Command))
+                return $"used a different command ({string.Join(' ', saved.Command)})";
+            return null;
+        }
     }
 
     /// <summary>Reserves an unused state of this token, preferably that of the same log directory, or creates one.</summary>

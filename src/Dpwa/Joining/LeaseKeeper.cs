@@ -88,7 +88,8 @@ internal sealed class LeaseKeeper : IDisposable
         {
             foreach (RankLease lease in _leases)
             {
-                RankReply reply = _replies[address] = await RunContacts.AskAsync(query, address, new(_action, lease.Rank, lease.Lease), ct);
+                RankReply reply = await RunContacts.AskAsync(query, address, new(_action, lease.Rank, lease.Lease), ct);
+                _replies[address] = reply;
                 Note(reply, lease);
                 if (reply.Answer is null)
                     break;

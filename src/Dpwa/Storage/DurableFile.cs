@@ -16,7 +16,9 @@ internal sealed partial class DurableFile : IDisposable
 
     public const UnixFileMode OwnerOnly = UnixFileMode.UserRead | UnixFileMode.UserWrite;
 
-    private readonly string _path, _folder, _temporary;
+    private readonly string _path;
+    private readonly string _folder;
+    private readonly string _temporary;
     private readonly FileStream _file;
 
     /// <summary>Starts a file.</summary>
@@ -59,10 +61,13 @@ internal sealed partial class DurableFile : IDisposable
         _file.Dispose();
         File.Move(_temporary, _path, overwrite: true);
         IsInPlace = true;
+        if (!flush)
+            return;
 
         // Some network file systems do not support fsync for folders, and persist renames themselves.
         const int invalid = 22;
-        if (flush && Flush(_folder) is not (0 or invalid) and var error)
+        int error = Flush(_folder);
+        if (error is not (0 or invalid))
             throw new IOException($"the folder cannot be flushed to the disk: {Marshal.GetPInvokeErrorMessage(error)}");
     }
 

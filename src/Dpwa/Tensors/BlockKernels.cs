@@ -101,8 +101,11 @@ internal static unsafe class BlockKernels
             for (; i < length; i++)
             {
                 float old = NarrowTypes.From(a[i]);
-                to[i] = (wide[i] = NarrowTypes.From(x[i])) - old;
-                (ofResidual, ofAnchor) = (With(ofResidual, to[i]), With(ofAnchor, old));
+                float weight = NarrowTypes.From(x[i]);
+                wide[i] = weight;
+                to[i] = weight - old;
+                ofResidual = With(ofResidual, to[i]);
+                ofAnchor = With(ofAnchor, old);
             }
 
             return (ofResidual, ofAnchor);

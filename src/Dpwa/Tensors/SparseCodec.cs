@@ -175,14 +175,21 @@ internal static unsafe class SparseCodec
         public void ReadPair(int firstShift, int secondShift, out long first, out long second)
         {
             long bits = (long)Peek();
-            int zeros = BitOperations.TrailingZeroCount(bits), used = zeros + firstShift + 1;
+            int zeros = BitOperations.TrailingZeroCount(bits);
+            int used = zeros + firstShift + 1;
             first = (long)zeros << firstShift | bits >>> (zeros + 1) & ~(-1L << firstShift);
-            zeros = BitOperations.TrailingZeroCount(bits >>>= used);
+            bits >>>= used;
+            zeros = BitOperations.TrailingZeroCount(bits);
             second = (long)zeros << secondShift | bits >>> (zeros + 1) & ~(-1L << secondShift);
-            if ((used += zeros + secondShift + 1) <= Window)
+            used += zeros + secondShift + 1;
+            if (used <= Window)
+            {
                 _position += used;
-            else
-                (first, second) = (ReadRice(firstShift), ReadRice(secondShift));
+                return;
+            }
+
+            first = ReadRice(firstShift);
+            second = ReadRice(secondShift);
         }
 
         [MethodImpl(MethodImplOptions.AggressiveInlining)]

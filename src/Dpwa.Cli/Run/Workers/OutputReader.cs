@@ -39,7 +39,12 @@ internal static class OutputReader
         void Pass(string[] lines)
         {
             string[] now = screen.Bars;
-            if (!now.SequenceEqual(bars)) takeBars(bars = now);
+            if (!now.SequenceEqual(bars))
+            {
+                bars = now;
+                takeBars(now);
+            }
+
             if (lines.Length > 0) takeLines(lines);
         }
     }

@@ -70,7 +70,7 @@ internal sealed class RendezvousSessions : IRelays
         {
             RendezvousSession session = _all.OrderBy(one => (one.RelaysSince is null, one.Saved is null)).First();
             _chosen = session;
-            if (_endpoint.Peers.Relay is var (address, keeps) && address == session.Client.AsRelay && keeps == session.Saved.HasValue)
+            if (_endpoint.Peers.Relay is { } relay && relay.Address == session.Client.AsRelay && relay.Keeps == session.Saved.HasValue)
                 return;
             _endpoint.Peers.Relay = new(session.Client.AsRelay, session.Saved.HasValue);
         }

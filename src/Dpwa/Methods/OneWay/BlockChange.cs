@@ -113,7 +113,12 @@ internal sealed class BlockChange(SpareMemory spare)
             {
                 ref short position = ref positions[chunk.Indices[i]];
                 IndexUpdate earlier = position == 0 ? new(first + chunk.Indices[i], 1, 0) : updates[position - 1];
-                position = position == 0 ? (short)++count : position;
+                if (position == 0)
+                {
+                    count++;
+                    position = (short)count;
+                }
+
                 updates[position - 1] = new(earlier.Index, chunk.Scale * earlier.Scale, chunk.Scale * earlier.Offset + chunk.Offsets[i]);
             }
         }

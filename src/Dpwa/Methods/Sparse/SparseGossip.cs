@@ -88,14 +88,24 @@ internal sealed class SparseGossip(long modelSize, Func<double>? beta1Phase = nu
 
         ref State state = ref _blocks[block.Index];
         double wanted = block.Length * Math.Min(MaxDensity, block.Steps * Rate) / block.Workers;
-        double allowed = Math.Min(wanted, block.Budget / state.BytesPerValue), unit = Math.Clamp(wanted, 1, MinValues);
-        double count = (allowed >= unit ? allowed : block.Random.NextDouble() * unit < allowed ? unit : 0) + block.Random.NextDouble();
+        double allowed = Math.Min(wanted, block.Budget / state.BytesPerValue);
+        double unit = Math.Clamp(wanted, 1, MinValues);
+
+        // If less than a unit is allowed, send a whole unit or nothing at random, so that the mean is what is allowed.
+        double count;
+        if (allowed >= unit)
+            count = allowed;
+        else
+            count = block.Random.NextDouble() * unit < allowed ? unit : 0;
+        count += block.Random.NextDouble();
+
         float many = Math.Clamp((block.Workers - FewWorkers) / (ManyWorkers - FewWorkers), 0, 1) * Beta1Phase;
         float pull = float.Lerp(Beta1Phase > 0 ? PullOfAdam : Pull, PullOfMany, many);
         float kept = MathF.Exp(-pull * state.Heard / block.Length);
         float lead = many * (GainOfMany - 1);
         Span<int> indices = stackalloc int[WeightBlock.MaxLength];
-        if (TopK.Select(block.Residual, (int)count, ref state.Threshold, indices) is var chosen and > 0)
+        int chosen = TopK.Select(block.Residual, (int)count, ref state.Threshold, indices);
+        if (chosen > 0)
             state.BytesPerValue = (float)(Publish(block, weights, indices[..chosen], lead, kept) + Overhead) / chosen;
 
         block.Pull(1 - kept);

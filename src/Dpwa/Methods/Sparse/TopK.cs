@@ -36,7 +36,11 @@ internal static class TopK
         float low = threshold > 0 ? Margin * threshold : TensorPrimitives.Norm(values) / MathF.Sqrt(values.Length);
         int candidates = IndicesAbove(values, low, indices);
         for (int tries = 0; candidates < count && low > 0; tries++)
-            candidates = IndicesAbove(values, low = tries < 3 ? 0.7f * low : 0, indices);
+        {
+            low = tries < 3 ? 0.7f * low : 0;
+            candidates = IndicesAbove(values, low, indices);
+        }
+
         if (candidates <= count)
         {
             threshold = low;
@@ -52,10 +56,16 @@ internal static class TopK
         for (int pass = 0; pass < MaxPasses && candidates - count > count / 16; pass++)
         {
             float middle = low / 2 + high / 2;
-            if (CountAbove(sizes, middle) is var above && above >= count)
-                (low, candidates) = (middle, above);
+            int above = CountAbove(sizes, middle);
+            if (above >= count)
+            {
+                low = middle;
+                candidates = above;
+            }
             else
+            {
                 high = middle;
+            }
         }
 
         // Of the values between low and high, the first few are too many.

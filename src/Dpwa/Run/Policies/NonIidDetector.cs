@@ -129,7 +129,8 @@ internal sealed class NonIidDetector(bool isOn)
         Span<float> steps = _steps.AsSpan(samples);
         Span<float> meanSteps = _meanSteps.AsSpan(samples);
         Span<float> mean = _meanCorrection.AsSpan(samples);
-        if (TensorPrimitives.SumOfSquares<float>(steps) is var stepped and < float.PositiveInfinity)
+        float stepped = TensorPrimitives.SumOfSquares<float>(steps);
+        if (stepped < float.PositiveInfinity)
         {
             ref (double SquaredCorrection, double SquaredSteps, int Count) sums = ref _groups[group];
             sums.Count = Math.Min(sums.Count + 1, 3 * Window);

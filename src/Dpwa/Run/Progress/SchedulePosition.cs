@@ -34,7 +34,8 @@ internal sealed class SchedulePosition
     {
         const double rounding = 1e-15;
         _stepsSinceGain++;
-        if (coverage - _coverage - own is > rounding and var gain)
+        double gain = coverage - _coverage - own;
+        if (gain > rounding)
             Remember(gain);
 
         // Never extrapolate to 1, or the last steps would run with a learning rate of 0.

@@ -38,8 +38,14 @@ internal class IncomingPayload(Snapshot memory) : IPayloadSink, IDisposable
     public void ArrivedUntil(long offset)
     {
         ReadOnlySpan<Piece> pieces = memory.Layout.PiecesOf(Range);
-        for (; IsFinite && _used < pieces.Length && pieces[_used].Within(Range) is var piece && piece.End <= offset; _used++)
+        while (IsFinite && _used < pieces.Length)
+        {
+            Piece piece = pieces[_used].Within(Range);
+            if (piece.End > offset)
+                return;
             IsFinite = Use(piece);
+            _used++;
+        }
     }
 
     /// <summary>Takes the parameters from memory instead of a connection.</summary>

@@ -133,7 +133,12 @@ internal sealed class ReplicaClock(ulong incarnation, int counter)
             _live.CopyFrom(ledger ?? new());
             _live.Unsent.Clear();
             if (ledger is null)
-                _live.Received[counter] = _live.Steps[counter] = (uint)Math.Min(state.Clock, int.MaxValue);
+            {
+                uint steps = (uint)Math.Min(state.Clock, int.MaxValue);
+                _live.Steps[counter] = steps;
+                _live.Received[counter] = steps;
+            }
+
             _shared.CopyFrom(_live);
         }
     }

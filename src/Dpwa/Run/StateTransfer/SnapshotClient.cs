@@ -83,7 +83,8 @@ internal sealed class SnapshotClient(ITransport transport, Replica replica)
         RunStamp.RequireModel(call, replica.Layout);
         if (request.Sequence != 0 && request.Sequence != info.Sequence)
             throw call.Violation("sent different parameters than were requested");
-        if (call.Message.Envelope.BodyLength is var length && length != (ulong)bytes)
+        ulong length = call.Message.Envelope.BodyLength;
+        if (length != (ulong)bytes)
             throw call.Violation($"announced a body of {length:N0} bytes; expected {bytes:N0}");
 
         Ledger.CopyFrom(_announced);

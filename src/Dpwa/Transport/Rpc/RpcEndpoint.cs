@@ -88,10 +88,14 @@ internal sealed class RpcEndpoint : WorkerContext, ITransport
     }
 
     /// <summary>Returns the refusal for a message of another cluster or for another receiver, which must change nothing; or null.</summary>
-    public RefusalReason? Misdirected(in Envelope message) =>
-        message.Cluster != Cluster ? RefusalReason.OtherCluster
-        : message.Receiver != 0 && message.Receiver != Id ? RefusalReason.WrongWorker
-        : null;
+    public RefusalReason? Misdirected(in Envelope message)
+    {
+        if (message.Cluster != Cluster)
+            return RefusalReason.OtherCluster;
+        if (message.Receiver != 0 && message.Receiver != Id)
+            return RefusalReason.WrongWorker;
+        return null;
+    }
 
     /// <summary>
     /// Records the message that has just arrived on a link, and sets the link's <see cref="Link.Record"/>. If two processes use the
@@ -102,7 +106,8 @@ internal sealed class RpcEndpoint : WorkerContext, ITransport
         Envelope message = link.Message.Envelope;
 
         // Tools may have the certificate of a worker, but no incarnation.
-        PeerRecord? peer = link.Record = message.Incarnation == 0 ? null : Peers.Record(message.Sender);
+        PeerRecord? peer = message.Incarnation == 0 ? null : Peers.Record(message.Sender);
+        link.Record = peer;
         TimeSpan now = Now;
         peer?.MessageReceived(now, message.Incarnation, link.Duplex.IsRelayed);
         Owner?.Heard(link);

@@ -40,8 +40,13 @@ internal static class SecretFile
                         + "someone may have read it");
             byte[] bytes = new byte[Largest + 1];
             int length = 0;
-            for (int count; length < bytes.Length && (count = RandomAccess.Read(file, bytes.AsSpan(length), length)) > 0; length += count)
-            { }
+            while (length < bytes.Length)
+            {
+                int count = RandomAccess.Read(file, bytes.AsSpan(length), length);
+                if (count == 0)
+                    break;
+                length += count;
+            }
 
             return length <= Largest
                 ? Encoding.UTF8.GetString(bytes, 0, length)

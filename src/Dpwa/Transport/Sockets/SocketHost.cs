@@ -67,11 +67,14 @@ internal sealed class SocketHost(DpwaOptions options, WorkerIdentity? identity) 
         catch (TransportException e) when ((duplex is null ? silent : late).IsCancellationRequested)
         {
             string time = $"within {(duplex is null ? timeout : options.Timeout).TotalSeconds:0.###} s";
+            if (duplex is null)
+            {
+                string text = proxy is null ? $"{peer} did not accept a connection {time}" : e.Failure.Text;
+                throw new TransportException(new(FailureKind.ConnectTimedOut, text), e);
+            }
+
             throw new TransportException(
-                duplex is null
-                    ? new(FailureKind.ConnectTimedOut, proxy is null ? $"{peer} did not accept a connection {time}" : e.Failure.Text)
-                    : new(FailureKind.TimedOut, $"{peer} accepted the connection but did not complete the TLS handshake {time}"),
-                e);
+                new(FailureKind.TimedOut, $"{peer} accepted the connection but did not complete the TLS handshake {time}"), e);
         }
     }
 

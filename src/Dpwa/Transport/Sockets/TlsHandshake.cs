@@ -69,11 +69,11 @@ internal sealed class TlsHandshake(
         }
         catch (Exception e) when (IsEnd(e))
         {
-            throw new TransportException(
-                stream.IsPlain ? IdentityFailures.Told(remote, IdentityFault.Encrypted)
-                : e is AuthenticationException ? Failed(e)
-                : new(FailureKind.Closed, $"{remote} closed the connection during the TLS handshake"),
-                e);
+            if (stream.IsPlain)
+                throw new TransportException(IdentityFailures.Told(remote, IdentityFault.Encrypted), e);
+            if (e is AuthenticationException)
+                throw new TransportException(Failed(e), e);
+            throw new TransportException(new(FailureKind.Closed, $"{remote} closed the connection during the TLS handshake"), e);
         }
     }
 

@@ -60,7 +60,11 @@ internal sealed class FrameSender(WorkerContext context, Upload upload, IDuplex 
         for (int started = 0, confirmed = 0; confirmed < _batch.Count;)
         {
             if (rest.IsEmpty && started < _batch.Count)
-                rest = _batch[started].Buffer.AsMemory(0, _batch[started++].Length);
+            {
+                rest = _batch[started].Buffer.AsMemory(0, _batch[started].Length);
+                started++;
+            }
+
             watchdog.Restart();
             ReadOnlyMemory<byte> allowed = await upload.AllowAsync(rest).ConfigureAwait(false);
             Moved moved = await duplex.MoveAsync(allowed, _receipts).ConfigureAwait(false);
