@@ -75,7 +75,7 @@ class Trainer(InFolder):
         self.team(1, world_size=2, settings="timeout_ms: 200\n").run(rotate, None)
         self.assertEqual(["checkpoint-30"], os.listdir(self.folder / "out"))
 
-    def test_in_a_callback_only_the_main_worker_passes_a_test_for_rank_0(self):
+    def test_in_a_callback_only_the_main_process_passes_a_test_for_rank_0(self):
         self.assertEqual(
             [(True, "abc", True), (False, "abc", True)], self.team(2).run(compare_rank, None, None)
         )
