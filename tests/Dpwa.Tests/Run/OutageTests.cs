@@ -96,11 +96,11 @@ public class OutageTests
     {
         var request = new PlanRequest(DataKind.Divided, LengthUnit.Epochs, 1, Samples: 1024, Batch: 2) { StepsDone = 256 };
         var ledger = new Ledger();
-        request.CreatePlan(ledger, rank: 0, worldSize: 2, exchangeEvery: 1, clock: 0);
+        new PlanBuilder(request, ledger, rank: 0).Build(worldSize: 2, exchangeEvery: 1, clock: 0);
         ledger.Gaps.Add(new(Lane: 3, 0, 30));
         ledger.Repeats.CopyFrom(ledger.Gaps);
 
-        (request with { Length = 2 }).CreatePlan(ledger, rank: 0, worldSize: 2, exchangeEvery: 1, clock: 0);
+        new PlanBuilder(request with { Length = 2 }, ledger, rank: 0).Build(worldSize: 2, exchangeEvery: 1, clock: 0);
 
         Assert.Equal((2048, 1024, 994), (ledger.Total, ledger.SamplesRead, ledger.Samples));
     }
@@ -111,7 +111,7 @@ public class OutageTests
         var request = new PlanRequest(DataKind.Stream, LengthUnit.Steps, 1_000_000, Samples: 0, Batch: 4) { StepsDone = 100_000 };
         var selector = new SampleSelector(request, rank: 0, id: 1);
         Ledger trained = new(), ahead = new();
-        request.CreatePlan(trained, rank: 0, worldSize: 2, exchangeEvery: 1, clock: 0);
+        new PlanBuilder(request, trained, rank: 0).Build(worldSize: 2, exchangeEvery: 1, clock: 0);
         trained.Repeats.Add(new(Lane: 5, 0, 6));
         trained.Repeats.Add(new(Lane: 2, 12_800, 12_806));
         ahead.CopyFrom(trained);

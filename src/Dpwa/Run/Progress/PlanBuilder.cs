@@ -24,7 +24,10 @@ internal sealed class PlanBuilder(PlanRequest request, Ledger ledger, int rank)
 
     private readonly TrainingPlan _old = ledger.Plan;
 
-    /// <summary>Extends or replaces the plan; see <see cref="PlanRequest.CreatePlan"/>. Call it once.</summary>
+    /// <summary>Extends or replaces the plan. Call it once.</summary>
+    /// <param name="worldSize">The creator's world size.</param>
+    /// <param name="exchangeEvery">The number of steps from one exchange to the next.</param>
+    /// <param name="clock">The mean number of steps so far.</param>
     public void Build(int worldSize, int exchangeEvery, double clock)
     {
         if (_old.Terms.HaveDataOf(request.Terms))

@@ -74,17 +74,6 @@ internal sealed record PlanRequest(DataKind Data, LengthUnit Unit, double Length
     public long? StepsOfAll(int worldSize) =>
         Data == DataKind.Own ? null : TotalOf(new(Terms, Total: 0, worldSize, Batch, Chunk: Batch, Seed)) / Batch;
 
-    /// <summary>
-    /// Creates a plan with these terms in a ledger. Work that the model already contains is carried over where possible.
-    /// </summary>
-    /// <param name="ledger">The ledger, without a plan or with one of other terms.</param>
-    /// <param name="rank">The creator's rank.</param>
-    /// <param name="worldSize">The creator's world size.</param>
-    /// <param name="exchangeEvery">The number of steps from one exchange to the next.</param>
-    /// <param name="clock">The mean number of steps so far.</param>
-    public void CreatePlan(Ledger ledger, int rank, int worldSize, int exchangeEvery, double clock) =>
-        new PlanBuilder(this, ledger, rank).Build(worldSize, exchangeEvery, clock);
-
     /// <summary>Returns the <see cref="TrainingPlan.Total"/> of this request, at the world size and batch size of a plan.</summary>
     public long TotalOf(in TrainingPlan plan) => (long)Math.Min(TrainingPlan.MaxSamples, (Data, Unit) switch
     {

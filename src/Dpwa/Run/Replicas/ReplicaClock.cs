@@ -149,7 +149,7 @@ internal sealed class ReplicaClock(ulong incarnation, int counter)
         lock (_lock)
         {
             if (!keepsLength || !_live.Plan.Terms.Match(request.Terms))
-                request.CreatePlan(_live, rank, worldSize, exchangeEvery, _version.Clock);
+                new PlanBuilder(request, _live, rank).Build(worldSize, exchangeEvery, _version.Clock);
         }
     }
 

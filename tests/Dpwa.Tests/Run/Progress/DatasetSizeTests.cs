@@ -70,9 +70,11 @@ public sealed class DatasetSizeTests
     public void A_slightly_different_size_keeps_the_epochs_of_an_unfinished_or_extended_run(int samples, int epochs, int done, long kept)
     {
         var ledger = new Ledger();
-        new PlanRequest(DataKind.Divided, LengthUnit.Epochs, 3, 800, 8) { StepsDone = done * 50 }.CreatePlan(ledger, 0, 2, 1, clock: 0);
+        var beforeChange = new PlanRequest(DataKind.Divided, LengthUnit.Epochs, 3, 800, 8) { StepsDone = done * 50 };
+        new PlanBuilder(beforeChange, ledger, rank: 0).Build(worldSize: 2, exchangeEvery: 1, clock: 0);
 
-        new PlanRequest(DataKind.Divided, LengthUnit.Epochs, epochs, samples, 8).CreatePlan(ledger, 0, 2, 1, clock: 0);
+        var afterChange = new PlanRequest(DataKind.Divided, LengthUnit.Epochs, epochs, samples, 8);
+        new PlanBuilder(afterChange, ledger, rank: 0).Build(worldSize: 2, exchangeEvery: 1, clock: 0);
 
         Assert.Equal(kept, ledger.Samples);
     }
