@@ -40,7 +40,7 @@ public sealed class ModuleParameterSet : IParameterSet, IDisposable
     private readonly bool _includesFrozen;
     private readonly ExchangedTensor[] _tensors;
     private readonly BoundOptimizer[] _optimizers;
-    private readonly HashSet<string> _known;
+    private readonly HashSet<string> _initialNames;
     private readonly HashSet<string> _reported = new(StringComparer.Ordinal);
     private BoundTensor[] _bound = [];
     private int _fingerprint;
@@ -76,21 +76,17 @@ public sealed class ModuleParameterSet : IParameterSet, IDisposable
             average.Bind();
         }
 
-        _selector = new(new(options.Include, options.Exclude), _includesFrozen);
+        _selector = new TensorSelector(new NameFilter(options.Include, options.Exclude), _includesFrozen);
         _optimizers = [.. (optimizers ?? []).Append(options.Optimizer).OfType<OptimizerHelper>().Select(one => new BoundOptimizer(one))];
         HashSet<nint> trained = TrainedHandles();
         (string Name, Tensor Tensor, TensorKind Kind)[] listed = [.. Tensors];
-        _selection = _selector.Select(
-        [
-            .. from t in listed
-               select ModuleTensors.Describe(t.Name, t.Tensor, t.Kind) with { HasOptimizer = trained.Contains(t.Tensor.Handle) },
-            .. from t in Trained.ExceptBy(listed.Select(t => t.Tensor.Handle), t => t.IsInvalid ? 0 : t.Handle)
-               let elements = t.IsInvalid ? 0 : t.NumberOfElements
-               select new ModelTensor("", TensorKind.Foreign, "float32", [elements], [1], Address: 0),
-        ]);
+        IEnumerable<ModelTensor> described = listed.Select(
+            t => ModuleTensors.Describe(t.Name, t.Tensor, t.Kind) with { HasOptimizer = trained.Contains(t.Tensor.Handle) });
+        IEnumerable<Parameter> outsideModel = Trained.ExceptBy(listed.Select(t => t.Tensor.Handle), t => t.IsInvalid ? 0 : t.Handle);
+        _selection = _selector.Select([.. described, .. outsideModel.Select(DescribeForeign)]);
 
         Dictionary<string, Tensor> byName = ByName(listed);
-        _known = [.. byName.Keys];
+        _initialNames = [.. byName.Keys];
         _segments = new(_selection.Tensors);
         _tensors = [.. _selection.Model.Select(s => new ExchangedTensor(byName[s.Info.Name], s.Info, byName[s.Info.Name].dtype))];
         Bind();
@@ -166,6 +162,13 @@ public sealed class ModuleParameterSet : IParameterSet, IDisposable
     {
         _disposed = true;
         Array.ForEach(_bound, tensor => tensor.Dispose());
+    }
+
+    /// <summary>Describes a tensor that an optimizer trains outside the model. The selector needs only its size.</summary>
+    private static ModelTensor DescribeForeign(Parameter tensor)
+    {
+        long elements = tensor.IsInvalid ? 0 : tensor.NumberOfElements;
+        return new ModelTensor(Name: "", TensorKind.Foreign, "float32", Shape: [elements], Strides: [1], Address: 0);
     }
 
     private static Dictionary<string, Tensor> ByName(IEnumerable<(string Name, Tensor Tensor, TensorKind Kind)> tensors) =>
@@ -267,7 +270,7 @@ public sealed class ModuleParameterSet : IParameterSet, IDisposable
         if (!isBound)
             Bind();
         changes.AddRange(from added in present.Values
-                         where !_known.Contains(added.Name) && (_includesFrozen || !added.IsFrozen)
+                         where !_initialNames.Contains(added.Name) && (_includesFrozen || !added.IsFrozen)
                          select $"{added.Name} (new)");
         Report(changes, (log, names) => log.ModelHasChanged(names));
         Report(

@@ -6,6 +6,11 @@ namespace Dpwa.TorchSharp.Binding;
 /// A tensor of the module, and the host memory in which its elements are read and averaged: its own, or a copy if it is
 /// on a device, not in row-major order, or not of the type that is exchanged.
 /// </summary>
+/// <remarks>
+/// The engine works on raw addresses, but a program may move or replace a tensor between two steps. So
+/// <see cref="ModuleParameterSet"/> calls <see cref="TryRefresh"/> in each load, on the training thread, and binds the
+/// tensors anew if that fails.
+/// </remarks>
 internal sealed class BoundTensor : IDisposable
 {
     private readonly ExchangedTensor _tensor;

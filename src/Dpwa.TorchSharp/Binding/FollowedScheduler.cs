@@ -7,14 +7,25 @@ using static TorchSharp.torch.optim.lr_scheduler;
 namespace Dpwa.TorchSharp.Binding;
 
 /// <summary>A scheduler that Dpwa steps. It uses reflection, because TorchSharp exposes neither its settings nor its position.</summary>
+/// <remarks>
+/// Workers take different numbers of steps, so their learning rates would drift apart if each stepped its own scheduler.
+/// Instead, the adapter calls <see cref="Follow"/> on the training thread before each step, which advances the scheduler to
+/// the position of the whole run. The <i>pace</i> converts that position: it is the number of scheduler steps per epoch or
+/// per step of the run.
+/// </remarks>
 internal sealed class FollowedScheduler(LRScheduler scheduler, SchedulerInterval? interval)
 {
-    private const BindingFlags Hidden = BindingFlags.Instance | BindingFlags.NonPublic;
+    private const BindingFlags PrivateField = BindingFlags.Instance | BindingFlags.NonPublic;
+
+    /// <summary>Keeps a position that rounding has left just below a whole number from losing a step.</summary>
+    private const double RoundingTolerance = 1e-6;
 
     private SchedulePace? _pace;
-    private long _taken;
-    private double _steps;
-    private double _calls = NumberIn(scheduler, "_step_count");
+    private long _schedulerPosition;
+    private double _plannedSteps;
+
+    /// <summary>The scheduler's own count of calls when Dpwa last looked. If it has risen, the program has stepped it.</summary>
+    private double _lastStepCount = NumberIn(scheduler, "_step_count");
 
     /// <summary>Finds the pace from the interval or the scheduler's length. Returns the problem if that fails, or null.</summary>
     /// <param name="run">The length of the run.</param>
@@ -37,7 +48,7 @@ internal sealed class FollowedScheduler(LRScheduler scheduler, SchedulerInterval
         if (pace.Value.IsByEpoch && !hasEpochs)
             return $"The scheduler {name} is stepped once per epoch, but this run has no epochs. Use DpwaTraining.Join or Batches.";
         _pace = pace;
-        _steps = run.Steps;
+        _plannedSteps = run.Steps;
         return null;
     }
 
@@ -50,32 +61,32 @@ internal sealed class FollowedScheduler(LRScheduler scheduler, SchedulerInterval
         (bool isByEpoch, double rate) = _pace!.Value;
 
         // All workers end an epoch together, so a program's own call at that point does no harm.
-        long own = (long)(NumberIn(scheduler, "_step_count") - _calls);
-        if (own > 0 && !isByEpoch)
+        long callsByProgram = (long)(NumberIn(scheduler, "_step_count") - _lastStepCount);
+        if (callsByProgram > 0 && !isByEpoch)
             throw new InvalidOperationException("Dpwa steps the scheduler by the progress of the run. Remove your calls of its step().");
 
         double position = isByEpoch ? connection.Metrics.Epoch : StepOfRun(connection);
-        double target = rate * position + 1e-6;
+        double target = rate * position + RoundingTolerance;
 
         // OneCycleLR throws if it is stepped beyond its length.
         if (scheduler is impl.OneCycleLR)
             target = Math.Min(target, LengthOf(scheduler));
 
-        _taken += own;
-        while (_taken + 1 <= target)
+        _schedulerPosition += callsByProgram;
+        while (_schedulerPosition + 1 <= target)
         {
             scheduler.step();
-            _taken++;
+            _schedulerPosition++;
         }
 
-        _calls = NumberIn(scheduler, "_step_count");
+        _lastStepCount = NumberIn(scheduler, "_step_count");
     }
 
     /// <summary>Continues after the program has restored its optimizer, and perhaps also the scheduler's position.</summary>
     public void Resume(IEnumerable<Optimizer> optimizers)
     {
-        _taken = (long)PartsOf(scheduler).Append(scheduler).Max(one => NumberIn(one, "_last_epoch"));
-        if (_taken <= 0)
+        _schedulerPosition = (long)PartsOf(scheduler).Append(scheduler).Max(one => NumberIn(one, "_last_epoch"));
+        if (_schedulerPosition <= 0)
         {
             // Most schedulers multiply the current rate, so catching up would decay a loaded one twice.
             foreach (ILearningRateController group in optimizers.Where(Drives).SelectMany(optimizer => optimizer.ParamGroups))
@@ -83,7 +94,7 @@ internal sealed class FollowedScheduler(LRScheduler scheduler, SchedulerInterval
             RepeatFirstStep(scheduler);
         }
 
-        _calls = NumberIn(scheduler, "_step_count");
+        _lastStepCount = NumberIn(scheduler, "_step_count");
     }
 
     public bool Drives(Optimizer optimizer) => Drives(scheduler, optimizer);
@@ -102,7 +113,7 @@ internal sealed class FollowedScheduler(LRScheduler scheduler, SchedulerInterval
             return connection.Clock - 1;
 
         // The engine counts steps at the first worker's batch size, so this worker derives its own from the progress.
-        return _steps > 0 ? progress * _steps : connection.Metrics.Step;
+        return _plannedSteps > 0 ? progress * _plannedSteps : connection.Metrics.Step;
     }
 
     private static bool Drives(LRScheduler scheduler, Optimizer optimizer) =>
@@ -111,10 +122,12 @@ internal sealed class FollowedScheduler(LRScheduler scheduler, SchedulerInterval
     private static void RepeatFirstStep(LRScheduler scheduler)
     {
         List<LRScheduler> parts = [.. scheduler is impl.SequentialLR ? PartsOf(scheduler).Take(1) : PartsOf(scheduler)];
-        parts.ForEach(RepeatFirstStep);
-        if (parts is not [])
+        foreach (LRScheduler part in parts)
+            RepeatFirstStep(part);
+        if (parts.Count > 0)
             return;
-        scheduler.GetType().GetField("_last_epoch", Hidden)!.SetValue(scheduler, -1);
+
+        scheduler.GetType().GetField("_last_epoch", PrivateField)!.SetValue(scheduler, -1);
         scheduler.step();
     }
 
@@ -141,5 +154,6 @@ internal sealed class FollowedScheduler(LRScheduler scheduler, SchedulerInterval
         _ => 0,
     };
 
-    private static object? FieldOf(LRScheduler scheduler, string name) => scheduler.GetType().GetField(name, Hidden)?.GetValue(scheduler);
+    private static object? FieldOf(LRScheduler scheduler, string name) =>
+        scheduler.GetType().GetField(name, PrivateField)?.GetValue(scheduler);
 }

@@ -27,18 +27,25 @@ internal static class ModuleTensors
         if (averages.Count == 0)
             return Of(module);
         List<(string Name, Tensor Tensor, TensorKind Kind)> all = [.. Of(module)];
-        ILookup<nint, int> places = all.Index().ToLookup(one => one.Item.Tensor.Handle, one => one.Index);
+        ILookup<nint, int> indicesByHandle = all.Index().ToLookup(one => one.Item.Tensor.Handle, one => one.Index);
         foreach ((int number, MovingAverage average) in averages.Index())
         {
             foreach ((Tensor mean, Tensor weight, _) in average.Averaged)
             {
-                if (!places.Contains(weight.Handle))
+                if (!indicesByHandle.Contains(weight.Handle))
                     throw new ArgumentException("A moving average must follow the model that is trained, or one of its submodules.");
-                int inside = places[mean.Handle].FirstOrDefault(-1);
-                if (inside >= 0)
-                    all[inside] = all[inside] with { Kind = TensorKind.MovingAverage };
+
+                if (indicesByHandle.Contains(mean.Handle))
+                {
+                    int index = indicesByHandle[mean.Handle].First();
+                    all[index] = all[index] with { Kind = TensorKind.MovingAverage };
+                }
                 else
-                    all.Add(($"{all[places[weight.Handle].First()].Name}.ema{number:#}", mean, TensorKind.MovingAverage));
+                {
+                    // The format # prints nothing for 0, so the suffixes are .ema, .ema1, .ema2 and so on.
+                    string weightName = all[indicesByHandle[weight.Handle].First()].Name;
+                    all.Add(($"{weightName}.ema{number:#}", mean, TensorKind.MovingAverage));
+                }
             }
         }
 

@@ -4,6 +4,11 @@ using static TorchSharp.torch;
 namespace Dpwa.TorchSharp.Binding;
 
 /// <summary>Allocates host memory for the staged tensors of a model, and copies between the two. Copies of a GPU run in parallel.</summary>
+/// <remarks>
+/// The engine can average only row-major elements in host memory. Any other tensor is <i>staged</i>: it gets a host copy,
+/// which is filled before the engine reads it and written back afterwards. <see cref="BoundTensor"/> starts the copies, and
+/// <see cref="ModuleParameterSet"/> then waits for all of them at once. Only the training thread uses this class.
+/// </remarks>
 /// <param name="stagesAll">Also copies tensors that could be averaged in place, as if they were on a device. For tests.</param>
 internal sealed class Staging(bool stagesAll)
 {
@@ -99,10 +104,19 @@ internal sealed class Staging(bool stagesAll)
         Tensor next = host.to(live.dtype, live.device);
         Tensor old = live.to(host.dtype).to(live.dtype);
         Tensor lost = live - old;
-        double precision = Math.ScaleB(1, host.dtype switch { ScalarType.BFloat16 => -7, ScalarType.Float16 => -10, _ => -23 });
+        int fractionBits = host.dtype switch
+        {
+            ScalarType.BFloat16 => 7,
+            ScalarType.Float16 => 10,
+            _ => 23,
+        };
+        double precision = Math.ScaleB(1, -fractionBits);
 
         // Drop the low-order bits if the old value was much larger than the new one, or a NaN.
-        return where(next.eq(old), live, where(lost.abs().le(next.abs() * precision), next + lost, next));
+        Tensor isUnchanged = next.eq(old);
+        Tensor keepsLostBits = lost.abs().le(next.abs() * precision);
+        Tensor restored = where(keepsLostBits, next + lost, next);
+        return where(isUnchanged, live, restored);
     }
 
     /// <summary>Leaves its temporary tensors to the caller's dispose scope.</summary>

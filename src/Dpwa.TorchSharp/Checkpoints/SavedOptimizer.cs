@@ -19,7 +19,7 @@ internal sealed class SavedOptimizer
 {
     private readonly string _prefix;
     private readonly string _kind;
-    private readonly Dictionary<string, string> _parameters = new(StringComparer.Ordinal);
+    private readonly Dictionary<string, string> _parameterNamesByGroup = new(StringComparer.Ordinal);
     private readonly List<Option> _options = [];
     private readonly List<Field> _fields = [];
     private readonly List<Option> _loadedOptions = [];
@@ -35,22 +35,22 @@ internal sealed class SavedOptimizer
         using IEnumerator<OptimizerState> states = optimizer.state_dict().State.GetEnumerator();
         foreach ((int group, ParamGroup parameters) in optimizer.ParamGroups.Cast<ParamGroup>().Index())
         {
-            var called = new List<string>();
+            var namesInGroup = new List<string>();
             foreach (Parameter parameter in parameters.Parameters)
             {
-                string name = names[parameter.Handle].FirstOrDefault($"group{group}.{called.Count}");
-                called.Add(name);
+                string name = names[parameter.Handle].FirstOrDefault($"group{group}.{namesInGroup.Count}");
+                namesInGroup.Add(name);
                 states.MoveNext();
                 AddFields(name, parameter, states.Current);
             }
 
-            _parameters.Add($"{_prefix}.group{group}.parameters", string.Join('\n', called));
+            _parameterNamesByGroup.Add($"{_prefix}.group{group}.parameters", string.Join('\n', namesInGroup));
             _options.AddRange(Option.Of(parameters.Options, $"{_prefix}.group{group}"));
         }
     }
 
     public IEnumerable<KeyValuePair<string, string>> Texts =>
-        [new(_prefix, _kind), .. _parameters, .. _options.Select(option => KeyValuePair.Create(option.Name, option.Text))];
+        [new(_prefix, _kind), .. _parameterNamesByGroup, .. _options.Select(option => KeyValuePair.Create(option.Name, option.Text))];
 
     /// <summary>The tensors to save. Some do not exist yet, such as a momentum before the first step.</summary>
     public IEnumerable<LiveTensor> Tensors => _fields.Where(present => present.Value is not null).Select(present => present.AsTensor());
@@ -70,7 +70,9 @@ internal sealed class SavedOptimizer
 
         int groups = file.Texts.Keys.Count(name => name.StartsWith($"{_prefix}.group", StringComparison.Ordinal)
             && name.EndsWith(".parameters", StringComparison.Ordinal));
-        if (groups != _parameters.Count || _parameters.Any(group => file.Texts.GetValueOrDefault(group.Key) != group.Value))
+        bool hasSameGroups = groups == _parameterNamesByGroup.Count
+            && _parameterNamesByGroup.All(group => file.Texts.GetValueOrDefault(group.Key) == group.Value);
+        if (!hasSameGroups)
         {
             file.Refuse(
                 "its optimizer has different parameters, or a different order or grouping of them. Before loading, unfreeze the layers "
@@ -87,15 +89,18 @@ internal sealed class SavedOptimizer
 
         // The optimizer may have state that the file lacks, or the reverse, if only one of them has taken a step.
         HashSet<string> saved = [.. file.Tensors.Select(tensor => tensor.Name)];
-        ILookup<bool, Field> fields = _fields.ToLookup(field => !field.IsTensor || saved.Contains(field.Name));
-        _missingFields = [.. fields[false]];
-        return fields[true].Select(field => field.AsTensor());
+        _missingFields = [.. _fields.Where(IsMissing)];
+        return _fields.Where(field => !IsMissing(field)).Select(field => field.AsTensor());
+
+        bool IsMissing(Field field) => field.IsTensor && !saved.Contains(field.Name);
     }
 
     /// <summary>Sets everything that is not a tensor.</summary>
     public void FinishLoading(bool loadsRates)
     {
-        Array.ForEach(_missingFields, field => field.Clear());
+        foreach (Field field in _missingFields)
+            field.Clear();
+
         foreach (Option option in _loadedOptions)
         {
             if (loadsRates || !option.Name.EndsWith(".LearningRate", StringComparison.Ordinal))
@@ -166,7 +171,7 @@ internal sealed class SavedOptimizer
     /// <summary>An option of a group that is a number or a Boolean, such as the learning rate.</summary>
     private sealed record Option(string Name, Type Type, object? Value, Action<object?> Set)
     {
-        private readonly Type? _ofNullable = Nullable.GetUnderlyingType(Type);
+        private readonly Type? _underlyingType = Nullable.GetUnderlyingType(Type);
 
         /// <summary>A text that parses back to the same value; empty for null.</summary>
         public string Text => Convert.ToString(Value, CultureInfo.InvariantCulture) ?? "";
@@ -179,17 +184,17 @@ internal sealed class SavedOptimizer
             IEnumerable<Option> properties = options.GetType().GetProperties()
                 .Select(property => new Option($"{group}.{property.Name}", property.PropertyType, property.GetValue(options),
                     value => property.SetValue(options, value)));
-            return fields.Concat(properties).Where(option => (option._ofNullable ?? option.Type).IsPrimitive);
+            return fields.Concat(properties).Where(option => (option._underlyingType ?? option.Type).IsPrimitive);
         }
 
         public bool TryParse(string? text, out object? value)
         {
             value = null;
             if (string.IsNullOrEmpty(text))
-                return text is not null && _ofNullable is not null;
+                return text is not null && _underlyingType is not null;
             try
             {
-                value = Convert.ChangeType(text, _ofNullable ?? Type, CultureInfo.InvariantCulture);
+                value = Convert.ChangeType(text, _underlyingType ?? Type, CultureInfo.InvariantCulture);
                 return true;
             }
             catch (Exception e) when (e is FormatException or OverflowException)

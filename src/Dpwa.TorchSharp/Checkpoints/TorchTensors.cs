@@ -8,6 +8,11 @@ using static TorchSharp.torch;
 namespace Dpwa.TorchSharp.Checkpoints;
 
 /// <summary>Tensors of torch in a checkpoint.</summary>
+/// <remarks>
+/// The checkpoint format knows nothing of TorchSharp. So <see cref="TorchCheckpoint"/> passes each tensor as a
+/// <see cref="LiveTensor"/>: a description, a function that supplies the bytes to save, and a function that receives the
+/// loaded bytes. Both functions use a temporary copy if the tensor is not contiguous in host memory.
+/// </remarks>
 internal static class TorchTensors
 {
     /// <summary>

@@ -11,10 +11,16 @@ using static TorchSharp.torch;
 namespace Dpwa.TorchSharp.Loading;
 
 /// <summary>Hashes by which workers compare samples and tensors that should be equal.</summary>
+/// <remarks>
+/// Workers that divide a data set must all have the same one, but random augmentation changes a sample in each read. So a
+/// sample is split into <i>fields</i>: its tensors, numbers and strings, each under a path such as <c>/0/label</c>. Only
+/// the fields that two local reads agree on are hashed. The batch sources do this for their data, and
+/// <see cref="TensorComparison"/> for frozen tensors. The class has no state.
+/// </remarks>
 internal static class SampleHashes
 {
     /// <summary>The number of elements of a list that are hashed.</summary>
-    private const int Elements = 64;
+    private const int MaxElements = 64;
 
     /// <summary>The depth to which objects are searched.</summary>
     private const int MaxDepth = 4;
@@ -30,49 +36,73 @@ internal static class SampleHashes
     /// <summary>Hashes the fields that are equal in two reads.</summary>
     public static StableHash OfStable(Dictionary<string, uint>[] first, Dictionary<string, uint>[] second, bool mustVary = false)
     {
-        string[] stable =
-        [
-            .. first.SelectMany(item => item.Keys).Distinct().Order(StringComparer.Ordinal)
-                .Where(name => Column(first, name).SequenceEqual(Column(second, name)))
-                .Where(name => !mustVary || first.Length == 1 || Column(first, name).Distinct().Count() > 1),
-        ];
-        return stable is [] ? default : new(Of(stable) | 1, Of(stable.SelectMany(name => Column(first, name))));
+        IEnumerable<string> names = first.SelectMany(item => item.Keys).Distinct().Order(StringComparer.Ordinal);
+        IEnumerable<string> repeatable = names.Where(name => Column(first, name).SequenceEqual(Column(second, name)));
+        if (mustVary && first.Length != 1)
+            repeatable = repeatable.Where(name => Column(first, name).Distinct().Count() > 1);
+
+        string[] hashedNames = [.. repeatable];
+        if (hashedNames.Length == 0)
+            return new StableHash(Parts: 0, Values: 0);
+
+        // Parts = 0 means that there is nothing to compare, so a real hash always has its lowest bit set.
+        uint hashOfNames = Of(hashedNames) | 1;
+        uint hashOfValues = Of(hashedNames.SelectMany(name => Column(first, name)));
+        return new StableHash(hashOfNames, hashOfValues);
 
         static IEnumerable<uint> Column(Dictionary<string, uint>[] items, string name) =>
             items.Select(item => item.GetValueOrDefault(name));
     }
 
-    /// <summary>Returns a hash of each tensor, number and string in a sample, by its place.</summary>
+    /// <summary>Returns a hash of each tensor, number and string in a sample, by its path.</summary>
     public static Dictionary<string, uint> FieldsOf(object? sample)
     {
         Dictionary<string, uint> fields = [];
-        Add(fields, sample, path: "", MaxDepth);
+        AddFields(fields, sample, path: "", MaxDepth);
         return fields;
     }
 
     /// <summary>Returns a hash of the invariant text of some values.</summary>
-    public static uint Of<T>(IEnumerable<T> values) => XxHash32.HashToUInt32(
-        Encoding.UTF8.GetBytes(string.Join('\n', values.Select(one => Convert.ToString(one, CultureInfo.InvariantCulture)))));
-
-    private static void Add(Dictionary<string, uint> fields, object? value, string path, int depth)
+    public static uint Of<T>(IEnumerable<T> values)
     {
-        // Machines may differ in the last bits of floats, and in the folders of files.
-        uint? hash = value switch
+        string text = string.Join('\n', values.Select(value => Convert.ToString(value, CultureInfo.InvariantCulture)));
+        return XxHash32.HashToUInt32(Encoding.UTF8.GetBytes(text));
+    }
+
+    /// <summary>Adds a value as one field if it can be hashed as a whole, and otherwise adds its parts.</summary>
+    private static void AddFields(Dictionary<string, uint> fields, object? value, string path, int depth)
+    {
+        if (TryHashField(value) is { } hash)
         {
+            fields[path] = hash;
+            return;
+        }
+
+        if (value is null or Tensor || depth <= 0)
+            return;
+
+        List<(string Name, object? Value)> parts = [.. PartsOf(value).Take(MaxElements)];
+        foreach ((string name, object? part) in parts)
+            AddFields(fields, part, $"{path}/{name}", depth - 1);
+    }
+
+    /// <summary>Returns the hash of a readable tensor, a string, a number or a list of tokens; null for anything else.</summary>
+    private static uint? TryHashField(object? value)
+    {
+        // Machines may differ in the last bits of floats and in the folders of files, so neither is hashed.
+        return value switch
+        {
+            // A tensor may be large, so only the few elements that FrozenWatch would look at stand for it.
             Tensor tensor => FrozenWatch.Sample(tensor) is { } values ? Of(values.Select(Rounded)) : null,
             string text => Of([File.Exists(text) ? Path.GetFileName(text) : text]),
             float or double => Of([Rounded(Convert.ToDouble(value, CultureInfo.InvariantCulture))]),
             IConvertible number => Of([number]),
 
             // Tokens are one field, because hashes are compared only if they have the same fields, and texts differ in length.
-            IEnumerable<int> tokens => Of(tokens.Take(Elements)),
-            IEnumerable<long> tokens => Of(tokens.Take(Elements)),
+            IEnumerable<int> tokens => Of(tokens.Take(MaxElements)),
+            IEnumerable<long> tokens => Of(tokens.Take(MaxElements)),
             _ => null,
         };
-        if (hash is { } known)
-            fields[path] = known;
-        else if (value is not (null or Tensor) && depth > 0)
-            PartsOf(value).Take(Elements).ToList().ForEach(part => Add(fields, part.Value, $"{path}/{part.Name}", depth - 1));
     }
 
     private static IEnumerable<(string Name, object? Value)> PartsOf(object value) => value switch
@@ -85,6 +115,14 @@ internal static class SampleHashes
     };
 
     /// <summary>Keeps as many bits as a bfloat16 has, and leaves integers exact.</summary>
-    private static double Rounded(double value) => double.IsInteger(value) ? value
-        : BitConverter.UInt32BitsToSingle((BitConverter.SingleToUInt32Bits((float)value) + 0x8000) & 0xFFFF0000);
+    private static double Rounded(double value)
+    {
+        if (double.IsInteger(value))
+            return value;
+
+        const uint keptBits = 0xFFFF_0000;
+        const uint halfOfLastKeptBit = 0x8000;
+        uint bits = BitConverter.SingleToUInt32Bits((float)value);
+        return BitConverter.UInt32BitsToSingle((bits + halfOfLastKeptBit) & keptBits);
+    }
 }

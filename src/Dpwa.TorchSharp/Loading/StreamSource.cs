@@ -5,6 +5,11 @@ using Dpwa.Run.Training;
 namespace Dpwa.TorchSharp.Loading;
 
 /// <summary>Reads the items that the engine draws from a stream.</summary>
+/// <remarks>
+/// A stream cannot be indexed, so the engine assigns positions in a shard, and a <c>StreamShare</c> reads the items there.
+/// The end of a shard is reported to the engine when a read runs into it. If the workers do not divide the data, each
+/// simply repeats its own stream. <see cref="DpwaTraining"/> calls this class on the training thread.
+/// </remarks>
 /// <param name="shards">The parts of the stream.</param>
 /// <param name="batchSize">The number of items in a batch.</param>
 /// <param name="load">Returns a sequence whose one element is the batch of some items.</param>
@@ -14,29 +19,31 @@ internal sealed class StreamSource<TItem, TBatch>(
     private StreamShare<TItem>? _share;
 
     /// <summary>The batches of a stream that only this worker has; null if the workers divide it.</summary>
-    private IEnumerator<TItem[]>? _own;
+    private IEnumerator<TItem[]>? _ownBatches;
 
     public PlanRequest RequestFor(int? epochs, long? steps, DpwaTrainingOptions options)
     {
-        long samples = shards.All(shard => shard.TryGetNonEnumeratedCount(out _)) ? shards.Sum(shard => (long)shard.Count()) : 0;
+        bool hasKnownLength = shards.All(shard => shard.TryGetNonEnumeratedCount(out _));
+        long samples = hasKnownLength ? shards.Sum(shard => (long)shard.Count()) : 0;
         var request =
             PlanRequest.Of(DataKind.Stream, samples, batchSize * options.Accumulation, epochs, steps, options.Seed);
         if (options.DivideData)
             return request with { Shards = shards.Count };
         if (epochs is not null)
             throw new ArgumentException("If each worker has its own stream or sampler, the length must be given in steps.", nameof(epochs));
-        _own = Passes().Chunk(batchSize).GetEnumerator();
+        _ownBatches = RepeatForever().Chunk(batchSize).GetEnumerator();
         return request with { Data = DataKind.Counted, Samples = 0 };
     }
 
     public void Describe(DpwaConnection connection)
     {
-        if (_own is not null)
+        if (_ownBatches is not null)
             return;
         StableHash content = SampleHashes.OfTwoReads(
-            () => Open(0, 1).Take(IBatchSource.Probed).Select(item => SampleHashes.FieldsOf(item)), mustVary: true);
+            () => Open(shard: 0, count: 1).Take(IBatchSource.Probed).Select(item => SampleHashes.FieldsOf(item)), mustVary: true);
         connection.Worker.DescribeData(own => own with { Content = content });
-        _share = new(Open, differs: () => connection.Worker.DescribeData(own => own with { Content = default }));
+        _share = new StreamShare<TItem>(
+            Open, differs: () => connection.Worker.DescribeData(own => own with { Content = default }));
     }
 
     public IEnumerable<TBatch> Next(DpwaConnection connection)
@@ -59,27 +66,28 @@ internal sealed class StreamSource<TItem, TBatch>(
     public void Dispose()
     {
         _share?.Dispose();
-        _own?.Dispose();
+        _ownBatches?.Dispose();
     }
 
     /// <inheritdoc cref="StreamShare{T}.TryRead"/>
     private IReadOnlyList<TItem>? TryRead(DrawnBatch batch, out long length)
     {
-        if (_own is null)
+        if (_ownBatches is null)
             return _share!.TryRead(batch, out length);
         length = 0;
-        return _own.MoveNext() ? _own.Current : [];
+        return _ownBatches.MoveNext() ? _ownBatches.Current : [];
     }
 
+    /// <summary>Deals the shards out to a number of groups, and returns the items of one. A single group is the whole stream.</summary>
     private IEnumerable<TItem> Open(int shard, int count) => shards.Where((_, index) => index % count == shard).SelectMany(items => items);
 
     /// <summary>Repeats the stream without end.</summary>
-    private IEnumerable<TItem> Passes()
+    private IEnumerable<TItem> RepeatForever()
     {
         while (true)
         {
             bool hasItems = false;
-            foreach (TItem item in Open(0, 1))
+            foreach (TItem item in Open(shard: 0, count: 1))
             {
                 hasItems = true;
                 yield return item;

@@ -10,6 +10,12 @@ using Dpwa.Transport.Wire;
 namespace Dpwa.Hosting;
 
 /// <summary>Offers a worker's model to a relay that keeps the run, and to <c>dpwa pull</c>. Both fetch it themselves.</summary>
+/// <remarks>
+/// An <i>offer</i> is a short description of a model, from which the relay can tell whether it supersedes the one that it
+/// keeps. During training, a worker offers its current model. After the merge, <see cref="EndedRun"/> sets the result, and
+/// the saver offers the final model and stays until the relay has it or stalls. Requests read the offer concurrently with
+/// the training thread.
+/// </remarks>
 internal sealed class ModelSupply(MethodParts parts)
 {
     /// <summary>The time for which the saver waits without progress. A relay may be restarting, or writing a large file.</summary>

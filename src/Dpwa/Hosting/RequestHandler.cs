@@ -12,6 +12,11 @@ using Dpwa.Transport.Wire;
 namespace Dpwa.Hosting;
 
 /// <summary>Passes the messages of peers and tools to the parts of a worker. It never waits for training, nor training for it.</summary>
+/// <remarks>
+/// The endpoint calls this class as messages arrive. A request first passes <see cref="RefusalFor"/>, whose checks grow
+/// stricter from top to bottom: a ping is always answered, whereas an exchange needs a known peer with the same run and
+/// model. <see cref="AnswerAsync"/> relies on those checks wherever it assumes that a part is not null.
+/// </remarks>
 internal sealed class RequestHandler(
     RpcEndpoint endpoint, Heartbeats heartbeats, ReplicaClock clock, AddressGossip? addresses, RejectionWatch rejections) : IEndpointOwner
 {

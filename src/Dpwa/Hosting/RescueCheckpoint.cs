@@ -9,6 +9,12 @@ namespace Dpwa.Hosting;
 /// Keeps the work of a worker that is cut off from its peers at the end of a run. With a token, the next start continues from it without
 /// the program's help. The training is over by then, so it needs no state of the optimizer.
 /// </summary>
+/// <remarks>
+/// There are two files. <see cref="Save"/> writes the model with its ledger when the final merge is cut off, and
+/// <see cref="Restore"/> reads that before the worker joins again. <see cref="TrySaveFinal"/> writes only the final
+/// weights, in case the program fails before it saves them. A file that cannot be written or read is reported, but causes
+/// no exception of its own.
+/// </remarks>
 internal sealed class RescueCheckpoint(WorkerParts worker, IParameterSet model)
 {
     private readonly DpwaOptions _options = worker.Endpoint.Options;

@@ -11,6 +11,12 @@ namespace Dpwa.Hosting;
 /// Implements the calls of the training loop, for real and simulated workers. Methods that wait return null when their
 /// <c>limit</c> expires, and the next call continues the wait.
 /// </summary>
+/// <remarks>
+/// <see cref="Worker"/> calls this class from the training loop, one call at a time. A step is <see cref="UpdateSend"/>
+/// followed by <see cref="UpdateWaitAsync"/>. Before the first, <see cref="JoinAsync"/> runs a <i>survey</i>, which asks
+/// the peers whether a run is under way, and may then copy a model. Both run in the background, and their tasks are kept in
+/// fields so that a repeated call finds them again.
+/// </remarks>
 /// <param name="worker">The worker, whose model is known.</param>
 internal sealed class StepCoordinator(WorkerParts worker) : IDisposable
 {
@@ -21,7 +27,7 @@ internal sealed class StepCoordinator(WorkerParts worker) : IDisposable
     private bool _isWaiting;
 
     /// <summary>The hash of the weights when the program last set them before the first step; 0 if it has not said so.</summary>
-    private uint _created;
+    private uint _hashAtCreation;
 
     private bool _hasBegun;
 
@@ -38,7 +44,7 @@ internal sealed class StepCoordinator(WorkerParts worker) : IDisposable
     /// <summary>Starts a step.</summary>
     public void UpdateSend(double loss)
     {
-        Begin(hasStepped: false);
+        RecordInitialWeights(hasStepped: false);
         Merge.ResetAfterMerge();
         worker.Watch.Begin();
         worker.Watch.Check();
@@ -54,7 +60,7 @@ internal sealed class StepCoordinator(WorkerParts worker) : IDisposable
     /// <inheritdoc cref="IMethod.EndStepAsync"/>
     public async ValueTask<UpdateResult?> UpdateWaitAsync(double loss, WaitUntil wait, TimeSpan limit)
     {
-        Begin(hasStepped: true);
+        RecordInitialWeights(hasStepped: true);
         if (!_isWaiting)
             worker.Loop.Trained(loss);
         _parts.Live.Loss = loss;
@@ -80,7 +86,7 @@ internal sealed class StepCoordinator(WorkerParts worker) : IDisposable
     {
         if (_survey is null)
         {
-            Begin(hasStepped: false);
+            RecordInitialWeights(hasStepped: false);
             Merge.ResetAfterMerge();
 
             // If the method is known, its streams connect meanwhile, so that they miss fewer messages.
@@ -115,7 +121,7 @@ internal sealed class StepCoordinator(WorkerParts worker) : IDisposable
     /// <inheritdoc cref="MergeCoordinator.MergeAsync"/>
     public ValueTask<MergeResult?> MergeAsync(EndRequest request, WaitUntil wait, TimeSpan limit)
     {
-        Begin(hasStepped: true);
+        RecordInitialWeights(hasStepped: true);
         return Merge.MergeAsync(request, wait, limit);
     }
 
@@ -125,7 +131,7 @@ internal sealed class StepCoordinator(WorkerParts worker) : IDisposable
         if (_hasBegun)
             Method.WeightsLoaded();
         else
-            _created = PieceHashes.OfParameters(_parts.Replica.Layout, _parts.Live.Hashes());
+            _hashAtCreation = PieceHashes.OfParameters(_parts.Replica.Layout, _parts.Live.Hashes());
     }
 
     /// <summary>Frees the snapshots.</summary>
@@ -140,13 +146,13 @@ internal sealed class StepCoordinator(WorkerParts worker) : IDisposable
     private Task<Survey> StartSurvey(TimeSpan timeout)
     {
         var survey = new PeerSurvey(worker.Endpoint, transport: worker.Endpoint, worker.Heartbeats, worker.Addresses);
-        return worker.RunForTrainer(() => survey.RunAsync(timeout, worker.Entry.NeedsDescription), fallback: new([]));
+        return worker.RunForTrainer(() => survey.RunAsync(timeout, worker.Entry.NeedsDescription), fallback: new Survey([]));
     }
 
     /// <summary>
     /// Records the hash of the initial weights, once. If a step has already changed them, the hash from creation is used.
     /// </summary>
-    private void Begin(bool hasStepped)
+    private void RecordInitialWeights(bool hasStepped)
     {
         if (_hasBegun)
             return;
@@ -154,14 +160,15 @@ internal sealed class StepCoordinator(WorkerParts worker) : IDisposable
         if (worker.Clock.Step > 0)
             return;
         ulong[] hashes = [];
-        uint first = _created;
+        uint first = _hashAtCreation;
         if (!hasStepped)
         {
             hashes = _parts.Live.Hashes();
             first = PieceHashes.OfParameters(_parts.Replica.Layout, hashes);
         }
 
-        worker.Clock.Begin(new InitialWeights(_created == 0 ? first : _created, first), isFirstWorker: worker.Start.Shard.Rank == 0);
+        uint created = _hashAtCreation == 0 ? first : _hashAtCreation;
+        worker.Clock.Begin(new InitialWeights(created, first), isFirstWorker: worker.Start.Shard.Rank == 0);
         _parts.Hashes.Initial = hashes;
         _parts.LastSaver = worker.Start.LastSaver;
     }
@@ -170,8 +177,8 @@ internal sealed class StepCoordinator(WorkerParts worker) : IDisposable
     private void BeginTraining()
     {
         worker.Loop.StepBeganAt = worker.Endpoint.Now;
-        bool speaks = worker.Start.Launcher is not null || worker.Start.Shard.Rank == 0;
-        if (!speaks || worker.Loop.Plan.Request is not { } request || worker.Loop.Scaling.WorldSize == 1)
+        bool logsPlan = worker.Start.Launcher is not null || worker.Start.Shard.Rank == 0;
+        if (!logsPlan || worker.Loop.Plan.Request is not { } request || worker.Loop.Scaling.WorldSize == 1)
             return;
         worker.Loop.Text.LogPlan(Method.Name);
         if (request.Data == DataKind.Own && Method.Name == GossipMethods.Sparse)

@@ -3,10 +3,15 @@ using System.Diagnostics;
 namespace Dpwa.Hosting;
 
 /// <summary>Implements <see cref="IWaiter"/> for real threads.</summary>
+/// <remarks>
+/// The training thread waits for conditions that background work makes true, such as the end of an exchange. That work
+/// calls <see cref="Changed"/>, and every waiter then tests its condition again. The test and the start of the wait happen
+/// under the lock that <see cref="Changed"/> takes, so no notification is lost in between.
+/// </remarks>
 internal sealed class ThreadWaiter : IWaiter
 {
     private readonly object _monitor = new();
-    private TaskCompletionSource? _change;
+    private TaskCompletionSource? _nextChange;
 
     /// <inheritdoc/>
     public TimeProvider Time => TimeProvider.System;
@@ -16,8 +21,8 @@ internal sealed class ThreadWaiter : IWaiter
     {
         lock (_monitor)
         {
-            _change?.TrySetResult();
-            _change = null;
+            _nextChange?.TrySetResult();
+            _nextChange = null;
             Monitor.PulseAll(_monitor);
         }
     }
@@ -38,7 +43,7 @@ internal sealed class ThreadWaiter : IWaiter
         {
             while (!holds())
             {
-                TimeSpan left = Left(limit, start);
+                TimeSpan left = TimeLeft(limit, start);
                 if (left == TimeSpan.Zero)
                     return new(false);
                 Monitor.Wait(_monitor, left);
@@ -54,7 +59,7 @@ internal sealed class ThreadWaiter : IWaiter
         long start = Stopwatch.GetTimestamp();
         while (!Holds(holds, out Task change))
         {
-            TimeSpan left = Left(limit, start);
+            TimeSpan left = TimeLeft(limit, start);
             if (left == TimeSpan.Zero)
                 return false;
             await change.WaitAsync(left).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
@@ -69,7 +74,7 @@ internal sealed class ThreadWaiter : IWaiter
         long start = Stopwatch.GetTimestamp();
         while (!Holds(holds, out Task change))
         {
-            TimeSpan left = Left(limit, start);
+            TimeSpan left = TimeLeft(limit, start);
             if (left == TimeSpan.Zero)
                 return false;
             change.Wait(left);
@@ -82,20 +87,18 @@ internal sealed class ThreadWaiter : IWaiter
     {
         lock (_monitor)
         {
+            nextChange = Task.CompletedTask;
             if (holds())
-            {
-                nextChange = Task.CompletedTask;
                 return true;
-            }
 
-            _change ??= new(TaskCreationOptions.RunContinuationsAsynchronously);
-            nextChange = _change.Task;
+            _nextChange ??= new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
+            nextChange = _nextChange.Task;
             return false;
         }
     }
 
     /// <summary>Returns the remaining time, rounded up to whole milliseconds because system waits truncate fractions.</summary>
-    private static TimeSpan Left(TimeSpan limit, long start) => limit == Timeout.InfiniteTimeSpan
+    private static TimeSpan TimeLeft(TimeSpan limit, long start) => limit == Timeout.InfiniteTimeSpan
         ? limit
         : TimeSpan.FromMilliseconds(Math.Max(0, Math.Ceiling((limit - Stopwatch.GetElapsedTime(start)).TotalMilliseconds)));
 }

@@ -397,7 +397,8 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
     private DpwaConfigurationException Refused(string why)
     {
         Parts.Start.Launcher?.Mark(_self.Name, WorkerMark.CannotJoin);
-        return new([new(null, 0, 0, $"This worker cannot join the run: {why}.")]);
+        var error = new ConfigurationError(File: null, Line: 0, Column: 0, $"This worker cannot join the run: {why}.");
+        return new DpwaConfigurationException([error]);
     }
 
     /// <summary>Waits until the peers have been discovered. Returns false if <paramref name="limit"/> expires first.</summary>

@@ -16,7 +16,7 @@ internal static class WorkerListener
     /// </summary>
     public static readonly TimeSpan OwnNameTimeout = TimeSpan.FromSeconds(60);
 
-    private static readonly TimeSpan Pause = TimeSpan.FromSeconds(1);
+    private static readonly TimeSpan RetryDelay = TimeSpan.FromSeconds(1);
 
     /// <summary>
     /// Listens on the worker's address, and returns those on which it does. Waits if its host name cannot be resolved or does not
@@ -34,7 +34,7 @@ internal static class WorkerListener
         {
             try
             {
-                return Explained(() => network.Listen(self, accepted), network, self, options);
+                return ListenOrExplain(() => network.Listen(self, accepted), network, self, options);
             }
             catch (DpwaBindException e) when (IsTransient(self, e) && time.GetElapsedTime(start) < OwnNameTimeout)
             {
@@ -42,14 +42,14 @@ internal static class WorkerListener
                     log.Visible.WaitingForOwnName(e.Message, OwnNameTimeout.TotalSeconds);
             }
 
-            Task.Delay(Pause, time).GetAwaiter().GetResult();
+            Task.Delay(RetryDelay, time).GetAwaiter().GetResult();
         }
     }
 
     /// <summary>Tests whether a worker can listen on its address. Dispose the result to free the address.</summary>
     /// <exception cref="DpwaBindException">The worker cannot listen now.</exception>
     public static IDisposable Try(IHost host, WorkerAddress self, DpwaOptions options) =>
-        Explained(() => SocketListener.Listen(OnOwnPort(self), OpenSockets.Close), host, OnOwnPort(self), options);
+        ListenOrExplain(() => SocketListener.Listen(OnOwnPort(self), OpenSockets.Close), host, OnOwnPort(self), options);
 
     /// <summary>
     /// Warns if other machines can connect without encryption: in the log, or on the standard error stream if there is
@@ -65,7 +65,7 @@ internal static class WorkerListener
     private static WorkerAddress OnOwnPort(WorkerAddress self) => self with { Port = self.ListenPort ?? self.Port };
 
     /// <summary>Listens. If another worker uses the port, the message says which.</summary>
-    private static T Explained<T>(Func<T> listen, IHost host, WorkerAddress self, DpwaOptions options)
+    private static T ListenOrExplain<T>(Func<T> listen, IHost host, WorkerAddress self, DpwaOptions options)
     {
         try
         {
@@ -92,13 +92,13 @@ internal static class WorkerListener
     /// <summary>Asks the program on the worker's port for its name. Returns null if it is not a worker.</summary>
     private static string? FindHolder(IHost host, WorkerAddress self, DpwaOptions options)
     {
-        using var late = new CancellationTokenSource(options.Timeout, DedicatedTimers.For(options.TimeProvider));
+        using var timeout = new CancellationTokenSource(options.Timeout, DedicatedTimers.For(options.TimeProvider));
         try
         {
             using var query = new WorkerQuery(host, identity: self.Name, self with { Host = self.Listen ?? self.Host }, options);
 
             // The answer comes on the thread pool, which the program may keep busy.
-            query.GreetAsync(late.Token).WaitAsync(late.Token).GetAwaiter().GetResult();
+            query.GreetAsync(timeout.Token).WaitAsync(timeout.Token).GetAwaiter().GetResult();
             return $"another worker named '{self.Name}'";
         }
         catch (TransportException e)

@@ -1,6 +1,7 @@
 using Dpwa.Cluster.Discovery;
 using Dpwa.Cluster.Membership;
 using Dpwa.Cluster.Rendezvous;
+using Dpwa.Methods;
 using Dpwa.Run.Progress;
 using Dpwa.Run.Replicas;
 using Dpwa.Run.StateTransfer;
@@ -100,7 +101,8 @@ internal sealed class WorkerParts
     {
         Endpoint.PayloadBytes = model.Layout.PayloadLength;
         Heartbeats.Identity.Fingerprint = model.Layout.Fingerprint;
-        ModelParts bound = new(new(Endpoint, transport: Endpoint, Heartbeats, Clock, model, memory, Start.IsRejoining)
+
+        var parts = new MethodParts(Endpoint, transport: Endpoint, Heartbeats, Clock, model, memory, Start.IsRejoining)
         {
             Entry = Entry,
             RelayHasModel = () => Relays?.Saved is { Run: > 0 } || Endpoint.Options.HeldRank is { RelayHasModel: true }
@@ -109,9 +111,10 @@ internal sealed class WorkerParts
             Beta1Phase = () => Loop.Scaling.Beta1Phase,
             ExchangeEnded = Waiter.Changed,
             CreateStreams = owner => new StreamMesh(Endpoint, owner),
-        });
-        _handler.Model = bound;
-        return bound;
+        };
+        var modelParts = new ModelParts(parts);
+        _handler.Model = modelParts;
+        return modelParts;
     }
 
     /// <summary>

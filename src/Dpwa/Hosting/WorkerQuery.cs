@@ -27,10 +27,10 @@ internal interface IWorkerQuery : IDisposable
 internal sealed class WorkerQuery : IWorkerQuery
 {
     private readonly WorkerAddress _address;
-    private readonly RpcEndpoint _self;
+    private readonly RpcEndpoint _endpoint;
     private readonly PeerRecord _worker;
     private ulong _incarnation;
-    private ulong _after;
+    private ulong _lastExchange;
 
     /// <param name="host">Opens connections, with an identity if the cluster uses encryption.</param>
     /// <param name="identity">The name in that identity, or empty if there is none.</param>
@@ -39,9 +39,10 @@ internal sealed class WorkerQuery : IWorkerQuery
     public WorkerQuery(IHost host, string identity, WorkerAddress address, DpwaOptions options)
     {
         _address = address;
-        _self = new RpcEndpoint(
-            new(identity, "", 0), options, new([address]), new Random(), incarnation: 0, host, new(NullLogger.Instance));
-        _worker = _self.Peers.Record(NameHash.Of(address.Name))!;
+        _endpoint = new RpcEndpoint(
+            new WorkerAddress(identity, Host: "", Port: 0), options, new([address]), new Random(), incarnation: 0, host,
+            new(NullLogger.Instance));
+        _worker = _endpoint.Peers.Record(NameHash.Of(address.Name))!;
     }
 
     /// <summary>The name of a peer whose status the worker should fetch; null for its own.</summary>
@@ -50,20 +51,21 @@ internal sealed class WorkerQuery : IWorkerQuery
     /// <inheritdoc/>
     public async Task<WorkerStatus> AskAsync(bool withSketch, CancellationToken ct = default)
     {
-        var request = new StatusRequest(_after, withSketch, Subject is null ? 0 : NameHash.Of(Subject));
-        byte[] body = await AskAsync(request, static (_, body) => body, StatusRequest.MaxBytes(_self.Options), ct).ConfigureAwait(false);
+        var request = new StatusRequest(_lastExchange, withSketch, Subject is null ? 0 : NameHash.Of(Subject));
+        long maxBody = StatusRequest.MaxBytes(_endpoint.Options);
+        byte[] body = await AskAsync(request, static (_, body) => body, maxBody, ct).ConfigureAwait(false);
         if (WorkerStatus.TryDecode(body) is not { } status)
-            throw new TransportException(new(FailureKind.Protocol, $"{_address} sent an invalid status"));
+            throw new TransportException(new Failure(FailureKind.Protocol, $"{_address} sent an invalid status"));
 
         // A restarted worker counts its exchanges from 1 again.
         if (status.Incarnation != _incarnation)
         {
             _incarnation = status.Incarnation;
-            _after = 0;
+            _lastExchange = 0;
         }
 
         if (status.Exchanges.Count > 0)
-            _after = (ulong)Math.Max(0, status.Exchanges[^1].Number);
+            _lastExchange = (ulong)Math.Max(0, status.Exchanges[^1].Number);
         return status;
     }
 
@@ -86,10 +88,11 @@ internal sealed class WorkerQuery : IWorkerQuery
     public async Task<RankAnswer> AskAsync(RankRequest request, CancellationToken ct = default)
     {
         (RankAnswer? answer, ulong sender) = await AskAsync(
-            request with { Run = _self.Options.Run }, static (link, _) => (RankAnswer.TryRead(link.Message.Fields), link.Message.Sender),
+            request with { Run = _endpoint.Options.Run },
+            static (link, _) => (RankAnswer.TryRead(link.Message.Fields), link.Message.Sender),
             maxBody: 0, ct).ConfigureAwait(false);
         if (answer is null)
-            throw new TransportException(new(FailureKind.Protocol, $"{_address} sent an invalid answer"));
+            throw new TransportException(new Failure(FailureKind.Protocol, $"{_address} sent an invalid answer"));
         return answer with { IsFromRelay = sender == Relay.Id };
     }
 
@@ -97,23 +100,23 @@ internal sealed class WorkerQuery : IWorkerQuery
     public void Dispose()
     {
         HangUp();
-        _self.Connections.Drop(_worker.Id);
+        _endpoint.Connections.Drop(_worker.Id);
     }
 
     /// <summary>Aborts the current request without retrying it on another connection.</summary>
     private void HangUp()
     {
-        _self.IsClosing = true;
-        _self.Connections.AbortBusy();
+        _endpoint.IsClosing = true;
+        _endpoint.Connections.AbortBusy();
     }
 
     private async Task<T> AskAsync<TRequest, T>(TRequest request, Func<ICall, byte[], T> read, long maxBody, CancellationToken ct)
         where TRequest : IMessage
     {
-        _self.IsClosing = false;
+        _endpoint.IsClosing = false;
         using CancellationTokenRegistration hangUp = ct.Register(HangUp);
-        Response<T> response = await _self.GetAsync(_worker, request, read, maxBody).ConfigureAwait(false);
-        await _self.Host.YieldAsync().ConfigureAwait(false);
+        Response<T> response = await _endpoint.GetAsync(_worker, request, read, maxBody).ConfigureAwait(false);
+        await _endpoint.Host.YieldAsync().ConfigureAwait(false);
         if (response.IsSuccess)
             return response.Value!;
         Failure failure = response.Failure;

@@ -28,6 +28,11 @@ internal enum WorkerMark
 /// The entries through which workers report to <c>dpwa run</c>: a few marks, and the summary of each run, which the launcher prints last,
 /// whatever the workers' logging hides.
 /// </summary>
+/// <remarks>
+/// The launcher and its workers are separate processes, so they communicate through files in a folder. A <i>mark</i> is a
+/// file whose existence records an event of one worker. A summary is a file named <c>RUN.PRIORITY.WORKER</c>, so that the
+/// launcher can choose the best one of each run by its name.
+/// </remarks>
 internal static class WorkerReports
 {
     /// <summary>The environment variable with which the launcher names its folder for the reports.</summary>

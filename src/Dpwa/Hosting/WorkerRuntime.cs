@@ -12,6 +12,12 @@ using Dpwa.Transport.Sockets;
 namespace Dpwa.Hosting;
 
 /// <summary>Runs the parts of a worker on a network, and reports its status.</summary>
+/// <remarks>
+/// <see cref="Worker"/> owns one runtime, which goes through three stages. The constructor starts to listen and to answer
+/// peers, before the model is known. <see cref="Bind"/> adds the model, after which steps are possible.
+/// <see cref="CloseAsync"/> says goodbye to the peers. Tools and metrics read the <see cref="Status"/> from other threads
+/// while the training goes on.
+/// </remarks>
 internal sealed class WorkerRuntime
 {
     /// <summary>How long running exchanges may take to finish when the worker shuts down.</summary>

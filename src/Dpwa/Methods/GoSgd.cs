@@ -18,12 +18,15 @@ internal sealed class GoSgd : OneWayMethod
     /// </summary>
     private const float MaxWeight = 2;
 
-    /// <summary>A worker whose messages are all lost would otherwise drive its weight to 0.</summary>
+    /// <summary>The smallest weight. Without it, a worker whose messages are all lost would drive its weight to 0.</summary>
     private const float MinWeight = 1e-20f;
+
+    /// <summary>The weight above which a message counts as malformed.</summary>
+    private const float MaxValidWeight = 1e9f;
 
     private readonly float[] _change = new float[WeightBlock.MaxLength];
     private readonly byte[] _message = new byte[sizeof(float) + sizeof(double) * WeightBlock.MaxLength];
-    private float[] _weights = [];
+    private float[] _pushSumWeights = [];
 
     public override string Name => GossipMethods.GoSgd;
 
@@ -32,42 +35,47 @@ internal sealed class GoSgd : OneWayMethod
     /// <summary>A push-sum gives an old model less weight by itself, and averages any two models.</summary>
     public override bool RequiresCommonModel => false;
 
-    public override void Reset(int blocks) => _weights = [.. Enumerable.Repeat(1f, blocks)];
+    public override void Reset(int blocks) => _pushSumWeights = [.. Enumerable.Repeat(1f, blocks)];
 
     public override void Visit(WeightBlock block, ReadOnlySpan<float> weights)
     {
         block.SetAnchor(weights);
-        if (block.Random.NextDouble() * LengthOf(block) < block.Budget)
+        if (block.Random.NextDouble() * MessageLength(block) < block.Budget)
             Push(block);
     }
 
     public override bool Receive(string peer, WeightBlock block, ReadOnlySpan<byte> message)
     {
-        if (message.Length != LengthOf(block) || MemoryMarshal.Read<float>(message) is not (> 0 and <= 1e9f and var weight))
+        if (message.Length != MessageLength(block))
             return false;
+        float weight = MemoryMarshal.Read<float>(message);
+        if (weight is not (> 0 and <= MaxValidWeight))
+            return false;
+
         Span<float> change = _change.AsSpan(0, block.Length);
-        TensorPrimitives.Subtract(NarrowTypes.AsFloats(message[sizeof(float)..], block.Tensor.Type, change), block.Anchor, change);
+        ReadOnlySpan<float> theirs = NarrowTypes.AsFloats(message[sizeof(float)..], block.Tensor.Type, change);
+        TensorPrimitives.Subtract(theirs, block.Anchor, change);
         if (!TensorPrimitives.IsFiniteAll<float>(change))
             return false;
 
-        _weights[block.Index] += weight;
-        TensorPrimitives.Multiply(change, weight / _weights[block.Index], change);
+        _pushSumWeights[block.Index] += weight;
+        TensorPrimitives.Multiply(change, weight / _pushSumWeights[block.Index], change);
         block.Add(change);
         TensorPrimitives.Add(block.Anchor, change, change);
         block.SetAnchor(change);
-        if (_weights[block.Index] > MaxWeight)
+        if (_pushSumWeights[block.Index] > MaxWeight)
             Push(block);
         return true;
     }
 
-    private static int LengthOf(WeightBlock block) => sizeof(float) + block.Length * block.Tensor.Type.Size();
+    private static int MessageLength(WeightBlock block) => sizeof(float) + block.Length * block.Tensor.Type.Size();
 
     private void Push(WeightBlock block)
     {
-        float half = Math.Max(MinWeight, _weights[block.Index] / 2);
+        float half = Math.Max(MinWeight, _pushSumWeights[block.Index] / 2);
         MemoryMarshal.Write(_message, half);
         NarrowTypes.FromFloats(block.Anchor, block.Tensor.Type, _message.AsSpan(sizeof(float)));
-        if (block.SendToOne(_message.AsSpan(0, LengthOf(block))))
-            _weights[block.Index] = half;
+        if (block.SendToOne(_message.AsSpan(0, MessageLength(block))))
+            _pushSumWeights[block.Index] = half;
     }
 }

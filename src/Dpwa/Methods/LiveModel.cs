@@ -14,6 +14,12 @@ namespace Dpwa.Methods;
 /// The model that the training thread updates. This class publishes it, applies the updates from peers, and warns about
 /// non-finite parameters. Each method stages the parts that it needs.
 /// </summary>
+/// <remarks>
+/// The tensors may be on a device, so they are <i>staged</i>: <see cref="Open"/> brings the pieces of a copy plan into host
+/// memory, and <see cref="Close"/> writes back those that were marked as changed. In between, constant infinities are
+/// hidden, so that a mask does not look like divergence. This happens on the training thread. A <i>lost step</i> is one
+/// that has left a NaN or an infinity in the model.
+/// </remarks>
 internal sealed class LiveModel(WorkerContext context, Replica replica, WorkerPolicies policies, IParameterSet model)
 {
     /// <summary>The size of the parts in which a model is staged, where that spares a device's model a whole copy on the host.</summary>

@@ -8,6 +8,11 @@ using Dpwa.Methods.Sparse;
 namespace Dpwa.Methods;
 
 /// <summary>Creates the method that the options name.</summary>
+/// <remarks>
+/// All workers of a run must use the same method. With <c>method: auto</c>, a worker therefore only votes for AD-PSGD or
+/// sparse gossip at first, and the method is created later with <see cref="Create"/>. A worker whose options fix one of the
+/// two announces that, so that the others follow.
+/// </remarks>
 internal static class MethodFactory
 {
     /// <summary>The size in bytes above which <c>auto</c> means sparse gossip. AD-PSGD needs several copies of the model.</summary>

@@ -10,6 +10,12 @@ using Dpwa.Transport.Wire;
 namespace Dpwa.Methods;
 
 /// <summary>Selects peers by the worker's rule, and records and reports how the attempts to reach them end.</summary>
+/// <remarks>
+/// All methods share this class, so that they treat failing peers alike. An exchange takes a number from
+/// <see cref="NextExchange"/>, draws peers with it, and reports each outcome to <see cref="Ended"/>. A failure goes to the
+/// peer's record and to the result of the step. Only the first of its kind is logged, and a peer that may still be starting
+/// is not reported as failed.
+/// </remarks>
 internal sealed class PeerContacts(
     WorkerContext context, ITransport transport, Heartbeats heartbeats, ParameterLayout layout, ReplicaClock clock, StepResults results)
     : IContactLog

@@ -4,8 +4,15 @@ using Dpwa.Run.Progress;
 namespace Dpwa.Methods;
 
 /// <summary>The result of the next <c>UpdateWait</c>: the last exchange that has changed the model, or else the last failure.</summary>
+/// <remarks>
+/// Exchanges end in the background, so a step may see none or several, but the program gets exactly one result. Any thread
+/// may record an outcome here. The training thread collects it with <see cref="Take"/> at the end of the step.
+/// </remarks>
 internal sealed class StepResults(WorkerContext context)
 {
+    /// <summary>About a century. The age that a peer reports is capped at this, so that it fits a TimeSpan.</summary>
+    private const double MaxAgeMicroseconds = 3.2e15;
+
     private readonly Lock _lock = new();
     private UpdateResult? _result;
 
@@ -13,7 +20,11 @@ internal sealed class StepResults(WorkerContext context)
     public void Add(in UpdateResult result)
     {
         lock (_lock)
-            _result = _result is { Outcome: UpdateOutcome.Averaged } && result.Outcome != UpdateOutcome.Averaged ? _result : result;
+        {
+            bool hasAveraged = _result is { Outcome: UpdateOutcome.Averaged };
+            if (!hasAveraged || result.Outcome == UpdateOutcome.Averaged)
+                _result = result;
+        }
     }
 
     /// <summary>Records a packet of one-way messages that has been applied. The bytes of a step's packets add up.</summary>
@@ -49,8 +60,8 @@ internal sealed class StepResults(WorkerContext context)
     public UpdateResult Of(in ModelInfo theirs, double factor, TimeSpan began, long bytes)
     {
         TimeSpan transfer = context.Now - began;
-        TimeSpan age = TimeSpan.FromMicroseconds(Math.Min(theirs.AgeMicroseconds, 3.2e15)) + transfer;
-        return new(UpdateOutcome.Averaged, context.NameOf(theirs.Sender), factor, theirs.Clock, theirs.Loss, bytes, default)
+        TimeSpan age = TimeSpan.FromMicroseconds(Math.Min(theirs.AgeMicroseconds, MaxAgeMicroseconds)) + transfer;
+        return new(UpdateOutcome.Averaged, context.NameOf(theirs.Sender), factor, theirs.Clock, theirs.Loss, bytes, Waited: TimeSpan.Zero)
         {
             Age = age,
             Transfer = transfer,
@@ -59,9 +70,12 @@ internal sealed class StepResults(WorkerContext context)
 
     /// <summary>Returns the result of a step in which a peer's model was not averaged, although it has arrived.</summary>
     public UpdateResult Rejection(in ModelInfo theirs, string reason) =>
-        new(UpdateOutcome.Rejected, context.NameOf(theirs.Sender), 0, theirs.Clock, theirs.Loss, 0, default) { Reason = reason };
+        new(UpdateOutcome.Rejected, context.NameOf(theirs.Sender), Factor: 0, theirs.Clock, theirs.Loss, Bytes: 0, Waited: TimeSpan.Zero)
+        {
+            Reason = reason,
+        };
 
     /// <summary>Returns the result of a step without an exchange.</summary>
     public static UpdateResult Nothing(UpdateOutcome outcome = UpdateOutcome.Skipped, string? reason = null) =>
-        new(outcome, null, 0, 0, 0, 0, default) { Reason = reason };
+        new(outcome, Peer: null, Factor: 0, PeerClock: 0, PeerLoss: 0, Bytes: 0, Waited: TimeSpan.Zero) { Reason = reason };
 }

@@ -15,7 +15,7 @@ internal static unsafe class BlockKernels
     private const MethodImplOptions Kernel = MethodImplOptions.AggressiveOptimization | MethodImplOptions.NoInlining;
 
     /// <summary>The distance of prefetches in bytes. The processor's own prefetcher stops at the end of each page.</summary>
-    private const int Ahead = 4096;
+    private const int PrefetchBytes = 4096;
 
     /// <summary>Computes <c>residual ← weights − anchor</c> in float32, and returns the norms of the residual and of the anchor.</summary>
     /// <param name="weights">The elements of the weights.</param>
@@ -81,8 +81,8 @@ internal static unsafe class BlockKernels
             {
                 if (Sse.IsSupported)
                 {
-                    Sse.Prefetch1((byte*)(x + i) + Ahead);
-                    Sse.Prefetch1((byte*)(a + i) + Ahead);
+                    Sse.Prefetch1((byte*)(x + i) + PrefetchBytes);
+                    Sse.Prefetch1((byte*)(a + i) + PrefetchBytes);
                 }
 
                 Load(x + i, out Vector<float> x0, out Vector<float> x1);

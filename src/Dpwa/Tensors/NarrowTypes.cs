@@ -6,6 +6,11 @@ using System.Runtime.InteropServices;
 namespace Dpwa.Tensors;
 
 /// <summary>Converts the values of 16-bit tensors to float32 and back, rounding to nearest even.</summary>
+/// <remarks>
+/// One-way methods compute in float32, whatever the type of the model. Here, <i>elements</i> are the raw bytes of a tensor
+/// in its own type, which may also be float32 or float64. Several functions put a temporary copy on the stack, so pass them
+/// a block and never a whole tensor. The class has no state.
+/// </remarks>
 internal static class NarrowTypes
 {
     /// <summary>Returns values of any type as float32, converted in a buffer if necessary.</summary>

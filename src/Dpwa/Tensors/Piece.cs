@@ -18,11 +18,14 @@ internal readonly record struct Piece(int Index, TensorInfo Tensor, int Start, l
         ImmutableArray<Piece>.Builder pieces = ImmutableArray.CreateBuilder<Piece>(layout.Tensors.Length);
         foreach ((int index, TensorInfo tensor) in layout.Tensors.Index())
         {
-            for (int start = 0, length; start < tensor.ByteLength; start += length)
+            int start = 0;
+            while (start < tensor.ByteLength)
             {
                 long offset = layout.Offset(index) + start;
-                length = (int)Math.Min(layout.PieceSize - offset % layout.PieceSize, tensor.ByteLength - start);
-                pieces.Add(new(index, tensor, start, offset, length, pieces.Count));
+                long bytesToBoundary = layout.PieceSize - offset % layout.PieceSize;
+                int length = (int)Math.Min(bytesToBoundary, tensor.ByteLength - start);
+                pieces.Add(new Piece(index, tensor, start, offset, length, Number: pieces.Count));
+                start += length;
             }
         }
 
@@ -45,7 +48,8 @@ internal readonly record struct Piece(int Index, TensorInfo Tensor, int Start, l
         int parts = (Count - 1) / maxCount + 1;
         for (int part = 0; part < parts; part++)
         {
-            int start = Count * part / parts * size, end = Count * (part + 1) / parts * size;
+            int start = Count * part / parts * size;
+            int end = Count * (part + 1) / parts * size;
             yield return this with { Start = Start + start, Offset = Offset + start, Length = end - start };
         }
     }

@@ -9,13 +9,25 @@ namespace Dpwa.Tensors;
 /// <remarks>
 /// The bits are, least significant first: the step as a bfloat16 (16), the count minus 1 (12), the Rice parameter of the levels (5), and
 /// for each weight the Rice codes of the gap before its index and of its zigzag-encoded level.
+/// A Rice code with the parameter k (here called a <i>shift</i>) writes <c>value / 2ᵏ</c> in unary, and then the k low bits, so
+/// small numbers take few bits. Sparse gossip uses this format for the blocks of parameters.
 /// </remarks>
 internal static unsafe class SparseCodec
 {
     /// <summary>The memory for any message, with room to access eight bytes from each of its bytes.</summary>
     public const int BufferBytes = MaxBytes + Padding;
 
-    private const int StepBits = 16, CountBits = 12, ShiftBits = 5, Padding = 2 * sizeof(ulong);
+    /// <summary>The width of the step, which is the upper half of a float32.</summary>
+    private const int StepBits = 16;
+
+    /// <summary>The width of the number of values.</summary>
+    private const int CountBits = 12;
+
+    /// <summary>The width of the Rice parameter of the levels.</summary>
+    private const int ShiftBits = 5;
+
+    /// <summary>The spare bytes after a message, because bits are read and written a whole word at a time.</summary>
+    private const int Padding = 2 * sizeof(ulong);
 
     /// <summary>The limit of a zigzag-encoded level. Below it, float32 represents each level exactly.</summary>
     private const int LevelBits = 23;
@@ -44,19 +56,24 @@ internal static unsafe class SparseCodec
         int length, scoped ReadOnlySpan<int> indices, scoped ReadOnlySpan<int> levels, float step, Span<byte> buffer)
     {
         long sum = 0;
-        foreach (int level in levels = levels[..indices.Length])
+        levels = levels[..indices.Length];
+        foreach (int level in levels)
             sum += Zigzag(level);
-        int gapShift = GapShift(length, indices.Length), levelShift = BitOperations.Log2((ulong)(sum / indices.Length));
+        int gapShift = GapShift(length, indices.Length);
+        int levelShift = BitOperations.Log2((ulong)(sum / indices.Length));
         fixed (byte* start = buffer[..BufferBytes])
         {
             var writer = new BitWriter(start);
             writer.Write(BitConverter.SingleToUInt32Bits(step) >> StepBits, StepBits);
             writer.Write((uint)indices.Length - 1, CountBits);
             writer.Write((uint)levelShift, ShiftBits);
-            for (int i = 0, next = 0; i < indices.Length; next = indices[i++] + 1)
+
+            int next = 0;
+            for (int i = 0; i < indices.Length; i++)
             {
                 writer.WriteRice((uint)(indices[i] - next), gapShift);
                 writer.WriteRice(Zigzag(levels[i]), levelShift);
+                next = indices[i] + 1;
             }
 
             return buffer[..writer.LengthFrom(start)];
@@ -85,7 +102,9 @@ internal static unsafe class SparseCodec
         int levelShift = (int)reader.Read(ShiftBits);
         if (!(step > 0) || count > length || levelShift > LevelBits)
             return null;
-        Span<int> levels = MemoryMarshal.Cast<float, int>(values = values[..count]);
+
+        values = values[..count];
+        Span<int> levels = MemoryMarshal.Cast<float, int>(values);
         if (!TryReadAll(reader, length, levelShift, indices[..count], levels))
             return null;
         TensorPrimitives.ConvertTruncating<int, float>(levels, values);
@@ -93,7 +112,7 @@ internal static unsafe class SparseCodec
         return TensorPrimitives.IsFiniteAll<float>(values) ? count : null;
     }
 
-    /// <summary>A method of its own, so that its variables fit into the registers.</summary>
+    /// <summary>Reads all indices and levels. This loop is a separate method so that its variables fit into the registers.</summary>
     [MethodImpl(MethodImplOptions.AggressiveOptimization | MethodImplOptions.NoInlining)]
     private static bool TryReadAll(in BitReader start, int length, int levelShift, Span<int> indices, Span<int> levels)
     {
@@ -103,7 +122,8 @@ internal static unsafe class SparseCodec
         for (int i = 0, gapShift = GapShift(length, indices.Length); i < indices.Length; i++)
         {
             reader.ReadPair(gapShift, levelShift, out long gap, out long level);
-            indices[i] = (int)(index += gap + 1);
+            index += gap + 1;
+            indices[i] = (int)index;
             levels[i] = (int)(level >> 1 ^ -(level & 1));
             allLevels |= level;
         }
@@ -111,8 +131,10 @@ internal static unsafe class SparseCodec
         return index < length && allLevels >> LevelBits == 0 && reader.IsAtEnd;
     }
 
+    /// <summary>Maps 0, −1, 1, −2, … to 0, 1, 2, 3, …, so that small levels of either sign get short codes.</summary>
     private static uint Zigzag(int level) => (uint)(level << 1 ^ level >> 31);
 
+    /// <summary>Returns the Rice parameter of the gaps. It follows from their mean, so it need not be sent.</summary>
     private static int GapShift(int length, int count) => BitOperations.Log2((uint)((length - count) / count));
 
     private struct BitWriter(byte* next)

@@ -69,7 +69,7 @@ internal sealed class ModelSwap(
                 return failure;
             TimeSpan began = context.Now;
             using Snapshot own = replica.LeaseNewest()
-                ?? throw new TransportException(new(FailureKind.Leaving, "this worker has shut down"));
+                ?? throw new TransportException(new Failure(FailureKind.Leaving, "this worker has shut down"));
             var offer = new Offer(Describe(own, peer), own.Ledger);
             using ResponseLease answer = await transport.AskAsync(peer, offer).ConfigureAwait(false);
             if (answer.Failure.Exists)

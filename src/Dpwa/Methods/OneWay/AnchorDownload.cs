@@ -17,7 +17,7 @@ namespace Dpwa.Methods.OneWay;
 /// </remarks>
 internal sealed class AnchorDownload(MethodParts parts, MethodRunner runner, MissedStart start, bool isShared)
 {
-    private static readonly Response<ModelInfo> Canceled = new(new(FailureKind.Leaving, "the download was canceled"));
+    private static readonly Response<ModelInfo> Canceled = new(new Failure(FailureKind.Leaving, "the download was canceled"));
 
     private readonly Lock _lock = new();
     private readonly WorkerContext _context = parts.Context;
@@ -285,7 +285,7 @@ internal sealed class AnchorDownload(MethodParts parts, MethodRunner runner, Mis
         if (model.Body is null)
             return new(model.Failure);
         if (!IsWorthAdopting(model))
-            return new(new(FailureKind.NothingNewer, $"the model of {_context.Describe(model.Info.Sender)} is not newer"));
+            return new(new Failure(FailureKind.NothingNewer, $"the model of {_context.Describe(model.Info.Sender)} is not newer"));
 
         // The first fragments lack what the source has received later, unless this worker has received that too.
         _ledger.Learn(model.Ledger);

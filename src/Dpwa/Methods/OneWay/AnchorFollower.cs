@@ -23,7 +23,7 @@ internal sealed class AnchorFollower(WorkerContext context, OneWayMethod method)
     private const int StepsOfFirstPacket = 16;
 
     private readonly Lock _lock = new();
-    private readonly Dictionary<ulong, (ushort Sequence, long Step)> _last = [];
+    private readonly Dictionary<ulong, (ushort Sequence, long Step)> _lastPackets = [];
     private readonly List<(Origin Origin, Frame Packet)> _held = [];
 
     /// <summary>The steps of each worker up to which the copy has all packets.</summary>
@@ -33,10 +33,10 @@ internal sealed class AnchorFollower(WorkerContext context, OneWayMethod method)
     private readonly Ledger _contents = new();
 
     /// <summary>The ledger of the current packet.</summary>
-    private readonly Ledger _current = new();
+    private readonly Ledger _packetLedger = new();
     private Target? _target;
     private ReplicaClock? _clock;
-    private long _room;
+    private long _bytesLeftToHold;
     private double _cycleEndsAt;
     private volatile bool _isIntact;
 
@@ -49,7 +49,7 @@ internal sealed class AnchorFollower(WorkerContext context, OneWayMethod method)
         lock (_lock)
         {
             Stop();
-            _room = maxBytes;
+            _bytesLeftToHold = maxBytes;
             _isIntact = true;
         }
     }
@@ -102,10 +102,10 @@ internal sealed class AnchorFollower(WorkerContext context, OneWayMethod method)
         int counter = context.Peers.List.IndexOf(worker.Id) % Ledger.Counters;
         lock (_lock)
         {
-            bool isFirst = PacketFormat.ReadStatus(ref reader, _current).IsFirstPacket;
-            long step = _current.Steps[counter];
+            bool isFirst = PacketFormat.ReadStatus(ref reader, _packetLedger).IsFirstPacket;
+            long step = _packetLedger.Steps[counter];
             var origin = new Origin(worker.Id, counter, step, Follows: PrecedingStep(worker.Id, sequence, step, isFirst));
-            _last[worker.Id] = (sequence, step);
+            _lastPackets[worker.Id] = (sequence, step);
             if (!_isIntact)
                 return;
 
@@ -121,7 +121,7 @@ internal sealed class AnchorFollower(WorkerContext context, OneWayMethod method)
     {
         if (isFirst)
             return step - StepsOfFirstPacket;
-        if (_last.TryGetValue(worker, out (ushort Sequence, long Step) last) && sequence == (ushort)(last.Sequence + 1))
+        if (_lastPackets.TryGetValue(worker, out (ushort Sequence, long Step) last) && sequence == (ushort)(last.Sequence + 1))
             return last.Step;
 
         // The previous packet has not arrived. A step can have several packets, so it may even belong to this step.
@@ -134,11 +134,12 @@ internal sealed class AnchorFollower(WorkerContext context, OneWayMethod method)
         var filter = new ChangeFilter(isOn: true, anchor.Layout.Tensors.Length, largestWeight: float.MaxValue);
 
         // There are no live weights, and a block that waits for a reset drops their changes.
-        var changes = new PendingChanges(blocks, new(Count: 1, StripeBits: 0));
+        var changes = new PendingChanges(blocks, new LaneMap(Count: 1, StripeBits: 0));
         for (int block = 0; block < blocks.Length; block++)
             changes.Reset(block);
         method.Reset(blocks.Length);
-        _target = new(anchor, version, filter, new(changes, filter, publisher: null, context.Peers, context.Peers.Random));
+        var weightBlock = new WeightBlock(changes, filter, publisher: null, context.Peers, context.Peers.Random);
+        _target = new Target(anchor, version, filter, weightBlock);
         _heard.CopyFrom(ledger);
         _contents.CopyFrom(ledger);
         _cycleEndsAt = 0;
@@ -148,8 +149,8 @@ internal sealed class AnchorFollower(WorkerContext context, OneWayMethod method)
     {
         var frame = Frame.Of(FrameKind.Direct, [], packet, context.Now);
         _held.Add((origin, frame));
-        _room -= frame.Buffer.Length;
-        return _room >= 0;
+        _bytesLeftToHold -= frame.Buffer.Length;
+        return _bytesLeftToHold >= 0;
     }
 
     private void Release(Predicate<Origin> isDue)
@@ -158,7 +159,7 @@ internal sealed class AnchorFollower(WorkerContext context, OneWayMethod method)
         {
             if (_isIntact)
                 _isIntact = TryApply(origin, packet.Buffer.AsSpan(Frame.HeaderSize..packet.Length));
-            _room += packet.Buffer.Length;
+            _bytesLeftToHold += packet.Buffer.Length;
             packet.Dispose();
         }
 
@@ -169,21 +170,21 @@ internal sealed class AnchorFollower(WorkerContext context, OneWayMethod method)
     {
         ModelVersion version = _target!.Version;
         var messages = new WireReader(packet);
-        ModelInfo theirs = PacketFormat.ReadStatus(ref messages, _current);
+        ModelInfo theirs = PacketFormat.ReadStatus(ref messages, _packetLedger);
         bool isOtherModel = theirs.Version.Loads != version.Loads || theirs.Version.InitialWeights.DifferFrom(version.InitialWeights);
         if (isOtherModel || origin.Follows > _heard.Steps[origin.Counter])
             return false;
         if (!TryReceive(origin, messages))
             return false;
 
-        _heard.Steps[origin.Counter] = Math.Max(_heard.Steps[origin.Counter], _current.Steps[origin.Counter]);
+        _heard.Steps[origin.Counter] = Math.Max(_heard.Steps[origin.Counter], _packetLedger.Steps[origin.Counter]);
         if (_clock is null)
         {
-            _contents.AddUnsentOf(_current, theirs.NewSteps);
+            _contents.AddUnsentOf(_packetLedger, theirs.NewSteps);
             return true;
         }
 
-        _clock.Received(theirs, _current, workers: int.MaxValue);
+        _clock.Received(theirs, _packetLedger, workers: int.MaxValue);
         _clock.JoinedLate((long)_clock.Version.Clock);
         if (theirs.Clock >= _cycleEndsAt)
         {
@@ -203,7 +204,7 @@ internal sealed class AnchorFollower(WorkerContext context, OneWayMethod method)
             block.Select(anchor, lastResidual: null, index, origin.Id);
             if (messages.HasFailed)
                 return false;
-            bool isValid = method.Receive("", block, message);
+            bool isValid = method.Receive(peer: "", block, message);
             if (!isValid || block.TimesUsual > 0)
                 return false;
         }

@@ -66,14 +66,11 @@ internal sealed class BlockChange(SpareMemory spare)
     /// <summary>Appends updates.</summary>
     public void Update(ReadOnlySpan<int> indices, float scale, ReadOnlySpan<float> offsets)
     {
-        for (int done = 0; done < indices.Length; done += _chunks[^1].Append(indices[done..], offsets[done..]))
+        int done = 0;
+        while (done < indices.Length)
         {
-            if (_chunks is [.., { Count: < UpdateChunk.Capacity } last] && last.Scale == scale)
-                continue;
-            UpdateChunk next = spare.Chunks.TryPop(out UpdateChunk? free) ? free : new();
-            next.Count = 0;
-            next.Scale = scale;
-            _chunks.Add(next);
+            UpdateChunk chunk = GetOrAddChunk(scale);
+            done += chunk.Append(indices[done..], offsets[done..]);
         }
     }
 
@@ -86,7 +83,8 @@ internal sealed class BlockChange(SpareMemory spare)
         {
             Span<float> ones = stackalloc float[Block.Count];
             ones.Fill(1);
-            NarrowTypes.FromFloats(ones, DenseType, _factors = new byte[Addition.Length]);
+            _factors = new byte[Addition.Length];
+            NarrowTypes.FromFloats(ones, DenseType, _factors);
         }
 
         foreach (UpdateChunk chunk in _chunks)
@@ -112,11 +110,16 @@ internal sealed class BlockChange(SpareMemory spare)
             for (int i = 0; i < chunk.Count; i++)
             {
                 ref short position = ref positions[chunk.Indices[i]];
-                IndexUpdate earlier = position == 0 ? new(first + chunk.Indices[i], 1, 0) : updates[position - 1];
+                IndexUpdate earlier;
                 if (position == 0)
                 {
+                    earlier = new IndexUpdate(first + chunk.Indices[i], Scale: 1, Offset: 0);
                     count++;
                     position = (short)count;
+                }
+                else
+                {
+                    earlier = updates[position - 1];
                 }
 
                 updates[position - 1] = new(earlier.Index, chunk.Scale * earlier.Scale, chunk.Scale * earlier.Offset + chunk.Offsets[i]);
@@ -153,6 +156,19 @@ internal sealed class BlockChange(SpareMemory spare)
         _addition = null;
         _factors = null;
         ReleaseChunks();
+    }
+
+    /// <summary>Returns the last chunk if it has room and the given scale, and otherwise appends an empty one.</summary>
+    private UpdateChunk GetOrAddChunk(float scale)
+    {
+        if (_chunks is [.., var last] && last.Count < UpdateChunk.Capacity && last.Scale == scale)
+            return last;
+
+        UpdateChunk next = spare.Chunks.TryPop(out UpdateChunk? free) ? free : new UpdateChunk();
+        next.Count = 0;
+        next.Scale = scale;
+        _chunks.Add(next);
+        return next;
     }
 
     private void ReleaseChunks()

@@ -8,6 +8,12 @@ using Dpwa.Transport;
 namespace Dpwa.Methods.OneWay;
 
 /// <summary>Decides for each packet whether to apply it, to ignore it, or to copy its sender's model. Any thread may call it.</summary>
+/// <remarks>
+/// A packet carries only recent updates, so it cannot repair a model that has missed many, as after an outage. The
+/// <i>gap</i> is the work in the sender's ledger that this worker's model lacks, and the <i>slack</i> is the gap that still
+/// counts as normal. <see cref="PacketReceiver"/> calls <see cref="Decide"/>, which starts from the verdict of
+/// <see cref="Staleness"/>. With a shared anchor, it then weighs the gap against the steps that a download would cost.
+/// </remarks>
 internal sealed class CopyDecision(MethodParts parts, MissedStart start, bool sharesAnchor)
 {
     /// <summary>The gap, in multiples of the usual slack, from which a worker that keeps training copies a second model.</summary>

@@ -7,10 +7,21 @@ namespace Dpwa.Methods.OneWay;
 /// <param name="StripeBits">The logarithm of the number of consecutive blocks in a lane.</param>
 internal readonly record struct LaneMap(int Count, int StripeBits)
 {
-    /// <summary>With more lanes than threads, a message rarely waits for a visit. Stripes let a large model be read in long runs.</summary>
-    public static LaneMap For(OneWayMethod method, int blocks) => new(method.IsThreadSafe ? 16 : 1, blocks < 1024 ? 0 : 3);
+    /// <summary>The lanes of a thread-safe method. With more lanes than threads, a message rarely waits for a visit.</summary>
+    private const int ParallelLanes = 16;
 
-    public int Of(int block) => block >> StripeBits & (Count - 1);
+    /// <summary>The number of blocks from which a model is large.</summary>
+    private const int BlocksOfLargeModel = 1024;
+
+    /// <summary>A large model has stripes of eight blocks, so that each thread reads it in long runs.</summary>
+    private const int StripeBitsOfLargeModel = 3;
+
+    public static LaneMap For(OneWayMethod method, int blocks) => new(
+        Count: method.IsThreadSafe ? ParallelLanes : 1,
+        StripeBits: blocks < BlocksOfLargeModel ? 0 : StripeBitsOfLargeModel);
+
+    /// <summary>Returns the lane of a block.</summary>
+    public int Of(int block) => (block >> StripeBits) & (Count - 1);
 }
 
 /// <summary>

@@ -12,6 +12,7 @@ internal static class PacketFormat
     /// <summary>The maximum size of the index and the length before a message.</summary>
     public const int MessageOverhead = 8;
 
+    // The flags in the first number of the status.
     private const int FromFirstBit = 1;
     private const int IsolatedBit = 2;
     private const int JumpedBit = 4;

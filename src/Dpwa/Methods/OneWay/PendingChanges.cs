@@ -15,12 +15,12 @@ internal sealed class PendingChanges(Piece[] blocks, LaneMap lanes)
     /// <summary>The number of weights from which spare memory is worth a garbage collection.</summary>
     private const long LargeModel = 100_000_000;
 
-    private static readonly BlockChange ResetMark = new(new());
+    private static readonly BlockChange ResetMark = new(new SpareMemory());
 
     private readonly BlockChange?[] _changes = new BlockChange?[blocks.Length];
     private readonly SpareMemory[] _spare = [.. Enumerable.Range(0, lanes.Count).Select(_ => new SpareMemory())];
-    private readonly long _weights = blocks.Sum(block => (long)block.Count);
-    private int _forHost;
+    private readonly long _weightCount = blocks.Sum(block => (long)block.Count);
+    private int _blocksNeedingHost;
     private long _updates;
     private long _updateBytes;
 
@@ -28,7 +28,7 @@ internal sealed class PendingChanges(Piece[] blocks, LaneMap lanes)
     public long Updates => Volatile.Read(ref _updates);
 
     /// <summary>Whether any block is crowded or waits for a reset, which a device cannot apply. It needs no lock.</summary>
-    public bool NeedsHost => Volatile.Read(ref _forHost) > 0;
+    public bool NeedsHost => Volatile.Read(ref _blocksNeedingHost) > 0;
 
     /// <summary>Returns the changes of a block; null if it has none, or waits for a reset.</summary>
     public BlockChange? this[int block] => _changes[block] == ResetMark ? null : _changes[block];
@@ -45,23 +45,27 @@ internal sealed class PendingChanges(Piece[] blocks, LaneMap lanes)
     /// <inheritdoc cref="WeightBlock.Update"/>
     public void Update(int block, ReadOnlySpan<int> indices, float scale, ReadOnlySpan<float> offsets)
     {
-        if (Edit(block) is not { IsCrowded: var wasCrowded, UpdateBytes: var before } change)
+        if (Edit(block) is not { } change)
             return;
+
+        bool wasCrowded = change.IsCrowded;
+        int bytesBefore = change.UpdateBytes;
         change.Update(indices, scale, offsets);
 
-        // Up to a byte per weight, nothing is crowded, so that a short backlog does not make a device wait for the host.
-        if (change.UpdateBytes > CrowdedBytes && Volatile.Read(ref _updateBytes) > _weights)
+        // A crowded block makes a device wait for the host. A short backlog should not, so blocks become crowded only once all
+        // updates together take more than a byte per weight.
+        if (change.UpdateBytes > CrowdedBytes && Volatile.Read(ref _updateBytes) > _weightCount)
             change.MakeDense();
         Interlocked.Add(ref _updates, indices.Length);
-        Interlocked.Add(ref _updateBytes, change.UpdateBytes - before);
+        Interlocked.Add(ref _updateBytes, change.UpdateBytes - bytesBefore);
         if (change.IsCrowded && !wasCrowded)
-            Interlocked.Increment(ref _forHost);
+            Interlocked.Increment(ref _blocksNeedingHost);
     }
 
     /// <summary>Marks a block for a reset. Its changes are dropped until then.</summary>
     public void Reset(int block)
     {
-        Interlocked.Increment(ref _forHost);
+        Interlocked.Increment(ref _blocksNeedingHost);
         Remove(block);
         _changes[block] = ResetMark;
     }
@@ -75,7 +79,7 @@ internal sealed class PendingChanges(Piece[] blocks, LaneMap lanes)
             spare.Additions.Clear();
         }
 
-        if (_weights > LargeModel)
+        if (_weightCount > LargeModel)
             GC.Collect(GC.MaxGeneration, GCCollectionMode.Aggressive, blocking: true, compacting: true);
     }
 
@@ -83,7 +87,7 @@ internal sealed class PendingChanges(Piece[] blocks, LaneMap lanes)
     public void Remove(int block)
     {
         if (Resets(block) || this[block] is { IsCrowded: true })
-            Interlocked.Decrement(ref _forHost);
+            Interlocked.Decrement(ref _blocksNeedingHost);
         if (this[block] is { } change)
         {
             Interlocked.Add(ref _updateBytes, -change.UpdateBytes);

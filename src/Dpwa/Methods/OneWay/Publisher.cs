@@ -6,21 +6,33 @@ using Dpwa.Transport.Wire;
 namespace Dpwa.Methods.OneWay;
 
 /// <summary>Batches a method's messages into packets, and tells it how many bytes it may send. All lanes share it.</summary>
+/// <remarks>
+/// A <i>message</i> concerns one block, and is often much smaller than the status that must go with it. So messages collect
+/// in one packet for all peers, and one for each peer that is addressed alone. A packet is sent when it is full, or when
+/// <see cref="MethodRunner"/> ends a <i>round</i>, the visits of one step. Visits run on several threads, so a lock guards
+/// the packets.
+/// </remarks>
 internal sealed class Publisher(MethodParts parts)
 {
     /// <summary>The size at which a packet is sent although its step has more messages.</summary>
-    private const int FullPacket = Frame.MaxContent / 4;
+    private const int FullPacketBytes = Frame.MaxContent / 4;
 
     /// <summary>A packet should be this many times as large as its frame and status, so that a slow link carries mostly messages.</summary>
     private const int MinOverheads = 8;
 
+    /// <summary>Stands for the ID of a peer where there is none.</summary>
+    private const ulong NoPeer = 0;
+
+    /// <summary>The weight of the latest round in <see cref="Rate"/>.</summary>
+    private const double RateSmoothing = 0.1;
+
     private readonly Lock _lock = new();
     private readonly Ledger _ledger = new();
-    private readonly Packet _toAll = new(peer: 0);
+    private readonly Packet _toAll = new(NoPeer);
     private readonly List<Packet> _toPeers = [];
 
-    /// <summary>The peer that the topology has selected: 0 if none is available, and null until one has been drawn.</summary>
-    private ulong? _drawn;
+    /// <summary>The peer that the topology has selected: NoPeer if none is available, and null until one has been drawn.</summary>
+    private ulong? _drawnPeer;
 
     private int _overhead = Frame.HeaderSize;
     private long _stepOfLastRound;
@@ -64,10 +76,10 @@ internal sealed class Publisher(MethodParts parts)
     {
         lock (_lock)
         {
-            _drawn ??= DrawPeer();
-            if (_drawn == 0)
+            _drawnPeer ??= DrawPeer();
+            if (_drawnPeer == NoPeer)
                 return false;
-            Queue(PacketFor(_drawn.Value), block, message);
+            Queue(PacketFor(_drawnPeer.Value), block, message);
             return true;
         }
     }
@@ -92,7 +104,7 @@ internal sealed class Publisher(MethodParts parts)
             Send(_toAll);
             foreach (Packet packet in _toPeers)
                 Send(packet);
-            _drawn = null;
+            _drawnPeer = null;
         }
     }
 
@@ -101,12 +113,12 @@ internal sealed class Publisher(MethodParts parts)
     {
         lock (_lock)
         {
-            if (_toAll.Length == 0 && _drawn is null)
+            if (_toAll.Length == 0 && _drawnPeer is null)
                 Begin(_toAll);
             Flush();
             double seconds = Interval.TotalSeconds;
             if (seconds > 0)
-                Rate += 0.1 * (_bytesInRound / seconds - Rate);
+                Rate += RateSmoothing * (_bytesInRound / seconds - Rate);
             _stepOfLastRound = parts.Clock.Step;
             _bytesInRound = 0;
         }
@@ -121,7 +133,7 @@ internal sealed class Publisher(MethodParts parts)
             Begin(packet);
         Appended?.Invoke(message);
         packet.Length += PacketFormat.WriteMessage(packet.Reserve(PacketFormat.MessageOverhead + message.Length), block, message);
-        if (packet.Length >= FullPacket)
+        if (packet.Length >= FullPacketBytes)
             Send(packet);
     }
 
@@ -159,7 +171,7 @@ internal sealed class Publisher(MethodParts parts)
                 return peer.Id;
         }
 
-        return 0;
+        return NoPeer;
     }
 
     private void Begin(Packet packet)

@@ -15,19 +15,22 @@ internal sealed class VisitJob : IDeviceJob
     /// <summary>The share of a step that visits may take in the background.</summary>
     private const double MaxShare = 0.5;
 
+    /// <summary>The number of jobs that take turns, and so the distance between two buffers of one job.</summary>
+    private const int JobCount = 2;
+
     private readonly MethodParts _parts;
     private readonly IDeviceQueue _device;
     private readonly MethodRunner _runner;
     private readonly WeightSampler _samples;
     private readonly Piece[] _blocks;
-    private readonly Common _common;
+    private readonly SharedState _shared;
 
     /// <summary>The number of this job's first host buffer, which carries whole blocks.</summary>
-    private readonly int _dense;
+    private readonly int _blockBuffer;
 
     // The reads of the samples, before and after the changes are applied.
-    private readonly DeviceTransfer[] _before;
-    private readonly DeviceTransfer[] _after;
+    private readonly DeviceTransfer[] _samplesBefore;
+    private readonly DeviceTransfer[] _samplesAfter;
 
     private readonly List<DeviceTransfer> _transfers = [];
     private readonly List<DeviceTransfer> _updates = [];
@@ -41,28 +44,28 @@ internal sealed class VisitJob : IDeviceJob
     /// <summary>The offset in the buffer of each block that is read.</summary>
     private readonly List<int> _offsets = [];
 
-    private int _denseBytes;
+    private int _blockBufferUsed;
 
     /// <summary>The place for the next updates.</summary>
-    private (int Buffer, int Offset) _sparse;
+    private (int Buffer, int Offset) _nextUpdate;
 
-    private VisitJob(MethodParts parts, IDeviceQueue device, MethodRunner runner, Common common, int dense)
+    private VisitJob(MethodParts parts, IDeviceQueue device, MethodRunner runner, SharedState shared, int index)
     {
         _parts = parts;
         _device = device;
         _runner = runner;
-        _common = common;
-        _dense = dense;
+        _shared = shared;
+        _blockBuffer = index;
         _samples = parts.Live.Samples;
         _blocks = runner.Blocks;
-        _before = _samples.Transfers(_dense, offset: 0);
-        _after = _samples.Transfers(_dense, _samples.Bytes);
+        _samplesBefore = _samples.Transfers(_blockBuffer, offset: 0);
+        _samplesAfter = _samples.Transfers(_blockBuffer, _samples.Bytes);
     }
 
     public static IDeviceJob[] CreatePair(MethodParts parts, IDeviceQueue device, MethodRunner runner)
     {
-        var common = new Common(new bool[runner.Blocks.Length]);
-        return [new VisitJob(parts, device, runner, common, dense: 0), new VisitJob(parts, device, runner, common, dense: 1)];
+        var shared = new SharedState(new bool[runner.Blocks.Length]);
+        return [new VisitJob(parts, device, runner, shared, index: 0), new VisitJob(parts, device, runner, shared, index: 1)];
     }
 
     public void Prepare()
@@ -71,12 +74,12 @@ internal sealed class VisitJob : IDeviceJob
         _updates.Clear();
         _changed.Clear();
         _offsets.Clear();
-        _transfers.AddRange(_before);
-        _denseBytes = 0;
+        _transfers.AddRange(_samplesBefore);
+        _blockBufferUsed = 0;
         HandOverChanges();
         _transfers.AddRange(_updates);
-        _transfers.AddRange(_after);
-        _denseBytes = 2 * _samples.Bytes;
+        _transfers.AddRange(_samplesAfter);
+        _blockBufferUsed = 2 * _samples.Bytes;
         _runner.PlanRound(_round, MaxShare * _parts.Policies.StepTime, TryRead);
     }
 
@@ -89,62 +92,66 @@ internal sealed class VisitJob : IDeviceJob
     public void Complete()
     {
         TimeSpan began = _parts.Context.Now;
-        double step = _samples.Trained(_device.Buffer(_dense));
+        double step = _samples.Trained(_device.Buffer(_blockBuffer));
         if (!double.IsFinite(step))
             _runner.HasFoundNotFinite = true;
-        _samples.Corrected(_device.Buffer(_dense)[_samples.Bytes..]);
+        _samples.Corrected(_device.Buffer(_blockBuffer)[_samples.Bytes..]);
         _runner.BeginRound(_round);
-        _runner.Lanes.ForEach(_round, at => _runner.VisitCopy(_round[at], Copy(_round[at], _offsets[at])));
+        _runner.Lanes.ForEach(_round, at => _runner.VisitCopy(_round[at], BytesInBuffer(_round[at], _offsets[at])));
         _runner.EndRound(_round, _parts.Context.Now - began);
         Drop(isLost: false);
     }
 
     public void Drop(bool isLost)
     {
-        _round.ForEach(block => _common.IsRead[block] = false);
+        foreach (int block in _round)
+            _shared.IsRead[block] = false;
         if (isLost)
             _changed.ForEach(_runner.Reset);
     }
 
-    private Span<byte> Copy(int block, int offset) => _device.Buffer(_dense).Slice(offset, _blocks[block].Length);
+    private Span<byte> BytesInBuffer(int block, int offset) => _device.Buffer(_blockBuffer).Slice(offset, _blocks[block].Length);
 
     /// <summary>Takes all changes that fit. The next job starts with the first block that is left, so that none starves.</summary>
     private void HandOverChanges()
     {
-        _sparse = (_dense + 2, 0);
+        _nextUpdate = (_blockBuffer + JobCount, 0);
         Func<int, BlockChange, bool> tryAdd = TryAdd;
         int? left = null;
         for (int count = 0; count < _blocks.Length; count++)
         {
-            int block = (_common.Next + count) % _blocks.Length;
-            if (_common.IsRead[block] || !_runner.Affects(block))
+            int block = (_shared.Next + count) % _blocks.Length;
+            if (_shared.IsRead[block] || !_runner.Affects(block))
                 continue;
             if (!_runner.TryHandOver(block, tryAdd))
                 left ??= block;
         }
 
-        _common.Next = left ?? _common.Next;
+        _shared.Next = left ?? _shared.Next;
     }
 
     /// <summary>Asks for the buffers that the updates of a step need. A pause, such as an evaluation, is no reason for more.</summary>
     private void RequestBuffers()
     {
-        (long before, TimeSpan since) = _common.Counted;
+        (long before, TimeSpan since) = _shared.Counted;
         long updates = _runner.Updates;
         TimeSpan now = _parts.Context.Now;
-        _common.Counted = (updates, now);
+        _shared.Counted = (updates, now);
         double share = double.MinNumber(1, _parts.Policies.StepTime / (now - since));
-        _common.BytesPerStep = (_common.BytesPerStep + share * (updates - before) * IndexUpdate.Size) / 2;
-        _device.WantBuffers(2 + 2 * (int)Math.Ceiling(_common.BytesPerStep / _device.BufferBytes));
+        _shared.BytesPerStep = (_shared.BytesPerStep + share * (updates - before) * IndexUpdate.Size) / 2;
+
+        // Each job also needs its one buffer for whole blocks.
+        int updateBuffers = (int)Math.Ceiling(_shared.BytesPerStep / _device.BufferBytes);
+        _device.WantBuffers(JobCount * (1 + updateBuffers));
     }
 
     /// <summary>Adds the read of a block. Returns false if there is no room for it, or the other job reads it.</summary>
     private bool TryRead(int block)
     {
-        if (_common.IsRead[block] || !HasRoomFor(_blocks[block]))
+        if (_shared.IsRead[block] || !HasRoomFor(_blocks[block]))
             return false;
         _offsets.Add(Append(TransferAction.Read, _blocks[block], continues: _offsets.Count > 0));
-        _common.IsRead[block] = true;
+        _shared.IsRead[block] = true;
         return true;
     }
 
@@ -152,8 +159,8 @@ internal sealed class VisitJob : IDeviceJob
     {
         ref readonly Piece piece = ref _blocks[block];
         int bytes = IndexUpdate.Size * change.MaxUpdates;
-        if (!HasRoomForUpdates(bytes) && _sparse.Buffer + 2 < _device.Buffers)
-            _sparse = (_sparse.Buffer + 2, 0);
+        if (!HasRoomForUpdates(bytes) && _nextUpdate.Buffer + JobCount < _device.Buffers)
+            _nextUpdate = (_nextUpdate.Buffer + JobCount, 0);
         if (change.IsCrowded || !HasRoomForUpdates(bytes))
             return false;
         if (change.HasAddition && !HasRoomFor(piece))
@@ -161,7 +168,11 @@ internal sealed class VisitJob : IDeviceJob
 
         _changed.Add(block);
         if (change.HasAddition)
-            change.CopyAdditionTo(Copy(block, Append(piece.Tensor.Addition, piece, continues: true)));
+        {
+            int offset = Append(piece.Tensor.Addition, piece, continues: true);
+            change.CopyAdditionTo(BytesInBuffer(block, offset));
+        }
+
         if (bytes > 0)
             AppendUpdates(piece, change);
         return true;
@@ -169,18 +180,18 @@ internal sealed class VisitJob : IDeviceJob
 
     private void AppendUpdates(in Piece piece, BlockChange change)
     {
-        Span<byte> room = _device.Buffer(_sparse.Buffer)[_sparse.Offset..];
+        Span<byte> room = _device.Buffer(_nextUpdate.Buffer)[_nextUpdate.Offset..];
         int bytes = IndexUpdate.Size * change.CopyUpdatesTo(MemoryMarshal.Cast<byte, IndexUpdate>(room));
-        if (_updates is [.., var last] && last.Range.Tensor == piece.Index && last.Buffer == _sparse.Buffer)
+        if (_updates is [.., var last] && last.Range.Tensor == piece.Index && last.Buffer == _nextUpdate.Buffer)
             _updates[^1] = last with { Range = last.Range with { Length = last.Range.Length + bytes } };
         else
-            _updates.Add(new(TransferAction.Update, new(piece.Index, 0, bytes), _sparse.Buffer, _sparse.Offset));
-        _sparse.Offset += bytes;
+            _updates.Add(new(TransferAction.Update, new(piece.Index, 0, bytes), _nextUpdate.Buffer, _nextUpdate.Offset));
+        _nextUpdate.Offset += bytes;
     }
 
-    private bool HasRoomFor(in Piece piece) => (long)_denseBytes + sizeof(double) + piece.Length <= _device.BufferBytes;
+    private bool HasRoomFor(in Piece piece) => (long)_blockBufferUsed + sizeof(double) + piece.Length <= _device.BufferBytes;
 
-    private bool HasRoomForUpdates(int bytes) => bytes <= _device.BufferBytes - _sparse.Offset;
+    private bool HasRoomForUpdates(int bytes) => bytes <= _device.BufferBytes - _nextUpdate.Offset;
 
     private bool FollowsLastTransfer(TransferAction action, in Piece piece)
     {
@@ -200,18 +211,18 @@ internal sealed class VisitJob : IDeviceJob
         else
         {
             // A new transfer starts at a multiple of the largest element size.
-            _denseBytes += -_denseBytes & (sizeof(double) - 1);
-            _transfers.Add(new(action, new(piece.Index, piece.Start, piece.Length), _dense, _denseBytes));
+            _blockBufferUsed += -_blockBufferUsed & (sizeof(double) - 1);
+            _transfers.Add(new(action, new(piece.Index, piece.Start, piece.Length), _blockBuffer, _blockBufferUsed));
         }
 
-        int offset = _denseBytes;
-        _denseBytes += piece.Length;
+        int offset = _blockBufferUsed;
+        _blockBufferUsed += piece.Length;
         return offset;
     }
 
     /// <summary>The state that the two jobs share.</summary>
     /// <param name="IsRead">For each block, whether either job reads it.</param>
-    private sealed record Common(bool[] IsRead)
+    private sealed record SharedState(bool[] IsRead)
     {
         /// <summary>The first block whose changes the last job has left.</summary>
         public int Next { get; set; }

@@ -18,6 +18,7 @@ internal sealed class VisitSchedule
     /// <summary>The part of an equal share of the budget that an idle block keeps, so that small changes still spread.</summary>
     private const double IdleShare = 1.0 / 16;
 
+    /// <summary>The fractional parts of its multiples are spread evenly, so sorting by them scatters the ranges.</summary>
     private const double GoldenRatio = 1.618033988749895;
 
     private readonly Piece[] _blocks;

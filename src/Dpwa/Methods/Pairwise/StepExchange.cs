@@ -11,6 +11,12 @@ namespace Dpwa.Methods.Pairwise;
 /// Runs the exchange that a step starts: tries one peer after another until one accepts. After the first connection
 /// timeout, connections are opened in the background, so that unresponsive addresses cause no further delay.
 /// </summary>
+/// <remarks>
+/// AD-PSGD and the pull method both need one partner for a step. They call <see cref="Begin"/>, and supply the exchange
+/// itself as an <see cref="IExchange"/>. This class draws peers until one exchange succeeds, none is left, or the deadline
+/// passes. It then calls <c>ended</c> to wake the training thread. The work continues on whichever thread completes a wait,
+/// and at most two exchanges run at once.
+/// </remarks>
 internal sealed class StepExchange(WorkerContext context, ITransport transport, IExchange method, PeerContacts contacts, Action ended)
 {
     private const string NoneConnected = "no peer is connected yet; connections are being opened in the background";
@@ -108,7 +114,7 @@ internal sealed class StepExchange(WorkerContext context, ITransport transport, 
             if (Choose(number, out string? why) is not { } peer)
             {
                 if (tried == 0 && why is not null)
-                    contacts.Failed(null, new(FailureKind.None, why));
+                    contacts.Failed(peer: null, new Failure(FailureKind.None, why));
                 return false;
             }
 

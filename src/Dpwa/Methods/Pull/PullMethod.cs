@@ -13,6 +13,11 @@ namespace Dpwa.Methods.Pull;
 /// The method of the original dpwa library (arXiv 1611.04581): each step publishes a copy of the model, downloads a peer's, waits for it,
 /// and averages it into the model. The peer is unchanged. As in the original, the snapshot of a paused peer can be used repeatedly.
 /// </summary>
+/// <remarks>
+/// The training thread starts the download in <see cref="BeginStep"/>. <see cref="ExchangeAsync"/> runs in the background,
+/// and leaves the peer's model in a field. <see cref="EndStepAsync"/> takes it from there and averages it, so only the
+/// training thread writes the live model.
+/// </remarks>
 internal sealed class PullMethod : IMethod, IExchange
 {
     private readonly MethodParts _parts;

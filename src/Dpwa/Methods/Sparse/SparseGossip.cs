@@ -40,8 +40,17 @@ internal sealed class SparseGossip(long modelSize, Func<double>? beta1Phase = nu
     /// </summary>
     private const float PullOfAdam = 4;
 
-    /// <summary>That pull discards most of the progress of many workers, so they pull less, and publish more than their residual.</summary>
-    private const float PullOfMany = 1.5f, GainOfMany = 1.5f, FewWorkers = 4, ManyWorkers = 16;
+    /// <summary>With many workers, the usual pull would discard most of their progress, so they use this weaker one.</summary>
+    private const float PullOfMany = 1.5f;
+
+    /// <summary>The multiple of its residual that each of many workers publishes.</summary>
+    private const float GainOfMany = 1.5f;
+
+    /// <summary>The number of workers above which the settings for many workers begin to blend in.</summary>
+    private const float FewWorkers = 4;
+
+    /// <summary>The number of workers from which those settings apply in full.</summary>
+    private const float ManyWorkers = 16;
 
     /// <summary>
     /// The share of its residual that a weight keeps if a peer publishes it. If all workers have made the same correction, as SGD does in
@@ -59,9 +68,9 @@ internal sealed class SparseGossip(long modelSize, Func<double>? beta1Phase = nu
     /// <summary>Running statistics are few and must be sent whole, so they may take this multiple of their share of the budget.</summary>
     private const int StatisticShares = 16;
 
-    private static readonly int[] All = [.. Enumerable.Range(0, WeightBlock.MaxLength)];
+    private static readonly int[] AllIndices = [.. Enumerable.Range(0, WeightBlock.MaxLength)];
 
-    private State[] _blocks = [];
+    private BlockState[] _blocks = [];
 
     public override string Name => GossipMethods.Sparse;
 
@@ -74,7 +83,7 @@ internal sealed class SparseGossip(long modelSize, Func<double>? beta1Phase = nu
 
     private float Beta1Phase => (float)(beta1Phase?.Invoke() ?? 0);
 
-    public override void Reset(int blocks) => _blocks = [.. Enumerable.Repeat(new State { BytesPerValue = 2 }, blocks)];
+    public override void Reset(int blocks) => _blocks = [.. Enumerable.Repeat(new BlockState { BytesPerValue = 2 }, blocks)];
 
     public override void Visit(WeightBlock block, ReadOnlySpan<float> weights)
     {
@@ -86,30 +95,24 @@ internal sealed class SparseGossip(long modelSize, Func<double>? beta1Phase = nu
             return;
         }
 
-        ref State state = ref _blocks[block.Index];
-        double wanted = block.Length * Math.Min(MaxDensity, block.Steps * Rate) / block.Workers;
-        double allowed = Math.Min(wanted, block.Budget / state.BytesPerValue);
-        double unit = Math.Clamp(wanted, 1, MinValues);
-
-        // If less than a unit is allowed, send a whole unit or nothing at random, so that the mean is what is allowed.
-        double count;
-        if (allowed >= unit)
-            count = allowed;
-        else
-            count = block.Random.NextDouble() * unit < allowed ? unit : 0;
-        count += block.Random.NextDouble();
+        ref BlockState state = ref _blocks[block.Index];
+        int count = DrawValueCount(block, state.BytesPerValue);
 
         float many = Math.Clamp((block.Workers - FewWorkers) / (ManyWorkers - FewWorkers), 0, 1) * Beta1Phase;
         float pull = float.Lerp(Beta1Phase > 0 ? PullOfAdam : Pull, PullOfMany, many);
-        float kept = MathF.Exp(-pull * state.Heard / block.Length);
+        float kept = MathF.Exp(-pull * state.ValuesHeard / block.Length);
         float lead = many * (GainOfMany - 1);
+
         Span<int> indices = stackalloc int[WeightBlock.MaxLength];
-        int chosen = TopK.Select(block.Residual, (int)count, ref state.Threshold, indices);
+        int chosen = TopK.Select(block.Residual, count, ref state.Threshold, indices);
         if (chosen > 0)
-            state.BytesPerValue = (float)(Publish(block, weights, indices[..chosen], lead, kept) + Overhead) / chosen;
+        {
+            int messageBytes = Publish(block, weights, indices[..chosen], lead, kept);
+            state.BytesPerValue = (float)(messageBytes + Overhead) / chosen;
+        }
 
         block.Pull(1 - kept);
-        state.Heard = 0;
+        state.ValuesHeard = 0;
     }
 
     public override bool Receive(string peer, WeightBlock block, ReadOnlySpan<byte> message)
@@ -125,14 +128,16 @@ internal sealed class SparseGossip(long modelSize, Func<double>? beta1Phase = nu
         Span<float> old = stackalloc float[count];
         block.GetAnchor(indices, old);
         float change = LargestDifference(values, old);
-        if (!float.IsFinite(change) || block.IsOutlier(change))
-            return float.IsFinite(change);
+        if (!float.IsFinite(change))
+            return false;
+        if (block.IsOutlier(change))
+            return true;
 
         block.SetAnchor(indices, values);
         float retained = float.Lerp(Retained, 1, Beta1Phase);
         TensorPrimitives.MultiplyAdd(old, -retained, values, values);
         block.Update(indices, retained, values);
-        _blocks[block.Index].Heard = Math.Min(_blocks[block.Index].Heard + count, 16 * WeightBlock.MaxLength);
+        _blocks[block.Index].ValuesHeard = Math.Min(_blocks[block.Index].ValuesHeard + count, 16 * WeightBlock.MaxLength);
         return true;
     }
 
@@ -172,19 +177,39 @@ internal sealed class SparseGossip(long modelSize, Func<double>? beta1Phase = nu
         return message.Length;
     }
 
+    /// <summary>Returns how many values a visit publishes. It rounds at random, so that the budget is met on average.</summary>
+    private int DrawValueCount(WeightBlock block, float bytesPerValue)
+    {
+        double wanted = block.Length * Math.Min(MaxDensity, block.Steps * Rate) / block.Workers;
+        double allowed = Math.Min(wanted, block.Budget / bytesPerValue);
+        double smallestMessage = Math.Clamp(wanted, 1, MinValues);
+
+        // If the budget is too small for a worthwhile message, only some of the visits send one.
+        double count = 0;
+        if (allowed >= smallestMessage)
+            count = allowed;
+        else if (block.Random.NextDouble() * smallestMessage < allowed)
+            count = smallestMessage;
+        return (int)(count + block.Random.NextDouble());
+    }
+
     /// <summary>Moves a running statistic towards a peer's by 1 / N. This convex form keeps a variance positive.</summary>
     private static bool ReceiveStatistic(WeightBlock block, ReadOnlySpan<byte> message, Span<float> offsets)
     {
         ReadOnlySpan<float> theirs = MemoryMarshal.Cast<byte, float>(message);
-        float change = message.Length == sizeof(float) * block.Length ? LargestDifference(theirs, block.Anchor) : float.NaN;
-        if (!float.IsFinite(change) || block.IsOutlier(change))
-            return float.IsFinite(change);
+        if (message.Length != sizeof(float) * block.Length)
+            return false;
+        float change = LargestDifference(theirs, block.Anchor);
+        if (!float.IsFinite(change))
+            return false;
+        if (block.IsOutlier(change))
+            return true;
         float share = 1f / Math.Max(2, block.Workers);
         Span<float> anchor = stackalloc float[block.Length];
         TensorPrimitives.Multiply(theirs, share, offsets);
         TensorPrimitives.MultiplyAdd(block.Anchor, 1 - share, offsets, anchor);
         block.SetAnchor(anchor);
-        block.Update(All.AsSpan(0, block.Length), 1 - share, offsets);
+        block.Update(AllIndices.AsSpan(0, block.Length), 1 - share, offsets);
         return true;
     }
 
@@ -196,12 +221,15 @@ internal sealed class SparseGossip(long modelSize, Func<double>? beta1Phase = nu
     }
 
     /// <summary>The state of a block between its visits.</summary>
-    private struct State
+    private struct BlockState
     {
         /// <summary>The number of values that peers have published since its last visit.</summary>
-        public int Heard;
+        public int ValuesHeard;
 
-        /// <summary>The smallest residual that its last visit has published, and the bytes that each has taken.</summary>
-        public float Threshold, BytesPerValue;
+        /// <summary>The smallest residual that its last visit has published.</summary>
+        public float Threshold;
+
+        /// <summary>The bytes that each value has taken in its last message.</summary>
+        public float BytesPerValue;
     }
 }

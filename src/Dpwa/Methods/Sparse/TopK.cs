@@ -10,6 +10,11 @@ namespace Dpwa.Methods.Sparse;
 /// Selects the values with the largest magnitudes. One pass collects the candidates above a guessed threshold, and a bisection among these
 /// few finds the true one.
 /// </summary>
+/// <remarks>
+/// <see cref="SparseGossip"/> calls this in each visit of a block of parameters, so it avoids sorting. The caller keeps the
+/// threshold of the block's last visit as the guess. The result is approximate: the bisection stops once at most a
+/// sixteenth too many candidates are left. The class has no mutable state, so several threads may call it at once.
+/// </remarks>
 internal static class TopK
 {
     /// <summary>The maximum number of bisections. Values that they cannot tell apart count as equal.</summary>
@@ -17,6 +22,12 @@ internal static class TopK
 
     /// <summary>The share of the last threshold that is tried first. Too many candidates cost less than a second pass.</summary>
     private const float Margin = 0.9f;
+
+    /// <summary>The factor that lowers a threshold which has found too few candidates.</summary>
+    private const float RetryFactor = 0.7f;
+
+    /// <summary>The number of such retries, after which every value that is not 0 becomes a candidate.</summary>
+    private const int MaxRetries = 3;
 
     /// <summary>For each mask of eight bits, the positions of its ones, and then those of its zeros.</summary>
     private static readonly Vector256<int>[] Positions =
@@ -37,7 +48,7 @@ internal static class TopK
         int candidates = IndicesAbove(values, low, indices);
         for (int tries = 0; candidates < count && low > 0; tries++)
         {
-            low = tries < 3 ? 0.7f * low : 0;
+            low = tries < MaxRetries ? RetryFactor * low : 0;
             candidates = IndicesAbove(values, low, indices);
         }
 
@@ -47,16 +58,17 @@ internal static class TopK
             return candidates;
         }
 
-        Span<float> sizes = stackalloc float[candidates];
-        for (int i = 0; i < sizes.Length; i++)
-            sizes[i] = Math.Abs(values[indices[i]]);
+        Span<float> magnitudes = stackalloc float[candidates];
+        for (int i = 0; i < magnitudes.Length; i++)
+            magnitudes[i] = Math.Abs(values[indices[i]]);
 
-        // Fewer than count values exceed high, and at least count exceed low. Magnitudes have the order of their bits.
-        float high = BitConverter.Int32BitsToSingle(TensorPrimitives.Max<int>(MemoryMarshal.Cast<float, int>(sizes)));
+        // Fewer than count values exceed high, and at least count exceed low.
+        // Positive floats are ordered like their bit patterns, so the maximum can be taken over integers.
+        float high = BitConverter.Int32BitsToSingle(TensorPrimitives.Max<int>(MemoryMarshal.Cast<float, int>(magnitudes)));
         for (int pass = 0; pass < MaxPasses && candidates - count > count / 16; pass++)
         {
             float middle = low / 2 + high / 2;
-            int above = CountAbove(sizes, middle);
+            int above = CountAbove(magnitudes, middle);
             if (above >= count)
             {
                 low = middle;
@@ -68,12 +80,13 @@ internal static class TopK
             }
         }
 
-        // Of the values between low and high, the first few are too many.
-        Span<int> kept = stackalloc int[sizes.Length];
-        int found = 0, excess = candidates - count;
-        foreach (int candidate in kept[..IndicesAbove(sizes, low, kept)])
+        // A few candidates too many may be left. Those between low and high count as equal, so the first of them are dropped.
+        Span<int> kept = stackalloc int[magnitudes.Length];
+        int found = 0;
+        int excess = candidates - count;
+        foreach (int candidate in kept[..IndicesAbove(magnitudes, low, kept)])
         {
-            int skipped = excess > 0 & sizes[candidate] <= high ? 1 : 0;
+            int skipped = excess > 0 & magnitudes[candidate] <= high ? 1 : 0;
             indices[found] = indices[candidate];
             found += 1 - skipped;
             excess -= skipped;
@@ -110,16 +123,16 @@ internal static class TopK
     }
 
     [MethodImpl(MethodImplOptions.AggressiveOptimization)]
-    private static int CountAbove(ReadOnlySpan<float> sizes, float threshold)
+    private static int CountAbove(ReadOnlySpan<float> magnitudes, float threshold)
     {
         // A comparison gives −1 for each value that is above.
         Vector<int> counts = Vector<int>.Zero;
         Vector<float> limit = new(threshold);
-        ReadOnlySpan<Vector<float>> vectors = MemoryMarshal.Cast<float, Vector<float>>(sizes);
+        ReadOnlySpan<Vector<float>> vectors = MemoryMarshal.Cast<float, Vector<float>>(magnitudes);
         foreach (Vector<float> vector in vectors)
             counts -= Vector.GreaterThan(vector, limit);
         int count = Vector.Sum(counts);
-        foreach (float size in sizes[(vectors.Length * Vector<float>.Count)..])
+        foreach (float size in magnitudes[(vectors.Length * Vector<float>.Count)..])
             count += size > threshold ? 1 : 0;
         return count;
     }

@@ -64,12 +64,12 @@ internal static unsafe class Blend
         fixed (T* x = values, newest = newestValues[..length], before = beforeValues[..length], to = copy)
         {
             // x − x is 0 for a finite number, and NaN for others.
-            Vector<T> odd = Vector<T>.Zero, moreOdd = odd;
+            Vector<T> nanCheck = Vector<T>.Zero, otherNanCheck = nanCheck;
             int i = 0, width = Vector<T>.Count;
             for (; i + width <= length; i += width)
             {
                 Vector<T> value = Vector.Load(x + i) + (Vector.Load(newest + i) - Vector.Load(before + i));
-                (odd, moreOdd) = (moreOdd, odd + (value - value));
+                (nanCheck, otherNanCheck) = (otherNanCheck, nanCheck + (value - value));
                 value.Store(x + i);
                 if (nonTemporal)
                     value.StoreAlignedNonTemporal(to + i);
@@ -77,7 +77,7 @@ internal static unsafe class Blend
                     value.Store(to + i);
             }
 
-            bool isFinite = Vector.EqualsAll(odd + moreOdd, Vector<T>.Zero);
+            bool isFinite = Vector.EqualsAll(nanCheck + otherNanCheck, Vector<T>.Zero);
             for (; i < length; i++)
             {
                 x[i] += newest[i] - before[i];

@@ -4,6 +4,12 @@ using System.Runtime.InteropServices;
 namespace Dpwa.Tensors.Averaging;
 
 /// <summary>The arithmetic of averaging, for each element type.</summary>
+/// <remarks>
+/// Callers such as <see cref="ModelUpdate"/> pass the raw bytes of a piece of a tensor, and this class chooses the
+/// <see cref="Blend"/> kernel for its type and role. Elements of 16 bits are widened to float32 and rounded once at the
+/// end. Running statistics have their own formulas, which keep a variance positive. The class has no state, so any thread
+/// may call it.
+/// </remarks>
 internal static class Mixing
 {
     /// <summary>The number of 16-bit elements that are converted at a time. They fit into the first-level cache.</summary>
@@ -41,7 +47,7 @@ internal static class Mixing
         else if (type == ElementType.Float64)
             return Blend.Add(As<double>(x), As<double>(newest), As<double>(before), As<double>(to), nonTemporal);
         else
-            AverageWidened(x, x, newest, before, 1, type);
+            AverageWidened(x, x, newest, before, a: 1, type);
         return FiniteCopy.Copy(x, to, type);
     }
 
@@ -49,7 +55,7 @@ internal static class Mixing
     public static void Subtract(Span<byte> to, ReadOnlySpan<byte> newest, ReadOnlySpan<byte> before, ElementType type)
     {
         to.Clear();
-        Average(to, to, newest, before, 1, type);
+        Average(to, to, newest, before, a: 1, type);
     }
 
     /// <summary>
@@ -107,7 +113,7 @@ internal static class Mixing
         else if (type == ElementType.Float64)
             Blend.AddStatistic(As<double>(x), As<double>(newest), As<double>(before));
         else
-            AverageWidened(x, x, newest, before, 1, type, isStatistic: true);
+            AverageWidened(x, x, newest, before, a: 1, type, isStatistic: true);
     }
 
     /// <summary>Averages 16-bit elements as float32 and rounds the result once, to nearest even.</summary>
@@ -121,11 +127,14 @@ internal static class Mixing
         ElementType type,
         bool isStatistic = false)
     {
-        Span<float> x = stackalloc float[Block], peer = stackalloc float[Block], before = stackalloc float[Block];
+        Span<float> x = stackalloc float[Block];
+        Span<float> peer = stackalloc float[Block];
+        Span<float> before = stackalloc float[Block];
         double squared = 0;
-        for (int at = 0; at < to.Length; at += 2 * Block)
+        for (int at = 0; at < to.Length; at += sizeof(ushort) * Block)
         {
-            int length = Math.Min(2 * Block, to.Length - at), count = length / 2;
+            int length = Math.Min(sizeof(ushort) * Block, to.Length - at);
+            int count = length / sizeof(ushort);
             NarrowTypes.Widen(type, newest.Slice(at, length), x[..count]);
             NarrowTypes.Widen(type, theirs.Slice(at, length), peer[..count]);
             if (!own.IsEmpty)

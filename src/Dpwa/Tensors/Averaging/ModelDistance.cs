@@ -4,13 +4,18 @@ using System.Runtime.CompilerServices;
 namespace Dpwa.Tensors.Averaging;
 
 /// <summary>The squared distance between a peer's model and this worker's, and the squared norms of both.</summary>
+/// <remarks>
+/// The outlier filter uses these three numbers to tell whether two models are far apart, and which of them has diverged.
+/// All are sums over the elements, so the results for the pieces of a model add up to that for the whole. Elements of any
+/// type are compared as float32, a block at a time on the stack, so measuring allocates nothing.
+/// </remarks>
 /// <param name="Squared">The sum of all <c>(peer − own)²</c>.</param>
-/// <param name="OwnSize">The sum of all <c>own²</c>.</param>
-/// <param name="PeerSize">The sum of all <c>peer²</c>.</param>
+/// <param name="OwnSize">The squared norm of this worker's model: the sum of all <c>own²</c>.</param>
+/// <param name="PeerSize">The squared norm of the peer's model: the sum of all <c>peer²</c>.</param>
 internal readonly record struct ModelDistance(double Squared, double OwnSize, double PeerSize)
 {
     /// <summary>The number of elements that are converted at a time.</summary>
-    private const int Block = 1024;
+    private const int BlockLength = 1024;
 
     /// <summary>
     /// Recovers the distance of a piece from <c>average = basis + factor·(peer − own)</c>. The peer's values are no longer
@@ -18,14 +23,14 @@ internal readonly record struct ModelDistance(double Squared, double OwnSize, do
     /// </summary>
     public static ModelDistance FromAverage(
         ParameterBuffer average, ParameterBuffer basis, ParameterBuffer own, double factor, in Piece piece) =>
-        Of(piece.In(average), piece.In(basis), piece.In(own), 1 / factor, piece.Tensor.Type);
+        Measure(piece.In(average), piece.In(basis), piece.In(own), scale: 1 / factor, piece.Tensor.Type);
 
     /// <summary>Compares the live model, in the role of the peer, with a snapshot.</summary>
     public static ModelDistance Between(IParameterSet model, ParameterBuffer own)
     {
         ModelDistance sum = default;
         foreach (Piece piece in own.Layout.Pieces)
-            sum += Of(piece.In(model), piece.In(own), piece.In(own), 1, piece.Tensor.Type);
+            sum += Measure(after: piece.In(model), before: piece.In(own), own: piece.In(own), scale: 1, piece.Tensor.Type);
         return sum;
     }
 
@@ -43,21 +48,33 @@ internal readonly record struct ModelDistance(double Squared, double OwnSize, do
 
     /// <summary>Compares own with <c>peer = own + scale·(after − before)</c>.</summary>
     [SkipLocalsInit]
-    private static ModelDistance Of(
+    private static ModelDistance Measure(
         ReadOnlySpan<byte> after, ReadOnlySpan<byte> before, ReadOnlySpan<byte> own, double scale, ElementType type)
     {
-        Span<float> first = stackalloc float[Block], second = stackalloc float[Block];
+        // Each buffer is used twice for a block, so the two phases below must stay in this order.
+        Span<float> resultBuffer = stackalloc float[BlockLength];
+        Span<float> inputBuffer = stackalloc float[BlockLength];
+        int blockBytes = type.Size() * BlockLength;
         ModelDistance sum = default;
-        for (int at = 0, size = type.Size(); at < own.Length; at += size * Block)
+        for (int offset = 0; offset < own.Length; offset += blockBytes)
         {
-            Range part = at..Math.Min(at + size * Block, own.Length);
-            Span<float> peer = first[..(own[part].Length / size)];
-            ReadOnlySpan<float> start = NarrowTypes.AsFloats(before[part], type, second);
-            TensorPrimitives.Subtract(NarrowTypes.AsFloats(after[part], type, first), start, peer);
-            double squared = scale * scale * TensorPrimitives.SumOfSquares<float>(peer);
-            ReadOnlySpan<float> x = NarrowTypes.AsFloats(own[part], type, second);
-            TensorPrimitives.MultiplyAdd(peer, (float)scale, x, peer);
-            sum += new ModelDistance(squared, TensorPrimitives.SumOfSquares(x), TensorPrimitives.SumOfSquares<float>(peer));
+            Range block = offset..Math.Min(offset + blockBytes, own.Length);
+
+            // First, the distance. The difference may overwrite afterValues.
+            ReadOnlySpan<float> beforeValues = NarrowTypes.AsFloats(before[block], type, inputBuffer);
+            ReadOnlySpan<float> afterValues = NarrowTypes.AsFloats(after[block], type, resultBuffer);
+            Span<float> difference = resultBuffer[..afterValues.Length];
+            TensorPrimitives.Subtract(afterValues, beforeValues, difference);
+            double squaredDistance = scale * scale * TensorPrimitives.SumOfSquares<float>(difference);
+
+            // Second, the norms. ownValues may overwrite beforeValues, and peerValues overwrites the difference.
+            ReadOnlySpan<float> ownValues = NarrowTypes.AsFloats(own[block], type, inputBuffer);
+            Span<float> peerValues = difference;
+            TensorPrimitives.MultiplyAdd(difference, (float)scale, ownValues, peerValues);
+            sum += new ModelDistance(
+                squaredDistance,
+                OwnSize: TensorPrimitives.SumOfSquares(ownValues),
+                PeerSize: TensorPrimitives.SumOfSquares<float>(peerValues));
         }
 
         return sum;

@@ -3,6 +3,12 @@ using Dpwa.Transport.Wire;
 namespace Dpwa.Tensors.Averaging;
 
 /// <summary>The operations that read or write a live model.</summary>
+/// <remarks>
+/// The <i>live model</i> is the set of tensors that the program trains, and a <i>snapshot</i> is a copy that peers may
+/// read. Each operation goes through the model piece by piece, and the copies check for NaNs and infinities on the way.
+/// This class takes no locks: the caller must have staged the model in host memory, and must keep it from changing
+/// meanwhile.
+/// </remarks>
 internal static class ModelUpdate
 {
     /// <summary>
@@ -41,12 +47,14 @@ internal static class ModelUpdate
     /// <param name="hasChanged">Whether the live model has been written.</param>
     public static bool Sync(IParameterSet model, ParameterBuffer newest, ParameterBuffer synced, ParameterBuffer? next, out bool hasChanged)
     {
-        bool nonTemporal = next is not null && UsesNonTemporalStores(newest.Length), isFinite = true;
+        bool nonTemporal = next is not null && UsesNonTemporalStores(newest.Length);
+        bool isFinite = true;
         hasChanged = newest != synced;
         foreach (ref readonly Piece piece in newest.Layout.Pieces.AsSpan())
         {
             TensorInfo tensor = piece.Tensor;
-            Span<byte> x = piece.In(model), to = next is null ? default : piece.In(next);
+            Span<byte> x = piece.In(model);
+            Span<byte> to = next is null ? default : piece.In(next);
             bool isUsable = newest != synced
                 ? Mixing.Add(x, piece.In(newest), piece.In(synced), to, tensor, nonTemporal)
                 : FiniteCopy.Copy(x, to, tensor.Type, nonTemporal);

@@ -26,7 +26,7 @@ internal enum TensorKind
 /// <param name="Address">The address of the first element; 0 if it is unknown.</param>
 internal sealed record ModelTensor(string Name, TensorKind Kind, string Type, long[] Shape, long[] Strides, nint Address)
 {
-    private static readonly string[] Counting = ["bool", "uint8", "int8", "uint16", "int16", "uint32", "int32", "uint64", "int64"];
+    private static readonly string[] DiscreteTypes = ["bool", "uint8", "int8", "uint16", "int16", "uint32", "int32", "uint64", "int64"];
 
     /// <summary>Whether one of the adapter's optimizers trains the tensor.</summary>
     public bool HasOptimizer { get; init; }
@@ -47,7 +47,7 @@ internal sealed record ModelTensor(string Name, TensorKind Kind, string Type, lo
     public long Elements => Shape.Aggregate(1L, (product, dimension) => checked(product * dimension));
 
     /// <summary>Whether the tensor can be averaged. Integer and Boolean tensors (counters, masks) and empty tensors cannot.</summary>
-    public bool HasMean => !Counting.Contains(Type) && Elements != 0;
+    public bool HasMean => !DiscreteTypes.Contains(Type) && Elements != 0;
 
     /// <summary>
     /// true for running means and variances, which describe the data of all workers. Frameworks and models give them the same names,

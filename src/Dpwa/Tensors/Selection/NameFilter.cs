@@ -39,7 +39,7 @@ internal sealed class NameFilter(IReadOnlyList<string> include, IReadOnlyList<st
         Check("Include", include, names);
         Check("Exclude", exclude, [.. names, .. ownBuffers, .. frozen]);
         if (errors.Count == 0 && !names.Any(Accepts))
-            errors.Add(new(null, 0, 0,
+            errors.Add(new ConfigurationError(File: null, Line: 0, Column: 0,
                 $"The include and exclude patterns leave no tensor to exchange. The model has: {Words.List(names)}."));
         if (errors.Count != 0)
             throw new DpwaConfigurationException(errors);
@@ -52,7 +52,7 @@ internal sealed class NameFilter(IReadOnlyList<string> include, IReadOnlyList<st
                     ? $"matches only buffers that are not averaged, such as '{buffer}'. A buffer is averaged only if it has a "
                         + "floating-point type, and the pattern does not end with '*'"
                     : $"matches no tensor of the model. It has: {Words.List(names)}";
-                errors.Add(new(null, 0, 0, $"{side} '{pattern}' {problem}."));
+                errors.Add(new ConfigurationError(File: null, Line: 0, Column: 0, $"{side} '{pattern}' {problem}."));
             }
         }
     }

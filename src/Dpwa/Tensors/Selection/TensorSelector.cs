@@ -4,6 +4,11 @@ namespace Dpwa.Tensors.Selection;
 /// Decides which tensors of a model are exchanged, and in which role. Adapters only list their tensors, so workers of all frameworks
 /// get the same layout for the same model.
 /// </summary>
+/// <remarks>
+/// The selection has three stages. Tensors that stay local, such as counters, masks and frozen parameters, are set aside.
+/// The user's patterns then filter the rest, and <see cref="TiedTensors"/> removes those that share memory. The result also
+/// lists what was left out, so that the adapter can warn about it.
+/// </remarks>
 /// <param name="filter">The user's patterns.</param>
 /// <param name="includesFrozen">true to exchange frozen parameters too.</param>
 internal sealed class TensorSelector(NameFilter filter, bool includesFrozen)
