@@ -106,7 +106,7 @@ public sealed class WorkerInfo
     {
         string? file = FindFile(here);
         if (here.Text(NameVariable) is { } name)
-            return Named(name, file, here);
+            return FromName(name, file, here);
         if (FindLaunched(here) is { } launched)
             return launched;
         LaunchedTask.ThrowIfOthers(here);
@@ -123,7 +123,7 @@ public sealed class WorkerInfo
         var options = DpwaOptions.Load(file);
         return options switch
         {
-            { Discovery: { Gossip: null } } => Discovered($"{here.HostName}-{here.Id}", shard: null, options, file, here),
+            { Discovery: { Gossip: null } } => ByDiscovery($"{here.HostName}-{here.Id}", shard: null, options, file, here),
             { Discovery: null, Workers: [var only] } => InFile(only.Name, options, file),
             _ => throw ErrorList.Fatal(
                 new(file, 0, 0),
@@ -139,12 +139,12 @@ public sealed class WorkerInfo
             return AloneByCount();
         string? file = FindFile(here);
         if (here.Rank(LaunchEnvironment.RankVariable, LaunchEnvironment.WorldSizeVariable) is { } own)
-            return Numbered((own, LaunchEnvironment.RankVariable), file, here);
+            return FromRank((own, LaunchEnvironment.RankVariable), file, here);
         if (LaunchedTask.Find(here) is { Count: > 1 } task)
-            return Launched(task, file, here);
+            return FromTask(task, file, here);
         if (LaunchedTask.FindNumber(here) is not { } number)
             return null;
-        WorkerInfo info = Numbered(number, file, here);
+        WorkerInfo info = FromRank(number, file, here);
         info.LocalRank = here.Number("LOCAL_RANK") ?? 0;
         return info;
     }
@@ -153,11 +153,14 @@ public sealed class WorkerInfo
     internal static string? FindFile(LaunchEnvironment here)
     {
         string? given = here.Text(FileVariable);
-        string[] folders = [here.Directory, given is null ? here.StartFolder : here.Text("PWD") ?? here.Directory];
+        string fallbackFolder = here.StartFolder;
+        if (given is not null)
+            fallbackFolder = here.Text("PWD") ?? here.Directory;
+        string[] folders = [here.Directory, fallbackFolder];
         return folders.Select(folder => Path.Combine(folder, given ?? DefaultFile)).FirstOrDefault(File.Exists) ?? given;
     }
 
-    private static WorkerInfo Named(string name, string? file, LaunchEnvironment here)
+    private static WorkerInfo FromName(string name, string? file, LaunchEnvironment here)
     {
         if (file is null)
         {
@@ -178,11 +181,11 @@ public sealed class WorkerInfo
         if (isListed)
             return InFile(name, options, file);
         Rank? rank = here.Rank(LaunchEnvironment.RankVariable, LaunchEnvironment.WorldSizeVariable);
-        return Discovered(name, ShardOf(rank), options, file, here);
+        return ByDiscovery(name, ShardOf(rank), options, file, here);
     }
 
     /// <summary>Identifies a worker by its rank. The name of the rank's variable is for error messages.</summary>
-    private static WorkerInfo Numbered((Rank Rank, string By) number, string? file, LaunchEnvironment here)
+    private static WorkerInfo FromRank((Rank Rank, string By) number, string? file, LaunchEnvironment here)
     {
         Rank rank = number.Rank;
         string called = $"this worker has rank {rank.Index} and world size {rank.Count} (from {number.By})";
@@ -195,12 +198,12 @@ public sealed class WorkerInfo
 
         var options = DpwaOptions.Load(file);
         if (options.Discovery is { Gossip: null })
-            return Discovered(WorkerNames.NameOf(rank.Index), ShardOf(rank), options, file, here);
+            return ByDiscovery(WorkerNames.NameOf(rank.Index), ShardOf(rank), options, file, here);
         IReadOnlyList<WorkerAddress> workers = WorkerNames.AllWorkers(options);
         if (workers.Count != rank.Count)
             throw ErrorList.Fatal(new(file, 0, 0), $"the file lists {workers.Count} workers, but {called}");
         WorkerAddress own = workers[rank.Index];
-        return own.HasAddress ? InFile(own.Name, options, file) : Discovered(own.Name, ShardOf(rank), options, file, here);
+        return own.HasAddress ? InFile(own.Name, options, file) : ByDiscovery(own.Name, ShardOf(rank), options, file, here);
     }
 
     /// <summary>Returns true if a launcher without a list of addresses should use the workers in the file; otherwise, false.</summary>
@@ -229,7 +232,7 @@ public sealed class WorkerInfo
         return new(name, options, new(task.Index, task.Count), description) { RunFile = task.LocalRank == 0 ? task.RunFile : null };
     }
 
-    private static WorkerInfo Launched(LaunchedTask task, string? file, LaunchEnvironment here)
+    private static WorkerInfo FromTask(LaunchedTask task, string? file, LaunchEnvironment here)
     {
         bool mayUseList = task.Workers is null && !task.IsOnOneMachine;
         DpwaOptions options = file is null ? new() : ConfigurationReader.Load(file, workers: [], mayUseList);
@@ -238,7 +241,7 @@ public sealed class WorkerInfo
 
         WorkerInfo info;
         if (task.Workers is null && ListsWorkers(options, task))
-            info = Numbered((new(task.Index, task.Count), task.By), file, here);
+            info = FromRank((new(task.Index, task.Count), task.By), file, here);
         else if (task.First is { } first && options.Discovery is null && task.Count <= WorkerNames.MaxWorkers)
             info = ByGossip(task, first, options, here);
         else
@@ -270,13 +273,13 @@ public sealed class WorkerInfo
         };
     }
 
-    private static WorkerInfo Discovered(string name, DataShard? shard, DpwaOptions options, string file, LaunchEnvironment here)
+    private static WorkerInfo ByDiscovery(string name, DataShard? shard, DpwaOptions options, string file, LaunchEnvironment here)
     {
         WorkerAddress own = options.Discovery is { Dns: not null, Port: var port } ? here.OwnWorker(port) : here.OwnWorker(name);
-        options =
-            options with { Workers = [own, .. options.Workers], Discovery = options.Discovery! with { Workers = shard?.WorldSize ?? 0 } };
+        DiscoveryOptions discovery = options.Discovery! with { Workers = shard?.WorldSize ?? 0 };
+        options = options with { Workers = [own, .. options.Workers], Discovery = discovery };
         string description = $"This worker is {own.Name} (from {file}). It finds its peers through {options.Discovery}";
-        return new(own.Name, options, shard ?? new(0, 1), description);
+        return new(own.Name, options, shard ?? new DataShard(0, 1), description);
     }
 
     internal static WorkerInfo InFile(string name, DpwaOptions options, string file)
@@ -291,7 +294,7 @@ public sealed class WorkerInfo
     private static WorkerInfo AloneByCount() => Alone($"This worker is training alone: {LaunchEnvironment.WorldSizeVariable} is 1");
 
     private static WorkerInfo Alone(string description) =>
-        new("w1", new() { Workers = [new("w1", "127.0.0.1", 0)] }, new(0, 1), description);
+        new("w1", new() { Workers = [new("w1", "127.0.0.1", 0)] }, new DataShard(0, 1), description);
 
     private static DataShard? ShardOf(Rank? rank) => rank is { } known ? new(known.Index, known.Count) : null;
 }

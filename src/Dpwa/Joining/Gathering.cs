@@ -6,9 +6,13 @@ namespace Dpwa.Joining;
 /// <summary>Waits for the other machines. Without that, a short run could end before the user has pasted the token.</summary>
 internal static class Gathering
 {
+    /// <summary>The longest wait in a run that is still gathering machines, unless the user has chosen one.</summary>
     public static readonly TimeSpan DefaultWait = TimeSpan.FromMinutes(5);
 
+    /// <summary>The time between two checks of the latest answers.</summary>
     private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(50);
+
+    /// <summary>The time after which the user is told about the wait.</summary>
     private static readonly TimeSpan ReportAfter = TimeSpan.FromSeconds(1.5);
 
     /// <summary>Waits until all ranks are held or a machine has started its workers, and reports each worker that joins.</summary>
@@ -37,6 +41,7 @@ internal static class Gathering
             if (hasStarted || present.Count >= workers)
                 return;
 
+            // Until the first renewal has been answered or has failed, nothing is known about the other machines.
             if (keeper.Replies.Count == 0 && wait != TimeSpan.Zero)
                 continue;
             TimeSpan waited = keeper.Time.GetElapsedTime(start);

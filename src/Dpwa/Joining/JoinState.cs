@@ -36,13 +36,20 @@ internal sealed record JoinRecord(string Cluster, int Workers, string Logs, bool
 /// The <see cref="JoinRecord"/> and the key of a token, which one process at a time can use. They are not in the project's folder,
 /// because that gets committed or copied to other machines.
 /// </summary>
+/// <remarks>
+/// Each state is a folder in the user's data directory. <see cref="Open"/> locks one, so that two launchers on the same
+/// machine do not use the same leases, and <see cref="Dispose"/> releases it.
+/// </remarks>
 internal sealed class JoinState(StateStore store, JoinRecord record) : IDisposable
 {
     private const string RecordEntry = "join.json";
     private const string KeyEntry = "key";
     private const string ConfigEntry = "dpwa.yaml";
 
+    /// <summary>Serializes the changes of the record within this process.</summary>
     private readonly Lock _gate = new();
+
+    /// <summary>The lock that keeps other processes out of the folder; null if this state was only listed.</summary>
     private IDisposable? _lock;
 
     public string Folder => store.Folder;
@@ -144,7 +151,11 @@ internal sealed class JoinState(StateStore store, JoinRecord record) : IDisposab
             store.DeleteAll();
     }
 
-    private bool TryLock() => (_lock = store.TryLock()) is not null;
+    private bool TryLock()
+    {
+        _lock = store.TryLock();
+        return _lock is not null;
+    }
 }
 
 [JsonSourceGenerationOptions(JsonSerializerDefaults.Web, GenerationMode = JsonSourceGenerationMode.Metadata)]

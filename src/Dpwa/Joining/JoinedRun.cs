@@ -13,8 +13,15 @@ namespace Dpwa.Joining;
 /// This machine's part of a run that machines join with a token. It holds ranks for the local workers, and writes the
 /// configuration with which they and <c>dpwa status</c> find their peers.
 /// </summary>
+/// <remarks>
+/// Before the workers start, <see cref="EnterAsync"/> gets their ranks and <see cref="MeetAsync"/> waits for the other
+/// machines. While they train, <see cref="WatchAsync"/> saves the addresses of their peers, and a <see cref="LeaseKeeper"/>
+/// renews the ranks in the background. Everything that a later launch needs to rejoin is on the disk, in a
+/// <see cref="JoinState"/>.
+/// </remarks>
 internal sealed class JoinedRun : IAsyncDisposable
 {
+    /// <summary>The time between two queries for the addresses that the first local worker knows.</summary>
     private static readonly TimeSpan RememberEvery = TimeSpan.FromSeconds(2);
 
     /// <summary>The time after which the state is written again. Otherwise, that of a long run would be deleted as unused.</summary>
@@ -29,7 +36,7 @@ internal sealed class JoinedRun : IAsyncDisposable
     private readonly LocalAddresses _local;
     private readonly DpwaOptions _settings;
     private readonly RunContacts _contacts;
-    private readonly LeaseKeeper _keeper;
+    private readonly LeaseKeeper _leaseKeeper;
     private SocketHost? _rankServerHost;
     private bool _goesAlone;
     private bool _isGathering;
@@ -51,8 +58,8 @@ internal sealed class JoinedRun : IAsyncDisposable
             Workers = [],
             Source = null,
         };
-        _contacts = new(Operator.Of(_settings, _settings.Timeout), local.Rendezvous, () => Known);
-        _keeper = new(_contacts);
+        _contacts = new(Operator.Of(_settings, _settings.Timeout), local.Rendezvous, () => KnownPeers);
+        _leaseKeeper = new(_contacts);
     }
 
     /// <summary>This machine's state of the run.</summary>
@@ -65,7 +72,7 @@ internal sealed class JoinedRun : IAsyncDisposable
     public bool HadStarted { get; private set; }
 
     /// <summary>Whether the relay has had a model. The workers must not start from scratch then, even while it is down.</summary>
-    public bool RelayHasModel => _relayHadModel |= _keeper.Replies.Any(reply => reply.Answer is { HasModel: true });
+    public bool RelayHasModel => _relayHadModel |= _leaseKeeper.Replies.Any(reply => reply.Answer is { HasModel: true });
 
     /// <summary>Whether the run has had workers before this launch, on this machine or on another.</summary>
     public bool ContinuesRun => EarlierStarts > 0 || HadStarted || RelayHasModel;
@@ -76,9 +83,9 @@ internal sealed class JoinedRun : IAsyncDisposable
     public List<string> Notes { get; } = [];
 
     /// <inheritdoc cref="LeaseKeeper.Lost"/>
-    public Task<RankLease> Lost => _keeper.Lost;
+    public Task<RankLease> Lost => _leaseKeeper.Lost;
 
-    private IEnumerable<WorkerAddress> Known =>
+    private IEnumerable<WorkerAddress> KnownPeers =>
         AddressList.TryDecode(Encoding.UTF8.GetBytes(_saved.Record.Addresses), _request.Token.Workers) ?? [];
 
     /// <summary>The options with all addresses that are known. Two machines behind routers may have the same one.</summary>
@@ -87,7 +94,7 @@ internal sealed class JoinedRun : IAsyncDisposable
         OutageTimeout = _goesAlone ? TimeSpan.Zero : _settings.OutageTimeout,
         Workers =
         [
-            .. Names.Select(_local.Of).Concat(Known)
+            .. Names.Select(_local.Of).Concat(KnownPeers)
                 .DistinctBy(worker => worker.Name).DistinctBy(worker => worker.Address, StringComparer.OrdinalIgnoreCase)
                 .OrderBy(worker => WorkerNames.IndexOf(worker.Name, _request.Token.Workers)),
         ],
@@ -112,7 +119,9 @@ internal sealed class JoinedRun : IAsyncDisposable
             // The wait for a rank may be interrupted, and the next launch finds this folder only by its record.
             saved.Save(same => same);
             int count = request.Names.Count > 0 ? request.Names.Count : request.Local ?? Math.Max(1, saved.Record.Leases.Length);
-            joined = new(request, saved, await LocalAddresses.ChooseAsync(request, count, saved.Record.Port), settings, writeConfig);
+            LocalAddresses local = await LocalAddresses.ChooseAsync(request, count, saved.Record.Port);
+            joined = new JoinedRun(request, saved, local, settings, writeConfig);
+
             if (request.Note is { } note)
                 joined.Notes.Add(note);
             if (settings.Source is { } file)
@@ -137,10 +146,10 @@ internal sealed class JoinedRun : IAsyncDisposable
     /// <exception cref="DpwaJoinException">The run has stopped answering.</exception>
     public async Task MeetAsync(Action<string> say, CancellationToken ct)
     {
-        await Gathering.WaitAsync(_keeper, _request.Token.Workers, _request.Wait, _isGathering, say, ct);
+        await Gathering.WaitAsync(_leaseKeeper, _request.Token.Workers, _request.Wait, _isGathering, say, ct);
         if (ct.IsCancellationRequested)
             return;
-        _keeper.Start();
+        _leaseKeeper.Start();
         if (_rankServerHost is not null && _request.Wait != TimeSpan.Zero && Names.Count < _request.Token.Workers)
             await Task.Delay(TimeToSpread, ct).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         await CloseRankServerAsync();
@@ -165,8 +174,8 @@ internal sealed class JoinedRun : IAsyncDisposable
             {
                 WorkerStatus status = await query.AskAsync(withSketch: false, ct);
                 Remember(status.Peers);
-                foreach (RankLease lease in _keeper.Leases.Where(lease => status.DuplicateNames.Contains(lease.Name)))
-                    await _keeper.DefendAsync(lease);
+                foreach (RankLease lease in _leaseKeeper.Leases.Where(lease => status.DuplicateNames.Contains(lease.Name)))
+                    await _leaseKeeper.DefendAsync(lease);
             }
             catch (TransportException)
             {
@@ -190,14 +199,14 @@ internal sealed class JoinedRun : IAsyncDisposable
     }
 
     /// <inheritdoc cref="LeaseKeeper.ReportEndAsync"/>
-    public Task ReportEndAsync(RankAction end, Action<string> say, CancellationToken ct) => _keeper.ReportEndAsync(end, say, ct);
+    public Task ReportEndAsync(RankAction end, Action<string> say, CancellationToken ct) => _leaseKeeper.ReportEndAsync(end, say, ct);
 
     /// <inheritdoc cref="LeaseKeeper.ReportUserStopAsync"/>
-    public Task ReportUserStopAsync() => _keeper.ReportUserStopAsync();
+    public Task ReportUserStopAsync() => _leaseKeeper.ReportUserStopAsync();
 
     public async ValueTask DisposeAsync()
     {
-        _keeper.Dispose();
+        _leaseKeeper.Dispose();
         await CloseRankServerAsync();
         _saved.Dispose();
     }
@@ -238,14 +247,16 @@ internal sealed class JoinedRun : IAsyncDisposable
         {
             int? wanted = _request.Names.Count > 0 ? WorkerNames.IndexOf(_request.Names[i], _request.Token.Workers) : null;
             IEnumerable<RankLease> fitting = wanted is null ? earlier.Skip(i) : earlier.Where(lease => lease.Rank == wanted);
-            _keeper.Add(await search.AcquireAsync(fitting.Cast<RankLease?>().FirstOrDefault(), wanted));
+            RankLease? previous = fitting.Cast<RankLease?>().FirstOrDefault();
+            RankLease acquired = await search.AcquireAsync(previous, wanted);
+            _leaseKeeper.Add(acquired);
             if (i == 0)
                 HadStarted = search.HadStarted;
         }
 
         _goesAlone = search.GoesAlone;
         _isGathering = search.IsGathering;
-        _saved.Save(saved => saved with { Leases = [.. _keeper.Leases], Port = _local.First.ListenPort!.Value });
+        _saved.Save(saved => saved with { Leases = [.. _leaseKeeper.Leases], Port = _local.First.ListenPort!.Value });
         _writeConfig(Options);
         _relayHadModel = search.RelayHasModel;
         NoteRanks(count, isRejoining: earlier.Length > 0);

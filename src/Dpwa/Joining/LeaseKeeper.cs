@@ -6,10 +6,15 @@ using Dpwa.Hosting;
 namespace Dpwa.Joining;
 
 /// <summary>Renews the leases of this machine at each address of the token, until it is disposed.</summary>
+/// <remarks>
+/// A rank is given to another machine if its lease is not renewed for <see cref="Admission.LeaseTime"/>. Each address has a
+/// background loop of its own, so that one that is down does not delay the others. The loops share only immutable or
+/// concurrent collections with the caller, and need no lock.
+/// </remarks>
 internal sealed class LeaseKeeper : IDisposable
 {
     /// <summary>The time between two renewals before the workers start. Their answers tell when to start.</summary>
-    private static readonly TimeSpan WhileWaiting = TimeSpan.FromMilliseconds(200);
+    private static readonly TimeSpan RenewEveryWhileWaiting = TimeSpan.FromMilliseconds(200);
 
     /// <summary>The time for which a machine tries to report the end of the run. A relay may just be restarting.</summary>
     private static readonly TimeSpan TimeToReport = TimeSpan.FromMinutes(1);
@@ -18,7 +23,10 @@ internal sealed class LeaseKeeper : IDisposable
     private readonly CancellationTokenSource _disposed = new();
     private readonly TaskCompletionSource<RankLease> _lost = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private readonly ConcurrentDictionary<WorkerAddress, RankReply> _replies = new();
+
+    /// <summary>The set of addresses at which a relay has answered. The values are unused.</summary>
     private readonly ConcurrentDictionary<WorkerAddress, bool> _relays = new();
+
     private volatile ImmutableList<RankLease> _leases = [];
     private volatile RankAction _action = RankAction.Wait;
 
@@ -49,8 +57,10 @@ internal sealed class LeaseKeeper : IDisposable
     /// </summary>
     public async Task DefendAsync(RankLease lease)
     {
-        foreach (RankReply reply in await _contacts.AskAsync(_contacts.All, new(_action, lease.Rank, lease.Lease)))
-            Note(reply, lease);
+        var renewal = new RankRequest(_action, lease.Rank, lease.Lease);
+        RankReply[] replies = await _contacts.AskAsync(_contacts.All, renewal);
+        foreach (RankReply reply in replies)
+            RecordReply(reply, lease);
     }
 
     /// <summary>Tells the relays that the run has ended, so that machines that start later do not train it again.</summary>
@@ -88,19 +98,20 @@ internal sealed class LeaseKeeper : IDisposable
         {
             foreach (RankLease lease in _leases)
             {
-                RankReply reply = await RunContacts.AskAsync(query, address, new(_action, lease.Rank, lease.Lease), ct);
+                var renewal = new RankRequest(_action, lease.Rank, lease.Lease);
+                RankReply reply = await RunContacts.AskAsync(query, address, renewal, ct);
                 _replies[address] = reply;
-                Note(reply, lease);
+                RecordReply(reply, lease);
                 if (reply.Answer is null)
                     break;
             }
 
-            await Task.Delay(_action == RankAction.Wait ? WhileWaiting : Admission.RenewEvery, Time, ct)
-                .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            TimeSpan pause = _action == RankAction.Wait ? RenewEveryWhileWaiting : Admission.RenewEvery;
+            await Task.Delay(pause, Time, ct).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         }
     }
 
-    private void Note(RankReply reply, RankLease lease)
+    private void RecordReply(RankReply reply, RankLease lease)
     {
         if (reply.Answer is { IsFromRelay: true })
             _relays[reply.From] = true;

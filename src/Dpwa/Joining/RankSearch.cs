@@ -11,6 +11,12 @@ internal readonly record struct RankLease(int Rank, ulong Lease)
 }
 
 /// <summary>Finds ranks for a machine. It keeps trying while the run cannot be reached or is full: machines start in any order.</summary>
+/// <remarks>
+/// No single server owns the ranks, so an attempt has three steps. It probes all addresses, takes the lease from before a
+/// restart or asks the first address for a new one, and then shows that lease to all addresses that have answered. If one of
+/// them knows a greater lease for the rank, the search starts again. <see cref="JoinedRun"/> calls this class for one local
+/// worker after another.
+/// </remarks>
 /// <param name="contacts">The addresses to ask.</param>
 /// <param name="wait">The time after which it gives up; null for the default.</param>
 /// <param name="say">Receives the messages for the user.</param>
@@ -18,14 +24,16 @@ internal sealed class RankSearch(RunContacts contacts, TimeSpan? wait, Action<st
 {
     public static readonly TimeSpan DefaultWait = TimeSpan.FromMinutes(10);
 
+    /// <summary>The largest random amount by which a saved lease is raised when it is used again.</summary>
     private const uint MaxIncrement = 1 << 16;
 
+    /// <summary>The time between two attempts.</summary>
     private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(500);
 
     private readonly long _start = contacts.Time.GetTimestamp();
     private readonly TimeSpan _limit = wait ?? DefaultWait;
-    private bool _hasSaidSilent;
-    private bool _hasSaidFull;
+    private bool _hasReportedSilence;
+    private bool _hasReportedFullRun;
 
     /// <summary>Whether the machine starts without having reached the run, because its user does not want to wait at all.</summary>
     public bool GoesAlone { get; private set; }
@@ -39,7 +47,7 @@ internal sealed class RankSearch(RunContacts contacts, TimeSpan? wait, Action<st
     /// <inheritdoc cref="RankAnswer.HasModel"/>
     public bool RelayHasModel { get; private set; }
 
-    private bool IsOver => contacts.Time.GetElapsedTime(_start) >= _limit;
+    private bool HasTimedOut => contacts.Time.GetElapsedTime(_start) >= _limit;
 
     /// <summary>Returns the lease of one rank.</summary>
     /// <param name="earlier">The lease from before a restart, which is kept unless another machine has taken its rank.</param>
@@ -49,9 +57,9 @@ internal sealed class RankSearch(RunContacts contacts, TimeSpan? wait, Action<st
     {
         // A copy of this machine's disk may be using the saved lease, so the new one must be greater.
         if (earlier is { } saved)
-            earlier = saved with { Lease = saved.Lease + NewNumber() % MaxIncrement + 1 };
+            earlier = saved with { Lease = saved.Lease + RandomNumber() % MaxIncrement + 1 };
 
-        ulong number = NewNumber();
+        ulong number = RandomNumber();
         while (true)
         {
             WorkerAddress[] reached = await ReachAsync(mayGoAlone: earlier is not null);
@@ -61,13 +69,13 @@ internal sealed class RankSearch(RunContacts contacts, TimeSpan? wait, Action<st
                 GoesAlone = reached is [];
 
                 // Another relay or worker may have given the same rank to another machine.
-                RankReply[] replies = await contacts.AskAsync(reached, new(RankAction.Wait, lease.Rank, lease.Lease));
+                RankReply[] replies = await contacts.AskAsync(reached, new RankRequest(RankAction.Wait, lease.Rank, lease.Lease));
                 if (replies.All(reply => reply.Answer?.Verdict != RankVerdict.Taken))
                     return lease;
                 if (earlier is not null)
                     say($"Another machine has taken over {lease.Name}, so this one needs a new rank.");
                 earlier = null;
-                number = NewNumber();
+                number = RandomNumber();
             }
 
             await Task.Delay(Pause, contacts.Time, ct);
@@ -82,7 +90,7 @@ internal sealed class RankSearch(RunContacts contacts, TimeSpan? wait, Action<st
         return earlier ?? await TryAcquireAsync(reached[0], wanted, number);
     }
 
-    private static ulong NewNumber() => (uint)RandomNumberGenerator.GetInt32(1, int.MaxValue);
+    private static ulong RandomNumber() => (uint)RandomNumberGenerator.GetInt32(1, int.MaxValue);
 
     /// <summary>Returns the addresses that answer. Those that know the running workers come first.</summary>
     private async Task<WorkerAddress[]> ReachAsync(bool mayGoAlone)
@@ -92,17 +100,24 @@ internal sealed class RankSearch(RunContacts contacts, TimeSpan? wait, Action<st
         RelayHasModel |= replies.Any(reply => reply.Answer is { HasModel: true });
         IsGathering |= replies.Any(reply => reply.Answer is { IsGathering: true, HasStarted: false });
         WorkerAddress[] reached =
-            [.. replies.Where(reply => reply.Answer is not null).OrderBy(reply => !reply.Answer!.HasStarted).Select(reply => reply.From)];
+        [
+            .. replies
+                .Where(reply => reply.Answer is not null)
+                .OrderByDescending(reply => reply.Answer!.HasStarted)
+                .Select(reply => reply.From),
+        ];
 
         // A machine must not train alone by mistake, unless its user does not want to wait at all.
         if (reached.Length > 0 || (mayGoAlone && _limit == TimeSpan.Zero))
             return reached;
+
+        // Waiting helps if an address is down or not ready, but not if all addresses of the token reject this machine.
         bool isHopeless = replies.Take(contacts.Rendezvous.Count).All(reply => reply.Failure is { IsAway: false, IsNormal: false });
-        if (IsOver || isHopeless)
+        if (HasTimedOut || isHopeless)
             throw new DpwaJoinException($"Cannot join the run: {RunContacts.Explain(replies[0])}");
-        if (!_hasSaidSilent)
+        if (!_hasReportedSilence)
             say($"Waiting up to {_limit.TotalSeconds:0} s (--wait) for the run: {RunContacts.Explain(replies[0])}");
-        _hasSaidSilent = true;
+        _hasReportedSilence = true;
         return [];
     }
 
@@ -122,7 +137,10 @@ internal sealed class RankSearch(RunContacts contacts, TimeSpan? wait, Action<st
         }
     }
 
-    /// <summary>Repeats a request. The other side decides within the time of a lease, but only if it keeps hearing from somebody.</summary>
+    /// <summary>
+    /// Repeats a request while the rank's last holder still has time to renew it. The other side restarts that time after a
+    /// long silence, so one late retry would not be enough.
+    /// </summary>
     private async Task<RankAnswer?> AskUntilDecidedAsync(WorkerAddress address, RankRequest request)
     {
         while (true)
@@ -136,7 +154,7 @@ internal sealed class RankSearch(RunContacts contacts, TimeSpan? wait, Action<st
 
     private async Task<RankLease?> TryAcquireAsync(WorkerAddress address, int? wanted, ulong number)
     {
-        RankAnswer? answer = await AskUntilDecidedAsync(address, new(RankAction.Acquire, wanted, number));
+        RankAnswer? answer = await AskUntilDecidedAsync(address, new RankRequest(RankAction.Acquire, wanted, number));
         HadStarted |= answer is { HasStarted: true };
         if (answer is { Verdict: RankVerdict.Granted })
             return new(answer.Rank, answer.Lease);
@@ -144,11 +162,11 @@ internal sealed class RankSearch(RunContacts contacts, TimeSpan? wait, Action<st
             return null;
         string full = wanted is { } rank ? $"{WorkerNames.NameOf(rank)} is still running" : $"all {answer.Held.Length} ranks are in use";
         full += ". A rank becomes free a few seconds after its machine has failed";
-        if (IsOver)
+        if (HasTimedOut)
             throw new DpwaJoinException($"Cannot join the run: {full}.");
-        if (!_hasSaidFull)
+        if (!_hasReportedFullRun)
             say($"Waiting up to {_limit.TotalSeconds:0} s (--wait) for a free rank: {full}.");
-        _hasSaidFull = true;
+        _hasReportedFullRun = true;
         return null;
     }
 }

@@ -8,11 +8,16 @@ namespace Dpwa.Joining;
 internal sealed record RankReply(WorkerAddress From, RankAnswer? Answer, Failure Failure = default);
 
 /// <summary>The addresses at which a run assigns its ranks.</summary>
+/// <remarks>
+/// <see cref="RankSearch"/> and <see cref="LeaseKeeper"/> send their requests through this class. Some addresses are often
+/// down, so a transport failure becomes a <see cref="RankReply"/> without an answer instead of an exception.
+/// </remarks>
 /// <param name="me">The identity of this machine, with the run's options.</param>
 /// <param name="rendezvous">The addresses of the token.</param>
 /// <param name="known">Returns the last known addresses of the other workers, which outlive those of the token.</param>
 internal sealed class RunContacts(Operator me, IReadOnlyList<WorkerAddress> rendezvous, Func<IEnumerable<WorkerAddress>> known)
 {
+    /// <summary>The number of workers that are asked in addition to the addresses of the token.</summary>
     private const int MaxKnown = 16;
 
     public TimeProvider Time => me.Options.TimeProvider;

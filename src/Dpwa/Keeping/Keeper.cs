@@ -14,6 +14,12 @@ namespace Dpwa.Keeping;
 /// <remarks>
 /// It copies the model of the worker that is furthest. With sparse gossip, the broadcasts then keep the copy up to date. Otherwise, and
 /// after a gap, it copies again at intervals. Only <see cref="RunAsync"/> replaces the copy.
+/// <para>
+/// Three models are compared, each described by a <see cref="ModelOffer"/>: the one that a worker offers, the one in memory
+/// (<see cref="Held"/>), and the one on the disk (<see cref="Saved"/>). The copy <i>follows</i> while broadcasts update it,
+/// and has a <i>gap</i> once it has missed one. <see cref="Hear"/> and <see cref="AnswerAsync"/> run on the threads of
+/// connections.
+/// </para>
 /// </remarks>
 /// <param name="endpoint">The relay.</param>
 /// <param name="broker">Knows the workers, and calls them.</param>
@@ -21,6 +27,12 @@ namespace Dpwa.Keeping;
 /// <param name="interval">The time between two saves, and the least time between two downloads.</param>
 internal sealed class Keeper(RpcEndpoint endpoint, CircuitBroker broker, KeptFile file, TimeSpan interval) : IKeeper
 {
+    /// <summary>A worker whose model has less than this share of the copy's work is far behind.</summary>
+    private const double MinShareOfWork = 0.9;
+
+    /// <summary>The memory for the broadcasts that arrive during a download, in addition to an eighth of the model's size.</summary>
+    private const int BaseHeldBytes = 32 << 20;
+
     /// <summary>The time between two checks whether to download or to save.</summary>
     private static readonly TimeSpan Tick = TimeSpan.FromMilliseconds(250);
 
@@ -58,10 +70,12 @@ internal sealed class Keeper(RpcEndpoint endpoint, CircuitBroker broker, KeptFil
         }
     }
 
-    public bool HasUnsaved => Held != Saved || (Held != default && _reports.HasUnsaved);
+    public bool HasUnsaved => Held != Saved || (Held != NoModel && _reports.HasUnsaved);
 
-    /// <summary>The model in memory; <c>default</c> if there is none, or a download is overwriting it.</summary>
-    private ModelOffer Held => _copy?.Offer ?? default;
+    private static ModelOffer NoModel => default;
+
+    /// <summary>The model in memory; <see cref="NoModel"/> if there is none, or a download is overwriting it.</summary>
+    private ModelOffer Held => _copy?.Offer ?? NoModel;
 
     private WorkerLog Log => endpoint.Log.Visible;
 
@@ -87,7 +101,7 @@ internal sealed class Keeper(RpcEndpoint endpoint, CircuitBroker broker, KeptFil
         {
             // A download overwrites the copy, which was saved before it began. Its source still has the model.
             bool isSaved = true;
-            if (Held != default)
+            if (Held != NoModel)
                 isSaved = TryWrite();
             _isStopped = true;
             return isSaved;
@@ -116,7 +130,7 @@ internal sealed class Keeper(RpcEndpoint endpoint, CircuitBroker broker, KeptFil
 
         bool isOrphaned = broker.Furthest?.Offer.Run != _copy?.Manifest.Offer.Run;
         if (_copy is not { IsComplete: true } copy)
-            return link.RefuseAsync(Saved != default ? RefusalReason.Busy : RefusalReason.NotReady);
+            return link.RefuseAsync(Saved != NoModel ? RefusalReason.Busy : RefusalReason.NotReady);
         if (link.Message.Type == MessageType.Ping && Ping.Read(link).EndsDownload)
             copy.Server.Pinned.Release(link.Peer);
         return link.Message.Type switch
@@ -149,7 +163,7 @@ internal sealed class Keeper(RpcEndpoint endpoint, CircuitBroker broker, KeptFil
 
     private ValueTask TickAsync()
     {
-        if (Held == default && Saved != default)
+        if (Held == NoModel && Saved != NoModel)
             Restore();
         _refresh.Observe(Held, endpoint.Now);
 
@@ -159,7 +173,7 @@ internal sealed class Keeper(RpcEndpoint endpoint, CircuitBroker broker, KeptFil
             _follower.Stop();
             _wasFollowing = false;
             Save();
-            return default;
+            return ValueTask.CompletedTask;
         }
 
         if (_wasFollowing && !_follower.IsIntact)
@@ -173,7 +187,7 @@ internal sealed class Keeper(RpcEndpoint endpoint, CircuitBroker broker, KeptFil
             return SaveAndReplaceAsync(furthest);
         if (NeedsSave())
             return SaveWithDescriptionAsync(furthest);
-        return default;
+        return ValueTask.CompletedTask;
     }
 
     private bool NeedsSave()
@@ -187,10 +201,10 @@ internal sealed class Keeper(RpcEndpoint endpoint, CircuitBroker broker, KeptFil
     {
         // A worker that has not continued from this copy must not set it back. The margin allows for an offer that is a moment old.
         ModelOffer contained = Held with { Work = _copy?.Clock.Work ?? 0 };
-        bool isFarBehind = offer.Run == Held.Run && offer.Work < 0.9 * contained.Work;
+        bool isFarBehind = offer.Run == Held.Run && offer.Work < MinShareOfWork * contained.Work;
         if (isFarBehind && !offer.Final.IsComplete)
             return false;
-        if (offer.IsMerged || Held == default)
+        if (offer.IsMerged || Held == NoModel)
             return offer.Supersedes(Held);
         if (_copy!.Server.Pinned.IsDownloading())
             return false;
@@ -271,7 +285,7 @@ internal sealed class Keeper(RpcEndpoint endpoint, CircuitBroker broker, KeptFil
     private async ValueTask<Manifest> HoldBroadcastsAsync(Supplier worker, ModelReader reader, Manifest manifest)
     {
         _followed = manifest;
-        _follower.Hold(maxBytes: (32 << 20) + manifest.Layout.PayloadLength / 8);
+        _follower.Hold(maxBytes: BaseHeldBytes + manifest.Layout.PayloadLength / 8);
 
         // Earlier broadcasts are not held, so the worker needs time to receive them before its model is read.
         await endpoint.PauseAsync(worker.Timeout / 2).ConfigureAwait(false);
@@ -359,7 +373,7 @@ internal sealed class Keeper(RpcEndpoint endpoint, CircuitBroker broker, KeptFil
         _follower.Stop();
         foreach (string path in new[] { file.Newest, file.Previous })
         {
-            if (Held != default)
+            if (Held != NoModel)
                 break;
             if (!File.Exists(path))
                 continue;

@@ -10,12 +10,20 @@ using static System.FormattableString;
 namespace Dpwa.Keeping;
 
 /// <summary>The only copy of a model in a process that does not train. It is overwritten in place.</summary>
+/// <remarks>
+/// It is built from the same parts as a worker's model, so peers download it in the same way. To replace it, call
+/// <see cref="TryWithdraw"/> until no reader is left, write into <see cref="Memory"/>, and call <see cref="Publish"/>.
+/// Between these calls, <see cref="IsComplete"/> is false.
+/// </remarks>
 internal sealed class ModelCopy
 {
+    /// <summary>The memory that must be available, as a multiple of the model's size.</summary>
+    private const double MemoryFactor = 1.25;
+
     /// <exception cref="DpwaCheckpointException">The machine has too little memory.</exception>
     public ModelCopy(WorkerContext context, Manifest manifest)
     {
-        RequireMemory(1.25 * manifest.Layout.PayloadLength);
+        RequireMemory(MemoryFactor * manifest.Layout.PayloadLength);
         Manifest = manifest;
         Clock = new(context.Incarnation, counter: 0);
         Replica = new(new(manifest.Layout), Clock, new(context.Options, manifest.Layout), () => context.Now);

@@ -63,6 +63,8 @@ internal sealed class ModelReader : IEndpointOwner, IDisposable
                 ? await source.FetchAsync(range, copy.Memory).ConfigureAwait(false)
                 : new(FailureKind.Leaving, "the download was canceled");
             await _client.PauseAsync(failure.Exists ? interval : TimeSpan.Zero).ConfigureAwait(false);
+
+            // Retry the fragment after a transient failure, unless nothing has arrived for a whole deadline.
             if (failure.IsTransient && _client.Now < progressedAt + _client.Deadline)
                 continue;
             if (failure.Exists)

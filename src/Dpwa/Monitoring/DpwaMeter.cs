@@ -25,29 +25,32 @@ internal static class DpwaMeter
 
     private static readonly double[] Seconds = [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60];
     private static readonly double[] Tenths = [0.05, 0.1, 0.2, 0.3, 0.4, 0.5, 0.6, 0.7, 0.8, 0.9, 1];
+
+    /// <summary>The powers of 4 from 1 KiB to 16 GiB.</summary>
     private static readonly long[] Sizes = [.. Enumerable.Range(0, 13).Select(i => 1L << (10 + 2 * i))];
 
     private static readonly Histogram<double> Exchange = Meter.CreateHistogram<double>(
         "dpwa.exchange.duration",
         "s",
         "The time from the request for a peer's parameters to their last byte.",
-        null,
+        tags: null,
         new() { HistogramBucketBoundaries = Seconds });
     private static readonly Histogram<double> Wait = Meter.CreateHistogram<double>(
         "dpwa.update_wait.duration",
         "s",
         "How long UpdateWait blocked the training, including the averaging.",
-        null,
+        tags: null,
         new() { HistogramBucketBoundaries = Seconds });
     private static readonly Histogram<long> Size = Meter.CreateHistogram<long>(
-        "dpwa.exchange.size", "By", "The payload bytes of an averaged exchange.", null, new() { HistogramBucketBoundaries = Sizes });
+        "dpwa.exchange.size", "By", "The payload bytes of an averaged exchange.", tags: null,
+        new() { HistogramBucketBoundaries = Sizes });
     private static readonly Histogram<double> Factor = Meter.CreateHistogram<double>(
-        "dpwa.exchange.factor", "1", "The mixing factor, from 0 to 1.", null, new() { HistogramBucketBoundaries = Tenths });
+        "dpwa.exchange.factor", "1", "The mixing factor, from 0 to 1.", tags: null, new() { HistogramBucketBoundaries = Tenths });
     private static readonly Histogram<double> Staleness = Meter.CreateHistogram<double>(
         "dpwa.exchange.staleness",
         "s",
         "The maximum age of a peer's parameters when they were averaged.",
-        null,
+        tags: null,
         new() { HistogramBucketBoundaries = Seconds });
 
     private static readonly Counter<long> Skipped = Meter.CreateCounter<long>(
@@ -84,14 +87,14 @@ internal static class DpwaMeter
 
     public static void Updated(string worker, in UpdateResult result)
     {
-        KeyValuePair<string, object?> of = Of(worker);
-        Wait.Record(result.Waited.TotalSeconds, of, new("dpwa.outcome", OutcomeNames.Of(result.Outcome)));
+        KeyValuePair<string, object?> tag = Of(worker);
+        Wait.Record(result.Waited.TotalSeconds, tag, new("dpwa.outcome", OutcomeNames.Of(result.Outcome)));
         if (result.Outcome != UpdateOutcome.Averaged)
             return;
-        Exchange.Record(result.Transfer.TotalSeconds, of);
-        Factor.Record(result.Factor, of);
-        Size.Record(result.Bytes, of);
-        Staleness.Record(result.Age.TotalSeconds, of);
+        Exchange.Record(result.Transfer.TotalSeconds, tag);
+        Factor.Record(result.Factor, tag);
+        Size.Record(result.Bytes, tag);
+        Staleness.Record(result.Age.TotalSeconds, tag);
     }
 
     public static void PublishSkipped(string worker, string reason) => Count(Skipped, Of(worker), new("dpwa.reason", reason));

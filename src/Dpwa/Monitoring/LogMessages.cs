@@ -3,6 +3,12 @@ using Microsoft.Extensions.Logging;
 namespace Dpwa.Monitoring;
 
 /// <summary>All log messages of the library. Each has a unique event ID.</summary>
+/// <remarks>
+/// IDs of 100 and above are decisions about the model, which Python shows even if the program has not configured logging (see
+/// <c>FIRST_DECISION</c> there, and <c>dpwa.h</c>). All other messages have IDs below 100. For a new message, add one to the
+/// highest ID in its range. The messages are not sorted, and a long attribute has its ID on the next line, so list the IDs
+/// with <c>grep -oP '^ +(\[LoggerMessage\()?\K\d+' LogMessages.cs | sort -n</c>. A test rejects duplicates.
+/// </remarks>
 internal static partial class LogMessages
 {
     public const string CausesOfOtherData = "Likely causes: today's date in a chat template (harmless), packing or map() with another "

@@ -10,7 +10,10 @@ namespace Dpwa.Peers;
 /// </remarks>
 internal sealed class PeerBackOff
 {
+    /// <summary>The score of a peer without recent failures.</summary>
     public const double MaxScore = 1000;
+
+    /// <summary>The limit of the back-off before jitter, unless the failed attempt itself took longer.</summary>
     public static readonly TimeSpan MaxBackOff = TimeSpan.FromSeconds(30);
 
     private const double MinScore = 10;
@@ -27,6 +30,8 @@ internal sealed class PeerBackOff
     /// name. One late message from a process that has ended is possible, but not several.
     /// </summary>
     private const int MinReturnsOfDuplicate = 3;
+
+    /// <summary>The time for which a name counts as duplicate after the last sign of it.</summary>
     public static readonly TimeSpan DuplicateNameMemory = TimeSpan.FromMinutes(1);
 
     private double _score = MaxScore;
@@ -36,9 +41,15 @@ internal sealed class PeerBackOff
     /// <summary>The end of the back-off after a failure that stalled this worker. Only a restart of the peer shortens it.</summary>
     private TimeSpan? _stalledUntil;
     private int _backOffs;
+
+    /// <summary>One bit for each <see cref="FailureKind"/> that has been reported since the last success.</summary>
     private uint _kindsReported;
+
     private ulong _formerIncarnation;
+
+    /// <summary>How often the peer's previous process has recently reappeared after a newer one.</summary>
     private int _returns;
+
     private TimeSpan _returnedAt;
 
     /// <summary>Whether the peer has shut down.</summary>

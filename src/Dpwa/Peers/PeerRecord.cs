@@ -20,6 +20,7 @@ internal sealed class PeerRecord(ulong id)
     /// <summary>The time that workers may need to load their libraries and data before they are reachable.</summary>
     public static readonly TimeSpan TimeToStart = TimeSpan.FromMinutes(1);
 
+    /// <summary>Stands in for the back-off of all peers that have none. It must never be changed.</summary>
     private static readonly PeerBackOff None = new();
 
     private readonly Lock _lock = new();

@@ -6,8 +6,14 @@ namespace Dpwa.Peers;
 /// The peers of a worker. Only those with which it has exchanged messages have a record, so that ten thousand simulated workers
 /// do not need 10⁸ of them.
 /// </summary>
+/// <remarks>
+/// The table combines an immutable <see cref="PeerList"/> of names and addresses with a <see cref="PeerRecord"/> of
+/// statistics for each peer that has been contacted. A peer's ID is the hash of its name. <see cref="Draw"/> runs the gossip
+/// rule under the table's lock, so the members that rules use, such as <see cref="DrawByScore"/>, do not lock again.
+/// </remarks>
 internal sealed class PeerTable
 {
+    /// <summary>Provides the status of every peer that has no record.</summary>
     private static readonly PeerRecord Unknown = new(0);
 
     private readonly Lock _lock = new();

@@ -44,14 +44,20 @@ internal sealed class AddressGossip(WorkerContext context, ITransport transport)
     private static readonly TimeSpan LongSearch = TimeSpan.FromSeconds(30);
 
     private readonly Lock _lock = new();
+
+    /// <summary>The peers with which an exchange is in progress.</summary>
     private readonly HashSet<ulong> _asking = [];
+
     private readonly Dictionary<ulong, TimeSpan> _askedAt = [];
 
     /// <summary>
     /// The addresses that workers have announced. Configured addresses are not gossiped, because they may be local tunnels.
     /// </summary>
     private readonly SortedDictionary<ulong, WorkerAddress> _announced = [];
+
+    /// <summary>The encoded form of the announced addresses. It is replaced as a whole, so readers need no lock.</summary>
     private byte[] _list = [];
+
     private TimeSpan _pause = MinPause;
     private Failure _lastFailure = new(FailureKind.Unreachable, "no other worker has joined");
     private bool _hasMet;

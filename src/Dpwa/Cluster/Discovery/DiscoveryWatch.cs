@@ -9,33 +9,40 @@ using Dpwa.Transport.Sockets;
 namespace Dpwa.Cluster.Discovery;
 
 /// <summary>Polls the discovery source, and updates the worker's peers when the list changes.</summary>
+/// <remarks>
+/// The source is a shared folder or DNS. Reading it can block, so the loop has a thread of its own, on which it also runs the
+/// callbacks. In each round, it renews this worker's entry, reads the list, and reports the differences from the last round.
+/// </remarks>
 internal sealed class DiscoveryWatch : IAsyncDisposable
 {
     /// <summary>The maximum time between two reads of the list.</summary>
     public static readonly TimeSpan MaxInterval = TimeSpan.FromMinutes(1);
 
+    /// <summary>The largest cluster whose folder is polled faster until all workers have been found.</summary>
     private const int FewWorkers = 64;
 
+    /// <summary>The mean time between two reads in a small cluster.</summary>
     private static readonly TimeSpan MinInterval = TimeSpan.FromSeconds(1);
 
     /// <summary>The time after which a warning is logged if workers are still missing.</summary>
     private static readonly TimeSpan DiscoveryTimeout = TimeSpan.FromSeconds(30);
 
+    /// <summary>The time for which disposal waits for the entry to be removed.</summary>
     private static readonly TimeSpan LeaveTimeout = TimeSpan.FromSeconds(2);
 
     private readonly CancellationTokenSource _stop = new();
     private readonly Dictionary<string, WorkerAddress> _known = new(StringComparer.Ordinal);
     private readonly IDiscovery _list;
     private readonly WorkerAddress _self;
-    private readonly Action<WorkerAddress> _add;
-    private readonly Action<string> _remove;
+    private readonly Action<WorkerAddress> _addPeer;
+    private readonly Action<string> _removePeer;
     private readonly Action<string> _warn;
     private readonly TimeProvider _time;
     private readonly Random _random = new();
     private readonly TaskCompletionSource _firstRead = new(TaskCreationOptions.RunContinuationsAsynchronously);
-    private readonly TaskCompletionSource _over = new(TaskCreationOptions.RunContinuationsAsynchronously);
-    private readonly NameReservation? _name;
-    private readonly int _workers;
+    private readonly TaskCompletionSource _stopped = new(TaskCreationOptions.RunContinuationsAsynchronously);
+    private readonly NameReservation? _reservation;
+    private readonly int _expectedWorkers;
     private bool _hasWarnedOfDuplicate;
 
     /// <summary>Whether all workers have been seen once. After that, a missing one has finished or is restarting.</summary>
@@ -54,12 +61,12 @@ internal sealed class DiscoveryWatch : IAsyncDisposable
     {
         _list = list;
         _self = self;
-        _workers = workers;
-        _add = add;
-        _remove = remove;
+        _expectedWorkers = workers;
+        _addPeer = add;
+        _removePeer = remove;
         _warn = warn;
         _time = DedicatedTimers.For(time);
-        _name = (list as FolderDiscovery)?.UseName(self.Name);
+        _reservation = (list as FolderDiscovery)?.UseName(self.Name);
         DedicatedThreads.Start(Run);
     }
 
@@ -83,7 +90,9 @@ internal sealed class DiscoveryWatch : IAsyncDisposable
         if (size <= peers)
             return true;
         ulong pair = a ^ b;
-        return (XxHash3.HashToUInt64(MemoryMarshal.AsBytes(new ReadOnlySpan<ulong>(in pair))) & (size - 1)) < peers;
+        ulong hash = XxHash3.HashToUInt64(MemoryMarshal.AsBytes(new ReadOnlySpan<ulong>(in pair)));
+        ulong bucket = hash % size;
+        return bucket < peers;
     }
 
     /// <summary>
@@ -91,16 +100,20 @@ internal sealed class DiscoveryWatch : IAsyncDisposable
     /// less in a large one. It is random, so that workers that started together do not read at the same time and some
     /// of them soon notice a new worker.
     /// </summary>
-    public static TimeSpan Interval(int found, Random random) =>
-        (0.5 + random.NextDouble())
-        * TimeSpan.FromMilliseconds(Math.Clamp(found * 5, MinInterval.TotalMilliseconds, MaxInterval.TotalMilliseconds / 2));
+    public static TimeSpan Interval(int found, Random random)
+    {
+        const int millisecondsPerWorker = 5;
+        double mean = Math.Clamp(found * millisecondsPerWorker, MinInterval.TotalMilliseconds, MaxInterval.TotalMilliseconds / 2);
+        double jitter = 0.5 + random.NextDouble();
+        return jitter * TimeSpan.FromMilliseconds(mean);
+    }
 
     /// <summary>Removes this worker from the list. Does not wait for a file server that does not respond.</summary>
     public ValueTask DisposeAsync()
     {
         _stop.Cancel();
-        DedicatedTimers.Instance.CompleteAfter(LeaveTimeout, _over);
-        return new(_over.Task);
+        DedicatedTimers.Instance.CompleteAfter(LeaveTimeout, _stopped);
+        return new(_stopped.Task);
     }
 
     [SuppressMessage("ApiDesign", "RS0030", Justification = "The simulator does not run this.")]
@@ -117,7 +130,7 @@ internal sealed class DiscoveryWatch : IAsyncDisposable
                 PublishSelf();
                 found = Refresh();
                 _firstRead.TrySetResult();
-                _hasFoundAll |= found >= Math.Max(_workers, 2);
+                _hasFoundAll |= found >= Math.Max(_expectedWorkers, 2);
                 problem = DescribeMissing(found, _time.GetElapsedTime(start));
             }
             catch (Exception e)
@@ -139,7 +152,7 @@ internal sealed class DiscoveryWatch : IAsyncDisposable
         // Release any caller that is still waiting for the first read.
         _firstRead.TrySetResult();
         Leave();
-        _over.TrySetResult();
+        _stopped.TrySetResult();
     }
 
     private void PublishSelf()
@@ -156,34 +169,34 @@ internal sealed class DiscoveryWatch : IAsyncDisposable
     {
         if (_hasFoundAll || elapsed <= DiscoveryTimeout)
             return null;
-        string subject = _workers == 0 ? "no other worker was" : $"only {found} of {_workers} workers were";
+        string subject = _expectedWorkers == 0 ? "no other worker was" : $"only {found} of {_expectedWorkers} workers were";
         return $"{subject} found within {DiscoveryTimeout.TotalSeconds:0} s. Check that all workers have started and can access it";
     }
 
     /// <summary>In a short run, the workers must find each other before the final merge, and a small folder is cheap to poll.</summary>
-    private bool PollsFast() => !_hasFoundAll && _list is FolderDiscovery && _workers is > 1 and <= FewWorkers;
+    private bool PollsFast() => !_hasFoundAll && _list is FolderDiscovery && _expectedWorkers is > 1 and <= FewWorkers;
 
     /// <summary>Reads the list and updates the peers. Returns the number of workers.</summary>
     private int Refresh()
     {
         IReadOnlyList<WorkerAddress> found = _list.ReadAsync(_stop.Token).GetAwaiter().GetResult();
         ulong id = NameHash.Of(_self.Name);
-        Use([.. found.Where(worker => worker.Name != _self.Name && ArePeers(NameHash.Of(worker.Name), id, found.Count))]);
+        UpdatePeers([.. found.Where(worker => worker.Name != _self.Name && ArePeers(NameHash.Of(worker.Name), id, found.Count))]);
         return found.Count;
     }
 
-    private void Use(IReadOnlyList<WorkerAddress> peers)
+    private void UpdatePeers(IReadOnlyList<WorkerAddress> peers)
     {
         foreach (string gone in _known.Keys.Except(peers.Select(peer => peer.Name)).ToArray())
         {
             _known.Remove(gone);
-            _remove(gone);
+            _removePeer(gone);
         }
 
         foreach (WorkerAddress peer in peers.Where(peer => _known.GetValueOrDefault(peer.Name) != peer))
         {
             _known[peer.Name] = peer;
-            _add(peer);
+            _addPeer(peer);
         }
     }
 
@@ -191,7 +204,7 @@ internal sealed class DiscoveryWatch : IAsyncDisposable
     private void Leave() => BestEffort.Run(() =>
     {
         // Release the name first, because the last worker can only remove an empty folder.
-        _name?.Dispose();
+        _reservation?.Dispose();
         _list.Leave(_self);
     });
 }

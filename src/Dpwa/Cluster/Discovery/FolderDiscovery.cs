@@ -6,6 +6,11 @@ namespace Dpwa.Cluster.Discovery;
 /// A folder in which each worker has a file. The file name contains the worker's name and address, so listing the
 /// folder is enough.
 /// </summary>
+/// <remarks>
+/// A file is named <c>name@host@port</c>. <see cref="DiscoveryWatch"/> calls <see cref="Join"/> in each round, which touches
+/// the file as a sign of life. A worker that crashes leaves its file behind, so the others delete files that are older than
+/// <see cref="Lifetime"/>.
+/// </remarks>
 internal sealed class FolderDiscovery(string path) : IDiscovery
 {
     private const char Separator = '@';

@@ -5,6 +5,12 @@ using Dpwa.Transport.Sockets;
 namespace Dpwa.Cluster.Launchers;
 
 /// <summary>A process that a launcher has started, as its environment variables describe it.</summary>
+/// <remarks>
+/// Each supported launcher has a private method that returns null unless its variables are set. Launchers differ in what they
+/// say about the peers: Slurm steps and Kubernetes give all <see cref="Workers"/>, torchrun gives only the
+/// <see cref="First"/>, and the others need a shared <see cref="Folder"/>. <see cref="WorkerInfo"/> turns the result into the
+/// worker's options.
+/// </remarks>
 /// <param name="By">The launcher and its run, for messages.</param>
 /// <param name="Name">The worker's name.</param>
 /// <param name="Index">The worker's rank.</param>
@@ -18,13 +24,14 @@ internal sealed record LaunchedTask(string By, string Name, int Index, int Count
     /// </summary>
     private const int FirstPort = 10_000;
 
-    private const int PortsOfARun = 64;
+    /// <summary>The number of consecutive ports for the workers of one run on one machine.</summary>
+    private const int PortsPerRange = 64;
 
     /// <summary>
     /// The number of port ranges for runs on one machine. It is prime, so that consecutive jobs and steps get different
     /// ranges.
     /// </summary>
-    private const int Runs = 307;
+    private const int PortRanges = 307;
 
     public int LocalRank { get; init; }
 
@@ -152,7 +159,7 @@ internal sealed record LaunchedTask(string By, string Name, int Index, int Count
             return task;
 
         // torchrun may listen on MASTER_PORT itself, so derive another port from it, which keeps concurrent runs apart.
-        return task with { First = new(WorkerNames.NameOf(0), host, FirstPort + port % (Runs * PortsOfARun)) };
+        return task with { First = new(WorkerNames.NameOf(0), host, FirstPort + port % (PortRanges * PortsPerRange)) };
     }
 
     private static string TorchRunAttempt(LaunchEnvironment here, string id, int worldSize)
@@ -198,8 +205,10 @@ internal sealed record LaunchedTask(string By, string Name, int Index, int Count
         int node = here.Number("SLURM_NODEID", because);
         int local = here.Number("SLURM_LOCALID", because);
         string[] hosts = [.. SlurmLists.Hosts(list)];
-        int[] tasks = [.. SlurmLists.Counts(here.Text("SLURM_STEP_TASKS_PER_NODE")
-            ?? throw LaunchEnvironment.Wrong($"{because} is set, but SLURM_STEP_TASKS_PER_NODE is not"))];
+        string tasksPerNode = here.Text("SLURM_STEP_TASKS_PER_NODE")
+            ?? throw LaunchEnvironment.Wrong($"{because} is set, but SLURM_STEP_TASKS_PER_NODE is not");
+        int[] tasks = [.. SlurmLists.Counts(tasksPerNode)];
+
         if (hosts.Length != tasks.Length)
             throw LaunchEnvironment.Wrong(
                 $"SLURM_STEP_NODELIST has {hosts.Length} nodes, but SLURM_STEP_TASKS_PER_NODE has {tasks.Length}");
@@ -208,7 +217,8 @@ internal sealed record LaunchedTask(string By, string Name, int Index, int Count
                 + "but SLURM_STEP_TASKS_PER_NODE has no such task");
 
         int port = FirstPortOfStep(here, job, step);
-        return new($"Slurm job {job}", $"{hosts[node]}-{local}", tasks[..node].Sum() + local, tasks.Sum(), $"slurm-{job}-{step}")
+        int index = tasks[..node].Sum() + local;
+        return new LaunchedTask(By: $"Slurm job {job}", Name: $"{hosts[node]}-{local}", index, tasks.Sum(), Run: $"slurm-{job}-{step}")
         {
             LocalRank = local,
             LocalCount = tasks[node],
@@ -225,7 +235,10 @@ internal sealed record LaunchedTask(string By, string Name, int Index, int Count
         // Slurm can be configured to reserve ports for each step, the same ones on all machines.
         if (here.Text("SLURM_STEP_RESV_PORTS") is { } reserved)
             return SlurmLists.FirstPort(reserved);
-        return FirstPort + (int)((job + (uint)step * 17UL) % Runs) * PortsOfARun;
+
+        const ulong rangesBetweenSteps = 17;
+        int range = (int)((job + (uint)step * rangesBetweenSteps) % PortRanges);
+        return FirstPort + range * PortsPerRange;
     }
 
     /// <summary>

@@ -80,7 +80,7 @@ internal sealed class HeartbeatReceiver(
         if (link.Message.Fields.Rest.IsEmpty)
             return;
         RecordMessage theirs = RecordFormat.TryDecode(link.Message.Fields.Rest)
-            ?? throw new TransportException(new(FailureKind.Protocol, $"{link.PeerName} sent an invalid heartbeat"));
+            ?? throw new TransportException(new Failure(FailureKind.Protocol, $"{link.PeerName} sent an invalid heartbeat"));
         sender.Start();
         shared.Edit(current =>
         {

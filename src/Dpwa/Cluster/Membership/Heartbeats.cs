@@ -31,6 +31,9 @@ internal sealed class Heartbeats
         _rank = rank;
         _host = string.Concat(host.Where(char.IsAscii).Take(RecordFormat.MaxHost));
         _record = new(NewRecord());
+
+        // A fresh worker draws a random run ID. A restarted one instead joins whichever run it finds, even one that has
+        // ended.
         Identity = new(endpoint, number, isReturning ? RunStanding.Returning : RunStanding.Drawn);
         History = new(endpoint, _record, Identity);
         Liveness = new(endpoint, _record, isStarting);
@@ -45,14 +48,19 @@ internal sealed class Heartbeats
         remove => _record.Changed -= value;
     }
 
+    /// <summary>Decides whether a peer belongs to this run.</summary>
     public RunIdentity Identity { get; }
 
+    /// <summary>Carries the run's age and counts across checkpoints.</summary>
     public RecordHistory History { get; }
 
+    /// <summary>Tells which workers are alive.</summary>
     public PeerLiveness Liveness { get; }
 
+    /// <summary>Sends the record, in a background loop.</summary>
     public HeartbeatSender Sender { get; }
 
+    /// <summary>Merges the records that peers send.</summary>
     public HeartbeatReceiver Receiver { get; }
 
     /// <inheritdoc cref="SharedRecord.View"/>
@@ -93,9 +101,14 @@ internal sealed class Heartbeats
     /// <summary>Counts a step of this worker. The cached view stays, so that a step allocates nothing.</summary>
     public void CountStep(long samples, TimeSpan duration)
     {
-        long steps = _record.Use((samples, duration), static (record, step) => record.CountStep(step.samples, step.duration));
-        History.MarkStep();
-        if (steps == 1 && Liveness.IsTracking && AnnouncesFirstStep)
+        // The count and the age change under one lock, so that tracking or the next run cannot begin between them.
+        bool isFirstTrackedStep = _record.Use((owner: this, samples, duration), static (record, step) =>
+        {
+            long steps = record.CountStep(step.samples, step.duration);
+            step.owner.History.MarkStep();
+            return steps == 1 && step.owner.Liveness.IsTracking;
+        });
+        if (isFirstTrackedStep && AnnouncesFirstStep)
             Publish(static self => self with { Heartbeat = self.Heartbeat + 1 });
     }
 
@@ -110,7 +123,8 @@ internal sealed class Heartbeats
         if (before.Stage == RunStage.Training && after.Stage != RunStage.Training)
             Sender.RequestRedial();
         record.Publish(after);
-        if (after.Accepted != 0)
+        bool hasAcceptedFinalModel = after.Accepted != 0;
+        if (hasAcceptedFinalModel)
             Identity.MarkEnded();
         return true;
     });

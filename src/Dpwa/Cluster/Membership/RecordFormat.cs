@@ -17,6 +17,11 @@ internal sealed record RecordMessage(IReadOnlyList<(WorkerEntry Entry, int Silen
 }
 
 /// <summary>Encodes and decodes a <see cref="RecordMessage"/>.</summary>
+/// <remarks>
+/// Each writing method has a reading one with the fields in the same order. The reader rejects numbers above their limits, so
+/// the writer clamps the counts. An invalid field does not throw: it marks the <see cref="WireReader"/> as failed, which is
+/// checked once at the end.
+/// </remarks>
 internal static class RecordFormat
 {
     /// <summary>The maximum number of entries.</summary>
@@ -39,7 +44,11 @@ internal static class RecordFormat
 
     /// <summary>The maximum size of everything else in a record.</summary>
     private const int MaxEndBytes = 2600 + MainState.MaxLength + MaxAnnounced * MaxAnnouncedBytes;
+
+    /// <summary>The limit of all counts, such as steps, samples and bytes.</summary>
     private const long MaxCount = 1L << 53;
+
+    /// <summary>The limit of all durations: about 35 years.</summary>
     private const long MaxMilliseconds = 1L << 40;
 
     /// <summary>The flags of an entry. Most say which of its optional fields follow.</summary>

@@ -14,6 +14,11 @@ internal readonly record struct Evidence(bool HasHungUp, long? OpenTicks);
 /// <remarks>
 /// A large cluster keeps only the <see cref="RecordFormat.MaxEntries"/> entries that matter most for the final merge. All
 /// workers order the entries in the same way, so they keep the same ones and agree on the saver.
+/// <para>
+/// A peer whose heartbeat counter is 0 is only <i>expected</i>. One that has timed out for an unknown cause is
+/// <i>missing</i>. A missing peer is <i>silent</i> while it may still return, and <i>cut off</i> if this worker has no route
+/// to it. <see cref="Judge"/> decides when it has exited or is lost.
+/// </para>
 /// </remarks>
 /// <param name="self">This worker's first entry.</param>
 /// <param name="bytesSent">Returns the bytes that this worker has sent since its start.</param>
@@ -297,6 +302,9 @@ internal sealed class RunRecord(WorkerEntry self, Func<long>? bytesSent = null, 
         return !_cutOff.Contains(peer.Id) || _detector.TicksMissing(peer.Id) < OutageTicks;
     }
 
+    /// <summary>
+    /// Returns the ticks since a peer's last sign of life. For a dead peer, the same number also encodes the cause.
+    /// </summary>
     private int SilenceToTell(ulong peer) => _detector.SilenceOf(peer) + (int)_detector.CauseOf(peer);
 
     private bool Merge(WorkerEntry entry, int silence)
@@ -364,7 +372,7 @@ internal sealed class RunRecord(WorkerEntry self, Func<long>? bytesSent = null, 
     }
 
     /// <summary>The saver matters most, then the workers that are furthest behind, then those that are next in line.</summary>
-    private (bool, bool, bool, int, int, ulong) Importance(WorkerEntry peer) =>
+    private (bool IsSaver, bool IsLive, bool WasHeard, int EarlierStage, int LowerRank, ulong Id) Importance(WorkerEntry peer) =>
         (peer.Stage == RunStage.Saver || peer.Announced is not null, IsLive(peer), peer.Heartbeat > 0,
             -(int)peer.Stage, -peer.Rank, peer.Id);
 

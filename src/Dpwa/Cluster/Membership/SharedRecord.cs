@@ -16,7 +16,7 @@ internal sealed class SharedRecord(RunRecord first)
     /// <summary>Occurs when <see cref="NotifyChanged"/> is called.</summary>
     public event Action? Changed;
 
-    /// <summary>An immutable copy of the record. It stays the same object until the record is edited.</summary>
+    /// <summary>An immutable copy of the record. It stays the same object until the record is edited or the view is refreshed.</summary>
     public RecordView View
     {
         get

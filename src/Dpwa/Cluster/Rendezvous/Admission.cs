@@ -6,6 +6,11 @@ using Dpwa.Transport.Wire;
 namespace Dpwa.Cluster.Rendezvous;
 
 /// <summary>Answers the requests for ranks, in a worker, a rank server or a relay.</summary>
+/// <remarks>
+/// A machine that joins with a token asks for a rank, and then keeps renewing its lease on it. <see cref="RankLeases"/> makes
+/// the decisions. This class adds a lock, because each request arrives on the thread of its connection, and adds what its
+/// owner knows: which workers run, whether a model is kept, and whether another run occupies the relay.
+/// </remarks>
 /// <param name="context">This side.</param>
 /// <param name="isNew">true if the run has just been created.</param>
 internal sealed class Admission(WorkerContext context, bool isNew = false)
@@ -79,7 +84,8 @@ internal sealed class Admission(WorkerContext context, bool isNew = false)
             answer = _leases.Answer(request, context.Now, context.Time.GetUtcNow(), rank => running.Contains(rank));
         }
 
-        if (request.Action >= RankAction.Complete && !hadEnded)
+        bool reportsEnd = request.Action is RankAction.Complete or RankAction.Stop;
+        if (reportsEnd && !hadEnded)
             Ended?.Invoke(request);
         if (request.Action == RankAction.Interrupt)
             Interrupted?.Invoke();
@@ -91,7 +97,8 @@ internal sealed class Admission(WorkerContext context, bool isNew = false)
     /// <summary>A relay serves one run at a time. Returns the name of the run that keeps this one from starting, or null.</summary>
     private string? FindOccupant(in RankRequest request)
     {
-        // Another run may have started during an outage of this one. Renewals pass, so that this does not end it.
+        // Another run may have started while this one was cut off from the relay. That must not end this run, so only probes
+        // and requests for new leases are refused.
         if (request.Action > RankAction.Acquire)
             return null;
         if (End is not null || IsLive)

@@ -13,8 +13,17 @@ internal sealed record Supplier(string Name, TimeSpan Timeout, ModelOffer Offer)
 /// Pairs the connections of a relay. A worker opens one and <i>calls</i> a peer. The peer, which always has a request for its calls
 /// pending, hears of it, and opens a connection to <i>accept</i> it. The two then become a <see cref="Circuit"/>.
 /// </summary>
+/// <remarks>
+/// A relay cannot connect to a worker behind NAT, so the worker long-polls: <see cref="AnnounceCallsAsync"/> holds its
+/// request until a call comes. <see cref="CallAsync"/> queues the caller, and <see cref="AcceptAsync"/> joins the two
+/// connections. A call that is not accepted within the callee's timeout is refused. These methods run on the threads of
+/// connections and timers, and one lock guards all callees.
+/// </remarks>
 internal sealed class CircuitBroker(RpcEndpoint endpoint, Admission? admission)
 {
+    /// <summary>The share of a worker's timeout for which its request is held while nobody calls it.</summary>
+    private const double HoldShareOfTimeout = 0.4;
+
     private readonly Lock _lock = new();
     private readonly Dictionary<ulong, Callee> _callees = [];
 
@@ -79,7 +88,8 @@ internal sealed class CircuitBroker(RpcEndpoint endpoint, Admission? admission)
             callee.Offer = offer;
             request = new(link);
             callee.Request = request;
-            request.Timer = After(isDue ? TimeSpan.Zero : 0.4 * callee.Timeout, () => Announce(callee, request));
+            TimeSpan holdTime = isDue ? TimeSpan.Zero : HoldShareOfTimeout * callee.Timeout;
+            request.Timer = StartTimer(holdTime, () => Announce(callee, request));
         }
 
         return new(request.Done.Task);
@@ -90,7 +100,7 @@ internal sealed class CircuitBroker(RpcEndpoint endpoint, Admission? admission)
     {
         var call = new Pending(link);
         link.Watchdog.EndCall();
-        RefusalReason? refusal = Place(call, calleeId);
+        RefusalReason? refusal = QueueCall(call, calleeId);
         if (refusal is not null)
             return link.RefuseAsync(refusal.Value);
         return new(call.Done.Task);
@@ -101,7 +111,7 @@ internal sealed class CircuitBroker(RpcEndpoint endpoint, Admission? admission)
     public async ValueTask<IDuplex> DialAsync(Supplier worker)
     {
         var call = new Pending(link: null);
-        RefusalReason? refusal = Place(call, NameHash.Of(worker.Name));
+        RefusalReason? refusal = QueueCall(call, NameHash.Of(worker.Name));
         if (refusal is not null)
             throw NoResponse(FailureKind.Leaving);
         await call.Done.Task.ConfigureAwait(false);
@@ -149,7 +159,7 @@ internal sealed class CircuitBroker(RpcEndpoint endpoint, Admission? admission)
     }
 
     /// <summary>Queues a call for a worker. Returns the reason if that is not possible.</summary>
-    private RefusalReason? Place(Pending call, ulong calleeId)
+    private RefusalReason? QueueCall(Pending call, ulong calleeId)
     {
         lock (_lock)
         {
@@ -159,7 +169,7 @@ internal sealed class CircuitBroker(RpcEndpoint endpoint, Admission? admission)
                 return RefusalReason.NotReady;
             if (!IsListening(callee))
                 return HasHungUp(callee) ? RefusalReason.Leaving : RefusalReason.NotReady;
-            call.Timer = After(callee.Timeout, () => Expire(callee, call));
+            call.Timer = StartTimer(callee.Timeout, () => Expire(callee, call));
             callee.Calls.Add(call);
             callee.Unannounced++;
             callee.Request?.Timer!.Change(TimeSpan.Zero, Timeout.InfiniteTimeSpan);
@@ -189,7 +199,7 @@ internal sealed class CircuitBroker(RpcEndpoint endpoint, Admission? admission)
     private static bool HasHungUp(Callee callee) =>
         callee is { WasSteady: true, Link.HasEnded: true } && callee.Link.Record!.HungUpAt >= callee.AskedAt;
 
-    private ITimer After(TimeSpan time, Action action) =>
+    private ITimer StartTimer(TimeSpan time, Action action) =>
         endpoint.Time.CreateTimer(_ => action(), state: null, time, Timeout.InfiniteTimeSpan);
 
     private void Announce(Callee callee, Pending request)
@@ -265,8 +275,10 @@ internal sealed class CircuitBroker(RpcEndpoint endpoint, Admission? admission)
         /// <summary>Whether the last request has followed the one before without a break.</summary>
         public bool WasSteady { get; set; }
 
+        /// <summary>The calls that wait for the worker to accept them, the oldest first.</summary>
         public List<Pending> Calls { get; } = [];
 
+        /// <summary>The number of calls that the worker has not been told about yet.</summary>
         public uint Unannounced { get; set; }
     }
 }

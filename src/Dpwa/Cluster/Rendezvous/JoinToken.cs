@@ -25,6 +25,8 @@ internal sealed class JoinToken(byte[] key, int workers, IReadOnlyList<WorkerAdd
     // Layout: the key; the world size as u16; the addresses as text, separated by spaces; a CRC-32 of all of these.
     private const int KeyBytes = 16;
     private const int AddressOffset = KeyBytes + sizeof(ushort);
+
+    /// <summary>The maximum number of characters after the prefix. Longer text is rejected without decoding it.</summary>
     private const int MaxLength = 3000;
 
     /// <summary>The cluster key in hexadecimal, as a key file has it.</summary>

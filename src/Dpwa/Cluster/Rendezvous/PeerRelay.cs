@@ -15,6 +15,7 @@ namespace Dpwa.Cluster.Rendezvous;
 /// </remarks>
 internal sealed class PeerRelay(RpcEndpoint endpoint)
 {
+    /// <summary>The number of connected workers that a caller tries as its relay.</summary>
     private const int MaxCandidates = 3;
 
     private readonly CircuitBroker _broker = new(endpoint, admission: null);
@@ -44,7 +45,7 @@ internal sealed class PeerRelay(RpcEndpoint endpoint)
             return link.RefuseAsync(RefusalReason.Unsupported);
 
         string name = CircuitMessage.Read(link).Peer;
-        if (name is "")
+        if (name is RendezvousClient.AnyCaller)
             return _broker.AcceptAsync(link);
         if (endpoint.Peers.Record(NameHash.Of(name)) is not { } callee || !endpoint.IsConnected(callee.Id))
             return link.RefuseAsync(RefusalReason.NotReady);
@@ -60,7 +61,7 @@ internal sealed class PeerRelay(RpcEndpoint endpoint)
             return link.RefuseAsync(RefusalReason.NotReady);
         endpoint.Host.Run(async () =>
         {
-            if (await TryOpenAsync(relay, peer: "").ConfigureAwait(false) is { } duplex)
+            if (await TryOpenAsync(relay, RendezvousClient.AnyCaller).ConfigureAwait(false) is { } duplex)
                 await endpoint.Connections.AcceptedAsync(duplex).ConfigureAwait(false);
         });
         return link.AnswerAsync(new RawMessage(MessageType.CallBack));

@@ -13,11 +13,17 @@ namespace Dpwa.Cluster.Rendezvous;
 /// <param name="isNew">true if the run has just been created, so that no machine can hold a lease.</param>
 internal sealed class RankLeases(int workers, TimeSpan lifetime, bool isNew)
 {
+    /// <summary>The lease of a rank that this side has never seen in use.</summary>
+    private const ulong NoLease = 0;
+
+    /// <summary>The position of the time in a lease. The bits below it hold the random number of the request.</summary>
+    private const int TimeShift = 32;
+
     private readonly (ulong Lease, TimeSpan RenewedAt)[] _ranks = new (ulong, TimeSpan)[workers];
-    private TimeSpan? _askedAt;
+    private TimeSpan? _lastRequestAt;
 
     /// <summary>The time of the first request.</summary>
-    private TimeSpan _firstAt;
+    private TimeSpan _firstRequestAt;
 
     /// <summary>The time of the first request after the last long silence, during which this side may have been unreachable.</summary>
     private TimeSpan _reachableSince;
@@ -43,9 +49,9 @@ internal sealed class RankLeases(int workers, TimeSpan lifetime, bool isNew)
 
         RankAnswer answer = (End ?? request).Action switch
         {
-            RankAction.Complete => new(RankVerdict.Completed),
-            RankAction.Stop => new(RankVerdict.Stopped),
-            RankAction.Probe or RankAction.Interrupt => new(RankVerdict.NotYet),
+            RankAction.Complete => new RankAnswer(RankVerdict.Completed),
+            RankAction.Stop => new RankAnswer(RankVerdict.Stopped),
+            RankAction.Probe or RankAction.Interrupt => new RankAnswer(RankVerdict.NotYet),
             RankAction.Acquire => Acquire(request, now, date, isRunning),
             _ => Renew(request.Rank!.Value, request.Lease, now),
         };
@@ -55,52 +61,56 @@ internal sealed class RankLeases(int workers, TimeSpan lifetime, bool isNew)
     /// <summary>Returns true if a machine holds a lease, and the run has not ended; otherwise, false.</summary>
     public bool IsLive(TimeSpan now) => End is null && Enumerable.Range(0, workers).Any(rank => IsHeld(rank, now));
 
-    private bool IsHeld(int rank, TimeSpan now) => _ranks[rank].Lease != 0 && now < _ranks[rank].RenewedAt + lifetime;
+    private bool IsHeld(int rank, TimeSpan now) => _ranks[rank].Lease != NoLease && now < _ranks[rank].RenewedAt + lifetime;
 
     private void NoteRequest(TimeSpan now)
     {
-        if (_askedAt is null)
-            _firstAt = now;
-        bool wasAskedRecently = now - _askedAt < lifetime;
+        if (_lastRequestAt is null)
+            _firstRequestAt = now;
+        bool wasAskedRecently = now - _lastRequestAt < lifetime;
         if (!wasAskedRecently)
             _reachableSince = now;
-        _askedAt = now;
+        _lastRequestAt = now;
     }
 
     private RankAnswer Renew(int rank, ulong lease, TimeSpan now)
     {
         if (_ranks[rank].Lease > lease && IsHeld(rank, now))
-            return new(RankVerdict.Taken);
+            return new RankAnswer(RankVerdict.Taken);
         _ranks[rank] = (lease, now);
-        return new(RankVerdict.Granted, rank, lease);
+        return new RankAnswer(RankVerdict.Granted, rank, lease);
     }
 
     /// <summary>Prefers a rank that was never used, and then the one that has been free longest: a holder may still return.</summary>
     private RankAnswer Acquire(RankRequest request, TimeSpan now, DateTimeOffset date, Func<int, bool> isRunning)
     {
         // The low 32 bits of a lease are the random number of its request, so a retry gets the same rank again.
-        int earlier = Array.FindIndex(_ranks, held => held.Lease != 0 && (uint)held.Lease == (uint)request.Lease);
+        int earlier = Array.FindIndex(_ranks, held => held.Lease != NoLease && (uint)held.Lease == (uint)request.Lease);
         if (earlier >= 0)
             return Renew(earlier, _ranks[earlier].Lease, now);
 
         IEnumerable<int> wanted = request.Rank is { } only ? [only] : Enumerable.Range(0, workers);
         int[] free = [.. wanted.Where(rank => !IsHeld(rank, now) && !isRunning(rank))];
         if (free is [])
-            return new(RankVerdict.Taken);
-        int chosen = free.MinBy(rank => (_ranks[rank].Lease != 0, _ranks[rank].RenewedAt));
+            return new RankAnswer(RankVerdict.Taken);
+        int chosen = free.MinBy(rank => (_ranks[rank].Lease != NoLease, _ranks[rank].RenewedAt));
         if (MayStillBeRenewed(chosen, now))
-            return new(RankVerdict.NotYet);
-        ulong time = Math.Max((ulong)date.ToUnixTimeSeconds(), (_ranks[chosen].Lease >> 32) + 1);
-        return Renew(chosen, time << 32 | (uint)request.Lease, now);
+            return new RankAnswer(RankVerdict.NotYet);
+
+        // The new lease must beat the rank's previous one, even if that was granted by a machine whose clock is ahead.
+        ulong previousTime = _ranks[chosen].Lease >> TimeShift;
+        ulong time = Math.Max((ulong)date.ToUnixTimeSeconds(), previousTime + 1);
+        ulong lease = (time << TimeShift) | (uint)request.Lease;
+        return Renew(chosen, lease, now);
     }
 
     /// <summary>Returns true if a rank only looks free, because its holder has not had the time to reach this side.</summary>
     private bool MayStillBeRenewed(int rank, TimeSpan now)
     {
-        if (_ranks[rank].Lease != 0)
+        if (_ranks[rank].Lease != NoLease)
             return now < _reachableSince + lifetime;
 
         // Unless the run is new, this side may have been restarted and have forgotten the lease.
-        return !isNew && now < _firstAt + lifetime;
+        return !isNew && now < _firstRequestAt + lifetime;
     }
 }

@@ -64,6 +64,8 @@ internal readonly record struct RankRequest(RankAction Action, int? Rank = null,
     {
         WireReader fields = call.Message.Fields;
         var action = (RankAction)fields.Number((long)RankAction.Stop);
+
+        // The wire has no negative numbers, so it carries the rank plus one, and 0 for any rank.
         int rank = (int)fields.Number(workers) - 1;
         var request = new RankRequest(action, rank < 0 ? null : rank, fields.Fixed<ulong>(), fields.Text());
         fields.Require(TextRules.Run(request.Run) is null);
@@ -136,6 +138,8 @@ internal sealed record RankAnswer(RankVerdict Verdict, int Rank = 0, ulong Lease
         writer.Flag(HasModel);
         writer.Text(Occupant);
         writer.Number(Held.Length);
+
+        // Each rank takes one bit, starting with the least significant.
         foreach (bool[] eight in Held.Chunk(8))
             writer.Fixed((byte)eight.Select((isHeld, bit) => isHeld ? 1 << bit : 0).Sum());
     }

@@ -14,11 +14,11 @@ namespace Dpwa.Cluster.Rendezvous;
 internal sealed class RelayHost
 {
     private readonly Lock _lock = new();
-    private readonly ConcurrentDictionary<ulong, string> _names = [];
-    private readonly ConcurrentDictionary<string, OpenRun> _open = [];
+    private readonly ConcurrentDictionary<ulong, string> _runNamesByHash = [];
+    private readonly ConcurrentDictionary<string, OpenRun> _openRuns = [];
     private readonly Func<string, Relay> _create;
     private readonly Action<Relay> _load;
-    private long _forwarded;
+    private long _bytesForwardedByClosedRuns;
 
     /// <summary>Creates the host. The caller then lets the endpoint accept connections.</summary>
     /// <param name="options">The options of the token.</param>
@@ -31,18 +31,20 @@ internal sealed class RelayHost
         _load = load;
         Endpoint = new Relay(options, host).Endpoint;
         Endpoint.Route = Route;
+
+        // A run without a name is always known.
         Add("");
     }
 
     /// <summary>Accepts the connections, and refuses those of unknown runs.</summary>
     public RpcEndpoint Endpoint { get; }
 
-    public IEnumerable<Relay> Relays => _open.Values.Select(run => run.Relay);
+    public IEnumerable<Relay> Relays => _openRuns.Values.Select(run => run.Relay);
 
-    public long BytesForwarded => _forwarded + Relays.Sum(relay => relay.BytesForwarded);
+    public long BytesForwarded => _bytesForwardedByClosedRuns + Relays.Sum(relay => relay.BytesForwarded);
 
     /// <summary>Makes the name of a run known. Only requests for ranks carry it; other messages have its hash.</summary>
-    public void Add(string name) => _names[NameHash.Of((Endpoint.Options with { Run = name }).Scope)] = name;
+    public void Add(string name) => _runNamesByHash[NameHash.Of((Endpoint.Options with { Run = name }).Scope)] = name;
 
     /// <summary>Returns the relay of a run.</summary>
     /// <param name="name">The name of the run.</param>
@@ -53,7 +55,7 @@ internal sealed class RelayHost
         OpenRun run;
         lock (_lock)
         {
-            run = _open.GetOrAdd(name, Create);
+            run = _openRuns.GetOrAdd(name, Create);
             run.UsedAt = Endpoint.Now;
         }
 
@@ -67,15 +69,15 @@ internal sealed class RelayHost
     {
         lock (_lock)
         {
-            foreach ((string name, OpenRun run) in _open)
+            foreach ((string name, OpenRun run) in _openRuns)
             {
                 if (run.IsInUse)
                     run.UsedAt = Endpoint.Now;
-                if (Endpoint.Now > run.UsedAt + Admission.LeaseTime && _open.Count > 1)
+                if (Endpoint.Now > run.UsedAt + Admission.LeaseTime && _openRuns.Count > 1)
                 {
-                    _open.TryRemove(name, out _);
+                    _openRuns.TryRemove(name, out _);
                     run.Relay.Endpoint.IsClosing = true;
-                    _forwarded += run.Relay.BytesForwarded;
+                    _bytesForwardedByClosedRuns += run.Relay.BytesForwarded;
                 }
             }
         }
@@ -93,7 +95,7 @@ internal sealed class RelayHost
         RankRequest? request = link.Message.Type == MessageType.RankRequest ? RankRequest.TryRead(link, Endpoint.Peers.WorkerCount) : null;
         if (request is { Run: var named })
             Add(named);
-        if (!_names.TryGetValue(link.Message.Envelope.Cluster, out string? name))
+        if (!_runNamesByHash.TryGetValue(link.Message.Envelope.Cluster, out string? name))
             return null;
         try
         {
@@ -103,14 +105,14 @@ internal sealed class RelayHost
         {
             // If the run were admitted without its kept model, it would start from scratch and overwrite the file.
             Endpoint.Log.Visible.Sometimes("load", e.Message)?.CannotKeepModel(e.Message);
-            throw new TransportException(new(FailureKind.Closed, "the model of the run cannot be loaded"));
+            throw new TransportException(new Failure(FailureKind.Closed, "the model of the run cannot be loaded"));
         }
     }
 
     private sealed class OpenRun(Relay relay)
     {
         private readonly Lock _lock = new();
-        private long _keptUntil;
+        private long _pinnedUntilTicks;
 
         public Relay Relay => relay;
 
@@ -118,8 +120,11 @@ internal sealed class RelayHost
 
         public bool IsInUse => IsPinned || relay.Endpoint.Connections.All().Length > 0 || relay.Keeper is { HasUnsaved: true };
 
-        /// <summary>Whether its model is being loaded, or has just been. A client may time out during a slow load, and retry.</summary>
-        private bool IsPinned => relay.Endpoint.Now.Ticks < Volatile.Read(ref _keptUntil);
+        /// <summary>
+        /// Whether the model is being loaded, or has just been. A client may time out during a slow load, so the run must
+        /// stay open until that client retries.
+        /// </summary>
+        private bool IsPinned => relay.Endpoint.Now.Ticks < Volatile.Read(ref _pinnedUntilTicks);
 
         /// <summary>Loads the model once. Only the requests for this run wait meanwhile.</summary>
         public void Load(Action<Relay> load)
@@ -129,14 +134,17 @@ internal sealed class RelayHost
                 if (relay.Keeper is not null)
                     return;
                 TimeSpan began = relay.Endpoint.Now;
-                Volatile.Write(ref _keptUntil, long.MaxValue);
+                Volatile.Write(ref _pinnedUntilTicks, long.MaxValue);
                 try
                 {
                     load(relay);
                 }
                 finally
                 {
-                    Volatile.Write(ref _keptUntil, (began + 10 * (relay.Endpoint.Now - began)).Ticks);
+                    const int pinnedLoadTimes = 10;
+                    TimeSpan loadTime = relay.Endpoint.Now - began;
+                    TimeSpan pinnedUntil = began + pinnedLoadTimes * loadTime;
+                    Volatile.Write(ref _pinnedUntilTicks, pinnedUntil.Ticks);
                 }
             }
         }

@@ -158,6 +158,9 @@ internal sealed class RendezvousSession(RpcEndpoint endpoint, AddressGossip addr
         _wasTried = true;
     }
 
+    /// <summary>
+    /// Opens a circuit to a peer that has called through the relay, and serves it as an incoming connection.
+    /// </summary>
     private async ValueTask AcceptAsync()
     {
         IDuplex duplex;

@@ -12,35 +12,35 @@ internal sealed class RendezvousSessions : IRelays
 {
     private readonly Lock _lock = new();
     private readonly RpcEndpoint _endpoint;
-    private readonly RendezvousSession[] _all;
+    private readonly RendezvousSession[] _sessions;
     private volatile RendezvousSession? _chosen;
 
     public RendezvousSessions(RpcEndpoint endpoint, AddressGossip addresses, Heartbeats heartbeats, Func<ModelOffer> offer)
     {
         _endpoint = endpoint;
-        _all =
+        _sessions =
         [
             .. from text in endpoint.Options.Discovery!.Seeds
                let address = HostAndPort.TryParse(text)!.Anyone
-               select new RendezvousSession(endpoint, addresses, heartbeats, address) { Offer = offer, Answered = Choose },
+               select new RendezvousSession(endpoint, addresses, heartbeats, address) { Offer = offer, Answered = ChooseRelay },
         ];
     }
 
     /// <inheritdoc cref="Calls.Saved"/>
-    public ModelOffer? Saved => _chosen?.Saved ?? Array.Find(_all, static session => session.Saved is not null)?.Saved;
+    public ModelOffer? Saved => _chosen?.Saved ?? Array.Find(_sessions, static session => session.Saved is not null)?.Saved;
 
     /// <inheritdoc/>
-    public TimeSpan? ReachableSince => _all.Min(session => session.RelaysSince);
+    public TimeSpan? ReachableSince => _sessions.Min(session => session.RelaysSince);
 
     /// <inheritdoc/>
-    public bool HasMetWorker => Array.Exists(_all, static session => session.HasMetWorker);
+    public bool HasMetWorker => Array.Exists(_sessions, static session => session.HasMetWorker);
 
     /// <inheritdoc/>
-    public string? EndedBy => Array.Find(_all, static session => session.EndedBy is not null)?.EndedBy;
+    public string? EndedBy => Array.Find(_sessions, static session => session.EndedBy is not null)?.EndedBy;
 
     public void Start()
     {
-        foreach (RendezvousSession session in _all)
+        foreach (RendezvousSession session in _sessions)
             _endpoint.RunInBackground(session.RunAsync);
     }
 
@@ -48,7 +48,7 @@ internal sealed class RendezvousSessions : IRelays
     public async ValueTask<IDuplex> ConnectAsync(WorkerAddress peer)
     {
         TransportException? failed = null;
-        foreach (RendezvousSession session in _all.Where(session => session.RelaysSince is not null))
+        foreach (RendezvousSession session in _sessions.Where(session => session.RelaysSince is not null))
         {
             try
             {
@@ -60,15 +60,21 @@ internal sealed class RendezvousSessions : IRelays
             }
         }
 
-        throw failed ?? new(new(FailureKind.NoRoute, $"{peer.Name} cannot be reached, because no relay responds"));
+        throw failed ?? new TransportException(new(FailureKind.NoRoute, $"{peer.Name} cannot be reached, because no relay responds"));
     }
 
-    /// <summary>Selects the relay for broadcasts and models as all workers do: the first that answers, preferably one that keeps.</summary>
-    private void Choose()
+    /// <summary>
+    /// Selects the relay for broadcasts and models. All workers must choose the same one, so it is the first in the token
+    /// that answers, with a preference for one that keeps a model.
+    /// </summary>
+    private void ChooseRelay()
     {
         lock (_lock)
         {
-            RendezvousSession session = _all.OrderBy(one => (one.RelaysSince is null, one.Saved is null)).First();
+            RendezvousSession session = _sessions
+                .OrderByDescending(one => one.RelaysSince is not null)
+                .ThenByDescending(one => one.Saved is not null)
+                .First();
             _chosen = session;
             if (_endpoint.Peers.Relay is { } relay && relay.Address == session.Client.AsRelay && relay.Keeps == session.Saved.HasValue)
                 return;

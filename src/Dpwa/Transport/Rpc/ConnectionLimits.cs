@@ -7,6 +7,7 @@ namespace Dpwa.Transport.Rpc;
 /// </summary>
 internal sealed class ConnectionLimits(RpcEndpoint endpoint)
 {
+    /// <summary>The number of peers above which a randomly chosen peer is rarely chosen again soon.</summary>
     private const int ManyPeers = 50;
 
     private readonly PendingEviction _eviction = new(endpoint);

@@ -9,6 +9,12 @@ namespace Dpwa.Transport.Rpc;
 /// Manages the connections to peers. Requests can use a connection in either direction, so a peer behind a firewall can
 /// take part through the connections that it opens.
 /// </summary>
+/// <remarks>
+/// A request first waits for its turn, because only one call to each peer may be in progress. It then tries an open
+/// connection, a new one if there is none or that was stale, and finally the one that the peer has opened. Incoming requests
+/// go to the endpoint's owner. Any thread may call this class. The lock guards the two tables and the
+/// <see cref="ConnectionLimits"/>, and evicted links are closed outside of it.
+/// </remarks>
 internal sealed class Connections(RpcEndpoint endpoint) : IConnectionPool
 {
     private readonly Lock _lock = new();
@@ -83,7 +89,7 @@ internal sealed class Connections(RpcEndpoint endpoint) : IConnectionPool
         catch (TransportException e)
         {
             peer.IsUnreachable = true;
-            return new(null, e.Failure, e.InnerException);
+            return new ResponseLease(Call: null, e.Failure, e.InnerException);
         }
     }
 
@@ -114,7 +120,7 @@ internal sealed class Connections(RpcEndpoint endpoint) : IConnectionPool
             }
             catch (TransportException e)
             {
-                response = new(null, e.Failure, e.InnerException);
+                response = new ResponseLease(Call: null, e.Failure, e.InnerException);
                 peer.IsUnreachable = true;
             }
         }
@@ -138,7 +144,7 @@ internal sealed class Connections(RpcEndpoint endpoint) : IConnectionPool
         where T : IMessage
     {
         if (endpoint.IsClosing && !link.IsUsed)
-            return new(null, new(FailureKind.Leaving, "the request was canceled"));
+            return new ResponseLease(Call: null, new Failure(FailureKind.Leaving, "the request was canceled"));
         TimeSpan asked = endpoint.Now;
         Envelope envelope = endpoint.NewEnvelope(request.Type, request.Type.IsForAnyone() ? 0 : peer.Id);
         await link.AskAsync(envelope, request).ConfigureAwait(false);
@@ -161,23 +167,23 @@ internal sealed class Connections(RpcEndpoint endpoint) : IConnectionPool
     private ResponseLease ResponseOn(Link link, PeerRecord peer, in Envelope request, TimeSpan asked)
     {
         if (link is { HasEnded: true, End.Failure.Exists: true })
-            return new(null, link.End.Failure);
+            return new ResponseLease(Call: null, link.End.Failure);
         if (link.HasEnded)
-            return new(null, new(FailureKind.Closed, $"{link.PeerName} closed the connection"));
+            return new ResponseLease(Call: null, new Failure(FailureKind.Closed, $"{link.PeerName} closed the connection"));
         if (link.State != LinkState.Calling)
-            return new(null, link.Busy);
+            return new ResponseLease(Call: null, link.Busy);
         if (MessageChecks.OfAnswer(link, request) is { Text: not null } fault)
         {
             link.Abort();
             link.Release();
-            return new(null, fault);
+            return new ResponseLease(Call: null, fault);
         }
 
         endpoint.MessageReceived(link);
         peer.Answered(endpoint.Now, endpoint.Now - asked, isOnOwnConnection: link.IsOutgoing);
         if (link.Message.Type == MessageType.Refusal)
             return new(link, MessageChecks.OfRefusal(link, link.Message.Envelope.Reason));
-        return new(link, default);
+        return new ResponseLease(link, Failure: default);
     }
 
     /// <summary>
@@ -287,7 +293,7 @@ internal sealed class Connections(RpcEndpoint endpoint) : IConnectionPool
     {
         // Once this worker uses a connection for its own requests, its peer is fixed. Otherwise, two peers would share it.
         if (link.CarriesOwnRequests && link.Message.Sender != link.Peer)
-            throw new TransportException(new(FailureKind.Protocol, $"{link.PeerName} sent a request under another worker's name"));
+            throw new TransportException(new Failure(FailureKind.Protocol, $"{link.PeerName} sent a request under another worker's name"));
         endpoint.MessageReceived(link);
         Link? evicted;
         lock (_lock)
@@ -373,7 +379,7 @@ internal sealed class Connections(RpcEndpoint endpoint) : IConnectionPool
     {
         WorkerAddress[] addresses = endpoint.Peers.AddressesOf(peer.Id);
         if (addresses.Length == 0 && endpoint.Dialer.OnlyRoute is null)
-            throw new TransportException(new(FailureKind.Unreachable, $"the address of {endpoint.NameOf(peer.Id)} is not known"));
+            throw new TransportException(new Failure(FailureKind.Unreachable, $"the address of {endpoint.NameOf(peer.Id)} is not known"));
         var opened = new TaskCompletionSource<Link>();
         endpoint.Dispatcher.BeforeWait();
         endpoint.Host.Run(async () =>

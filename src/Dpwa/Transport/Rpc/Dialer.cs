@@ -21,6 +21,11 @@ internal interface IRelays
 }
 
 /// <summary>Chooses the route to a peer: its own addresses, or else a relay. The route that has worked is tried first.</summary>
+/// <remarks>
+/// <see cref="Connections"/> calls this class on the thread that will serve the new connection. The outcome is stored in
+/// <see cref="PeerRecord.Route"/>. Once a direct attempt has succeeded, a later detour through a relay does not change that
+/// route.
+/// </remarks>
 internal sealed class Dialer(WorkerContext context, IHost host)
 {
     /// <summary>The relays; null if the run can have none.</summary>

@@ -212,7 +212,7 @@ internal sealed class Link : ICall, IDisposable
         _isDraining = bodyLength > 0;
 
         // Resume the caller only now, so that it knows whether the peer's offer was accepted before it tries another peer.
-        if (TryMove(LinkState.AnsweringInstead, LinkState.Answering))
+        if (TryChangeState(LinkState.AnsweringInstead, LinkState.Answering))
             _request!.ResumeCaller();
     }
 
@@ -233,7 +233,7 @@ internal sealed class Link : ICall, IDisposable
     {
         // Closing first could reset the connection, and the peer would not learn that the model is saved.
         bool lingers = TakesHeartbeats && record.Length > 0 && Endpoint.HasFinished;
-        if (TryMove(LinkState.Idle, lingers ? LinkState.Lingering : LinkState.Closed))
+        if (TryChangeState(LinkState.Idle, lingers ? LinkState.Lingering : LinkState.Closed))
         {
             Post(Endpoint.Encode(new RawMessage(MessageType.Goodbye, Record is null ? [] : record), Peer));
             if (!lingers)
@@ -247,7 +247,7 @@ internal sealed class Link : ICall, IDisposable
     public void Retire()
     {
         _isRetired = true;
-        if (TryMove(LinkState.Idle, LinkState.Closed))
+        if (TryChangeState(LinkState.Idle, LinkState.Closed))
             Abort();
     }
 
@@ -286,7 +286,7 @@ internal sealed class Link : ICall, IDisposable
         for (int have = 0; have < Envelope.Size;)
         {
             await Duplex.WhenReadableAsync().ConfigureAwait(false);
-            int count = (await Duplex.MoveAsync(default, _envelope.AsMemory(have)).ConfigureAwait(false)).Received;
+            int count = (await Duplex.MoveAsync(send: default, _envelope.AsMemory(have)).ConfigureAwait(false)).Received;
             if (count == 0)
             {
                 ThrowIfEndIsUnexpected(isMidMessage: have > 0);
@@ -305,7 +305,7 @@ internal sealed class Link : ICall, IDisposable
         for (int have = 0; have < content.Length;)
         {
             await Duplex.WhenReadableAsync().ConfigureAwait(false);
-            int count = (await Duplex.MoveAsync(default, content[have..]).ConfigureAwait(false)).Received;
+            int count = (await Duplex.MoveAsync(send: default, content[have..]).ConfigureAwait(false)).Received;
             if (count == 0)
                 throw Broken(isMidMessage: true);
             have += count;
@@ -337,7 +337,7 @@ internal sealed class Link : ICall, IDisposable
 
         notified(this);
         if (Message.Type == MessageType.Goodbye)
-            throw new TransportException(new(FailureKind.Leaving, $"{Duplex.Remote} has shut down"));
+            throw new TransportException(new Failure(FailureKind.Leaving, $"{Duplex.Remote} has shut down"));
         lock (_lock)
             FlushHeartbeat();
     }
@@ -345,8 +345,8 @@ internal sealed class Link : ICall, IDisposable
     /// <summary>Resumes the caller that waits for the response, and waits until it has released the connection.</summary>
     private ValueTask HandOverAsync()
     {
-        if (!TryMove(LinkState.Asking, LinkState.Calling))
-            throw new TransportException(new(FailureKind.Protocol, $"{Duplex.Remote} sent an unexpected message"));
+        if (!TryChangeState(LinkState.Asking, LinkState.Calling))
+            throw new TransportException(new Failure(FailureKind.Protocol, $"{Duplex.Remote} sent an unexpected message"));
         Watchdog.BeginCall(isAsking: true);
 
         // After an answer with a body, the peer sends no heartbeat until it has heard from this side.
@@ -452,7 +452,7 @@ internal sealed class Link : ICall, IDisposable
         Post(message);
     }
 
-    private bool TryMove(LinkState from, LinkState to)
+    private bool TryChangeState(LinkState from, LinkState to)
     {
         lock (_lock)
         {

@@ -8,6 +8,11 @@ namespace Dpwa.Transport.Rpc;
 /// <summary>
 /// Negotiates shared memory with a peer, once on each connection. The two are on one host if each can open the other's memory.
 /// </summary>
+/// <remarks>
+/// After the request, the two sides swap tickets, which say where their memory is. Each tries to open the other's memory and
+/// tells it the result. The link keeps the outcome in <see cref="Link.Memory"/> or <see cref="Link.WhyNoMemory"/>. If both
+/// are null, it has not negotiated yet.
+/// </remarks>
 internal static class MemorySharing
 {
     /// <inheritdoc cref="ITransport.ShareMemoryAsync"/>
@@ -29,9 +34,10 @@ internal static class MemorySharing
             problem = link?.WhyNoMemory;
         }
 
-        return problem is null || endpoint.Options.Transport != TransportChoice.SharedMemory
-            ? default
-            : new(FailureKind.NotShared, $"{endpoint.Describe(peer.Id)} and this worker cannot use shared memory: {problem}");
+        bool isRequired = endpoint.Options.Transport == TransportChoice.SharedMemory;
+        if (problem is null || !isRequired)
+            return default;
+        return new Failure(FailureKind.NotShared, $"{endpoint.Describe(peer.Id)} and this worker cannot use shared memory: {problem}");
     }
 
     /// <summary>Answers a peer's request for shared memory.</summary>
@@ -74,8 +80,8 @@ internal static class MemorySharing
         // connection ends.
         link.Memory?.Dispose();
         link.Memory = opened;
-        bool canPeer = await link.Transfer.ConfirmAsync(opened is not null).ConfigureAwait(false);
-        if (opened is not null && canPeer)
+        bool hasPeerOpened = await link.Transfer.ConfirmAsync(opened is not null).ConfigureAwait(false);
+        if (opened is not null && hasPeerOpened)
             return;
         opened?.Dispose();
         link.Memory = null;

@@ -8,6 +8,11 @@ using static System.Buffers.Binary.BinaryPrimitives;
 namespace Dpwa.Transport.Rpc;
 
 /// <summary>Sends each payload with its checksum. The receiver can process it in the memory in which it arrives.</summary>
+/// <remarks>
+/// In a swap, both sides send at once, and would block each other if they did not also receive. One loop therefore moves
+/// chunks in both directions and hashes them on the way. In <see cref="ConfirmAsync"/>, each receiver then returns a receipt,
+/// which says whether the payload was usable. A link rents an instance for one call, and only the owner of that call uses it.
+/// </remarks>
 internal sealed class PayloadTransfer : IPayloadTransfer
 {
     private const int ChecksumSize = Envelope.ChecksumSize;
@@ -21,9 +26,11 @@ internal sealed class PayloadTransfer : IPayloadTransfer
     // Few connections transfer at a time, so they share these objects.
     private static readonly Pool<PayloadTransfer> Free = new(static () => new());
 
+    /// <summary>The memory for the two checksums and the two receipts that follow the payloads.</summary>
     private readonly byte[] _trailers = new byte[4 * ChecksumSize];
-    private readonly XxHash3 _sent = new();
-    private readonly XxHash3 _received = new();
+
+    private readonly XxHash3 _sentHash = new();
+    private readonly XxHash3 _receivedHash = new();
     private Link _link = null!;
     private IPayload? _outgoing;
     private IPayloadSink? _incoming;
@@ -31,8 +38,13 @@ internal sealed class PayloadTransfer : IPayloadTransfer
     private long _sendAt;
     private long _receiveAt;
     private byte[]? _stableCopy;
+
+    /// <summary>The unsent rest of the current chunk or checksum.</summary>
     private ReadOnlyMemory<byte> _next;
+
     private bool _hasSentAll;
+
+    /// <summary>The number of bytes of the peer's checksum that have arrived.</summary>
     private int _trailerOffset;
 
     public static PayloadTransfer Begin(Link link)
@@ -191,8 +203,8 @@ internal sealed class PayloadTransfer : IPayloadTransfer
         _range = range;
         _sendAt = range.Start;
         _receiveAt = range.Start;
-        _received.Reset();
-        _sent.Reset();
+        _receivedHash.Reset();
+        _sentHash.Reset();
         _next = NextToSend();
     }
 
@@ -208,12 +220,12 @@ internal sealed class PayloadTransfer : IPayloadTransfer
             if (_outgoing is IPublishedPayload { ChangesInPlace: true })
                 chunk = StableCopyOf(chunk);
             _sendAt += chunk.Length;
-            _sent.Append(chunk.Span);
+            _sentHash.Append(chunk.Span);
             return chunk;
         }
 
         _hasSentAll = true;
-        WriteUInt64LittleEndian(SentChecksum.Span, _sent.GetCurrentHashAsUInt64());
+        WriteUInt64LittleEndian(SentChecksum.Span, _sentHash.GetCurrentHashAsUInt64());
         return SentChecksum;
     }
 
@@ -243,13 +255,13 @@ internal sealed class PayloadTransfer : IPayloadTransfer
             return;
         }
 
-        _received.Append(NextToReceive().Span[..count]);
+        _receivedHash.Append(NextToReceive().Span[..count]);
 
         _receiveAt += count;
         _incoming!.ArrivedUntil(_receiveAt);
     }
 
-    private bool IsIntact() => _received.GetCurrentHashAsUInt64() == ReadUInt64LittleEndian(ReceivedChecksum.Span);
+    private bool IsIntact() => _receivedHash.GetCurrentHashAsUInt64() == ReadUInt64LittleEndian(ReceivedChecksum.Span);
 
     private Failure Validate(IPayloadSink received, bool isIntact)
     {

@@ -62,8 +62,13 @@ internal sealed class RpcEndpoint : WorkerContext, ITransport
     public ValueTask<Failure> ShareMemoryAsync(PeerRecord peer) => MemorySharing.AgreeAsync(this, peer);
 
     /// <summary>Creates a silent endpoint with this one's name and host, but other peers. By default, it counts as a tool.</summary>
-    public RpcEndpoint NewClient(TimeSpan timeout, WorkerAddress[] peers, ulong incarnation = 0) =>
-        new(new(Name, "", 0), Options with { Timeout = timeout }, new(peers), new(0), incarnation, Host, new(NullLogger.Instance));
+    public RpcEndpoint NewClient(TimeSpan timeout, WorkerAddress[] peers, ulong incarnation = 0)
+    {
+        var withoutAddress = new WorkerAddress(Name, "", 0);
+        DpwaOptions options = Options with { Timeout = timeout };
+        var silentLog = new WorkerLog(NullLogger.Instance);
+        return new RpcEndpoint(withoutAddress, options, new PeerList(peers), new Random(0), incarnation, Host, silentLog);
+    }
 
     /// <summary>Creates the envelope for a message of this worker, with a new request number.</summary>
     /// <param name="type">The type.</param>
@@ -92,7 +97,8 @@ internal sealed class RpcEndpoint : WorkerContext, ITransport
     {
         if (message.Cluster != Cluster)
             return RefusalReason.OtherCluster;
-        if (message.Receiver != 0 && message.Receiver != Id)
+        bool isForAnyone = message.Receiver == 0;
+        if (!isForAnyone && message.Receiver != Id)
             return RefusalReason.WrongWorker;
         return null;
     }
@@ -108,6 +114,7 @@ internal sealed class RpcEndpoint : WorkerContext, ITransport
         // Tools may have the certificate of a worker, but no incarnation.
         PeerRecord? peer = message.Incarnation == 0 ? null : Peers.Record(message.Sender);
         link.Record = peer;
+
         TimeSpan now = Now;
         peer?.MessageReceived(now, message.Incarnation, link.Duplex.IsRelayed);
         Owner?.Heard(link);

@@ -6,6 +6,11 @@ namespace Dpwa.Transport.Rpc;
 /// The only judge of whether a connection is alive. It aborts one whose peer does not answer a request or a heartbeat, sends too slowly, or
 /// exceeds the deadline of a call. That says nothing about the peer, which may be reachable on another.
 /// </summary>
+/// <remarks>
+/// One timer enforces two limits. The timeout starts again whenever enough bytes have moved, while the deadline is fixed for
+/// the whole call. The timer is set to the earlier of the two. When it fires, it aborts the connection, which wakes the
+/// thread that waits for data. That thread reads <see cref="HasExpired"/> to tell a timeout from a closed connection.
+/// </remarks>
 internal sealed class Watchdog : IDisposable
 {
     /// <summary>

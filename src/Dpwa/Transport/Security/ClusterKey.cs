@@ -12,9 +12,15 @@ namespace Dpwa.Transport.Security;
 /// </summary>
 internal sealed class ClusterKey
 {
+    /// <summary>The shortest key that is accepted: 128 bits.</summary>
     private const int MinBytes = 16;
+
+    /// <summary>The number of distinct byte values below which a key does not count as random.</summary>
     private const int MinDifferent = 8;
+
+    /// <summary>The number of derived values that are tried until one is a valid private key.</summary>
     private const int MaxAttempts = 256;
+
     private const string Remedy = "create one with 'openssl rand -hex 32'";
 
     // Anyone with the key can issue certificates, so an expiry date would only lock out machines with a wrong clock.
@@ -43,12 +49,9 @@ internal sealed class ClusterKey
 
         string variable = source.Environment!;
         string? text = Environment.GetEnvironmentVariable(variable);
-        return Parse(
-            options.Source,
-            !string.IsNullOrWhiteSpace(text)
-                ? text
-                : throw SecretFile.Wrong(options.Source, $"cluster_key: the environment variable {variable} is not set"),
-            $"cluster_key in {variable}");
+        if (string.IsNullOrWhiteSpace(text))
+            throw SecretFile.Wrong(options.Source, $"cluster_key: the environment variable {variable} is not set");
+        return Parse(options.Source, text, $"cluster_key in {variable}");
     }
 
     /// <summary>Parses a key: hexadecimal digits or base64, with at least 128 random bits.</summary>

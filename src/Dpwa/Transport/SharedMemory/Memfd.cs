@@ -18,13 +18,18 @@ internal static partial class Memfd
     [SupportedOSPlatformGuard("linux")]
     public static bool IsSupported => OperatingSystem.IsLinux() && Environment.Is64BitProcess;
 
+    // MFD_CLOEXEC and MFD_ALLOW_SEALING of memfd_create(2).
     private const uint CloseOnExec = 1;
     private const uint AllowSealing = 2;
+
+    // F_ADD_SEALS, F_GET_SEALS and the F_SEAL flags of fcntl(2).
     private const int AddSeals = 1033;
     private const int GetSeals = 1034;
     private const int SealSeal = 1;
     private const int SealShrink = 2;
     private const int SealGrow = 4;
+
+    // The file mode rw-------.
     private const int OwnerOnly = 0b110_000_000;
 
     /// <summary>
@@ -64,16 +69,24 @@ internal static partial class Memfd
     public static SafeFileHandle Open(int process, int descriptor, long length)
     {
         SafeFileHandle file = File.OpenHandle($"/proc/{process}/fd/{descriptor}", FileMode.Open, FileAccess.ReadWrite, FileShare.ReadWrite);
-        Span<byte> status = stackalloc byte[256];
-        const int ofDescriptor = 0x1000;
-        const uint modeOwnerSize = 0x1 | 0x2 | 0x8 | 0x200;
+
+        // The size of struct statx, and the offsets of stx_uid, stx_mode and stx_size in it.
+        const int statusBytes = 256;
+        const int ownerOffset = 20;
+        const int modeOffset = 28;
+        const int sizeOffset = 40;
+
+        const int permissionBits = 0xFFF;
+        const int ofDescriptor = 0x1000; // AT_EMPTY_PATH
+        const uint modeOwnerSize = 0x1 | 0x2 | 0x8 | 0x200; // STATX_TYPE, STATX_MODE, STATX_UID, STATX_SIZE
+        Span<byte> status = stackalloc byte[statusBytes];
 
         // Read the seals first: the properties of a sealed file cannot change afterwards.
         int seals = FCntl(file, GetSeals, 0);
         bool isOurs = StatX(file, "", ofDescriptor, modeOwnerSize, ref MemoryMarshal.GetReference(status)) == 0
-            && MemoryMarshal.Read<uint>(status[20..]) == GetEffectiveUser()
-            && (MemoryMarshal.Read<ushort>(status[28..]) & 0xFFF) == OwnerOnly
-            && MemoryMarshal.Read<long>(status[40..]) == length;
+            && MemoryMarshal.Read<uint>(status[ownerOffset..]) == GetEffectiveUser()
+            && (MemoryMarshal.Read<ushort>(status[modeOffset..]) & permissionBits) == OwnerOnly
+            && MemoryMarshal.Read<long>(status[sizeOffset..]) == length;
         if (isOurs && seals >= 0 && (seals & (SealShrink | SealGrow)) == (SealShrink | SealGrow))
             return file;
         file.Dispose();

@@ -8,6 +8,7 @@ internal sealed class DedicatedTimers : TimeProvider
 {
     public static readonly DedicatedTimers Instance = new();
 
+    /// <summary>The time for which the thread sleeps if no timer is due earlier.</summary>
     private static readonly TimeSpan MaxWait = TimeSpan.FromHours(1);
 
     private readonly object _monitor = new();
@@ -17,7 +18,7 @@ internal sealed class DedicatedTimers : TimeProvider
     /// <summary>
     /// The time at which the timer thread next wakes up. Postponing a timer, as watchdogs do constantly, must not wake it.
     /// </summary>
-    private TimeSpan _nextLook;
+    private TimeSpan _nextWakeUp;
     private bool _hasStarted;
 
     private DedicatedTimers()
@@ -50,9 +51,9 @@ internal sealed class DedicatedTimers : TimeProvider
             timer.Due = Now + dueTime;
             timer.Period = period;
             _running.AddLast(timer.ListNode);
-            if (timer.Due < _nextLook)
+            if (timer.Due < _nextWakeUp)
             {
-                _nextLook = timer.Due;
+                _nextWakeUp = timer.Due;
                 Monitor.Pulse(_monitor);
             }
 
@@ -71,12 +72,13 @@ internal sealed class DedicatedTimers : TimeProvider
             lock (_monitor)
             {
                 // The system's waits ignore parts of a millisecond.
-                while (_nextLook - Now is { Ticks: > 0 } left)
+                while (_nextWakeUp - Now is { Ticks: > 0 } left)
                     Monitor.Wait(_monitor, (int)Math.Ceiling(left.TotalMilliseconds));
                 TakeDue(due);
             }
 
-            due.ForEach(static timer => DedicatedThreads.Start(timer.Callback));
+            foreach (Entry timer in due)
+                DedicatedThreads.Start(timer.Callback);
             due.Clear();
         }
     }
@@ -84,13 +86,13 @@ internal sealed class DedicatedTimers : TimeProvider
     private void TakeDue(List<Entry> due)
     {
         TimeSpan now = Now;
-        _nextLook = now + MaxWait;
+        _nextWakeUp = now + MaxWait;
         foreach (Entry timer in _running)
         {
             if (timer.Due <= now)
                 due.Add(timer);
-            else if (timer.Due < _nextLook)
-                _nextLook = timer.Due;
+            else if (timer.Due < _nextWakeUp)
+                _nextWakeUp = timer.Due;
         }
 
         foreach (Entry timer in due)

@@ -12,6 +12,7 @@ namespace Dpwa.Transport.Sockets;
 /// </summary>
 internal sealed class NonBlockingSocket : IDisposable
 {
+    // IPPROTO_TCP and TCP_CONGESTION on Linux.
     private const int TcpProtocol = 6;
     private const int TcpCongestion = 13;
 

@@ -11,12 +11,22 @@ namespace Dpwa.Transport.Sockets;
 /// <remarks>.NET has both only inside <c>HttpClient</c>, which does not give up its socket.</remarks>
 internal sealed class Proxy(string variable, Uri url)
 {
+    /// <summary>The number of bytes after which an HTTP response is no longer read.</summary>
     private const int MaxResponseBytes = 8 * 1024;
+
+    /// <summary>The port for a URL that has none, and whose scheme has no default in .NET.</summary>
     private const int SocksPort = 1080;
-    private const byte Socks = 5;
+
+    private const byte SocksVersion = 5;
+
+    // The authentication methods of SOCKS.
     private const byte NoAuthentication = 0;
     private const byte Password = 2;
+
+    // The SOCKS command that opens a TCP connection.
     private const byte ConnectCommand = 1;
+
+    // The address types of SOCKS.
     private const byte IPv4 = 1;
     private const byte Name = 3;
     private const byte IPv6 = 4;
@@ -83,7 +93,7 @@ internal sealed class Proxy(string variable, Uri url)
         return bytes;
     }
 
-    private static byte[] Counted(string text) => [(byte)Encoding.UTF8.GetByteCount(text), .. Encoding.UTF8.GetBytes(text)];
+    private static byte[] WithLengthPrefix(string text) => [(byte)Encoding.UTF8.GetByteCount(text), .. Encoding.UTF8.GetBytes(text)];
 
     private void OpenHttp(Stream stream, WorkerAddress target)
     {
@@ -103,21 +113,22 @@ internal sealed class Proxy(string variable, Uri url)
     private static byte[] EncodeSocksHost(string host)
     {
         if (!IPAddress.TryParse(host, out IPAddress? address))
-            return [Name, .. Counted(host)];
+            return [Name, .. WithLengthPrefix(host)];
         byte type = address.AddressFamily == AddressFamily.InterNetwork ? IPv4 : IPv6;
         return [type, .. address.GetAddressBytes()];
     }
 
     private bool TryAuthenticateSocks(Stream stream)
     {
-        stream.Write(url.UserInfo is "" ? [Socks, 1, NoAuthentication] : [Socks, 2, NoAuthentication, Password]);
+        stream.Write(url.UserInfo is "" ? [SocksVersion, 1, NoAuthentication] : [SocksVersion, 2, NoAuthentication, Password]);
         byte[] choice = Read(stream, 2);
-        if (choice is [Socks, NoAuthentication])
+        if (choice is [SocksVersion, NoAuthentication])
             return true;
-        if (choice is not [Socks, Password])
+        if (choice is not [SocksVersion, Password])
             return false;
 
-        stream.Write([1, .. Credentials.SelectMany(Counted)]);
+        // This is version 1 of the login with a user name and a password (RFC 1929).
+        stream.Write([1, .. Credentials.SelectMany(WithLengthPrefix)]);
         byte status = Read(stream, 2)[1];
         return status == 0;
     }
@@ -127,12 +138,19 @@ internal sealed class Proxy(string variable, Uri url)
         if (!TryAuthenticateSocks(stream))
             throw new IOException("it did not accept the user name and password");
 
-        stream.Write([Socks, ConnectCommand, 0, .. EncodeSocksHost(target.Host), (byte)(target.Port >> 8), (byte)target.Port]);
+        stream.Write([SocksVersion, ConnectCommand, 0, .. EncodeSocksHost(target.Host), (byte)(target.Port >> 8), (byte)target.Port]);
         byte[] reply = Read(stream, 4);
         if (reply[1] != 0)
             throw new IOException($"it answered with the SOCKS error {reply[1]}");
 
-        // The address and the port of the proxy's own connection.
-        Read(stream, sizeof(ushort) + reply[3] switch { IPv4 => 4, IPv6 => 16, _ => Read(stream, 1)[0] });
+        // The reply ends with the address and the port of the proxy's own connection. Skip them, because the tunnel follows.
+        byte addressType = reply[3];
+        int addressLength = addressType switch
+        {
+            IPv4 => 4,
+            IPv6 => 16,
+            _ => Read(stream, count: 1)[0],
+        };
+        Read(stream, addressLength + sizeof(ushort));
     }
 }

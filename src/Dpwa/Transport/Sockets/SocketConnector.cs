@@ -4,8 +4,13 @@ using System.Net.Sockets;
 namespace Dpwa.Transport.Sockets;
 
 /// <summary>Resolves names and connects, blocking the calling thread. Supports IPv4 and IPv6.</summary>
+/// <remarks>
+/// A blocking connect takes no cancellation token, so cancellation closes the socket. The resulting exception is then turned
+/// back into a cancellation.
+/// </remarks>
 internal static class SocketConnector
 {
+    /// <summary>The timeout for each address of a host name except the last.</summary>
     private static readonly TimeSpan PerAddressTimeout = TimeSpan.FromMilliseconds(500);
 
     /// <summary>

@@ -6,6 +6,11 @@ using Dpwa.Transport.Security;
 namespace Dpwa.Transport.Sockets;
 
 /// <summary>Runs a worker with sockets and threads. With an identity, all connections are encrypted.</summary>
+/// <remarks>
+/// This is the real network behind <see cref="IHost"/>, which the simulator replaces. Work runs on
+/// <see cref="DedicatedThreads"/>, where it may block, so connecting is synchronous despite its signature. The host counts
+/// the running work, so that disposal can wait for it.
+/// </remarks>
 internal sealed class SocketHost(DpwaOptions options, WorkerIdentity? identity) : INetwork
 {
     /// <summary>The timeout for connections to end when the worker shuts down.</summary>
@@ -52,29 +57,31 @@ internal sealed class SocketHost(DpwaOptions options, WorkerIdentity? identity) 
 
     public ValueTask<IDuplex> ConnectAsync(WorkerAddress peer, TimeSpan timeout)
     {
-        using var late = new CancellationTokenSource(options.Timeout, Time);
-        using CancellationTokenSource silent = timeout < options.Timeout ? new(timeout, Time) : new();
-        using CancellationTokenRegistration giveUp = _closing.Token.Register(late.Cancel), giveUpToo = late.Token.Register(silent.Cancel);
+        // The caller's timeout limits only the TCP connection. The configured one also covers the TLS handshake.
+        using var totalTimeout = new CancellationTokenSource(options.Timeout, Time);
+        using CancellationTokenSource connectTimeout = timeout < options.Timeout ? new(timeout, Time) : new();
+        using CancellationTokenRegistration onClosing = _closing.Token.Register(totalTimeout.Cancel);
+        using CancellationTokenRegistration onTotalTimeout = totalTimeout.Token.Register(connectTimeout.Cancel);
+
         var proxy = Proxy.For(peer, Environment.GetEnvironmentVariable);
         IDuplex? duplex = null;
         try
         {
-            duplex = Open(SocketConnector.Connect(peer, proxy, silent.Token), $"{peer}");
+            duplex = Open(SocketConnector.Connect(peer, proxy, connectTimeout.Token), $"{peer}");
             if (duplex is TlsDuplex encrypted)
-                encrypted.Authenticate(peer.Name is "" ? null : peer.Name, late.Token);
+                encrypted.Authenticate(peer.Name is "" ? null : peer.Name, totalTimeout.Token);
             return new(duplex);
         }
-        catch (TransportException e) when ((duplex is null ? silent : late).IsCancellationRequested)
+        catch (TransportException e) when (duplex is null && connectTimeout.IsCancellationRequested)
         {
-            string time = $"within {(duplex is null ? timeout : options.Timeout).TotalSeconds:0.###} s";
-            if (duplex is null)
-            {
-                string text = proxy is null ? $"{peer} did not accept a connection {time}" : e.Failure.Text;
-                throw new TransportException(new(FailureKind.ConnectTimedOut, text), e);
-            }
-
-            throw new TransportException(
-                new(FailureKind.TimedOut, $"{peer} accepted the connection but did not complete the TLS handshake {time}"), e);
+            string text = proxy is null ? $"{peer} did not accept a connection within {timeout.TotalSeconds:0.###} s" : e.Failure.Text;
+            throw new TransportException(new Failure(FailureKind.ConnectTimedOut, text), e);
+        }
+        catch (TransportException e) when (duplex is not null && totalTimeout.IsCancellationRequested)
+        {
+            double seconds = options.Timeout.TotalSeconds;
+            string text = $"{peer} accepted the connection but did not complete the TLS handshake within {seconds:0.###} s";
+            throw new TransportException(new Failure(FailureKind.TimedOut, text), e);
         }
     }
 

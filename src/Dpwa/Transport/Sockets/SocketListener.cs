@@ -5,6 +5,10 @@ using System.Net.Sockets;
 namespace Dpwa.Transport.Sockets;
 
 /// <summary>Listens on a worker's address, or on each address of its host name.</summary>
+/// <remarks>
+/// Each address has a socket and a thread that accepts its clients. An address that this machine does not have is skipped as
+/// long as another one works, but a port that is in use or not permitted is always an error.
+/// </remarks>
 internal sealed class SocketListener : IDisposable
 {
     /// <summary>
@@ -16,6 +20,7 @@ internal sealed class SocketListener : IDisposable
     /// <summary>The first port that Linux uses for outgoing connections. Other systems begin at 49152.</summary>
     private const int FirstOutgoingPort = 32_768;
 
+    /// <summary>The pause after a local error in accepting, such as a lack of file descriptors.</summary>
     private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(50);
 
     /// <summary>The longest wait for a client. Not every system wakes the thread when the listener is disposed.</summary>

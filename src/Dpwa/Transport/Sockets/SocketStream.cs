@@ -58,9 +58,11 @@ internal sealed class SocketStream(NonBlockingSocket socket) : Stream
         int count = 0;
         while (!buffer.IsEmpty && socket.TryReceive(buffer, out count) && count == 0)
             socket.Wait(sends: false, receives: true);
-        int some = Math.Min(count, _first.Length - _firstCount);
-        buffer[..some].CopyTo(_first.AsSpan(_firstCount));
-        _firstCount += some;
+
+        // Keep the first bytes, so that a failed handshake can tell whether the peer does not use encryption.
+        int prefixLength = Math.Min(count, _first.Length - _firstCount);
+        buffer[..prefixLength].CopyTo(_first.AsSpan(_firstCount));
+        _firstCount += prefixLength;
         return count;
     }
 

@@ -24,6 +24,8 @@ internal sealed class TlsDuplex : IDuplex
     private ValueTask<int> _read;
     private bool _isAccepting;
     private bool _isReading;
+
+    /// <summary>The number of the caller's bytes that have been encrypted, but not yet reported as sent.</summary>
     private int _encrypted;
 
     public TlsDuplex(NonBlockingSocket socket, string remote, WorkerIdentity identity, TimeProvider time)

@@ -73,7 +73,7 @@ internal sealed class TlsHandshake(
                 throw new TransportException(IdentityFailures.Told(remote, IdentityFault.Encrypted), e);
             if (e is AuthenticationException)
                 throw new TransportException(Failed(e), e);
-            throw new TransportException(new(FailureKind.Closed, $"{remote} closed the connection during the TLS handshake"), e);
+            throw new TransportException(new Failure(FailureKind.Closed, $"{remote} closed the connection during the TLS handshake"), e);
         }
     }
 
@@ -122,7 +122,7 @@ internal sealed class TlsHandshake(
         if (first == FirstByte)
             return;
         if (first != Plain)
-            throw new TransportException(new(FailureKind.Protocol, $"{remote} does not speak the Dpwa protocol"));
+            throw new TransportException(new Failure(FailureKind.Protocol, $"{remote} does not speak the Dpwa protocol"));
         socket.TrySend(IdentityFailures.Message(IdentityFault.NotEncrypted, identity.Name), out _);
         socket.Linger();
         throw new TransportException(IdentityFailures.Detected(remote, IdentityFault.NotEncrypted));

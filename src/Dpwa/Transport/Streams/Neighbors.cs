@@ -10,12 +10,18 @@ namespace Dpwa.Transport.Streams;
 /// <remarks>
 /// A relay is a neighbor too. It forwards the broadcasts of those peers whose streams lead through it anyway. These streams stay open:
 /// they prove that the peer belongs to the run, and carry the packets for one receiver.
+/// <para>
+/// Not all workers can reach each other. Each therefore sends its neighbors its <see cref="Routes"/>: the workers that it
+/// hears itself, and those whose broadcasts it wants that neighbor to forward. The method and the threads of the streams call
+/// this class under one lock. It only queues frames, which a <see cref="FrameSender"/> then sends.
+/// </para>
 /// </remarks>
 internal sealed class Neighbors(WorkerContext context, Upload upload, StreamOwner owner) : INeighbors
 {
-    /// <summary>The number of intervals between two packets for which a frame may wait, and the least time.</summary>
+    /// <summary>The time for which a frame may wait in a queue, in intervals between two packets.</summary>
     private const int MaxWaitingIntervals = 8;
 
+    /// <summary>The lower limit of that time, for very short steps.</summary>
     private static readonly TimeSpan MinQueueTimeout = TimeSpan.FromMilliseconds(250);
 
     private readonly Lock _lock = new();
@@ -86,7 +92,7 @@ internal sealed class Neighbors(WorkerContext context, Upload upload, StreamOwne
             neighbor.Told = null;
 
             // The receipt of this first frame gives the round-trip time.
-            Tell(neighbor, Routes.None);
+            SendRoutes(neighbor, Routes.None);
             return neighbor.Sender;
         }
     }
@@ -162,9 +168,9 @@ internal sealed class Neighbors(WorkerContext context, Upload upload, StreamOwne
             foreach ((ulong id, Neighbor neighbor) in _all.Where(peer => peer.Value.Sender is not null))
             {
                 if (neighbor == Relay)
-                    Tell(neighbor, new(Heard: [], Wanted: relayed));
+                    SendRoutes(neighbor, new(Heard: [], Wanted: relayed));
                 else
-                    Tell(neighbor, new(heard, RouteThrough(neighbor, routed), UsesRelay: relayed.Contains(id)));
+                    SendRoutes(neighbor, new(heard, RouteThrough(neighbor, routed), UsesRelay: relayed.Contains(id)));
             }
 
             _sources = routed.Count - 1;
@@ -305,7 +311,7 @@ internal sealed class Neighbors(WorkerContext context, Upload upload, StreamOwne
         neighbor.Sender.Wake();
     }
 
-    private void Tell(Neighbor neighbor, Routes routes)
+    private void SendRoutes(Neighbor neighbor, Routes routes)
     {
         if (routes.IsSameAs(neighbor.Told))
             return;

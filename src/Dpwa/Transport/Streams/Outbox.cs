@@ -68,8 +68,14 @@ internal sealed class Outbox
             if (_routes is { } routes)
                 batch.Add(routes);
             _routes = null;
-            for (; _frames.Count > 0 && bytes < maxBytes; bytes += batch[^1].Length)
-                batch.Add(Dequeue());
+
+            while (_frames.Count > 0 && bytes < maxBytes)
+            {
+                Frame frame = Dequeue();
+                batch.Add(frame);
+                bytes += frame.Length;
+            }
+
             _rate.Sent(bytes, now);
         }
     }

@@ -22,15 +22,21 @@ internal sealed class SendingRate
     /// <summary>The weight of earlier batches in the estimate of the rate.</summary>
     private const double Decay = 0.8;
 
-    /// <summary>The lateness at which the round trip expires. A batch adds its relative delay, up to 1, or takes its lead off.</summary>
+    /// <summary>
+    /// The accumulated lateness at which the round trip is estimated anew. A late batch adds its relative delay, up to 1, and
+    /// an early batch subtracts its relative lead.
+    /// </summary>
     private const int MaxLateness = 8;
 
     /// <summary>The decay of a longer round trip, which our own queue may have caused, and of the longest interval.</summary>
     private const double SlowDecay = 0.97;
 
     private (long Bytes, TimeSpan Began) _batch;
+
+    /// <summary>The decaying sums over the confirmed batches. Their quotient is the rate.</summary>
     private (double Bytes, double Seconds) _delivered;
-    private double _shortest = double.MaxValue;
+
+    private double _shortestRoundTrip = double.MaxValue;
     private double _lateness;
 
     /// <summary>The longest recent interval in seconds. On a very slow link, a packet waits for several steps.</summary>
@@ -78,7 +84,9 @@ internal sealed class SendingRate
         if (_delivered.Bytes == 0)
             return 0;
         double elapsed = _batch.Bytes > 0 ? Math.Max(0, (now - _batch.Began).TotalSeconds - RoundTrip) : 0;
-        return Math.Min(_delivered.Bytes / _delivered.Seconds, (_delivered.Bytes + _batch.Bytes) / (_delivered.Seconds + elapsed));
+        double confirmedRate = _delivered.Bytes / _delivered.Seconds;
+        double rateIfConfirmedNow = (_delivered.Bytes + _batch.Bytes) / (_delivered.Seconds + elapsed);
+        return Math.Min(confirmedRate, rateIfConfirmedNow);
     }
 
     /// <summary>Returns the seconds that the peer will need for the batch and for the bytes that are queued behind it.</summary>
@@ -99,22 +107,24 @@ internal sealed class SendingRate
     {
         double seconds = interval.TotalSeconds;
         _interval = Math.Max(seconds, SlowDecay * _interval);
-        return BytesPerSecond(now) * Math.Max(TargetFor(seconds) - Backlog(now, queued), MinIntervals * seconds);
+        double secondsToFill = TargetFor(seconds) - Backlog(now, queued);
+        return BytesPerSecond(now) * Math.Max(secondsToFill, MinIntervals * seconds);
     }
 
     private void UpdateRoundTrip(double seconds)
     {
-        if (seconds < _shortest)
+        if (seconds < _shortestRoundTrip)
         {
-            _shortest = seconds;
+            _shortestRoundTrip = seconds;
             RoundTrip = seconds;
         }
         else if (Math.Abs(seconds - RoundTrip) >= RoundTrip / 2)
         {
-            RoundTrip = Math.Max(_shortest, SlowDecay * RoundTrip);
+            RoundTrip = Math.Max(_shortestRoundTrip, SlowDecay * RoundTrip);
         }
 
-        _lateness = Math.Max(0, _lateness + Math.Min(1, seconds / TargetFor(_interval) - 1));
+        double relativeDelay = seconds / TargetFor(_interval) - 1;
+        _lateness = Math.Max(0, _lateness + Math.Min(1, relativeDelay));
         if (_lateness >= MaxLateness)
         {
             // The batches have stayed late although they became smaller, so the round trip itself has grown.

@@ -35,13 +35,16 @@ internal sealed class StreamMesh(RpcEndpoint endpoint, StreamOwner owner) : IStr
     /// <summary>The time between two attempts to open the missing streams, and between two updates of the routes.</summary>
     private static readonly TimeSpan Tick = TimeSpan.FromMilliseconds(250);
 
+    /// <summary>The value in <see cref="_notBefore"/> while an attempt is in progress.</summary>
+    private static readonly TimeSpan WhileDialing = TimeSpan.MaxValue;
+
     private readonly Lock _lock = new();
     private readonly Alarm _alarm = new(endpoint);
     private readonly Neighbors _neighbors = new(endpoint, endpoint.Upload, owner);
     private readonly SequenceTracker _sequences = new();
     private readonly List<Link> _links = [];
 
-    /// <summary>The time before which each peer is not dialed again; the maximum during an attempt.</summary>
+    /// <summary>The time before which each peer is not dialed again.</summary>
     private readonly Dictionary<ulong, TimeSpan> _notBefore = [];
 
     private volatile bool _isClosed;
@@ -97,7 +100,7 @@ internal sealed class StreamMesh(RpcEndpoint endpoint, StreamOwner owner) : IStr
         owner.Contacts?.Note(peer, failure: default);
         lock (_lock)
         {
-            if (_notBefore.GetValueOrDefault(peer.Id) != TimeSpan.MaxValue)
+            if (_notBefore.GetValueOrDefault(peer.Id) != WhileDialing)
                 _notBefore.Remove(peer.Id);
         }
 
@@ -128,7 +131,7 @@ internal sealed class StreamMesh(RpcEndpoint endpoint, StreamOwner owner) : IStr
         {
             if (endpoint.Now < _notBefore.GetValueOrDefault(id) || peer.ScoreIfAvailable(endpoint.Now) is null)
                 return;
-            _notBefore[id] = TimeSpan.MaxValue;
+            _notBefore[id] = WhileDialing;
         }
 
         endpoint.RunInBackground(() => DialAsync(peer, sends: sendsSince is null));
