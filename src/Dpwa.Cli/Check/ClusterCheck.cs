@@ -36,6 +36,11 @@ internal sealed record WorkerReport(
 }
 
 /// <summary>Checks from this machine whether each worker can be reached, and says how to fix problems.</summary>
+/// <remarks>
+/// <c>dpwa check</c> calls this first, and passes the reports to <see cref="Diagnosis"/>. Each worker's host is resolved,
+/// all its addresses are probed in parallel, and the best outcome counts. The reports are then compared to find workers
+/// that share a port or have different models. The class has no mutable state.
+/// </remarks>
 /// <param name="probe">Connects to the workers, as <see cref="WorkerProbe.ProbeAsync"/> does.</param>
 internal sealed class ClusterCheck(
     IHostLookup hosts, Func<WorkerAddress, IPEndPoint, CancellationToken, Task<ProbeResult>> probe, PortCheck ports)
@@ -46,20 +51,20 @@ internal sealed class ClusterCheck(
         WorkerReport[] reports = await Task.WhenAll(workers.Select(worker => CheckAsync(worker, ct)));
         reports = [.. reports.Select(report => CompareAddresses(report, reports))];
         bool hasOtherMachines = reports.Any(report => report is { IsLocal: false, Addresses.Count: > 0 });
-        return CompareModels([.. reports.Select(report => hasOtherMachines && IsOnlyHere(report.Addresses) ? report with
-        {
-            Advice =
-            [
-                .. report.Advice,
-                $"Workers on other machines cannot reach it, because '{report.Endpoint.Host}' is a loopback address. "
-                + "Use this machine's network name or IP address.",
-            ],
-        } : report)]);
+        if (hasOtherMachines) reports = [.. reports.Select(WarnOfLoopback)];
+        return CompareModels(reports);
     }
 
     /// <summary>Checks the workers of a run with a token, many of which can be reached only through a peer.</summary>
-    public async Task<IReadOnlyList<WorkerReport>> RunAsync(ClusterView view, CancellationToken ct = default) =>
-        CompareModels(await Task.WhenAll(view.Workers.Select(async seen => seen switch
+    public async Task<IReadOnlyList<WorkerReport>> RunAsync(ClusterView view, CancellationToken ct = default)
+    {
+        WorkerReport[] reports = await Task.WhenAll(view.Workers.Select(worker => CheckWatchedAsync(worker, ct)));
+        return CompareModels(reports);
+    }
+
+    /// <summary>Makes a report from the result of a status query, and probes the worker only if that leaves questions open.</summary>
+    private async Task<WorkerReport> CheckWatchedAsync(WorkerView seen, CancellationToken ct) =>
+        seen switch
         {
             { State: WatchState.Running, Through: { } peer, Status: { } status } =>
                 new WorkerReport(seen.Endpoint, CheckState.Running, [], IsLocal: false,
@@ -67,17 +72,17 @@ internal sealed class ClusterCheck(
                 {
                     Fingerprint = status.Fingerprint,
                 },
-            { State: WatchState.Left } => new(seen.Endpoint, CheckState.NotRunning, [], IsLocal: false, []),
+            { State: WatchState.Left } => new WorkerReport(seen.Endpoint, CheckState.NotRunning, [], IsLocal: false, []),
             { State: not WatchState.Running, Endpoint.HasAddress: false } =>
-                new(seen.Endpoint, CheckState.NotRunning, [], IsLocal: false,
+                new WorkerReport(seen.Endpoint, CheckState.NotRunning, [], IsLocal: false,
                     ["This worker has not joined yet. Run 'dpwa token' to print the token for its machine."]),
-            { Failure.IsAway: true, IsAbsent: false } => new(seen.Endpoint, CheckState.TimedOut, [], IsLocal: false,
+            { Failure.IsAway: true, IsAbsent: false } => new WorkerReport(seen.Endpoint, CheckState.TimedOut, [], IsLocal: false,
                 [
                     "This worker does not respond, directly or through a peer. "
                     + "If it has crashed, run the join command again on its machine to rejoin with the same rank.",
                 ]),
             _ => await CheckAsync(seen.Endpoint, ct),
-        })));
+        };
 
     private async Task<WorkerReport> CheckAsync(WorkerAddress worker, CancellationToken ct)
     {
@@ -88,14 +93,14 @@ internal sealed class ClusterCheck(
                 ? $"Cannot resolve the host '{worker.Host}': the DNS lookup failed. "
                     + "Check the network and the DNS settings of this machine, or use an IP address."
                 : $"Unknown host '{worker.Host}'. Correct the name, use an IP address, or add the host to DNS or to the hosts file.";
-            return new(worker, CheckState.Unresolved, [], IsLocal: false, [advice]);
+            return new WorkerReport(worker, CheckState.Unresolved, [], IsLocal: false, [advice]);
         }
 
         bool isLocal = addresses.Any(hosts.IsOwn);
         if (worker.Port == 0)
         {
             const string advice = "Port 0 selects a random port, so other workers cannot find this worker. Set a fixed port.";
-            return new(worker, CheckState.NoPort, addresses, isLocal, [advice]);
+            return new WorkerReport(worker, CheckState.NoPort, addresses, isLocal, [advice]);
         }
 
         ProbeResult found = await ProbeAsync(worker, addresses, ct);
@@ -104,7 +109,7 @@ internal sealed class ClusterCheck(
             // The worker may have started since the first probe.
             found = await ProbeAsync(worker, addresses, ct);
             if (found.Outcome is ProbeOutcome.Refused)
-                return new(worker, CheckState.CannotListen, addresses, isLocal, [Sentence(problem, worker)]);
+                return new WorkerReport(worker, CheckState.CannotListen, addresses, isLocal, [AsSentence(problem, worker)]);
         }
 
         CheckState state = found.Outcome switch
@@ -115,15 +120,17 @@ internal sealed class ClusterCheck(
             ProbeOutcome.Silent or ProbeOutcome.TimedOut => CheckState.TimedOut,
             _ => CheckState.Unreachable,
         };
-        string?[] texts = [found.Failure is { } failure ? $"{failure.Text.TrimEnd('.')}." : null, Advice(worker, found)];
-        return new(worker, state, addresses, isLocal, [.. texts.OfType<string>()]) { Fingerprint = found.Fingerprint };
+        List<string> sentences = [];
+        if (found.Failure is { } failure) sentences.Add($"{failure.Text.TrimEnd('.')}.");
+        if (Advice(worker, found) is { } remedy) sentences.Add(remedy);
+        return new WorkerReport(worker, state, addresses, isLocal, sentences) { Fingerprint = found.Fingerprint };
     }
 
     // A worker may not listen on all addresses of its host, which may even include another machine's. Use the best
     // result.
     private async Task<ProbeResult> ProbeAsync(WorkerAddress worker, IReadOnlyList<IPAddress> addresses, CancellationToken ct)
     {
-        ProbeResult[] found = await Task.WhenAll(addresses.Select(address => probe(worker, new(address, worker.Port), ct)));
+        ProbeResult[] found = await Task.WhenAll(addresses.Select(address => probe(worker, new IPEndPoint(address, worker.Port), ct)));
         return found.MinBy(result => result.Outcome)!;
     }
 
@@ -200,11 +207,19 @@ internal sealed class ClusterCheck(
             : report)];
     }
 
+    private static WorkerReport WarnOfLoopback(WorkerReport report)
+    {
+        if (!ListensOnlyOnLoopback(report.Addresses)) return report;
+        string advice = $"Workers on other machines cannot reach it, because '{report.Endpoint.Host}' is a loopback address. "
+            + "Use this machine's network name or IP address.";
+        return report with { Advice = [.. report.Advice, advice] };
+    }
+
     // A worker whose own host name is 127.0.1.1 listens on all addresses.
-    private static bool IsOnlyHere(IReadOnlyList<IPAddress> addresses) =>
+    private static bool ListensOnlyOnLoopback(IReadOnlyList<IPAddress> addresses) =>
         addresses.Count > 0 && addresses.All(IPAddress.IsLoopback) && !addresses.Contains(SocketListener.DebianOwnName);
 
-    private static string Sentence(string problem, WorkerAddress worker)
+    private static string AsSentence(string problem, WorkerAddress worker)
     {
         // The output already starts with the file and line.
         string source = $"{worker.Source}: ";
@@ -239,13 +254,13 @@ internal sealed class WorkerProbe(Operator me)
     /// <summary>Tests whether a worker answers at an address. Network failures are returned, not thrown.</summary>
     public async Task<ProbeResult> ProbeAsync(WorkerAddress worker, IPEndPoint endpoint, CancellationToken ct)
     {
-        using var late = new CancellationTokenSource(me.Options.Timeout);
-        using var either = CancellationTokenSource.CreateLinkedTokenSource(late.Token, ct);
+        using var deadline = new CancellationTokenSource(me.Options.Timeout);
+        using var linked = CancellationTokenSource.CreateLinkedTokenSource(deadline.Token, ct);
         try
         {
             WorkerAddress there = worker with { Host = endpoint.Address.ToString(), Port = endpoint.Port };
             using WorkerQuery query = me.Query(there);
-            return new(ProbeOutcome.Running, await query.GreetAsync(either.Token).WaitAsync(ct));
+            return new(ProbeOutcome.Running, await query.GreetAsync(linked.Token).WaitAsync(ct));
         }
         catch (TransportException e)
         {
@@ -258,7 +273,7 @@ internal sealed class WorkerProbe(Operator me)
                 (FailureKind.Unreachable, _) => new(ProbeOutcome.Unreachable, Failure: e.Failure),
                 (FailureKind.TimedOut, _) => new(ProbeOutcome.Silent),
                 // This side closed the connection because there was no answer.
-                (FailureKind.Closed, _) when late.IsCancellationRequested => new(ProbeOutcome.Silent),
+                (FailureKind.Closed, _) when deadline.IsCancellationRequested => new(ProbeOutcome.Silent),
                 _ => new(ProbeOutcome.Mismatch, Failure: e.Failure),
             };
         }

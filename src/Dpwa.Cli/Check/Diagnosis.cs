@@ -25,28 +25,34 @@ internal enum FindingKind
 internal sealed record Finding(string Worker, FindingKind Kind, bool IsProblem, string Text);
 
 /// <summary>Finds problems of the setup and the network in what workers report. <c>dpwa status</c> shows those of the training.</summary>
+/// <remarks>
+/// <see cref="ClusterCheck"/> sees only what this machine can reach. <c>dpwa check</c> then calls <see cref="Examine"/>,
+/// which compares what the running workers report about their versions, peers and links, and loads the keys of local
+/// workers.
+/// </remarks>
 internal static class Diagnosis
 {
-    private static readonly TimeSpan ExpiresSoon = TimeSpan.FromDays(14);
+    /// <summary>A certificate that expires within this time causes a warning.</summary>
+    private static readonly TimeSpan ExpiryWarningPeriod = TimeSpan.FromDays(14);
 
     // An exchange proves for this long that the peer is running.
-    private static readonly TimeSpan Recently = TimeSpan.FromMinutes(1);
+    private static readonly TimeSpan MaxExchangeAge = TimeSpan.FromMinutes(1);
 
     /// <summary>Returns all findings, in the order of the workers.</summary>
     /// <param name="view">The same workers in the same order, with their last exchanges; null if none is running.</param>
     public static IReadOnlyList<Finding> Examine(DpwaOptions options, IReadOnlyList<WorkerReport> reports, ClusterView? view)
     {
-        var found = reports.Where(report => report.IsLocal).SelectMany(report => Identity(options, report)).ToList();
+        var found = reports.Where(report => report.IsLocal).SelectMany(report => CheckIdentity(options, report)).ToList();
         if (view is not null)
         {
             IReadOnlyList<WorkerLink> links = Links.Of(view);
             IEnumerable<Finding?> seen = reports.Zip(
-                view.Workers, (report, worker) => report.HasAnswered ? NoStatus(worker) : OnlyHere(report, view));
+                view.Workers, (report, worker) => report.HasAnswered ? FindMissingStatus(worker) : FindUnreachableFromHere(report, view));
             found.AddRange(seen.OfType<Finding>());
-            found.AddRange([.. DuplicateNames(view), .. Versions(view)]);
+            found.AddRange([.. DuplicateNames(view), .. CompareVersions(view)]);
 
-            // With gossip, each machine has other addresses: its own, and those of its tunnels.
-            found.AddRange(options.Discovery?.Gossip is null ? Configurations(view) : []);
+            // In a run with a token, machines may know a worker by different addresses, such as tunnels, so do not compare them.
+            if (options.Discovery?.Gossip is null) found.AddRange(CompareConfigurations(view));
             found.AddRange([.. Links.Failures(view, links), .. Links.Slow(view, links)]);
         }
 
@@ -66,14 +72,14 @@ internal static class Diagnosis
     }
 
     /// <summary>Checks the certificate of <c>tls</c>, or the secret of <c>cluster_key</c>, of a worker of this machine.</summary>
-    private static IEnumerable<Finding> Identity(DpwaOptions options, WorkerReport report)
+    private static IEnumerable<Finding> CheckIdentity(DpwaOptions options, WorkerReport report)
     {
         string name = report.Endpoint.Name;
         try
         {
             // Certificates that are derived from a cluster key do not expire: each process creates its own.
             if (WorkerIdentity.Load(options, name) is not { } identity || options.Tls is null) return [];
-            if (identity.ValidUntil - options.TimeProvider.GetUtcNow() > ExpiresSoon) return [];
+            if (identity.ValidUntil - options.TimeProvider.GetUtcNow() > ExpiryWarningPeriod) return [];
             return
             [
                 Warning(name, FindingKind.Identity,
@@ -86,11 +92,12 @@ internal static class Diagnosis
             // A running worker has already read its key, and needs the file only after a restart.
             bool isRunning = report.HasAnswered;
             string consequence = isRunning ? "will fail to authenticate after a restart" : "cannot authenticate";
-            return e.Errors.Select(error => new Finding(name, FindingKind.Identity, !isRunning, $"This worker {consequence}: {error}."));
+            return e.Errors.Select(error =>
+                new Finding(name, FindingKind.Identity, IsProblem: !isRunning, $"This worker {consequence}: {error}."));
         }
     }
 
-    private static Finding? NoStatus(WorkerView worker) => worker.Failure is not { } failure ? null
+    private static Finding? FindMissingStatus(WorkerView worker) => worker.Failure is not { } failure ? null
         : Warning(worker.Endpoint.Name, FindingKind.NoStatus,
             $"This worker is reachable but does not report its status: {failure.Sentence.TrimEnd('.')}.");
 
@@ -98,7 +105,7 @@ internal static class Diagnosis
     /// Finds a worker that other workers can reach but this machine cannot. The cause is the network between them and
     /// this machine.
     /// </summary>
-    private static Finding? OnlyHere(WorkerReport report, ClusterView view)
+    private static Finding? FindUnreachableFromHere(WorkerReport report, ClusterView view)
     {
         // If a port of this machine refuses connections, nothing listens on it.
         if (report is { IsLocal: true, State: CheckState.NotRunning or CheckState.CannotListen }) return null;
@@ -108,7 +115,7 @@ internal static class Diagnosis
             where worker.Status!.Peers.Any(peer => peer.Name == name && peer.LastError is null)
             let last = worker.News.LastOrDefault(exchange => exchange.Peer == name && exchange.Outcome is UpdateOutcome.Averaged)
             let ago = worker.Status!.Now - last.At
-            where last.Peer is not null && ago < Recently
+            where last.Peer is not null && ago < MaxExchangeAge
             select (worker.Endpoint.Name, Ago: ago)).ToArray();
         if (others.Length == 0) return null;
         string peers = Screen.Names([.. others.Select(other => other.Name)]);
@@ -118,7 +125,7 @@ internal static class Diagnosis
             + $"and make sure that {report.Endpoint.Host} resolves to the correct address on this machine.");
     }
 
-    private static IEnumerable<Finding> Versions(ClusterView view)
+    private static IEnumerable<Finding> CompareVersions(ClusterView view)
     {
         // OrderBy is stable: without a majority, the version of the first worker counts.
         IGrouping<string, WorkerView>[] versions =
@@ -137,7 +144,7 @@ internal static class Diagnosis
     /// started with another file; a program that adds and removes peers is another possible reason, so this is not a
     /// problem by itself.
     /// </summary>
-    private static IEnumerable<Finding> Configurations(ClusterView view)
+    private static IEnumerable<Finding> CompareConfigurations(ClusterView view)
     {
         const string remedy = "It may have been started with a different configuration. "
             + "Use the same file for all workers, and restart those that loaded an older version.";

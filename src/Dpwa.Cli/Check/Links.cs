@@ -11,6 +11,10 @@ internal sealed record WorkerLink(string From, string To, PeerStatus Seen);
 /// Finds problems between workers that are both running, such as a slow network or a firewall that blocks one
 /// direction.
 /// </summary>
+/// <remarks>
+/// Nothing is measured here. Each worker keeps statistics about its peers, and <c>dpwa check</c> reads them from its
+/// status. A link has a direction, so a pair of workers has two, and comparing them reveals a one-way block.
+/// </remarks>
 internal static class Links
 {
     // A link is slow if its speed is below this fraction of the median.
@@ -18,7 +22,10 @@ internal static class Links
 
     // After this many failures in a row, the next attempts will probably fail too. One or two may be due to a peer that
     // was restarting.
-    private const int Persistent = 3;
+    private const int PersistentFailures = 3;
+
+    // Speeds are compared only if at least this many links have been measured.
+    private const int MinLinksForMedian = 3;
 
     /// <summary>Returns the links between running workers that have been used at least once.</summary>
     public static IReadOnlyList<WorkerLink> Of(ClusterView view)
@@ -53,16 +60,21 @@ internal static class Links
     /// </summary>
     public static IEnumerable<Finding> Failures(ClusterView view, IReadOnlyList<WorkerLink> links)
     {
-        foreach (IGrouping<(string To, FailureKind Kind, bool IsProblem), WorkerLink> alike in links.Where(link => link.Seen.IsFailing)
-            .GroupBy(link => (link.To, Kind: link.Seen.LastFailure, IsProblem: link.Seen.FailuresInARow >= Persistent)))
+        IEnumerable<IGrouping<(string, FailureKind, bool), WorkerLink>> groups = links
+            .Where(link => link.Seen.IsFailing)
+            .GroupBy(link => (link.To, link.Seen.LastFailure, link.Seen.FailuresInARow >= PersistentFailures));
+        foreach (IGrouping<(string, FailureKind, bool), WorkerLink> alike in groups)
         {
             (string to, FailureKind kind, bool isProblem) = alike.Key;
             string who = Screen.Names([.. alike.Select(link => link.From)]);
             long tries = alike.Min(link => link.Seen.FailuresInARow);
-            string advice = Advice(view.Workers.First(worker => worker.Endpoint.Name == to).Endpoint, kind, isProblem, [.. alike], links);
-            yield return new(to, FindingKind.Link, isProblem,
-                $"This worker is running, but {who} failed to exchange with it{(tries > 1 ? $" {tries:N0} times in a row" : "")}: "
-                + $"{alike.First().Seen.LastError!.TrimEnd('.')}.{advice}");
+            string howOften = tries > 1 ? $" {tries:N0} times in a row" : "";
+            string error = alike.First().Seen.LastError!.TrimEnd('.');
+
+            WorkerAddress target = view.Workers.First(worker => worker.Endpoint.Name == to).Endpoint;
+            string advice = Advice(target, kind, isProblem, [.. alike], links);
+            yield return new Finding(to, FindingKind.Link, isProblem,
+                $"This worker is running, but {who} failed to exchange with it{howOften}: {error}.{advice}");
         }
     }
 
@@ -70,19 +82,20 @@ internal static class Links
     public static IEnumerable<Finding> Slow(ClusterView view, IReadOnlyList<WorkerLink> links)
     {
         double[] speeds = [.. links.Select(link => link.Seen.Throughput).OfType<double>().Order()];
-        if (speeds.Length < 3) yield break;
+        if (speeds.Length < MinLinksForMedian) yield break;
         double median = speeds[speeds.Length / 2];
         foreach (WorkerLink link in links.Where(link => link.Seen.Throughput < SlowShare * median))
         {
             double speed = link.Seen.Throughput!.Value;
             long bytes = view.Workers.First(worker => worker.Endpoint.Name == link.To).Status!.SnapshotBytes;
-            yield return new(link.From, FindingKind.SlowLink, IsProblem: false,
+            yield return new Finding(link.From, FindingKind.SlowLink, IsProblem: false,
                 $"This worker receives parameters from {link.To} at only {Numbers.Bytes(speed)}/s "
                 + $"(median of all links: {Numbers.Bytes(median)}/s), so sending the {Numbers.Bytes(bytes)} model takes "
                 + $"{bytes / speed:0.##} s. Check the network between the two machines.");
         }
     }
 
+    /// <summary>Returns what to do about failing links to a worker, with a leading space; empty if there is no advice.</summary>
     private static string Advice(
         WorkerAddress worker, FailureKind kind, bool isProblem, WorkerLink[] failing, IReadOnlyList<WorkerLink> links)
     {

@@ -3,6 +3,7 @@ using System.Text.Json.Nodes;
 using Dpwa.Cli.Check;
 using Dpwa.Cli.Output;
 using Dpwa.Cli.Run;
+using Dpwa.Cli.Run.Machine;
 using Dpwa.Cli.Watch;
 using Dpwa.Hosting;
 using Dpwa.Transport.Security;
@@ -15,6 +16,9 @@ namespace Dpwa.Cli.Commands;
 /// <summary>The command <c>dpwa check</c>. It probes each worker, and prints the <see cref="Diagnosis"/> as text or JSON.</summary>
 internal sealed class CheckCommand : DpwaCommand
 {
+    /// <summary>A larger table of links does not fit a terminal. Problems are also reported in words.</summary>
+    private const int MaxWorkersInLinkTable = 8;
+
     private readonly Option<string> _path = RunningConfig();
     private readonly Option<double> _timeout = AnswerTimeout();
     private readonly Option<bool> _running = Flag("--running", "Exit with 1 unless every worker is running.");
@@ -37,13 +41,13 @@ internal sealed class CheckCommand : DpwaCommand
         var timeout = TimeSpan.FromSeconds(arguments.GetValue(_timeout));
         (IReadOnlyList<WorkerReport> reports, ClusterView? view) = await CheckAsync(options, timeout, ct);
         IReadOnlyList<Finding> findings = Diagnosis.Examine(options, reports, view);
-        bool isRight = IsRight(reports, findings, mustRun: arguments.GetValue(_running));
-        if (arguments.GetValue(_json)) PrintJson(path, options, isRight, reports, view, findings);
+        bool hasPassed = HasPassed(reports, findings, mustRun: arguments.GetValue(_running));
+        if (arguments.GetValue(_json)) PrintJson(path, options, hasPassed, reports, view, findings);
         else PrintText(path, options, reports, view, findings);
-        return isRight ? ExitCode.Ok : ExitCode.Failed;
+        return hasPassed ? ExitCode.Ok : ExitCode.Failed;
     }
 
-    private static bool IsRight(IReadOnlyList<WorkerReport> reports, IReadOnlyList<Finding> findings, bool mustRun)
+    private static bool HasPassed(IReadOnlyList<WorkerReport> reports, IReadOnlyList<Finding> findings, bool mustRun)
     {
         if (reports.Any(report => report.IsProblem) || findings.Any(finding => finding.IsProblem)) return false;
         if (!mustRun) return true;
@@ -60,7 +64,7 @@ internal sealed class CheckCommand : DpwaCommand
         }
 
         var me = Operator.Of(options, timeout);
-        var check = new ClusterCheck(new SystemHostLookup(timeout), new WorkerProbe(me).ProbeAsync, new(me.Host, options));
+        var check = new ClusterCheck(new SystemHostLookup(timeout), new WorkerProbe(me).ProbeAsync, new PortCheck(me.Host, options));
         if (options.Discovery?.Gossip is not null)
         {
             // Get the status first, because a worker that answers through a peer is as good as one that can be reached.
@@ -71,30 +75,26 @@ internal sealed class CheckCommand : DpwaCommand
 
         // Get the status only of the workers that answer the probe, because the others would cause more timeouts.
         IReadOnlyList<WorkerReport> reports = await check.RunAsync(options.Workers, ct);
-        WorkerAddress[] there = [.. reports.Where(report => report.HasAnswered).Select(report => report.Endpoint)];
-        if (there.Length == 0) return (reports, null);
-        using ClusterWatch watch = me.Watch(there, withSketches: false);
+        WorkerAddress[] answering = [.. reports.Where(report => report.HasAnswered).Select(report => report.Endpoint)];
+        if (answering.Length == 0) return (reports, null);
+        using ClusterWatch watch = me.Watch(answering, withSketches: false);
         ClusterView view = await watch.AskAsync(ct);
         var asked = view.Workers.ToDictionary(worker => worker.Endpoint.Name, StringComparer.Ordinal);
-        return (reports, view with
-        {
-            Workers =
-            [
-                .. options.Workers.Select(worker => asked.GetValueOrDefault(worker.Name) ?? new(worker, WatchState.Waiting, view.At)),
-            ],
-        });
+        IEnumerable<WorkerView> allWorkers = options.Workers
+            .Select(worker => asked.GetValueOrDefault(worker.Name) ?? new WorkerView(worker, WatchState.Waiting, view.At));
+        return (reports, view with { Workers = [.. allWorkers] });
     }
 
     private static void PrintJson(
         string path,
         DpwaOptions options,
-        bool isRight,
+        bool hasPassed,
         IReadOnlyList<WorkerReport> reports,
         ClusterView? view,
         IReadOnlyList<Finding> findings) => Json.Print(new JsonObject
         {
             ["config"] = path,
-            ["ok"] = isRight,
+            ["ok"] = hasPassed,
             ["topology"] = Json.Word(options.Topology),
             ["workers"] = Json.Array(reports.Select(ToJson)),
             ["links"] = Json.Array((view is null ? [] : Links.Of(view)).Select(ToJson)),
@@ -144,8 +144,7 @@ internal sealed class CheckCommand : DpwaCommand
         console.MarkupLineInterpolated($"[green]{path} is valid[/]: {Screen.Plural(reports.Count, "worker")}, method {method}.");
         console.Write(TableOf(reports));
 
-        // A larger table does not fit a terminal. Problems are also reported in words.
-        if (view?.Running.Count() <= 8 && Links.Of(view) is { Count: > 0 } links)
+        if (view?.Running.Count() <= MaxWorkersInLinkTable && Links.Of(view) is { Count: > 0 } links)
             console.Write(Links.Table(links, [.. view.Running.Select(worker => worker.Endpoint.Name)]));
         if (reports.All(report => report.State is CheckState.NotRunning or CheckState.NoPort))
             console.WriteLine($"No worker is running. Start them with 'dpwa run{RunPlan.ConfigOption(path)} -- COMMAND'.");

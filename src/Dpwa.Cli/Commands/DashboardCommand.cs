@@ -10,6 +10,10 @@ using static Dpwa.Cli.CommonOptions;
 
 namespace Dpwa.Cli.Commands;
 
+/// <summary>The command <c>dpwa dashboard</c>, which shows the workers in a browser.</summary>
+/// <remarks>
+/// It passes each update of a <see cref="ClusterWatch"/> to a <see cref="DashboardServer"/>, until the user presses Ctrl-C.
+/// </remarks>
 internal sealed class DashboardCommand : DpwaCommand
 {
     private readonly Option<string> _path = RunningConfig();

@@ -6,6 +6,10 @@ using static Dpwa.Cli.CommonOptions;
 
 namespace Dpwa.Cli.Commands;
 
+/// <summary>The command <c>dpwa init</c>, which writes a first configuration.</summary>
+/// <remarks>
+/// The file comes from a text template, so that it can explain its settings in comments.
+/// </remarks>
 internal sealed class InitCommand : DpwaCommand
 {
     private readonly Option<string> _path = Config("Configuration file to create.");

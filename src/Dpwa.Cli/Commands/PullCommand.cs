@@ -6,6 +6,7 @@ using Dpwa.Configuration;
 using Dpwa.Joining;
 using Dpwa.Keeping;
 using Dpwa.Monitoring;
+using Dpwa.Peers;
 using Dpwa.Run.StateTransfer;
 using Dpwa.Transport;
 using Dpwa.Transport.Rpc;
@@ -15,6 +16,12 @@ using Spectre.Console;
 
 namespace Dpwa.Cli.Commands;
 
+/// <summary>The command <c>dpwa pull</c>, which saves the model of a run as a safetensors file.</summary>
+/// <remarks>
+/// The command authenticates with the token's key, but takes no rank. It asks the token's addresses for their manifests,
+/// which describe the models that they offer, and downloads the most advanced one. A source may leave or replace its model
+/// during the download, so each attempt chooses the source again.
+/// </remarks>
 internal sealed class PullCommand : DpwaCommand
 {
     /// <summary>The number of downloads that may fail, because their source has left or has replaced its model.</summary>
@@ -48,15 +55,25 @@ internal sealed class PullCommand : DpwaCommand
             throw new LaunchException("The last argument must name a safetensors file, as in 'dpwa pull TOKEN model.safetensors'.");
         JoinToken token = TokenArgument.Read(second is null ? null : first, "'dpwa pull'");
         Writable.Require(path);
+
         var options = new DpwaOptions { Cluster = token.Cluster, Run = arguments.GetValue(_run) ?? "", Timeout = TimeSpan.FromSeconds(10) };
         await using var host = new SocketHost(options, ClusterKey.Parse(path: null, token.Key).Mint(token.Cluster, name));
-        var self = new RpcEndpoint(new(name, "", 0), options, new([]), new(), incarnation: 0, host, WorkerLog.Of(options));
+        var ownAddress = new WorkerAddress(name, Host: "", Port: 0);
+        var self = new RpcEndpoint(ownAddress, options, new PeerList([]), new Random(), incarnation: 0, host, WorkerLog.Of(options));
+        return await PullAsync(self, token, path);
+    }
+
+    /// <summary>Downloads the model to a file, with retries, and returns the exit code.</summary>
+    private static async Task<int> PullAsync(RpcEndpoint self, JoinToken token, string path)
+    {
         ModelCopy? copy = null;
         for (int attempt = 1; attempt <= MaxAttempts; attempt++)
         {
-            (ModelReader reader, Manifest manifest) = await FindAsync(self, token);
-            copy = copy?.Manifest.Layout.Fingerprint == manifest.Layout.Fingerprint ? copy : new(self, manifest);
-            if (await DownloadAsync(reader, manifest, copy) is { Exists: true } failure)
+            (ModelReader reader, Manifest manifest) = await FindSourceAsync(self, token);
+            if (copy is null || copy.Manifest.Layout.Fingerprint != manifest.Layout.Fingerprint) copy = new ModelCopy(self, manifest);
+
+            Failure failure = await DownloadAsync(reader, manifest, copy);
+            if (failure.Exists)
             {
                 string why = failure.Kind == FailureKind.NotReady ? $"{NameOf(reader)} has replaced its model" : failure.Text;
                 Screen.PrintErrors($"Attempt {attempt} of {MaxAttempts} has failed: {why}.");
@@ -75,9 +92,9 @@ internal sealed class PullCommand : DpwaCommand
         return ExitCode.Failed;
     }
 
-    /// <summary>Returns the source that is furthest. Workers behind a relay are asked only if that has no model.</summary>
+    /// <summary>Returns the source with the most advanced model. Workers behind a relay are asked only if the relay has none.</summary>
     /// <exception cref="LaunchException">There is none.</exception>
-    private static async Task<(ModelReader, Manifest)> FindAsync(RpcEndpoint self, JoinToken token)
+    private static async Task<(ModelReader, Manifest)> FindSourceAsync(RpcEndpoint self, JoinToken token)
     {
         (ModelReader, Manifest Manifest)? best = null;
         string? why = null;
@@ -88,10 +105,11 @@ internal sealed class PullCommand : DpwaCommand
                 var client = new RendezvousClient(self, address);
                 string name = await client.GreetAsync();
                 why = $"{Words.Run(self.Options.Run)} has none. Check --run. A relay with --keep gets a model after the first steps.";
-                if (await TryAsync(name, () => self.Host.ConnectAsync(address)) || name != Relay.Name)
-                    continue;
+                bool hasModel = await ConsiderSourceAsync(name, () => self.Host.ConnectAsync(address));
+                if (hasModel || name != Relay.Name) continue;
+
                 foreach (string worker in Enumerable.Range(0, token.Workers).Select(WorkerNames.NameOf))
-                    await TryAsync(worker, () => client.OpenCircuitAsync(worker));
+                    await ConsiderSourceAsync(worker, () => client.OpenCircuitAsync(worker));
             }
             catch (TransportException e)
             {
@@ -103,7 +121,8 @@ internal sealed class PullCommand : DpwaCommand
 
         return best ?? throw new LaunchException($"Cannot pull the model: {why}");
 
-        async Task<bool> TryAsync(string name, Func<ValueTask<IDuplex>> connect)
+        // Asks a source for its manifest, and remembers it if it is the best so far. Returns whether it has a model.
+        async Task<bool> ConsiderSourceAsync(string name, Func<ValueTask<IDuplex>> connect)
         {
             var reader = new ModelReader(self, name, self.Options.Timeout, connect);
             Response<Manifest> response = await reader.DescribeAsync();

@@ -17,9 +17,19 @@ using static Dpwa.Cli.CommonOptions;
 
 namespace Dpwa.Cli.Commands;
 
+/// <summary>The command <c>dpwa relay</c>, which admits and connects workers without training itself.</summary>
+/// <remarks>
+/// Several named runs can share a token and a port. A <see cref="RelayHost"/> has one <see cref="Relay"/> for each of them,
+/// and serves the connections in the background. This class sets it up, polls it for changes to print, and saves the kept
+/// models when the user stops the command.
+/// </remarks>
 internal sealed class RelayCommand : DpwaCommand
 {
-    private static readonly TimeSpan Interval = TimeSpan.FromMilliseconds(500);
+    /// <summary>The name of the run that workers join without <c>--run</c>.</summary>
+    private const string UnnamedRun = "";
+
+    /// <summary>How often the relay prints changes and closes idle runs.</summary>
+    private static readonly TimeSpan ReportInterval = TimeSpan.FromMilliseconds(500);
 
     private readonly Argument<string?> _token = TokenArgument.Optional();
     private readonly Option<int?> _port =
@@ -28,7 +38,7 @@ internal sealed class RelayCommand : DpwaCommand
     private readonly Option<string?> _keep = Value<string?>(
         "--keep", "DIR", "Keep the models in this folder, for 'dpwa pull' and for new workers after all have been lost.");
 
-    private readonly Option<double> _interval =
+    private readonly Option<double> _saveInterval =
         Value("--save-every", "SECONDS", "Time between two saves of the model (with --keep).", 60.0).AtLeast(1).AtMostADay();
 
     public RelayCommand()
@@ -39,10 +49,10 @@ internal sealed class RelayCommand : DpwaCommand
             "dpwa relay --port 8443")
     {
         Add(_token);
-        AddOptions(_port, _keep, _interval);
+        AddOptions(_port, _keep, _saveInterval);
         Validators.Add(result =>
         {
-            if (result.GetResult(_interval) is { Implicit: false } && result.GetResult(_keep) is null)
+            if (result.GetResult(_saveInterval) is { Implicit: false } && result.GetResult(_keep) is null)
                 result.AddError("--save-every requires --keep.");
         });
     }
@@ -55,20 +65,20 @@ internal sealed class RelayCommand : DpwaCommand
         {
             Cluster = token.Cluster,
             Discovery = new() { Gossip = token.Workers },
-            LoggerFactory = new Logger(""),
+            LoggerFactory = new Logger(UnnamedRun),
         };
         using IDisposable housekeeping = Housekeeping.Start();
         using var quit = new Quit(readsKeys: false, ct);
         await using var host = new SocketHost(options, ClusterKey.Parse(path: null, token.Key).Mint(token.Cluster, Relay.Name));
         string? folder = arguments.GetValue(_keep);
-        var relay = new RelayHost(options, host, Create, Load);
+        var relay = new RelayHost(options, host, CreateRelay, StartKeeper);
         if (folder is not null)
         {
             // With a world size of 1, a program trains as it would without Dpwa, and has no ledger to continue from.
             if (token.Workers == 1)
                 throw new LaunchException("--keep requires a token for at least 2 workers. It is enough to start one of them.");
-            Writable.Require(FileOf("").Newest);
-            Say($"The relay keeps the model in {FileOf("").Newest}. A run with a name gets a subfolder.");
+            Writable.Require(FileOf(UnnamedRun).Newest);
+            Say($"The relay keeps the model in {FileOf(UnnamedRun).Newest}. A run with a name gets a subfolder.");
             IEnumerable<string> names = new DirectoryInfo(folder).GetDirectories().Select(one => one.Name).Order(StringComparer.Ordinal);
             foreach (string name in names.Where(name => TextRules.Run(name) is null && FileOf(name).Exists))
             {
@@ -77,10 +87,10 @@ internal sealed class RelayCommand : DpwaCommand
             }
         }
 
-        relay.Open("");
+        relay.Open(UnnamedRun);
         try
         {
-            host.Listen(new(Relay.Name, OwnAddress.AllAddresses, port), relay.Endpoint.Connections.AcceptedAsync);
+            host.Listen(new WorkerAddress(Relay.Name, OwnAddress.AllAddresses, port), relay.Endpoint.Connections.AcceptedAsync);
         }
         catch (DpwaBindException e)
         {
@@ -96,17 +106,17 @@ internal sealed class RelayCommand : DpwaCommand
 
         KeptFile FileOf(string run) => new(Path.GetFullPath(Path.Combine(folder!, run, $"{token.Cluster}.safetensors")));
 
-        Relay Create(string run)
+        Relay CreateRelay(string run)
         {
             var created = new Relay(options with { Run = run, LoggerFactory = new Logger(run) }, host);
             RememberEnd(created.Admission, created.Endpoint.Options.Scope);
             return created;
         }
 
-        void Load(Relay run)
+        void StartKeeper(Relay run)
         {
             if (folder is not null)
-                Keeper.Start(run, FileOf(run.Endpoint.Options.Run), TimeSpan.FromSeconds(arguments.GetValue(_interval)));
+                Keeper.Start(run, FileOf(run.Endpoint.Options.Run), TimeSpan.FromSeconds(arguments.GetValue(_saveInterval)));
         }
     }
 
@@ -119,7 +129,7 @@ internal sealed class RelayCommand : DpwaCommand
             if (relay.Keeper is not { } keeper) continue;
             string run = relay.Endpoint.Options.Run;
 
-            // A kill at the end of the grace period leaves no time for a message.
+            // The relay may be killed while it saves, and could print nothing then, so it warns beforehand.
             if (keeper.HasUnsaved) Say("Saving the model before the relay stops. If it is killed now, only the last save remains.", run);
             if (keeper.SaveAndStop()) continue;
             Say("The relay could not save its newest model. Unless a worker still has it, the work since the last save is lost.", run);
@@ -144,35 +154,51 @@ internal sealed class RelayCommand : DpwaCommand
     /// <summary>Prints each change until the user stops the relay. A console that blocks does not hold up the traffic.</summary>
     private static async Task ReportAsync(RelayHost host, int workers, CancellationToken ct)
     {
-        Dictionary<string, HashSet<string>> known = [];
-        for (HashSet<string> ended = []; !ct.IsCancellationRequested; await Pause())
+        Dictionary<string, HashSet<string>> connectedByRun = [];
+        HashSet<string> endedRuns = [];
+        while (!ct.IsCancellationRequested)
         {
             foreach (Relay relay in host.Relays)
             {
                 string run = relay.Endpoint.Options.Run;
-                string traffic = $"{Numbers.Bytes(relay.BytesForwarded)} forwarded";
-                HashSet<string> connected = known.GetValueOrDefault(run) ?? [];
-                known[run] = connected;
-                string[] now = relay.CircuitBroker.Connected;
-                foreach (string name in connected.Except(now).ToList().Where(connected.Remove))
-                    Say($"{name} disconnected ({connected.Count} of {workers} workers, {traffic}).", run);
-                foreach (string name in now.Where(connected.Add))
-                    Say($"{name} connected ({connected.Count} of {workers} workers, {traffic}).", run);
-                if (relay.Admission.End is not { } end || !ended.Add(run)) continue;
+                HashSet<string> connected = connectedByRun.GetValueOrDefault(run) ?? [];
+                connectedByRun[run] = connected;
+                ReportConnections(relay, connected, workers);
+
+                if (relay.Admission.End is not { } end || endedRuns.Contains(run)) continue;
+                endedRuns.Add(run);
                 string outcome = end.Action == RankAction.Stop ? "was stopped" : "is complete";
                 Say($"The run {outcome}. Machines that join from now on exit without training.", run);
             }
 
             host.CloseIdle();
+            await Task.Delay(ReportInterval, ct).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         }
-
-        async Task Pause() => await Task.Delay(Interval, ct).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
     }
 
-    private static void Say(string text, string run = "")
+    /// <summary>Brings the set of connected workers up to date, and prints each change.</summary>
+    private static void ReportConnections(Relay relay, HashSet<string> connected, int workers)
+    {
+        string run = relay.Endpoint.Options.Run;
+        string traffic = $"{Numbers.Bytes(relay.BytesForwarded)} forwarded";
+        string[] connectedNow = relay.CircuitBroker.Connected;
+        foreach (string name in connected.Except(connectedNow).ToList())
+        {
+            connected.Remove(name);
+            Say($"{name} disconnected ({connected.Count} of {workers} workers, {traffic}).", run);
+        }
+
+        foreach (string name in connectedNow)
+        {
+            bool isNew = connected.Add(name);
+            if (isNew) Say($"{name} connected ({connected.Count} of {workers} workers, {traffic}).", run);
+        }
+    }
+
+    private static void Say(string text, string run = UnnamedRun)
     {
         string time = TimeProvider.System.GetLocalNow().ToString("yyyy-MM-dd HH:mm:ss", CultureInfo.InvariantCulture);
-        Console.Out.WriteLine($"{Ansi.OnOutput.Colour(time, Ansi.Dim)}  {(run is "" ? "" : $"{run}: ")}{text}");
+        Console.Out.WriteLine($"{Ansi.OnOutput.Colour(time, Ansi.Dim)}  {(run is UnnamedRun ? "" : $"{run}: ")}{text}");
     }
 
     /// <summary>Prints the messages about the model. Clients without the key are not worth a line on an open port.</summary>

@@ -12,12 +12,16 @@ using static Dpwa.Cli.CommonOptions;
 namespace Dpwa.Cli.Commands;
 
 /// <summary>The command <c>dpwa run</c>. It reads the options, joins a token's run, and starts a <see cref="RunSupervisor"/>.</summary>
+/// <remarks>
+/// With <c>--detach</c>, the command only starts itself again with the hidden option <c>--background</c>. Otherwise, it
+/// first claims the log directory, and then obtains ranks if there is a token. It holds both until the workers have ended.
+/// </remarks>
 internal sealed class RunCommand : DpwaCommand
 {
     private const string OnFailure = "on-failure";
-    private static readonly TimeSpan FirstDelay = TimeSpan.FromSeconds(1);
+    private static readonly TimeSpan FirstRestartDelay = TimeSpan.FromSeconds(1);
 
-    private readonly IReadOnlyList<string> _all;
+    private readonly IReadOnlyList<string> _commandLine;
     private readonly Argument<string[]> _command = new("COMMAND")
     {
         Description = "Training program and its arguments, after '--'. The placeholders {name}, {rank} and {config} are replaced for "
@@ -60,7 +64,7 @@ internal sealed class RunCommand : DpwaCommand
     private readonly Option<bool> _noStagger = Flag("--no-stagger", "Do not let the first worker prepare the data before the others.");
     private readonly Option<bool> _json = JsonOption("Print one JSON object per line.");
 
-    public RunCommand(IReadOnlyList<string> all)
+    public RunCommand(IReadOnlyList<string> commandLine)
         : base(
             "run",
             "Launch and supervise the workers on this machine.",
@@ -71,7 +75,7 @@ internal sealed class RunCommand : DpwaCommand
             "dpwa run --workers 2 --gpus-per-worker 4 -- torchrun --standalone --nproc-per-node 4 train.py",
             "dpwa run --config cluster.yaml --detach -- ./train")
     {
-        _all = all;
+        _commandLine = commandLine;
         _joining = new(_workers, _names);
         _command.Validators.Add(RequireDashes);
         Add(_command);
@@ -91,7 +95,7 @@ internal sealed class RunCommand : DpwaCommand
     {
         if (arguments.GetValue(_detach) && !arguments.GetValue(_background))
         {
-            string[] again = ["run", "--background", .. _all.SkipWhile(argument => argument != "run").Skip(1)];
+            string[] again = ["run", "--background", .. _commandLine.SkipWhile(argument => argument != "run").Skip(1)];
             return await BackgroundRun.StartAsync(again);
         }
 
@@ -117,7 +121,7 @@ internal sealed class RunCommand : DpwaCommand
     private static Invitation? InvitationOf(JoinRequest joining, RunRequest request)
     {
         if (!joining.Invites) return null;
-        return new(joining.Token, request.Command, request.GpusPerWorker, request.Overrides.Method, request.Overrides.LrFactor);
+        return new Invitation(joining.Token, request.Command, request.GpusPerWorker, request.Overrides.Method, request.Overrides.LrFactor);
     }
 
     /// <summary>Returns null if the run has ended, so that there is nothing to do.</summary>
@@ -154,8 +158,8 @@ internal sealed class RunCommand : DpwaCommand
     // for options of this tool.
     private void RequireDashes(System.CommandLine.Parsing.ArgumentResult result)
     {
-        int ours = result.Tokens.Count - _all.SkipWhile(argument => argument != "--").Skip(1).Count();
-        if (ours <= 0) return;
+        int wordsBeforeDashes = result.Tokens.Count - _commandLine.SkipWhile(argument => argument != "--").Skip(1).Count();
+        if (wordsBeforeDashes <= 0) return;
         string first = result.Tokens[0].Value;
         if (first.Contains(JoinToken.Prefix, StringComparison.Ordinal))
             result.AddError("The token must come directly after --join.");
@@ -170,10 +174,10 @@ internal sealed class RunCommand : DpwaCommand
         bool isUnderScheduler = request.Launched is not null || RunDirectory.SchedulerTask(Environment.GetEnvironmentVariable).Length > 0;
         TimeSpan grace = isUnderScheduler ? WorkerGroup.SchedulerGrace : WorkerGroup.DefaultGrace;
         if (arguments.GetValue(_grace) is { } seconds) grace = TimeSpan.FromSeconds(seconds);
-        return new(
+        return new SupervisorOptions(
             grace,
             isUnderScheduler,
-            RestartDelay: arguments.GetValue(_restart) == OnFailure ? FirstDelay : null,
+            RestartDelay: arguments.GetValue(_restart) == OnFailure ? FirstRestartDelay : null,
             Staggers: !arguments.GetValue(_noStagger) && Environment.GetEnvironmentVariable("DPWA_STAGGER") is not "0",
             InBackground: arguments.GetValue(_background),
             PrintsJson: arguments.GetValue(_json));
@@ -207,7 +211,8 @@ internal sealed class RunCommand : DpwaCommand
         }
 
         string[] command = arguments.GetRequiredValue(_command);
-        return new(command, config, launched, workers, names, Pin: !arguments.GetValue(_noPin), arguments.GetValue(_json))
+        return new RunRequest(
+            command, config, launched, workers, names, Pin: !arguments.GetValue(_noPin), JsonLogs: arguments.GetValue(_json))
         {
             Gpus = GpuList.Own(),
             Overrides = new(arguments.GetValue(_method), arguments.GetValue(_maxUpload), arguments.GetValue(_lrFactor)),

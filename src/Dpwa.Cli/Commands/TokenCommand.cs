@@ -9,6 +9,11 @@ using static Dpwa.Cli.CommonOptions;
 
 namespace Dpwa.Cli.Commands;
 
+/// <summary>The command <c>dpwa token</c>, which prints the token that machines need to join a run.</summary>
+/// <remarks>
+/// With <c>--workers</c>, it creates a token with a new key. Without it, it rebuilds the active run's token from that run's
+/// configuration and key file. Only the token goes to standard output, so that it can be redirected to a file.
+/// </remarks>
 internal sealed class TokenCommand : DpwaCommand
 {
     private readonly Argument<string[]> _addresses = new("HOST:PORT")

@@ -7,6 +7,11 @@ using static Dpwa.Cli.CommonOptions;
 
 namespace Dpwa.Cli.Commands;
 
+/// <summary>The command <c>dpwa top</c>, which shows the workers live in the terminal.</summary>
+/// <remarks>
+/// Each update of a <see cref="ClusterWatch"/> is drawn on a <see cref="TopScreen"/>. If the output is not a terminal, it
+/// is printed as a table instead, and with <c>--json</c> as one line of JSON.
+/// </remarks>
 internal sealed class TopCommand : DpwaCommand
 {
     private readonly Option<string> _path = RunningConfig();
@@ -52,6 +57,8 @@ internal sealed class TopCommand : DpwaCommand
                 if (isJson) Json.PrintLine(ViewJson.Of(view, path, news));
                 else if (screen is null) PrintLines(view, news);
                 else screen.Show(view, news);
+
+                // Without --rounds, the count starts at 0 and becomes negative, so the loop goes on.
                 rounds--;
                 if (rounds == 0) break;
             }

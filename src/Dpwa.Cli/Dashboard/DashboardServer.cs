@@ -14,16 +14,21 @@ using Microsoft.Extensions.Hosting;
 namespace Dpwa.Cli.Dashboard;
 
 /// <summary>Serves the dashboard's page and its live data. It listens until it is disposed.</summary>
+/// <remarks>
+/// <c>dpwa dashboard</c> runs <see cref="WatchAsync"/>, which is the only writer: it stores each update and publishes it to
+/// the open pages. Requests are served concurrently, after passing the <see cref="RequestGuard"/>. They read the history
+/// through database connections of their own, and the metrics from the latest update.
+/// </remarks>
 internal sealed class DashboardServer : IAsyncDisposable
 {
-    // A page draws no more points, and can ask for fewer.
-    private const int UsualPoints = 600;
+    /// <summary>The number of points in a history, unless the request asks for another number.</summary>
+    private const int DefaultPoints = 600;
 
     private readonly WebApplication _app;
     private readonly DashboardOptions _options;
     private readonly RunStore _store;
     private readonly LiveFeed _feed = new();
-    private ClusterView? _last;
+    private ClusterView? _latestView;
 
     private DashboardServer(DashboardOptions options)
     {
@@ -42,7 +47,7 @@ internal sealed class DashboardServer : IAsyncDisposable
         builder.Services.Configure<HostOptions>(host => host.ShutdownTimeout = TimeSpan.FromSeconds(1));
         _app = builder.Build();
         _app.Use(new RequestGuard(options).Check);
-        _app.Use(Explain);
+        _app.Use(ReportStorageErrors);
         _app.UseRouting();
         Map(_app, _app.Lifetime.ApplicationStopping);
     }
@@ -54,8 +59,8 @@ internal sealed class DashboardServer : IAsyncDisposable
         {
             var bound = new Uri(_app.Urls.First());
             // 0.0.0.0 and :: cannot be opened in a browser, so use the name of this machine.
-            bool isEvery = _options.Listen.Equals(IPAddress.Any) || _options.Listen.Equals(IPAddress.IPv6Any);
-            string host = isEvery ? Environment.MachineName : bound.Host;
+            bool isWildcard = _options.Listen.Equals(IPAddress.Any) || _options.Listen.Equals(IPAddress.IPv6Any);
+            string host = isWildcard ? Environment.MachineName : bound.Host;
             if (_options.Names is [var name, ..]) host = name;
             return new UriBuilder(bound) { Host = host, Query = _options.Token is null ? "" : $"token={_options.Token}" }.Uri;
         }
@@ -90,7 +95,7 @@ internal sealed class DashboardServer : IAsyncDisposable
         {
             await foreach (ClusterView view in views.WithCancellation(ct))
             {
-                Volatile.Write(ref _last, view);
+                Volatile.Write(ref _latestView, view);
                 _feed.Publish(recorder.Add(view));
             }
         }
@@ -115,7 +120,7 @@ internal sealed class DashboardServer : IAsyncDisposable
         app.MapGet("/metrics", context =>
         {
             context.Response.ContentType = ClusterMetrics.ContentType;
-            return ClusterMetrics.WriteAsync(Volatile.Read(ref _last), context.Response.Body, context.RequestAborted);
+            return ClusterMetrics.WriteAsync(Volatile.Read(ref _latestView), context.Response.Body, context.RequestAborted);
         });
         Get("/{**path}", request => PageFiles.All.TryGetValue(request.RouteValues["path"] as string ?? "index.html", out PageFile? file)
             ? Results.Bytes(file.Content, file.Type, entityTag: new(file.Tag))
@@ -137,7 +142,7 @@ internal sealed class DashboardServer : IAsyncDisposable
     private static IResult History(RunReader runs, HttpRequest request)
     {
         long run = long.Parse((string)request.RouteValues["run"]!);
-        int points = UsualPoints;
+        int points = DefaultPoints;
         if ((string?)request.Query["points"] is { } asked && !int.TryParse(asked, out points))
             return Results.BadRequest();
         RunHistory? history = runs.History(run, Math.Clamp(points, 1, RunStore.MaxPoints));
@@ -147,7 +152,7 @@ internal sealed class DashboardServer : IAsyncDisposable
     private static IResult NotFound(string text) => Results.Text($"{text}\n", statusCode: StatusCodes.Status404NotFound);
 
     /// <summary>Shows the reason if the file with the runs cannot be read.</summary>
-    private static async Task Explain(HttpContext context, RequestDelegate next)
+    private static async Task ReportStorageErrors(HttpContext context, RequestDelegate next)
     {
         try
         {

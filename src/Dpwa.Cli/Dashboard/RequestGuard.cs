@@ -17,9 +17,9 @@ internal sealed class RequestGuard(DashboardOptions options)
     private const string Policy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src 'self'; "
         + "base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
-    private readonly byte[]? _token = options.Token is null ? null : SHA256.HashData(Encoding.UTF8.GetBytes(options.Token));
+    private readonly byte[]? _tokenHash = options.Token is null ? null : SHA256.HashData(Encoding.UTF8.GetBytes(options.Token));
 
-    private readonly HashSet<string> _names = new(
+    private readonly HashSet<string> _allowedNames = new(
         [.. options.Names, "localhost", .. options.IsLocal ? (string[])[] : [Environment.MachineName, Dns.GetHostName()]],
         StringComparer.OrdinalIgnoreCase);
 
@@ -33,13 +33,13 @@ internal sealed class RequestGuard(DashboardOptions options)
         headers["Cross-Origin-Resource-Policy"] = "same-origin";
         headers["Permissions-Policy"] = "camera=(), geolocation=(), microphone=()";
         headers.CacheControl = "no-cache";
-        if (WhyNot(context) is { } refusal)
+        if (FindRejection(context) is { } refusal)
         {
             context.Response.StatusCode = refusal.Status;
             context.Response.ContentType = "text/plain; charset=utf-8";
             await context.Response.WriteAsync($"{refusal.Text}\n");
         }
-        else if (_token is not null && context.Request.Query.ContainsKey("token"))
+        else if (_tokenHash is not null && context.Request.Query.ContainsKey("token"))
         {
             Admit(context);
         }
@@ -49,21 +49,21 @@ internal sealed class RequestGuard(DashboardOptions options)
         }
     }
 
-    private (int Status, string Text)? WhyNot(HttpContext context)
+    private (int Status, string Text)? FindRejection(HttpContext context)
     {
         HttpRequest request = context.Request;
         string host = request.Host.Host;
-        if (!IsOurs(request.Host))
+        if (!IsAllowedHost(request.Host))
         {
             return (
                 StatusCodes.Status421MisdirectedRequest,
                 $"Unknown host name '{host}'. Open the URL that 'dpwa dashboard' printed, or start it with --name {host}.");
         }
 
-        if (IsFromElsewhere(request)) return (StatusCodes.Status403Forbidden, "Requests from other sites are not allowed.");
+        if (IsCrossSite(request)) return (StatusCodes.Status403Forbidden, "Requests from other sites are not allowed.");
         if (!HttpMethods.IsGet(request.Method)) return (StatusCodes.Status405MethodNotAllowed, "This page is read-only.");
-        string?[] tokens = [request.Query["token"], request.Cookies[Cookie(context)], Bearer(request)];
-        if (_token is null || tokens.Any(IsRight)) return null;
+        string?[] tokens = [request.Query["token"], request.Cookies[CookieName(context)], Bearer(request)];
+        if (_tokenHash is null || tokens.Any(IsValidToken)) return null;
         return (
             StatusCodes.Status401Unauthorized,
             "An access token is required. Open the URL that 'dpwa dashboard' printed at startup, which includes the token.");
@@ -78,13 +78,13 @@ internal sealed class RequestGuard(DashboardOptions options)
         // Lax, because browsers would not send a strict cookie after the redirect if the link was on another site, such as
         // a chat.
         var cookie = new CookieOptions { HttpOnly = true, SameSite = SameSiteMode.Lax, Path = "/", MaxAge = TimeSpan.FromDays(30) };
-        if (IsRight(context.Request.Query["token"])) context.Response.Cookies.Append(Cookie(context), options.Token!, cookie);
+        if (IsValidToken(context.Request.Query["token"])) context.Response.Cookies.Append(CookieName(context), options.Token!, cookie);
         context.Response.StatusCode = StatusCodes.Status303SeeOther;
         context.Response.Headers.Location = "/";
     }
 
     // Cookies do not depend on the port, so put it into the name.
-    private static string Cookie(HttpContext context) => $"dpwa-{context.Connection.LocalPort}";
+    private static string CookieName(HttpContext context) => $"dpwa-{context.Connection.LocalPort}";
 
     private static string? Bearer(HttpRequest request)
     {
@@ -92,18 +92,18 @@ internal sealed class RequestGuard(DashboardOptions options)
         return header?.Scheme == "Bearer" ? header.Parameter : null;
     }
 
-    private bool IsRight(string? token) =>
-        token is not null && CryptographicOperations.FixedTimeEquals(SHA256.HashData(Encoding.UTF8.GetBytes(token)), _token);
+    private bool IsValidToken(string? token) =>
+        token is not null && CryptographicOperations.FixedTimeEquals(SHA256.HashData(Encoding.UTF8.GetBytes(token)), _tokenHash);
 
     // An IP address cannot be the name of another site. The port is not checked, because it may be that of a tunnel.
-    private bool IsOurs(HostString host)
+    private bool IsAllowedHost(HostString host)
     {
         if (!host.HasValue) return false;
-        if (!IPAddress.TryParse(host.Host.Trim('[', ']'), out IPAddress? address)) return _names.Contains(host.Host);
+        if (!IPAddress.TryParse(host.Host.Trim('[', ']'), out IPAddress? address)) return _allowedNames.Contains(host.Host);
         return !options.IsLocal || IPAddress.IsLoopback(address);
     }
 
-    private static bool IsFromElsewhere(HttpRequest request)
+    private static bool IsCrossSite(HttpRequest request)
     {
         string origin = request.Headers.Origin.ToString();
         if (origin.Length > 0) return !origin.Equals($"{request.Scheme}://{request.Host.Value}", StringComparison.OrdinalIgnoreCase);

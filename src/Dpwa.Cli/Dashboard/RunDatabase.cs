@@ -5,7 +5,10 @@ namespace Dpwa.Cli.Dashboard;
 /// <summary>The SQLite file with the runs: its tables, and short ways to use them.</summary>
 internal static class RunDatabase
 {
-    private const int Version = 3;
+    /// <summary>The version of the tables. It is stored in SQLite's <c>user_version</c>, which is 0 in a new file.</summary>
+    private const int SchemaVersion = 3;
+
+    /// <summary>SQLite's error code <c>SQLITE_NOTADB</c>.</summary>
     private const int NotADatabase = 26;
 
     // A row of "point" has the figures of one worker at one time, or, if "worker" is empty, those of the whole cluster.
@@ -31,7 +34,7 @@ internal static class RunDatabase
         if (!create && !File.Exists(path))
             throw new LaunchException($"There are no stored runs: {path} has been deleted. Restart 'dpwa dashboard' to create it again.");
 
-        var connection = new SqliteConnection(new SqliteConnectionStringBuilder
+        var settings = new SqliteConnectionStringBuilder
         {
             DataSource = path,
             Mode = create ? SqliteOpenMode.ReadWriteCreate : SqliteOpenMode.ReadWrite,
@@ -39,11 +42,12 @@ internal static class RunDatabase
             Pooling = false,
             // If another program locks the file, the page continues without storing.
             DefaultTimeout = 2,
-        }.ToString());
+        };
+        var connection = new SqliteConnection(settings.ToString());
         try
         {
             connection.Open();
-            if (connection.Number("PRAGMA user_version") != Version) CreateTables(connection, path);
+            if (connection.Number("PRAGMA user_version") != SchemaVersion) CreateTables(connection, path);
             // Readers do not wait for the writer, and the writer does not wait for the disk. A power failure may lose the
             // last seconds.
             connection.Run("PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL;");
@@ -53,7 +57,7 @@ internal static class RunDatabase
         {
             connection.Dispose();
             if (e is not SqliteException failure) throw;
-            if (failure.SqliteErrorCode == NotADatabase) throw NoRuns(path);
+            if (failure.SqliteErrorCode == NotADatabase) throw NotARunDatabase(path);
             throw new LaunchException($"Cannot use {path}: {Reason(failure)}. Choose another file with --data.", e);
         }
     }
@@ -68,6 +72,7 @@ internal static class RunDatabase
         command.ExecuteNonQuery();
     }
 
+    /// <summary>Returns the first value of a query; 0 if there is no row or the value is NULL.</summary>
     public static long Number(this SqliteConnection connection, string sql, params ReadOnlySpan<object?> values) =>
         connection.Rows(sql, row => row.IsDBNull(0) ? 0 : row.GetInt64(0), values).FirstOrDefault();
 
@@ -84,28 +89,28 @@ internal static class RunDatabase
     private static void CreateTables(SqliteConnection connection, string path)
     {
         // If two processes do this, the second one waits here and finds the tables.
-        using SqliteTransaction all = connection.BeginTransaction();
+        using SqliteTransaction transaction = connection.BeginTransaction();
         switch (connection.Number("PRAGMA user_version"))
         {
             case 0 when connection.Number("SELECT COUNT(*) FROM sqlite_master") == 0: connection.Run(Tables); break;
-            case 0: throw NoRuns(path);
-            case Version: return;
+            case 0: throw NotARunDatabase(path);
+            case SchemaVersion: return;
             default:
                 throw new LaunchException(
                     $"{path} was written by another version of dpwa. Use that version, or choose another file with --data.");
         }
 
-        connection.Run($"PRAGMA user_version = {Version}");
-        all.Commit();
+        connection.Run($"PRAGMA user_version = {SchemaVersion}");
+        transaction.Commit();
     }
 
-    private static LaunchException NoRuns(string path) =>
+    private static LaunchException NotARunDatabase(string path) =>
         new($"{path} does not contain runs of 'dpwa dashboard'. Choose another file with --data.");
 
     private static SqliteCommand Command(SqliteConnection connection, string sql, ReadOnlySpan<object?> values)
     {
         SqliteCommand command = connection.CreateCommand();
-#pragma warning disable CA2100 // All statements are constants.
+#pragma warning disable CA2100 // Statements are built only from constants.
         command.CommandText = sql;
 #pragma warning restore CA2100
         for (int i = 0; i < values.Length; i++) command.Parameters.AddWithValue($"${i}", values[i] ?? DBNull.Value);

@@ -6,8 +6,19 @@ using Microsoft.Data.Sqlite;
 namespace Dpwa.Cli.Dashboard;
 
 /// <summary>Reads stored runs, also while a dashboard writes to the file.</summary>
+/// <remarks>
+/// <see cref="DashboardServer"/> calls this for concurrent requests, so each call opens its own connection. The file has
+/// one row per time and worker (see <see cref="RunStore"/>). <see cref="History"/> turns those rows into the series of
+/// equal length that the charts need, within one transaction, so that it never sees half of an update.
+/// </remarks>
 internal sealed class RunReader(string path)
 {
+    /// <summary>The position of the loss among the values of a point.</summary>
+    private static readonly int LossIndex = Array.IndexOf(RunStore.ClusterColumns, "loss");
+
+    /// <summary>The position of the clock, which follows the cluster's columns.</summary>
+    private static readonly int ClockIndex = RunStore.ClusterColumns.Length;
+
     /// <summary>Returns the runs, the newest first.</summary>
     /// <exception cref="LaunchException">The file cannot be read.</exception>
     public IReadOnlyList<StoredRun> Runs()
@@ -21,24 +32,26 @@ internal sealed class RunReader(string path)
     public RunHistory? History(long run, int points)
     {
         using SqliteConnection connection = RunDatabase.Open(path, create: false);
-        using SqliteTransaction one = connection.BeginTransaction(deferred: true);
+        using SqliteTransaction snapshot = connection.BeginTransaction(deferred: true);
         if (Runs(connection).FirstOrDefault(known => known.Id == run) is not { } summary) return null;
+
         long width = RunStore.WidthOfPoints(connection, run, points);
         var times = new List<double>();
         Dictionary<string, List<float?>> cluster =
             RunStore.ClusterColumns.ToDictionary(column => column, _ => new List<float?>(), StringComparer.Ordinal);
         var workers = summary.Workers.ToDictionary(name => name, name => new WorkerSeries(name, [], []), StringComparer.Ordinal);
+
         foreach ((long time, string worker, float?[] values) in
-            connection.Rows($"{RunStore.MergedPoints} ORDER BY time, worker", Point, run, width))
+            connection.Rows($"{RunStore.MergedPoints} ORDER BY time, worker", ReadPoint, run, width))
         {
-            if (worker.Length > 0)
+            if (worker != RunStore.WholeCluster)
             {
-                workers[worker].Loss[^1] = values[1];
-                workers[worker].Clock[^1] = values[^1];
+                workers[worker].Loss[^1] = values[LossIndex];
+                workers[worker].Clock[^1] = values[ClockIndex];
                 continue;
             }
 
-            // The figures of the whole cluster come first, and begin a point.
+            // The cluster's row is the first of each time. It adds an empty slot for each worker, which the next rows fill.
             times.Add(time / 1000.0);
             foreach ((string column, float? value) in RunStore.ClusterColumns.Zip(values)) cluster[column].Add(value);
             foreach (WorkerSeries series in workers.Values)
@@ -54,7 +67,7 @@ internal sealed class RunReader(string path)
         List<ClusterEvent> events = connection.Rows(
             "SELECT at, worker, kind, text FROM event WHERE run = $0 ORDER BY id",
             row => new ClusterEvent(Time(row, 0), row.GetString(1), (ClusterEventKind)row.GetInt32(2), row.GetString(3)), run);
-        return new(summary, width / 1000.0, times, [.. workers.Values], cluster, edges, events);
+        return new RunHistory(summary, width / 1000.0, times, [.. workers.Values], cluster, edges, events);
     }
 
     internal static List<StoredRun> Runs(SqliteConnection connection) => connection.Rows(
@@ -67,7 +80,7 @@ internal sealed class RunReader(string path)
             row.GetInt64(0), row.GetString(1), Time(row, 2), Time(row, 3),
             JsonSerializer.Deserialize(row.GetString(4), JsonTypes.Default.StringArray)!));
 
-    private static (long Time, string Worker, float?[] Values) Point(SqliteDataReader row)
+    private static (long Time, string Worker, float?[] Values) ReadPoint(SqliteDataReader row)
     {
         IEnumerable<float?> values = Enumerable.Range(2, row.FieldCount - 2).Select(i => row.IsDBNull(i) ? (float?)null : row.GetFloat(i));
         return (row.GetInt64(0), row.GetString(1), [.. values]);

@@ -9,10 +9,18 @@ namespace Dpwa.Cli.Dashboard;
 /// Converts updates to the data for the page, and stores them. A run continues as long as any of its workers is alive,
 /// even if other workers or the dashboard restart.
 /// </summary>
+/// <remarks>
+/// The recorder recognizes a run by its workers' incarnations, the numbers that identify their processes. If none of the
+/// workers that answer has a known incarnation, a new run begins. Updates that cannot be stored stay in memory and are
+/// retried with the next one. Only the loop in <see cref="DashboardServer.WatchAsync"/> calls this class, which is not
+/// thread-safe.
+/// </remarks>
 internal sealed class RunRecorder
 {
     // The page cannot show more exchanges per second.
     private const int MaxExchanges = 300;
+
+    /// <summary>The number of updates that wait in memory while the file cannot be written. Older ones are dropped.</summary>
     private const int MaxUnwritten = 600;
 
     private readonly RunStore _store;
@@ -22,7 +30,9 @@ internal sealed class RunRecorder
     private readonly List<RunUpdate> _unwritten = [];
     private readonly Dictionary<string, ulong> _incarnations = [];
     private DateTimeOffset _started;
-    private DateTimeOffset? _watched;
+    private DateTimeOffset? _firstUpdateAt;
+
+    /// <summary>The run's number in the store; null until the run has been stored.</summary>
     private long? _run;
 
     // False until a worker has answered. Until then, the run is the last one in the store.
@@ -50,24 +60,15 @@ internal sealed class RunRecorder
         ChooseRun(view);
         view = view with { Workers = [.. view.Workers.Select(InThisRun)] };
 
-        // The first answer of a worker contains exchanges of the past. Include those of the last second.
-        double watched = (view.At - (_watched ??= view.At)).TotalSeconds + 1;
-        Exchange[] exchanges = (
-            from worker in view.Running
-            from exchange in worker.News
-            let isAveraged = exchange.Outcome is UpdateOutcome.Averaged
-            // In other steps there was no exchange, or it has not ended yet.
-            where isAveraged || exchange.Outcome.IsFailure()
-            let ago = (worker.Status!.Now - exchange.At).TotalSeconds
-            where ago <= watched
-            select new Exchange(exchange.Peer ?? "", worker.Endpoint.Name, isAveraged, Math.Round(Math.Max(0, ago), 3))).ToArray();
+        Exchange[] exchanges = NewExchanges(view);
         int averaged = exchanges.Count(exchange => exchange.Ok);
         var cluster = new ClusterPoint(
             view.Running.Count(), view.MeanLoss, view.ConsensusDistance, view.ClockSpread,
             view.StepsPerSecond, view.SamplesPerSecond, view.BytesInPerSecond, averaged, exchanges.Length - averaged);
         Exchange[] known = exchanges.Where(exchange => _indexes.ContainsKey(exchange.From) && exchange.From != exchange.To).ToArray();
-        string? trouble = _hasRun ? Store(new(view, cluster, known, events)) : null;
-        return new()
+        string? storageError = _hasRun ? Store(new RunUpdate(view, cluster, known, events)) : null;
+
+        return new JsonObject
         {
             ["run"] = _hasRun ? _run : null,
             ["t"] = _hasRun ? Math.Max(0, (view.At - _started).TotalSeconds) : 0,
@@ -78,16 +79,32 @@ internal sealed class RunRecorder
             ["exchanges"] = Json.Array(known.OrderBy(exchange => exchange.Ago).Take(MaxExchanges).Select(ForPage)),
             ["decisions"] = Json.Of(ClusterDecision.Of(view), JsonTypes.Default.Decisions),
             ["events"] = Json.Of(events, JsonTypes.Default.Events),
-            ["notKept"] = trouble,
+            ["notKept"] = storageError,
         };
+    }
+
+    /// <summary>Returns the exchanges that have succeeded or failed since the last update.</summary>
+    private Exchange[] NewExchanges(ClusterView view)
+    {
+        // The first answer of a worker contains exchanges of the past. Include those of the last second.
+        _firstUpdateAt ??= view.At;
+        double watchedSeconds = (view.At - _firstUpdateAt.Value).TotalSeconds + 1;
+        return (
+            from worker in view.Running
+            from exchange in worker.News
+            let isAveraged = exchange.Outcome is UpdateOutcome.Averaged
+            // In other steps there was no exchange, or it has not ended yet.
+            where isAveraged || exchange.Outcome.IsFailure()
+            let ago = (worker.Status!.Now - exchange.At).TotalSeconds
+            where ago <= watchedSeconds
+            select new Exchange(exchange.Peer ?? "", worker.Endpoint.Name, isAveraged, Math.Round(Math.Max(0, ago), 3))).ToArray();
     }
 
     /// <summary>Continues the run if a worker that answers was part of it; otherwise, begins a new one.</summary>
     private void ChooseRun(ClusterView view)
     {
         if (!view.Running.Any()) return;
-        if (!view.Running.Any(worker =>
-            _incarnations.TryGetValue(worker.Endpoint.Name, out ulong known) && known == worker.Status!.Incarnation))
+        if (!view.Running.Any(IsKnownProcess))
         {
             _run = null;
             _started = view.At;
@@ -98,6 +115,9 @@ internal sealed class RunRecorder
         foreach (WorkerView worker in view.Running) _incarnations[worker.Endpoint.Name] = worker.Status!.Incarnation;
         _hasRun = true;
     }
+
+    private bool IsKnownProcess(WorkerView worker) =>
+        _incarnations.TryGetValue(worker.Endpoint.Name, out ulong known) && known == worker.Status!.Incarnation;
 
     /// <summary>
     /// Corrects the state of a worker that does not answer: it may have died while no dashboard watched, or have

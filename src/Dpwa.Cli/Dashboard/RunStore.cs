@@ -7,51 +7,69 @@ namespace Dpwa.Cli.Dashboard;
 /// Stores runs in a SQLite file that only one dashboard writes to. The points of a long run are merged from time to
 /// time, so that a run of a month takes no more space than one of an hour.
 /// </summary>
+/// <remarks>
+/// A point holds the figures of one worker, or of the whole cluster, at one time since the start of the run. An edge counts
+/// the exchanges from one worker to another. After every <see cref="MaxPoints"/> updates, the run is divided into equal
+/// intervals, and each worker's points in an interval are replaced by one. <see cref="RunRecorder"/> writes through this
+/// class, which is not thread-safe. A lock file keeps other dashboards out, and <see cref="RunReader"/> uses its own
+/// connections.
+/// </remarks>
 internal sealed class RunStore : IDisposable
 {
-    /// <summary>The number of points after they were merged. Until the next time, as many may be added.</summary>
+    /// <summary>The number of points that a merge leaves at most. It is also the number of updates between two merges.</summary>
     public const int MaxPoints = 1024;
 
+    /// <summary>The number of events that are kept for each run. Older ones are deleted.</summary>
     public const int MaxEvents = 2000;
 
+    /// <summary>The number of runs that are kept. Older ones are deleted when a new one begins.</summary>
     public const int MaxRuns = 50;
 
-    /// <summary>Reads the points of the run $0, merged to one in $1 milliseconds.</summary>
-    internal const string MergedPoints =
-        """
-        SELECT time / $1 * $1 AS time, worker, MIN(running), AVG(loss), AVG(consensus), MAX(spread), AVG(steps), AVG(samples),
-            AVG(bytes), SUM(averaged), SUM(failed), MAX(clock) FROM point WHERE run = $0 GROUP BY 1, 2
-        """;
+    /// <summary>The value of the column "worker" in a point that describes the whole cluster. It sorts before all names.</summary>
+    internal const string WholeCluster = "";
 
-    /// <summary>The columns of the table "point" that the cluster has, in the order of <see cref="MergedPoints"/>.</summary>
-    internal static readonly string[] ClusterColumns =
-        ["running", "loss", "consensus", "spread", "steps", "samples", "bytes", "averaged", "failed"];
+    /// <summary>The shortest time that a merged point covers, in milliseconds.</summary>
+    private const long MinPointWidth = 1000;
 
-    private static readonly string Columns = $"run, time, worker, {string.Join(", ", ClusterColumns)}, clock";
+    /// <summary>The cluster's columns in the table "point", each with the SQL function that merges its values.</summary>
+    private static readonly (string Column, string Aggregate)[] ClusterFigures =
+    [
+        ("running", "MIN"), ("loss", "AVG"), ("consensus", "AVG"), ("spread", "MAX"), ("steps", "AVG"),
+        ("samples", "AVG"), ("bytes", "AVG"), ("averaged", "SUM"), ("failed", "SUM"),
+    ];
+
+    private static readonly string Aggregates = string.Join(", ", ClusterFigures.Select(figure => $"{figure.Aggregate}({figure.Column})"));
+
+    /// <summary>The names of the cluster's columns, in the order in which <see cref="MergedPoints"/> returns them.</summary>
+    internal static readonly string[] ClusterColumns = [.. ClusterFigures.Select(figure => figure.Column)];
+
+    /// <summary>The query for the points of the run $0. It returns one row per worker and interval of $1 milliseconds.</summary>
+    internal static readonly string MergedPoints =
+        $"SELECT time / $1 * $1 AS time, worker, {Aggregates}, MAX(clock) FROM point WHERE run = $0 GROUP BY 1, 2";
 
     private readonly SqliteConnection _connection;
-    private readonly FileStream _lock;
-    private int _sinceMerge;
+    private readonly FileStream _lockFile;
+    private int _updatesSinceMerge;
 
-    private RunStore(SqliteConnection connection, FileStream claimed)
+    private RunStore(SqliteConnection connection, FileStream lockFile)
     {
         _connection = connection;
-        _lock = claimed;
+        _lockFile = lockFile;
     }
 
     /// <summary>Opens the file, or creates it and its folder.</summary>
     /// <exception cref="LaunchException">The file cannot be written, is not a run database, or is used by another dashboard.</exception>
     public static RunStore Open(string path)
     {
-        FileStream? claimed = null;
+        FileStream? lockFile = null;
         try
         {
             Directory.CreateDirectory(Path.GetDirectoryName(Path.GetFullPath(path))!);
             // Never delete the lock file: another process could hold a lock on the deleted file.
-            claimed = new FileStream($"{path}.lock", FileMode.OpenOrCreate, FileAccess.Write, FileShare.None);
-            return new(RunDatabase.Open(path, create: true), claimed);
+            lockFile = new FileStream($"{path}.lock", FileMode.OpenOrCreate, FileAccess.Write, FileShare.None);
+            return new RunStore(RunDatabase.Open(path, create: true), lockFile);
         }
-        catch (IOException e) when (claimed is null && File.Exists($"{path}.lock"))
+        catch (IOException e) when (lockFile is null && File.Exists($"{path}.lock"))
         {
             throw new LaunchException($"Another dashboard is using {path}. Open its page, or choose another file with --data.", e);
         }
@@ -61,7 +79,7 @@ internal sealed class RunStore : IDisposable
         }
         catch
         {
-            claimed?.Dispose();
+            lockFile?.Dispose();
             throw;
         }
     }
@@ -70,19 +88,21 @@ internal sealed class RunStore : IDisposable
     public (StoredRun Run, Dictionary<string, ulong> Incarnations)? Last()
     {
         if (RunReader.Runs(_connection) is not [var run, ..]) return null;
-        const string all = "SELECT name, incarnation FROM worker WHERE run = $0 AND incarnation <> 0";
-        return (run, _connection.Rows(all, row => (row.GetString(0), (ulong)row.GetInt64(1)), run.Id).ToDictionary(StringComparer.Ordinal));
+        // A worker that has never answered still has the incarnation 0 that Begin gave it.
+        const string query = "SELECT name, incarnation FROM worker WHERE run = $0 AND incarnation <> 0";
+        List<(string, ulong)> incarnations = _connection.Rows(query, row => (row.GetString(0), (ulong)row.GetInt64(1)), run.Id);
+        return (run, incarnations.ToDictionary(StringComparer.Ordinal));
     }
 
     /// <summary>Starts a new run, and returns its number.</summary>
     public long Begin(string title, IEnumerable<string> workers, DateTimeOffset now)
     {
-        using SqliteTransaction all = _connection.BeginTransaction();
+        using SqliteTransaction transaction = _connection.BeginTransaction();
         _connection.Run("INSERT INTO run (title, started, ended) VALUES ($0, $1, $1)", title, now.ToUnixTimeMilliseconds());
         long run = _connection.Number("SELECT last_insert_rowid()");
         foreach (string worker in workers) _connection.Run("INSERT INTO worker VALUES ($0, $1, 0)", run, worker);
         _connection.Run("DELETE FROM run WHERE id <= $0", run - MaxRuns);
-        all.Commit();
+        transaction.Commit();
         return run;
     }
 
@@ -90,69 +110,61 @@ internal sealed class RunStore : IDisposable
     /// <exception cref="SqliteException">The disk is full, or another program locks the file.</exception>
     public void Write(long run, IEnumerable<RunUpdate> updates)
     {
-        using SqliteTransaction all = _connection.BeginTransaction();
+        using SqliteTransaction transaction = _connection.BeginTransaction();
         foreach (RunUpdate update in updates)
         {
             WritePoint(run, update);
-            foreach (IGrouping<(string From, string To), Exchange> pair in
-                update.Exchanges.GroupBy(exchange => (exchange.From, exchange.To)))
-            {
-                int averaged = pair.Count(exchange => exchange.Ok);
-                _connection.Run(
-                    """
-                    INSERT INTO edge VALUES ($0, $1, $2, $3, $4)
-                    ON CONFLICT DO UPDATE SET averaged = averaged + excluded.averaged, failed = failed + excluded.failed
-                    """,
-                    run, pair.Key.From, pair.Key.To, averaged, pair.Count() - averaged);
-            }
+            WriteEdges(run, update);
+            WriteEvents(run, update);
 
-            foreach (ClusterEvent what in update.Events)
-            {
-                _connection.Run(
-                    "INSERT INTO event (run, at, worker, kind, text) VALUES ($0, $1, $2, $3, $4)",
-                    run, what.At.ToUnixTimeMilliseconds(), what.Worker, (int)what.Kind, what.Text);
-            }
-
-            _sinceMerge++;
-            if (_sinceMerge >= MaxPoints) Merge(run);
+            _updatesSinceMerge++;
+            if (_updatesSinceMerge >= MaxPoints) Merge(run);
         }
 
         _connection.Run(
             "DELETE FROM event WHERE run = $0 AND id <= (SELECT id FROM event WHERE run = $0 ORDER BY id DESC LIMIT 1 OFFSET $1)",
             run, MaxEvents);
-        all.Commit();
+        transaction.Commit();
     }
 
     public void Dispose()
     {
         _connection.Dispose();
-        _lock.Dispose();
+        _lockFile.Dispose();
     }
 
     /// <summary>
-    /// Returns the milliseconds that a point covers if there are at most so many. It doubles when the run gets too long,
-    /// so that merged points can be merged again.
+    /// Returns how many milliseconds each point must cover for the run to fit into the given number of points. The width
+    /// grows by doubling, so that a point from an earlier merge never straddles two new ones.
     /// </summary>
-    internal static long WidthOfPoints(SqliteConnection connection, long run, int points)
+    internal static long WidthOfPoints(SqliteConnection connection, long run, int maxPoints)
     {
         long duration = connection.Number("SELECT MAX(time) FROM point WHERE run = $0", run);
-        long width = 1000;
-        while (duration / width >= points) width *= 2;
+        long width = MinPointWidth;
+        while (duration / width >= maxPoints) width *= 2;
         return width;
     }
 
     private void WritePoint(long run, RunUpdate update)
     {
         long at = update.View.At.ToUnixTimeMilliseconds();
-        ClusterPoint all = update.Cluster;
+        ClusterPoint cluster = update.Cluster;
+
         // A dashboard may stay open for days after a run. One point without running workers is enough.
-        const string last = "SELECT running FROM point WHERE run = $0 AND worker = '' ORDER BY time DESC LIMIT 1";
-        if (all.Running == 0 && _connection.Number(last, run) == 0) return;
-        if (all.Running > 0) _connection.Run("UPDATE run SET ended = $1 WHERE id = $0", run, at);
-        long time = Math.Max(0, at - _connection.Number("SELECT started FROM run WHERE id = $0", run));
+        const string lastRunningQuery = "SELECT running FROM point WHERE run = $0 AND worker = $1 ORDER BY time DESC LIMIT 1";
+        if (cluster.Running == 0 && _connection.Number(lastRunningQuery, run, WholeCluster) == 0) return;
+        if (cluster.Running > 0) _connection.Run("UPDATE run SET ended = $1 WHERE id = $0", run, at);
+
+        long started = _connection.Number("SELECT started FROM run WHERE id = $0", run);
+        long time = Math.Max(0, at - started);
         _connection.Run(
-            $"INSERT OR REPLACE INTO point ({Columns}) VALUES ($0, $1, '', $2, $3, $4, $5, $6, $7, $8, $9, $10, NULL)",
-            run, time, all.Running, all.Loss, all.Consensus, all.Spread, all.Steps, all.Samples, all.Bytes, all.Averaged, all.Failed);
+            """
+            INSERT OR REPLACE INTO point (run, time, worker, running, loss, consensus, spread, steps, samples, bytes, averaged, failed)
+            VALUES ($0, $1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11)
+            """,
+            run, time, WholeCluster, cluster.Running, cluster.Loss, cluster.Consensus, cluster.Spread,
+            cluster.Steps, cluster.Samples, cluster.Bytes, cluster.Averaged, cluster.Failed);
+
         foreach (WorkerView worker in update.View.Running)
         {
             string name = worker.Endpoint.Name;
@@ -166,16 +178,41 @@ internal sealed class RunStore : IDisposable
         }
     }
 
+    private void WriteEdges(long run, RunUpdate update)
+    {
+        foreach (IGrouping<(string From, string To), Exchange> pair in
+            update.Exchanges.GroupBy(exchange => (exchange.From, exchange.To)))
+        {
+            int averaged = pair.Count(exchange => exchange.Ok);
+            _connection.Run(
+                """
+                INSERT INTO edge VALUES ($0, $1, $2, $3, $4)
+                ON CONFLICT DO UPDATE SET averaged = averaged + excluded.averaged, failed = failed + excluded.failed
+                """,
+                run, pair.Key.From, pair.Key.To, averaged, pair.Count() - averaged);
+        }
+    }
+
+    private void WriteEvents(long run, RunUpdate update)
+    {
+        foreach (ClusterEvent change in update.Events)
+        {
+            _connection.Run(
+                "INSERT INTO event (run, at, worker, kind, text) VALUES ($0, $1, $2, $3, $4)",
+                run, change.At.ToUnixTimeMilliseconds(), change.Worker, (int)change.Kind, change.Text);
+        }
+    }
+
     private void Merge(long run)
     {
         _connection.Run(
             $"""
             CREATE TEMP TABLE merged AS {MergedPoints};
             DELETE FROM point WHERE run = $0;
-            INSERT INTO point ({Columns}) SELECT $0, * FROM merged;
+            INSERT INTO point (run, time, worker, {string.Join(", ", ClusterColumns)}, clock) SELECT $0, * FROM merged;
             DROP TABLE merged;
             """,
             run, WidthOfPoints(_connection, run, MaxPoints));
-        _sinceMerge = 0;
+        _updatesSinceMerge = 0;
     }
 }

@@ -10,6 +10,11 @@ using static Dpwa.Cli.CommonOptions;
 namespace Dpwa.Cli.Join;
 
 /// <summary>The options of <c>dpwa run</c> for a run whose machines join with a token.</summary>
+/// <remarks>
+/// <c>dpwa run</c> calls <see cref="Problem"/> while it parses the command line, and <see cref="Request"/> afterwards.
+/// Inviting and joining lead to the same kind of request, because the inviting machine creates a token and then joins with
+/// it.
+/// </remarks>
 /// <param name="workers">The option for the number of workers.</param>
 /// <param name="names">The option for the workers to start.</param>
 internal sealed class JoinOptions(Option<int?> workers, Option<string[]> names)

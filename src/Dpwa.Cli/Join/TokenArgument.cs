@@ -41,7 +41,8 @@ internal static partial class TokenArgument
     /// <summary>Prints a token. If the output goes to a file, only its owner can read that.</summary>
     public static void Print(JoinToken token)
     {
-        // After this, a regular file has a length, unlike a device such as /dev/null.
+        // Write the public prefix first. A regular file then has a length, which tells it from a device such as /dev/null,
+        // whose permissions must not change. The secret part follows once the file is protected.
         Console.Out.Write(JoinToken.Prefix);
         BestEffort.Run(() =>
         {
@@ -55,7 +56,7 @@ internal static partial class TokenArgument
     /// <summary>Returns a text without the tokens in it.</summary>
     public static string Redact(string text) => Tokens().Replace(text, "<token>");
 
-    /// <summary>It only warns of wide permissions, because containers mount their secrets with those.</summary>
+    /// <summary>Reads a token file. If others can read it, that is only a warning, because containers mount secrets that way.</summary>
     private static JoinToken ReadFile(string path)
     {
         var token = JoinToken.Parse(SecretFile.ReadPublic(path, "a token"));

@@ -10,6 +10,11 @@ namespace Dpwa.Cli.Run;
 /// The record by which <c>dpwa stop</c> and <c>dpwa status</c> find a run. It is in the state of the launch, with a
 /// copy in the log directory for other machines and users.
 /// </summary>
+/// <remarks>
+/// A launch is one invocation of <c>dpwa run</c>, and its supervisor is that process. Its state is a folder outside the log
+/// directory (see <see cref="StateOf"/>). A supervisor that is killed leaves its record behind, so readers check
+/// <see cref="IsOver"/>.
+/// </remarks>
 /// <param name="RunId">The id that marks the processes of the run.</param>
 /// <param name="Machine">The name of the machine. Several machines may share the directory, and a process id is valid
 /// on only one of them.</param>
@@ -67,7 +72,8 @@ internal sealed record LaunchRecord(string RunId, ProcessIdentity Supervisor, do
     public static LaunchRecord? Read(string logs)
     {
         LaunchRecord? own = In(StateOf(logs));
-        return own is { IsOver: false } ? own : In(new(logs)) ?? own;
+        if (own is { IsOver: false }) return own;
+        return In(new StateStore(logs)) ?? own;
     }
 
     /// <summary>Returns the record in a folder; null if there is no valid one.</summary>
@@ -78,8 +84,13 @@ internal sealed record LaunchRecord(string RunId, ProcessIdentity Supervisor, do
     {
         LaunchRecord? stored = Read(directory);
         if (stored is { IsOver: false }) return stored;
-        return ProcessTable.ValuesOf(Variable).Select(Parse).OfType<LaunchRecord>()
-            .Where(run => run.Logs == Path.GetFullPath(directory)).MinBy(run => run.IsOver) ?? stored;
+        IEnumerable<LaunchRecord> carriedByWorkers = ProcessTable.ValuesOf(Variable)
+            .Select(Parse)
+            .OfType<LaunchRecord>()
+            .Where(run => run.Logs == Path.GetFullPath(directory));
+
+        // false sorts first, so an active run is preferred.
+        return carriedByWorkers.MinBy(run => run.IsOver) ?? stored;
     }
 
     /// <summary>Deletes the files of this record, but not those of another run.</summary>
@@ -94,7 +105,7 @@ internal sealed record LaunchRecord(string RunId, ProcessIdentity Supervisor, do
         foreach (StateStore store in Copies(logs)) store.TryWrite(Entry, ToJson());
     }
 
-    /// <summary>Sets <see cref="IsStopping"/>. The entry is empty, because the user may stop the run for a full disk.</summary>
+    /// <summary>Sets <see cref="IsStopping"/>. The entry is empty, so that it needs no space on a disk that may be full.</summary>
     public void MarkStopping() => Reports?.TryWrite(StoppingEntry, "");
 
     /// <summary>Sets <see cref="HasStopCommand"/>.</summary>

@@ -9,17 +9,28 @@ namespace Dpwa.Cli.Run;
 /// The log directory of a run, which also identifies the run: one at a time can use it. It contains only logs and copies. The
 /// files that the run depends on are in the <see cref="StateStore"/>, because users delete, move and fill this directory.
 /// </summary>
+/// <remarks>
+/// <c>dpwa run</c> calls <see cref="Claim"/>, which locks the state folder and the log directory and writes a
+/// <see cref="LaunchRecord"/> to both. Disposing removes the record and releases the locks. Other commands use the static
+/// methods to find an active run. Runs that would collide get subdirectories: one per scheduler task, per machine, or per
+/// set of workers added with <c>--names</c>.
+/// </remarks>
 internal sealed class RunDirectory : IDisposable
 {
+    /// <summary>The default of <c>--logs</c>.</summary>
     private const string Root = "dpwa-logs";
+
+    /// <summary>The prefix of the subdirectory of a launch that adds named workers to an active run.</summary>
     private const string JoinedPrefix = "joined-";
+
+    /// <summary>The file name of a generated configuration.</summary>
     private const string ConfigName = "dpwa-run.yaml";
 
     // A disk that hangs must not delay the end of a run.
-    private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(5);
+    private static readonly TimeSpan DiskTimeout = TimeSpan.FromSeconds(5);
 
     /// <summary>The age at which the state of an earlier run is deleted.</summary>
-    private static readonly TimeSpan Lifetime = TimeSpan.FromDays(30);
+    private static readonly TimeSpan StateLifetime = TimeSpan.FromDays(30);
 
     private readonly StateStore _logs;
     private StateStore? _state;
@@ -29,7 +40,7 @@ internal sealed class RunDirectory : IDisposable
     private RunDirectory(string path, TimeSpan grace)
     {
         _logs = new(path);
-        Record = new(Guid.NewGuid().ToString("N"), ProcessIdentity.Own(), grace.TotalSeconds, Environment.MachineName)
+        Record = new LaunchRecord(Guid.NewGuid().ToString("N"), ProcessIdentity.Own(), grace.TotalSeconds, Environment.MachineName)
         {
             Logs = Path.GetFullPath(path),
         };
@@ -73,7 +84,7 @@ internal sealed class RunDirectory : IDisposable
         SpinWait.SpinUntil(() => (other = LaunchRecord.Read(path)) is not null, TimeSpan.FromSeconds(2));
         if (other is { IsElsewhere: true })
         {
-            RunDirectory own = Claim(OwnPart(path), grace);
+            RunDirectory own = Claim(MachineFolder(path), grace);
             own.Note ??= $"A run on {other.Machine} is using {path}, so this one logs to {own.Location}.";
             return own;
         }
@@ -106,7 +117,7 @@ internal sealed class RunDirectory : IDisposable
     /// </summary>
     public static string Find(string path)
     {
-        string[] candidates = [OwnPart(OfTask(path)), OfTask(path), OwnPart(path), path];
+        string[] candidates = [MachineFolder(OfTask(path)), OfTask(path), MachineFolder(path), path];
         // A run whose supervisor was killed may have left a record in one of the other directories.
         return candidates.FirstOrDefault(folder => LaunchRecord.Read(folder) is { IsElsewhere: false, IsOver: false })
             ?? candidates.FirstOrDefault(folder => LaunchRecord.Read(folder) is not null) ?? path;
@@ -118,7 +129,8 @@ internal sealed class RunDirectory : IDisposable
         string prefix = Path.GetFullPath(Path.Combine(path, JoinedPrefix));
         IEnumerable<string> recorded = (StateStore.OfMachine?.Children ?? []).Select(state => LaunchRecord.In(state)?.Logs).OfType<string>()
             .Where(logs => logs.StartsWith(prefix, StringComparison.Ordinal));
-        return recorded.Union(Directory.Exists(path) ? Directory.GetDirectories(Path.GetFullPath(path), JoinedPrefix + "*") : []);
+        string[] onDisk = Directory.Exists(path) ? Directory.GetDirectories(Path.GetFullPath(path), JoinedPrefix + "*") : [];
+        return recorded.Union(onDisk);
     }
 
     /// <summary>Returns the record of the active run that uses this log directory; null if none does.</summary>
@@ -182,9 +194,9 @@ internal sealed class RunDirectory : IDisposable
     }
 
     /// <summary>Records that the workers were asked to exit, so that <c>dpwa stop</c> waits and sends no second signal.</summary>
-    public void MarkStopping() => Task.Run(Record.MarkStopping).Wait(Timeout);
+    public void MarkStopping() => Task.Run(Record.MarkStopping).Wait(DiskTimeout);
 
-    public void Dispose() => Task.Run(Release).Wait(Timeout);
+    public void Dispose() => Task.Run(Release).Wait(DiskTimeout);
 
     /// <summary>Returns a name for this process's job, step and task in the scheduler; empty without a scheduler.</summary>
     internal static string SchedulerTask(Func<string, string?> variable)
@@ -198,12 +210,15 @@ internal sealed class RunDirectory : IDisposable
 
     private static string FileName(string name) => string.Concat(name.Select(c => Path.GetInvalidFileNameChars().Contains(c) ? '_' : c));
 
-    private static string OwnPart(string path) => Path.Combine(path, Environment.MachineName);
+    private static string MachineFolder(string path) => Path.Combine(path, Environment.MachineName);
 
-    /// <summary>Runs at the end of a launch, so that a machine can still rejoin a run that has lasted longer.</summary>
+    /// <summary>
+    /// Deletes the state of earlier runs that has expired. This happens at the end of a launch, because at the start it
+    /// could delete the state that this machine needs to rejoin a very long run.
+    /// </summary>
     private static void DeleteOldState()
     {
-        DateTime limit = TimeProvider.System.GetUtcNow().UtcDateTime - Lifetime;
+        DateTime limit = TimeProvider.System.GetUtcNow().UtcDateTime - StateLifetime;
         foreach (StateStore state in StateStore.OfMachine?.Children ?? [])
         {
             if (Directory.GetLastWriteTimeUtc(state.Folder) > limit || LaunchRecord.In(state) is { IsOver: false }) continue;
@@ -217,8 +232,12 @@ internal sealed class RunDirectory : IDisposable
     /// <summary>Takes the locks, and writes the record. Returns false if another run uses the directory.</summary>
     private bool TryClaim()
     {
+        if (!TryLockState()) return false;
+        if (!TryLockLogs()) return false;
+
         // The record counts too, because the run may be on another machine, and some network file systems have no locks.
-        if (!TryLockState() || !TryLockLogs() || LaunchRecord.Read(Location) is { IsOver: false }) return false;
+        if (LaunchRecord.Read(Location) is { IsOver: false }) return false;
+
         Record = Record with { State = _state?.Folder };
         Record.Write(Location);
         return true;
@@ -228,7 +247,7 @@ internal sealed class RunDirectory : IDisposable
     private bool TryLockState()
     {
         BestEffort.Run(() => Lock(LaunchRecord.StateOf(Location)));
-        if (_state is null) BestEffort.Run(() => Lock(new(Directory.CreateTempSubdirectory("dpwa-run-").FullName)));
+        if (_state is null) BestEffort.Run(() => Lock(new StateStore(Directory.CreateTempSubdirectory("dpwa-run-").FullName)));
         return _state is null || _stateLock is not null;
 
         void Lock(StateStore? state)

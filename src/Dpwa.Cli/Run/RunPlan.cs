@@ -37,6 +37,11 @@ internal sealed record RunRequest(
 }
 
 /// <summary>The workers that a run will start.</summary>
+/// <remarks>
+/// <see cref="RunSupervisor"/> calls <see cref="MakeAsync"/> once, before it starts any worker. That finds or generates the
+/// configuration, chooses this machine's workers, and divides the CPUs and GPUs among them. The result has each worker's
+/// command line and environment, and notes that tell the user what was chosen.
+/// </remarks>
 /// <param name="Config">The full path of the configuration.</param>
 /// <param name="Workers">The workers to start, in the order of the configuration.</param>
 internal sealed record RunPlan(string Config, IReadOnlyList<WorkerSpec> Workers, IReadOnlyList<string> Notes)
@@ -70,38 +75,52 @@ internal sealed record RunPlan(string Config, IReadOnlyList<WorkerSpec> Workers,
         options.Validate();
         string config = options == configured ? Path.GetFullPath(file) : directory.WriteConfig(options);
         directory.UseConfig(config);
-        WorkerAddress[] chosen = await ChooseAsync(request, file, options, notes, ct);
+        WorkerAddress[] chosen = await ChooseWorkersAsync(request, file, options, notes, ct);
 
-        // If some workers failed at once, the others would train alone, on a part of the data.
-        IReadOnlyList<string> problems =
-            request.ArePortsChecked ? [] : new PortCheck(new SocketHost(options, identity: null), options).FindProblems(chosen);
-        if (problems.Count > 0) throw new LaunchException(string.Join(Environment.NewLine, problems));
-        foreach (WorkerAddress worker in chosen) WorkerIdentity.Load(options, worker.Name)?.Certificate.TargetCertificate.Dispose();
+        CheckWorkersCanStart(request, options, chosen);
 
-        // Workers that join others get the share that they would have had among them.
-        WorkerAddress[] beside = directory.JoinedConfig is null
+        // When workers join an active launch, its workers still use their CPUs and GPUs, so divide these among all of them.
+        WorkerAddress[] machineWorkers = directory.JoinedConfig is null
             ? chosen
             : [.. options.Workers.Where(worker => chosen.Any(own => own.Host == worker.Host))];
-        IReadOnlyList<CpuSet> cpus = Affinity.Own().ShareOut(beside.Length);
+        IReadOnlyList<CpuSet> cpus = Affinity.Own().ShareOut(machineWorkers.Length);
         GpuList gpus = request.Gpus;
-        gpus.Check(beside.Length, request.GpusPerWorker, request.Command);
-        if (gpus.Describe(beside.Length, request.GpusPerWorker) is { } shared) notes.Add(shared);
+        gpus.Check(machineWorkers.Length, request.GpusPerWorker, request.Command);
+        if (gpus.Describe(machineWorkers.Length, request.GpusPerWorker) is { } shared) notes.Add(shared);
+
         string[] names = [.. WorkerNames.AllWorkers(options).Select(worker => worker.Name)];
         IReadOnlyList<string> logs = directory.WorkerLogs(names);
-        return new(config, [.. chosen.Select(Spec)], notes);
+        return new RunPlan(config, [.. chosen.Select(Spec)], notes);
 
         WorkerSpec Spec(WorkerAddress worker)
         {
-            int share = beside.IndexOf(worker);
+            int share = machineWorkers.IndexOf(worker);
             int rank = names.IndexOf(worker.Name);
             // More threads than CPUs slow down every tensor operation.
-            int threads = Affinity.Threads(cpus[share], beside.Length);
-            return Worker(request, config, worker.Name, rank, names.Length, threads, gpus.For(share, request.GpusPerWorker)) with
+            int threads = Affinity.Threads(cpus[share], machineWorkers.Length);
+            return CreateSpec(request, config, worker.Name, rank, names.Length, threads, gpus.For(share, request.GpusPerWorker)) with
             {
                 Cpus = request.Pin && Affinity.IsSupported ? cpus[share] : null,
                 LogFile = logs[rank],
             };
         }
+    }
+
+    /// <summary>
+    /// Checks the ports and the keys before any worker starts. If some workers failed at once, the others would train alone, on a
+    /// part of the data.
+    /// </summary>
+    private static void CheckWorkersCanStart(RunRequest request, DpwaOptions options, WorkerAddress[] workers)
+    {
+        if (!request.ArePortsChecked)
+        {
+            var ports = new PortCheck(new SocketHost(options, identity: null), options);
+            IReadOnlyList<string> problems = ports.FindProblems(workers);
+            if (problems.Count > 0) throw new LaunchException(string.Join(Environment.NewLine, problems));
+        }
+
+        // Loading throws if a key or a certificate is invalid. The result is not needed here.
+        foreach (WorkerAddress worker in workers) WorkerIdentity.Load(options, worker.Name)?.Certificate.TargetCertificate.Dispose();
     }
 
     /// <summary>
@@ -118,11 +137,12 @@ internal sealed record RunPlan(string Config, IReadOnlyList<WorkerSpec> Workers,
         string config = directory.WriteConfig(options);
         directory.UseConfig(config);
         notes.Add($"{launched.Description}. Monitor the run with 'dpwa top'.");
+
         string? gpu = GpusUnderScheduler(request, launched, notes);
         int? threads = Affinity.ThreadsUnderScheduler(Math.Max(1, launched.LocalCount))
             ?? (request.Ranks > 1 ? Environment.ProcessorCount : null);
-        WorkerSpec worker = Worker(request, config, launched.Name, launched.Shard.Rank, launched.Shard.WorldSize, threads, gpu);
-        return new(config, [worker with { LogFile = directory.WorkerLogs([launched.Name])[0] }], notes);
+        WorkerSpec worker = CreateSpec(request, config, launched.Name, launched.Shard.Rank, launched.Shard.WorldSize, threads, gpu);
+        return new RunPlan(config, [worker with { LogFile = directory.WorkerLogs([launched.Name])[0] }], notes);
     }
 
     /// <summary>Returns the GPUs of a scheduler's task; null if there is nothing to choose from.</summary>
@@ -143,7 +163,7 @@ internal sealed record RunPlan(string Config, IReadOnlyList<WorkerSpec> Workers,
     }
 
     /// <summary>Returns a worker with its name, rank and configuration in its arguments and environment.</summary>
-    private static WorkerSpec Worker(RunRequest request, string config, string name, int rank, int worldSize, int? threads, string? gpu)
+    private static WorkerSpec CreateSpec(RunRequest request, string config, string name, int rank, int worldSize, int? threads, string? gpu)
     {
         var environment = new Dictionary<string, string?>(StringComparer.Ordinal)
         {
@@ -155,16 +175,19 @@ internal sealed record RunPlan(string Config, IReadOnlyList<WorkerSpec> Workers,
         request.Overrides.AddTo(environment);
         if (request.JsonLogs) environment["DPWA_LOG_FORMAT"] = "json";
         if (gpu is not null) environment[GpuList.Variable] = gpu;
+
         // The worker inherits the variables of a torchrun that has started this process, but is not a rank of an island.
         if (Environment.GetEnvironmentVariable(Torchrun.RunVariable) is not null) environment["DPWA_ISLAND"] = "0";
+
         // libtorch, OpenMP and MKL all read this variable. The user's own value applies.
         const string threadsVariable = "OMP_NUM_THREADS";
         if (threads is not null && Environment.GetEnvironmentVariable(threadsVariable) is null)
             environment[threadsVariable] = $"{Math.Max(1, threads.Value / request.Ranks)}";
-        string[] command = [request.Command[0], .. request.Command.Skip(1).Select(Fill)];
-        return new(name, command, environment) { Rank = rank, HasPeers = worldSize > 1 };
 
-        string Fill(string argument) => argument
+        string[] command = [request.Command[0], .. request.Command.Skip(1).Select(FillPlaceholders)];
+        return new WorkerSpec(name, command, environment) { Rank = rank, HasPeers = worldSize > 1 };
+
+        string FillPlaceholders(string argument) => argument
             .Replace("{name}", name, StringComparison.Ordinal)
             .Replace("{config}", config, StringComparison.Ordinal)
             .Replace("{rank}", $"{rank}", StringComparison.Ordinal);
@@ -182,6 +205,7 @@ internal sealed record RunPlan(string Config, IReadOnlyList<WorkerSpec> Workers,
 
         DpwaOptions settings = config is null ? new() : ConfigurationReader.Load(config, workers: [], prefersFile: true);
         if (settings is not { Workers.Count: 0, Discovery: null }) return config!;
+
         int first = FreePorts.FindRange(IPAddress.Loopback, count);
         IEnumerable<WorkerAddress> workers = Enumerable.Range(0, count)
             .Select(rank => new WorkerAddress(WorkerNames.NameOf(rank), "127.0.0.1", first + rank));
@@ -191,7 +215,7 @@ internal sealed record RunPlan(string Config, IReadOnlyList<WorkerSpec> Workers,
         return directory.WriteConfig(settings with { Workers = [.. workers] });
     }
 
-    private static async Task<WorkerAddress[]> ChooseAsync(
+    private static async Task<WorkerAddress[]> ChooseWorkersAsync(
         RunRequest request, string config, DpwaOptions options, List<string> notes, CancellationToken ct)
     {
         if (request.Names.Count > 0)
@@ -217,12 +241,14 @@ internal sealed record RunPlan(string Config, IReadOnlyList<WorkerSpec> Workers,
                 + "Use --names to choose which workers to start.");
         }
 
+
         int all = options.Workers.Count;
         string otherNames = Screen.Names([.. others.Select(worker => worker.Name)]);
         if (others.Count > 0)
             notes.Add($"{others.Count} of {all} workers belong to other machines and are not started here: {otherNames}.");
         if (unknown.Count > 0)
             notes.Add($"{unknown.Count} of {all} workers are not started because their hosts are unknown: {unknownHosts}.");
+
         int count = request.Workers ?? local.Count;
         if (count <= local.Count) return [.. local.Take(count)];
         throw new LaunchException($"{config} has {Screen.Plural(local.Count, "worker")} on this machine, but --workers is {count}. "

@@ -14,10 +14,15 @@ internal enum StopOutcome
 }
 
 /// <summary>Carries out <c>dpwa stop</c>: finds the supervisor of a run by its <see cref="LaunchRecord"/>, and signals it.</summary>
+/// <remarks>
+/// The supervisor is the process of <c>dpwa run</c>. Stopping escalates in three steps: SIGTERM lets the workers save,
+/// SIGQUIT makes the supervisor kill them, and finally this process kills what is left. If the supervisor is already dead,
+/// its workers are found by the run's id in their environment.
+/// </remarks>
 internal static class RunStopper
 {
     // The supervisor needs a little longer than its workers.
-    private static readonly TimeSpan Margin = TimeSpan.FromSeconds(5);
+    private static readonly TimeSpan SupervisorMargin = TimeSpan.FromSeconds(5);
 
     /// <summary>Asks the run in a log directory and those that have joined it to end, and kills them if they do not.</summary>
     /// <param name="grace">The grace period for the workers; null for the one that the run was started with.</param>
@@ -35,24 +40,24 @@ internal static class RunStopper
     {
         if (LaunchRecord.Find(directory) is not { } run) return (StopOutcome.NotRunning, null);
         if (run.IsElsewhere) throw new LaunchException($"The run that uses {directory} is on {run.Machine}. Run 'dpwa stop' there.");
-        var most = TimeSpan.FromSeconds(run.GraceSeconds);
+        var runGrace = TimeSpan.FromSeconds(run.GraceSeconds);
         var processes = new MarkedTree(run.RunId);
-        if (!run.IsOver && grace > most)
+        if (!run.IsOver && grace > runGrace)
         {
-            throw new LaunchException($"--grace cannot exceed the run's grace period of {most.TotalSeconds:0.#} s. "
+            throw new LaunchException($"--grace cannot exceed the run's grace period of {runGrace.TotalSeconds:0.#} s. "
                 + "For a longer one, pass --grace to 'dpwa run'.");
         }
 
         if (grace != TimeSpan.Zero && (!run.IsOver || processes.CountAlive() > 0))
         {
-            say?.Invoke($"Waiting up to {(grace ?? most).TotalSeconds:0.#} s for the workers to save and exit. "
+            say?.Invoke($"Waiting up to {(grace ?? runGrace).TotalSeconds:0.#} s for the workers to save and exit. "
                 + "To kill them now, run 'dpwa stop --grace 0'.");
         }
 
         if (!run.IsOver) run.MarkStopCommand();
         StopOutcome outcome = run.IsOver
-            ? await CleanUpAsync(processes, grace ?? most)
-            : await StopSupervisorAsync(run, processes, grace ?? (most + Margin));
+            ? await CleanUpAsync(processes, grace ?? runGrace)
+            : await StopSupervisorAsync(run, processes, grace ?? (runGrace + SupervisorMargin));
 
         // A supervisor that was killed leaves its record.
         if (run.IsOver) run.Delete(directory);
@@ -69,18 +74,18 @@ internal static class RunStopper
 
     private static async Task<StopOutcome> StopSupervisorAsync(LaunchRecord run, MarkedTree processes, TimeSpan limit)
     {
-        bool hasStopped = await AskAsync(run, PosixSignal.SIGTERM, limit);
+        bool hasStopped = await SignalAndWaitAsync(run, PosixSignal.SIGTERM, limit);
         if (hasStopped) return StopOutcome.Stopped;
 
         // Ask the supervisor to kill its workers. If that fails too, kill everything.
-        bool hasQuit = await AskAsync(run, PosixSignal.SIGQUIT, Margin);
-        if (!hasQuit) run.Supervisor.Kill(Margin);
+        bool hasQuit = await SignalAndWaitAsync(run, PosixSignal.SIGQUIT, SupervisorMargin);
+        if (!hasQuit) run.Supervisor.Kill(SupervisorMargin);
         processes.Kill();
         return StopOutcome.Forced;
     }
 
     /// <summary>Sends a signal to the supervisor, and returns true if it ends in time.</summary>
-    private static async Task<bool> AskAsync(LaunchRecord run, PosixSignal signal, TimeSpan limit)
+    private static async Task<bool> SignalAndWaitAsync(LaunchRecord run, PosixSignal signal, TimeSpan limit)
     {
         // A second SIGTERM would kill workers that are saving.
         bool needsSignal = signal is not PosixSignal.SIGTERM || !run.IsStopping;

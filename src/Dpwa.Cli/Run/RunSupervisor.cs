@@ -22,6 +22,11 @@ internal sealed record SupervisorOptions(
 /// Carries out <c>dpwa run</c> once that has its log directory and its ranks: plans the workers, runs them until all have ended,
 /// and tells the run's relays how they did.
 /// </summary>
+/// <remarks>
+/// <see cref="RunPlan"/> decides what to start, <see cref="WorkerGroup"/> runs it, and <see cref="StopSignals"/> turns
+/// signals into requests to stop. While the workers run, background tasks watch the progress and, with a token, this
+/// machine's ranks. They print through the group's queue of events.
+/// </remarks>
 /// <param name="joined">The ranks that this machine holds in a run with a token; null without a token.</param>
 /// <param name="output">Prints the events, until the process goes to the background.</param>
 internal sealed class RunSupervisor(

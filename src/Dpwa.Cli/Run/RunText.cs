@@ -10,10 +10,15 @@ namespace Dpwa.Cli.Run;
 /// Prints the events of a run as text. Each line starts with the name of its source, and a table of results and the run's
 /// summary follow at the end. On a terminal, progress bars stay in place below the lines.
 /// </summary>
+/// <remarks>
+/// The bars form a footer, which is erased before each line and drawn again after it. A file or a pipe cannot be redrawn,
+/// so there the bars are printed as ordinary lines once a minute. The class is not thread-safe: while workers run, only the
+/// thread of the <see cref="WorkerGroup"/>'s event queue calls <see cref="Show"/>.
+/// </remarks>
 internal sealed class RunText
 {
-    private const string Us = "dpwa";
-    private const int Utf8 = 65001;
+    private const string LauncherName = "dpwa";
+    private const int Utf8CodePage = 65001;
     private const int BarLength = 20;
 
     private const string FailedAsSaver = "But the program has failed after the training. If no worker has saved the model, run the same "
@@ -32,16 +37,25 @@ internal sealed class RunText
     private readonly Ansi _out = Ansi.OnOutput;
     private readonly Ansi _error = Ansi.OnError;
     private readonly Dictionary<string, int> _indexes = new(StringComparer.Ordinal);
-    private readonly char _bar = !Console.IsOutputRedirected && Console.OutputEncoding.CodePage == Utf8 ? '│' : '|';
+    private readonly char _separator = !Console.IsOutputRedirected && Console.OutputEncoding.CodePage == Utf8CodePage ? '│' : '|';
+
+    /// <summary>The current lines of the progress bars, by worker and output stream.</summary>
     private readonly SortedDictionary<(int Index, bool IsError), string[]> _bars = [];
+
     private readonly Dictionary<string, DateTimeOffset> _barShownAt = new(StringComparer.Ordinal);
+
+    /// <summary>Each worker's bars that were last printed as lines, so that they are not printed twice.</summary>
     private readonly Dictionary<string, List<string>> _shownBars = new(StringComparer.Ordinal);
+
     private readonly Footer? _footer = Footer.OnTerminal();
     private readonly CommonLines _common = new();
     private RunProgress? _progress;
+
+    /// <summary>The last known progress, which remains when the workers no longer report any.</summary>
     private RunProgress? _lastProgress;
+
     private bool _isFinished;
-    private int _width = Us.Length;
+    private int _nameWidth = LauncherName.Length;
 
     public void Show(LaunchEvent what)
     {
@@ -49,12 +63,12 @@ internal sealed class RunText
         {
             case WorkerBars bars:
                 _bars[(_indexes.GetValueOrDefault(bars.Worker), bars.IsError)] = [.. bars.Bars.Select(bar => Line(bars.Worker, bar))];
-                if (_footer is null) ShowSometimes(bars);
+                if (_footer is null) ShowIfDue(bars);
                 break;
             case RunProgressed progressed:
                 _progress = progressed.Progress;
                 _lastProgress = progressed.Progress ?? _lastProgress;
-                if (_footer is null) ShowSometimes(progressed);
+                if (_footer is null) ShowIfDue(progressed);
                 break;
             default:
                 _footer?.Erase();
@@ -72,7 +86,7 @@ internal sealed class RunText
         {
             case RunPlanned { Plan: var plan }:
                 foreach (WorkerSpec worker in plan.Workers) _indexes[worker.Name] = _indexes.Count;
-                _width = Math.Max(Us.Length, plan.Workers.Max(worker => worker.Name.Length));
+                _nameWidth = Math.Max(LauncherName.Length, plan.Workers.Max(worker => worker.Name.Length));
                 foreach (string note in plan.Notes) Say(note);
                 break;
             case RunDetached { Directory: var directory }:
@@ -95,14 +109,14 @@ internal sealed class RunText
                 PrintEnd(finished);
                 break;
             case Notice notice:
-                foreach (string line in notice.Text.Split('\n')) Say(line.TrimEnd(), isWrong: notice.Level is LogLevel.Error);
+                foreach (string line in notice.Text.Split('\n')) Say(line.TrimEnd(), isError: notice.Level is LogLevel.Error);
                 break;
             case WorkerStarted started:
                 Say(Describe(started));
                 break;
             case WorkerExited(var worker, var exitCode, var outcome):
                 string result = outcome is WorkerOutcome.Killed ? "was killed" : Describe(outcome, exitCode);
-                Say($"{worker} {result}.", isWrong: outcome is not (WorkerOutcome.Succeeded or WorkerOutcome.Stopped));
+                Say($"{worker} {result}.", isError: outcome is not (WorkerOutcome.Succeeded or WorkerOutcome.Stopped));
                 break;
         }
     }
@@ -147,7 +161,8 @@ internal sealed class RunText
 
     private void Summarize(IReadOnlyList<WorkerResult> results)
     {
-        Table table = new Table().Border(_bar == '│' ? TableBorder.Rounded : TableBorder.Ascii2).AddColumn("worker").AddColumn("result");
+        Table table = new Table().Border(_separator == '│' ? TableBorder.Rounded : TableBorder.Ascii2);
+        table.AddColumn("worker").AddColumn("result");
         table.AddColumn("restarts", column => column.RightAligned()).AddColumn("time", column => column.RightAligned()).AddColumn("log");
         foreach (WorkerResult result in results)
         {
@@ -163,17 +178,17 @@ internal sealed class RunText
         Screen.Create().Write(table);
     }
 
-    private void ShowSometimes(WorkerBars bars)
+    private void ShowIfDue(WorkerBars bars)
     {
         if (!TryTakeTurn(bars.Worker, bars.Time)) return;
         _shownBars[bars.Worker] = [.. bars.Bars];
-        foreach (string bar in bars.Bars) Write(new(bars.Worker, bar, bars.IsError));
+        foreach (string bar in bars.Bars) Write(new WorkerOutput(bars.Worker, bar, bars.IsError));
     }
 
-    private void ShowSometimes(RunProgressed progressed)
+    private void ShowIfDue(RunProgressed progressed)
     {
         if (progressed.Progress is not { } progress) return;
-        if (!TryTakeTurn(Us, progressed.Time)) return;
+        if (!TryTakeTurn(LauncherName, progressed.Time)) return;
         Say($"{progress.Percent} of the run{DetailsOf(progress)}");
     }
 
@@ -190,12 +205,12 @@ internal sealed class RunText
     {
         if (_progress is not { } progress) return [];
         int filled = (int)(progress.Done * BarLength);
-        bool isUnicode = _bar == '│';
+        bool isUnicode = _separator == '│';
         char done = isUnicode ? '━' : '#';
         char left = isUnicode ? '─' : '-';
         string bar = _out.Colour(new(done, filled), Ansi.Bold) + _out.Colour(new(left, BarLength - filled), Ansi.Dim);
         string text = $"{_out.Colour(progress.Percent, Ansi.Bold)} of the run{DetailsOf(progress)}";
-        return [$"{_out.Colour(Us.PadRight(_width), Ansi.Dim)} {_bar} {bar}  {text}"];
+        return [$"{_out.Colour(LauncherName.PadRight(_nameWidth), Ansi.Dim)} {_separator} {bar}  {text}"];
     }
 
     private string DetailsOf(RunProgress progress) => progress.Beside(_bars.Values.SelectMany(lines => lines)).Details;
@@ -203,13 +218,17 @@ internal sealed class RunText
     private string Line(string worker, string text, bool isError = false)
     {
         Ansi colours = isError ? _error : _out;
-        string name = colours.Colour(worker.PadRight(_width), Ansi.ForIndex(_indexes.GetValueOrDefault(worker)));
-        return $"{name} {(isError ? colours.Colour($"{_bar}", Ansi.Red) : _bar)} {colours.Foreign(text)}";
+        string name = colours.Colour(worker.PadRight(_nameWidth), Ansi.ForIndex(_indexes.GetValueOrDefault(worker)));
+        return $"{name} {(isError ? colours.Colour($"{_separator}", Ansi.Red) : _separator)} {colours.Foreign(text)}";
     }
 
     private void Write(WorkerOutput output) =>
         (output.IsError ? Console.Error : Console.Out).WriteLine(Line(output.Worker, output.Text, output.IsError));
 
-    private void Say(string text, bool isWrong = false) =>
-        Console.Out.WriteLine($"{_out.Colour(Us.PadRight(_width), Ansi.Dim)} {_bar} {_out.Colour(text, isWrong ? Ansi.Red : Ansi.Dim)}");
+    private void Say(string text, bool isError = false)
+    {
+        string name = _out.Colour(LauncherName.PadRight(_nameWidth), Ansi.Dim);
+        string message = _out.Colour(text, isError ? Ansi.Red : Ansi.Dim);
+        Console.Out.WriteLine($"{name} {_separator} {message}");
+    }
 }

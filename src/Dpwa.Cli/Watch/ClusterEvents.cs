@@ -28,6 +28,11 @@ internal sealed record ClusterEvent(DateTimeOffset At, string Worker, ClusterEve
 /// retry. Of the state at the first update, only decisions are events. If a worker stops answering, the failures of its
 /// peers are not reported separately.
 /// </summary>
+/// <remarks>
+/// <c>dpwa top</c> and the dashboard pass each update to <see cref="Next"/>, in order. It compares the update with the
+/// previous one, worker by worker and then link by link. A link leads from the asker, which starts an exchange, to its
+/// peer. The class is not thread-safe.
+/// </remarks>
 internal sealed class ClusterEvents
 {
     // Workers report the names of their peers, so a faulty one could report any number of them.

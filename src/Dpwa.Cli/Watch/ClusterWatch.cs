@@ -6,13 +6,19 @@ namespace Dpwa.Cli.Watch;
 /// <summary>
 /// Queries the status of all workers in parallel, repeatedly, and keeps the last answer of each. Not thread-safe.
 /// </summary>
+/// <remarks>
+/// The monitoring commands and the launcher's progress bar get their data here. An update has three phases. First, each
+/// <see cref="WatchedWorker"/> is queried. Then those that have not answered are queried through peers that have, if the
+/// run supports that. Finally, each view is completed with opinions, which are the reports of other workers about that
+/// worker.
+/// </remarks>
 internal sealed class ClusterWatch : IDisposable
 {
     private readonly IReadOnlyList<WatchedWorker> _workers;
     private readonly TimeSpan _timeout;
     private readonly TimeProvider _time;
 
-    /// <param name="timeout">The time that a worker has to answer, including the connection. No update takes
+    /// <param name="timeout">The time that a worker has to answer, including the connection. No query takes
     /// longer.</param>
     public ClusterWatch(IReadOnlyList<WorkerAddress> workers, Func<WorkerAddress, IWorkerQuery> query, TimeSpan timeout, TimeProvider time)
     {
@@ -33,14 +39,11 @@ internal sealed class ClusterWatch : IDisposable
         WorkerView[] views = await Task.WhenAll(_workers.Select(worker => worker.AskAsync(WithSketches, _timeout, ct)));
         WorkerView[] reached = [.. views.Where(view => view is { State: WatchState.Running, Through: null })];
         views = await Task.WhenAll(_workers.Zip(views, (worker, view) => AskThroughPeersAsync(worker, view, reached, ct)));
+
         ILookup<string, PeerStatus> opinions = ClusterView.OpinionsOf(views);
-        return new(_time.GetUtcNow(), [.. _workers.Zip(views, (worker, view) =>
-        {
-            IEnumerable<PeerStatus> seen = opinions[view.Endpoint.Name];
-            bool hasLeft = view.State is not WatchState.Running && seen.Any(peer => peer.State is PeerState.Left);
-            WorkerView known = hasLeft ? worker.HasLeft() : view;
-            return known with { Score = known.State is WatchState.Waiting ? null : seen.Average(peer => (double?)peer.Score) };
-        })]);
+        DateTimeOffset now = _time.GetUtcNow();
+        for (int i = 0; i < views.Length; i++) views[i] = ApplyOpinions(_workers[i], views[i], opinions[views[i].Endpoint.Name]);
+        return new ClusterView(now, views);
     }
 
     /// <summary>Queries all workers now and then once per interval. An update that takes longer delays the next one.</summary>
@@ -57,6 +60,16 @@ internal sealed class ClusterWatch : IDisposable
         foreach (WatchedWorker worker in _workers) worker.Dispose();
     }
 
+    /// <summary>Adds what a worker's peers report about it: whether it has left, and its mean score.</summary>
+    private static WorkerView ApplyOpinions(WatchedWorker worker, WorkerView view, IEnumerable<PeerStatus> opinions)
+    {
+        bool hasLeft = view.State is not WatchState.Running && opinions.Any(peer => peer.State is PeerState.Left);
+        if (hasLeft) view = worker.HasLeft();
+
+        double? score = view.State is WatchState.Waiting ? null : opinions.Average(peer => (double?)peer.Score);
+        return view with { Score = score };
+    }
+
     /// <summary>Asks a worker that has not answered through its peers: it may be behind a router. Returns the view that results.</summary>
     private async Task<WorkerView> AskThroughPeersAsync(WatchedWorker worker, WorkerView view, WorkerView[] reached, CancellationToken ct)
     {
@@ -68,7 +81,8 @@ internal sealed class ClusterWatch : IDisposable
                 return await worker.AskAsync(WithSketches, _timeout, ct);
         }
 
-        // The address of a worker behind a router may be that of any machine here, even of this one.
+        // Behind NAT, a worker has a private address, which may belong to an unrelated machine on this network. A refused
+        // connection therefore does not prove that a remote worker is absent.
         if (view is not { IsAbsent: true, Endpoint.HasAddress: true } || RunningCluster.IsHere(view.Endpoint)) return view;
         string text = $"{view.Endpoint} does not respond, directly or through a peer; if it is behind NAT, it may still be training";
         return view with { IsAbsent = false, Failure = new(FailureKind.TimedOut, text) };

@@ -16,12 +16,20 @@ internal enum DecisionKind
 }
 
 /// <summary>A decision that a worker has made by itself.</summary>
+/// <remarks>
+/// <see cref="Of"/> derives the decisions from a worker's status. They are compared by value, which is how
+/// <see cref="DecisionEvents"/> recognizes the same decision in the next update.
+/// </remarks>
 /// <param name="Peer">The peer whose model is rejected or was copied; null for the other kinds.</param>
 internal sealed record Decision(DecisionKind Kind, string? Peer = null)
 {
     // A faulty worker could report any number of names.
     private const int MaxRejected = 100;
 
+    /// <summary>A worker that misses more than this share of its peers' messages is reported.</summary>
+    private const double MaxMissedShare = 0.5;
+
+    /// <summary>Workers that start within this time of each other count as having started together.</summary>
     private static readonly TimeSpan StartupSkew = TimeSpan.FromSeconds(5);
 
     /// <summary>The worker's step after a state transfer.</summary>
@@ -69,21 +77,21 @@ internal sealed record Decision(DecisionKind Kind, string? Peer = null)
     {
         WorkerDecisions made = worker.Status!.Decisions;
         foreach (string peer in made.RejectedPeers.Distinct(StringComparer.Ordinal).Take(MaxRejected))
-            yield return new(DecisionKind.Rejection, peer);
+            yield return new Decision(DecisionKind.Rejection, peer);
 
         // In most healthy runs, a worker starts a moment after the first one and copies its model. That is not worth reporting.
         if (made.StateTransferSource is { } source && (made.DiscardedSteps >= Staleness.FewSteps || HasJoinedLate(worker, view)))
         {
-            yield return new(DecisionKind.StateTransfer, source)
+            yield return new Decision(DecisionKind.StateTransfer, source)
             {
                 Step = made.StateTransferStep,
                 DiscardedSteps = (long)made.DiscardedSteps,
             };
         }
 
-        if (made.IsIsolated) yield return new(DecisionKind.Isolation);
-        if (made.IsNonIid) yield return new(DecisionKind.NonIid);
-        if (made.WaitsForExchanges) yield return new(DecisionKind.Waiting);
+        if (made.IsIsolated) yield return new Decision(DecisionKind.Isolation);
+        if (made.IsNonIid) yield return new Decision(DecisionKind.NonIid);
+        if (made.WaitsForExchanges) yield return new Decision(DecisionKind.Waiting);
         if (made.StepsPerVisit > 0 && view.Running.Count() > 1)
         {
             var method = new Decision(DecisionKind.OneWayMethod) { Method = made.Method };
@@ -92,7 +100,7 @@ internal sealed record Decision(DecisionKind Kind, string? Peer = null)
                 : method;
         }
 
-        if (made.MissedShare > 0.5) yield return new(DecisionKind.MissedMessages);
+        if (made.MissedShare > MaxMissedShare) yield return new Decision(DecisionKind.MissedMessages);
     }
 
     /// <summary>Returns a sentence without its period, such as <c>w1 and w2 reject the model of w3 as an outlier</c>.</summary>

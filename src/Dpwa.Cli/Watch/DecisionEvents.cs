@@ -4,6 +4,10 @@ namespace Dpwa.Cli.Watch;
 /// Finds the decisions that have begun or ended since the last update. Those of the first update are events too, so that a stored run
 /// has them even if the dashboard was started late.
 /// </summary>
+/// <remarks>
+/// A status lists only a worker's present decisions. This class therefore remembers those that it has reported for each
+/// process, and compares them with every update that <see cref="ClusterEvents"/> passes in. It is not thread-safe.
+/// </remarks>
 internal sealed class DecisionEvents
 {
     /// <summary>
@@ -16,10 +20,11 @@ internal sealed class DecisionEvents
 
     public IReadOnlyList<ClusterEvent> Next(ClusterView view)
     {
-        List<(string, Decision)> begun = [], ended = [];
+        List<(string Worker, Decision Decision)> begun = [];
+        List<(string Worker, Decision Decision)> ended = [];
         foreach (WorkerView worker in view.Running)
         {
-            Dictionary<Decision, DateTimeOffset> seen = SeenOf(worker);
+            Dictionary<Decision, DateTimeOffset> seen = OpenDecisionsOf(worker);
 
             // Figures are left out, because they have not settled yet when a decision begins.
             HashSet<Decision> present = [.. Decision.Of(worker, view).Select(decision => decision.WithoutFigures())];
@@ -52,16 +57,15 @@ internal sealed class DecisionEvents
     private static bool HasLeft(string? peer, WorkerView worker) =>
         worker.Status!.Peers.Any(known => known.Name == peer && known.State is PeerState.Left);
 
-    private Dictionary<Decision, DateTimeOffset> SeenOf(WorkerView worker)
+    private Dictionary<Decision, DateTimeOffset> OpenDecisionsOf(WorkerView worker)
     {
         string name = worker.Endpoint.Name;
         ulong incarnation = worker.Status!.Incarnation;
-        if (!_workers.TryGetValue(name, out Reported? reported) || reported.Incarnation != incarnation)
-        {
-            reported = new(incarnation, []);
-            _workers[name] = reported;
-        }
+        if (_workers.TryGetValue(name, out Reported? known) && known.Incarnation == incarnation) return known.Seen;
 
+        // The worker is new or has restarted, so all its decisions count as new.
+        var reported = new Reported(incarnation, Seen: []);
+        _workers[name] = reported;
         return reported.Seen;
     }
 

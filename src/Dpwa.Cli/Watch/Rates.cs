@@ -4,12 +4,24 @@ namespace Dpwa.Cli.Watch;
 /// Computes a worker's rates from its answers. They cover the last three seconds or four steps, whichever is longer, so
 /// that the rates of workers with long steps do not flicker, but at most one minute.
 /// </summary>
+/// <remarks>
+/// A status contains totals, so a rate is the difference from an earlier answer, divided by the time between them. For the
+/// first answer, which is all that <c>dpwa status</c> gets, the worker's recent exchanges give an estimate. Each
+/// <see cref="WatchedWorker"/> has its own instance, which is not thread-safe.
+/// </remarks>
 internal sealed class Rates
 {
-    private const int Steps = 4;
-    private const double FirstSeconds = 1;
-    private static readonly TimeSpan Shortest = TimeSpan.FromSeconds(3);
-    private static readonly TimeSpan Longest = TimeSpan.FromMinutes(1);
+    /// <summary>The number of steps that a rate should cover.</summary>
+    private const int MinSteps = 4;
+
+    /// <summary>The time that the exchanges of a first answer must span to give a rate.</summary>
+    private const double MinEstimateSeconds = 1;
+
+    /// <summary>The time that a rate should cover.</summary>
+    private static readonly TimeSpan MinWindow = TimeSpan.FromSeconds(3);
+
+    /// <summary>The age at which an answer is forgotten.</summary>
+    private static readonly TimeSpan MaxWindow = TimeSpan.FromMinutes(1);
 
     /// <summary>The recent answers of the worker's current process, the oldest first.</summary>
     private readonly List<Answer> _answers = [];
@@ -26,13 +38,13 @@ internal sealed class Rates
             return view;
         }
 
-        _answers.RemoveAll(answer => answer.Status.Incarnation != status.Incarnation || at - answer.At > Longest);
-        Answer? before = _answers.FindLast(answer => at - answer.At >= Shortest && status.Step - answer.Status.Step >= Steps)
+        _answers.RemoveAll(answer => answer.Status.Incarnation != status.Incarnation || at - answer.At > MaxWindow);
+        Answer? before = _answers.FindLast(answer => at - answer.At >= MinWindow && status.Step - answer.Status.Step >= MinSteps)
             ?? _answers.FirstOrDefault();
 
         // The rates need neither the sketch nor the exchanges, which are large.
-        _answers.Add(new(at, status with { Sketch = [], Exchanges = [] }));
-        if (before is null || at <= before.At) return ByExchanges(view);
+        _answers.Add(new Answer(at, status with { Sketch = [], Exchanges = [] }));
+        if (before is null || at <= before.At) return EstimateFromExchanges(view);
 
         double seconds = (at - before.At).TotalSeconds;
         return view with
@@ -50,14 +62,14 @@ internal sealed class Rates
     /// Estimates the rates from the first answer: the times and steps of the last exchanges, and the mean number of
     /// samples per step.
     /// </summary>
-    private static WorkerView ByExchanges(WorkerView view)
+    private static WorkerView EstimateFromExchanges(WorkerView view)
     {
         WorkerStatus status = view.Status!;
         if (status.Exchanges.Count == 0) return view;
-        ExchangeRecord from = status.Exchanges.FirstOrDefault(exchange => status.Now - exchange.At <= Longest, status.Exchanges[^1]);
+        ExchangeRecord from = status.Exchanges.FirstOrDefault(exchange => status.Now - exchange.At <= MaxWindow, status.Exchanges[^1]);
         double seconds = (status.Now - from.At).TotalSeconds;
         // The first milliseconds of a run are too short for a meaningful rate.
-        if (seconds < FirstSeconds || status.Step - from.Step < Steps) return view;
+        if (seconds < MinEstimateSeconds || status.Step - from.Step < MinSteps) return view;
         double steps = (status.Step - from.Step) / seconds;
         return view with { StepsPerSecond = steps, SamplesPerSecond = status.Samples * steps / status.Outcomes.Sum() };
     }

@@ -21,7 +21,7 @@ internal sealed record RunProgress(double Done, double? SecondsLeft)
     /// <summary>The samples that all workers have trained on, or null.</summary>
     public long? Samples { get; init; }
 
-    /// <summary>The rate at which they do, or null.</summary>
+    /// <summary>The samples per second of all workers together, or null.</summary>
     public double? SamplesPerSecond { get; init; }
 
     /// <summary>The loss, the throughput and the time left, as far as they are known, each after a comma.</summary>

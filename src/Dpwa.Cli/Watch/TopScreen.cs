@@ -8,23 +8,44 @@ namespace Dpwa.Cli.Watch;
 /// The screen of <c>dpwa top</c>: the progress, figures of the cluster, a table of the workers, their decisions, and the latest
 /// events. It draws on the terminal's alternate screen, so that the previous content returns afterwards.
 /// </summary>
+/// <remarks>
+/// The command's loop calls <see cref="Show"/> once per update. Each frame is laid out for the terminal's present size,
+/// rendered to a string, and written over the previous frame in one call. The events get the lines that the other parts
+/// leave.
+/// </remarks>
 internal sealed class TopScreen : IDisposable
 {
-    private const string Enter = "\e[?1049h\e[?25l";
-    private const string Leave = "\e[?25h\e[?1049l";
+    /// <summary>Switches to the alternate screen and hides the cursor.</summary>
+    private const string EnterScreen = "\e[?1049h\e[?25l";
 
-    // Each frame overwrites the previous one line by line, and terminals that support it show it at once. Lines are
-    // cleared before they are written: after a line of full width, the cursor stays on the last character and clearing
-    // would remove it.
-    private const string Begin = "\e[?2026h\e[H";
+    /// <summary>Shows the cursor and returns to the normal screen.</summary>
+    private const string LeaveScreen = "\e[?25h\e[?1049l";
+
+    /// <summary>Asks the terminal to hold back output until the frame ends, and moves the cursor to the top.</summary>
+    private const string BeginFrame = "\e[?2026h\e[H";
+
+    /// <summary>
+    /// Clears a line. It must precede the text: after a line of full width, the cursor stays on the last character, and
+    /// clearing would remove that.
+    /// </summary>
     private const string ClearLine = "\e[2K";
-    private const string End = "\e[?2026l";
+
+    /// <summary>Lets the terminal show the whole frame at once.</summary>
+    private const string EndFrame = "\e[?2026l";
 
     // In a narrower terminal there is only room for the table.
     private const int NarrowestFigures = 40;
+
+    /// <summary>The lines above the table: the title, two lines of figures, and two empty ones.</summary>
     private const int HeadLines = 5;
+
+    /// <summary>The lines of the table's header.</summary>
     private const int TableHead = 1;
+
+    /// <summary>The lines that are reserved for events, even if workers must be hidden.</summary>
     private const int MinEvents = 3;
+
+    /// <summary>The number of recent events that are remembered.</summary>
     private const int EventsKept = 200;
 
     private readonly string _config;
@@ -34,7 +55,7 @@ internal sealed class TopScreen : IDisposable
     public TopScreen(string config)
     {
         _config = config;
-        Console.Out.Write(Enter);
+        Console.Out.Write(EnterScreen);
     }
 
     public void Show(ClusterView view, IReadOnlyList<ClusterEvent> events)
@@ -42,8 +63,21 @@ internal sealed class TopScreen : IDisposable
         _history.Add(view);
         _events.AddRange(events);
         _events.RemoveRange(0, Math.Max(0, _events.Count - EventsKept));
+
         int width = Math.Max(1, Console.WindowWidth);
         int height = Math.Max(1, Console.WindowHeight);
+        string frame = Render(view, width, height);
+
+        // Pad the frame with empty lines, so that nothing of the previous one remains.
+        IEnumerable<string> lines = frame.TrimEnd('\n').Split('\n').Concat(Enumerable.Repeat("", height)).Take(height);
+        string body = string.Join("\r\n", lines.Select(line => ClearLine + line.TrimEnd('\r')));
+        Console.Out.Write($"{BeginFrame}{body}{EndFrame}");
+        Console.Out.Flush();
+    }
+
+    /// <summary>Returns a frame as text with ANSI colours.</summary>
+    private string Render(ClusterView view, int width, int height)
+    {
         using var frame = new StringWriter();
         bool hasColours = AnsiConsole.Profile.Capabilities.ColorSystem is not ColorSystem.NoColors;
         IAnsiConsole console = AnsiConsole.Create(new()
@@ -56,14 +90,12 @@ internal sealed class TopScreen : IDisposable
         console.Profile.Height = height;
         console.Profile.Capabilities.Unicode = true;
         console.Write(Build(view, width, height));
-        IEnumerable<string> lines = frame.ToString().TrimEnd('\n').Split('\n').Concat(Enumerable.Repeat("", height)).Take(height);
-        Console.Out.Write($"{Begin}{string.Join("\r\n", lines.Select(line => ClearLine + line.TrimEnd('\r')))}{End}");
-        Console.Out.Flush();
+        return frame.ToString();
     }
 
     public void Dispose()
     {
-        Console.Out.Write(Leave);
+        Console.Out.Write(LeaveScreen);
         Console.Out.Flush();
     }
 
@@ -74,8 +106,9 @@ internal sealed class TopScreen : IDisposable
         IRenderable[] decisions = [.. DecisionLines.Short(ClusterDecision.Of(view), width).Take(height / 4)];
         if (decisions.Length > 0) decisions = [Text.Empty, .. decisions];
         IRenderable[] progress = view.Progress is { } plan && width >= NarrowestFigures ? [plan.Line(width - RunProgress.TextWidth)] : [];
-        int room = height - HeadLines - progress.Length - TableHead - decisions.Length - 2;
-        int[] rows = Choose(view, room - MinEvents);
+
+        int freeLines = height - HeadLines - progress.Length - TableHead - decisions.Length - 2;
+        int[] rows = ChooseWorkers(view, freeLines - MinEvents);
         int hidden = view.Workers.Count - rows.Length;
         List<IRenderable> lines =
         [
@@ -86,25 +119,25 @@ internal sealed class TopScreen : IDisposable
             Text.Empty,
             WorkerTable.Build(view, rows, width, _history),
         ];
-        int left = room - rows.Length;
+        int eventLines = freeLines - rows.Length;
         if (hidden > 0)
         {
             lines.Add(new Markup($"[dim]and {Screen.Plural(hidden, "more worker")}[/]"));
-            left--;
+            eventLines--;
         }
 
         lines.AddRange(decisions);
-        if (left > 0)
+        if (eventLines > 0)
         {
             lines.Add(Text.Empty);
-            lines.AddRange(_events.TakeLast(left).Select(what => Line(what, width)));
+            lines.AddRange(_events.TakeLast(eventLines).Select(what => Line(what, width)));
         }
 
         return new Rows(lines);
     }
 
     /// <summary>Returns the indexes of all workers, or of as many as fit, starting with those that are not running.</summary>
-    private static int[] Choose(ClusterView view, int most)
+    private static int[] ChooseWorkers(ClusterView view, int most)
     {
         IEnumerable<int> all = Enumerable.Range(0, view.Workers.Count);
         if (view.Workers.Count <= most) return [.. all];
@@ -133,14 +166,15 @@ internal sealed class TopScreen : IDisposable
     /// <summary>Builds two lines with two figures of the cluster each, and their curves.</summary>
     private Grid Figures(ClusterView view, int width)
     {
-        const int value = 6;
+        const int valueWidth = 6;
         const int gap = 1;
         const int curveGap = 3;
         bool isNarrow = width < 64;
-        int label = isNarrow ? 9 : 18;
-        int curve = Math.Max(1, Math.Min(width / 2 - label - value - 2 * gap - curveGap, 40));
+        int labelWidth = isNarrow ? 9 : 18;
+        int curveWidth = Math.Max(1, Math.Min(width / 2 - labelWidth - valueWidth - 2 * gap - curveGap, 40));
         var grid = new Grid();
-        (int Width, int After)[] columns = [(label, gap), (value, gap), (curve, curveGap), (label, gap), (value, gap), (curve, 0)];
+        (int Width, int After)[] columns =
+            [(labelWidth, gap), (valueWidth, gap), (curveWidth, curveGap), (labelWidth, gap), (valueWidth, gap), (curveWidth, 0)];
         foreach ((int column, int after) in columns)
             grid.AddColumn(new GridColumn { Width = column, NoWrap = true, Padding = new(0, 0, after, 0) });
         bool hasSamples = view.SamplesPerSecond is not null;
@@ -159,7 +193,7 @@ internal sealed class TopScreen : IDisposable
         [
             new Text(isNarrow ? shortName : name, new Style(decoration: Decoration.Dim)),
             new Text(Numbers.Show(of(view)), new Style(decoration: Decoration.Bold)),
-            new Text(_history.Draw(of, curve, isRate), new Style(Color.Aqua)),
+            new Text(_history.Draw(of, curveWidth, isRate), new Style(Color.Aqua)),
         ];
     }
 

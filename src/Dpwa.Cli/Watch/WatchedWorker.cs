@@ -5,12 +5,17 @@ using Dpwa.Transport;
 namespace Dpwa.Cli.Watch;
 
 /// <summary>Queries one worker repeatedly and keeps its last answer.</summary>
+/// <remarks>
+/// <see cref="ClusterWatch"/> has one for each worker, and awaits each call before it makes the next. The last answer tells
+/// a worker that has stopped responding from one that has never started. A route is a peer that fetches the status of a
+/// worker that this machine cannot reach. It is used until a query through it fails.
+/// </remarks>
 internal sealed class WatchedWorker(WorkerAddress worker, IWorkerQuery query, TimeProvider time) : IDisposable
 {
     private readonly Rates _rates = new();
     private readonly long _start = time.GetTimestamp();
-    private Task? _asking;
-    private WorkerView? _last;
+    private Task? _lastQuery;
+    private WorkerView? _lastView;
 
     /// <summary>The peer through which the worker has answered last; null if it is asked directly.</summary>
     private (string Peer, IWorkerQuery Query)? _route;
@@ -18,37 +23,38 @@ internal sealed class WatchedWorker(WorkerAddress worker, IWorkerQuery query, Ti
     /// <summary>Queries the worker once. Network failures are part of the returned view.</summary>
     public async Task<WorkerView> AskAsync(bool withSketch, TimeSpan timeout, CancellationToken ct)
     {
-        using var late = new CancellationTokenSource(timeout, time);
-        using var either = CancellationTokenSource.CreateLinkedTokenSource(late.Token, ct);
+        using var deadline = new CancellationTokenSource(timeout, time);
+        using var linked = CancellationTokenSource.CreateLinkedTokenSource(deadline.Token, ct);
         DateTimeOffset asked = time.GetUtcNow();
         long start = time.GetTimestamp();
         try
         {
             // A query that timed out may still be running, because resolving a host name cannot be cancelled, for
             // example.
-            if (_asking is { IsCompleted: false })
-                await _asking.WaitAsync(either.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-            either.Token.ThrowIfCancellationRequested();
-            Task<WorkerStatus> asking = (_route?.Query ?? query).AskAsync(withSketch, either.Token);
-            _asking = asking;
-            return Answered(await asking.WaitAsync(either.Token), asked, time.GetElapsedTime(start));
+            if (_lastQuery is { IsCompleted: false })
+                await _lastQuery.WaitAsync(linked.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            linked.Token.ThrowIfCancellationRequested();
+            Task<WorkerStatus> asking = (_route?.Query ?? query).AskAsync(withSketch, linked.Token);
+            _lastQuery = asking;
+            WorkerStatus status = await asking.WaitAsync(linked.Token);
+            return RecordAnswer(status, asked, roundTrip: time.GetElapsedTime(start));
         }
         catch (Exception e) when (e is TransportException or OperationCanceledException)
         {
             ct.ThrowIfCancellationRequested();
-            // This side closed the connection because there was no answer.
-            Failure failure = late.IsCancellationRequested
-                ? new(FailureKind.TimedOut, $"{worker} did not respond within {timeout.TotalSeconds:0.###} s")
+            // At the deadline, this side closes the connection, so report the timeout instead of the error that this causes.
+            Failure failure = deadline.IsCancellationRequested
+                ? new Failure(FailureKind.TimedOut, $"{worker} did not respond within {timeout.TotalSeconds:0.###} s")
                 : ((TransportException)e).Failure;
             bool isAbsent = !worker.HasAddress || e.InnerException is SocketException { SocketErrorCode: SocketError.ConnectionRefused };
             if (_route is { } route)
             {
-                failure = new(FailureKind.TimedOut, $"{worker} no longer responds through {route.Peer}");
+                failure = new Failure(FailureKind.TimedOut, $"{worker} no longer responds through {route.Peer}");
                 isAbsent = false;
             }
 
-            Route(null);
-            return Failed(failure) with { IsAbsent = isAbsent };
+            ReplaceRoute(null);
+            return RecordFailure(failure) with { IsAbsent = isAbsent };
         }
     }
 
@@ -58,7 +64,7 @@ internal sealed class WatchedWorker(WorkerAddress worker, IWorkerQuery query, Ti
         // A query returns each exchange only once, so the test needs one of its own.
         using var test = new WatchedWorker(worker, through(), time);
         if (await test.AskAsync(withSketch: false, timeout, ct) is { Status: null }) return false;
-        Route((peer, through()));
+        ReplaceRoute((peer, through()));
         return true;
     }
 
@@ -67,29 +73,29 @@ internal sealed class WatchedWorker(WorkerAddress worker, IWorkerQuery query, Ti
     /// </summary>
     public WorkerView HasLeft()
     {
-        if (_last!.State is not WatchState.Left) _last = _last with { State = WatchState.Left, Since = time.GetUtcNow() };
-        return _last;
+        if (_lastView!.State is not WatchState.Left) _lastView = _lastView with { State = WatchState.Left, Since = time.GetUtcNow() };
+        return _lastView;
     }
 
     public void Dispose()
     {
         // A query that is still running fails now, and its exception does not matter.
-        _ = _asking?.ContinueWith(
+        _ = _lastQuery?.ContinueWith(
             static asking => asking.Exception, CancellationToken.None, TaskContinuationOptions.OnlyOnFaulted, TaskScheduler.Default);
         query.Dispose();
-        Route(null);
+        ReplaceRoute(null);
     }
 
-    private void Route((string, IWorkerQuery)? route)
+    private void ReplaceRoute((string, IWorkerQuery)? route)
     {
         _route?.Query.Dispose();
         _route = route;
     }
 
-    private WorkerView Answered(WorkerStatus status, DateTimeOffset asked, TimeSpan roundTrip)
+    private WorkerView RecordAnswer(WorkerStatus status, DateTimeOffset asked, TimeSpan roundTrip)
     {
         DateTimeOffset now = time.GetUtcNow();
-        WorkerView? ofSameProcess = _last?.Status?.Incarnation == status.Incarnation ? _last : null;
+        WorkerView? ofSameProcess = _lastView?.Status?.Incarnation == status.Incarnation ? _lastView : null;
         DateTimeOffset since = ofSameProcess is { State: WatchState.Running } ? ofSameProcess.Since : now;
         IEnumerable<ExchangeRecord?> failures =
             status.Exchanges.Where(exchange => exchange.Outcome.IsFailure()).Select(exchange => (ExchangeRecord?)exchange);
@@ -103,24 +109,24 @@ internal sealed class WatchedWorker(WorkerAddress worker, IWorkerQuery query, Ti
             RoundTrip = roundTrip,
             ClockOffset = status.Now - (asked + roundTrip / 2),
         };
-        _last = _rates.Apply(view, time.GetElapsedTime(_start));
-        return _last;
+        _lastView = _rates.Apply(view, time.GetElapsedTime(_start));
+        return _lastView;
     }
 
-    private WorkerView Failed(Failure failure)
+    private WorkerView RecordFailure(Failure failure)
     {
         WatchState state = StateAfter(failure);
-        DateTimeOffset since = _last?.State == state ? _last.Since : time.GetUtcNow();
-        _last = new(worker, state, since)
+        DateTimeOffset since = _lastView?.State == state ? _lastView.Since : time.GetUtcNow();
+        _lastView = new WorkerView(worker, state, since)
         {
-            Status = _last?.Status,
-            AnsweredAt = _last?.AnsweredAt,
-            LastFailure = _last?.LastFailure,
-            RoundTrip = _last?.RoundTrip,
-            ClockOffset = _last?.ClockOffset,
+            Status = _lastView?.Status,
+            AnsweredAt = _lastView?.AnsweredAt,
+            LastFailure = _lastView?.LastFailure,
+            RoundTrip = _lastView?.RoundTrip,
+            ClockOffset = _lastView?.ClockOffset,
             Failure = failure,
         };
-        return _last;
+        return _lastView;
     }
 
     private WatchState StateAfter(Failure failure)
@@ -128,7 +134,7 @@ internal sealed class WatchedWorker(WorkerAddress worker, IWorkerQuery query, Ti
         if (failure.Kind is FailureKind.Leaving) return WatchState.Left;
 
         // A worker that has shut down stays in that state while nothing listens at its address.
-        if (_last is { State: WatchState.Left } && failure.IsAway) return WatchState.Left;
-        return _last?.Status is null ? WatchState.Waiting : WatchState.NotAnswering;
+        if (_lastView is { State: WatchState.Left } && failure.IsAway) return WatchState.Left;
+        return _lastView?.Status is null ? WatchState.Waiting : WatchState.NotAnswering;
     }
 }

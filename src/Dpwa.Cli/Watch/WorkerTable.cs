@@ -9,30 +9,46 @@ namespace Dpwa.Cli.Watch;
 /// </summary>
 internal static class WorkerTable
 {
+    /// <summary>The number of leading columns that are never dropped: the name and the state.</summary>
+    private const int RequiredColumns = 2;
+
+    /// <summary>The index of the column "state".</summary>
+    private const int StateColumn = 1;
+
+    /// <summary>The spaces after each column.</summary>
     private const int Padding = 2;
+
+    /// <summary>If fewer characters are left for each curve, none is drawn.</summary>
     private const int ShortestCurve = 8;
+
+    /// <summary>The maximum width of a curve, in characters.</summary>
     private const int LongestCurve = 40;
+
     private static readonly Style Good = new(Color.Green);
     private static readonly Style Bad = new(Color.Red);
-    private static readonly Style Drawn = new(Color.Aqua);
-    private static readonly Style Gone = new(decoration: Decoration.Dim);
+    private static readonly Style CurveStyle = new(Color.Aqua);
+    private static readonly Style Dimmed = new(decoration: Decoration.Dim);
 
-    // The second argument is the priority; 0 is the most important column.
+    // If the terminal is too narrow, the columns with the highest priority numbers are dropped first.
     private static readonly Column[] Columns =
     [
-        new("worker", 0, worker => worker.Endpoint.Name, IsLeft: true),
-        new("state", 1, worker => worker.Condition, IsLeft: true),
-        new("step", 2, worker => Numbers.Count(worker.Status?.Step)),
-        new("clock", 9, worker => worker.Status?.Clock.ToString("#,0.0") ?? Numbers.Unknown),
-        new("loss", 3, worker => Numbers.Show(worker.Status?.Loss)) { Curve = worker => worker.Status?.Loss },
-        new("steps/s", 4, worker => Numbers.Show(worker.StepsPerSecond)) { Curve = worker => worker.StepsPerSecond, IsRate = true },
-        new("samples/s", 8, worker => Numbers.Show(worker.SamplesPerSecond)) { IsOptional = true },
-        new("averaged", 5, worker => Numbers.Count(worker.Status?.Averaged)),
-        new("failed", 6, worker => Numbers.Count(worker.Status?.Failed)),
-        new("NaN", 10, worker => Numbers.Count(worker.Status?.ModelReplacements)) { IsOptional = true },
-        new("received", 11, worker => Numbers.Bytes(worker.BytesIn)),
-        new("sent", 7, worker => Numbers.Bytes(worker.BytesOut)),
-        new("score", 10, worker => worker.Score is { } score ? score.ToString("0") : Numbers.Unknown),
+        new("worker", Priority: 0, worker => worker.Endpoint.Name, IsLeft: true),
+        new("state", Priority: 1, worker => worker.Condition, IsLeft: true),
+        new("step", Priority: 2, worker => Numbers.Count(worker.Status?.Step)),
+        new("clock", Priority: 9, worker => worker.Status?.Clock.ToString("#,0.0") ?? Numbers.Unknown),
+        new("loss", Priority: 3, worker => Numbers.Show(worker.Status?.Loss)) { Curve = worker => worker.Status?.Loss },
+        new("steps/s", Priority: 4, worker => Numbers.Show(worker.StepsPerSecond))
+        {
+            Curve = worker => worker.StepsPerSecond,
+            IsRate = true,
+        },
+        new("samples/s", Priority: 8, worker => Numbers.Show(worker.SamplesPerSecond)) { IsOptional = true },
+        new("averaged", Priority: 5, worker => Numbers.Count(worker.Status?.Averaged)),
+        new("failed", Priority: 6, worker => Numbers.Count(worker.Status?.Failed)),
+        new("NaN", Priority: 10, worker => Numbers.Count(worker.Status?.ModelReplacements)) { IsOptional = true },
+        new("received", Priority: 11, worker => Numbers.Bytes(worker.BytesIn)),
+        new("sent", Priority: 7, worker => Numbers.Bytes(worker.BytesOut)),
+        new("score", Priority: 10, worker => worker.Score is { } score ? score.ToString("0") : Numbers.Unknown),
     ];
 
     /// <param name="history">The data for curves; null for a table without curves.</param>
@@ -41,9 +57,11 @@ internal static class WorkerTable
         WorkerView[] workers = rows.Select(row => view.Workers[row]).ToArray();
         List<Column> shown =
             [.. Columns.Where(column => !column.IsOptional || view.Workers.Any(worker => column.Text(worker) != Numbers.Unknown))];
-        while (shown.Count > 2 && shown.Sum(Width) > width) shown.Remove(shown.MaxBy(column => column.Priority)!);
+        while (shown.Count > RequiredColumns && shown.Sum(Width) > width) shown.Remove(shown.MaxBy(column => column.Priority)!);
+
+        // The curves share the width that the columns leave.
         Column[] curves = shown.Where(column => history is not null && column.Curve is not null).ToArray();
-        int length = curves.Length == 0 ? 0 : Math.Min((width - shown.Sum(Width)) / curves.Length - Padding, LongestCurve);
+        int curveLength = curves.Length == 0 ? 0 : Math.Min((width - shown.Sum(Width)) / curves.Length - Padding, LongestCurve);
 
         Table table = new Table().Border(TableBorder.None);
         var cells = new List<(string[] Texts, Style? Style)>();
@@ -51,9 +69,9 @@ internal static class WorkerTable
         {
             Add(column.Header, column.IsLeft, Width(column) - Padding);
             cells.Add(([.. workers.Select(column.Text)], null));
-            if (length < ShortestCurve || !curves.Contains(column)) continue;
-            Add("", isLeft: true, length);
-            cells.Add((history!.Draw(column.Curve!, rows, length, column.IsRate), Drawn));
+            if (curveLength < ShortestCurve || !curves.Contains(column)) continue;
+            Add("", isLeft: true, curveLength);
+            cells.Add((history!.Draw(column.Curve!, rows, curveLength, column.IsRate), CurveStyle));
         }
 
         for (int i = 0; i < workers.Length; i++)
@@ -66,7 +84,7 @@ internal static class WorkerTable
 
         int Width(Column column) => workers.Select(worker => column.Text(worker).Length).Append(column.Header.Length).Max() + Padding;
 
-        void Add(string header, bool isLeft, int columnWidth) => table.AddColumn(new TableColumn(new Text(header, Gone))
+        void Add(string header, bool isLeft, int columnWidth) => table.AddColumn(new TableColumn(new Text(header, Dimmed))
         {
             Alignment = isLeft ? Justify.Left : Justify.Right,
             Padding = new(0, 0, Padding, 0),
@@ -78,10 +96,10 @@ internal static class WorkerTable
     /// <summary>Returns the style of a cell. The first two columns, the name and the state, show how the worker is doing.</summary>
     private static Style? StyleOf(WorkerView worker, int column, Style? usual) => worker.State switch
     {
-        WatchState.Running => column == 1 ? Good : usual,
-        WatchState.Left => Gone,
-        WatchState.Waiting when worker.IsAbsent => Gone,
-        _ => column < 2 ? Bad : Gone,
+        WatchState.Running => column == StateColumn ? Good : usual,
+        WatchState.Left => Dimmed,
+        WatchState.Waiting when worker.IsAbsent => Dimmed,
+        _ => column < RequiredColumns ? Bad : Dimmed,
     };
 
     private sealed record Column(string Header, int Priority, Func<WorkerView, string> Text, bool IsLeft = false)

@@ -6,8 +6,16 @@ using Dpwa.Cli.Run.Processes;
 namespace Dpwa.Cli.Run.Machine;
 
 /// <summary>Starts processes on certain CPUs, and finds the CPUs that this process may use.</summary>
+/// <remarks>
+/// <see cref="RunPlan"/> divides this process's CPUs among the workers, and <c>WorkerProcess</c> starts each worker
+/// on its share. On Linux, the starting thread pins itself for a moment, so that the child inherits the share. On Windows,
+/// the child is pinned right after its start. If the system refuses, the worker runs unpinned.
+/// </remarks>
 internal static class Affinity
 {
+    /// <summary>An affinity mask has one bit per CPU, in words of this size. On Windows, it is a single word.</summary>
+    private const int CpusPerWord = 64;
+
     /// <summary>Gets whether this system can pin processes to CPUs. macOS cannot.</summary>
     public static bool IsSupported => OperatingSystem.IsLinux() || OperatingSystem.IsWindows();
 
@@ -24,7 +32,7 @@ internal static class Affinity
 
         if (!OperatingSystem.IsWindows()) return All();
         ulong mask = (ulong)Process.GetCurrentProcess().ProcessorAffinity;
-        return new(Enumerable.Range(0, 64).Where(cpu => (mask >> cpu & 1) != 0));
+        return new(Enumerable.Range(0, CpusPerWord).Where(cpu => (mask >> cpu & 1) != 0));
     }
 
     /// <summary>
@@ -48,31 +56,32 @@ internal static class Affinity
         const string online = "/sys/devices/system/cpu/online";
         CpuSet machine = File.Exists(online) ? CpuSet.Parse(File.ReadAllText(online).Trim()) : All();
         CpuSet own = Own();
-        int sharing = $"{own}" == $"{machine}" ? workers : 1;
+        bool hasWholeMachine = own.ToString() == machine.ToString();
+        int sharing = hasWholeMachine ? workers : 1;
         int threads = Math.Max(1, Environment.ProcessorCount / sharing);
         return threads < own.Count ? threads : null;
     }
 
     /// <summary>Starts a process that is pinned from its first instruction.</summary>
-    public static Process Start(ProcessStartInfo what, CpuSet? cpus)
+    public static Process Start(ProcessStartInfo startInfo, CpuSet? cpus)
     {
-        if (cpus is null) return Process.Start(what)!;
-        if (OperatingSystem.IsLinux()) return StartFromPinnedThread(what, cpus);
+        if (cpus is null) return Process.Start(startInfo)!;
+        if (OperatingSystem.IsLinux()) return StartFromPinnedThread(startInfo, cpus);
 
-        Process process = Process.Start(what)!;
+        Process process = Process.Start(startInfo)!;
         if (OperatingSystem.IsWindows()) Pin(process, cpus);
         return process;
     }
 
     [SupportedOSPlatform("linux")]
-    private static Process StartFromPinnedThread(ProcessStartInfo what, CpuSet cpus)
+    private static Process StartFromPinnedThread(ProcessStartInfo startInfo, CpuSet cpus)
     {
         // A process inherits the CPUs of the thread that starts it.
         CpuSet own = Own();
         PinThisThread(cpus);
         try
         {
-            return Process.Start(what)!;
+            return Process.Start(startInfo)!;
         }
         finally
         {
@@ -86,8 +95,10 @@ internal static class Affinity
     private static void PinThisThread(CpuSet cpus)
     {
         ulong[] mask = new ulong[Libc.CpuMaskWords];
-        foreach (int cpu in cpus.Cpus.Where(cpu => cpu < mask.Length * 64)) mask[cpu / 64] |= 1UL << (cpu % 64);
-        // Some containers do not allow it. The worker then shares the CPUs.
+        foreach (int cpu in cpus.Cpus.Where(cpu => cpu < mask.Length * CpusPerWord))
+            mask[cpu / CpusPerWord] |= 1UL << (cpu % CpusPerWord);
+
+        // The id 0 means the calling thread. Some containers do not allow it. The worker then shares the CPUs.
         _ = Libc.SchedSetAffinity(0, (nuint)(mask.Length * sizeof(ulong)), mask);
     }
 
@@ -96,7 +107,9 @@ internal static class Affinity
     {
         try
         {
-            process.ProcessorAffinity = (nint)cpus.Cpus.Where(cpu => cpu < 64).Aggregate(0UL, (mask, cpu) => mask | 1UL << cpu);
+            ulong mask = 0;
+            foreach (int cpu in cpus.Cpus.Where(cpu => cpu < CpusPerWord)) mask |= 1UL << cpu;
+            process.ProcessorAffinity = (nint)mask;
         }
         catch (Exception e) when (e is InvalidOperationException or Win32Exception)
         {

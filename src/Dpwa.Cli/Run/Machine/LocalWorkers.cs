@@ -10,10 +10,15 @@ internal sealed record WorkerLocations(
     IReadOnlyList<WorkerAddress> Here, IReadOnlyList<WorkerAddress> Elsewhere, IReadOnlyList<WorkerAddress> Unknown);
 
 /// <summary>Finds the workers that belong to this machine.</summary>
+/// <remarks>
+/// All machines of a run read the same configuration, and each must start only its own workers. Unless the user names them,
+/// <see cref="RunPlan"/> calls this class, which resolves each worker's host and compares the result with this machine's
+/// addresses.
+/// </remarks>
 /// <param name="say">Receives a message for the user if a host is unknown.</param>
 internal sealed class LocalWorkers(IHostLookup hosts, TimeProvider time, Action<string> say)
 {
-    private static readonly TimeSpan Pause = TimeSpan.FromSeconds(1);
+    private static readonly TimeSpan RetryDelay = TimeSpan.FromSeconds(1);
 
     /// <summary>
     /// Finds the workers of this machine. Retries unknown host names for a while, because they may belong to this
@@ -24,22 +29,26 @@ internal sealed class LocalWorkers(IHostLookup hosts, TimeProvider time, Action<
     public async Task<WorkerLocations> FindAsync(IReadOnlyList<WorkerAddress> workers, CancellationToken ct = default)
     {
         Dictionary<string, IReadOnlyList<IPAddress>> addresses = await ResolveAsync(workers, ct);
-        var here = workers.Where(worker => Of(worker).Any(IsOnlyHere)).ToHashSet();
+        var here = workers.Where(worker => AddressesOf(worker).Any(IsOnlyHere)).ToHashSet();
 
-        // For example, every machine with Docker has the address 172.17.0.1.
-        var ambiguous = workers.Except(here).Where(worker => Of(worker) is { Count: > 0 } all && all.All(hosts.IsOwn)).ToList();
-        if (ambiguous.Count > 0 && workers.Except(ambiguous).Any(worker => !Of(worker).Any(IPAddress.IsLoopback)))
+        // The address of a virtual bridge does not identify a machine: each one with Docker has 172.17.0.1. Such a worker counts
+        // as local only if all remaining workers have loopback addresses, so that the run is on one machine.
+        var ambiguous = workers.Except(here)
+            .Where(worker => AddressesOf(worker) is { Count: > 0 } all && all.All(hosts.IsOwn)).ToList();
+        if (ambiguous.Count > 0 && workers.Except(ambiguous).Any(worker => !AddressesOf(worker).Any(IPAddress.IsLoopback)))
             throw new LaunchException(string.Join(Environment.NewLine, ambiguous.Select(Explain)));
 
         here.UnionWith(ambiguous);
-        var unknown = workers.Where(worker => Of(worker).Count == 0).ToList();
-        return new([.. workers.Where(here.Contains)], [.. workers.Except(here).Except(unknown)], unknown);
+        var unknown = workers.Where(worker => AddressesOf(worker).Count == 0).ToList();
+        return new WorkerLocations(
+            Here: [.. workers.Where(here.Contains)], Elsewhere: [.. workers.Except(here).Except(unknown)], unknown);
 
-        IReadOnlyList<IPAddress> Of(WorkerAddress worker) => addresses.GetValueOrDefault(worker.Host, []);
+        IReadOnlyList<IPAddress> AddressesOf(WorkerAddress worker) => addresses.GetValueOrDefault(worker.Host, []);
         bool IsOnlyHere(IPAddress address) => hosts.IsOwn(address) && hosts.VirtualBridgeOf(address) is null;
         string Explain(WorkerAddress worker) => $"{(worker.Source is null ? "" : $"{worker.Source}: ")}{worker.Host} is the address of "
-            + $"{hosts.VirtualBridgeOf(Of(worker)[0])}, a virtual bridge. Other machines may have the same address and would also start "
-            + $"{worker.Name}. Use the address of a physical interface, or select this machine's workers with --names.";
+            + $"{hosts.VirtualBridgeOf(AddressesOf(worker)[0])}, a virtual bridge. Other machines may have the same address "
+            + $"and would also start {worker.Name}. Use the address of a physical interface, "
+            + "or select this machine's workers with --names.";
     }
 
     private async Task<Dictionary<string, IReadOnlyList<IPAddress>>> ResolveAsync(
@@ -67,7 +76,7 @@ internal sealed class LocalWorkers(IHostLookup hosts, TimeProvider time, Action<
                     + $"{WorkerListener.OwnNameTimeout.TotalSeconds} s. To skip the wait, select this machine's workers with --names.");
             }
 
-            await Task.Delay(Pause, time, ct);
+            await Task.Delay(RetryDelay, time, ct);
         }
     }
 }

@@ -8,6 +8,10 @@ namespace Dpwa.Cli.Run.Processes;
 internal readonly record struct ProcessEntry(int Id, int Parent, int Session, bool IsAlive, long StartTicks);
 
 /// <summary>Reads Linux's <c>/proc</c>. On other systems the table is empty.</summary>
+/// <remarks>
+/// The launcher needs the session and the environment of other processes to find those that belong to a run. Each query
+/// reads the files again. A process may end at any moment, so a file that cannot be read counts as empty.
+/// </remarks>
 internal static class ProcessTable
 {
     /// <summary>The id of the last boot, which makes a start time unique across reboots.</summary>
@@ -38,11 +42,22 @@ internal static class ProcessTable
 
     public static ProcessEntry? Find(int id)
     {
-        // The start time is field 22.
-        if (StatFields(id) is not { Length: > 0 } fields) return null;
-        return new(id, Number(1), Number(3), fields[0] is not ("Z" or "X"), long.Parse(fields[19]));
+        // These are fields 3, 4, 6 and 22 in proc(5). StatFields omits the first two.
+        const int stateField = 0;
+        const int parentField = 1;
+        const int sessionField = 3;
+        const int startTimeField = 19;
 
-        int Number(int field) => int.Parse(fields[field]);
+        string[] fields = StatFields(id);
+        if (fields.Length == 0) return null;
+
+        bool isZombieOrDead = fields[stateField] is "Z" or "X";
+        return new ProcessEntry(
+            id,
+            Parent: int.Parse(fields[parentField]),
+            Session: int.Parse(fields[sessionField]),
+            IsAlive: !isZombieOrDead,
+            StartTicks: long.Parse(fields[startTimeField]));
     }
 
     /// <summary>Returns the fields of a process's <c>stat</c> from the third on; none if it has ended.</summary>

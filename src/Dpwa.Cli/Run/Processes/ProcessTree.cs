@@ -5,10 +5,18 @@ using Dpwa.Cli.Run.Workers;
 namespace Dpwa.Cli.Run.Processes;
 
 /// <summary>A process and everything that it has started.</summary>
+/// <remarks>
+/// A worker's children may outlive it and keep its port or GPUs. This class has the common procedure for ending them: send
+/// SIGTERM, poll during the grace period, and then kill. Subclasses differ in how they find the processes. Cancelling the
+/// token <c>killing</c> cuts the wait short.
+/// </remarks>
 internal abstract class ProcessTree
 {
-    private static readonly TimeSpan Poll = TimeSpan.FromMilliseconds(20);
-    private static readonly TimeSpan AskAgain = TimeSpan.FromMilliseconds(500);
+    /// <summary>How often a wait checks whether the processes have ended.</summary>
+    private static readonly TimeSpan PollInterval = TimeSpan.FromMilliseconds(20);
+
+    /// <summary>How often SIGTERM is sent to processes that have not received it yet.</summary>
+    private static readonly TimeSpan SignalInterval = TimeSpan.FromMilliseconds(500);
 
     // A process in uninterruptible sleep cannot be killed, so do not wait for it any longer.
     private static readonly TimeSpan KillTimeout = TimeSpan.FromSeconds(2);
@@ -30,7 +38,7 @@ internal abstract class ProcessTree
         while (!isOver())
         {
             if (killing.IsCancellationRequested || Stopwatch.GetElapsedTime(began) >= limit) return false;
-            await Task.Delay(Poll, CancellationToken.None);
+            await Task.Delay(PollInterval, CancellationToken.None);
         }
 
         return true;
@@ -44,7 +52,7 @@ internal abstract class ProcessTree
         {
             // Each process that ends may leave others behind, which have not been asked yet.
             Signal(Libc.SigTerm);
-            if (await IsGoneWithinAsync(AskAgain < grace ? AskAgain : grace, killing)) return true;
+            if (await IsGoneWithinAsync(SignalInterval < grace ? SignalInterval : grace, killing)) return true;
         }
 
         if (CountAlive() == 0) return true;
@@ -100,6 +108,8 @@ internal sealed class SessionTree(int leader, string runId, string worker) : Pro
     public override int CountAlive()
     {
         if (ProcessTable.IsSupported) return Alive().Count();
+
+        // A negative id means the process group, and signal 0 only tests whether it exists.
         return Libc.Kill(-leader, 0) == 0 ? 1 : 0;
     }
 
@@ -153,7 +163,11 @@ internal sealed class MarkedTree(string runId) : ProcessTree
 
     public override void Signal(int signal)
     {
-        foreach (int id in Alive().Where(_asked.Add)) _ = Libc.Kill(id, signal);
+        foreach (int id in Alive())
+        {
+            bool isFirstRequest = _asked.Add(id);
+            if (isFirstRequest) _ = Libc.Kill(id, signal);
+        }
     }
 
     public override void Kill()

@@ -6,7 +6,9 @@ namespace Dpwa.Cli.Run.Processes;
 internal static class Programs
 {
     private const UnixFileMode Executable = UnixFileMode.UserExecute | UnixFileMode.GroupExecute | UnixFileMode.OtherExecute;
-    private const string Perl = "use POSIX (); POSIX::setsid(); exec { $ARGV[0] } @ARGV or die \"$ARGV[0]: $!\\n\";";
+
+    /// <summary>A Perl script that replaces the <c>setsid</c> command, which macOS lacks.</summary>
+    private const string PerlSetsid = "use POSIX (); POSIX::setsid(); exec { $ARGV[0] } @ARGV or die \"$ARGV[0]: $!\\n\";";
 
     private static readonly string[]? SessionPrefix = FindSessionPrefix();
 
@@ -52,7 +54,7 @@ internal static class Programs
     {
         if (OperatingSystem.IsWindows()) return null;
         if (Find("setsid") is { } setsid) return [setsid];
-        if (Find("perl") is { } perl) return [perl, "-e", Perl];
+        if (Find("perl") is { } perl) return [perl, "-e", PerlSetsid];
         return null;
     }
 

@@ -6,18 +6,27 @@ namespace Dpwa.Cli.Run.Workers;
 /// Hands lines to a disk, a terminal or a pager on a thread of its own, so that no worker ever waits for it. If it is too
 /// slow or fails, lines are dropped, and a message reports how many.
 /// </summary>
+/// <remarks>
+/// <see cref="WorkerGroup"/> has one queue for the console, and each <see cref="WorkerProcess"/> has one for its log. Any
+/// thread may add lines. A gap is a series of lost lines. Those that found the queue full are counted under the lock, and
+/// those whose write failed are counted by the writer thread. In both cases, a message takes their place once output
+/// continues.
+/// </remarks>
 internal sealed class LineQueue<T>
 {
-    // Each time, up to 4096 characters are added: enough for the output of several minutes, and small compared with a model.
+    /// <summary>
+    /// The number of batches that may wait. A batch comes from one read of up to 4096 characters, so the queue holds the
+    /// output of several minutes, and is still small compared with a model.
+    /// </summary>
     private const int MaxQueued = 10_000;
 
     private readonly Channel<IReadOnlyList<T>> _queue = Channel.CreateUnbounded<IReadOnlyList<T>>();
     private readonly Lock _gate = new();
     private readonly Action<IReadOnlyList<T>> _write;
-    private readonly Func<int, string, T> _gap;
-    private readonly Task _written;
-    private int _leftOut;
-    private int _failed;
+    private readonly Func<int, string, T> _describeGap;
+    private readonly Task _writerTask;
+    private int _droppedLines;
+    private int _failedLines;
     private int _unwritten;
 
     /// <param name="write">Writes lines. It may block or throw an <see cref="IOException"/>. The first call has no lines.</param>
@@ -25,8 +34,8 @@ internal sealed class LineQueue<T>
     public LineQueue(Action<IReadOnlyList<T>> write, Func<int, string, T> gap)
     {
         _write = write;
-        _gap = gap;
-        _written = Task.Factory.StartNew(WriteAll, CancellationToken.None, TaskCreationOptions.LongRunning, TaskScheduler.Default);
+        _describeGap = gap;
+        _writerTask = Task.Factory.StartNew(WriteAll, CancellationToken.None, TaskCreationOptions.LongRunning, TaskScheduler.Default);
     }
 
     /// <summary>The number of lines that have not been written.</summary>
@@ -41,11 +50,11 @@ internal sealed class LineQueue<T>
         lock (_gate)
         {
             Interlocked.Add(ref _unwritten, lines.Count);
-            // One large gap is better than many small ones.
-            int room = _leftOut > 0 ? MaxQueued / 2 : MaxQueued;
+            // Once lines are being dropped, wait until the queue is half empty: one large gap is better than many small ones.
+            int room = _droppedLines > 0 ? MaxQueued / 2 : MaxQueued;
             if (mayBeLeftOut && _queue.Reader.Count >= room)
             {
-                _leftOut += lines.Count;
+                _droppedLines += lines.Count;
                 Trouble = "writing could not keep up";
                 return;
             }
@@ -64,15 +73,15 @@ internal sealed class LineQueue<T>
             _queue.Writer.TryComplete();
         }
 
-        return _written;
+        return _writerTask;
     }
 
     private void EndGap()
     {
-        if (_leftOut == 0) return;
+        if (_droppedLines == 0) return;
         Interlocked.Increment(ref _unwritten);
-        _queue.Writer.TryWrite([_gap(_leftOut, Trouble!)]);
-        _leftOut = 0;
+        _queue.Writer.TryWrite([_describeGap(_droppedLines, Trouble!)]);
+        _droppedLines = 0;
     }
 
     private void WriteAll()
@@ -85,14 +94,14 @@ internal sealed class LineQueue<T>
     {
         try
         {
-            if (_failed > 0) _write([_gap(_failed, Trouble!)]);
-            _failed = 0;
+            if (_failedLines > 0) _write([_describeGap(_failedLines, Trouble!)]);
+            _failedLines = 0;
             _write(lines);
             Interlocked.Add(ref _unwritten, -lines.Count);
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {
-            _failed += lines.Count;
+            _failedLines += lines.Count;
             Trouble = LogFile.Reason(e);
         }
     }

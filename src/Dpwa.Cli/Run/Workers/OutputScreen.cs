@@ -6,6 +6,11 @@ namespace Dpwa.Cli.Run.Workers;
 /// Divides what a worker writes into finished lines and progress bars. A bar is a row that is drawn again after a carriage return. With
 /// several bars, tqdm moves down with a line feed and back with <c>ESC [ A</c>, so a row is finished only if the cursor stays below it.
 /// </summary>
+/// <remarks>
+/// This is a minimal terminal emulator. It keeps the rows that may still change and the index of the cursor's row, and
+/// returns rows from the top as they become final. <see cref="OutputReader"/> has one for each stream. It is not
+/// thread-safe.
+/// </remarks>
 internal sealed class OutputScreen
 {
     /// <summary>The time for which the cursor must stay below a bar.</summary>
@@ -14,13 +19,15 @@ internal sealed class OutputScreen
     /// <summary>Longer lines are split, so that output without line ends does not fill the memory.</summary>
     private const int MaxLine = 16 * 1024;
 
+    /// <summary>The number of rows above the cursor that may still be redrawn.</summary>
     private const int MaxRows = 8;
-    private const string Up = "\e[A";
+
+    private const string CursorUp = "\e[A";
 
     private readonly List<Row> _rows = [new()];
     private readonly List<string> _lines = [];
     private int _cursor;
-    private bool _hasReturned;
+    private bool _isAfterCarriageReturn;
 
     /// <summary>The present state of the bars.</summary>
     public string[] Bars => [.. _rows.Where(row => row.IsBar && !row.IsBlank).Select(row => row.Text.ToString().TrimEnd())];
@@ -34,7 +41,7 @@ internal sealed class OutputScreen
         foreach (char c in output)
         {
             if (c is '\n') MoveDown(now);
-            else if (c is '\r') _hasReturned = true;
+            else if (c is '\r') _isAfterCarriageReturn = true;
             else Append(c, now);
         }
 
@@ -52,14 +59,17 @@ internal sealed class OutputScreen
 
     private void Append(char c, TimeSpan now)
     {
-        if (_hasReturned)
+        if (_isAfterCarriageReturn)
         {
             _rows[_cursor] = new() { IsBar = true };
-            _hasReturned = false;
+            _isAfterCarriageReturn = false;
         }
 
         StringBuilder text = _rows[_cursor].Text.Append(c);
-        if (c == Up[^1] && text.Length >= Up.Length && text.ToString(text.Length - Up.Length, Up.Length) == Up)
+        bool endsWithCursorUp = c == CursorUp[^1]
+            && text.Length >= CursorUp.Length
+            && text.ToString(text.Length - CursorUp.Length, CursorUp.Length) == CursorUp;
+        if (endsWithCursorUp)
             MoveUp();
         else if (text.Length >= MaxLine)
             MoveDown(now);
@@ -67,7 +77,7 @@ internal sealed class OutputScreen
 
     private void MoveUp()
     {
-        _rows[_cursor].Text.Length -= Up.Length;
+        _rows[_cursor].Text.Length -= CursorUp.Length;
         _cursor = Math.Max(0, _cursor - 1);
     }
 
@@ -75,7 +85,7 @@ internal sealed class OutputScreen
     {
         Row row = _rows[_cursor];
         row.LeftAt = now;
-        _hasReturned = false;
+        _isAfterCarriageReturn = false;
         _cursor++;
         if (_cursor == _rows.Count) _rows.Add(new());
 

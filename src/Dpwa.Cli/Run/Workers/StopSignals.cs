@@ -10,13 +10,13 @@ namespace Dpwa.Cli.Run.Workers;
 internal sealed class StopSignals : IDisposable
 {
     // 'timeout' signals the process and then its whole group, so one request may arrive twice.
-    private static readonly TimeSpan OneRequest = TimeSpan.FromSeconds(1);
+    private static readonly TimeSpan DuplicateWindow = TimeSpan.FromSeconds(1);
 
     private readonly WorkerGroup _group;
     private readonly TimeProvider _time;
     private readonly List<IDisposable> _registrations;
     private readonly Lock _gate = new();
-    private long? _first;
+    private long? _firstSignalAt;
 
     /// <summary>Registers the signal handlers. Call this before the group runs.</summary>
     public StopSignals(WorkerGroup group, TimeProvider? time = null)
@@ -24,13 +24,7 @@ internal sealed class StopSignals : IDisposable
         _group = group;
         _time = time ?? TimeProvider.System;
         PosixSignal[] signals = [PosixSignal.SIGINT, PosixSignal.SIGTERM, PosixSignal.SIGHUP, PosixSignal.SIGQUIT];
-        _registrations = [.. signals.Select(signal => PosixSignalRegistration.Create(signal, context =>
-        {
-            context.Cancel = true;
-            Handle(context.Signal);
-            // Windows ends this process when the method returns, and the workers could not print any more.
-            if (OperatingSystem.IsWindows() && context.Signal is PosixSignal.SIGHUP) group.Ended.Wait();
-        }))];
+        _registrations = [.. signals.Select(signal => PosixSignalRegistration.Create(signal, OnSignal))];
         if (!OperatingSystem.IsWindows()) return;
         _registrations.Add(StopEvent.Listen(EventName(group.RunId, PosixSignal.SIGTERM), () => Handle(PosixSignal.SIGTERM)));
         _registrations.Add(StopEvent.Listen(EventName(group.RunId, PosixSignal.SIGQUIT), () => Handle(PosixSignal.SIGQUIT)));
@@ -51,6 +45,7 @@ internal sealed class StopSignals : IDisposable
     {
         lock (_gate)
         {
+            // Shells report 128 plus the number of the signal. The values of PosixSignal are not those numbers.
             ExitCode ??= 128 + signal switch
             {
                 PosixSignal.SIGHUP => 1,
@@ -58,8 +53,8 @@ internal sealed class StopSignals : IDisposable
                 PosixSignal.SIGQUIT => 3,
                 _ => 15,
             };
-            _first ??= _time.GetTimestamp();
-            bool isLaterRequest = _time.GetElapsedTime(_first.Value) >= OneRequest;
+            _firstSignalAt ??= _time.GetTimestamp();
+            bool isLaterRequest = _time.GetElapsedTime(_firstSignalAt.Value) >= DuplicateWindow;
             if (Kills(signal, isLaterRequest))
             {
                 _group.Kill();
@@ -69,6 +64,15 @@ internal sealed class StopSignals : IDisposable
             // Workers that save at the end handle SIGTERM, but rarely SIGHUP.
             _group.Stop(signal is PosixSignal.SIGINT ? Libc.SigInt : Libc.SigTerm);
         }
+    }
+
+    private void OnSignal(PosixSignalContext context)
+    {
+        context.Cancel = true;
+        Handle(context.Signal);
+
+        // When its console is closed, Windows ends this process as soon as this method returns. Wait, so that workers can still print.
+        if (OperatingSystem.IsWindows() && context.Signal is PosixSignal.SIGHUP) _group.Ended.Wait();
     }
 
     private bool Kills(PosixSignal signal, bool isLaterRequest) => signal switch

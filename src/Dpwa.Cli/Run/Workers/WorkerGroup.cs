@@ -9,6 +9,12 @@ namespace Dpwa.Cli.Run.Workers;
 /// Runs the workers of one machine, restarts them if requested, and stops them with everything that they have started. On
 /// Linux and macOS, they are stopped even if this process is killed.
 /// </summary>
+/// <remarks>
+/// <see cref="RunSupervisor"/> creates one group and calls <see cref="RunAsync"/> once. Each worker runs concurrently in a
+/// <see cref="WorkerProcess"/>, which reads its settings from the group. Stopping has two stages, which signal handlers and
+/// timers trigger from other threads: <see cref="Stop"/> signals the workers and starts the grace period, and
+/// <see cref="Kill"/> ends it. Events pass through a queue, so a slow console never blocks a worker.
+/// </remarks>
 internal sealed class WorkerGroup : IDisposable
 {
     public const string RunIdVariable = "DPWA_RUN_ID";
@@ -23,10 +29,16 @@ internal sealed class WorkerGroup : IDisposable
     /// <summary>The default grace period under a scheduler, which has its own deadline.</summary>
     public static readonly TimeSpan SchedulerGrace = TimeSpan.FromMinutes(10);
 
+    /// <summary>The number of unprinted events from which on updates of progress bars are dropped.</summary>
     private const int MaxBehind = 100;
 
+    /// <summary>The longest wait for processes that a worker leaves behind, unless the run is stopping.</summary>
     private static readonly TimeSpan MaxCleanupGrace = TimeSpan.FromSeconds(30);
+
+    /// <summary>How often a stopping run prints which workers it is waiting for.</summary>
     private static readonly TimeSpan ReminderInterval = TimeSpan.FromSeconds(10);
+
+    /// <summary>The time that the console gets for the remaining output of a stopped run.</summary>
     private static readonly TimeSpan ConsoleTimeout = TimeSpan.FromSeconds(3);
 
     private readonly WorkerProcess[] _workers;
@@ -124,7 +136,11 @@ internal sealed class WorkerGroup : IDisposable
 
         Guard = Guard.Start(Grace);
         Hooks = Reports is null ? null : PythonHooks.TryWrite(Reports);
-        if (Staggers && First is not null) Array.ForEach(_workers, worker => Reports?.Mark(worker.Name, WorkerMark.Preparing));
+        if (Staggers && First is not null)
+        {
+            foreach (WorkerProcess worker in _workers) Reports?.Mark(worker.Name, WorkerMark.Preparing);
+        }
+
         WorkerResult[] results = await Task.WhenAll(_workers.Select(worker => worker.RunAsync()));
 
         // A daemon or a build server has left the session of its worker, but still has the variable of this run.
@@ -153,18 +169,21 @@ internal sealed class WorkerGroup : IDisposable
         _stopping.Cancel();
         foreach (WorkerProcess worker in _workers) worker.Signal(signal);
         long start = Time.GetTimestamp();
-        _deadline = Time.CreateTimer(_ => Kill(), null, Grace, Timeout.InfiniteTimeSpan);
-        _reminder = Time.CreateTimer(_ => Remind(Grace - Time.GetElapsedTime(start)), null, ReminderInterval, ReminderInterval);
+        _deadline = Time.CreateTimer(_ => Kill(), state: null, Grace, Timeout.InfiniteTimeSpan);
+        _reminder = Time.CreateTimer(_ => Remind(Grace - Time.GetElapsedTime(start)), state: null, ReminderInterval, ReminderInterval);
     }
 
     /// <summary>Kills all workers and everything that they have started.</summary>
     public void Kill() => _killing.Cancel();
 
+    /// <summary>Queues one event, or several of the same kind, for the console. Any thread may call this.</summary>
     public void Raise(params IReadOnlyList<LaunchEvent> events)
     {
         // A console that is behind would only show outdated states of a bar.
-        if (events[0] is not (WorkerBars { Bars.Count: > 0 } or RunProgressed) || _events.Unwritten < MaxBehind)
-            _events.Add(events, mayBeLeftOut: events[0] is WorkerOutput);
+        bool isProgress = events[0] is WorkerBars { Bars.Count: > 0 } or RunProgressed;
+        if (isProgress && _events.Unwritten >= MaxBehind) return;
+
+        _events.Add(events, mayBeLeftOut: events[0] is WorkerOutput);
     }
 
     public void Dispose()

@@ -26,19 +26,32 @@ internal sealed record WorkerSpec(
 }
 
 /// <summary>One worker of a group: its process and leftover child processes, its log, and its restarts.</summary>
+/// <remarks>
+/// <see cref="RunAsync"/> starts the program, forwards its output, ends the children that it leaves behind, and decides
+/// whether to restart it. The exit code does not tell whether the program has joined or finished the run, so the program
+/// reports that with marks, which are files in <see cref="WorkerGroup.Reports"/>. The group calls <see cref="Signal"/> and
+/// <see cref="Kill"/> from other threads, and a lock protects the reference to the running processes.
+/// </remarks>
 internal sealed class WorkerProcess
 {
+    /// <summary>The exit code with which shells report a missing program.</summary>
     private const int ProgramNotFound = 127;
+
     private const string HashSeedVariable = "PYTHONHASHSEED";
 
-    private static readonly TimeSpan MaxDelay = TimeSpan.FromSeconds(30);
+    /// <summary>The limit of the delay before a restart, which doubles with each failure in a row.</summary>
+    private static readonly TimeSpan MaxRestartDelay = TimeSpan.FromSeconds(30);
 
     // After this time, a restarted worker has recovered, and the delays start again.
-    private static readonly TimeSpan Recovered = TimeSpan.FromMinutes(1);
+    private static readonly TimeSpan RecoveryTime = TimeSpan.FromMinutes(1);
 
     // Child processes often end shortly after their parent.
-    private static readonly TimeSpan Settle = TimeSpan.FromMilliseconds(500);
+    private static readonly TimeSpan ChildExitTimeout = TimeSpan.FromMilliseconds(500);
+
+    /// <summary>How long a worker's output is still read after it has exited.</summary>
     private static readonly TimeSpan OutputTimeout = TimeSpan.FromSeconds(2);
+
+    /// <summary>The time that the log file gets for its last lines.</summary>
     private static readonly TimeSpan DiskTimeout = TimeSpan.FromSeconds(5);
 
     // Programs whose output is no terminal keep their lines until they have some thousand characters, and lose them when
@@ -89,7 +102,7 @@ internal sealed class WorkerProcess
             long started = Stopwatch.GetTimestamp();
             (WorkerOutcome outcome, int exitCode) = await RunOnceAsync(restarts);
             _group.Reports?.Unmark(Name, WorkerMark.Preparing);
-            if (Stopwatch.GetElapsedTime(started) >= Recovered) restartsInRow = 0;
+            if (Stopwatch.GetElapsedTime(started) >= RecoveryTime) restartsInRow = 0;
 
             RankAction? end = EndOfRun();
             bool isRestarting = await WaitForRestartAsync(outcome, end, restartsInRow, restarts + 1);
@@ -102,7 +115,7 @@ internal sealed class WorkerProcess
 
             _group.OnEnd(Name);
             await CloseLogAsync();
-            return new(Name, outcome, exitCode, restarts, Stopwatch.GetElapsedTime(began), _spec.LogFile)
+            return new WorkerResult(Name, outcome, exitCode, restarts, Stopwatch.GetElapsedTime(began), _spec.LogFile)
             {
                 RunEnd = outcome is WorkerOutcome.Succeeded && Has(WorkerMark.Saves) ? end : null,
                 HasFailedAsSaver = outcome is WorkerOutcome.Failed && Has(WorkerMark.Saves),
@@ -138,7 +151,7 @@ internal sealed class WorkerProcess
         }
         catch (Exception e) when (e is Win32Exception or InvalidOperationException or IOException)
         {
-            Take([$"Cannot start worker '{Name}': {e.Message}"], isError: true);
+            ForwardOutput([$"Cannot start worker '{Name}': {e.Message}"], isError: true);
             return (WorkerOutcome.Failed, ProgramNotFound);
         }
 
@@ -148,17 +161,17 @@ internal sealed class WorkerProcess
         var output = Task.WhenAll(ReadAsync(process.StandardOutput, isError: false), ReadAsync(process.StandardError, isError: true));
         await process.WaitForExitAsync(CancellationToken.None);
 
-        bool areAllGone = await tree.IsGoneWithinAsync(Settle, _group.Killing);
+        bool areAllGone = await tree.IsGoneWithinAsync(ChildExitTimeout, _group.Killing);
         int left = areAllGone ? 0 : tree.CountAlive();
         if (left == 0) await FinishReadingAsync();
-        WorkerOutcome outcome = Judge(process.ExitCode);
+        WorkerOutcome outcome = OutcomeOf(process.ExitCode);
         _group.Raise(new WorkerExited(Name, process.ExitCode, outcome));
         if (left > 0)
         {
             string processes = left == 1 ? "1 process" : $"{left} processes";
             _group.Raise(Notice.Warning("leftProcesses", $"{Name} left {processes} running, which will be stopped."));
-            bool isGentle = await tree.EndAsync(_group.CleanupGrace, _group.Killing);
-            if (outcome is WorkerOutcome.Stopped && !isGentle) outcome = WorkerOutcome.Killed;
+            bool haveEndedInTime = await tree.EndAsync(_group.CleanupGrace, _group.Killing);
+            if (outcome is WorkerOutcome.Stopped && !haveEndedInTime) outcome = WorkerOutcome.Killed;
             await FinishReadingAsync();
         }
 
@@ -168,7 +181,7 @@ internal sealed class WorkerProcess
         return (outcome, process.ExitCode);
 
         Task ReadAsync(StreamReader stream, bool isError) => OutputReader.ReadAsync(
-            stream, lines => Take(lines, isError), bars => _group.Raise(new WorkerBars(Name, bars, isError)), reading.Token);
+            stream, lines => ForwardOutput(lines, isError), bars => _group.Raise(new WorkerBars(Name, bars, isError)), reading.Token);
 
         Task FinishReadingAsync()
         {
@@ -276,13 +289,13 @@ internal sealed class WorkerProcess
             return false;
         }
 
-        var delay = TimeSpan.FromSeconds(Math.Min(MaxDelay.TotalSeconds, first.TotalSeconds * Math.Pow(2, inRow)));
+        var delay = TimeSpan.FromSeconds(Math.Min(MaxRestartDelay.TotalSeconds, first.TotalSeconds * Math.Pow(2, inRow)));
         _group.Raise(Notice.Warning("restarting", $"{Name} will restart in {Numbers.Duration(delay)} (restart {restart})."));
         await Task.Delay(delay, _group.Stopping).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         return !_group.Stopping.IsCancellationRequested;
     }
 
-    private WorkerOutcome Judge(int exitCode)
+    private WorkerOutcome OutcomeOf(int exitCode)
     {
         if (_group.Killing.IsCancellationRequested && exitCode == ExitCodes.BySignal(Libc.SigKill)) return WorkerOutcome.Killed;
         if (_group.StopSignal is { } signal && (exitCode == 0 || exitCode == ExitCodes.BySignal(signal))) return WorkerOutcome.Stopped;
@@ -292,7 +305,7 @@ internal sealed class WorkerProcess
 
     private bool Has(WorkerMark mark) => _group.Reports?.HasMark(Name, mark) ?? false;
 
-    private void Take(IReadOnlyList<string> lines, bool isError)
+    private void ForwardOutput(IReadOnlyList<string> lines, bool isError)
     {
         _group.Raise([.. lines.Select(line => new WorkerOutput(Name, line, isError))]);
         _log?.Add(lines);
