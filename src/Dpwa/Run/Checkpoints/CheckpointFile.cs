@@ -10,6 +10,12 @@ namespace Dpwa.Run.Checkpoints;
 /// A checkpoint: the length of its header as a u64 (little-endian), the <see cref="CheckpointHeader"/>, and the elements
 /// of the tensors. Writing and reading need little more memory than the header.
 /// </summary>
+/// <remarks>
+/// The format is safetensors, with a SHA-256 checksum. A file that is damaged or does not fit must not leave a model
+/// half loaded. So the constructor verifies the checksum, callers add their own objections with <see cref="Refuse"/>,
+/// and <see cref="Load"/> compares all names, types and shapes before it changes the first tensor. An instance keeps
+/// its file open, and is not thread-safe.
+/// </remarks>
 internal sealed class CheckpointFile : IDisposable
 {
     /// <summary>The prefix of names that belong to the library.</summary>
@@ -18,7 +24,11 @@ internal sealed class CheckpointFile : IDisposable
     /// <summary>The maximum length of the header in bytes, as in other readers of the format.</summary>
     private const int MaxHeader = 100_000_000;
 
+    /// <summary>The maximum number of problems that an error message lists.</summary>
     private const int MaxProblems = 10;
+
+    /// <summary>The number of bytes that are read at a time to verify the checksum.</summary>
+    private const int HashBufferBytes = 1 << 20;
 
     private readonly string _path;
     private readonly FileStream _file;
@@ -109,8 +119,10 @@ internal sealed class CheckpointFile : IDisposable
         using var hash = IncrementalHash.CreateHash(HashAlgorithmName.SHA256);
         if (!hasDigest)
         {
-            Array.ForEach(ordered, tensor => tensor.Save(bytes => hash.AppendData(bytes)));
-            texts = texts.Append(new(CheckpointHeader.Digest.Name, Convert.ToHexStringLower(hash.GetHashAndReset())));
+            foreach (LiveTensor tensor in ordered)
+                tensor.Save(bytes => hash.AppendData(bytes));
+            string checksum = Convert.ToHexStringLower(hash.GetHashAndReset());
+            texts = texts.Append(KeyValuePair.Create(CheckpointHeader.Digest.Name, checksum));
         }
 
         var header = new CheckpointHeader(
@@ -124,30 +136,8 @@ internal sealed class CheckpointFile : IDisposable
         {
             using (file = new DurableFile(path, mode))
             {
-                long written = 0;
-                Put(BitConverter.GetBytes((long)json.Length));
-                Put(json);
-                foreach (LiveTensor tensor in ordered)
-                {
-                    written = 0;
-                    tensor.Save(Put);
-                    if (written != tensor.Stored.ByteLength)
-                    {
-                        throw new InvalidOperationException(
-                            $"Tensor {tensor.Stored} has {tensor.Stored.ByteLength} bytes, but {written} were written.");
-                    }
-                }
-
-                file.Stream.Write(hasDigest ? hash.GetHashAndReset() : []);
+                WriteContent(file.Stream, json, ordered, hasDigest ? hash : null);
                 file.Commit();
-
-                void Put(Span<byte> bytes)
-                {
-                    if (hasDigest)
-                        hash.AppendData(bytes);
-                    file.Stream.Write(bytes);
-                    written += bytes.Length;
-                }
             }
         }
         catch (Exception e) when (IsIOError(e))
@@ -212,6 +202,33 @@ internal sealed class CheckpointFile : IDisposable
 
     public void Dispose() => _file.Dispose();
 
+    /// <summary>Writes the header and the tensors. If a hash is given, their checksum follows.</summary>
+    private static void WriteContent(Stream stream, byte[] json, LiveTensor[] tensors, IncrementalHash? hash)
+    {
+        long written = 0;
+        Put(BitConverter.GetBytes((long)json.Length));
+        Put(json);
+        foreach (LiveTensor tensor in tensors)
+        {
+            written = 0;
+            tensor.Save(Put);
+            if (written != tensor.Stored.ByteLength)
+            {
+                throw new InvalidOperationException(
+                    $"Tensor {tensor.Stored} has {tensor.Stored.ByteLength} bytes, but {written} were written.");
+            }
+        }
+
+        stream.Write(hash?.GetHashAndReset() ?? []);
+
+        void Put(Span<byte> bytes)
+        {
+            hash?.AppendData(bytes);
+            stream.Write(bytes);
+            written += bytes.Length;
+        }
+    }
+
     /// <summary>Throws if the header could not be read back, so that an unreadable file never replaces a good one.</summary>
     private static void ThrowIfUnreadable(string path, CheckpointHeader header, byte[] json)
     {
@@ -244,12 +261,21 @@ internal sealed class CheckpointFile : IDisposable
         long dataLength = _file.Length - start.Length - (long)length;
         if (dataLength < 0)
             throw new FormatException($"is incomplete: its header has {length} bytes, but the file contains {_file.Length - start.Length}");
+
         byte[] json = new byte[length];
         _file.ReadExactly(json);
         var header = CheckpointHeader.Parse(json, dataLength);
-        if (!verifiesData)
-            return header;
+        if (verifiesData)
+            VerifyChecksum(header, start, json, dataLength);
+        return header;
+    }
 
+    /// <summary>
+    /// Reads the rest of the file, and checks its hash. A checksum at the end of the file covers the header too, while one in the
+    /// metadata covers only the data.
+    /// </summary>
+    private void VerifyChecksum(CheckpointHeader header, ReadOnlySpan<byte> start, byte[] json, long dataLength)
+    {
         using var hash = IncrementalHash.CreateHash(HashAlgorithmName.SHA256);
         string? inMetadata = header.Texts.GetValueOrDefault(CheckpointHeader.Digest.Name);
         Span<byte> stored = stackalloc byte[inMetadata is null ? SHA256.HashSizeInBytes : 0];
@@ -259,7 +285,7 @@ internal sealed class CheckpointFile : IDisposable
             hash.AppendData(json);
         }
 
-        byte[] chunk = new byte[(int)Math.Min(1 << 20, dataLength)];
+        byte[] chunk = new byte[(int)Math.Min(HashBufferBytes, dataLength)];
         for (long left = dataLength - stored.Length; left > 0; left -= chunk.Length)
         {
             Span<byte> next = chunk.AsSpan(0, (int)Math.Min(chunk.Length, left));
@@ -268,9 +294,10 @@ internal sealed class CheckpointFile : IDisposable
         }
 
         _file.ReadExactly(stored);
-        return Convert.ToHexStringLower(hash.GetHashAndReset()) == (inMetadata ?? Convert.ToHexStringLower(stored))
-            ? header
-            : throw new FormatException("is corrupted: its SHA-256 checksum does not match its content");
+        string actual = Convert.ToHexStringLower(hash.GetHashAndReset());
+        string expected = inMetadata ?? Convert.ToHexStringLower(stored);
+        if (actual != expected)
+            throw new FormatException("is corrupted: its SHA-256 checksum does not match its content");
     }
 
     private void Fill(Span<byte> elements)

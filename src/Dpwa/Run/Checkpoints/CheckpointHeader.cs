@@ -17,6 +17,9 @@ internal sealed record CheckpointHeader(ImmutableArray<StoredTensor> Tensors, IR
     private const string VersionKey = "dpwa.checkpoint";
     private const string Version = "1";
 
+    /// <summary>The number of bytes of which the length of the padded JSON is a multiple.</summary>
+    private const int DataAlignment = 8;
+
     /// <summary>
     /// The SHA-256 of everything before it. It is the last 32 bytes of the file, so that it can be written in one pass
     /// and checked with any tool.
@@ -34,16 +37,19 @@ internal sealed record CheckpointHeader(ImmutableArray<StoredTensor> Tensors, IR
         long offset = 0;
         foreach (StoredTensor tensor in Tensors)
         {
+            long end = offset + tensor.ByteLength;
             json.Add(tensor.Name, new JsonObject
             {
                 ["dtype"] = tensor.Type.ToString(),
                 ["shape"] = new JsonArray([.. tensor.Shape.Select(dimension => (JsonNode)dimension)]),
-                ["data_offsets"] = new JsonArray(offset, offset += tensor.ByteLength),
+                ["data_offsets"] = new JsonArray(offset, end),
             });
+            offset = end;
         }
 
         byte[] bytes = Encoding.UTF8.GetBytes(json.ToJsonString());
-        return [.. bytes, .. Enumerable.Repeat((byte)' ', -bytes.Length & 7)];
+        int padding = -bytes.Length & (DataAlignment - 1);
+        return [.. bytes, .. Enumerable.Repeat((byte)' ', padding)];
     }
 
     /// <summary>Parses the JSON, which is untrusted.</summary>
@@ -79,6 +85,15 @@ internal sealed record CheckpointHeader(ImmutableArray<StoredTensor> Tensors, IR
 
         // Tensors without elements share an offset with the next one.
         tensors = [.. tensors.OrderBy(tensor => (tensor.Begin, tensor.End))];
+        ThrowUnlessDataAreCovered(tensors, dataLength);
+        if (tensors.LastOrDefault().Tensor != Digest && !texts.ContainsKey(Digest.Name))
+            throw new FormatException($"does not end with its checksum, {Digest}");
+        return new CheckpointHeader([.. tensors.Select(tensor => tensor.Tensor)], texts);
+    }
+
+    /// <summary>Checks that the sorted tensors cover the data exactly, without gaps or overlaps.</summary>
+    private static void ThrowUnlessDataAreCovered(List<(StoredTensor Tensor, long Begin, long End)> tensors, long dataLength)
+    {
         long end = 0;
         foreach ((StoredTensor tensor, long begin, long next) in tensors)
         {
@@ -91,9 +106,6 @@ internal sealed record CheckpointHeader(ImmutableArray<StoredTensor> Tensors, IR
         string problem = end > dataLength ? "incomplete" : "too long";
         if (end != dataLength)
             throw new FormatException($"is {problem}: its tensors have {end} bytes, but the file contains {dataLength}");
-        if (tensors.LastOrDefault().Tensor != Digest && !texts.ContainsKey(Digest.Name))
-            throw new FormatException($"does not end with its checksum, {Digest}");
-        return new([.. tensors.Select(tensor => tensor.Tensor)], texts);
     }
 
     private static string TextOf(JsonProperty text) =>

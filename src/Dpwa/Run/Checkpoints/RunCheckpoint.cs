@@ -7,6 +7,11 @@ using Dpwa.Transport.Wire;
 namespace Dpwa.Run.Checkpoints;
 
 /// <summary>The state of a run in a checkpoint: the model's lineage and ledger, and the <see cref="RunDescription"/>.</summary>
+/// <remarks>
+/// The program saves its checkpoints in its own format. The engine's part is therefore one Base64 text in the
+/// <see cref="WorkerState"/>, which the program stores without interpreting it. <see cref="Capture"/> creates that
+/// state. After loading, <see cref="ProblemOf"/> validates it, and <see cref="Import"/> applies it.
+/// </remarks>
 internal static class RunCheckpoint
 {
     /// <summary>Returns the state that belongs to the live model now. It is encoded only if a checkpoint needs it.</summary>
@@ -15,8 +20,8 @@ internal static class RunCheckpoint
         RunDescription run = entry.Describe(isForCheckpoint: true);
         var state = new WorkerState(clock.Version.Clock, clock.Step);
         ushort lineage = run.Stamp.Run.IsResumable ? clock.Version.Lineage : default;
-        var contents = new Contents(lineage, entry.Source, clock.LiveLedger(new()), run);
-        return new(() => state with { Run = Encode(contents) });
+        var contents = new Contents(lineage, entry.Source, clock.LiveLedger(copy: new Ledger()), run);
+        return new Lazy<WorkerState>(() => state with { Run = Encode(contents) });
     }
 
     /// <summary>Returns the reason why a state is invalid, or null.</summary>
@@ -43,11 +48,12 @@ internal static class RunCheckpoint
 
     /// <summary>Returns the source and the progress of a checkpoint; null if it has no valid state.</summary>
     public static FoundCheckpoint? Describe(string name, WorkerState? state) =>
-        TryDecode(state?.Run ?? "") is { } saved ? new(name, saved.Source, saved.Ledger.Work) : null;
+        TryDecode(state?.Run ?? "") is { } saved ? new FoundCheckpoint(name, saved.Source, saved.Ledger.Work) : null;
 
     private static string Encode(Contents contents)
     {
-        byte[] bytes = new byte[16 + LedgerFormat.MaxBytes(contents.Ledger)];
+        const int roomForLineageAndSource = 16;
+        byte[] bytes = new byte[roomForLineageAndSource + LedgerFormat.MaxBytes(contents.Ledger)];
         var writer = new WireWriter(bytes);
         writer.Fixed(contents.Lineage);
         writer.Fixed(contents.Source.Scope);
@@ -64,7 +70,7 @@ internal static class RunCheckpoint
         var source = new CheckpointSource(reader.Fixed<ulong>(), reader.Fixed<byte>(), reader.Fixed<int>());
         var ledger = new Ledger();
         LedgerFormat.Read(ref reader, ledger);
-        return RunDescription.TryRead(reader) is { } run ? new(lineage, source, ledger, run) : null;
+        return RunDescription.TryRead(reader) is { } run ? new Contents(lineage, source, ledger, run) : null;
     }
 
     private sealed record Contents(ushort Lineage, CheckpointSource Source, Ledger Ledger, RunDescription Run);

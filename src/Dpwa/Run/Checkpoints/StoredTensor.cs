@@ -77,7 +77,10 @@ internal sealed record LiveTensor(StoredTensor Stored, Action<CopyElements> Save
     {
         const int piece = 1 << 30;
         for (long at = 0; at < length; at += piece)
-            copy(new((byte*)address + at, (int)Math.Min(piece, length - at)));
+        {
+            int count = (int)Math.Min(piece, length - at);
+            copy(new Span<byte>((byte*)address + at, count));
+        }
     }
 
     /// <summary>Returns the tensors of a parameter set, after its <see cref="IParameterSet.Load"/>.</summary>
@@ -93,27 +96,41 @@ internal sealed record LiveTensor(StoredTensor Stored, Action<CopyElements> Save
     /// <summary>Returns the tensors of a snapshot, with their shapes in the model.</summary>
     public static IEnumerable<LiveTensor> Of(ParameterBuffer snapshot)
     {
-        // An anchor may change between the checksum and the write.
+        // An anchor may change between the checksum and the write, so each piece is first copied to this buffer.
         byte[] stable = new byte[snapshot.Layout.PieceSize];
         return snapshot.Layout.Pieces.GroupBy(piece => piece.Tensor.Whole, (tensor, pieces) => new LiveTensor(
-            new(tensor.Name, StoredTypeOf(tensor.Type), tensor.Shape),
-            Save: write => pieces.ToList().ForEach(piece => write(CopyOf(piece))),
-            Load: fill => pieces.ToList().ForEach(piece => fill(piece.In(snapshot)))));
+            Describe(tensor), Save: write => SavePieces(pieces, write), Load: fill => LoadPieces(pieces, fill)));
 
-        Span<byte> CopyOf(Piece piece)
+        void SavePieces(IEnumerable<Piece> pieces, CopyElements write)
         {
-            piece.In(snapshot).CopyTo(stable);
-            return stable.AsSpan(0, piece.Length);
+            foreach (Piece piece in pieces)
+            {
+                piece.In(snapshot).CopyTo(stable);
+                write(stable.AsSpan(0, piece.Length));
+            }
+        }
+
+        void LoadPieces(IEnumerable<Piece> pieces, CopyElements fill)
+        {
+            foreach (Piece piece in pieces)
+                fill(piece.In(snapshot));
         }
     }
 
+    /// <summary>Returns the tensors of a layout. A large tensor that the layout has split into parts becomes one again.</summary>
     private static IEnumerable<LiveTensor> Of(ParameterLayout layout, Action<int, CopyElements> copyTensor) =>
         Enumerable.Range(0, layout.Tensors.Length).GroupBy(i => layout.Tensors[i].Whole, (tensor, parts) =>
         {
-            return new LiveTensor(new(tensor.Name, StoredTypeOf(tensor.Type), tensor.Shape), CopyParts, CopyParts);
+            return new LiveTensor(Describe(tensor), Save: CopyParts, Load: CopyParts);
 
-            void CopyParts(CopyElements copy) => parts.ToList().ForEach(i => copyTensor(i, copy));
+            void CopyParts(CopyElements copy)
+            {
+                foreach (int part in parts)
+                    copyTensor(part, copy);
+            }
         });
+
+    private static StoredTensor Describe(TensorInfo tensor) => new(tensor.Name, StoredTypeOf(tensor.Type), tensor.Shape);
 
     private static StoredType StoredTypeOf(ElementType type) => type switch
     {

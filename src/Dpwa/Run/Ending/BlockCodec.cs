@@ -57,14 +57,15 @@ internal sealed class BlockCodec(ParameterLayout layout)
         {
             Piece block = layout.Blocks[index];
             ReadOnlySpan<byte> message = reader.Take((int)reader.Number(MaxBlockBytes));
-            messages.Add(body.AsMemory(body.Length - reader.Rest.Length - message.Length, message.Length));
+            int offset = body.Length - reader.Rest.Length - message.Length;
+            messages.Add(body.AsMemory(offset, message.Length));
             reader.Require(IsValid(message, block, request.IsResidual));
         }
 
         return reader.IsComplete ? messages : null;
     }
 
-    /// <summary>Returns the residual of which all valid blocks are given.</summary>
+    /// <summary>Rebuilds a residual from the validated messages of all its blocks.</summary>
     public Residual Decode(ReadOnlyMemory<byte>[] messages)
     {
         var residual = new Residual(layout);
@@ -85,6 +86,7 @@ internal sealed class BlockCodec(ParameterLayout layout)
         double squared = 0;
         for (int i = 0; i < count; i++)
         {
+            // Positive levels were stored less one, so they get one step back.
             double value = (double)_values[i] + step * (_values[i] < 0 ? 0 : 1);
             sum[_indices[i]] += value;
             squared += value * value;
@@ -118,6 +120,8 @@ internal sealed class BlockCodec(ParameterLayout layout)
         Span<float> rounded = stackalloc float[values.Length];
         TensorPrimitives.Divide(values, step, rounded);
         TensorPrimitives.Round<float>(rounded, rounded);
+
+        // Collect the levels that are not zero, without a branch: a zero is written too, but the next level overwrites it.
         int count = 0;
         for (int i = 0; i < values.Length; i++)
         {

@@ -33,15 +33,21 @@ internal sealed class BlockMean(Snapshot own, Residual? residual, Snapshot resul
         ElementType type = block.Tensor.Type;
         Span<double> sum = _sum.AsSpan(0, block.Count);
         sum.Clear();
-        ILookup<bool, ReadOnlyMemory<byte>> isDense = messages.ToLookup(one => BlockCodec.IsDense(block, one.IsResidual), one => one.Bytes);
-        int local = Former is not null && block.Tensor.Role == TensorRole.Parameter ? 2 : 1;
-        int residuals = local + isDense[false].Count();
-        int workers = residuals + isDense[true].Count();
+
+        ILookup<bool, ReadOnlyMemory<byte>> byDensity =
+            messages.ToLookup(message => BlockCodec.IsDense(block, message.IsResidual), message => message.Bytes);
+        IEnumerable<ReadOnlyMemory<byte>> peerModels = byDensity[true];
+        IEnumerable<ReadOnlyMemory<byte>> peerResiduals = byDensity[false];
+        int localResiduals = Former is not null && block.Tensor.Role == TensorRole.Parameter ? 2 : 1;
+        int residuals = localResiduals + peerResiduals.Count();
+        int workers = residuals + peerModels.Count();
+
+        // Each residual stands for this worker's model, plus the difference between that residual and this worker's.
         if (residuals > 1)
-            SumResiduals(index, isDense[false], residuals, sum);
-        Add(block.In(own), type, residuals, sum);
-        foreach (ReadOnlyMemory<byte> elements in isDense[true])
-            Add(elements.Span, type, 1, sum);
+            SumResiduals(index, peerResiduals, residuals, sum);
+        Add(block.In(own), type, times: residuals, sum);
+        foreach (ReadOnlyMemory<byte> elements in peerModels)
+            Add(elements.Span, type, times: 1, sum);
 
         double largest = type == ElementType.Float64 ? double.MaxValue : type.MaxValue();
         TensorPrimitives.Divide(sum, workers, sum);
@@ -56,15 +62,17 @@ internal sealed class BlockMean(Snapshot own, Residual? residual, Snapshot resul
     /// </remarks>
     private void SumResiduals(int index, IEnumerable<ReadOnlyMemory<byte>> messages, int count, Span<double> sum)
     {
-        Span<float> mine = _floats.AsSpan(0, sum.Length);
-        double squares = Former is null ? 0 : AddResidual(Former, index, mine, sum);
-        squares += AddResidual(residual!, index, mine, sum);
+        Span<float> ownResidual = _floats.AsSpan(0, sum.Length);
+        double sumOfSquares = Former is null ? 0 : AddResidual(Former, index, ownResidual, sum);
+        sumOfSquares += AddResidual(residual!, index, ownResidual, sum);
         foreach (ReadOnlyMemory<byte> message in messages)
-            squares += _codec.AddResidual(message.Span, sum);
+            sumOfSquares += _codec.AddResidual(message.Span, sum);
 
-        double common = double.MaxNumber(0, (1 - squares / TensorPrimitives.SumOfSquares<double>(sum)) * count / (count - 1));
-        TensorPrimitives.Multiply(sum, (count + unasked * common) / (count + unasked), sum);
-        Add(MemoryMarshal.AsBytes(mine), ElementType.Float32, -count, sum);
+        double squaredSum = TensorPrimitives.SumOfSquares<double>(sum);
+        double commonShare = double.MaxNumber(0, (1 - sumOfSquares / squaredSum) * count / (count - 1));
+        double shrinkage = (count + unasked * commonShare) / (count + unasked);
+        TensorPrimitives.Multiply(sum, shrinkage, sum);
+        Add(MemoryMarshal.AsBytes(ownResidual), ElementType.Float32, -count, sum);
     }
 
     /// <summary>Adds a block of a residual to a sum, and returns its squared norm. Its values stay in the buffer.</summary>

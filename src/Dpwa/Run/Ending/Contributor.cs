@@ -10,6 +10,12 @@ using Dpwa.Transport.Wire;
 namespace Dpwa.Run.Ending;
 
 /// <summary>The saver's view of one peer: it fetches the peer's profile, and then its blocks.</summary>
+/// <remarks>
+/// <see cref="FinalAverage"/> creates one for each peer that it may ask. The <i>profile</i> is a short description by
+/// which the peer's model is judged. The <i>blocks</i> are parts of its residual or its weights, which are validated
+/// and queued as they arrive. The saver may stop waiting for a slow peer, so <see cref="Dismiss"/> and
+/// <see cref="TakeBlocks"/> can be called while a request is in progress.
+/// </remarks>
 internal sealed class Contributor(
     WorkerContext context, ITransport transport, Heartbeats heartbeats, ParameterLayout layout, PeerRecord peer)
 {
@@ -67,7 +73,7 @@ internal sealed class Contributor(
     {
         var request = new DownloadRequest(DownloadRequest.ForFinalMerge, FetchPurpose.Read) { Sequence = Profile!.Info.Sequence };
         DownloadedModel model = await transfer.DownloadAsync(peer, request).ConfigureAwait(false);
-        return new(model.Failure, model);
+        return new Response<DownloadedModel>(model.Failure, model);
     });
 
     /// <summary>Fetches the whole residual. Returns null if there is none, or that fails.</summary>
@@ -76,7 +82,7 @@ internal sealed class Contributor(
         SendsResidual = true;
         if (!Profile!.HasResidual)
             return null;
-        bool hasArrived = await TryFetchBlocksAsync(0, layout.Blocks.Length, isFine: true).ConfigureAwait(false);
+        bool hasArrived = await TryFetchBlocksAsync(first: 0, layout.Blocks.Length, isFine: true).ConfigureAwait(false);
         return hasArrived ? new BlockCodec(layout).Decode(TakeBlocks()) : null;
     }
 
@@ -97,7 +103,8 @@ internal sealed class Contributor(
                 return false;
             }
 
-            blocks.ForEach(_blocks.Enqueue);
+            foreach (ReadOnlyMemory<byte> block in blocks)
+                _blocks.Enqueue(block);
             request = request with { First = request.First + blocks.Count };
             progress?.Add(Bytes * blocks.Count / layout.Blocks.Length);
         }

@@ -34,7 +34,7 @@ internal sealed class FinalAverage(
     private readonly ParameterLayout _layout = replica.Layout;
 
     /// <summary>The verdicts on this worker, and on the peers whose models it has copied or has failed to copy.</summary>
-    private readonly Dictionary<ulong, Contribution> _owners = new() { [context.Id] = Contribution.Merged };
+    private readonly Dictionary<ulong, Contribution> _ownerVerdicts = new() { [context.Id] = Contribution.Merged };
 
     /// <summary>The worker whose model is the shared state now.</summary>
     private ulong _owner = context.Id;
@@ -58,12 +58,14 @@ internal sealed class FinalAverage(
         }
 
         bool isWritten = await TryAverageAsync(peers, needsAll, mayWrite).ConfigureAwait(false);
-        peers.ForEach(peer => peer.Dismiss());
+        foreach (Contributor peer in peers)
+            peer.Dismiss();
+
         if (_formerResidual is not null)
-            _owners[context.Id] = Contribution.Merged;
+            _ownerVerdicts[context.Id] = Contribution.Merged;
         if (!isWritten)
             return null;
-        return peers.ToDictionary(one => one.Peer.Id, one => one.Verdict).Concat(_owners).ToDictionary();
+        return peers.ToDictionary(one => one.Peer.Id, one => one.Verdict).Concat(_ownerVerdicts).ToDictionary();
     }
 
     /// <summary>
@@ -75,7 +77,7 @@ internal sealed class FinalAverage(
         RecordView record = heartbeats.View;
         return
         [
-            .. from peer in context.Peers.Ids.Except(_owners.Keys).Select(context.Peers.Record).OfType<PeerRecord>()
+            .. from peer in context.Peers.Ids.Except(_ownerVerdicts.Keys).Select(context.Peers.Record).OfType<PeerRecord>()
                let entry = Array.Find(record.Live, live => live.Id == peer.Id)
                where !record.IsGone(peer.Id) && entry is null or { Stage: not RunStage.Training, HoldsModel: false }
                orderby peer.IsUnreachable && !transport.IsConnected(peer.Id), entry?.Steps descending
@@ -86,7 +88,9 @@ internal sealed class FinalAverage(
     /// <summary>Judges peers until enough are accepted. Returns null unless this worker's model must be replaced.</summary>
     private async Task<Replacement?> JudgeAsync(List<Contributor> peers, bool needsAll)
     {
-        peers.ForEach(peer => peer.Verdict = Contribution.NotCollected);
+        foreach (Contributor peer in peers)
+            peer.Verdict = Contribution.NotCollected;
+
         int wanted = PeersToAsk(peers.Count, needsAll);
         int asked = 0;
         while (asked < peers.Count && wanted > 0)
@@ -125,19 +129,19 @@ internal sealed class FinalAverage(
     {
         using DownloadedModel? model = await better.TryDownloadAsync(transfer).ConfigureAwait(false);
         var evidence = new OutlierEvidence(better.Peer.Id, ClockRatio: double.PositiveInfinity) { IsAgreed = true };
-        CommitResult? commit = model is null ? null : transfer.Commit(model, new(ExchangeAction.AdoptFinal), evidence);
+        CommitResult? commit = model is null ? null : transfer.Commit(model, new ExchangePlan(ExchangeAction.AdoptFinal), evidence);
         if (commit is not { IsApplied: true })
         {
             context.Log.Visible.MergeCannotCopy(better.Name);
-            _owners[better.Peer.Id] = Contribution.Silent;
+            _ownerVerdicts[better.Peer.Id] = Contribution.Silent;
             return;
         }
 
         if (_owner == context.Id && why == Contribution.Stale && judge.ShareAnchor(own, better.Profile!))
             _formerResidual = own.Residual;
-        _owners[_owner] = why;
+        _ownerVerdicts[_owner] = why;
         _owner = better.Peer.Id;
-        _owners[better.Peer.Id] = Contribution.Merged;
+        _ownerVerdicts[better.Peer.Id] = Contribution.Merged;
         own.Residual = await better.TryFetchResidualAsync().ConfigureAwait(false);
         if (own.Residual is null)
             _formerResidual = null;
@@ -216,7 +220,7 @@ internal sealed class FinalAverage(
 
     private Ledger LedgerOfMean(Contributor[] peers)
     {
-        Ledger ledger = replica.Clock.SharedLedger(new());
+        Ledger ledger = replica.Clock.SharedLedger(copy: new Ledger());
         foreach (Contributor peer in peers)
         {
             if (peer.SendsResidual)

@@ -8,6 +8,12 @@ using Dpwa.Transport;
 namespace Dpwa.Run.Ending;
 
 /// <summary>Downloads the final model by the ordinary state transfer, from any peer that has it.</summary>
+/// <remarks>
+/// <see cref="RunEnd"/> calls this class when the worker needs the weights of an announced final model. A <i>holder</i>
+/// is a peer whose heartbeat says that it has them. After a failed attempt, the worker waits for the record to change,
+/// and chooses a holder again. After a successful one, it becomes a holder itself, so that the saver need not serve all
+/// peers.
+/// </remarks>
 internal sealed class FinalDownload(
     WorkerContext context, ITransport transport, Heartbeats heartbeats, ModelTransfer transfer, ModelComparison comparison)
 {
@@ -17,12 +23,15 @@ internal sealed class FinalDownload(
     /// <summary>Makes a final model the shared state. Returns false if it is rejected, lost, or out of reach.</summary>
     public async Task<bool> TryAsync(FinalModel final)
     {
-        TimeSpan answered = context.Now;
-        var request = new DownloadRequest("to get the final model", FetchPurpose.Read) { Arrived = (_, _, _) => answered = context.Now };
+        TimeSpan lastAnswerAt = context.Now;
+        var request = new DownloadRequest("to get the final model", FetchPurpose.Read)
+        {
+            Arrived = (_, _, _) => lastAnswerAt = context.Now,
+        };
         while (heartbeats.View is { Self.HoldsModel: false } record)
         {
             WorkerEntry? holder = ChooseHolder(record, final);
-            bool isOverdue = context.Now > answered + context.Deadline + context.Options.OutageTimeout;
+            bool isOverdue = context.Now > lastAnswerAt + context.Deadline + context.Options.OutageTimeout;
             if (holder is null || isOverdue || final.Id == Rejected || context.IsClosing)
                 return false;
 
@@ -30,7 +39,7 @@ internal sealed class FinalDownload(
 
             // A holder serves one peer at a time, so waiting for a busy one does not count toward the timeout.
             if (model?.Failure.Kind == FailureKind.Busy)
-                answered = context.Now;
+                lastAnswerAt = context.Now;
             if (model?.Body is not null && model.Info.Incarnation == holder.Incarnation)
                 Commit(model, final);
             else
@@ -61,7 +70,7 @@ internal sealed class FinalDownload(
                 || final.Shares.GetValueOrDefault(context.Id).Contribution is Contribution.Outlier or Contribution.Stale,
             Majority = final.Id.Workers - 1,
         };
-        CommitResult result = transfer.Commit(model, new(ExchangeAction.AdoptFinal), evidence);
+        CommitResult result = transfer.Commit(model, new ExchangePlan(ExchangeAction.AdoptFinal), evidence);
         if (result.IsApplied)
         {
             heartbeats.Publish(self => self with { HoldsModel = true });

@@ -6,15 +6,24 @@ namespace Dpwa.Run.Ending;
 /// A worker's unpublished progress after its last step: its weights minus its anchor. The weights then take the memory of the anchor, so
 /// this is kept with 4 bits per value, and a step for each small group. That is far finer than the form that is sent.
 /// </summary>
+/// <remarks>
+/// The <i>anchor</i> is the model that the workers of sparse gossip share. Each value is stored as a <i>level</i> from
+/// −7 to 7, to be multiplied by the <i>step</i> of its group. The low four bits of the bytes hold the first half of a
+/// block, and the high four bits hold the second half.
+/// </remarks>
 internal sealed class Residual(ParameterLayout layout)
 {
+    /// <summary>The level of the largest magnitude in a group.</summary>
     private const int MaxLevel = 7;
 
     /// <summary>The offset that is added to each level, so that it fits into four unsigned bits.</summary>
-    private const int Zero = 8;
+    private const int ZeroLevel = 8;
 
     /// <summary>The number of values that share a step.</summary>
-    private const int Group = 64;
+    private const int GroupSize = 64;
+
+    /// <summary>The smallest step. It keeps the reciprocal finite for a group of zeros.</summary>
+    private const float MinStep = 1e-36f;
 
     /// <summary>The blocks; null for one of zeros. A byte has a level from each half of its block, which suits SIMD.</summary>
     private readonly (float[] Steps, byte[] Levels)?[] _blocks = new (float[], byte[])?[layout.Blocks.Length];
@@ -38,17 +47,17 @@ internal sealed class Residual(ParameterLayout layout)
             return;
         Span<float> values = stackalloc float[residual.Length];
         residual.CopyTo(values);
-        float[] steps = new float[(values.Length + Group - 1) / Group];
+        float[] steps = new float[(values.Length + GroupSize - 1) / GroupSize];
         for (int i = 0; i < steps.Length; i++)
         {
             Span<float> group = GroupOf(values, i);
-            steps[i] = Math.Max(Math.Abs(TensorPrimitives.MaxMagnitude<float>(group)) / MaxLevel, 1e-36f);
+            steps[i] = Math.Max(Math.Abs(TensorPrimitives.MaxMagnitude<float>(group)) / MaxLevel, MinStep);
             TensorPrimitives.Multiply(group, 1 / steps[i], group);
         }
 
         byte[] packed = new byte[(values.Length + 1) / 2];
         Span<int> levels = stackalloc int[2 * packed.Length];
-        TensorPrimitives.Add(values, Zero + 0.5f, values);
+        TensorPrimitives.Add(values, ZeroLevel + 0.5f, values);
         TensorPrimitives.ConvertToIntegerNative<float, int>(values, levels);
         TensorPrimitives.MultiplyAdd(levels[packed.Length..], 16, levels[..packed.Length], levels[..packed.Length]);
         TensorPrimitives.ConvertTruncating<int, byte>(levels[..packed.Length], packed);
@@ -63,7 +72,11 @@ internal sealed class Residual(ParameterLayout layout)
         foreach (int index in indices)
         {
             ref byte both = ref packed[index % packed.Length];
-            both = (byte)(index < packed.Length ? both & 0xF0 | Zero : both & 0xF | Zero << 4);
+            bool isInLowBits = index < packed.Length;
+            if (isInLowBits)
+                both = (byte)((both & 0xF0) | ZeroLevel);
+            else
+                both = (byte)((both & 0x0F) | (ZeroLevel << 4));
         }
     }
 
@@ -77,10 +90,11 @@ internal sealed class Residual(ParameterLayout layout)
         TensorPrimitives.BitwiseAnd<byte>(packed, 0xF, levels);
         TensorPrimitives.ShiftRightLogical<byte>(packed, 4, levels[packed.Length..]);
         TensorPrimitives.ConvertTruncating<byte, float>(levels[..values.Length], values);
-        TensorPrimitives.Subtract(values, Zero, values);
+        TensorPrimitives.Subtract(values, ZeroLevel, values);
         for (int i = 0; i < steps.Length; i++)
             TensorPrimitives.Multiply(GroupOf(values, i), steps[i], GroupOf(values, i));
     }
 
-    private static Span<float> GroupOf(Span<float> values, int i) => values[(i * Group)..Math.Min(values.Length, (i + 1) * Group)];
+    private static Span<float> GroupOf(Span<float> values, int i) =>
+        values[(i * GroupSize)..Math.Min(values.Length, (i + 1) * GroupSize)];
 }

@@ -9,6 +9,12 @@ namespace Dpwa.Run.Ending;
 /// Makes sure that a file is never replaced by a model of the same run with less progress, as after a partition or a resume. A locked,
 /// hidden note beside it describes the model. A worker whose model is no better saves under another name.
 /// </summary>
+/// <remarks>
+/// The program first writes its model to the path from <see cref="TemporaryFor"/>. <see cref="Claim"/> then locks the
+/// note, compares the models, and moves the new one into place or beside the old one. The note is named
+/// <c>.NAME.dpwa</c>, and has four numbers: the ID of the run, and the nonce, the progress and the number of workers of
+/// the model.
+/// </remarks>
 /// <param name="worker">The name of this worker.</param>
 /// <param name="run">The ID of its run.</param>
 /// <param name="hasMetNobody">Whether this worker has met none of its peers, so that a file without a note may be their model.</param>
@@ -16,6 +22,7 @@ namespace Dpwa.Run.Ending;
 /// <param name="pause">Waits a moment.</param>
 internal sealed class ResultFile(string worker, uint run, bool hasMetNobody, Func<bool> needsNote, Action pause)
 {
+    /// <summary>The number of attempts to lock the note, after which the model is saved without it.</summary>
     private const int MaxLockAttempts = 500;
 
     private readonly List<string> _notes = [];
@@ -26,8 +33,8 @@ internal sealed class ResultFile(string worker, uint run, bool hasMetNobody, Fun
     /// mount point, so the path is inside it.
     /// </summary>
     public string TemporaryFor(string path) => Directory.Exists(path)
-        ? Path.Combine(Whole(path), $".saving-{_unique}-{worker}")
-        : Sibling(path, $".{Path.GetFileNameWithoutExtension(Whole(path))}.{_unique}-{worker}");
+        ? Path.Combine(FullPath(path), $".saving-{_unique}-{worker}")
+        : Sibling(path, $".{Path.GetFileNameWithoutExtension(FullPath(path))}.{_unique}-{worker}");
 
     /// <summary>Moves a model to a path, or beside a model there that may be better. Returns where it is.</summary>
     /// <param name="path">The file or folder of the final model.</param>
@@ -53,8 +60,10 @@ internal sealed class ResultFile(string worker, uint run, bool hasMetNobody, Fun
     /// <summary>Removes the notes if all workers have accepted the model by now, as they usually do soon after the save.</summary>
     public void Close()
     {
-        if (!needsNote())
-            _notes.ForEach(BestEffort.Delete);
+        if (needsNote())
+            return;
+        foreach (string note in _notes)
+            BestEffort.Delete(note);
     }
 
     private bool MayHoldBetterModel(string path, string written, FileStream? note, FinalId id)
@@ -80,11 +89,11 @@ internal sealed class ResultFile(string worker, uint run, bool hasMetNobody, Fun
         ? Path.Combine(path, $"model.{worker}")
         : Sibling(path, $"{Path.GetFileNameWithoutExtension(path)}.{worker}");
 
-    private static string Whole(string path) => Path.TrimEndingDirectorySeparator(Path.GetFullPath(path));
+    private static string FullPath(string path) => Path.TrimEndingDirectorySeparator(Path.GetFullPath(path));
 
-    private static string FolderOf(string path) => Path.GetDirectoryName(Whole(path)) ?? "";
+    private static string FolderOf(string path) => Path.GetDirectoryName(FullPath(path)) ?? "";
 
-    private static string Sibling(string path, string stem) => Path.Combine(FolderOf(path), stem + Path.GetExtension(Whole(path)));
+    private static string Sibling(string path, string stem) => Path.Combine(FolderOf(path), stem + Path.GetExtension(FullPath(path)));
 
     /// <summary>Returns true if moving a file or folder would overwrite weights; otherwise, false.</summary>
     private static bool ReplacesModel(string from, string to)
@@ -106,7 +115,8 @@ internal sealed class ResultFile(string worker, uint run, bool hasMetNobody, Fun
     {
         const int ioError = 5;
         const int diskFull = 28;
-        Array.ForEach(EntriesOf(path), Flush);
+        foreach (string entry in EntriesOf(path))
+            Flush(entry);
         if (DurableFile.Flush(path) is ioError or diskFull)
             throw new IOException($"Cannot write {path}: the disk is full or has failed.");
     }
@@ -136,7 +146,7 @@ internal sealed class ResultFile(string worker, uint run, bool hasMetNobody, Fun
     private FileStream? TryLock(string path)
     {
         string folder = FolderOf(path);
-        string file = Path.Combine(folder, $".{Path.GetFileName(Whole(path))}.dpwa");
+        string file = Path.Combine(folder, $".{Path.GetFileName(FullPath(path))}.dpwa");
         for (int attempt = 0; attempt < MaxLockAttempts; attempt++)
         {
             if (!needsNote() && !File.Exists(file))
@@ -144,7 +154,7 @@ internal sealed class ResultFile(string worker, uint run, bool hasMetNobody, Fun
             try
             {
                 Directory.CreateDirectory(folder);
-                return new(file, FileMode.OpenOrCreate, FileAccess.ReadWrite, FileShare.None, bufferSize: 0);
+                return new FileStream(file, FileMode.OpenOrCreate, FileAccess.ReadWrite, FileShare.None, bufferSize: 0);
             }
             catch (IOException) when (File.Exists(file))
             {
@@ -162,7 +172,8 @@ internal sealed class ResultFile(string worker, uint run, bool hasMetNobody, Fun
     private static double[] Read(FileStream? note)
     {
         using var reader = new StreamReader(note ?? Stream.Null, leaveOpen: true);
-        return [.. reader.ReadToEnd().Split(' ').Select(word => double.TryParse(word, CultureInfo.InvariantCulture, out double x) ? x : 0)];
+        string[] words = reader.ReadToEnd().Split(' ');
+        return [.. words.Select(word => double.TryParse(word, CultureInfo.InvariantCulture, out double x) ? x : 0)];
     }
 
     private void Write(FileStream note, FinalId id)

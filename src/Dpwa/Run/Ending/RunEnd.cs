@@ -12,6 +12,12 @@ namespace Dpwa.Run.Ending;
 /// <see cref="RunAsync"/> runs in the background while the training thread waits. Whenever the record changes, it
 /// accepts the model that a peer has announced, or computes the mean if the <see cref="EndRules"/> make this worker
 /// the saver. After that, <see cref="Saving"/> takes over.
+/// <para>
+/// There are two views of the run's record. <see cref="Record"/> hides the final models and savers that this worker has
+/// rejected, so the choice of a model or a saver uses it. <c>heartbeats.View</c> is unfiltered, and tells what the
+/// peers are doing. Each read of either may return a newer view, so decisions that must agree with each other share one
+/// local <c>record</c>.
+/// </para>
 /// </remarks>
 internal sealed class RunEnd(
     WorkerContext context, Heartbeats heartbeats, RunWatch watch, ReplicaClock clock, IPeerUpdates method, OwnContribution own,
@@ -27,9 +33,14 @@ internal sealed class RunEnd(
     private const double FarBehind = 0.75;
 
     private readonly SaverFilter _filter = new(context, heartbeats, clock, own, download);
+
+    /// <summary>The wait for peers that still train. It is set before the first attempt, and so before there is a result.</summary>
     private TrainerWait? _wait;
 
-    /// <summary>The time at which this worker's model has stopped changing; null before that.</summary>
+    /// <summary>
+    /// The time at which this worker's model has stopped changing; null before that. <see cref="FreezeAsync"/> sets it before any
+    /// final model is accepted or computed.
+    /// </summary>
     private TimeSpan? _mergeBegan;
 
     /// <summary>The outcome of one attempt to end the run.</summary>
@@ -64,7 +75,14 @@ internal sealed class RunEnd(
     /// <summary>Whether a peer has yet to get a result. This worker may have what it needs, or may be its only route.</summary>
     public bool IsNeeded => heartbeats.View.Live.Any(AwaitsResult);
 
-    private Ledger Ledger => clock.SharedLedger(new());
+    /// <summary>A new copy of the ledger of the shared state.</summary>
+    private Ledger Ledger => clock.SharedLedger(copy: new Ledger());
+
+    /// <summary>
+    /// Whether this worker's model is an anchor that the workers share, plus a <see cref="Residual"/> of unsent progress, as with
+    /// sparse gossip. It then already contains most of the peers' work.
+    /// </summary>
+    private bool HasResidual => own.Residual is not null;
 
     /// <inheritdoc cref="SaverFilter.GiveUpOn"/>
     public void GiveUpOn(WorkerEntry saver) => _filter.GiveUpOn(saver);
@@ -150,7 +168,7 @@ internal sealed class RunEnd(
         // finish too, so the wait begins again.
         if (!ReferenceEquals(_wait?.Request, Request))
         {
-            _wait = new(context, heartbeats, Request);
+            _wait = new TrainerWait(context, heartbeats, Request);
             heartbeats.Liveness.AwaitSilent(!_wait.Request.IsLeaving);
         }
 
@@ -179,7 +197,7 @@ internal sealed class RunEnd(
             return Attempt.SavedElsewhere;
 
         wait.Announce(record);
-        bool skipsStragglers = own.Residual is not null && !Request.IsNonIid && Ledger.IsFull;
+        bool skipsStragglers = HasResidual && !Request.IsNonIid && Ledger.IsFull;
         if (!wait.IsOver(record, skipsStragglers))
             return Attempt.MustWait;
         RunStage stage = Apply(EndEvent.MergeIsDue, record);
@@ -224,7 +242,7 @@ internal sealed class RunEnd(
     /// <summary>With sparse gossip, a worker's own weights are usually so close to the final model that it keeps them.</summary>
     private bool NeedsWeightsOf(FinalModel final)
     {
-        if (Request.WantsModel || own.Residual is null)
+        if (Request.WantsModel || !HasResidual)
             return true;
         if (final.Shares.GetValueOrDefault(context.Id).Contribution is Contribution.Outlier or Contribution.Silent)
             return true;
@@ -274,12 +292,19 @@ internal sealed class RunEnd(
     /// <summary>Returns true if any peer may have work that the final model must not lack, so that none is skipped.</summary>
     private bool NeedsAllPeers()
     {
+        // With non-IID data, each worker has learned something that the others have not.
         if (Request.IsNonIid)
             return true;
+
+        // This worker's model already contains the samples of the whole plan.
         if (Ledger.IsFull)
             return false;
-        if (own.Residual is null)
+
+        // Without a shared anchor, the missing work may be in the model of any peer.
+        if (!HasResidual)
             return true;
+
+        // With one, all residuals are needed only to complete a plan, and a run that was stopped early does not complete it.
         return Ledger.Plan.Exists && Record.Stop is null;
     }
 
@@ -311,9 +336,11 @@ internal sealed class RunEnd(
             await context.PauseAsync(ShortPause).ConfigureAwait(false);
     }
 
+    /// <summary>Returns true if a peer will soon need the final model. This worker must already have a <see cref="Result"/>.</summary>
     private bool AwaitsResult(WorkerEntry peer)
     {
-        if (peer.Accepted != 0)
+        bool hasAcceptedModel = peer.Accepted != 0;
+        if (hasAcceptedModel)
             return false;
         if (peer.Stage != RunStage.Training)
             return true;

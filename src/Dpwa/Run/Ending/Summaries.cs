@@ -4,6 +4,12 @@ using Dpwa.Run.Progress;
 namespace Dpwa.Run.Ending;
 
 /// <summary>Describes the final model in the saver, and builds the <see cref="RunSummary"/> from that in every worker.</summary>
+/// <remarks>
+/// Only the saver knows whose models went into the mean. <see cref="Describe"/> turns that into a
+/// <see cref="FinalModel"/>, with a verdict and an estimate of the missing steps for each worker, and the saver
+/// announces it in its heartbeats. <see cref="Of"/> combines the announcement with a worker's own record and ledger. It
+/// also works without one, for a worker that has left early.
+/// </remarks>
 internal static class Summaries
 {
     /// <summary>Returns the description of a mean, given its ledger and the verdicts on the workers that were asked.</summary>
@@ -27,8 +33,8 @@ internal static class Summaries
 
             // With a plan, the steps of lost packets are repeated. Only the older updates that they carried stay missing.
             long lost = steps - ledger.Received[counter];
-            long lacked = ledger.Plan.Exists ? Math.Max(unsent, Math.Min(lost, method.UnsentSteps)) : lost + unsent;
-            shares[entry.Id] = new FinalShare(verdict, Math.Clamp(lacked, 0, steps));
+            long missing = ledger.Plan.Exists ? Math.Max(unsent, Math.Min(lost, method.UnsentSteps)) : lost + unsent;
+            shares[entry.Id] = new FinalShare(verdict, Math.Clamp(missing, 0, steps));
         }
 
         long missingSteps = shares.Values.Sum(share => share.MissingSteps);
@@ -144,7 +150,7 @@ internal static class Summaries
     }
 
     /// <summary>The gaps of an incomplete model are read again when the run is resumed.</summary>
-    private static RangeSet UnreadGaps(Ledger ledger) => ledger.IsFull ? new() : ledger.Gaps;
+    private static RangeSet UnreadGaps(Ledger ledger) => ledger.IsFull ? new RangeSet() : ledger.Gaps;
 
     private static (long Planned, long Read) SamplesIn(RecordView record, Ledger ledger)
     {
@@ -165,12 +171,12 @@ internal static class Summaries
     private static (long Planned, long Read) OwnSamples(RecordView record, Ledger ledger)
     {
         WorkerEntry[] known = [.. record.All.Where(entry => entry.OwnSamples > 0)];
-        long usual = known.Sum(entry => entry.OwnSamples) / Math.Max(1, known.Length);
+        long meanSize = known.Sum(entry => entry.OwnSamples) / Math.Max(1, known.Length);
         long planned = 0;
         long read = 0;
         for (int rank = 0; rank < ledger.Plan.WorldSize; rank++)
         {
-            long size = Array.Find(known, entry => entry.Rank == rank)?.OwnSamples ?? usual;
+            long size = Array.Find(known, entry => entry.Rank == rank)?.OwnSamples ?? meanSize;
             double fractionRead = (double)(ledger.Cursors[rank] - UnreadGaps(ledger).LengthIn(rank)) / TrainingPlan.WholeShare;
             planned += size;
             read += (long)Math.Round(size * fractionRead);

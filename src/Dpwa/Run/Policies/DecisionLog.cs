@@ -9,6 +9,11 @@ namespace Dpwa.Run.Policies;
 /// Reports the decisions of the policies, in the log when they change and in the status. Do not hold a lock when you call
 /// it, because the user's logger may be slow.
 /// </summary>
+/// <remarks>
+/// The policies do no I/O, so this class logs for them. <see cref="Stepped"/> compares their state with that of the
+/// last step, and <see cref="Exchanged"/> reports the outcome of an exchange. The latter also marks a peer as rejected,
+/// or as accepted again, in its record. The lock guards only the last state transfer, which <see cref="Status"/> reads.
+/// </remarks>
 internal sealed class DecisionLog(WorkerContext context, Func<long> currentStep, WorkerPolicies policies)
 {
     private readonly Lock _lock = new();
@@ -21,7 +26,7 @@ internal sealed class DecisionLog(WorkerContext context, Func<long> currentStep,
     private int _timesRejected;
 
     /// <summary>The last state transfer: its source, this worker's step at the time, and the steps that it has discarded.</summary>
-    private (string? Peer, long Step, double Steps) _transfer;
+    private (string? Peer, long Step, double Steps) _lastTransfer;
 
     /// <summary>Whether this worker has loaded weights, and has not warned since that a peer has not.</summary>
     private bool _hasLoaded;
@@ -41,12 +46,12 @@ internal sealed class DecisionLog(WorkerContext context, Func<long> currentStep,
         string[] rejected = context.Peers.Rejected();
         lock (_lock)
         {
-            return new()
+            return new WorkerDecisions
             {
                 RejectedPeers = [.. rejected.Order(StringComparer.Ordinal)],
-                StateTransferSource = _transfer.Peer,
-                StateTransferStep = _transfer.Step,
-                DiscardedSteps = _transfer.Steps,
+                StateTransferSource = _lastTransfer.Peer,
+                StateTransferStep = _lastTransfer.Step,
+                DiscardedSteps = _lastTransfer.Steps,
                 IsNonIid = state.IsNonIid,
                 WaitsForExchanges = state.Waits,
                 IsIsolated = state.IsIsolated,
@@ -60,17 +65,18 @@ internal sealed class DecisionLog(WorkerContext context, Func<long> currentStep,
     {
         long step = currentStep();
         PolicyState state = policies.StateIn(step);
-        if (_nonIid.Changes(state.IsNonIid, step))
+        if (_nonIid.TryChange(state.IsNonIid, step))
         {
             Log.DataDistribution(state.IsNonIid
                 ? "The workers' data seem to be non-IID, because their updates consistently point in different directions"
                 : "The workers' data no longer appear to be non-IID");
         }
 
-        if (_waits.Changes(state.Waits, step))
+        if (_waits.TryChange(state.Waits, step))
             context.Log.Switched(_waits.Verb, "waiting for short exchanges", "wait_for_exchange");
-        if (_staging.Changes(StagesAsynchronously, step))
+        if (_staging.TryChange(StagesAsynchronously, step))
             context.Log.Switched(_staging.Verb, "copying its model from the device in the background", "async_staging");
+
         bool wasIsolated = _isIsolated;
         _isIsolated = state.IsIsolated;
         _hasLoaded |= _isIsolated;
@@ -129,7 +135,7 @@ internal sealed class DecisionLog(WorkerContext context, Func<long> currentStep,
     {
         string peer = context.NameOf(theirs.Sender);
         lock (_lock)
-            _transfer = (peer, currentStep(), work.Steps);
+            _lastTransfer = (peer, currentStep(), work.Steps);
         if (work.Steps >= Staleness.FewSteps)
             Log.WorkDiscarded(context.Name, peer, work.Steps, work.Fate);
         else if (own.Clock >= Staleness.FewSteps)
@@ -174,6 +180,9 @@ internal sealed class DecisionLog(WorkerContext context, Func<long> currentStep,
     /// <summary>The logged state of a decision. One that keeps changing is logged more and more rarely.</summary>
     private struct Toggle
     {
+        /// <summary>The number of steps without a message after the first change. Each logged change doubles it.</summary>
+        private const long FirstPause = 200;
+
         private long _quietUntil;
         private long _pause;
 
@@ -182,11 +191,11 @@ internal sealed class DecisionLog(WorkerContext context, Func<long> currentStep,
         public readonly string Verb => IsOn ? "starts" : "stops";
 
         /// <summary>Returns true if the decision has changed and should be logged now; otherwise, false.</summary>
-        public bool Changes(bool isOn, long step)
+        public bool TryChange(bool isOn, long step)
         {
             if (isOn == IsOn || step < _quietUntil)
                 return false;
-            _pause = Math.Max(200, 2 * _pause);
+            _pause = Math.Max(FirstPause, 2 * _pause);
             IsOn = isOn;
             _quietUntil = step + _pause;
             return true;

@@ -8,6 +8,10 @@ namespace Dpwa.Run.Policies;
 /// IID data, the correction is noise plus a multiple of the model's movement, because a faster worker is pulled back along
 /// the common path, and a slower one forward. So only the part of the mean correction that this does not explain counts as
 /// bias.
+/// <para>
+/// A <i>correction</i> is the change that gossip makes to the weights, and a <i>sample</i> is one of the weights that
+/// are watched. <see cref="WorkerPolicies"/> calls the detector under its lock.
+/// </para>
 /// </remarks>
 internal sealed class NonIidDetector(bool isOn)
 {
@@ -57,14 +61,19 @@ internal sealed class NonIidDetector(bool isOn)
     // Steps are summed from one correction to the next, so that both means cover the same time.
     private float[] _meanCorrection = [];
     private float[] _meanSteps = [];
-    private float[] _steps = [];
+    private float[] _stepsSinceCorrection = [];
     private (double SquaredCorrection, double SquaredSteps, int Count)[] _groups = [];
-    private int _disturbed;
-    private int _stragglerSeesBias;
+
+    /// <summary>The number of steps until a bias counts again after a disturbance.</summary>
+    private int _calmStepsLeft;
+
+    /// <summary>The number of steps for which a straggler's report of a bias is still trusted.</summary>
+    private int _stragglerBiasStepsLeft;
+
     private bool _isBiased;
 
     /// <summary>Whether this worker's own corrections are biased. Peers are told.</summary>
-    public bool SeesBias => _isBiased && _disturbed == 0;
+    public bool SeesBias => _isBiased && _calmStepsLeft == 0;
 
     /// <summary>Whether the last peer reported a bias.</summary>
     private bool PeerSeesBias { get; set; }
@@ -78,8 +87,8 @@ internal sealed class NonIidDetector(bool isOn)
     /// <summary>Records a step, with samples of it and of the correction that gossip had applied before it.</summary>
     public void Stepped(ReadOnlySpan<float> step, ReadOnlySpan<float> correction)
     {
-        _disturbed = Math.Max(0, _disturbed - 1);
-        _stragglerSeesBias = Math.Max(0, _stragglerSeesBias - 1);
+        _calmStepsLeft = Math.Max(0, _calmStepsLeft - 1);
+        _stragglerBiasStepsLeft = Math.Max(0, _stragglerBiasStepsLeft - 1);
         if (isOn)
             Measure(step, correction);
     }
@@ -91,11 +100,11 @@ internal sealed class NonIidDetector(bool isOn)
     {
         PeerSeesBias = isOn && peerSeesBias;
         if (peerSlowdown > SlowerRatio)
-            _stragglerSeesBias = PeerSeesBias ? MinCount : 0;
+            _stragglerBiasStepsLeft = PeerSeesBias ? MinCount : 0;
     }
 
     /// <summary>Records a sudden step or an outlier.</summary>
-    public void Disturbed() => _disturbed = CalmSteps;
+    public void Disturbed() => _calmStepsLeft = CalmSteps;
 
     private void Measure(ReadOnlySpan<float> step, ReadOnlySpan<float> correction)
     {
@@ -103,7 +112,7 @@ internal sealed class NonIidDetector(bool isOn)
         {
             _meanCorrection = new float[step.Length];
             _meanSteps = new float[step.Length];
-            _steps = new float[step.Length];
+            _stepsSinceCorrection = new float[step.Length];
             _groups = new (double, double, int)[(step.Length - 1) / GroupSize + 1];
         }
 
@@ -114,10 +123,10 @@ internal sealed class NonIidDetector(bool isOn)
             _isBiased = IsBiased();
         }
 
-        TensorPrimitives.Add(_steps, step, _steps);
+        TensorPrimitives.Add(_stepsSinceCorrection, step, _stepsSinceCorrection);
     }
 
-    private Range SamplesOf(int group) => (group * GroupSize)..Math.Min((group + 1) * GroupSize, _steps.Length);
+    private Range SamplesOf(int group) => (group * GroupSize)..Math.Min((group + 1) * GroupSize, _stepsSinceCorrection.Length);
 
     /// <summary>Adds a group's correction, if it has one, and the steps since its last one to the running means.</summary>
     private void Add(int group, ReadOnlySpan<float> correction)
@@ -126,7 +135,7 @@ internal sealed class NonIidDetector(bool isOn)
         if (corrected == 0)
             return;
         Range samples = SamplesOf(group);
-        Span<float> steps = _steps.AsSpan(samples);
+        Span<float> steps = _stepsSinceCorrection.AsSpan(samples);
         Span<float> meanSteps = _meanSteps.AsSpan(samples);
         Span<float> mean = _meanCorrection.AsSpan(samples);
         float stepped = TensorPrimitives.SumOfSquares<float>(steps);
@@ -144,11 +153,12 @@ internal sealed class NonIidDetector(bool isOn)
         steps.Clear();
     }
 
+    /// <summary>Compares the bias with its threshold, over all groups that have had enough corrections.</summary>
     private bool IsBiased()
     {
-        double cc = 0;
-        double cs = 0;
-        double ss = 0;
+        double correctionSquared = 0;
+        double correctionDotSteps = 0;
+        double stepsSquared = 0;
         double corrections = 0;
         double steps = 0;
         for (int group = 0; group < _groups.Length; group++)
@@ -156,11 +166,11 @@ internal sealed class NonIidDetector(bool isOn)
             (double squaredCorrection, double squaredSteps, int count) = _groups[group];
             if (count < MinCount)
                 continue;
-            ReadOnlySpan<float> c = _meanCorrection.AsSpan(SamplesOf(group));
-            ReadOnlySpan<float> s = _meanSteps.AsSpan(SamplesOf(group));
-            cc += TensorPrimitives.Dot(c, c);
-            cs += TensorPrimitives.Dot(c, s);
-            ss += TensorPrimitives.Dot(s, s);
+            ReadOnlySpan<float> meanCorrection = _meanCorrection.AsSpan(SamplesOf(group));
+            ReadOnlySpan<float> meanSteps = _meanSteps.AsSpan(SamplesOf(group));
+            correctionSquared += TensorPrimitives.Dot(meanCorrection, meanCorrection);
+            correctionDotSteps += TensorPrimitives.Dot(meanCorrection, meanSteps);
+            stepsSquared += TensorPrimitives.Dot(meanSteps, meanSteps);
 
             // Hysteresis: the remedies reduce the bias, which must not switch them off again.
             double factor = _isBiased ? 0.5 : Math.Max(1, Chance / (Chance + count) / Threshold);
@@ -170,7 +180,9 @@ internal sealed class NonIidDetector(bool isOn)
 
         // A much faster worker drags the model towards its own data and cannot distinguish that from speed, so it trusts a
         // straggler that reports a bias.
-        double bias = _stragglerSeesBias > 0 ? cc : BeyondSpeed(along: ss + cs, moved: ss + 2 * cs + cc);
+        double along = stepsSquared + correctionDotSteps;
+        double moved = stepsSquared + 2 * correctionDotSteps + correctionSquared;
+        double bias = _stragglerBiasStepsLeft > 0 ? correctionSquared : BeyondSpeed(along, moved);
 
         // A straggler's corrections are mostly the steps of its peers, so its own steps are the scale of its bias.
         return bias > Threshold * Math.Min(corrections, steps);
@@ -194,16 +206,16 @@ internal sealed class NonIidDetector(bool isOn)
         {
             if (_groups[group].Count < MinCount)
                 continue;
-            ReadOnlySpan<float> s = _meanSteps.AsSpan(SamplesOf(group));
-            Span<float> m = buffer[..s.Length];
-            Span<float> rest = buffer[^s.Length..];
-            TensorPrimitives.Add(s, _meanCorrection.AsSpan(SamplesOf(group)), m);
-            TensorPrimitives.MultiplyAdd(m, -speed, s, rest);
+            ReadOnlySpan<float> meanSteps = _meanSteps.AsSpan(SamplesOf(group));
+            Span<float> movement = buffer[..meanSteps.Length];
+            Span<float> rest = buffer[^meanSteps.Length..];
+            TensorPrimitives.Add(meanSteps, _meanCorrection.AsSpan(SamplesOf(group)), movement);
+            TensorPrimitives.MultiplyAdd(movement, -speed, meanSteps, rest);
 
             // rest = max(0, |rest| − tolerance · |m|)
             TensorPrimitives.Abs(rest, rest);
-            TensorPrimitives.Abs(m, m);
-            TensorPrimitives.MultiplyAdd(m, -tolerance, rest, rest);
+            TensorPrimitives.Abs(movement, movement);
+            TensorPrimitives.MultiplyAdd(movement, -tolerance, rest, rest);
             TensorPrimitives.Max(rest, 0, rest);
             sum += TensorPrimitives.SumOfSquares<float>(rest);
         }

@@ -46,19 +46,25 @@ internal sealed class OutlierFilter
     /// <summary>The ratio to the other model's norm above which a model is huge.</summary>
     public const double ManyTimesNorm = 3;
 
+    /// <summary>The ratio to the usual distance up to which a change of the model is small.</summary>
+    private const double FewTimesUsual = 3;
+
+    /// <summary>The factor by which one size must be further from the normal size than another to be clearly less normal.</summary>
+    private const double ClearSizeRatio = 2;
+
     /// <summary>The square of the distance, relative to the norm, that float32's rounding explains.</summary>
-    private const double Negligible = 1e-6 * 1e-6;
+    private const double NegligibleSquared = 1e-6 * 1e-6;
 
     /// <summary>The square of the distance, relative to the norm, from which a peer that is known to diverge is an outlier.</summary>
-    private const double Noticeable = 0.1 * 0.1;
+    private const double NoticeableSquared = 0.1 * 0.1;
 
     private readonly bool _isOn;
 
     /// <summary>The square of the distance, relative to the norm, above which a model is far.</summary>
-    private readonly double _far;
+    private readonly double _farSquared;
 
     /// <summary>The squared relative rounding error of the model's least precise element type.</summary>
-    private readonly double _rounding;
+    private readonly double _roundingSquared;
 
     private readonly DistanceHistory _history = new();
     private readonly OutlierStandings _standings = new();
@@ -73,8 +79,9 @@ internal sealed class OutlierFilter
 
         // Independently initialized models are √2 norms apart. Without state transfer, late joiners must be allowed to
         // average.
-        _far = options.Bootstrap == BootstrapSource.None ? 2 * 2 : 0.5 * 0.5;
-        _rounding = Math.Pow(layout.Tensors.Max(tensor => tensor.Type.Epsilon()), 2);
+        double farInNorms = options.Bootstrap == BootstrapSource.None ? 2 : 0.5;
+        _farSquared = farInNorms * farInNorms;
+        _roundingSquared = Math.Pow(layout.Tensors.Max(tensor => tensor.Type.Epsilon()), 2);
     }
 
     /// <summary>Whether distances can be judged. A worker without a history can only check that values are finite.</summary>
@@ -135,17 +142,25 @@ internal sealed class OutlierFilter
     /// Judges a model in the final merge, where an outlier cannot recover, so one of the two models is excluded. A worker
     /// gives up its own model only to a majority, or if it has reason to distrust it.
     /// </summary>
+    /// <returns>
+    /// <see cref="CommitOutcome.Applied"/> to keep both models, <see cref="CommitOutcome.Rejected"/> to exclude the peer's, or
+    /// <see cref="CommitOutcome.AppliedToOutlier"/> to exclude this worker's own.
+    /// </returns>
     public CommitOutcome JudgeFinal(in ModelDistance distance, in OutlierEvidence evidence)
     {
         if (!IsUnusual(distance, evidence))
             return CommitOutcome.Applied;
+
+        // The norms are checked first, because a huge model is rejected even if a majority has agreed on it.
         if (evidence.Majority >= 0 && IsOwnHuge(distance))
             return CommitOutcome.AppliedToOutlier;
         if (IsPeerHuge(distance, evidence))
             return CommitOutcome.Rejected;
+
         if (evidence.IsAgreed || !IsEitherOutlier(distance, evidence.Peer))
             return CommitOutcome.Applied;
 
+        // The models are too far apart to average, so the one that stands for more workers wins.
         return evidence.Majority switch
         {
             > 0 => CommitOutcome.AppliedToOutlier,
@@ -155,10 +170,11 @@ internal sealed class OutlierFilter
     }
 
     /// <summary>Returns how many times larger than usual a distance is.</summary>
-    public double TimesUsual(double squared) => Math.Sqrt(squared / Math.Max(_history.Median(), _rounding * _normalSize));
+    public double TimesUsual(double squared) => Math.Sqrt(squared / Math.Max(_history.Median(), _roundingSquared * _normalSize));
 
     /// <summary>Returns true if a change of the model is as small as the distances between workers, so that averaging absorbs it.</summary>
-    public bool IsSmallChange(double squared) => _history.IsRepresentative && squared <= 3 * 3 * _history.Median();
+    public bool IsSmallChange(double squared) =>
+        _history.IsRepresentative && squared <= FewTimesUsual * FewTimesUsual * _history.Median();
 
     /// <summary>Returns true if the peer is to blame for an unusual distance, and may still be rejected for it.</summary>
     private bool IsPeerOutlier(in ModelDistance distance, in OutlierEvidence evidence)
@@ -242,13 +258,17 @@ internal sealed class OutlierFilter
     private static bool IsPeerLarger(in ModelDistance distance) => distance.PeerSize > distance.OwnSize;
 
     /// <summary>The stricter form of <see cref="IsFar"/>: every far distance is also noticeable.</summary>
-    private static bool IsNoticeable(in ModelDistance distance) => distance.Squared > Noticeable * distance.OwnSize;
+    private static bool IsNoticeable(in ModelDistance distance) => distance.Squared > NoticeableSquared * distance.OwnSize;
 
-    private bool IsFar(in ModelDistance distance) => distance.Squared > _far * distance.OwnSize;
+    private bool IsFar(in ModelDistance distance) => distance.Squared > _farSquared * distance.OwnSize;
 
     /// <summary>Whether one squared norm is clearly further from the normal one than another.</summary>
-    private bool IsLessNormal(double size, double other) =>
-        Math.Abs(Math.Log(size / _normalSize)) > Math.Abs(Math.Log(other / _normalSize)) + Math.Log(2);
+    private bool IsLessNormal(double size, double other)
+    {
+        double deviation = Math.Abs(Math.Log(size / _normalSize));
+        double otherDeviation = Math.Abs(Math.Log(other / _normalSize));
+        return deviation > otherDeviation + Math.Log(ClearSizeRatio);
+    }
 
     /// <summary>
     /// Whether the peer's norm is many times this worker's. The limit grows with the peer's clock, but with a cap, because
@@ -281,7 +301,7 @@ internal sealed class OutlierFilter
     private bool IsBeyond(double squared, double times)
     {
         double explained = squared / (times * times);
-        if (!CanJudge || explained <= _rounding * _normalSize)
+        if (!CanJudge || explained <= _roundingSquared * _normalSize)
             return false;
         return _history.IsAboveMedian(explained);
     }
@@ -289,7 +309,7 @@ internal sealed class OutlierFilter
     private void Remember(double squared)
     {
         // Ignore distances at the level of rounding errors, which are not representative.
-        if (squared > Negligible * _normalSize && double.IsFinite(squared))
+        if (squared > NegligibleSquared * _normalSize && double.IsFinite(squared))
             _history.Add(squared);
     }
 }

@@ -10,15 +10,15 @@ namespace Dpwa.Run.Policies;
 internal static class Reunion
 {
     /// <summary>The share of the steps taken apart within which two models count as having equal work.</summary>
-    private const double Tie = 1.0 / 16;
+    private const double TieShare = 1.0 / 16;
 
     /// <summary>Returns true if each model has many steps that the other has not heard of; otherwise, false.</summary>
     public static bool HaveDiverged(Ledger own, Ledger peer, ClusterPace pace, DpwaOptions options)
     {
-        long mine = own.WorkUnknownTo(peer);
-        long theirs = peer.WorkUnknownTo(own);
-        return Math.Max(mine, theirs) > Staleness.SlackOf(pace, options)
-            && Math.Min(mine, theirs) > Staleness.SlackPerWorker(pace, options);
+        long onlyOwnWork = own.WorkUnknownTo(peer);
+        long onlyPeerWork = peer.WorkUnknownTo(own);
+        return Math.Max(onlyOwnWork, onlyPeerWork) > Staleness.SlackOf(pace, options)
+            && Math.Min(onlyOwnWork, onlyPeerWork) > Staleness.SlackPerWorker(pace, options);
     }
 
     /// <summary>Returns the action for this worker, which the peer follows.</summary>
@@ -31,14 +31,15 @@ internal static class Reunion
     /// </remarks>
     public static ExchangeAction DecideOneWay(Ledger own, Ledger peer, int ignoredPackets)
     {
-        double tie = Tie * Math.Min(own.WorkUnknownTo(peer), peer.WorkUnknownTo(own));
+        double tie = TieShare * Math.Min(own.WorkUnknownTo(peer), peer.WorkUnknownTo(own));
         if (HasLowestRank(own, peer))
             return Decide(own, peer, lead: -tie);
         return Decide(own, peer, lead: tie + Math.Min(ignoredPackets, tie));
     }
 
     /// <summary>Returns true if a model has more work than a copy that was to replace it, by a clear lead; otherwise, false.</summary>
-    public static bool HasOvertaken(Ledger own, Ledger copy) => !copy.IsFull && own.Work > copy.Work + 2 * Tie * copy.WorkUnknownTo(own);
+    public static bool HasOvertaken(Ledger own, Ledger copy) =>
+        !copy.IsFull && own.Work > copy.Work + 2 * TieShare * copy.WorkUnknownTo(own);
 
     /// <summary>This worker keeps its model if only that is complete, or else if it is ahead by a number of steps.</summary>
     private static ExchangeAction Decide(Ledger own, Ledger peer, double lead)
@@ -47,6 +48,10 @@ internal static class Reunion
         return keepsOwn ? ExchangeAction.KeepOwn : ExchangeAction.Adopt;
     }
 
+    /// <summary>
+    /// Returns true if this worker's group includes the lowest rank that has trained during the outage. A rank belongs to the group
+    /// whose ledger knows clearly more of its steps.
+    /// </summary>
     private static bool HasLowestRank(Ledger own, Ledger peer)
     {
         for (int rank = 0; rank < Ledger.Counters; rank++)

@@ -40,6 +40,9 @@ internal static class Staleness
     /// </summary>
     private const double ManySteps = 100;
 
+    /// <summary>The lower limit of the fetch probability in the slack, which keeps the slack finite.</summary>
+    private const double MinFetchProbability = 0.01;
+
     /// <summary>A pause that any process can have on a busy machine. With very short steps, it replaces the slack.</summary>
     private static readonly TimeSpan Jitter = TimeSpan.FromMilliseconds(500);
 
@@ -102,11 +105,12 @@ internal static class Staleness
     }
 
     /// <summary>Returns the number of steps of all workers by which a model may lag without being stale.</summary>
-    public static double SlackOf(ClusterPace pace, DpwaOptions options) => CountedOf(pace.Workers) * SlackPerWorker(pace, options);
+    public static double SlackOf(ClusterPace pace, DpwaOptions options) => CountedWorkers(pace.Workers) * SlackPerWorker(pace, options);
 
+    /// <summary>Returns each worker's share of the slack. It is larger if steps are very short, or exchanges are rare.</summary>
     public static double SlackPerWorker(ClusterPace pace, DpwaOptions options)
     {
-        double stepsPerExchange = options.ExchangeEvery / Math.Max(options.FetchProbability, 0.01);
+        double stepsPerExchange = options.ExchangeEvery / Math.Max(options.FetchProbability, MinFetchProbability);
         double steps = Math.Max(Slack, pace.Step > TimeSpan.Zero ? Jitter / pace.Step : 0);
         return steps + SlackPerLocalStep * (stepsPerExchange - 1);
     }
@@ -179,7 +183,9 @@ internal static class Staleness
 
         // Near the end of the plan, too few steps remain to make up for an old copy, so the grace is limited.
         double remaining = other.Coverage > 0 ? other.Work * (1 / other.Coverage - 1) : double.PositiveInfinity;
-        return lag - Math.Min(model.Grace, remaining) > 2.0 * CountedOf(pace.Workers) * model.Ledger.WorkUnknownTo(other);
+        double grace = Math.Min(model.Grace, remaining);
+        long uniqueWork = model.Ledger.WorkUnknownTo(other);
+        return lag - grace > 2.0 * CountedWorkers(pace.Workers) * uniqueWork;
     }
 
     /// <summary>Models that have trained apart from the start do not average well, so the one with more work wins.</summary>
@@ -208,9 +214,10 @@ internal static class Staleness
         return Precedes(own, peer) ? ExchangeAction.KeepOwn : ExchangeAction.Adopt;
     }
 
+    /// <summary>Orders initial weights alike on all workers: those of the first worker win, or else the larger hash.</summary>
     private static bool Precedes(in ModelVersion own, in ModelVersion peer) =>
         (own.IsFromFirst, own.InitialWeights.AtFirstStep).CompareTo((peer.IsFromFirst, peer.InitialWeights.AtFirstStep)) > 0;
 
     /// <summary>Workers that share a step counter count as one.</summary>
-    private static int CountedOf(int workers) => Math.Clamp(workers, 2, Ledger.Counters);
+    private static int CountedWorkers(int workers) => Math.Clamp(workers, 2, Ledger.Counters);
 }

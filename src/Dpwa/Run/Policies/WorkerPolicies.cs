@@ -20,10 +20,10 @@ internal sealed class WorkerPolicies
     public WorkerPolicies(DpwaOptions options, ParameterLayout layout)
     {
         Options = options;
-        Outliers = new(options, layout);
-        _nonIid = new(options.Policies.NonIidDetection);
-        _isolation = new(options.Policies.LoadIsolation);
-        _wait = new(options, _steps);
+        Outliers = new OutlierFilter(options, layout);
+        _nonIid = new NonIidDetector(options.Policies.NonIidDetection);
+        _isolation = new LoadIsolation(options.Policies.LoadIsolation);
+        _wait = new TrainerWaitPolicy(options, _steps);
     }
 
     public DpwaOptions Options { get; }
@@ -64,7 +64,10 @@ internal sealed class WorkerPolicies
     public PolicyState StateIn(long step)
     {
         lock (_lock)
-            return new(_nonIid.IsNonIid, _wait.NextWait(_nonIid.IsNonIid) is not null, _isolation.IsActive(step), _undo.IsUndone);
+        {
+            bool waits = _wait.NextWait(_nonIid.IsNonIid) is not null;
+            return new PolicyState(_nonIid.IsNonIid, waits, _isolation.IsActive(step), _undo.IsUndone);
+        }
     }
 
     /// <summary>Records the start of a step.</summary>
@@ -81,7 +84,8 @@ internal sealed class WorkerPolicies
         {
             _nonIid.Stepped(step, correction);
             _undo.Stepped(step, correction);
-            if (_jumps.Stepped(TensorPrimitives.SumOfSquares(step)))
+            bool isJump = _jumps.Stepped(TensorPrimitives.SumOfSquares(step));
+            if (isJump)
                 _nonIid.Disturbed();
         }
     }

@@ -15,6 +15,11 @@ namespace Dpwa.Run.Progress;
 /// A packet of sparse gossip has only its sender's last steps. It tells how far the others have read, so that nobody reads that again, but
 /// those samples are <see cref="Gaps"/> in this model until their own packets arrive.
 /// </para>
+/// <para>
+/// A <i>lane</i> is a fixed sequence of the plan's samples (see <see cref="TrainingPlan"/>), and its <i>cursor</i>
+/// counts those that have been read. A ledger has no lock; the replica's clock guards the worker's ledgers, and hands
+/// out copies.
+/// </para>
 /// </remarks>
 internal sealed class Ledger
 {
@@ -145,7 +150,8 @@ internal sealed class Ledger
     public long LengthOf(int lane) => Stream is null ? Plan.LengthOf(lane) : Plan.CursorAfter(lane, Stream.LimitOf(Plan.ShardOf(lane)));
 
     /// <summary>Returns the next samples to read in a lane: the first that are to be repeated, or else those after the cursor.</summary>
-    public LaneRange NextIn(int lane) => Repeats.In(lane) is [var first, ..] ? first : new(lane, _cursors[lane], LengthOf(lane));
+    public LaneRange NextIn(int lane) =>
+        Repeats.In(lane) is [var first, ..] ? first : new LaneRange(lane, _cursors[lane], LengthOf(lane));
 
     /// <summary>Returns the position of the first sample of a shard that is still to be read; null if there is none.</summary>
     /// <param name="shard">The shard.</param>
@@ -184,7 +190,7 @@ internal sealed class Ledger
         RepeatRequest = 0;
         if (plan.Exists && _tallies.Length == 0)
             _tallies = new Tally[Counters];
-        Stream = plan.IsStream ? Stream ?? new() : null;
+        Stream = plan.IsStream ? Stream ?? new StreamLengths() : null;
         Stream?.Begin(plan);
     }
 
@@ -265,7 +271,12 @@ internal sealed class Ledger
     {
         long work = 0;
         for (int i = 0; i < Counters; i++)
-            work += Math.Max(0, Math.Min((long)_steps[i] - other._steps[i], (long)_received[i] - other._received[i]));
+        {
+            long leadInKnown = (long)_steps[i] - other._steps[i];
+            long leadInReceived = (long)_received[i] - other._received[i];
+            work += Math.Max(0, Math.Min(leadInKnown, leadInReceived));
+        }
+
         return work;
     }
 
@@ -274,10 +285,14 @@ internal sealed class Ledger
     /// The rest breaks ties.
     /// </summary>
     private (bool, long, int, long, int, int, long, bool, long, double) Precedence =>
-        (IsAllRead, Lead, -Creator,
+        (IsAllRead, CoarseProgress, -Creator,
             Plan.Seed, Plan.WorldSize, Plan.Batch, Plan.Chunk, Plan.IsSharded, Plan.Terms.Samples, Plan.Terms.Length);
 
-    private long Lead =>
+    /// <summary>
+    /// The progress in units so coarse that workers which started together usually tie: percent for per-worker data sets, and
+    /// otherwise <see cref="ClearLead"/> steps of each worker.
+    /// </summary>
+    private long CoarseProgress =>
         Plan.Terms.Data == DataKind.Own ? 100 * SamplesRead / Total : SamplesRead / ClearLead / Plan.WorldSize / Plan.Batch;
 
     private static long Sum(uint[] counters)
@@ -308,6 +323,7 @@ internal sealed class Ledger
         return Plan.Terms.Match(other.Plan.Terms) && other.Precedence.CompareTo(Precedence) > 0;
     }
 
+    /// <summary>Takes the later step count and tally of each worker.</summary>
     private void JoinCounts(Ledger other)
     {
         TensorPrimitives.Max<uint>(_steps, other._steps, _steps);
@@ -318,6 +334,7 @@ internal sealed class Ledger
         }
     }
 
+    /// <summary>Advances each cursor to that of another ledger, and updates the gaps and the repeats.</summary>
     /// <param name="other">A ledger with the same plan.</param>
     /// <param name="hasSamples">Whether this model has received the samples that the other one contains.</param>
     private void JoinCursors(Ledger other, bool hasSamples)
@@ -327,8 +344,9 @@ internal sealed class Ledger
         bool mayLackSamples = !hasSamples || !other.Gaps.IsEmpty;
         for (int lane = 0; lane < _cursors.Length; lane++)
         {
+            // The samples that the cursor passes first become a gap. Those that have arrived are then removed from the gaps.
             if (mayLackSamples)
-                Gaps.Add(new(lane, _cursors[lane], other._cursors[lane]));
+                Gaps.Add(new LaneRange(lane, _cursors[lane], other._cursors[lane]));
             _cursors[lane] = Math.Max(_cursors[lane], other._cursors[lane]);
             if (hasSamples && !Gaps.IsEmpty)
                 Gaps.RemoveBefore(lane, other._cursors[lane], except: other.Gaps);
@@ -341,6 +359,7 @@ internal sealed class Ledger
         RepeatRequest = Math.Max(RepeatRequest, other.RepeatRequest);
     }
 
+    /// <summary>Takes another ledger's plan together with its samples, unlike <see cref="SwitchToPlanOf"/>.</summary>
     private void TakePlanOf(Ledger other)
     {
         if (Plan.Exists || other.Plan.Exists)

@@ -4,18 +4,36 @@ using Dpwa.Transport.Wire;
 namespace Dpwa.Run.Progress;
 
 /// <summary>Encodes and decodes a <see cref="Ledger"/>, for messages and checkpoints.</summary>
+/// <remarks>
+/// The encoding begins with the step counters, up to the last one that is not zero. The world size follows, where 0
+/// means that there is no plan and ends the encoding. Otherwise, the plan, the cursors, the lengths of a stream's
+/// shards, the tallies and the sets of samples follow. Most numbers have a variable length, and each is read with an
+/// upper limit, because the bytes are untrusted.
+/// </remarks>
 internal static class LedgerFormat
 {
     /// <summary>The limit of the counts of samples, and of the numbers of requests.</summary>
     private const long MaxCount = 1L << 60;
 
-    public static int MaxBytes(Ledger ledger) =>
-        168 + 10 * Ledger.Counters + 40 * ledger.Tallies.Length + 8 * (ledger.Cursors.Length + ledger.Plan.Shards)
-        + 20 * (ledger.Gaps.Ranges.Length + ledger.Unsent.Ranges.Length + ledger.Repeats.Ranges.Length);
+    /// <summary>Returns the size of a buffer that is large enough for a ledger.</summary>
+    public static int MaxBytes(Ledger ledger)
+    {
+        const int fixedBytes = 168;
+        const int bytesPerCounter = 10;
+        const int bytesPerTally = 40;
+        const int bytesPerPosition = 8;
+        const int bytesPerRange = 20;
+
+        int positions = ledger.Cursors.Length + ledger.Plan.Shards;
+        int ranges = ledger.Gaps.Ranges.Length + ledger.Unsent.Ranges.Length + ledger.Repeats.Ranges.Length;
+        return fixedBytes + bytesPerCounter * Ledger.Counters + bytesPerTally * ledger.Tallies.Length
+            + bytesPerPosition * positions + bytesPerRange * ranges;
+    }
 
     public static void Write(ref WireWriter writer, Ledger ledger)
     {
-        ReadOnlySpan<uint> steps = ledger.Steps[..(ledger.Steps.LastIndexOfAnyExcept(0u) + 1)];
+        int usedCounters = ledger.Steps.LastIndexOfAnyExcept(0u) + 1;
+        ReadOnlySpan<uint> steps = ledger.Steps[..usedCounters];
         writer.Number(steps.Length);
         foreach (uint count in steps)
             writer.Number(count);
@@ -26,6 +44,7 @@ internal static class LedgerFormat
         writer.Number(plan.WorldSize);
         if (!plan.Exists)
             return;
+
         writer.Fixed(plan.Terms);
         writer.Number(plan.Total);
         writer.Number(plan.Batch);
@@ -33,12 +52,14 @@ internal static class LedgerFormat
         writer.Fixed(plan.Seed);
         writer.Number(plan.IsSharded ? 1 : 0);
         writer.Number(ledger.Creator);
+
         foreach (long cursor in ledger.Cursors)
             writer.Number(cursor);
         foreach (long length in ledger.Stream is { } stream ? stream.Lengths : [])
             writer.Number(length - StreamLengths.Unknown);
         foreach (Tally tally in ledger.Tallies[..steps.Length])
             Write(ref writer, tally);
+
         Write(ref writer, ledger.Gaps);
         Write(ref writer, ledger.Unsent);
         Write(ref writer, ledger.Repeats);
@@ -59,21 +80,14 @@ internal static class LedgerFormat
         for (int i = 0; i < counters; i++)
             ledger.Received[i] = ledger.Steps[i] - (uint)reader.Number(ledger.Steps[i]);
 
-        ReadPlan(ref reader, ledger, counters);
+        ReadPlanAndSamples(ref reader, ledger, counters);
     }
 
-    private static void ReadPlan(ref WireReader reader, Ledger ledger, int counters)
+    private static void ReadPlanAndSamples(ref WireReader reader, Ledger ledger, int counters)
     {
-        int worldSize = (int)reader.Number(TrainingPlan.MaxWorldSize);
-        TrainingPlan plan = worldSize == 0 ? default : new(
-            reader.Fixed<RunTerms>(), reader.Number(TrainingPlan.MaxSamples), worldSize, (int)reader.Number(int.MaxValue),
-            reader.Number(TrainingPlan.MaxChunk), reader.Fixed<long>())
+        if (TryReadPlan(ref reader) is not { } plan)
         {
-            IsSharded = reader.Number(1) == 1,
-        };
-        if (worldSize == 0 || !reader.Require(plan is { Exists: true, IsValid: true }))
-        {
-            ledger.Begin(default, creator: 0);
+            ledger.Begin(plan: default, creator: 0);
             return;
         }
 
@@ -84,12 +98,32 @@ internal static class LedgerFormat
             ledger.Stream!.Add(shard, reader.Number(TrainingPlan.MaxSamples) + StreamLengths.Unknown);
         foreach (ref Tally tally in ledger.Tallies[..counters])
             tally = ReadTally(ref reader);
+
         Read(ref reader, ledger.Gaps, ledger.Cursors);
         Read(ref reader, ledger.Unsent, ledger.Cursors);
         Read(ref reader, ledger.Repeats, ledger.Cursors);
         ledger.UnlistedGaps = reader.Number(MaxCount);
         ledger.Abandoned = reader.Number(MaxCount);
         ledger.RepeatRequest = reader.Number(MaxCount);
+    }
+
+    /// <summary>Returns null if there is no plan, or if it is invalid, in which case the reader fails.</summary>
+    private static TrainingPlan? TryReadPlan(ref WireReader reader)
+    {
+        int worldSize = (int)reader.Number(TrainingPlan.MaxWorldSize);
+        if (worldSize == 0)
+            return null;
+
+        RunTerms terms = reader.Fixed<RunTerms>();
+        long total = reader.Number(TrainingPlan.MaxSamples);
+        int batch = (int)reader.Number(int.MaxValue);
+        long chunk = reader.Number(TrainingPlan.MaxChunk);
+        long seed = reader.Fixed<long>();
+        bool isSharded = reader.Number(1) == 1;
+
+        var plan = new TrainingPlan(terms, total, worldSize, batch, chunk, seed) { IsSharded = isSharded };
+        bool isValid = reader.Require(plan is { Exists: true, IsValid: true });
+        return isValid ? plan : null;
     }
 
     private static void Write(ref WireWriter writer, RangeSet samples)
@@ -110,7 +144,8 @@ internal static class LedgerFormat
         {
             int lane = (int)reader.Number(cursors.Length - 1);
             long start = reader.Number(cursors[lane]);
-            samples.Add(new(lane, start, start + reader.Number(cursors[lane] - start)));
+            long length = reader.Number(cursors[lane] - start);
+            samples.Add(new LaneRange(lane, start, start + length));
         }
     }
 
@@ -130,6 +165,6 @@ internal static class LedgerFormat
         long steps = reader.Number(Tally.MaxCount);
         double sum = steps > 0 ? reader.Fixed<double>() : 0;
         bool isValid = Math.Abs(sum) <= Tally.MaxLoss * Tally.MaxCount;
-        return reader.Require(isValid) ? new(samples, tokens, steps, sum, skipped) : default;
+        return reader.Require(isValid) ? new Tally(samples, tokens, steps, sum, skipped) : default;
     }
 }

@@ -56,6 +56,7 @@ internal readonly record struct ModelInfo
     /// <exception cref="TransportException">A number is invalid, and the connection has been aborted.</exception>
     public static ModelInfo Read(ICall call, ref WireReader fields, Ledger? ledger = null)
     {
+        // The flags are numbered as in the list in Write, and the initializer reads the fields in their order on the wire.
         byte bits = fields.Fixed<byte>();
         var info = new ModelInfo
         {
@@ -65,7 +66,7 @@ internal readonly record struct ModelInfo
             Rejects = Bit(1),
             IsIsolated = Bit(2),
             HasJumped = Bit(3),
-            Version = new()
+            Version = new ModelVersion
             {
                 IsFromFirst = Bit(4),
                 IsIncomplete = Bit(5),
@@ -87,8 +88,13 @@ internal readonly record struct ModelInfo
 
         bool Bit(int index) => (bits >> index & 1) == 1;
 
-        double NonNegative(double value, string name) => double.IsFinite(value) && value >= 0 ? value : throw call.Abort(
-            new(FailureKind.BadState, $"{call.PeerName} reported the {name} {value}, which must be finite and non-negative"));
+        double NonNegative(double value, string name)
+        {
+            if (double.IsFinite(value) && value >= 0)
+                return value;
+            string problem = $"{call.PeerName} reported the {name} {value}, which must be finite and non-negative";
+            throw call.Abort(new Failure(FailureKind.BadState, problem));
+        }
     }
 
     /// <summary>Writes the description, followed by the model's ledger if the caller passes one.</summary>

@@ -22,7 +22,7 @@ internal sealed class PlanBuilder(PlanRequest request, Ledger ledger, int rank)
     /// </summary>
     private const double SlightChange = 0.1;
 
-    private readonly TrainingPlan _old = ledger.Plan;
+    private readonly TrainingPlan _oldPlan = ledger.Plan;
 
     /// <summary>Extends or replaces the plan. Call it once.</summary>
     /// <param name="worldSize">The creator's world size.</param>
@@ -30,7 +30,7 @@ internal sealed class PlanBuilder(PlanRequest request, Ledger ledger, int rank)
     /// <param name="clock">The mean number of steps so far.</param>
     public void Build(int worldSize, int exchangeEvery, double clock)
     {
-        if (_old.Terms.HaveDataOf(request.Terms))
+        if (_oldPlan.Terms.HaveDataOf(request.Terms))
             Extend();
         else
             Replace(worldSize, exchangeEvery, clock);
@@ -44,18 +44,18 @@ internal sealed class PlanBuilder(PlanRequest request, Ledger ledger, int rank)
         LaneRange[] gaps = ledger.Gaps.Ranges.ToArray();
         long abandoned = ledger.Abandoned;
 
-        double done = ledger.SamplesRead;
+        double samplesDone = ledger.SamplesRead;
         PlanRequest agreed = request;
         if (request.Data == DataKind.Divided)
         {
-            done = ledger.FirstUnread(shard: 0, repeatsFrom: long.MaxValue) ?? ledger.Total;
+            samplesDone = ledger.FirstUnread(shard: 0, repeatsFrom: long.MaxValue) ?? ledger.Total;
 
             // This worker may estimate an epoch's length differently. The positions that have been read keep their
             // meaning only with the first estimate.
-            agreed = request with { Samples = _old.Terms.Samples };
+            agreed = request with { Samples = _oldPlan.Terms.Samples };
         }
 
-        Begin(_old with { Terms = agreed.Terms, Total = agreed.TotalOf(_old) }, done);
+        Begin(_oldPlan with { Terms = agreed.Terms, Total = agreed.TotalOf(_oldPlan) }, samplesDone);
         if (shardLengths.Length > 0)
         {
             cursors.CopyTo(ledger.Cursors);
@@ -64,11 +64,11 @@ internal sealed class PlanBuilder(PlanRequest request, Ledger ledger, int rank)
         else if (request.Data == DataKind.Own)
         {
             for (int lane = 0; lane < ledger.Plan.Lanes; lane++)
-                SetOwnCursor(lane, cursors[lane] * _old.Terms.Length / request.Length);
+                SetOwnCursor(lane, cursors[lane] * _oldPlan.Terms.Length / request.Length);
         }
         else
         {
-            MarkAsRead(done);
+            MarkAsRead(samplesDone);
         }
 
         if (request.Length != 0)
@@ -81,28 +81,28 @@ internal sealed class PlanBuilder(PlanRequest request, Ledger ledger, int rank)
         long chunk = Math.Min(TrainingPlan.MaxChunk / request.Batch, chunkSteps) * request.Batch;
         int ranks = Math.Min(worldSize, TrainingPlan.MaxWorldSize);
         var plan = new TrainingPlan(request.Terms, Total: 0, ranks, request.Batch, chunk, request.Seed);
-        double done = _old.Exists ? DoneWithOtherData() : DoneWithoutPlan(ranks, clock);
+        double samplesDone = _oldPlan.Exists ? DoneWithOtherData() : DoneWithoutPlan(ranks, clock);
 
         // Earlier steps have read the beginning of the whole stream. That is not the beginning of each of its shards,
         // so only a stream that nobody has read yet can be divided by shards.
         bool hasShardPerWorker = worldSize > 1 && worldSize <= Math.Min(request.Shards, TrainingPlan.MaxShards);
-        bool isSharded = plan.IsStream && done == 0 && hasShardPerWorker;
-        Begin(plan with { Total = request.TotalOf(plan), IsSharded = isSharded }, done);
+        bool isSharded = plan.IsStream && samplesDone == 0 && hasShardPerWorker;
+        Begin(plan with { Total = request.TotalOf(plan), IsSharded = isSharded }, samplesDone);
         if (request.Data != DataKind.Own)
         {
-            MarkAsRead(done);
+            MarkAsRead(samplesDone);
             return;
         }
 
-        double steps = _old.Exists ? 0 : Math.Floor(Math.Max(request.StepsDone, clock));
+        double steps = _oldPlan.Exists ? 0 : Math.Floor(Math.Max(request.StepsDone, clock));
         for (int lane = 0; lane < plan.Lanes; lane++)
             SetOwnCursor(lane, TrainingPlan.WholeShare * steps * request.Batch / request.SamplesOfAllEpochs);
     }
 
-    private void Begin(in TrainingPlan plan, double done)
+    private void Begin(in TrainingPlan plan, double samplesDone)
     {
         ledger.Begin(plan, rank);
-        if (done != 0)
+        if (samplesDone != 0)
             return;
         foreach (ref Tally tally in ledger.Tallies)
             tally = tally with { Skipped = 0 };
@@ -124,10 +124,14 @@ internal sealed class PlanBuilder(PlanRequest request, Ledger ledger, int rank)
     private void RestoreGaps(LaneRange[] gaps, long abandoned)
     {
         // Positions in per-worker data are fractions of the run, so they shrink as the run grows.
-        double scale = request.Data == DataKind.Own ? _old.Terms.Length / request.Length : 1;
+        double scale = request.Data == DataKind.Own ? _oldPlan.Terms.Length / request.Length : 1;
         ledger.Abandoned = Math.Min((long)(scale * abandoned), ledger.SamplesRead);
         foreach ((int lane, long start, long end) in gaps)
-            ledger.Gaps.Add(new(lane, (long)(scale * start), Math.Min((long)(scale * end), ledger.Cursors[lane])));
+        {
+            long scaledStart = (long)(scale * start);
+            long scaledEnd = Math.Min((long)(scale * end), ledger.Cursors[lane]);
+            ledger.Gaps.Add(new LaneRange(lane, scaledStart, scaledEnd));
+        }
     }
 
     /// <summary>Estimates the samples that a model without a plan has trained on, from its number of steps.</summary>
@@ -140,7 +144,7 @@ internal sealed class PlanBuilder(PlanRequest request, Ledger ledger, int rank)
     /// <summary>Returns the samples that count as done. There are none unless the data have changed only slightly.</summary>
     private double DoneWithOtherData()
     {
-        RunTerms old = _old.Terms;
+        RunTerms old = _oldPlan.Terms;
         bool hasSimilarSize = old.Samples > 0 && Math.Abs(request.Samples - old.Samples) <= SlightChange * old.Samples;
         if (old.Data != request.Data || !hasSimilarSize)
             return 0;

@@ -8,7 +8,7 @@ internal readonly record struct LaneRange(int Lane, long Start, long End)
     public long Length => End - Start;
 }
 
-/// <summary>A set of a plan's samples, as sorted ranges that do not touch. A warm set does not allocate.</summary>
+/// <summary>A set of a plan's samples, as sorted ranges that do not touch. It allocates only when it outgrows its list.</summary>
 /// <remarks>
 /// A set has to fit into a message. Beyond <see cref="MaxRanges"/>, the two closest ranges of a lane are therefore joined, which adds the
 /// samples between them.
@@ -28,7 +28,8 @@ internal sealed class RangeSet
     public bool IsEmpty => Length == 0;
 
     /// <summary>Returns the ranges of a lane.</summary>
-    public ReadOnlySpan<LaneRange> In(int lane) => Ranges[IndexOf(lane, 0)..IndexOf(lane + 1, 0)];
+    public ReadOnlySpan<LaneRange> In(int lane) =>
+        Ranges[FirstEndingAtOrAfter(lane, cursor: 0)..FirstEndingAtOrAfter(lane + 1, cursor: 0)];
 
     /// <summary>Returns the number of samples in a lane.</summary>
     public long LengthIn(int lane)
@@ -56,22 +57,26 @@ internal sealed class RangeSet
     {
         if (range.Length <= 0)
             return;
-        int index = IndexOf(range.Lane, range.Start);
+
+        // The new range absorbs all that overlap it, or that merely touch one of its ends.
+        int index = FirstEndingAtOrAfter(range.Lane, range.Start);
         while (StartsBefore(index, range.Lane, range.End + 1))
         {
             LaneRange touched = TakeAt(index);
-            range = new(range.Lane, Math.Min(range.Start, touched.Start), Math.Max(range.End, touched.End));
+            range = new LaneRange(range.Lane, Math.Min(range.Start, touched.Start), Math.Max(range.End, touched.End));
         }
 
         Insert(index, range);
-        Limit();
+        JoinClosestIfTooMany();
     }
 
     public void Remove(LaneRange range)
     {
         if (range.Length <= 0)
             return;
-        int index = IndexOf(range.Lane, range.Start + 1);
+
+        // Each overlapping range is taken out, and its parts outside the removed range are put back.
+        int index = FirstEndingAtOrAfter(range.Lane, range.Start + 1);
         while (StartsBefore(index, range.Lane, range.End))
         {
             LaneRange cut = TakeAt(index);
@@ -81,7 +86,7 @@ internal sealed class RangeSet
                 Insert(index++, cut with { Start = range.End });
         }
 
-        Limit();
+        JoinClosestIfTooMany();
     }
 
     /// <summary>Removes the samples of a lane before a cursor, except those that are in another set.</summary>
@@ -90,11 +95,11 @@ internal sealed class RangeSet
         long start = 0;
         foreach (LaneRange kept in except.In(lane))
         {
-            Remove(new(lane, start, Math.Min(kept.Start, cursor)));
+            Remove(new LaneRange(lane, start, Math.Min(kept.Start, cursor)));
             start = kept.End;
         }
 
-        Remove(new(lane, start, cursor));
+        Remove(new LaneRange(lane, start, cursor));
     }
 
     public void UnionWith(RangeSet other)
@@ -115,12 +120,12 @@ internal sealed class RangeSet
         {
             int lane = _ranges[index].Lane;
             RemoveBefore(lane, long.MaxValue, except: other);
-            index = IndexOf(lane + 1, 0);
+            index = FirstEndingAtOrAfter(lane + 1, cursor: 0);
         }
     }
 
     /// <summary>Returns the index of the first range that ends at a cursor of a lane, or later.</summary>
-    private int IndexOf(int lane, long cursor)
+    private int FirstEndingAtOrAfter(int lane, long cursor)
     {
         int low = 0;
         int high = _ranges.Count;
@@ -153,11 +158,11 @@ internal sealed class RangeSet
         return range;
     }
 
-    private void Limit()
+    private void JoinClosestIfTooMany()
     {
         if (_ranges.Count <= MaxRanges)
             return;
-        var shortest = new LaneRange(Lane: -1, 0, long.MaxValue);
+        var shortest = new LaneRange(Lane: -1, Start: 0, End: long.MaxValue);
         for (int i = 1; i < _ranges.Count; i++)
         {
             var between = new LaneRange(_ranges[i].Lane, _ranges[i - 1].End, _ranges[i].Start);

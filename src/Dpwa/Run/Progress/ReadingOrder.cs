@@ -31,6 +31,12 @@ internal sealed class ReadingOrder(int rank, ulong id)
     /// <summary>The same in a sharded stream, where a row has only one chunk.</summary>
     private const int ShardSpread = 8;
 
+    /// <summary>The least penalty, in passes, for another rank's shard.</summary>
+    private const double ShardDeferral = 1.25;
+
+    /// <summary>A turn before that of any other chunk.</summary>
+    private const double FirstTurn = -1;
+
     /// <summary>Returns the turn of a stream's shard, given its first unread position and its length, if known.</summary>
     public double TurnOfShard(int shard, long firstUnread, long length)
     {
@@ -40,7 +46,7 @@ internal sealed class ReadingOrder(int rank, ulong id)
 
         // To enter another rank's shard, a worker must read it up to its cursor. So it does that only if its own
         // shard is exhausted, or more than a pass ahead.
-        double penalty = 1.25 + Jitter(shard) / 2;
+        double penalty = ShardDeferral + Jitter(shard) / 2;
         return pass + penalty;
     }
 
@@ -65,7 +71,10 @@ internal sealed class ReadingOrder(int rank, ulong id)
     public double Jitter(int key)
     {
         ulong hash = XxHash3.HashToUInt64(MemoryMarshal.AsBytes(new ReadOnlySpan<int>(in key)), (long)id);
-        return (hash >> 11) / (double)(1UL << 53);
+
+        // Only as many bits are used as a double can hold exactly, so that the quotient is never rounded up to 1.
+        const int precision = 53;
+        return (hash >> (64 - precision)) / (double)(1UL << precision);
     }
 
     private double TurnInStream(in TrainingPlan plan, in LaneRange next, bool isOwn, bool isBegun)
@@ -83,13 +92,17 @@ internal sealed class ReadingOrder(int rank, ulong id)
     private double TurnOfRepeat(in TrainingPlan plan, in LaneRange repeat)
     {
         int reader = (repeat.Lane + repeat.Lane / plan.WorldSize) % plan.WorldSize;
-        return reader == rank ? -1 : repeat.Start / plan.Chunk + Deferral + Jitter(repeat.Lane);
+        return reader == rank ? FirstTurn : repeat.Start / plan.Chunk + Deferral + Jitter(repeat.Lane);
     }
 
     /// <summary>
     /// Returns a number in [0, 1) that gives each rank a different first choice. A stream offers only a few neighboring
     /// chunks, so random choices would often collide.
     /// </summary>
-    private double TurnAmongRanks(in TrainingPlan plan, int lane) =>
-        ((lane / plan.WorldSize + rank + 1) % plan.WorldSize + Jitter(lane) / 2) / plan.WorldSize;
+    private double TurnAmongRanks(in TrainingPlan plan, int lane)
+    {
+        int indexAmongOwnersLanes = lane / plan.WorldSize;
+        int preference = (indexAmongOwnersLanes + rank + 1) % plan.WorldSize;
+        return (preference + Jitter(lane) / 2) / plan.WorldSize;
+    }
 }

@@ -6,6 +6,13 @@ namespace Dpwa.Run.Progress;
 /// Decides which samples a worker reads next: the oldest chunk of its own lanes, or a chunk that a slow, late or failed
 /// worker has left (work stealing). It never blocks and needs no communication, because it reads only the local ledger.
 /// </summary>
+/// <remarks>
+/// <see cref="TrainingPlan"/> defines chunks and lanes. For each batch, <see cref="Draw"/> continues the present chunk,
+/// or else takes the one with the lowest turn in the <see cref="ReadingOrder"/>. It describes the result twice: as
+/// <i>samples</i>, the positions for the program to load, and as <i>claims</i>, the same samples as ranges of lanes for
+/// the ledger. A claim reserves nothing, so two workers can read the same samples until they hear of each other. The
+/// class has no lock.
+/// </remarks>
 /// <param name="request">The training that the program has asked for.</param>
 /// <param name="rank">The worker's rank, or <see cref="NoRank"/>.</param>
 /// <param name="id">The worker's ID, which determines its <see cref="ReadingOrder"/>.</param>
@@ -22,8 +29,10 @@ internal sealed class SampleSelector(PlanRequest request, int rank, ulong id)
     private readonly ReadingOrder _order = new(rank, id);
 
     /// <summary>The last samples that this worker has drawn from common data.</summary>
-    private LaneRange _lastClaim = new(NoLane, 0, 0);
-    private long _repeated;
+    private LaneRange _lastClaim = new(NoLane, Start: 0, End: 0);
+
+    /// <summary>The number of samples that have been repeated to fill short batches.</summary>
+    private long _paddingSamples;
 
     /// <summary>Returns the next batch. If too few samples are left, it repeats others.</summary>
     /// <param name="ledger">A copy of the model's ledger, including the batches that are drawn but not trained yet. It is changed.</param>
@@ -34,6 +43,8 @@ internal sealed class SampleSelector(PlanRequest request, int rank, ulong id)
         int shard = ledger.Plan.IsSharded ? NextShard(ledger) : 0;
         var batch = new DrawnBatch(ledger.Plan, Samples: new(capacity: 1), Claims: new(capacity: 1)) { Shard = shard };
         int missing = request.Data == DataKind.Own ? DrawOwn(ledger, batch, count) : DrawCommon(ledger, batch, count, isAlone);
+
+        // The reader of a stream fills a short batch by itself.
         if (ledger.Stream is { } stream)
             return batch with { Count = count, ShardLength = stream.Lengths[batch.Shard] };
         if (missing <= 0)
@@ -41,7 +52,7 @@ internal sealed class SampleSelector(PlanRequest request, int rank, ulong id)
         if (isAlone && missing < count)
             return batch with { Count = count - missing };
 
-        batch.Samples.Add(Repeat(ledger.Plan, missing));
+        batch.Samples.Add(DrawPadding(ledger.Plan, missing));
         return batch with { Count = count };
     }
 
@@ -71,7 +82,8 @@ internal sealed class SampleSelector(PlanRequest request, int rank, ulong id)
 
             long leftInEpoch = stopsAtEndOfEpoch ? plan.Terms.Samples - first % plan.Terms.Samples : long.MaxValue;
             long leftInChunk = plan.Chunk - next.Start % plan.Chunk;
-            int taken = (int)Math.Min(Math.Min(count, leftInEpoch), Math.Min(leftInChunk, next.Length));
+            long available = Math.Min(next.Length, Math.Min(leftInEpoch, leftInChunk));
+            int taken = (int)Math.Min(count, available);
             _lastClaim = new LaneRange(lane, next.Start, next.Start + taken);
             Take(ledger, batch, new SampleRange(first, taken), _lastClaim);
             count -= taken;
@@ -113,22 +125,24 @@ internal sealed class SampleSelector(PlanRequest request, int rank, ulong id)
     /// <summary>Converts a position in this worker's own data to a cursor, which is a fraction in fixed point.</summary>
     private long OwnCursor(long position) => (long)((Int128)position * TrainingPlan.WholeShare / request.SamplesOfAllEpochs);
 
+    /// <summary>The inverse of <see cref="OwnCursor"/>. It rounds up, because that method rounds down.</summary>
     private long OwnPosition(long cursor) =>
         (long)(((Int128)cursor * request.SamplesOfAllEpochs + TrainingPlan.WholeShare - 1) / TrainingPlan.WholeShare);
 
+    /// <summary>Returns the shard with the lowest turn among those with unread samples; 0 if all are exhausted.</summary>
     private int NextShard(Ledger ledger)
     {
         int chosen = 0;
-        double oldest = double.PositiveInfinity;
+        double lowestTurn = double.PositiveInfinity;
         for (int shard = 0; shard < ledger.Plan.Shards; shard++)
         {
             if (ledger.FirstUnread(shard) is not { } first)
                 continue;
             double turn = _order.TurnOfShard(shard, first, ledger.Stream!.Lengths[shard]);
-            if (turn < oldest)
+            if (turn < lowestTurn)
             {
                 chosen = shard;
-                oldest = turn;
+                lowestTurn = turn;
             }
         }
 
@@ -143,17 +157,17 @@ internal sealed class SampleSelector(PlanRequest request, int rank, ulong id)
 
         TrainingPlan plan = ledger.Plan;
         int chosen = NoLane;
-        double oldest = double.PositiveInfinity;
+        double lowestTurn = double.PositiveInfinity;
         for (int lane = shard; lane < plan.Lanes; lane += plan.Shards)
         {
             LaneRange next = ledger.NextIn(lane);
             if (next.Length <= 0)
                 continue;
             double turn = _order.TurnOf(plan, next, isRepeat: next.Start < ledger.Cursors[lane], isAlone);
-            if (turn < oldest)
+            if (turn < lowestTurn)
             {
                 chosen = lane;
-                oldest = turn;
+                lowestTurn = turn;
             }
         }
 
@@ -173,12 +187,13 @@ internal sealed class SampleSelector(PlanRequest request, int rank, ulong id)
     }
 
     /// <summary>Returns samples to repeat. Each worker starts at a different position.</summary>
-    private SampleRange Repeat(in TrainingPlan plan, int count)
+    private SampleRange DrawPadding(in TrainingPlan plan, int count)
     {
-        long all = Math.Max(1, request.Data == DataKind.Own ? request.SamplesOfAllEpochs : plan.Total);
-        long start = (long)(_order.Jitter(NoLane) * all) / count * count;
-        long first = (start + _repeated) % all;
-        _repeated += count;
-        return new(first, count);
+        long totalSamples = Math.Max(1, request.Data == DataKind.Own ? request.SamplesOfAllEpochs : plan.Total);
+        long randomPosition = (long)(_order.Jitter(NoLane) * totalSamples);
+        long start = randomPosition / count * count;
+        long first = (start + _paddingSamples) % totalSamples;
+        _paddingSamples += count;
+        return new SampleRange(first, count);
     }
 }

@@ -11,6 +11,11 @@ namespace Dpwa.Run.Progress;
 internal readonly record struct RunLength(double Steps, double Epochs, double Stretch, int Accumulation);
 
 /// <summary>The speed at which a learning-rate scheduler follows the run.</summary>
+/// <remarks>
+/// A program may have sized its scheduler in steps, batches or epochs, and for a single process or for one of many.
+/// <see cref="Of"/> infers which: it computes the length of the run in each of these units, and takes the one that is
+/// closest to the schedule's own length.
+/// </remarks>
 /// <param name="IsByEpoch">true if it counts the run's epochs; false if it counts its steps.</param>
 /// <param name="Rate">The number of scheduler steps for each of these.</param>
 internal readonly record struct SchedulePace(bool IsByEpoch, double Rate)
@@ -57,15 +62,15 @@ internal readonly record struct SchedulePace(bool IsByEpoch, double Rate)
     private static SchedulePace? BestFit(SchedulePace[] candidates, double declared, in RunLength run)
     {
         SchedulePace? best = null;
-        double least = Tolerance;
+        double leastError = Tolerance;
         foreach (SchedulePace pace in candidates)
         {
             double length = pace.Rate * (pace.IsByEpoch ? run.Epochs : run.Steps);
             double error = Math.Abs(declared / length - 1);
-            if (length > 0 && error < least)
+            if (length > 0 && error < leastError)
             {
                 best = pace;
-                least = error;
+                leastError = error;
             }
         }
 

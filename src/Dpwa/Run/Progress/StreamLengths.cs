@@ -5,6 +5,11 @@ namespace Dpwa.Run.Progress;
 /// <summary>
 /// The lengths of a stream's shards, as far as workers have reached their ends, and the number of samples that the plan takes from each.
 /// </summary>
+/// <remarks>
+/// The length of a stream is known only once a worker has read it to its end. That length then spreads with the
+/// <see cref="Ledger"/>, which owns this object. The <see cref="Total"/> is the plan's estimate until all shards have
+/// ended, and the limit of each shard is computed again whenever a length arrives.
+/// </remarks>
 internal sealed class StreamLengths
 {
     /// <summary>The length of a shard whose end no worker has reached.</summary>
@@ -37,14 +42,14 @@ internal sealed class StreamLengths
         }
 
         Array.Fill(_lengths, Unknown);
-        Update();
+        RecomputeLimits();
     }
 
     /// <summary>Records the length of a shard. If workers disagree, the greatest length wins.</summary>
     public void Add(int shard, long length)
     {
         _lengths[shard] = Math.Max(_lengths[shard], length);
-        Update();
+        RecomputeLimits();
     }
 
     /// <summary>Adds the lengths that are known for the same shards.</summary>
@@ -52,10 +57,10 @@ internal sealed class StreamLengths
     {
         for (int shard = 0; shard < _lengths.Length; shard++)
             _lengths[shard] = Math.Max(_lengths[shard], lengths[shard]);
-        Update();
+        RecomputeLimits();
     }
 
-    private void Update()
+    private void RecomputeLimits()
     {
         Sum = _lengths.AsSpan().Contains(Unknown) ? null : _lengths.Sum();
         Total = Sum switch

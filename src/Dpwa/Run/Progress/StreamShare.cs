@@ -4,6 +4,13 @@ namespace Dpwa.Run.Progress;
 /// Looks up drawn positions in a stream. It reads forward, and keeps the items that the model lacks, in case their owner does not read
 /// them. Each enumeration of the stream is one pass.
 /// </summary>
+/// <remarks>
+/// The <see cref="SampleSelector"/> chooses samples by position, but a stream can only be read from its start.
+/// Positions continue through the passes: with 100 items, position 250 is item 50 of the third pass. On its way to a
+/// position, a reader passes items that belong to other workers. It keeps them from the batch's first unread position
+/// on, because this worker may yet have to take them over. A position before the kept items makes it enumerate the
+/// stream again. The class is not thread-safe.
+/// </remarks>
 /// <param name="open">Returns a shard, given its index and the number of shards.</param>
 /// <param name="differs">Called if a pass has another length than the others.</param>
 internal sealed class StreamShare<T>(Func<int, int, IEnumerable<T>> open, Action differs) : IDisposable
@@ -17,7 +24,7 @@ internal sealed class StreamShare<T>(Func<int, int, IEnumerable<T>> open, Action
     private Reader? _reader;
 
     /// <summary>The reader that was used before. It stays open, because a worker alternates between its shard and one other.</summary>
-    private Reader? _other;
+    private Reader? _previousReader;
     private readonly Queue<T> _recent = [];
 
     /// <summary>Returns the items of a batch, or null if its shard has ended before them.</summary>
@@ -50,13 +57,13 @@ internal sealed class StreamShare<T>(Func<int, int, IEnumerable<T>> open, Action
     public void Dispose()
     {
         _reader?.Dispose();
-        _other?.Dispose();
+        _previousReader?.Dispose();
     }
 
     private Reader ReaderOf(int shard, int shards)
     {
         if (_reader?.Key != (shard, shards))
-            (_reader, _other) = (_other, _reader);
+            (_reader, _previousReader) = (_previousReader, _reader);
         if (_reader is { } known && known.Key == (shard, shards))
             return known;
         _reader?.Dispose();
@@ -67,7 +74,8 @@ internal sealed class StreamShare<T>(Func<int, int, IEnumerable<T>> open, Action
     /// <summary>Fills a short batch with recent items, or with the start of the stream if this worker has read nothing.</summary>
     private void Pad(List<T> items, DrawnBatch batch)
     {
-        items.ForEach(_recent.Enqueue);
+        foreach (T item in items)
+            _recent.Enqueue(item);
         while (_recent.Count > RecentBatches * batch.Count)
             _recent.Dequeue();
         if (_recent.Count == 0)
@@ -85,22 +93,22 @@ internal sealed class StreamShare<T>(Func<int, int, IEnumerable<T>> open, Action
         }
     }
 
-    /// <summary>The passes over one shard, numbered through.</summary>
-    private sealed class Reader((int, int) key, IEnumerable<T> shard, Action differs) : IDisposable
+    /// <summary>Reads one shard again and again. The positions of each pass continue those of the last.</summary>
+    private sealed class Reader((int Shard, int Shards) key, IEnumerable<T> shard, Action differs) : IDisposable
     {
         private readonly Dictionary<long, T> _kept = [];
         private IEnumerator<T>? _pass;
 
         /// <summary>The position of the first item that is kept.</summary>
-        private long _first;
+        private long _firstKept;
 
         /// <summary>The position at which this pass has begun.</summary>
-        private long _start;
+        private long _passStart;
 
         /// <summary>The position of the next item to read.</summary>
-        private long _next;
+        private long _nextPosition;
 
-        public (int, int) Key => key;
+        public (int Shard, int Shards) Key => key;
 
         /// <summary>The length of the first pass, once it has ended.</summary>
         public long Length { get; private set; } = StreamLengths.Unknown;
@@ -112,16 +120,23 @@ internal sealed class StreamShare<T>(Func<int, int, IEnumerable<T>> open, Action
         {
             if (length == StreamLengths.Unknown && Length != StreamLengths.Unknown && position >= Length)
                 return false;
-            long keeps = Math.Min(position, firstUnread);
-            long start = length > 0 ? keeps / length * length : 0;
-            if (_pass is null || position < _first || start > _next)
-                Open(start, forgets: true);
-            for (; _first < Math.Min(keeps, _next); _first++)
-                _kept.Remove(_first);
-            while (_next <= position)
+
+            // A new enumeration is needed to go back, and also allows whole passes to be skipped without reading them.
+            long keepFrom = Math.Min(position, firstUnread);
+            long start = length > 0 ? keepFrom / length * length : 0;
+            if (_pass is null || position < _firstKept || start > _nextPosition)
+                BeginPass(start, discardsKept: true);
+
+            while (_firstKept < Math.Min(keepFrom, _nextPosition))
+            {
+                _kept.Remove(_firstKept);
+                _firstKept++;
+            }
+
+            while (_nextPosition <= position)
             {
                 if (MoveNext())
-                    Keep(_pass!.Current, keeps);
+                    Keep(_pass!.Current, keepFrom);
                 else if (!TryBeginNextPass(length))
                     return false;
             }
@@ -146,41 +161,41 @@ internal sealed class StreamShare<T>(Func<int, int, IEnumerable<T>> open, Action
             }
         }
 
-        private void Keep(T item, long keeps)
+        private void Keep(T item, long keepFrom)
         {
-            if (_next >= keeps)
-                _kept[_next] = item;
+            if (_nextPosition >= keepFrom)
+                _kept[_nextPosition] = item;
             else
-                _first++;
-            _next++;
+                _firstKept++;
+            _nextPosition++;
         }
 
         private bool TryBeginNextPass(long length)
         {
             if (length == StreamLengths.Unknown)
             {
-                Length = _next - _start;
+                Length = _nextPosition - _passStart;
                 return false;
             }
 
-            if (_next == _start)
+            if (_nextPosition == _passStart)
                 throw new InvalidOperationException("The stream has no items in this pass. It must be possible to enumerate it again.");
-            if (_next - _start != length)
+            if (_nextPosition - _passStart != length)
                 differs();
-            Open(_next, forgets: false);
+            BeginPass(_nextPosition, discardsKept: false);
             return true;
         }
 
-        private void Open(long start, bool forgets)
+        private void BeginPass(long start, bool discardsKept)
         {
             _pass?.Dispose();
             _pass = shard.GetEnumerator();
-            _start = start;
-            _next = start;
-            if (!forgets)
+            _passStart = start;
+            _nextPosition = start;
+            if (!discardsKept)
                 return;
             _kept.Clear();
-            _first = start;
+            _firstKept = start;
         }
     }
 }

@@ -7,6 +7,13 @@ namespace Dpwa.Run.Progress;
 /// the ranks round-robin. Each rank's chunks are spread over several <i>lanes</i>, so that other workers can read some of
 /// them while the owner reads others. <c>default</c> means no plan.
 /// </summary>
+/// <remarks>
+/// Picture the chunks as a table with one column for each rank, filled row by row. With 16 lanes per rank, a lane has
+/// every 16th chunk of one column: with two ranks, lane 0 has the chunks 0, 32, 64 and so on, and lane 1 has 1, 33 and
+/// 65. A <i>cursor</i> counts samples within a lane, while a <i>position</i> counts them through the whole table.
+/// <see cref="PositionOf"/> and <see cref="CursorAfter"/> convert between the two. In a sharded stream, each shard is a
+/// table of its own with one column.
+/// </remarks>
 /// <param name="Terms">The terms of the run.</param>
 /// <param name="Total">
 /// The number of samples of all epochs. With per-worker data sets, <see cref="WholeShare"/> for each rank. For epochs of a stream, it is an

@@ -4,12 +4,19 @@ using Dpwa.Transport.Wire;
 namespace Dpwa.Run.Replicas;
 
 /// <summary>A peer's parameters while they are being received. Each piece is checked while it is in the CPU cache.</summary>
+/// <remarks>
+/// The receiver calls <see cref="Expect"/> with the range that will arrive. A connection then writes into the memory
+/// and reports its progress with <see cref="ArrivedUntil"/>, so that each complete piece is checked for NaNs and
+/// infinities at once. <see cref="StreamingAverage"/> overrides that check to average the piece too. The object can be
+/// reused, but receives only one body at a time.
+/// </remarks>
 /// <param name="memory">The memory that they fill. This object takes over its lease.</param>
 internal class IncomingPayload(Snapshot memory) : IPayloadSink, IDisposable
 {
     /// <summary>The number of pieces of <see cref="Range"/> that have been used.</summary>
-    private int _used;
+    private int _usedPieces;
 
+    /// <summary>1 from <see cref="Expect"/> until the first <see cref="Dispose"/>, which ends the leases; otherwise, 0.</summary>
     private int _held;
 
     /// <inheritdoc/>
@@ -29,7 +36,7 @@ internal class IncomingPayload(Snapshot memory) : IPayloadSink, IDisposable
     {
         Range = range;
         IsFinite = true;
-        _used = 0;
+        _usedPieces = 0;
         _held = 1;
         return this;
     }
@@ -38,13 +45,13 @@ internal class IncomingPayload(Snapshot memory) : IPayloadSink, IDisposable
     public void ArrivedUntil(long offset)
     {
         ReadOnlySpan<Piece> pieces = memory.Layout.PiecesOf(Range);
-        while (IsFinite && _used < pieces.Length)
+        while (IsFinite && _usedPieces < pieces.Length)
         {
-            Piece piece = pieces[_used].Within(Range);
+            Piece piece = pieces[_usedPieces].Within(Range);
             if (piece.End > offset)
-                return;
+                break;
             IsFinite = Use(piece);
-            _used++;
+            _usedPieces++;
         }
     }
 

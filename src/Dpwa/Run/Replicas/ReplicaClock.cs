@@ -12,6 +12,11 @@ namespace Dpwa.Run.Replicas;
 /// The <see cref="Ledger"/> is the measure of progress: the steps of all workers, the share of the plan and the position of the schedule
 /// are all computed from it. Two counters remain beside it. <see cref="Step"/> counts this worker's own steps, from a peer's count after
 /// a late join. <see cref="ModelVersion.Clock"/> is the original library's clock, which is averaged like the weights.
+/// <para>
+/// The <i>live model</i> is the one that the program trains. The <i>shared state</i> is the copy that peers read and
+/// that exchanges change in the background. Each has its own ledger, because either can have work that the other has
+/// not received yet. One lock guards both ledgers and the version.
+/// </para>
 /// </remarks>
 /// <param name="incarnation">The worker's incarnation.</param>
 /// <param name="counter">The index of its step counter in a ledger.</param>
@@ -54,7 +59,7 @@ internal sealed class ReplicaClock(ulong incarnation, int counter)
         get
         {
             lock (_lock)
-                return new() { Version = _version, Step = (ulong)_step, Work = _shared.Work, Grace = (float)Grace };
+                return new ModelInfo { Version = _version, Step = (ulong)_step, Work = _shared.Work, Grace = (float)Grace };
         }
     }
 
@@ -110,7 +115,7 @@ internal sealed class ReplicaClock(ulong incarnation, int counter)
     /// <summary>Returns the ledger for a copy of the anchor, which lacks the steps that no packet has stood for yet.</summary>
     public Ledger AnchorLedger()
     {
-        Ledger ledger = SharedLedger(new());
+        Ledger ledger = SharedLedger(copy: new Ledger());
         ledger.Gaps.UnionWith(ledger.Unsent);
         ledger.Unsent.Clear();
         return ledger;
@@ -128,9 +133,9 @@ internal sealed class ReplicaClock(ulong incarnation, int counter)
     {
         lock (_lock)
         {
-            _version = new() { Clock = state.Clock, Lineage = lineage };
+            _version = new ModelVersion { Clock = state.Clock, Lineage = lineage };
             _step = state.Step;
-            _live.CopyFrom(ledger ?? new());
+            _live.CopyFrom(ledger ?? new Ledger());
             _live.Unsent.Clear();
             if (ledger is null)
             {
@@ -389,8 +394,8 @@ internal sealed class ReplicaClock(ulong incarnation, int counter)
     {
         ModelVersion now = _version;
         ModelVersion peer = theirs.Version;
-        double a = plan.Factor;
-        bool isReplaced = a == 1 && plan.Action != ExchangeAction.Mix;
+        double peerWeight = plan.Factor;
+        bool isReplaced = peerWeight == 1 && plan.Action != ExchangeAction.Mix;
 
         _version = plan.Action switch
         {
@@ -399,14 +404,14 @@ internal sealed class ReplicaClock(ulong incarnation, int counter)
             ExchangeAction.Average => now with
             {
                 // Other exchanges may have lowered the clock since this one began.
-                Clock = Math.Clamp(now.Clock + a * (peer.Clock - own.Clock), 0, double.MaxValue),
+                Clock = Math.Clamp(now.Clock + peerWeight * (peer.Clock - own.Clock), 0, double.MaxValue),
                 Lineage = LineageAfter(Math.Max(own.Lineage, peer.Lineage), theirs.Incarnation),
                 Loads = peer.IsLoadedAfter(now) ? peer.Loads : now.Loads,
             },
-            ExchangeAction.Mix => now with { Clock = a * peer.Clock + (1 - a) * now.Clock },
+            ExchangeAction.Mix => now with { Clock = peerWeight * peer.Clock + (1 - peerWeight) * now.Clock },
             _ => now,
         };
-        if (a == 0)
+        if (peerWeight == 0)
             return;
 
         // A rejected model gets no credit for its peer's steps, because the peer takes none for its steps. Otherwise, an
@@ -421,6 +426,15 @@ internal sealed class ReplicaClock(ulong incarnation, int counter)
     }
 
     /// <summary>Returns the lineage after an exchange. If there is none yet, both sides derive the same new one.</summary>
-    private ushort LineageAfter(ushort lineage, ulong peerIncarnation) =>
-        lineage == 0 ? (ushort)(((incarnation + peerIncarnation) * 0x9E3779B97F4A7C15 >> 48) | 1) : lineage;
+    private ushort LineageAfter(ushort lineage, ulong peerIncarnation)
+    {
+        if (lineage != 0)
+            return lineage;
+
+        // The sum is the same on both sides. Fibonacci hashing reduces it to 16 bits, and the result is made odd, because 0 means
+        // that there is no lineage.
+        const ulong goldenRatio = 0x9E3779B97F4A7C15;
+        ulong hash = (incarnation + peerIncarnation) * goldenRatio;
+        return (ushort)((hash >> 48) | 1);
+    }
 }

@@ -9,6 +9,11 @@ namespace Dpwa.Run.Replicas;
 /// A worker's snapshots: the published one, the next one, and more if others are still in use, for example by an exchange, a slow reader
 /// or a late worker. Only one thread at a time may call it.
 /// </summary>
+/// <remarks>
+/// Each snapshot is as large as the model, so the store is a pool: <see cref="TryWrite"/> reuses one on which no reader
+/// holds a lease, and allocates another only if there is none. With an <see cref="ISlotMemory"/>, the snapshots lie in
+/// memory that other processes can read. Otherwise, they are pinned arrays.
+/// </remarks>
 internal sealed class SnapshotStore(ParameterLayout layout, ISlotMemory? memory = null) : IDisposable
 {
     /// <summary>The maximum number of snapshots. Only slow readers can hold so many.</summary>
@@ -57,7 +62,8 @@ internal sealed class SnapshotStore(ParameterLayout layout, ISlotMemory? memory 
         memory?.Dispose();
         if (_snapshots.Exists(snapshot => snapshot.IsLeased))
             return;
-        _snapshots.ForEach(snapshot => snapshot.Free());
+        foreach (Snapshot snapshot in _snapshots)
+            snapshot.Free();
         memory?.Free();
     }
 
@@ -67,7 +73,8 @@ internal sealed class SnapshotStore(ParameterLayout layout, ISlotMemory? memory 
         // A download skips what this memory already holds, so old content would make simulations depend on chance.
         byte[] array = GC.AllocateArray<byte>(length + ParameterLayout.Alignment, pinned: true);
         nint address = Marshal.UnsafeAddrOfPinnedArrayElement(array, 0);
-        return array.AsMemory((int)(-address & (ParameterLayout.Alignment - 1)), length);
+        int bytesToAlignment = (int)(-address & (ParameterLayout.Alignment - 1));
+        return array.AsMemory(bytesToAlignment, length);
     }
 
     private Snapshot? TryCreate()

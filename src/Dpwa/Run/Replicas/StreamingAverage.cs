@@ -47,8 +47,11 @@ internal sealed class StreamingAverage(Snapshot result) : IncomingPayload(result
     /// <summary>Adds the changes published since the basis. Returns true if the result is finite.</summary>
     public bool TryComplete(Snapshot newest)
     {
+        if (newest == _basis)
+            return true;
+
         bool isFinite = true;
-        foreach (Piece piece in newest == _basis ? [] : Result.Layout.Pieces)
+        foreach (Piece piece in Result.Layout.Pieces)
             isFinite &= Mixing.Add(piece.In(Result), piece.In(newest), piece.In(_basis!), to: default, piece.Tensor);
         return isFinite;
     }

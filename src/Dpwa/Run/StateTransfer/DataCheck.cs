@@ -9,6 +9,13 @@ namespace Dpwa.Run.StateTransfer;
 /// Compares what must be equal or different in the workers of a run. Dpwa cannot see their data, so the workers exchange hashes. Those of
 /// live workers arrive in heartbeats, and those of earlier ones in the <see cref="RunDescription"/>.
 /// </summary>
+/// <remarks>
+/// Workers that divide a data set must have the same samples in the same order, and all workers must have the same
+/// frozen tensors. Workers that choose their own batches should not choose the same ones. <see cref="Compare"/> warns
+/// if the hashes show otherwise. This class never stops a worker, but <see cref="ExperimentCheck"/> may refuse a join
+/// because of <see cref="IsNewTo"/>. The list of data sets is replaced under a lock and never changed in place, so
+/// readers need no lock.
+/// </remarks>
 internal sealed class DataCheck(WorkerContext context, Heartbeats heartbeats, ReplicaClock clock)
 {
     private readonly Lock _lock = new();
@@ -113,7 +120,7 @@ internal sealed class DataCheck(WorkerContext context, Heartbeats heartbeats, Re
     private static DataHashes[] HashesOfTrainers(RecordView record) =>
         [.. record.All.Where(worker => worker is { Heartbeat: > 0, Steps: > 0 }).Select(worker => worker.Data)];
 
-    /// <summary>It is a loop because it runs during training, where a delegate would allocate memory.</summary>
+    /// <summary>Returns true if a hash contradicts any of the others. It avoids LINQ, which would allocate during training.</summary>
     private static bool ContradictsAny(StableHash dataset, StableHash[] others)
     {
         foreach (StableHash other in others)

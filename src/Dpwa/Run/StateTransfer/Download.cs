@@ -28,6 +28,13 @@ internal sealed record DownloadedModel(Failure Failure, ModelInfo Info, Incoming
 /// Downloads a peer's model as a series of fragments, without the pieces that this worker already has. It resumes after a broken
 /// connection, and has no time limit while it makes progress. The caller gets the whole model or nothing.
 /// </summary>
+/// <remarks>
+/// <see cref="ModelTransfer"/> creates one instance for each download, which has two phases. The first fetches a hash
+/// of each <i>piece</i>, a fixed part of a tensor, and notes the pieces that differ from this worker's. A small model
+/// skips this phase. The second fetches the missing bytes in <i>fragments</i>, one for each request. If that takes long
+/// and the request allows it, further peers, the <i>helpers</i>, send fragments concurrently. A helper is dropped at
+/// its first failure, while <see cref="DownloadRetries"/> repeats the requests to the main peer.
+/// </remarks>
 internal sealed class Download(
     WorkerContext context, ITransport transport, Heartbeats heartbeats, Replica replica, ulong[] ownInitial, uint? fixedFragment,
     PeerRecord peer, DownloadRequest wanted)
@@ -38,15 +45,16 @@ internal sealed class Download(
     private const int MaxHelpers = 3;
 
     private readonly ParameterLayout _layout = replica.Layout;
-    private readonly DownloadSource _source =
-        new(context, transport, replica, peer, new(wanted.Purpose, wanted.Sequence), new(heartbeats.Interval, peer))
-        {
-            Began = wanted.Began,
-        };
+    private readonly DownloadSource _mainSource = new(
+        context, transport, replica, peer, new FetchRequest(wanted.Purpose, wanted.Sequence), new FragmentSize(heartbeats.Interval, peer))
+    {
+        Began = wanted.Began,
+    };
+
     private readonly MissingRanges _missing = new();
     private readonly List<PieceHash> _hashes = [];
 
-    private DownloadRetries Retries => field ??= new(context, heartbeats, peer.Id, _source, wanted);
+    private DownloadRetries Retries => field ??= new(context, heartbeats, peer.Id, _mainSource, wanted);
 
     private bool NeedsMore => !Retries.HasFailed && _missing.Bytes > 0;
 
@@ -54,47 +62,53 @@ internal sealed class Download(
     public async ValueTask<DownloadedModel> RunAsync()
     {
         if (replica.TryRent() is not { } body)
-            return new(SnapshotClient.NoMemory(context.Describe(peer.Id)), default, null, _source.Ledger);
-        bool isSmall = _layout.PayloadLength <= (fixedFragment ?? _source.FragmentBytes);
+            return FailedWith(SnapshotClient.NoMemory(context.Describe(peer.Id)));
+
+        bool isSmall = _layout.PayloadLength <= (fixedFragment ?? _mainSource.FragmentBytes);
         if (isSmall)
             _missing.Add(_layout.Whole);
         else
-            await CompareAsync(body.Memory).ConfigureAwait(false);
+            await FindMissingPiecesAsync(body.Memory).ConfigureAwait(false);
+
         await FetchMissingAsync(body.Memory).ConfigureAwait(false);
         if (Retries.HasFailed)
         {
             body.Dispose();
-            return new(Retries.Failure, default, null, _source.Ledger);
+            return FailedWith(Retries.Failure);
         }
 
-        double meanwhile = 0;
+        double workMeanwhile = 0;
         if (!isSmall || wanted.Purpose == FetchPurpose.Copy)
-            meanwhile = await _source.EndAsync().ConfigureAwait(false);
-        return new(default, _source.Info!.Value, body, _source.Ledger, meanwhile) { Hashes = _hashes };
+            workMeanwhile = await _mainSource.EndAsync().ConfigureAwait(false);
+        return new DownloadedModel(Failure: default, _mainSource.Info!.Value, body, _mainSource.Ledger, workMeanwhile) { Hashes = _hashes };
     }
 
+    private DownloadedModel FailedWith(Failure failure) => new(failure, Info: default, Body: null, _mainSource.Ledger);
+
     /// <summary>
-    /// Finds the pieces that are missing. Before the first step, the memory already contains this worker's weights. Any other content only
-    /// makes the hashes differ.
+    /// Fills the memory with this worker's model, and notes the pieces that the peer must send. Before the first step, there is no
+    /// snapshot to copy, but the memory already contains this worker's weights. Other content is harmless: its hashes just differ.
     /// </summary>
-    private async ValueTask CompareAsync(Snapshot memory)
+    private async ValueTask FindMissingPiecesAsync(Snapshot memory)
     {
         using (Snapshot? newest = replica.LeaseNewest())
             (wanted.Own ?? newest)?.CopyTo(memory);
+
         bool? needsOnlyStart = null;
         while (_hashes.Count < _layout.Pieces.Length)
         {
             int first = _hashes.Count;
             long start = _layout.Pieces[first].Offset;
             var range = new ByteRange(start, Math.Min(_layout.PayloadLength, start + PieceHashes.MaxRange));
-            await Retries.RunAsync(() => _source.FetchHashesAsync(range, _hashes)).ConfigureAwait(false);
+            await Retries.RunAsync(() => _mainSource.FetchHashesAsync(range, _hashes)).ConfigureAwait(false);
             if (Retries.HasFailed)
                 return;
-            needsOnlyStart ??= wanted.NeedsOnlyStartOf(_source.Info!.Value);
+
+            needsOnlyStart ??= wanted.NeedsOnlyStartOf(_mainSource.Info!.Value);
             foreach (Piece piece in _layout.Pieces[first.._hashes.Count])
             {
                 if (CanKeep(piece, memory, needsOnlyStart.Value))
-                    wanted.Arrived?.Invoke(piece.Padded, memory, _source.Info!.Value);
+                    wanted.Arrived?.Invoke(piece.Padded, memory, _mainSource.Info!.Value);
                 else
                     _missing.Add(piece.Padded);
             }
@@ -110,6 +124,8 @@ internal sealed class Download(
             return true;
         if (!needsOnlyStart)
             return false;
+
+        // The caller only needs both models to have started from the same values, so the hashes of those decide. 0 means unknown.
         ulong initial = wanted.Own is null ? own : ownInitial.ElementAtOrDefault(piece.Number);
         return initial != 0 && initial == theirs.Initial;
     }
@@ -123,8 +139,8 @@ internal sealed class Download(
         await FetchFromPeerAsync(memory, progress, until: context.Now + heartbeats.Interval).ConfigureAwait(false);
         if (Retries.HasFailed)
             return;
-        if (wanted.AcceptsHelper is not null && _missing.Bytes > MaxHelpers * _source.FragmentBytes)
-            await context.WhereAsync([peer, .. Helpers()], 1 + MaxHelpers, FetchFromAsync).ConfigureAwait(false);
+        if (wanted.AcceptsHelper is not null && _missing.Bytes > MaxHelpers * _mainSource.FragmentBytes)
+            await context.WhereAsync([peer, .. PossibleHelpers()], 1 + MaxHelpers, FetchFromAsync).ConfigureAwait(false);
         await FetchFromAsync(peer).ConfigureAwait(false);
 
         Task<bool> FetchFromAsync(PeerRecord source) => source == peer
@@ -136,14 +152,15 @@ internal sealed class Download(
     private async Task<bool> FetchFromPeerAsync(Snapshot memory, TransferProgress progress, TimeSpan until)
     {
         while (NeedsMore && context.Now <= until)
-            await Retries.RunAsync(() => FetchNextAsync(_source, memory, progress)).ConfigureAwait(false);
+            await Retries.RunAsync(() => FetchNextAsync(_mainSource, memory, progress)).ConfigureAwait(false);
         return !Retries.HasFailed;
     }
 
     /// <summary>Fetches fragments from a helper until its first failure. Returns true if it has sent any.</summary>
     private async Task<bool> FetchFromHelperAsync(PeerRecord other, Snapshot memory, TransferProgress progress)
     {
-        var helper = new DownloadSource(context, transport, replica, other, new(wanted.Purpose), new(heartbeats.Interval, other));
+        var fragmentSize = new FragmentSize(heartbeats.Interval, other);
+        var helper = new DownloadSource(context, transport, replica, other, new FetchRequest(wanted.Purpose), fragmentSize);
         bool hasHelped = false;
         while (NeedsMore)
         {
@@ -171,9 +188,9 @@ internal sealed class Download(
             Failure failure = await source.FetchAsync(range, memory).ConfigureAwait(false);
             if (failure.Exists)
                 return failure;
-            bool isHelper = source != _source;
+            bool isHelper = source != _mainSource;
             if (isHelper && !wanted.AcceptsHelper!(source.Info!.Value, source.Ledger))
-                return new(FailureKind.NothingNewer, "its model does not fit");
+                return new Failure(FailureKind.NothingNewer, "its model does not fit");
 
             wanted.Arrived?.Invoke(range, memory, source.Info!.Value);
             progress.Add(range.Length);
@@ -187,7 +204,8 @@ internal sealed class Download(
         }
     }
 
-    private IEnumerable<PeerRecord> Helpers() => heartbeats.View.Live
+    /// <summary>Returns the other peers that are training and may be reachable, in random order.</summary>
+    private IEnumerable<PeerRecord> PossibleHelpers() => heartbeats.View.Live
         .Where(other => other is { Steps: > 0, Stage: RunStage.Training } && other.Id != peer.Id)
         .Select(other => context.Peers.Record(other.Id)).OfType<PeerRecord>()
         .Where(other => !other.IsUnreachable || transport.IsConnected(other.Id))

@@ -15,6 +15,11 @@ namespace Dpwa.Run.StateTransfer;
 /// </summary>
 /// <remarks>
 /// Each attempt ends with a <see cref="JoinOutcome"/>. If no source has a newer model, the worker starts from its own weights.
+/// <para>
+/// <see cref="JoinOutcome.Failed"/> only means that no model was copied. That includes the ordinary case in which this
+/// worker is up to date, whose kind is <see cref="FailureKind.NothingNewer"/>. Only <see cref="JoinOutcome.Refused"/>
+/// keeps the worker from training.
+/// </para>
 /// </remarks>
 internal sealed class LateJoin(
     WorkerContext context, ITransport transport, Heartbeats heartbeats, ReplicaClock clock, DecisionLog decisions,
@@ -45,6 +50,7 @@ internal sealed class LateJoin(
     /// all workers start together, none of them waits.</param>
     public async Task<BootstrapResult> RunAsync(Survey survey, TimeSpan timeout, bool isOptional)
     {
+        // The fingerprints of a loaded checkpoint define the experiment, until those of a surveyed run replace them below.
         entry.Experiment.Accept(entry.Experiment.Restored, isLive: false);
         bool isPeerAhead = survey.Peers.Any(peer => peer.Pong.Value.Work > clock.Info.Work);
         if (survey.Found is { } found)
@@ -52,6 +58,9 @@ internal sealed class LateJoin(
             if (entry.Experiment.RefusalBy(found) is { } refusal)
                 return new JoinOutcome.Refused(refusal).ToResult();
             entry.Experiment.Accept(found.Run.Fingerprints, isLive: !found.IsOrphaned);
+
+            // This worker takes over the counts and the history of a live run even if it copies no model. For a run that only
+            // the relay has, that happens together with the copy.
             if (!found.IsOrphaned)
                 entry.Apply(found.Run, isLive: true, hasWeights: false);
         }
@@ -120,6 +129,7 @@ internal sealed class LateJoin(
         return new JoinOutcome.Skipped();
     }
 
+    /// <summary>Returns true if the outcome is final, so that asking the saver again would not change it.</summary>
     private static bool EndsWaitForSaver(JoinOutcome outcome)
     {
         if (outcome is not JoinOutcome.Failed(Failure failure))
@@ -155,7 +165,9 @@ internal sealed class LateJoin(
             Candidate candidate = queue.Dequeue();
             if (context.Peers.Record(candidate.Id) is not { } peer)
                 continue;
-            JoinOutcome outcome = isOptional || clock.Step > 0
+
+            bool needsNewerModel = isOptional || clock.Step > 0;
+            JoinOutcome outcome = needsNewerModel
                 ? await copier.CopyIfNewerAsync(peer, candidate.Pong).ConfigureAwait(false)
                 : await copier.CopyAsync(peer).ConfigureAwait(false);
             if (outcome is not JoinOutcome.Failed(Failure failure))
@@ -173,7 +185,7 @@ internal sealed class LateJoin(
         }
 
         if (context.IsClosing)
-            return new JoinOutcome.Failed(new(FailureKind.Leaving, "this worker is shutting down"));
+            return new JoinOutcome.Failed(new Failure(FailureKind.Leaving, "this worker is shutting down"));
         return new JoinOutcome.Failed(lastFailure);
     }
 
@@ -182,8 +194,8 @@ internal sealed class LateJoin(
         if (peers is [{ Pong.IsSuccess: false } first, ..])
             return first.Pong.Failure;
         if (context.Peers.Count == 0)
-            return new(FailureKind.Unreachable, "this worker has no peers");
-        return new(FailureKind.TimedOut, "the timeout has expired");
+            return new Failure(FailureKind.Unreachable, "this worker has no peers");
+        return new Failure(FailureKind.TimedOut, "the timeout has expired");
     }
 
     private static IEnumerable<Candidate> CandidatesAmong(SurveyedPeer[] peers, bool isOptional)
@@ -195,7 +207,7 @@ internal sealed class LateJoin(
             if (!peer.Pong.IsSuccess)
                 attempts--;
             if (attempts > 0)
-                yield return new(peer.Id, peer.Pong, attempts);
+                yield return new Candidate(peer.Id, peer.Pong, attempts);
         }
     }
 

@@ -7,6 +7,11 @@ using Dpwa.Transport.Wire;
 namespace Dpwa.Run.StateTransfer;
 
 /// <summary>Describes a model and its run to a joining worker, a relay that keeps the run, or <c>dpwa pull</c>.</summary>
+/// <remarks>
+/// A receiver fetches the manifest before the weights, to decide whether it wants them. The manifest includes the
+/// layout, so a relay can store a model without having the program that defines it. All sizes in it are untrusted, and
+/// are limited when they are read.
+/// </remarks>
 /// <param name="Offer">Its progress. In a relay, that of the last whole copy, which alone refreshes moving averages.</param>
 /// <param name="Sequence">The number of the snapshot to fetch; 0 for the newest.</param>
 /// <param name="Infinite">The name of a tensor with infinities, which snapshots hide; empty if there is none.</param>
@@ -14,8 +19,23 @@ namespace Dpwa.Run.StateTransfer;
 /// <param name="Run">Its run.</param>
 internal sealed record Manifest(ModelOffer Offer, ulong Sequence, string Infinite, ParameterLayout Layout, RunDescription Run)
 {
+    /// <summary>The maximum size of an encoded manifest.</summary>
     private const int MaxBytes = 16 << 20;
+
+    /// <summary>The maximum number of dimensions of a tensor.</summary>
     private const int MaxDimensions = 64;
+
+    /// <summary>The maximum number of elements of any model.</summary>
+    private const long MaxElements = 1L << 40;
+
+    /// <summary>The number of elements that even the shortest manifest may describe.</summary>
+    private const long BaseElements = 1L << 33;
+
+    /// <summary>The further elements that each byte of a manifest allows.</summary>
+    private const long ElementsPerByte = 1L << 25;
+
+    /// <summary>The room in the buffer for the flags, the offer and the other short fields.</summary>
+    private const int FixedFieldBytes = 1024;
 
     /// <summary>Whether the model is a relay's, and no connected worker of its run has a model.</summary>
     public bool IsOrphaned { get; init; }
@@ -37,9 +57,13 @@ internal sealed record Manifest(ModelOffer Offer, ulong Sequence, string Infinit
         bool wasStoppedByUser = reader.Flag();
         try
         {
-            var manifest = new Manifest(
-                ModelOffer.Read(ref reader), reader.Fixed<ulong>(), reader.Text(), ReadLayout(ref reader), RunDescription.TryRead(reader)!);
-            return manifest.Run is null ? null : manifest with { IsOrphaned = isOrphaned, WasStoppedByUser = wasStoppedByUser };
+            var offer = ModelOffer.Read(ref reader);
+            ulong sequence = reader.Fixed<ulong>();
+            string infinite = reader.Text();
+            ParameterLayout layout = ReadLayout(ref reader);
+            if (RunDescription.TryRead(reader) is not { } run)
+                return null;
+            return new Manifest(offer, sequence, infinite, layout, run) { IsOrphaned = isOrphaned, WasStoppedByUser = wasStoppedByUser };
         }
         catch (Exception e) when (e is ArgumentException or OverflowException)
         {
@@ -51,13 +75,15 @@ internal sealed record Manifest(ModelOffer Offer, ulong Sequence, string Infinit
 
     public byte[] Encode()
     {
-        byte[] bytes = new byte[1024 + WireWriter.MaxBytes(Infinite) + 2 * Layout.EncodedLength];
+        byte[] bytes = new byte[FixedFieldBytes + WireWriter.MaxBytes(Infinite) + 2 * Layout.EncodedLength];
         var writer = new WireWriter(bytes);
         writer.Flag(IsOrphaned);
         writer.Flag(WasStoppedByUser);
         Offer.Write(ref writer);
         writer.Fixed(Sequence);
         writer.Text(Infinite);
+
+        // The piece size is sent in units of the alignment, minus one, so that no value on the wire means a size of zero.
         writer.Number(Layout.PieceSize / ParameterLayout.Alignment - 1);
         TensorInfo[] tensors = [.. Layout.Tensors.Select(tensor => tensor.Whole).Distinct()];
         writer.Number(tensors.Length);
@@ -77,10 +103,12 @@ internal sealed record Manifest(ModelOffer Offer, ulong Sequence, string Infinit
     private static ParameterLayout ReadLayout(ref WireReader reader)
     {
         // Each GiB becomes a tensor of the layout, so a short manifest must not describe a huge model.
-        long maxElements = Math.Min(1L << 40, (1L << 33) + ((long)reader.Rest.Length << 25));
+        long maxElements = Math.Min(MaxElements, BaseElements + reader.Rest.Length * ElementsPerByte);
         int pieceSize = ParameterLayout.Alignment * (1 + (int)reader.Number(ushort.MaxValue));
+
         List<TensorInfo> tensors = [];
-        for (long left = reader.Number(MaxBytes), elements = 0; left > 0 && !reader.HasFailed; left--)
+        long elements = 0;
+        for (long left = reader.Number(MaxBytes); left > 0 && !reader.HasFailed; left--)
         {
             string name = reader.RawText();
             long[] shape = new long[reader.Number(MaxDimensions)];
@@ -92,6 +120,6 @@ internal sealed record Manifest(ModelOffer Offer, ulong Sequence, string Infinit
                 tensors.AddRange(ParameterLayout.Split(tensor));
         }
 
-        return new(tensors) { PieceSize = pieceSize };
+        return new ParameterLayout(tensors) { PieceSize = pieceSize };
     }
 }

@@ -7,6 +7,11 @@ using Dpwa.Run.Replicas;
 namespace Dpwa.Run.StateTransfer;
 
 /// <summary>Collects the inputs about a peer's model for <see cref="Staleness"/> and the <see cref="OutlierFilter"/>.</summary>
+/// <remarks>
+/// The policies know nothing about the cluster. This class gives them the number of live workers, the duration of steps
+/// and swaps, and the time since two workers last met. A <i>swap</i> is an exchange of whole models, and the
+/// <i>slack</i> is the number of steps by which a model may normally lag. The class has no state of its own.
+/// </remarks>
 internal sealed class ModelComparison(WorkerContext context, Heartbeats heartbeats, ReplicaClock clock, WorkerPolicies policies)
 {
     /// <summary>The number of swaps for which two workers may miss each other by chance.</summary>
@@ -24,8 +29,10 @@ internal sealed class ModelComparison(WorkerContext context, Heartbeats heartbea
         // A worker that has loaded weights keeps away from its peers on purpose.
         if (!allowsLag && own.Loads == theirs.Version.Loads && WereParted(ownLedger, theirLedger))
             return Reunion.Decide(ownLedger, theirLedger);
-        return Staleness.Decide(
-            new(own, ownLedger, clock.Grace), new(theirs.Version, theirLedger, theirs.Grace), Pace, context.Options, allowsLag);
+
+        var ownHistory = new ModelHistory(own, ownLedger, clock.Grace);
+        var peerHistory = new ModelHistory(theirs.Version, theirLedger, theirs.Grace);
+        return Staleness.Decide(ownHistory, peerHistory, Pace, context.Options, allowsLag);
     }
 
     /// <summary>Returns true if an outage has kept two models apart for so long that only one of them should go on.</summary>
@@ -37,27 +44,33 @@ internal sealed class ModelComparison(WorkerContext context, Heartbeats heartbea
             return true;
 
         // Swaps over a slow link bring so much work at once that even neighbors with a fast one are far apart.
-        double swap = context.Peers.Ids.Max(peer => context.Peers.Record(peer)?.SwapSeconds) ?? 0;
-        if (swap == 0)
+        double slowestSwapSeconds = context.Peers.Ids.Max(peer => context.Peers.Record(peer)?.SwapSeconds) ?? 0;
+        if (slowestSwapSeconds == 0)
             return false;
-        long apart = Math.Min(own.WorkUnknownTo(theirLedger), theirLedger.WorkUnknownTo(own));
+        long stepsApart = Math.Min(own.WorkUnknownTo(theirLedger), theirLedger.WorkUnknownTo(own));
 
         // An average keeps the work of both sides, so it is better after a short outage, and on a link that flaps.
-        if (apart <= SlacksOfLongOutage * Staleness.SlackPerWorker(Pace, context.Options))
+        if (stepsApart <= SlacksOfLongOutage * Staleness.SlackPerWorker(Pace, context.Options))
             return false;
-        return apart * policies.StepTime.TotalSeconds > UsualSwapsApart * Pace.Workers * swap;
+        return stepsApart * policies.StepTime.TotalSeconds > UsualSwapsApart * Pace.Workers * slowestSwapSeconds;
     }
 
     /// <summary>Returns the outlier filter's context for a model that includes the models of <paramref name="peers"/>.</summary>
     public OutlierEvidence EvidenceFor(in ModelInfo theirs, params ReadOnlySpan<ulong> peers)
     {
-        // Divide by the number of peers: a worker meets each one only that often, and other peers mix their models in
-        // between.
-        double own = clock.Version.Clock;
+        double ownClock = clock.Version.Clock;
         long step = clock.Step;
-        double apart = Math.Abs(theirs.Clock - own);
+        double stepsApart = Math.Abs(theirs.Clock - ownClock);
         foreach (ulong peer in peers)
-            apart = Math.Max(apart, (step - (context.Peers.Record(peer)?.MetInStep ?? step)) / Math.Max(1.0, context.Peers.Count));
-        return new(theirs.Sender, apart, theirs.Clock / Math.Max(1, own), policies.HasJumped) { PeerHasJumped = theirs.HasJumped };
+        {
+            // The more peers a worker has, the more rarely it meets each one. But the others mix the two models in between,
+            // so the steps since the last meeting are divided by the number of peers.
+            long lastMetInStep = context.Peers.Record(peer)?.MetInStep ?? step;
+            double unmixedSteps = (step - lastMetInStep) / Math.Max(1.0, context.Peers.Count);
+            stepsApart = Math.Max(stepsApart, unmixedSteps);
+        }
+
+        double clockRatio = theirs.Clock / Math.Max(1, ownClock);
+        return new OutlierEvidence(theirs.Sender, stepsApart, clockRatio, policies.HasJumped) { PeerHasJumped = theirs.HasJumped };
     }
 }

@@ -14,6 +14,12 @@ namespace Dpwa.Run.StateTransfer;
 /// Continues a run from the model that the relay keeps. A <see cref="LateJoin"/> tries this last, when no peer has provided a
 /// model, for example because all machines of the run were preempted.
 /// </summary>
+/// <remarks>
+/// Each attempt fetches the relay's <see cref="Manifest"/>, and checks that it describes the same run and experiment,
+/// and that no rollback would be undone (see <see cref="RollbackCheck"/>). The <see cref="JoinCopier"/> then copies the
+/// model if it is newer. A run is <i>orphaned</i> if none of its connected workers has a model. Transient failures are
+/// retried only while the relay has the only model.
+/// </remarks>
 internal sealed class RelayResume(
     WorkerContext context, ITransport transport, Heartbeats heartbeats, ReplicaClock clock, RunEntry entry, JoinCopier copier)
 {
@@ -55,82 +61,84 @@ internal sealed class RelayResume(
     private async ValueTask<JoinOutcome> AskOnceAsync()
     {
         if (context.Peers.Relay is not { Keeps: true, Record: var relay })
-            return new JoinOutcome.Failed(new(FailureKind.Unreachable, "that does not respond"));
-        (Failure failure, Manifest? kept) = await Manifest.FetchAsync(transport, relay).ConfigureAwait(false);
-        if (kept is null)
+            return new JoinOutcome.Failed(new Failure(FailureKind.Unreachable, "that does not respond"));
+        (Failure failure, Manifest? manifest) = await Manifest.FetchAsync(transport, relay).ConfigureAwait(false);
+        if (manifest is null)
             return new JoinOutcome.Failed(failure);
 
         // A program can train several times, and the relay may keep an earlier or a later one of its runs.
-        if (heartbeats.Id.HasOtherNumberThan(kept.Stamp.Run))
+        if (heartbeats.Id.HasOtherNumberThan(manifest.Stamp.Run))
         {
-            if (heartbeats.Id.Precedes(kept.Stamp.Run))
-                context.Log.Visible.Once("later run")?.RelayKeepsLaterRun(kept.Offer.Run);
+            if (heartbeats.Id.Precedes(manifest.Stamp.Run))
+                context.Log.Visible.Once("later run")?.RelayKeepsLaterRun(manifest.Offer.Run);
             return new JoinOutcome.Skipped();
         }
 
-        if (heartbeats.Stamp.ConflictWith(kept.Stamp) is { } conflict)
-            return OutcomeOfConflict(kept, conflict);
-        if (kept.IsOrphaned)
+        if (heartbeats.Stamp.ConflictWith(manifest.Stamp) is { } conflict)
+            return OutcomeOfConflict(manifest, conflict);
+        if (manifest.IsOrphaned)
         {
-            if (entry.Experiment.RefusalBy(kept) is { } refusal)
+            if (entry.Experiment.RefusalBy(manifest) is { } refusal)
                 return new JoinOutcome.Refused(refusal);
-            entry.Experiment.Accept(kept.Run.Fingerprints, isLive: false);
+            entry.Experiment.Accept(manifest.Run.Fingerprints, isLive: false);
         }
 
-        return await ResumeAsync(relay, kept).ConfigureAwait(false);
+        return await ResumeAsync(relay, manifest).ConfigureAwait(false);
     }
 
-    private JoinOutcome OutcomeOfConflict(Manifest kept, RefusalReason conflict)
+    private JoinOutcome OutcomeOfConflict(Manifest manifest, RefusalReason conflict)
     {
         // If the run has live workers, they reject a worker that does not fit them.
-        if (!kept.IsOrphaned)
+        if (!manifest.IsOrphaned)
             return new JoinOutcome.Skipped();
-        string how = conflict == RefusalReason.OtherModel ? "has another model" : heartbeats.Stamp.Terms.DifferenceOf(kept.Stamp.Terms);
-        return new JoinOutcome.Failed(new(FailureKind.OtherRun, $"the run that the relay keeps {how}"));
+        string how = conflict == RefusalReason.OtherModel
+            ? "has another model"
+            : heartbeats.Stamp.Terms.DifferenceOf(manifest.Stamp.Terms);
+        return new JoinOutcome.Failed(new Failure(FailureKind.OtherRun, $"the run that the relay keeps {how}"));
     }
 
     /// <summary>Decides between the relay's model and the weights that the program has loaded.</summary>
-    private async ValueTask<JoinOutcome> ResumeAsync(PeerRecord relay, Manifest kept)
+    private async ValueTask<JoinOutcome> ResumeAsync(PeerRecord relay, Manifest manifest)
     {
-        heartbeats.Identity.SkipTo(kept.Offer.Run);
+        heartbeats.Identity.SkipTo(manifest.Offer.Run);
         Response<ModelInfo> pong = await new Ping().SendAsync(transport, relay).ConfigureAwait(false);
         if (!pong.IsSuccess)
             return new JoinOutcome.Failed(pong.Failure);
-        if (RollbackRefusal(kept, pong.Value) is { } refusal)
+        if (RollbackRefusal(manifest, pong.Value) is { } refusal)
             return new JoinOutcome.Refused(refusal);
 
         // If the run began from a checkpoint, each replacement machine loads that again. Even a small lead of the relay is then
         // worth a copy, or short-lived machines would repeat the same steps forever.
-        bool isPastOrigin = entry.Rollback.HasLoaded(kept.Run.Origin) && pong.Value.Work > clock.Info.Work + Staleness.FewSteps;
-        Manifest? orphan = kept.IsOrphaned ? kept : null;
+        bool isPastOrigin = entry.Rollback.HasLoaded(manifest.Run.Origin) && pong.Value.Work > clock.Info.Work + Staleness.FewSteps;
+        Manifest? orphan = manifest.IsOrphaned ? manifest : null;
         JoinOutcome outcome = isPastOrigin && !IsPeerAhead
             ? await copier.CopyAsync(relay, orphan).ConfigureAwait(false)
             : await copier.CopyIfNewerAsync(relay, pong, orphan).ConfigureAwait(false);
 
         // The run's earlier workers are known to be gone. Waiting for those with lower ranks would cost checkpoints.
-        if (kept is { IsOrphaned: true, Offer.IsFinal: false })
+        if (manifest is { IsOrphaned: true, Offer.IsFinal: false })
             heartbeats.History.ForgetRestored();
         return outcome;
     }
 
     /// <summary>Returns why the relay's model or this worker's checkpoint would undo a rollback; null if neither would.</summary>
-    private string? RollbackRefusal(Manifest kept, in ModelInfo model)
+    private string? RollbackRefusal(Manifest manifest, in ModelInfo model)
     {
         if (IsPeerAhead)
             return null;
 
         // After a rollback, a program that loads the newest checkpoint finds one that the abandoned run has left.
         ModelInfo own = clock.Info;
-        bool wouldWin = Staleness.IsWorthCopy(model.Clock, model.Work, own.Clock, own.Work);
-        if (wouldWin && entry.Rollback.IsForeignTo(kept.Run.Origin))
+        bool isCheckpointFarAhead = Staleness.IsWorthCopy(model.Clock, model.Work, own.Clock, own.Work);
+        if (isCheckpointFarAhead && entry.Rollback.IsForeignTo(manifest.Run.Origin))
         {
             return "the program has loaded a checkpoint of another run, which would replace this one's model. After a rollback, move the "
                 + "later checkpoints of the abandoned run away";
         }
 
-        if (!entry.Rollback.IsUndoneBy(kept.Run.Origin))
+        if (!entry.Rollback.IsUndoneBy(manifest.Run.Origin))
             return null;
-        if (model.Work <= own.Work && !kept.Offer.IsFinal)
+        if (model.Work <= own.Work && !manifest.Offer.IsFinal)
             return null;
         (string loaded, string newer) = entry.Rollback.Choice!.Value;
         return $"the program has loaded {loaded} although {newer} is newer, and the relay's model would undo that rollback. "

@@ -27,8 +27,13 @@ internal sealed partial class RollbackCheck(WorkerContext context)
 {
     public const string Remedy = "To roll back to the checkpoint, start a new run from it: add '--run NAME' on every machine";
 
-    private ulong _loaded;
+    /// <summary>The ID of the checkpoint that the program has loaded; 0 if there is none.</summary>
+    private ulong _loadedId;
+
+    /// <summary>The steps in the newest checkpoint that the user has passed over.</summary>
     private long _newestWork;
+
+    /// <summary>Whether the loaded checkpoint was written in another cluster, or under another run name.</summary>
     private bool _isOfOtherRun;
 
     /// <summary>The ID of the checkpoint from which the run began; 0 if there is none.</summary>
@@ -43,21 +48,21 @@ internal sealed partial class RollbackCheck(WorkerContext context)
     /// <summary>Notes the checkpoint that the program has loaded. One from another run is the origin of this one.</summary>
     public void Load(string state, CheckpointSource source)
     {
-        _loaded = NameHash.Of(state);
+        _loadedId = NameHash.Of(state);
         Choice = null;
         _newestWork = 0;
         _isOfOtherRun = source.Scope != Scope;
         if (_isOfOtherRun)
-            Origin = _loaded;
+            Origin = _loadedId;
     }
 
     /// <summary>Identifies a checkpoint by its steps, unless it had a state of Dpwa.</summary>
     public void LoadSteps(double steps)
     {
-        if (_loaded != 0)
+        if (_loadedId != 0)
             return;
-        _loaded = BitConverter.DoubleToUInt64Bits(steps);
-        Origin = _loaded;
+        _loadedId = BitConverter.DoubleToUInt64Bits(steps);
+        Origin = _loadedId;
     }
 
     /// <summary>Compares the loaded checkpoint with one that lies beside it, and was completed at a time in UTC.</summary>
@@ -68,7 +73,7 @@ internal sealed partial class RollbackCheck(WorkerContext context)
         if (NameOfLatest().IsMatch(loaded.Name) || AreNamedByRank(loaded, other))
             return;
 
-        // The last worker may have written it while this program was loading.
+        // A checkpoint that was completed after this program started is not one that the user has passed over.
         using var program = Process.GetCurrentProcess();
         if (writtenAt >= program.StartTime.ToUniversalTime())
             return;
@@ -83,13 +88,13 @@ internal sealed partial class RollbackCheck(WorkerContext context)
     public bool IsForeignTo(ulong origin) => _isOfOtherRun && origin != 0 && !HasLoaded(origin);
 
     /// <summary>Returns true if the program has loaded the checkpoint with this ID; otherwise, false.</summary>
-    public bool HasLoaded(ulong checkpoint) => _loaded != 0 && checkpoint == _loaded;
+    public bool HasLoaded(ulong checkpoint) => _loadedId != 0 && checkpoint == _loadedId;
 
     /// <summary>Ends the check. If no model was ahead of a chosen checkpoint, the run begins again from that.</summary>
     public void End(bool isFurthest)
     {
         if (isFurthest && Choice is not null)
-            Origin = _loaded;
+            Origin = _loadedId;
         Choice = null;
         _isOfOtherRun = false;
     }

@@ -15,7 +15,11 @@ namespace Dpwa.Run.StateTransfer;
 internal sealed record RunDescription(
     RunStamp Stamp, RecordMessage Record, Fingerprint[] Fingerprints, string Schedules = "", string History = "")
 {
+    /// <summary>The maximum number of hashes in <see cref="Datasets"/>.</summary>
     public const int MaxDatasets = 128;
+
+    /// <summary>The room in the buffer for the stamp, the origin and the lengths of the lists.</summary>
+    private const int FixedFieldBytes = 255;
 
     /// <inheritdoc cref="DataCheck.Datasets"/>
     public StableHash[] Datasets { get; init; } = [];
@@ -30,22 +34,26 @@ internal sealed record RunDescription(
         var fingerprints = new Fingerprint[reader.Number(Fingerprint.MaxCount)];
         foreach (ref Fingerprint fingerprint in fingerprints.AsSpan())
             fingerprint = Fingerprint.Read(ref reader);
+
         var datasets = new StableHash[reader.Number(MaxDatasets)];
         foreach (ref StableHash dataset in datasets.AsSpan())
             dataset = reader.Fixed<StableHash>();
+
         string schedules = reader.RawText();
         string history = reader.RawText();
         ulong origin = reader.Fixed<ulong>();
         if (RecordFormat.TryDecode(reader.Rest) is not { } record)
             return null;
-        return new(stamp, record, fingerprints, schedules, history) { Datasets = datasets, Origin = origin };
+        return new RunDescription(stamp, record, fingerprints, schedules, history) { Datasets = datasets, Origin = origin };
     }
 
     public byte[] Encode()
     {
-        int sampled = Fingerprints.Sum(one => WireWriter.MaxBytes(one.Name) + sizeof(float) * (1 + one.Values.Length));
-        int hashed = 2 * sizeof(uint) * Datasets.Length;
-        byte[] bytes = new byte[byte.MaxValue + sampled + hashed + WireWriter.MaxBytes(Schedules) + WireWriter.MaxBytes(History)];
+        int fingerprintBytes = Fingerprints.Sum(one => WireWriter.MaxBytes(one.Name) + sizeof(float) * (1 + one.Values.Length));
+        int datasetBytes = 2 * sizeof(uint) * Datasets.Length;
+        int textBytes = WireWriter.MaxBytes(Schedules) + WireWriter.MaxBytes(History);
+        byte[] bytes = new byte[FixedFieldBytes + fingerprintBytes + datasetBytes + textBytes];
+
         var writer = new WireWriter(bytes);
         Stamp.Write(ref writer);
         writer.Number(Fingerprints.Length);

@@ -5,14 +5,24 @@ using Dpwa.Transport;
 
 namespace Dpwa.Run.StateTransfer;
 
-/// <summary>The one way into a run: it describes this worker's run, and applies the description from any source.</summary>
+/// <summary>Describes this worker's run to others, and makes this worker continue a run that another source describes.</summary>
+/// <remarks>
+/// Weights alone are not enough to continue a run. Peers, relays and checkpoints all provide the rest as a
+/// <see cref="RunDescription"/>, which <see cref="Describe"/> creates and <see cref="Apply"/> takes over. The program's
+/// own state travels in it as text that the engine does not interpret. The adapter provides that text with
+/// <see cref="Publish"/>, and collects what has arrived with <see cref="Take"/>. A background fetch may deliver text at
+/// any time, so it is handed over atomically.
+/// </remarks>
 internal sealed class RunEntry(WorkerContext context, ITransport transport, Heartbeats heartbeats, ReplicaClock clock, DataCheck data)
 {
     /// <summary>The maximum length of a <see cref="ProgramPart"/>.</summary>
-    private const int MaxLength = 1 << 20;
+    private const int MaxPartLength = 1 << 20;
 
-    private readonly string[] _own = ["", ""];
-    private readonly string?[] _received = [null, null];
+    /// <summary>The text that this worker passes on, indexed by <see cref="ProgramPart"/>.</summary>
+    private readonly string[] _ownParts = ["", ""];
+
+    /// <summary>The text that the program has yet to take, with the same indices.</summary>
+    private readonly string?[] _receivedParts = [null, null];
 
     public ExperimentCheck Experiment { get; } = new(context, heartbeats, data);
 
@@ -23,16 +33,18 @@ internal sealed class RunEntry(WorkerContext context, ITransport transport, Hear
 
     /// <summary>Whether a live peer's description is worth a round trip. A bare loop without a token has no use for it.</summary>
     public bool NeedsDescription =>
-        context.Options.HasToken || Experiment.Published.Length > 0 || _own[(int)ProgramPart.Schedules] is not "";
+        context.Options.HasToken || Experiment.Published.Length > 0 || _ownParts[(int)ProgramPart.Schedules] is not "";
 
-    public bool HasSchedules => Volatile.Read(ref _received[(int)ProgramPart.Schedules]) is not null;
+    public bool HasSchedules => Volatile.Read(ref _receivedParts[(int)ProgramPart.Schedules]) is not null;
 
     /// <summary>Sets a part of the program's state. One that is too large is not passed on.</summary>
-    public void Publish(ProgramPart part, string text) => Volatile.Write(ref _own[(int)part], text.Length <= MaxLength ? text : "");
+    public void Publish(ProgramPart part, string text) =>
+        Volatile.Write(ref _ownParts[(int)part], text.Length <= MaxPartLength ? text : "");
 
     /// <summary>Returns the part that has arrived since the last call, which is untrusted; null if none has.</summary>
-    public string? Take(ProgramPart part) => Interlocked.Exchange(ref _received[(int)part], null);
+    public string? Take(ProgramPart part) => Interlocked.Exchange(ref _receivedParts[(int)part], null);
 
+    /// <summary>Returns the description of this worker's run.</summary>
     /// <param name="isForCheckpoint">true to leave out what the program saves itself, and the identity of a run that cannot resume.</param>
     public RunDescription Describe(bool isForCheckpoint = false)
     {
@@ -46,8 +58,8 @@ internal sealed class RunEntry(WorkerContext context, ITransport transport, Hear
         return run with
         {
             Record = run.Record with { MainState = heartbeats.View.MainState },
-            Schedules = _own[(int)ProgramPart.Schedules],
-            History = _own[(int)ProgramPart.History],
+            Schedules = _ownParts[(int)ProgramPart.Schedules],
+            History = _ownParts[(int)ProgramPart.History],
         };
     }
 
@@ -61,6 +73,7 @@ internal sealed class RunEntry(WorkerContext context, ITransport transport, Hear
         heartbeats.Identity.CountVote(run.Stamp.Method.Saved);
         foreach (StableHash dataset in run.Datasets)
             data.Remember(dataset);
+
         Receive(ProgramPart.History, run.History);
         if (hasWeights)
             Receive(ProgramPart.Schedules, run.Schedules);
@@ -68,7 +81,10 @@ internal sealed class RunEntry(WorkerContext context, ITransport transport, Hear
             Rollback.Origin = run.Origin;
         if (isLive)
             return;
-        heartbeats.History.Resume(run.Stamp.Run.IsResumable ? run.Stamp.Run.Value : 0, run.Record.Age);
+
+        // The run has no workers whose heartbeats could tell its ID, its age and its end, so these come from the description.
+        uint resumedId = run.Stamp.Run.IsResumable ? run.Stamp.Run.Value : 0;
+        heartbeats.History.Resume(resumedId, run.Record.Age);
         clock.Final = run.Record.Entries.Select(one => one.Entry.Announced).FirstOrDefault();
         if (run.Record.Stop is { } stop)
             heartbeats.Publish(stop);
@@ -77,7 +93,7 @@ internal sealed class RunEntry(WorkerContext context, ITransport transport, Hear
     /// <summary>Fetches the schedules and the origin of a peer whose model has replaced a stale one, in the background.</summary>
     public void BeginFetch(ulong id)
     {
-        bool isNeeded = _own[(int)ProgramPart.Schedules] is not "" || context.Peers.Relay is { Keeps: true };
+        bool isNeeded = _ownParts[(int)ProgramPart.Schedules] is not "" || context.Peers.Relay is { Keeps: true };
         if (!isNeeded || context.Peers.Record(id) is not { } peer)
             return;
         context.RunInBackground(async () =>
@@ -97,6 +113,6 @@ internal sealed class RunEntry(WorkerContext context, ITransport transport, Hear
         if (string.IsNullOrEmpty(text))
             return;
         Publish(part, text);
-        Volatile.Write(ref _received[(int)part], text);
+        Volatile.Write(ref _receivedParts[(int)part], text);
     }
 }

@@ -17,9 +17,14 @@ namespace Dpwa.Run.StateTransfer;
 internal readonly record struct Fetched(Failure Failure, ModelInfo Info = default, IncomingPayload? Body = null);
 
 /// <summary>Fetches a peer's snapshot, or a fragment of it, into a spare snapshot of this worker. It makes one call at a time.</summary>
+/// <remarks>
+/// This is the counterpart of <see cref="SnapshotServer"/>. A response begins with the description and the ledger of
+/// the model. The client checks them before it accepts the body, and returns transport errors as failures. It never
+/// retries; for large models, <see cref="Download"/> adds that.
+/// </remarks>
 internal sealed class SnapshotClient(ITransport transport, Replica replica)
 {
-    private readonly Ledger _announced = new();
+    private readonly Ledger _unvalidatedLedger = new();
 
     /// <summary>The ledger of the last model that has begun to arrive.</summary>
     public Ledger Ledger { get; } = new();
@@ -33,7 +38,7 @@ internal sealed class SnapshotClient(ITransport transport, Replica replica)
     {
         using ResponseLease response = await transport.AskAsync(peer, request).ConfigureAwait(false);
         if (response.Failure.Exists)
-            return new(response.Failure);
+            return new Fetched(response.Failure);
 
         ICall call = response.Call!;
         ByteRange range = request.RangeIn(replica.Layout)!.Value;
@@ -41,11 +46,12 @@ internal sealed class SnapshotClient(ITransport transport, Replica replica)
         Failure failure;
         try
         {
-            ModelInfo info = Accept(call, request, range.Length);
-            body = (into ?? replica.TryRent())?.Expect(range) ?? throw call.Abort(NoMemory(call.PeerName));
+            ModelInfo info = ReadAndValidate(call, request, range.Length);
+            IncomingPayload memory = into ?? replica.TryRent() ?? throw call.Abort(NoMemory(call.PeerName));
+            body = memory.Expect(range);
             failure = await call.Transfer.CopyAsync(outgoing: null, body, range, info.Sequence).ConfigureAwait(false);
             if (!failure.Exists)
-                return new(default, info, body);
+                return new Fetched(Failure: default, info, body);
         }
         catch (TransportException e)
         {
@@ -54,7 +60,7 @@ internal sealed class SnapshotClient(ITransport transport, Replica replica)
 
         if (into is null)
             body?.Dispose();
-        return new(failure);
+        return new Fetched(failure);
     }
 
     /// <summary>Fetches the hashes of the pieces in a fragment, and appends them to a list.</summary>
@@ -65,7 +71,7 @@ internal sealed class SnapshotClient(ITransport transport, Replica replica)
 
         ModelInfo Read(ICall call, byte[] body)
         {
-            ModelInfo info = Accept(call, request, bytes);
+            ModelInfo info = ReadAndValidate(call, request, bytes);
             hashes.AddRange(MemoryMarshal.Cast<byte, PieceHash>(body.AsSpan()));
             return info;
         }
@@ -77,17 +83,18 @@ internal sealed class SnapshotClient(ITransport transport, Replica replica)
 
     /// <summary>Reads a response, and returns the description of its model if the body may be received.</summary>
     /// <exception cref="TransportException">It may not, and the connection has been aborted.</exception>
-    private ModelInfo Accept(ICall call, in FetchRequest request, long bytes)
+    private ModelInfo ReadAndValidate(ICall call, in FetchRequest request, long bytes)
     {
-        ModelInfo info = SnapshotMessage.Read(call, _announced).Model;
+        ModelInfo info = SnapshotMessage.Read(call, _unvalidatedLedger).Model;
         RunStamp.RequireModel(call, replica.Layout);
         if (request.Sequence != 0 && request.Sequence != info.Sequence)
             throw call.Violation("sent different parameters than were requested");
+
         ulong length = call.Message.Envelope.BodyLength;
         if (length != (ulong)bytes)
             throw call.Violation($"announced a body of {length:N0} bytes; expected {bytes:N0}");
 
-        Ledger.CopyFrom(_announced);
+        Ledger.CopyFrom(_unvalidatedLedger);
         return info;
     }
 }

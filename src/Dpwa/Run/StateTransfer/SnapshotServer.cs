@@ -7,6 +7,12 @@ using Dpwa.Transport.Wire;
 namespace Dpwa.Run.StateTransfer;
 
 /// <summary>Answers fetches: sends the newest snapshot, or the one that a request names, whole or as a fragment.</summary>
+/// <remarks>
+/// Workers and relays both serve their models with this class, and several requests may be answered concurrently. A
+/// snapshot is leased while it is being sent, so that its memory is not reused. Each leased version occupies as much
+/// memory as the model. The server therefore limits both the receivers and the versions, and refuses further requests
+/// as busy. Between the fragments of one download, <see cref="PinnedSnapshots"/> holds the lease.
+/// </remarks>
 /// <param name="context">This worker.</param>
 /// <param name="replica">The shared state.</param>
 /// <param name="clock">Its history.</param>
@@ -16,7 +22,7 @@ internal sealed class SnapshotServer(WorkerContext context, Replica replica, Rep
     private readonly Lock _lock = new();
 
     /// <summary>The numbers of the snapshots that are being sent, one for each receiver.</summary>
-    private readonly List<ulong> _serving = [];
+    private readonly List<ulong> _sequencesBeingSent = [];
 
     /// <summary>The number of versions that are sent at a time. Slow receivers must not hold the memory that exchanges need.</summary>
     public int MaxVersions { get; set; } = 2;
@@ -39,7 +45,7 @@ internal sealed class SnapshotServer(WorkerContext context, Replica replica, Rep
 
     public async ValueTask AnswerAsync(ICall call, FetchRequest request)
     {
-        using Snapshot? snapshot = TryBegin(call.Message.Sender, request, out RefusalReason reason);
+        using Snapshot? snapshot = TryBeginServing(call.Message.Sender, request, out RefusalReason reason);
         if (snapshot is null)
         {
             call.Refuse(reason);
@@ -52,6 +58,7 @@ internal sealed class SnapshotServer(WorkerContext context, Replica replica, Rep
             // model again.
             if (request is { Purpose: FetchPurpose.Copy, Sequence: 0 } && call.Record is not null && clock.Version.Lineage == 0)
                 clock.JoinLineage(lineage: 0, call.Message.Incarnation);
+
             ByteRange range = request.RangeIn(replica.Layout)!.Value;
             SnapshotMessage message = Describe(snapshot);
             if (request.WantsHashes)
@@ -66,7 +73,7 @@ internal sealed class SnapshotServer(WorkerContext context, Replica replica, Rep
         finally
         {
             lock (_lock)
-                _serving.Remove(snapshot.Sequence);
+                _sequencesBeingSent.Remove(snapshot.Sequence);
         }
     }
 
@@ -74,8 +81,8 @@ internal sealed class SnapshotServer(WorkerContext context, Replica replica, Rep
     private SnapshotMessage Describe(Snapshot snapshot)
     {
         if (snapshot.IsAnchor)
-            return new(WithLineage(clock.Info with { Sequence = snapshot.Sequence }), clock.AnchorLedger());
-        return new(WithLineage(clock.InfoOf(snapshot, context.Now)), snapshot.Ledger);
+            return new SnapshotMessage(WithLineage(clock.Info with { Sequence = snapshot.Sequence }), clock.AnchorLedger());
+        return new SnapshotMessage(WithLineage(clock.InfoOf(snapshot, context.Now)), snapshot.Ledger);
     }
 
     /// <summary>Adds the worker's lineage to the description of a snapshot that was published before it had one.</summary>
@@ -87,7 +94,7 @@ internal sealed class SnapshotServer(WorkerContext context, Replica replica, Rep
     }
 
     /// <summary>Leases the requested snapshot, and counts it as being sent. Returns null and a reason if it cannot be sent.</summary>
-    private Snapshot? TryBegin(ulong peer, in FetchRequest request, out RefusalReason reason)
+    private Snapshot? TryBeginServing(ulong peer, in FetchRequest request, out RefusalReason reason)
     {
         using Snapshot? newest = replica.LeaseNewest();
         using Snapshot? pinned = Pinned.Lease(request.Sequence);
@@ -97,7 +104,7 @@ internal sealed class SnapshotServer(WorkerContext context, Replica replica, Rep
             reason = wanted is null ? RefusalReason.NotReady : Admit(peer, request, wanted);
             if (reason != RefusalReason.None)
                 return null;
-            _serving.Add(wanted!.Sequence);
+            _sequencesBeingSent.Add(wanted!.Sequence);
             return wanted.Lease();
         }
     }
@@ -135,8 +142,10 @@ internal sealed class SnapshotServer(WorkerContext context, Replica replica, Rep
         double slots = context.Options.MaxServes;
         if (context.Peers.Find(sender) is null)
             slots /= 2;
-        if (_serving.Count >= slots)
+        if (_sequencesBeingSent.Count >= slots)
             return false;
-        return _serving.Count < MaxVersions || _serving.Contains(snapshot) || _serving.Distinct().Count() < MaxVersions;
+        if (_sequencesBeingSent.Count < MaxVersions || _sequencesBeingSent.Contains(snapshot))
+            return true;
+        return _sequencesBeingSent.Distinct().Count() < MaxVersions;
     }
 }

@@ -6,6 +6,11 @@ using static System.FormattableString;
 namespace Dpwa.Run.Training;
 
 /// <summary>Applies the <see cref="ScalingRule"/> to the live workers, and says so. Only the training thread calls the methods.</summary>
+/// <remarks>
+/// The <i>recipe</i> is the optimizer's settings as the program has chosen them, and the <i>factor</i> multiplies its
+/// learning rate. Workers come and go, so <see cref="Next"/> computes the factor again for each step. A factor that the
+/// user has set in the options replaces that of the rule.
+/// </remarks>
 internal sealed class RecipeScaling(WorkerContext context, Heartbeats heartbeats, DataShard shard)
 {
     /// <summary>The part of the run over which β1 falls.</summary>
@@ -65,7 +70,7 @@ internal sealed class RecipeScaling(WorkerContext context, Heartbeats heartbeats
 
         bool lowersBeta1 = rule is { Kind: OptimizerKind.Adam, Mode: ScalingMode.Full, IsSparse: true };
         Beta1Phase = lowersBeta1 ? Math.Min(1, progress / Beta1Ramp) : 0;
-        return new()
+        return new OptimizerScale
         {
             LearningRate = Factor,
             WeightDecay = rule.WeightDecay(Factor),

@@ -53,7 +53,8 @@ internal sealed class TrainingLoop
     public void Begin(PlanRequest request)
     {
         request = Plan.Begin(request);
-        Batches.Begin(new SampleSelector(request, Plan.HasNoRank ? SampleSelector.NoRank : _shard.Rank, _context.Id));
+        int rank = Plan.HasNoRank ? SampleSelector.NoRank : _shard.Rank;
+        Batches.Begin(new SampleSelector(request, rank, _context.Id));
         Progress.Begin();
         Scaling = new RecipeScaling(_context, _heartbeats, _shard);
         _batchesWithoutStep = 0;
@@ -61,7 +62,7 @@ internal sealed class TrainingLoop
 
         // Workers may estimate the length slightly differently, so a peer's plan keeps its length. But a plan that the
         // model has at this point comes from a checkpoint, and the user may have added a few steps since.
-        RunTerms saved = _clock.LiveLedger(new()).Plan.Terms;
+        RunTerms saved = _clock.LiveLedger(copy: new Ledger()).Plan.Terms;
         if (saved.Match(request.Terms) && saved.Length != request.Length)
             Plan.ReadLedger(keepsLength: false);
     }
@@ -112,10 +113,11 @@ internal sealed class TrainingLoop
     {
         StepBeganAt = null;
         bool hasCounterPerRank = !Plan.HasNoRank && _shard.WorldSize <= Ledger.Counters;
-        if (_heartbeats.Id.Number > 1 || !hasCounterPerRank)
+        bool isLaterRunOfProgram = _heartbeats.Id.Number > 1;
+        if (isLaterRunOfProgram || !hasCounterPerRank)
             return;
 
-        Ledger ledger = _clock.SharedLedger(new());
+        Ledger ledger = _clock.SharedLedger(copy: new Ledger());
         for (int rank = 0; rank < Ledger.Counters; rank++)
             _heartbeats.History.Recount(rank, ledger.Steps[rank], ledger.Plan.Exists ? ledger.Tallies[rank].Samples : 0);
     }
