@@ -54,10 +54,8 @@ def graph():
 class Imports(unittest.TestCase):
     def test_the_graph_has_every_kind_of_import(self):
         imports = graph()
-        self.assertLessEqual(
-            {"dpwa.launch", "dpwa.data", "dpwa._native.abi"},
-            imports["dpwa.training"] | imports["dpwa._training.core"],
-        )
+        self.assertLessEqual({"dpwa.launch", "dpwa.data"}, imports["dpwa.training"])
+        self.assertIn("dpwa._native.abi", imports["dpwa._training.core"])
         # Inside a function.
         self.assertIn("dpwa.integrations.transformers", imports["dpwa.integrations.auto"])
 

@@ -6,6 +6,7 @@ import subprocess
 import sys
 from unittest import mock
 
+import markers
 import torch
 from teams import TIMEOUT, InFolder, cluster, needs
 from torch import nn
@@ -14,6 +15,8 @@ from torch.utils.data import DataLoader
 import dpwa
 from dpwa._process.options import with_environment
 from dpwa.adapters.pytorch import DpwaPyTorchAdapter
+
+pytestmark = markers.versions
 
 
 def factor_of_a_step(**options):

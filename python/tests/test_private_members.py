@@ -42,6 +42,8 @@ FOREIGN = {
     "trainer",
     "_trainer",
     "fit_loop",
+    "_fit_loop",
+    "_callback",
     "epoch_loop",
     "loop",
     "_loop",
@@ -112,6 +114,8 @@ def foreign_names(nodes):
             isinstance(node, ast.Constant) and isinstance(node.value, str) and node.value not in own
         ):
             yield node.value
+        elif isinstance(node, ast.Call) and last_name(node.func) == "attrgetter":
+            yield from re.findall(r"\w+", ast.unparse(node))
         elif isinstance(node, ast.keyword) and node.arg not in own:
             yield node.arg or ""
         elif isinstance(node, ast.Import) or (isinstance(node, ast.ImportFrom) and not node.level):
