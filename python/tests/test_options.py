@@ -98,6 +98,19 @@ class Precedence(InFolder):
             self.assertEqual(1, split())
             self.assertEqual(2, split(divide_accumulation=True))
 
+    @needs()
+    def test_none_keeps_the_default_of_an_integration(self):
+        from dpwa.data import Feed
+        from dpwa.integrations.session import Session
+
+        net = nn.Linear(1, 1)
+        net.bias.requires_grad_(False)
+        optimizer = torch.optim.SGD(net.parameters(), 0.1)
+        session = Session(include_frozen=None)
+        training = session.create_training(net, optimizer, 1, Feed(), include_frozen=True)
+        self.addCleanup(training.close)
+        self.assertIn("bias", training.worker.core.exchanged)
+
     def test_an_invalid_option_is_an_error(self):
         with mock.patch.dict(os.environ, DPWA_SCALE_LR="0", DPWA_INCLUDE="a.*, b"):
             self.assertEqual({"scale_lr": False, "include": ["a.*", "b"]}, with_environment())

@@ -272,10 +272,11 @@ public sealed record DpwaOptions
     public static DpwaOptions Load(string path) =>
         SettingOverrides.Read(new LaunchEnvironment()).ApplyTo(Configuration.ConfigurationReader.Load(path));
 
-    /// <summary>Parses options from YAML text.</summary>
+    /// <summary>Parses options from YAML text. The options of <c>dpwa run</c> override it, as in <see cref="Load"/>.</summary>
     /// <exception cref="DpwaConfigurationException">The text is invalid. The exception lists every error with its line
     /// and column.</exception>
-    public static DpwaOptions Parse(string yaml) => Configuration.ConfigurationReader.Parse(yaml, file: null);
+    public static DpwaOptions Parse(string yaml) =>
+        SettingOverrides.Read(new LaunchEnvironment()).ApplyTo(Configuration.ConfigurationReader.Parse(yaml, file: null));
 
     /// <summary>Validates the options. The constructors of <see cref="DpwaConnection"/> call this method too.</summary>
     /// <exception cref="DpwaConfigurationException">The options are invalid. The exception lists every

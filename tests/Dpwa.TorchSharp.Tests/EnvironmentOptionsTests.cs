@@ -34,7 +34,7 @@ public sealed class EnvironmentOptionsTests : IDisposable
         using var byProgram = new ModuleParameterSet(net, new() { Exclude = [] });
 
         Assert.Equal(["weight"], byVariable.Layout.Tensors.Select(tensor => tensor.Name));
-        Assert.Equal(2, byProgram.Layout.Tensors.Count);
+        Assert.Equal(2, byProgram.Layout.Tensors.Length);
     }
 
     [Fact]

@@ -241,7 +241,6 @@ internal sealed record RunPlan(string Config, IReadOnlyList<WorkerSpec> Workers,
                 + "Use --names to choose which workers to start.");
         }
 
-
         int all = options.Workers.Count;
         string otherNames = Screen.Names([.. others.Select(worker => worker.Name)]);
         if (others.Count > 0)

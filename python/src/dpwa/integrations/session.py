@@ -60,7 +60,8 @@ class Session:
                 f"Unknown argument {unknown.pop()!r}. The options are {', '.join(sorted(OPTIONS))}."
             )
         launch.require_no_group_of_workers()
-        options = with_environment(**options)
+        given = {name: value for name, value in options.items() if value is not None}
+        options = with_environment(**given)
         self.ddp_ranks: int | None = options.pop("ddp_ranks", None)
         self._divide_data: bool | None = options.pop("divide_data", None)
         self._divide_accumulation: bool | None = options.pop("divide_accumulation", None)

@@ -226,7 +226,7 @@ internal sealed class SparseGossip(long modelSize, Func<double>? beta1Phase = nu
         /// <summary>The number of values that peers have published since its last visit.</summary>
         public int ValuesHeard;
 
-        /// <summary>The smallest residual that its last visit has published.</summary>
+        /// <summary>A lower bound of the magnitudes that were last selected.</summary>
         public float Threshold;
 
         /// <summary>The bytes that each value has taken in its last message.</summary>
