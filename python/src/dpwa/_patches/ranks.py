@@ -95,11 +95,11 @@ def patch(kind: type, *names: str) -> None:
     """Makes the named properties of a framework's class, which return ranks, obey the guard."""
     for name in names:
         original = getattr(kind, name)
-        setattr(kind, name, property(functools.partial(_guarded_rank, original.fget)))
+        setattr(kind, name, property(functools.partial(_guarded_rank, original)))
 
 
-def _guarded_rank(read_rank: Callable[[object], int], owner: object) -> int:
-    rank = read_rank(owner)
+def _guarded_rank(original: property, owner: object) -> int:
+    rank = original.__get__(owner)
     if rank:
         return rank  # the other ranks of an island fail the test anyway
     if _this_thread.passes_as_zero:
