@@ -88,7 +88,7 @@ public abstract partial class DpwaTraining : IDisposable
         _cancellation = ct;
         _accumulation = options.Accumulation;
         _accumulationCheck = new AccumulationCheck(_accumulation);
-        _request = data.RequestFor(epochs, steps, options) with
+        _request = data.PreparePlan(epochs, steps, options) with
         {
             WorkersPerStep = options.DdpRanks,
             Accumulation = (_accumulation, _accumulation),
@@ -432,7 +432,7 @@ public abstract partial class DpwaTraining : IDisposable
             return;
         _hasStarted = true;
         Worker.BeginPlan(_request);
-        Data.Describe(Connection);
+        Data.PrepareData(Connection);
         DpwaTorchOptions selection = _options.Tensors ?? new();
         var filter = new NameFilter(selection.Include, selection.Exclude);
         if (WorldSize > 1)

@@ -10,10 +10,10 @@ internal interface IBatchSource : IDisposable
 
     /// <summary>Returns the plan that the training asks for. It is called once, before the other methods.</summary>
     /// <exception cref="ArgumentException">The length does not fit the data.</exception>
-    PlanRequest RequestFor(int? epochs, long? steps, DpwaTrainingOptions options);
+    PlanRequest PreparePlan(int? epochs, long? steps, DpwaTrainingOptions options);
 
-    /// <summary>Gives the engine the hashes of the data, if the workers divide them.</summary>
-    void Describe(DpwaConnection connection);
+    /// <summary>If the workers divide the data, gives the engine their hashes and prepares to read them.</summary>
+    void PrepareData(DpwaConnection connection);
 }
 
 /// <inheritdoc/>

@@ -13,14 +13,14 @@ internal abstract class IndexedSource(long count, int batchSize, bool shuffles) 
 
     private bool _isDivided;
 
-    public virtual PlanRequest RequestFor(int? epochs, long? steps, DpwaTrainingOptions options)
+    public virtual PlanRequest PreparePlan(int? epochs, long? steps, DpwaTrainingOptions options)
     {
         _isDivided = options.DivideData;
         return PlanRequest.Of(
             _isDivided ? DataKind.Divided : DataKind.Own, count, batchSize * options.Accumulation, epochs, steps, options.Seed);
     }
 
-    public void Describe(DpwaConnection connection)
+    public void PrepareData(DpwaConnection connection)
     {
         if (!_isDivided || connection.WorldSize == 1)
             return;

@@ -9,8 +9,8 @@ internal sealed class ListSource<TBatch>(IReadOnlyList<TBatch> batches)
 {
     public TBatch Last => batches[^1];
 
-    public override PlanRequest RequestFor(int? epochs, long? steps, DpwaTrainingOptions options) =>
-        base.RequestFor(epochs, steps, options) with { BatchedItems = batches.Count };
+    public override PlanRequest PreparePlan(int? epochs, long? steps, DpwaTrainingOptions options) =>
+        base.PreparePlan(epochs, steps, options) with { BatchedItems = batches.Count };
 
     public IEnumerable<TBatch> Next(DpwaConnection connection)
     {

@@ -16,12 +16,13 @@ namespace Dpwa.TorchSharp.Loading;
 internal sealed class StreamSource<TItem, TBatch>(
     IReadOnlyList<IEnumerable<TItem>> shards, int batchSize, Func<IReadOnlyList<TItem>, IEnumerable<TBatch>> load) : IBatchSource<TBatch>
 {
+    /// <summary>The reader of a stream that the workers divide; null until <see cref="PrepareData"/> creates it.</summary>
     private StreamShare<TItem>? _share;
 
     /// <summary>The batches of a stream that only this worker has; null if the workers divide it.</summary>
     private IEnumerator<TItem[]>? _ownBatches;
 
-    public PlanRequest RequestFor(int? epochs, long? steps, DpwaTrainingOptions options)
+    public PlanRequest PreparePlan(int? epochs, long? steps, DpwaTrainingOptions options)
     {
         bool hasKnownLength = shards.All(shard => shard.TryGetNonEnumeratedCount(out _));
         long samples = hasKnownLength ? shards.Sum(shard => (long)shard.Count()) : 0;
@@ -35,7 +36,7 @@ internal sealed class StreamSource<TItem, TBatch>(
         return request with { Data = DataKind.Counted, Samples = 0 };
     }
 
-    public void Describe(DpwaConnection connection)
+    public void PrepareData(DpwaConnection connection)
     {
         if (_ownBatches is not null)
             return;

@@ -87,12 +87,12 @@ internal sealed class LiveModel(WorkerContext context, Replica replica, WorkerPo
     {
         StopDevice();
         Open(Plan.Begin(Layout.Whole));
-        ReadOnlySpan<byte> trained = Samples.Of(model);
+        ReadOnlySpan<byte> trained = Samples.ReadSamples(model);
         SyncResult result = replica.Sync(model, Loss);
         if (result.IsStep)
         {
-            Samples.Trained(trained);
-            Samples.Corrected(Samples.Of(model));
+            Samples.RecordStep(trained);
+            Samples.RecordCorrection(Samples.ReadSamples(model));
         }
         else
         {

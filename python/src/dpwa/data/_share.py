@@ -167,7 +167,7 @@ class Share:
                 shard_length = end.length
             is_taken_back = draws.report_shard_length(shard_length)
             if not is_taken_back:
-                yield stream.filled(items, self.samples_per_batch)
+                yield stream.fill_batch(items, self.samples_per_batch)
 
     def _read_fixed_shards(self) -> Iterator[list[Any]]:
         epoch = self.epoch

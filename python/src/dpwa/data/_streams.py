@@ -19,6 +19,9 @@ from ._shards import Bookmark, Shard
 # The number of leading items that are read twice to find out whether the stream repeats itself.
 PROBED = 8
 
+# The number of items that a pass reads each time it activates the random generators of its shard.
+ITEMS_PER_READ = PROBED
+
 # A worker may have nothing left to read before it hears that the run is complete. It then repeats
 # items from this many recent batches.
 RECENT_BATCHES = 8
@@ -96,12 +99,13 @@ class StreamOrder(Order):
             self._has_differed = True
         return items
 
-    def filled(self, items: list[Any], count: int) -> list[Any]:
+    def fill_batch(self, items: list[Any], count: int) -> list[Any]:
         """Returns a batch of ``count`` items. If there are too few, recent ones are repeated."""
         self._recent = collections.deque([*self._recent, *items], maxlen=RECENT_BATCHES * count)
         missing = count - len(items)
         if missing > 0 and not self._recent:
             self._recent.extend(itertools.islice(self.one_pass(seed=0, epoch=0), count))
+        # If several batches in a row are short, the rotation varies the items that they repeat.
         self._recent.rotate(-missing)
         batch = itertools.islice(itertools.chain(items, itertools.cycle(self._recent)), count)
         # A collate function may modify its items. It gets copies, because they may be needed again.
@@ -115,9 +119,9 @@ class StreamOrder(Order):
             items, _ = shard.open(epoch, offset=0)
         while True:
             with shard.generators.active():
-                group = list(itertools.islice(items, PROBED))
+                group = list(itertools.islice(items, ITEMS_PER_READ))
             yield from group
-            if len(group) < PROBED:
+            if len(group) < ITEMS_PER_READ:
                 return
 
     def hash(self) -> int:
@@ -135,6 +139,7 @@ class StreamOrder(Order):
     def resume(self, state: StreamState) -> bool:
         """Loads a state. Returns ``False`` instead if the stream now begins with other items."""
         saved = StableHash(*state["content"])
+        # If the hashes cover different fields, they cannot be compared, so the state is accepted.
         if saved.parts == self.probed.parts and saved.values != self.probed.values:
             self._saved_bookmarks = {}
             return False

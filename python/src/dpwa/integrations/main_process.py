@@ -31,6 +31,12 @@ if TYPE_CHECKING:
 # last log entries.
 STAMPED_BYTES = 4096
 
+# The stamp of a missing checkpoint. A stamp of None instead means that it cannot be checked.
+ABSENT_STAMP = 0
+
+# The progress of the initial record, which is less than that of any published one.
+BEFORE_START = -1
+
 State = TypeVar("State")
 
 
@@ -53,7 +59,7 @@ class Record(NamedTuple):
     state: object
     #: One entry for each of :meth:`MainProcessRole.best_paths`.
     best: list[Origin]
-    #: The stamp of the latest checkpoint, or 0.
+    #: The stamp of the latest checkpoint, or :data:`ABSENT_STAMP`.
     last: int
 
     def encode(self) -> bytes:
@@ -79,12 +85,13 @@ class MainProcessRole(abc.ABC, Generic[State]):
     def __init__(self, session: Session) -> None:
         self._session = session
         self._training = session.training
+        #: Runs a function in the island's rank 0, and gives all ranks its result.
         self._lead = session.core.island.lead
 
         own_state = self._lead("list the checkpoints", self.export_state)
         #: Stands for the run's record until a worker has published one.
-        self._initial = Record(progress=-1, state=own_state, best=[], last=0)
-        #: The run's record when this worker joined.
+        self._initial = Record(progress=BEFORE_START, state=own_state, best=[], last=ABSENT_STAMP)
+        #: The run's record when this worker joined. Subclasses read it too.
         self._inherited = self._initial
         #: The record that this worker has published or adopted last.
         self._record = self._initial
@@ -142,6 +149,7 @@ class MainProcessRole(abc.ABC, Generic[State]):
 
         if not had_role:
             self._adopt_record()
+            # Until a worker has published a record, _read() returns the initial object itself.
             has_predecessor = was_training or record is not self._initial
             # Rank 0 only takes its usual role back, which needs no message.
             if has_predecessor and self._training.rank != 0:
@@ -236,8 +244,8 @@ class MainProcessRole(abc.ABC, Generic[State]):
             elif known is not None and known.name == name:
                 origins.append(known)
             else:
-                # The path is from before a resume. If the file is missing, 0 marks it as absent.
-                origins.append(Origin(name, "another machine", stamp_of(path) or 0))
+                # The path is from before a resume, so the file may be missing.
+                origins.append(Origin(name, "another machine", stamp_of(path) or ABSENT_STAMP))
         return origins
 
     def _send(self, written: str) -> Record:

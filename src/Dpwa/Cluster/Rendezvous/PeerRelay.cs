@@ -44,11 +44,14 @@ internal sealed class PeerRelay(RpcEndpoint endpoint)
         if (link.CarriesOwnRequests)
             return link.RefuseAsync(RefusalReason.Unsupported);
 
+        // From here on, this worker is the relay. A callee that calls back asks for any caller, while a caller names its callee.
         string name = CircuitMessage.Read(link).Peer;
         if (name is RendezvousClient.AnyCaller)
             return _broker.AcceptAsync(link);
         if (endpoint.Peers.Record(NameHash.Of(name)) is not { } callee || !endpoint.IsConnected(callee.Id))
             return link.RefuseAsync(RefusalReason.NotReady);
+
+        // The broker refuses a callee for which no call waits, so the call must be queued before the callee hears of it.
         ValueTask call = _broker.CallAsync(link, callee.Id);
         endpoint.RunInBackground(() => endpoint.GetAsync(callee, new RawMessage(MessageType.CallBackRequest), maxBody: 0).AsTask());
         return call;

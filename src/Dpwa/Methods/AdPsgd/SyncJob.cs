@@ -58,9 +58,9 @@ internal sealed class SyncJob : IDeviceJob
     public void Complete()
     {
         Span<byte> samples = _read.Device.Buffer(_read.Index);
-        _samples.Trained(samples);
+        _samples.RecordStep(samples);
         if (_target is not null)
-            _samples.Corrected(samples[_samples.Bytes..]);
+            _samples.RecordCorrection(samples[_samples.Bytes..]);
         HasFoundNotFinite |= !_parts.Replica.PublishRead(_read, _target, _ledger, _loss).IsFinite;
         Drop(isLost: false);
     }

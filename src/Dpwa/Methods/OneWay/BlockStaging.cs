@@ -77,7 +77,7 @@ internal sealed class BlockStaging
     public double Sample()
     {
         _live.Open(_live.Plan.Begin(default));
-        double squared = _live.Samples.Trained(_live.Samples.Of(_live.Parameters));
+        double squared = _live.Samples.RecordStep(_live.Samples.ReadSamples(_live.Parameters));
         if (!double.IsFinite(squared))
             _runner.HasFoundNotFinite = true;
         _live.Close();
@@ -142,7 +142,7 @@ internal sealed class BlockStaging
             _live.Open(plan);
             _runner.Lanes.ForEach(_part, action);
             if (next == blocks.Length)
-                _live.Samples.Corrected(_live.Samples.Of(_live.Parameters));
+                _live.Samples.RecordCorrection(_live.Samples.ReadSamples(_live.Parameters));
             _live.Close();
         }
     }

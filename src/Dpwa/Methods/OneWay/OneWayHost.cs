@@ -326,7 +326,7 @@ internal sealed class OneWayHost : IMethod
     /// <summary>Compares loaded weights with the anchor. Returns true if they must replace it.</summary>
     private bool CheckLoadedWeights()
     {
-        double usualStep = _parts.Live.Samples.LastStep;
+        double usualStep = _parts.Live.Samples.LastStepSquaredNorm;
         if (!_runner.HasAnchor)
             return true;
 

@@ -92,10 +92,10 @@ internal sealed class VisitJob : IDeviceJob
     public void Complete()
     {
         TimeSpan began = _parts.Context.Now;
-        double step = _samples.Trained(_device.Buffer(_blockBuffer));
+        double step = _samples.RecordStep(_device.Buffer(_blockBuffer));
         if (!double.IsFinite(step))
             _runner.HasFoundNotFinite = true;
-        _samples.Corrected(_device.Buffer(_blockBuffer)[_samples.Bytes..]);
+        _samples.RecordCorrection(_device.Buffer(_blockBuffer)[_samples.Bytes..]);
         _runner.BeginRound(_round);
         _runner.Lanes.ForEach(_round, at => _runner.VisitCopy(_round[at], BytesInBuffer(_round[at], _offsets[at])));
         _runner.EndRound(_round, _parts.Context.Now - began);

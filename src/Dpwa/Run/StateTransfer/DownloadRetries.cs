@@ -12,6 +12,9 @@ namespace Dpwa.Run.StateTransfer;
 internal sealed class DownloadRetries(
     WorkerContext context, Heartbeats heartbeats, ulong peer, DownloadSource source, DownloadRequest wanted)
 {
+    /// <summary>The timeout is divided by this number to get the pause between two attempts.</summary>
+    private const int PausesPerTimeout = 10;
+
     private TimeSpan _progressedAt;
     private volatile bool _hasFailed;
 
@@ -36,6 +39,7 @@ internal sealed class DownloadRetries(
         _hasFailed = true;
     }
 
+    /// <summary>Returns the failure that ends the download, or the default value if the request has succeeded.</summary>
     private async ValueTask<Failure> RepeatAsync(Func<ValueTask<Failure>> ask)
     {
         for (int attempt = 1; !IsCanceled(); attempt++)
@@ -56,14 +60,14 @@ internal sealed class DownloadRetries(
                 return failure;
             }
 
-            bool waitsForOutage = CheckForOutage();
+            bool waitsForOutage = TrackOutage();
             if (waitsForOutage)
                 _progressedAt = context.Now;
             if (failure.Kind == FailureKind.NotReady)
                 return new(FailureKind.Broken, $"{context.Describe(peer)} no longer has the model that it was sending");
             if (!MayRetry(failure, waitsForOutage))
                 return failure;
-            await context.PauseAsync(context.Options.Timeout / 10).ConfigureAwait(false);
+            await context.PauseAsync(context.Options.Timeout / PausesPerTimeout).ConfigureAwait(false);
         }
 
         return new(FailureKind.Leaving, "the download was canceled");
@@ -80,8 +84,8 @@ internal sealed class DownloadRetries(
         return failure.IsTransient && context.Now <= _progressedAt + context.Deadline;
     }
 
-    /// <summary>Notes who responds. Returns true if the peer is silent, and the download should wait for it to return.</summary>
-    private bool CheckForOutage()
+    /// <summary>Notes who responds, and logs a silent peer. Returns true if the download should wait for it to return.</summary>
+    private bool TrackOutage()
     {
         if (!heartbeats.Liveness.MayBeInOutage(peer))
         {

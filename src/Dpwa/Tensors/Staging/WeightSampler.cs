@@ -10,7 +10,7 @@ namespace Dpwa.Tensors.Staging;
 /// <remarks>
 /// The policies need to know how far training and gossip each move the model, but comparing all weights in every step would
 /// be expensive. So this class remembers the first elements of a few tensors as a <i>baseline</i>. A method calls
-/// <see cref="Trained"/> before it applies the peers' updates, and <see cref="Corrected"/> afterwards. Each call measures
+/// <see cref="RecordStep"/> before it applies the peers' updates, and <see cref="RecordCorrection"/> afterwards. Each call measures
 /// the change and moves the baseline. The class takes no locks, so only one thread may use it at a time.
 /// </remarks>
 internal sealed class WeightSampler
@@ -50,7 +50,7 @@ internal sealed class WeightSampler
     public int Bytes => _samples.Length;
 
     /// <summary>The squared norm of the last finite step.</summary>
-    public double LastStep { get; private set; }
+    public double LastStepSquaredNorm { get; private set; }
 
     /// <summary>Creates a copy plan that always reads the samples.</summary>
     public CopyPlan CreatePlan()
@@ -76,7 +76,7 @@ internal sealed class WeightSampler
     }
 
     /// <summary>Returns the samples of a model. They are valid until the next call.</summary>
-    public ReadOnlySpan<byte> Of(IParameterSet model)
+    public ReadOnlySpan<byte> ReadSamples(IParameterSet model)
     {
         Span<byte> rest = _samples;
         foreach (Piece part in _parts)
@@ -89,7 +89,7 @@ internal sealed class WeightSampler
     }
 
     /// <summary>Records the change since the last call as a training step. Returns its squared norm, which may not be finite.</summary>
-    public double Trained(ReadOnlySpan<byte> samples)
+    public double RecordStep(ReadOnlySpan<byte> samples)
     {
         double squared = TensorPrimitives.SumOfSquares(AdvanceBaseline(samples));
         if (squared == 0)
@@ -98,17 +98,17 @@ internal sealed class WeightSampler
             _stepped(_change, _correction);
         Array.Clear(_correction);
         if (double.IsFinite(squared))
-            LastStep = squared;
+            LastStepSquaredNorm = squared;
         return squared;
     }
 
     /// <summary>Records the change since the last call as a gossip correction.</summary>
-    public void Corrected(ReadOnlySpan<byte> samples) => TensorPrimitives.Add(_correction, AdvanceBaseline(samples), _correction);
+    public void RecordCorrection(ReadOnlySpan<byte> samples) => TensorPrimitives.Add(_correction, AdvanceBaseline(samples), _correction);
 
     /// <summary>Resets the baseline after the model has been replaced.</summary>
     public void Restart(IParameterSet model)
     {
-        AdvanceBaseline(Of(model));
+        AdvanceBaseline(ReadSamples(model));
         Array.Clear(_correction);
     }
 
@@ -145,6 +145,7 @@ internal sealed class WeightSampler
         Span<float> rest = _baseline;
         foreach (Piece part in _parts)
         {
+            // For float32, AsFloats returns the samples themselves and leaves the buffer alone, so the copy is needed.
             NarrowTypes.AsFloats(samples[..part.Length], part.Tensor.Type, rest).CopyTo(rest);
             rest = rest[part.Count..];
             samples = samples[PaddedLength(part)..];

@@ -70,6 +70,8 @@ internal sealed class TlsDuplex : IDuplex
         }
     }
 
+    /// <inheritdoc/>
+    /// <remarks>Another thread may receive during this call, but none may send.</remarks>
     public void Post(ReadOnlySpan<byte> message)
     {
         _socket.Establish();
@@ -98,10 +100,12 @@ internal sealed class TlsDuplex : IDuplex
             Identity = name;
         }
 
-        while (Identity is not null && !HasArrived())
+        while (Identity is not null && !PollRead())
             await _socket.WhenReadableAsync().ConfigureAwait(false);
     }
 
+    /// <inheritdoc/>
+    /// <remarks>This blocks the calling thread. The default result has zero bytes, which means that the connection has ended.</remarks>
     public ValueTask<Moved> MoveAsync(ReadOnlyMemory<byte> send, Memory<byte> receive)
     {
         try
@@ -110,7 +114,7 @@ internal sealed class TlsDuplex : IDuplex
             {
                 int sent = send.IsEmpty ? 0 : Send(send);
                 int received = 0;
-                if (!receive.IsEmpty && HasArrived())
+                if (!receive.IsEmpty && PollRead())
                 {
                     received = Receive(receive);
                     if (received == 0)
@@ -160,10 +164,10 @@ internal sealed class TlsDuplex : IDuplex
     }
 
     /// <summary>
-    /// Returns true if <see cref="Receive"/> would not block. A zero-byte read completes when a whole TLS record has
-    /// arrived, and needs no buffer until then.
+    /// Starts or resumes a zero-byte read, and returns true if <see cref="Receive"/> would not block. Such a read completes
+    /// when a whole TLS record has arrived, and needs no buffer until then.
     /// </summary>
-    private bool HasArrived()
+    private bool PollRead()
     {
         if (!_isReading)
         {
@@ -185,11 +189,13 @@ internal sealed class TlsDuplex : IDuplex
         do
         {
             _isReading = false;
+
+            // The zero-byte read has completed. Taking its result throws if it has failed.
             _read.GetAwaiter().GetResult();
             count = _tls.Read(bytes.Span[received..]);
             received += count;
         }
-        while (count > 0 && received < bytes.Length && HasArrived());
+        while (count > 0 && received < bytes.Length && PollRead());
         return received;
     }
 }
