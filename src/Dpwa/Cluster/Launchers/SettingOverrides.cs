@@ -28,12 +28,16 @@ internal readonly record struct SettingOverrides(string? Method, double? MaxUplo
             environment[LrFactorVariable] = lrFactor.ToString(CultureInfo.InvariantCulture);
     }
 
-    public DpwaOptions ApplyTo(DpwaOptions options) => options with
+    public DpwaOptions ApplyTo(DpwaOptions options)
     {
-        Method = Method ?? options.Method,
-        MaxUpload = MaxUpload ?? options.MaxUpload,
-        LearningRateFactor = LrFactor ?? options.LearningRateFactor,
-    };
+        if (Method is not null)
+            options = options with { Method = Method };
+        if (MaxUpload is not null)
+            options = options with { MaxUpload = MaxUpload };
+        if (LrFactor is not null)
+            options = options with { LearningRateFactor = LrFactor };
+        return options;
+    }
 
     private static double? ReadNumber(LaunchEnvironment here, string variable) =>
         double.TryParse(here.Text(variable), CultureInfo.InvariantCulture, out double number) ? number : null;
