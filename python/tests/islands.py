@@ -41,15 +41,13 @@ class Island:
     framework: str = "loop"
     workers: int = 2
     together: int = 10  #: the number of batches that the workers take in lockstep
-    evaluates: bool = (
-        False  #: before each step, which leaves gathered copies of the shards in the model
-    )
+    #: before each step, which leaves gathered copies of the shards in the model
+    evaluates: bool = False
     nan_at: int = 0  #: the batch after which the last rank gets a NaN
     save_at: int = 0  #: the step after which the main process writes a checkpoint, and all die
     resumes: bool = False
-    kill_at: int = (
-        0  #: the batch before which the last rank of w1 dies, and the others wait for its return
-    )
+    #: the batch before which the last rank of w1 dies, and the others wait for its return
+    kill_at: int = 0
 
 
 def wait_for(pattern, count=1):
@@ -293,9 +291,8 @@ def _with_trainer(net, data, island):
                 _note_checkpoint(trainer.dpwa)
 
     if devices.DEVICE == "cpu":
-        os.environ["ACCELERATE_TORCH_DEVICE"] = (
-            "cpu"  # with several processes it is "cpu:0", to which the Trainer cannot load
-        )
+        # With several processes it is "cpu:0", to which the Trainer cannot load.
+        os.environ["ACCELERATE_TORCH_DEVICE"] = "cpu"
     state_type = "SHARDED_STATE_DICT" if island.save_at or island.resumes else "FULL_STATE_DICT"
     sharding = (
         dict(fsdp=True, fsdp_config={"version": 2, "state_dict_type": state_type})

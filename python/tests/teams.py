@@ -164,12 +164,10 @@ class Settings:
     starts_alone: bool = False  #: False if all workers take their first batch together
     save_at: int = 0  #: the step after which it writes a checkpoint
     resumes: bool = False
-    follows: int = (
-        0  #: it takes one batch for so many of the other worker's, however busy this machine is
-    )
-    seconds_per_batch: float = (
-        0  #: a lower bound, for rules of the engine that depend on the step time
-    )
+    #: it takes one batch for so many of the other worker's, however busy this machine is
+    follows: int = 0
+    #: a lower bound, for rules of the engine that depend on the step time
+    seconds_per_batch: float = 0
     stop_at: int = 0  #: the step after which it stops early
     #: an event, and the batch before which it happens: "kill", "terminate", or "meet" for a barrier
     #: of all workers

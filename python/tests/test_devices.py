@@ -365,9 +365,8 @@ class Averaging(OnTheGpu, test_adapters.Averaging):
 
 @markers.gpu_gate
 class Optimizers(OnTheGpu, test_adapters.Optimizers):
-    test_a_late_worker_keeps_its_state_and_a_nan_resets_a_step_count_that_is_an_int = (
-        None  # the simulation has no sparse tensors
-    )
+    # The simulation has no sparse tensors.
+    test_a_late_worker_keeps_its_state_and_a_nan_resets_a_step_count_that_is_an_int = None
 
 
 @markers.gpu_gate

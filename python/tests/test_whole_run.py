@@ -294,6 +294,15 @@ class Frameworks(InFolder):
         self.assertEqual((240, 8 * sum(own)), (logs[-1]["step"], logs[-1]["num_input_tokens_seen"]))
         self.assertAlmostEqual(own[1] / sum(own), total, delta=0.05)
 
+    def test_a_model_that_alternates_by_the_trainers_step_alternates_on_each_worker(self):
+        slow, fast = self.team(2).run(
+            alternate_with_trainer, Settings(follows=3), Settings(seconds_per_batch=0.005)
+        )
+
+        self.assertGreaterEqual(len(slow) + len(fast), 240)
+        for phases in (slow, fast):
+            self.assertEqual([own_step % 2 for own_step in range(len(phases))], phases)
+
     def test_a_late_worker_of_lightning_starts_at_the_runs_epoch_with_the_layers_that_are_unfrozen_by_then(
         self,
     ):
@@ -316,6 +325,20 @@ class Frameworks(InFolder):
 
     def test_rank_0_goes_first_although_it_arrives_last(self):
         self.assertEqual([True, True], self.team(2).run(prepare_data, None, None))
+
+
+def alternate_with_trainer(me, settings):
+    """Returns the value of ``global_step % 2`` in each forward pass."""
+
+    class Alternating(Net):
+        def forward(self, number, labels=None):
+            phases.append(trainer.state.global_step % 2)
+            return super().forward(number)
+
+    phases = []
+    trainer = trainer_of(me, Alternating(me, settings), max_steps=240, save_strategy="no")
+    trainer.train()
+    return phases
 
 
 def log_with_trainer(me, settings):

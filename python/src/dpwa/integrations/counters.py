@@ -19,12 +19,14 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
+from ..data._position import TOLERANCE
+
 # Within a training step, a period up to this length is assumed to alternate the work of the steps,
 # as between a generator and its critic. A longer one is assumed to trigger an event, such as a log.
 SHORT_PERIOD = 16
 
-# Keeps a rounding error from putting the run just before the step that it has reached.
-STEP_TOLERANCE = 1e-6
+# Keeps a rounding error from putting the run just before the epoch that it has reached.
+EPOCH_TOLERANCE = 1e-9
 
 
 class Count(int):
@@ -133,7 +135,7 @@ def moved(before: int, reached: float, stops: Sequence[float | None] = ()) -> in
         stops: The intervals, the most important first. ``None`` and values below 1 are ignored.
     """
     before = int(before)
-    target = max(before, int(reached + STEP_TOLERANCE))
+    target = max(before, int(reached + TOLERANCE))
     leaves_zero = before == 0 and target > 0
     if leaves_zero and stops:
         return 1  # some callbacks act after the first step, so that is a stop too

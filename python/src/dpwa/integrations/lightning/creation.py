@@ -9,6 +9,7 @@ from __future__ import annotations
 import math
 from typing import TYPE_CHECKING
 
+from ..._training import resumption
 from ...data import Feed, length_of, share_of
 from ...schedules._follow import Pace
 from ..session import Session
@@ -32,7 +33,7 @@ def create_training(trainer: Trainer, session: Session, plan: Plan, run_state: s
     """
     if run_state:
         # The training looks for it here, where loading the optimizer's state would have put it.
-        trainer.optimizers[-1].param_groups[0]["dpwa"] = run_state
+        trainer.optimizers[-1].param_groups[0][resumption.KEY] = run_state
 
     module = trainer.lightning_module
     feed = _create_feed(trainer, session, plan, is_resumed=bool(trainer.ckpt_path or run_state))

@@ -14,7 +14,7 @@ import enum
 from typing import TYPE_CHECKING, Callable
 
 from ...data import share_of
-from ..counters import Count, in_step, moved, shifted
+from ..counters import EPOCH_TOLERANCE, Count, in_step, moved, shifted
 from ..session import Session
 from . import internals
 from .accumulation import DividedAccumulation
@@ -25,9 +25,6 @@ from .plan import Start
 if TYPE_CHECKING:
     from lightning.pytorch import Trainer
     from lightning.pytorch.utilities.types import STEP_OUTPUT
-
-# Keeps a rounding error from putting the run just before the epoch that it has reached.
-EPOCH_TOLERANCE = 1e-9
 
 
 class Follows(enum.Enum):

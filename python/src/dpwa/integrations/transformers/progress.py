@@ -12,11 +12,9 @@ import math
 import torch
 from transformers import Trainer, TrainerState, TrainingArguments
 
+from ..counters import EPOCH_TOLERANCE
 from ..session import Session
 from . import internals
-
-# Keeps a whole number of epochs from being rounded down after a floating-point error.
-EPOCH_TOLERANCE = 1e-9
 
 
 class Passes(int):
