@@ -43,6 +43,9 @@ def join(
     Dpwa shards the data, and each ``optimizer.step()`` averages the model with a peer in the
     background. Do not wrap the model in ``DistributedDataParallel``, except in an island.
 
+    By default, Dpwa adapts the learning rate to the number of workers. To choose the factor
+    yourself, use ``dpwa run --lr-factor``. To keep your own rate, pass ``scale_lr=False``.
+
     Args:
         model: The model, or a list of models.
         optimizer (Optimizer | list[Optimizer]): The optimizer, or a list of optimizers.
@@ -59,6 +62,7 @@ def join(
         **options: The keyword arguments of :class:`dpwa.Training`: ``scheduler``,
             ``scheduler_interval``, ``steps_done``, ``ddp_ranks``, ``scale_lr``, ``ema``,
             ``include``, ``exclude``, ``include_frozen``, ``method``, ``name`` and ``config_file``.
+            ``dpwa run --help`` lists the names of the methods.
 
     Returns:
         This worker's loader. Its ``training`` attribute is the :class:`dpwa.Training`.

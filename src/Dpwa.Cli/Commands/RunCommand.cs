@@ -49,7 +49,8 @@ internal sealed class RunCommand : DpwaCommand
         "--max-upload", "MBIT", "Upload limit of each worker, in Mbit/s, not counting shared memory. [default: no limit]")
         .AtLeast(0.001).AtMost(1e6);
     private readonly Option<double?> _lrFactor = Value<double?>(
-        "--lr-factor", "X", "Factor for the learning rate. [default: depends on the workers]").AtLeast(0.01).AtMost(100);
+        "--lr-factor", "X", "Factor for the learning rate. [default: depends on the workers, unless DPWA_SCALE_LR=0]")
+        .AtLeast(0.01).AtMost(100);
     private readonly JoinOptions _joining;
     private readonly Option<bool> _detach = Flag("--detach", "Run in the background. Use 'dpwa stop' to end the run.");
     private readonly Option<bool> _background = new("--background") { Hidden = true };
@@ -113,15 +114,26 @@ internal sealed class RunCommand : DpwaCommand
         await using JoinedRun? joined = await JoinAsync(joining, request, directory, show);
         if (joined is null) return ExitCode.Ok;
 
+        Invitation? invitation = InvitationOf(joining, request);
         request = request with { Config = directory.TemporaryConfig, Names = joined.Names, ArePortsChecked = true };
-        var supervisor = new RunSupervisor(request, options, directory, joined, show) { Invitation = InvitationOf(joining, request) };
+        var supervisor = new RunSupervisor(request, options, directory, joined, show) { Invitation = invitation };
         return await supervisor.RunAsync(ct);
     }
 
     private static Invitation? InvitationOf(JoinRequest joining, RunRequest request)
     {
         if (!joining.Invites) return null;
-        return new Invitation(joining.Token, request.Command, request.GpusPerWorker, request.Overrides.Method, request.Overrides.LrFactor);
+        return new Invitation(joining.Token, request.Command, request.GpusPerWorker, request.Overrides.Method, request.Overrides.LrFactor)
+        {
+            SettingsFile = SettingsFileOf(request),
+            Variables = [.. EnvironmentOptions.Current.Assignments],
+        };
+    }
+
+    private static string? SettingsFileOf(RunRequest request)
+    {
+        if (request.Config is not null) return request.Config;
+        return File.Exists(RunPlan.DefaultConfig) ? RunPlan.DefaultConfig : null;
     }
 
     /// <summary>Returns null if the run has ended, so that there is nothing to do.</summary>
@@ -131,7 +143,7 @@ internal sealed class RunCommand : DpwaCommand
         // Validate first, so that a typo does not use up a rank.
         RunPlan.FindProgram(request.Command[0]);
         request.Gpus.Check(joining.Local ?? 1, request.GpusPerWorker, request.Command);
-        string? file = request.Config ?? (File.Exists(RunPlan.DefaultConfig) ? RunPlan.DefaultConfig : null);
+        string? file = SettingsFileOf(request);
         DpwaOptions settings = request.Overrides.ApplyTo(file is null ? new() : ConfigurationReader.Load(file, workers: []));
         try
         {

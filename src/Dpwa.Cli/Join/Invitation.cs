@@ -17,6 +17,12 @@ internal sealed record Invitation(
     private static readonly IPNetwork[] Private =
         [.. new[] { "10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "fc00::/7" }.Select(IPNetwork.Parse)];
 
+    /// <summary>The file from which this machine has read its settings, if any. The token does not contain them.</summary>
+    public string? SettingsFile { get; init; }
+
+    /// <summary>The options in this machine's environment. The command omits them, because each shell has its own syntax.</summary>
+    public IReadOnlyList<(string Name, string Value)> Variables { get; init; } = [];
+
     public string Text
     {
         get
@@ -29,11 +35,15 @@ internal sealed record Invitation(
         }
     }
 
-    /// <summary>The notes that follow the command: which address it connects to, and how to handle the token.</summary>
+    /// <summary>The notes that follow the command: what it omits, which address it connects to, and how to handle the token.</summary>
     public IEnumerable<string> Advice
     {
         get
         {
+            foreach ((string name, string value) in Variables)
+                yield return $"Set {name}={Quote(value)} on those machines too, because the command does not include it.";
+            if (SettingsFile is not null)
+                yield return $"Use {SettingsFile} on those machines too, because the command does not include its settings.";
             yield return DescribeAddress();
             yield return "The token contains the run's secret key, so treat it like a password.";
             if (GpusPerWorker is not null)

@@ -135,6 +135,21 @@ public sealed class InviteTests : TokenTest
         Assert.Contains("has already ended", (await RunAsync("first", "--join", token)).ErrorText);
     }
 
+    [Fact]
+    public async Task An_invitation_names_the_settings_that_its_command_does_not_include()
+    {
+        Assert.DoesNotContain("on those machines too", (await InviteAsync("true")).Output);
+
+        Folder.Write("dpwa.yaml", "lr_factor: 3\n");
+        Dictionary<string, string> variables = new(Home("other")) { ["DPWA_SCALE_LR"] = "0", ["DPWA_EXCLUDE"] = "head.*" };
+        Command run = await Command.RunAsync(
+            Folder.Location, variables, "run", "--invite", "--workers", "1", "--address", $"127.0.0.1:{Port}", "--", "true");
+
+        Assert.Contains("Set DPWA_SCALE_LR=0 on those machines too", run.OutputText);
+        Assert.Contains("Set DPWA_EXCLUDE='head.*' on those machines too", run.OutputText);
+        Assert.Contains("Use dpwa.yaml on those machines too", run.OutputText);
+    }
+
     private async Task<(string Token, string Output)> InviteAsync(string script)
     {
         Command run = await Command.RunAsync(

@@ -9,26 +9,53 @@ namespace Dpwa.Cluster.Launchers;
 /// <remarks>Reading an invalid value throws a <see cref="DpwaConfigurationException"/>.</remarks>
 internal sealed class EnvironmentOptions(LaunchEnvironment here)
 {
+    private const string DivideDataVariable = "DPWA_DIVIDE_DATA";
+    private const string DivideAccumulationVariable = "DPWA_DIVIDE_ACCUMULATION";
+    private const string IncludeFrozenVariable = "DPWA_INCLUDE_FROZEN";
+    private const string IncludeVariable = "DPWA_INCLUDE";
+    private const string ExcludeVariable = "DPWA_EXCLUDE";
+    private const string DdpRanksVariable = "DPWA_DDP_RANKS";
+    private const string ScaleLrVariable = "DPWA_SCALE_LR";
+
+    private static readonly string[] Variables =
+    [
+        DivideDataVariable, DivideAccumulationVariable, IncludeFrozenVariable, IncludeVariable,
+        ExcludeVariable, DdpRanksVariable, ScaleLrVariable,
+    ];
+
     /// <summary>The options in the environment of this process.</summary>
     public static EnvironmentOptions Current { get; } = new(new LaunchEnvironment());
 
-    public bool? DivideData => Flag("DPWA_DIVIDE_DATA");
+    /// <summary>The variables that are set, with their unparsed values.</summary>
+    public IEnumerable<(string Name, string Value)> Assignments
+    {
+        get
+        {
+            foreach (string variable in Variables)
+            {
+                if (here.Text(variable) is { } value)
+                    yield return (variable, value);
+            }
+        }
+    }
 
-    public bool? DivideAccumulation => Flag("DPWA_DIVIDE_ACCUMULATION");
+    public bool? DivideData => Flag(DivideDataVariable);
 
-    public bool? IncludeFrozen => Flag("DPWA_INCLUDE_FROZEN");
+    public bool? DivideAccumulation => Flag(DivideAccumulationVariable);
 
-    public string[]? Include => Patterns("DPWA_INCLUDE");
+    public bool? IncludeFrozen => Flag(IncludeFrozenVariable);
 
-    public string[]? Exclude => Patterns("DPWA_EXCLUDE");
+    public string[]? Include => Patterns(IncludeVariable);
 
-    public int? DdpRanks => PositiveNumber("DPWA_DDP_RANKS");
+    public string[]? Exclude => Patterns(ExcludeVariable);
+
+    public int? DdpRanks => PositiveNumber(DdpRanksVariable);
 
     public bool? ScaleLearningRate
     {
         get
         {
-            bool? scales = Flag("DPWA_SCALE_LR");
+            bool? scales = Flag(ScaleLrVariable);
 
             // 'dpwa run --lr-factor' asks for scaling, and the command line takes precedence over the environment.
             if (scales is false && SettingOverrides.Read(here).LrFactor is not null)
