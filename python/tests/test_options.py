@@ -120,6 +120,14 @@ class Precedence(InFolder):
         ):
             with_environment()
 
+    def test_the_number_of_ddp_ranks_must_be_positive(self):
+        for text in ("-1", "0", "two"):
+            with (
+                mock.patch.dict(os.environ, DPWA_DDP_RANKS=text),
+                self.assertRaisesRegex(dpwa.ConfigurationError, "must be a positive integer"),
+            ):
+                with_environment()
+
 
 if __name__ == "__main__":
     os.environ["DPWA_WORLD_SIZE"] = "2"  # as in the program's own file

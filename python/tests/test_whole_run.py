@@ -294,6 +294,9 @@ class Frameworks(InFolder):
         self.assertEqual((240, 8 * sum(own)), (logs[-1]["step"], logs[-1]["num_input_tokens_seen"]))
         self.assertAlmostEqual(own[1] / sum(own), total, delta=0.05)
 
+    def test_a_single_worker_that_takes_the_steps_of_two_ranks_logs_the_mean_loss(self):
+        self.assertEqual([([1, 1], 1)], self.team(1).run(log_constant_loss, 2))
+
     def test_a_model_that_alternates_by_the_trainers_step_alternates_on_each_worker(self):
         slow, fast = self.team(2).run(
             alternate_with_trainer, Settings(follows=3), Settings(seconds_per_batch=0.005)
@@ -325,6 +328,20 @@ class Frameworks(InFolder):
 
     def test_rank_0_goes_first_although_it_arrives_last(self):
         self.assertEqual([True, True], self.team(2).run(prepare_data, None, None))
+
+
+def log_constant_loss(me, ddp_ranks):
+    """Trains with a loss of 1. Returns the logged losses, and the mean of the whole training."""
+
+    class Constant(Net):
+        def forward(self, number, labels=None):
+            return {"loss": 0 * super().forward(number)["loss"] + 1}
+
+    os.environ["DPWA_DDP_RANKS"] = str(ddp_ranks)
+    net = Constant(me, Settings())
+    trainer = trainer_of(me, net, max_steps=8, logging_steps=4, save_strategy="no")
+    mean = trainer.train().training_loss
+    return [log["loss"] for log in trainer.state.log_history if "loss" in log], mean
 
 
 def alternate_with_trainer(me, settings):

@@ -68,7 +68,11 @@ internal static class GossipMethods
             _ => null,
         };
         if (factor is not null && options.Method != Pull)
-            yield return (factor, $"{factor} applies only to the method dpwa; remove it, or set 'method: dpwa'");
+        {
+            yield return (factor, $"{factor} applies only to the method dpwa; remove it from the configuration, "
+                + "or set 'method: dpwa' there and do not override it with --method or an argument");
+        }
+
         if (options is { CustomMethod: not null, Method: not Auto })
             yield return ("method", $"a custom method cannot be combined with 'method: {options.Method}'; remove one of them");
         if (options.CustomMethod is null && options.Method is not (Sparse or GoSgd))

@@ -194,7 +194,7 @@ class TrainingCore:
     @property
     def shares_steps(self) -> bool:
         """Whether the steps of this worker differ from the global steps of the run."""
-        return self.has_peers or self.feed.split > 1
+        return self.has_peers or self.feed.split > 1 or self.feed.workers_per_step > 1
 
     # Joining the run.
 

@@ -1,3 +1,4 @@
+using System.Globalization;
 using Dpwa.Configuration;
 
 namespace Dpwa.Cluster.Launchers;
@@ -78,9 +79,10 @@ internal sealed class EnvironmentOptions(LaunchEnvironment here)
 
     private int? PositiveNumber(string variable)
     {
-        int? number = here.Number(variable);
-        if (number == 0)
-            throw LaunchEnvironment.Wrong($"{variable} must be at least 1, but is 0");
+        if (here.Text(variable) is not { } text)
+            return null;
+        if (!int.TryParse(text, CultureInfo.InvariantCulture, out int number) || number < 1)
+            throw LaunchEnvironment.Wrong($"{variable} must be a positive integer, but is {Words.Quote(text)}");
         return number;
     }
 
