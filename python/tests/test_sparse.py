@@ -153,7 +153,9 @@ class Pairs(unittest.TestCase):
             types.SimpleNamespace(shadow_params=[torch.zeros_like(one) for one in net.parameters()])
             for net in nets
         ]
-        self.join(nets, averages=[[one] for one in averages])
+        # If the connection opens a few steps late, one worker would copy the other's model, along
+        # with its moving average. This test is about the exchanges, so it turns that off.
+        self.join(nets, SPARSE + "bootstrap: none\n", averages=[[one] for one in averages])
 
         def step(rank):
             nets[rank].bias.add_(1 / 64)
