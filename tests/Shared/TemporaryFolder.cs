@@ -1,3 +1,5 @@
+using System.Text;
+
 namespace Dpwa.Tests.Shared;
 
 /// <summary>A folder that is deleted after the test.</summary>
@@ -12,9 +14,11 @@ internal sealed class TemporaryFolder : IDisposable
     /// <summary>Writes a file that only its owner can read, unless another mode is given. Returns its path.</summary>
     public string Write(string file, string text, UnixFileMode mode = UnixFileMode.UserRead | UnixFileMode.UserWrite)
     {
-        File.WriteAllText(this[file], text);
+        // The mode is set through the handle, because a process that waits for the file may delete it at once.
+        using FileStream stream = File.Open(this[file], FileMode.Create, FileAccess.Write, FileShare.Read);
+        stream.Write(Encoding.UTF8.GetBytes(text));
         if (!OperatingSystem.IsWindows())
-            File.SetUnixFileMode(this[file], mode);
+            File.SetUnixFileMode(stream.SafeFileHandle, mode);
         return this[file];
     }
 
