@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Iterable
+import statistics
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 from xml.sax.saxutils import escape
 
@@ -155,6 +156,15 @@ class Axes:
         dashes: str = "",
     ) -> None:
         self.chart.line(self.at(points), colour, width, opacity, dashes, self.clip)
+
+    def medians(self, samples: Mapping[float, Sequence[float]], colour: str) -> None:
+        """Draws a line through the median of the values at each x, and a bar over their range."""
+        for x, values in samples.items():
+            self.line([(x, min(values)), (x, max(values))], colour, width=6, opacity=0.3)
+        medians = [(x, statistics.median(values)) for x, values in samples.items()]
+        self.line(medians, colour, width=2.5)
+        for x, y in self.at(medians):
+            self.chart.dot(x, y, colour)
 
     def y_ticks(self, values: Iterable[float], label: Callable[[float], str]) -> None:
         for value in values:

@@ -10,12 +10,13 @@ Nobody has adapted the recipes to N workers.
     tuned      five kinds of model without accumulation, at their best rates; three seeds, and one
                for MiniLM
     cautious   the same at low rates, also with --lr-factor; one seed
+    links      three recipes with both methods from T = 0 to 512, beside one machine
 
---plot draws the table "usual" into docs/images/recipes.svg.
+--plot draws the tables "usual" and "links", if they are chosen, into docs/images.
 
 DATA is described in ../README.md. The workers are simulated with Dpwa's engine. "DDP" trains on the
 same samples with the same learning rate. Only the trainings that results.csv lacks are run. After a
-change to the engine, delete the lines with ",Dpwa,", which take about one CPU-hour.
+change to the engine, delete the lines with ",Dpwa,", which take about two CPU-hours.
 """
 
 from __future__ import annotations
@@ -27,12 +28,13 @@ from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 
 import catalog
+import links
 import plot
 import torch
 from results import results_of
 from training import ALONE, DDP, DPWA, Recipe
 
-PLOT = Path(__file__).resolve().parents[2] / "docs" / "images" / "recipes.svg"
+IMAGES = Path(__file__).resolve().parents[2] / "docs" / "images"
 
 Row = Sequence[object]
 
@@ -104,6 +106,7 @@ def cautious(data: Path) -> Iterator[Row]:
 
 
 TABLES = {table.__name__: table for table in (usual, variants, teams, tuned, cautious)}
+TABLES["links"] = links.table
 
 
 def print_table(rows: Iterable[Row]) -> None:
@@ -126,8 +129,10 @@ def main() -> None:
     torch.set_flush_denormal(True)
     for name in options.tables:
         print_table(TABLES[name](options.data))
-    if options.plot:
-        plot.draw(options.data, PLOT)
+    if options.plot and "usual" in options.tables:
+        plot.draw(options.data, IMAGES / "recipes.svg")
+    if options.plot and "links" in options.tables:
+        links.draw(options.data, IMAGES / "links.svg")
 
 
 if __name__ == "__main__":

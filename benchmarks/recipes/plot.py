@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import statistics
 import sys
 from collections.abc import Callable
 from pathlib import Path
@@ -40,16 +39,11 @@ def draw_panel(
     axes.x_ticks([i + 0.5 for i in range(len(rates))], lambda x: f"{rates[int(x)]:g}")
 
     for rule, _, colour, shift in LINES:
-        medians = []
+        seeds = {}
         for i, rate in enumerate(rates):
-            x = i + 0.5 + shift
             results = results_of(recipe.but(rate=rate).under(rule), data, seeds=3)
-            values = [getattr(result, figure) for result in results]
-            axes.line([(x, min(values)), (x, max(values))], colour, width=6, opacity=0.3)
-            medians.append((x, statistics.median(values)))
-        axes.line(medians, colour, width=2.5)
-        for x, y in axes.at(medians):
-            chart.dot(x, y, colour)
+            seeds[i + 0.5 + shift] = [getattr(result, figure) for result in results]
+        axes.medians(seeds, colour)
 
 
 def draw(data: Path, path: Path) -> None:

@@ -213,8 +213,8 @@ class Experiments(Replacing):
             ),
             ({"lr": 0.02}, "refused.*its learning rate \\(0.02 instead of 0.01"),
             ({"weight_decay": 0.1, "batch": 4}, "refused.*its weight decay"),
-            ({"lr": 0.02, "batch": 16}, "^ContinuesOtherExperiment.*its learning rate"),
-            ({"seed": 2, "resumes": True}, "^ContinuesOtherExperiment.*its frozen weights"),
+            ({"lr": 0.02, "batch": 16}, "^PeerHasOtherSettings.*its learning rate"),
+            ({"seed": 2, "resumes": True}, "refused.*its frozen weights"),
             ({"batch": 4, "dtype": torch.bfloat16, "folder": "/mnt/b"}, "^$"),
             ({"levels": 127}, "^$"),
             ({"levels": 7}, "^$"),
@@ -228,7 +228,10 @@ class Experiments(Replacing):
                 self.assertRegex(
                     error
                     or "".join(
-                        re.findall("(?:ContinuesOtherExperiment|DividesOtherData).*", warnings)
+                        re.findall(
+                            "(?:ContinuesOtherExperiment|PeerHasOtherSettings|DividesOtherData).*",
+                            warnings,
+                        )
                     ),
                     verdict,
                 )

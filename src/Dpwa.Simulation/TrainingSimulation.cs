@@ -233,7 +233,9 @@ public sealed class TrainingSimulation
                 $"The options list {options.Workers.Count} workers, but there are {trainers.Count} trainers. Leave the list of workers "
                     + "empty to use any number of trainers.",
                 nameof(settings));
-        options = options with { Seed = settings.Seed };
+
+        // Simulated workers always have a network between them, so auto chooses as it does on several machines.
+        options = options with { Seed = settings.Seed, Transport = TransportChoice.Tcp };
         options.Validate();
         return new VirtualCluster(
             options, i => new VirtualModel(trainers[i].Parameters), settings.Seed,

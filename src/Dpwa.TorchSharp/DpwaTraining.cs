@@ -98,7 +98,13 @@ public abstract partial class DpwaTraining : IDisposable
             throw new ArgumentException("A Schedule needs the length of the run, but a stream has none. Pass steps instead of epochs.");
         _step = new(Optimizers, isScaled: options.ScaleLearningRate ?? true);
         _scalingMode = ScalingModeFor(options, Optimizers.Length);
-        _settings = [.. Fingerprints.Of(Optimizers), new(FingerprintKind.Batch, "batch", [_request.Batch, _accumulation])];
+        _settings =
+        [
+            .. Fingerprints.Of(Optimizers),
+            Fingerprint.OfSetting("scale_lr", _scalingMode == ScalingMode.Manual ? 0 : 1),
+            Fingerprint.OfSetting("ddp_ranks", options.DdpRanks),
+            new Fingerprint(FingerprintKind.Batch, "batch", [_request.Batch, _accumulation]),
+        ];
         try
         {
             Adapter = new(Net, Optimizers, options.Tensors, options.Connect ?? Connect, options.MovingAverages);
@@ -436,7 +442,13 @@ public abstract partial class DpwaTraining : IDisposable
         DpwaTorchOptions selection = _options.Tensors ?? new();
         var filter = new NameFilter(selection.Include, selection.Exclude);
         if (WorldSize > 1)
-            Worker.Entry.Experiment.Set([.. _settings, .. Fingerprints.Of(Net, Worker.Parts.Layout!, filter)]);
+        {
+            // A checkpoint has overwritten the frozen weights, perhaps with later values, as those of a target network.
+            ExperimentCheck experiment = Worker.Entry.Experiment;
+            Fingerprint[] frozen = experiment.HasCheckpoint ? [] : Fingerprints.Of(Net, Worker.Parts.Layout!, filter);
+            experiment.Set([.. _settings, .. frozen]);
+        }
+
         _schedules.Begin(isRestored: _request.StepsDone > 0);
         _averages.BeforeEntry();
 

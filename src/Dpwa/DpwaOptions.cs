@@ -120,6 +120,7 @@ public sealed record DpwaOptions
 
     /// <summary>
     /// The gossip method (<c>method</c>): <c>auto</c> (default), <c>ad-psgd</c>, <c>sparse</c>, <c>gosgd</c> or <c>dpwa</c>.
+    /// On several machines, <c>auto</c> means <c>sparse</c>. On one machine, it means <c>ad-psgd</c> for a model below 50 MB.
     /// </summary>
     public string Method { get; init; } = GossipMethods.Auto;
 

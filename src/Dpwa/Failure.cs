@@ -122,8 +122,7 @@ internal readonly record struct Failure(FailureKind Kind, string Text)
         FailureKind.Closed => "That process was stopped or has crashed; check its log. It is retried automatically",
         FailureKind.Broken =>
             "The peer's process or the network failed. If this happens again, check its log and the network. It is retried automatically",
-        FailureKind.TimedOut =>
-            "Check whether the peer hangs, or whether its machine or the network is overloaded. If it is only slow, raise 'timeout_ms'",
+        FailureKind.TimedOut => "Check whether the peer hangs, or whether its machine or the network is overloaded",
         FailureKind.Protocol =>
             "Install the same version of Dpwa on all workers, and check that no other program listens on the peer's port",
         FailureKind.Checksum => "If this happens again, test the memory and the network of that machine",

@@ -34,8 +34,8 @@ internal static class GossipMethods
     /// <summary>The names of the methods.</summary>
     /// <remarks>
     /// <list type="bullet">
-    /// <item><c>auto</c>, the default, means <c>sparse</c> for a model above 50 MB, and with a token or an upload limit. Otherwise, it
-    /// means <c>ad-psgd</c>.</item>
+    /// <item><c>auto</c>, the default, means <c>sparse</c>. It means <c>ad-psgd</c> for a model below 50 MB whose workers are all on
+    /// one machine, and with settings that sparse gossip cannot follow.</item>
     /// <item><c>ad-psgd</c>: two workers swap their models and move to the mean (AD-PSGD, arXiv 1710.06952).</item>
     /// <item><c>sparse</c>: each worker publishes the few weights that it has moved most. It is made for slow links and large
     /// models.</item>
@@ -89,7 +89,8 @@ internal static class GossipMethods
             yield return ("transport", $"{subject} does not support shared_memory; use 'transport: auto'");
         if (method == Sparse && options is not { Topology: Topology.Random, Rule: null })
             yield return ("topology", "the method sparse sends to all peers, so it cannot follow a topology or a Rule; remove that");
-        if (Math.Max(options.Workers.Count, options.Discovery?.Workers ?? 0) > MaxOneWayWorkers)
+        int discovered = options.Discovery?.Gossip ?? options.Discovery?.Workers ?? 0;
+        if (Math.Max(options.Workers.Count, discovered) > MaxOneWayWorkers)
             yield return ("method", $"{subject} supports at most {MaxOneWayWorkers} workers; use 'method: ad-psgd'");
     }
 }

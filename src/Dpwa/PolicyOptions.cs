@@ -43,9 +43,8 @@ public sealed record PolicyOptions
     public bool RepeatLostSamples { get; init; } = true;
 
     /// <summary>
-    /// Whether a run with a token refuses a worker with other frozen weights or optimizer settings, or with other data
-    /// after the run has ended or was stopped by its user (<c>experiment_check</c>).
-    /// If it is off, that worker only warns.
+    /// Whether a run refuses a worker with other settings (<c>experiment_check</c>). With a token, that includes other frozen
+    /// weights, and other data after the run has ended or was stopped by its user. If it is off, that worker only warns.
     /// </summary>
     public bool ExperimentCheck { get; init; } = true;
 

@@ -215,8 +215,8 @@ public sealed class WorkerInfo
             return false;
 
         // 'dpwa init' writes workers for one machine, and they would never meet on several.
-        bool isLocal = options.Workers.All(worker => OwnAddress.IsLoopback(worker.Host));
-        return !isLocal || OwnAddress.IsLoopback(first.Host);
+        bool isLocal = options.Workers.All(worker => HostAndPort.IsLoopback(worker.Host));
+        return !isLocal || HostAndPort.IsLoopback(first.Host);
     }
 
     /// <summary>Describes a worker that knows only the address of rank 0, and learns the other addresses from it.</summary>

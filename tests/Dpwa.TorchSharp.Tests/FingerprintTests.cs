@@ -1,6 +1,5 @@
 using Dpwa.Cluster.Membership;
 using Dpwa.Hosting;
-using Dpwa.Run.StateTransfer;
 using Dpwa.Simulation.Machines;
 using Dpwa.TorchSharp.Loading;
 using TorchSharp;

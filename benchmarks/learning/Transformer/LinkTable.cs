@@ -60,7 +60,7 @@ internal static class LinkTable
 
     /// <summary>
     /// A rival takes the learning rate that is best for it in the reference column, and its outer optimizer is tuned in each column. Dpwa
-    /// has its defaults, and the best learning rate for each number of workers.
+    /// has its defaults, and the best learning rate for each number of workers and for each of the slower links.
     /// </summary>
     private static Recipe Tuned(Study study, Recipe column, string row)
     {
@@ -74,6 +74,8 @@ internal static class LinkTable
                 return study.Tuned(recipe.Alone, Knob.Rate, Knob.Beta1);
             case Trial.AllReduce:
                 return study.Tuned(recipe.AllReduce, Knob.Rate);
+            case Recipe.Gossip when column.Link > Reference.Link:
+                return study.Tuned(recipe, Knob.Rate);
             case Recipe.Gossip:
                 // A search with Knob.Rate at link 128 found these rates. They are constants, so that measuring a new engine is cheap.
                 return recipe with { Rate = recipe.Workers == 4 ? 0.008 : 0.004 };

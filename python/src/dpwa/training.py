@@ -153,6 +153,8 @@ class Training:
         feed = _feed or Feed()
         if chosen["ddp_ranks"] is not None:
             feed.workers_per_step = workers_per_step(chosen["ddp_ranks"]) * feed.split
+        if feed.given_ddp_ranks is None:
+            feed.given_ddp_ranks = chosen["ddp_ranks"]
 
         self._core = TrainingCore(recipe, feed, name, config_file, options)
         self.rank: int = self._core.rank

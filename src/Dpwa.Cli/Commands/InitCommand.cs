@@ -78,8 +78,8 @@ internal sealed class InitCommand : DpwaCommand
             # On a shared network, create a key with '(umask 077; openssl rand -hex 32 > cluster.key)' and uncomment:
             # cluster_key: {file: cluster.key}
 
-            # The gossip method. With auto, workers average whole models (ad-psgd), unless the model is above 50 MB, the run has a token, or
-            # the upload is limited. On a slow link, choose sparse, with which they send only their largest changes.
+            # The gossip method. With auto, workers on several machines send only their largest changes (sparse). On one machine, they
+            # average whole models (ad-psgd) if these are below 50 MB.
             # See docs/concepts/methods.md for the alternatives.
             method: auto
 

@@ -51,6 +51,8 @@ internal sealed class RunCommand : DpwaCommand
     private readonly Option<double?> _lrFactor = Value<double?>(
         "--lr-factor", "X", "Factor for the learning rate. [default: depends on the workers, unless DPWA_SCALE_LR=0]")
         .AtLeast(0.01).AtMost(100);
+    private readonly Option<bool> _anyway =
+        Flag("--continue-anyway", "Take part in the run even if its settings, frozen weights or data differ from the program's.");
     private readonly JoinOptions _joining;
     private readonly Option<bool> _detach = Flag("--detach", "Run in the background. Use 'dpwa stop' to end the run.");
     private readonly Option<bool> _background = new("--background") { Hidden = true };
@@ -80,7 +82,7 @@ internal sealed class RunCommand : DpwaCommand
         _joining = new(_workers, _names);
         _command.Validators.Add(RequireDashes);
         Add(_command);
-        AddOptions([_config, _workers, _names, _gpus, _method, _lrFactor, _maxUpload, .. _joining.All]);
+        AddOptions([_config, _workers, _names, _gpus, _method, _lrFactor, _maxUpload, _anyway, .. _joining.All]);
         AddOptions([_detach, _background, _logs, _restart, _grace, _noPin, _noStagger, _json]);
         Validators.Add(result =>
         {
@@ -227,7 +229,8 @@ internal sealed class RunCommand : DpwaCommand
             command, config, launched, workers, names, Pin: !arguments.GetValue(_noPin), JsonLogs: arguments.GetValue(_json))
         {
             Gpus = GpuList.Own(),
-            Overrides = new(arguments.GetValue(_method), arguments.GetValue(_maxUpload), arguments.GetValue(_lrFactor)),
+            Overrides = new SettingOverrides(
+                arguments.GetValue(_method), arguments.GetValue(_maxUpload), arguments.GetValue(_lrFactor), arguments.GetValue(_anyway)),
             GpusPerWorker = arguments.GetValue(_gpus),
         };
     }

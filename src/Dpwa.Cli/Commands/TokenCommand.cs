@@ -4,7 +4,6 @@ using Dpwa.Cli.Run;
 using Dpwa.Cluster.Rendezvous;
 using Dpwa.Configuration;
 using Dpwa.Transport.Security;
-using Dpwa.Transport.Sockets;
 using static Dpwa.Cli.CommonOptions;
 
 namespace Dpwa.Cli.Commands;
@@ -68,7 +67,7 @@ internal sealed class TokenCommand : DpwaCommand
 
         IEnumerable<WorkerAddress> first = addresses.Select(address => address.Of(own)).DefaultIfEmpty(own);
         IEnumerable<WorkerAddress> rendezvous = options.Discovery.Seeds.Select(address => HostAndPort.TryParse(address)!.Anyone)
-            .Where(address => !OwnAddress.IsLoopback(address.Host));
+            .Where(address => !HostAndPort.IsLoopback(address.Host));
         string key = SecretFile.ReadSecret(options.Locate(file), "the cluster key").Trim();
         return JoinToken.Of(key, workers, first.Concat(rendezvous));
     }

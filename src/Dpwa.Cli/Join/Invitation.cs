@@ -1,7 +1,7 @@
 using System.Net;
 using System.Text.Json.Nodes;
 using Dpwa.Cluster.Rendezvous;
-using Dpwa.Transport.Sockets;
+using Dpwa.Configuration;
 
 namespace Dpwa.Cli.Join;
 
@@ -68,7 +68,7 @@ internal sealed record Invitation(
     {
         string host = Token.Addresses[0].Host;
         string address = Token.Addresses[0].Address;
-        if (OwnAddress.IsLoopback(host))
+        if (HostAndPort.IsLoopback(host))
             return $"Workers will connect to {address}, a loopback address, so other machines need a tunnel to this one.";
         if (IPAddress.TryParse(host, out IPAddress? number) && Private.Any(network => network.Contains(number)))
             return $"Workers will connect to {address}, which is reachable only from this network. Pass --address to change it.";

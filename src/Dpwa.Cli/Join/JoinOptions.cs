@@ -28,8 +28,6 @@ internal sealed class JoinOptions(Option<int?> workers, Option<string[]> names)
         Arity = ArgumentArity.ZeroOrOne,
     };
     private readonly Option<string?> _run = RunName("Name of the run to start or continue, if several share the token (with --join).");
-    private readonly Option<bool> _anyway =
-        Flag("--continue-anyway", "Continue the run even if its data, frozen weights or optimizer settings differ from the program's.");
     private readonly Option<int?> _local =
         Value<int?>("--local", "N", "Number of workers on this machine (with --invite or --join). [default: 1]").AtLeast(1);
     private readonly Option<HostAndPort?> _address = Address(
@@ -48,7 +46,7 @@ internal sealed class JoinOptions(Option<int?> workers, Option<string[]> names)
             + "--invite, otherwise 0]")
         .AtLeast(0).AtMostADay();
 
-    public Option[] All => [_invite, _join, _run, _anyway, _local, _address, _port, _via, _wait];
+    public Option[] All => [_invite, _join, _run, _local, _address, _port, _via, _wait];
 
     /// <summary>Returns what is wrong with a combination of options, or null.</summary>
     public string? Problem(CommandResult result)
@@ -96,7 +94,6 @@ internal sealed class JoinOptions(Option<int?> workers, Option<string[]> names)
         {
             Invites = arguments.GetValue(_invite),
             Run = arguments.GetValue(_run),
-            ContinuesAnyway = arguments.GetValue(_anyway),
             Address = address,
             Port = arguments.GetValue(_port),
             Via = arguments.GetValue(_via),

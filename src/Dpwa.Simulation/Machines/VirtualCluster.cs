@@ -128,7 +128,6 @@ internal sealed class VirtualCluster
         options = options with
         {
             TimeProvider = host,
-            Transport = TransportChoice.Tcp,
             Seed = HashCode(index, _incarnations),
             LoggerFactory = StrictLogger.Of(options, Events),
         };

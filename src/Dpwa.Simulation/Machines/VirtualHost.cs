@@ -31,6 +31,8 @@ internal sealed class VirtualHost(VirtualCluster cluster, int index, WorkerAddre
 
     public int Connections => _connections.Count;
 
+    public bool AllowsSharedMemory => false;
+
     public TimeProvider Time => this;
 
     public override long TimestampFrequency => TimeSpan.TicksPerSecond;

@@ -32,4 +32,9 @@ internal sealed record HostAndPort(string Host, int? Port)
             return null;
         return port is > 0 and <= IPEndPoint.MaxPort ? new(host, port) : null;
     }
+
+    /// <summary>Returns true if a host means the machine on which it is used; otherwise, false.</summary>
+    public static bool IsLoopback(string host) =>
+        string.Equals(host, "localhost", StringComparison.OrdinalIgnoreCase)
+        || (IPAddress.TryParse(host, out IPAddress? address) && IPAddress.IsLoopback(address));
 }

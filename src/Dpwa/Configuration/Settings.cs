@@ -29,7 +29,7 @@ internal static class Settings
             "How workers find each other at run time, if you cannot list them in advance.")
         { Default = "none", More = "#discovery" },
         new WordSetting("method", GossipMethods.Names, o => o.Method, (o, v) => o with { Method = v },
-            "The averaging algorithm. `auto` means `sparse` above 50 MB, with a token or with `max_upload`, and otherwise `ad-psgd`.")
+            "The averaging algorithm. `auto` means `sparse`, or `ad-psgd` for a model below 50 MB on one machine.")
         { Default = "`auto`", More = "../concepts/methods.md#methods" },
         new NumberSetting<DpwaOptions>("lr_factor", 0.01, 100, o => o.LearningRateFactor, (o, v) => o with { LearningRateFactor = v },
             "The factor of the learning rate. Above 1, it is reached after 20 % of the run.")

@@ -39,7 +39,17 @@ internal sealed class RequestHandler(
     public Func<StatusRequest, byte[]>? Status { get; set; }
 
     /// <inheritdoc/>
-    public void WriteStamp(ref WireWriter writer) => (heartbeats.Stamp with { Step = (ulong)clock.Step }).Write(ref writer);
+    public void WriteStamp(ref WireWriter writer)
+    {
+        RunStamp stamp = heartbeats.Stamp with
+        {
+            Step = (ulong)clock.Step,
+            Experiment = heartbeats.Experiments.Own?.Hash ?? 0,
+            Phase = rejections.Phase,
+            Rank = heartbeats.Rank,
+        };
+        stamp.WriteForWorker(ref writer);
+    }
 
     /// <inheritdoc/>
     public void Heard(Link link)
@@ -51,12 +61,16 @@ internal sealed class RequestHandler(
         rejections.Heard(peer, stamp);
         if (_model is { Running: null } && heartbeats.Stamp.TrainsLike(stamp))
             heartbeats.Identity.CountVote(stamp.Method);
+        if (link.Message.Type is not (MessageType.ExperimentRequest or MessageType.Experiment))
+            heartbeats.Experiments.Heard(peer, stamp);
     }
 
     /// <inheritdoc/>
-    public Failure? ExplainRefusal(Link link)
+    public Failure? ExplainRefusal(Link link, RefusalReason reason)
     {
-        if (link.Message.Envelope.Reason == RefusalReason.OtherMethod && _model?.Running is { } method)
+        if (reason == RefusalReason.OtherExperiment)
+            return heartbeats.Experiments.Explain(link.Peer, RunStamp.Of(link));
+        if (reason == RefusalReason.OtherMethod && _model?.Running is { } method)
             return MethodMismatch.Explain(link, method.Name);
         return heartbeats.Stamp.Explain(RunStamp.Of(link), link.PeerName);
     }
@@ -80,6 +94,7 @@ internal sealed class RequestHandler(
             MessageType.ProfileRequest or MessageType.BlocksRequest when model!.End is { } end => end.Own.AnswerAsync(link),
             MessageType.LayoutRequest => link.AnswerAsync(new RawMessage(MessageType.Layout), model!.Parts.Replica.Layout.Encode()),
             MessageType.ManifestRequest => AnswerManifestAsync(link, model!),
+            MessageType.ExperimentRequest => heartbeats.Experiments.AnswerAsync(link),
             MessageType.Ping => AnswerPingAsync(link, model),
             MessageType.GreetingRequest => link.AnswerAsync(new Greeting(endpoint.Name, clock.Version.Clock)),
             MessageType.AddressRequest => addresses!.AnswerAsync(link),
@@ -106,8 +121,11 @@ internal sealed class RequestHandler(
             return addresses is null || !isPeer ? RefusalReason.Unsupported : null;
         if (model is null)
             return RefusalReason.NotReady;
-        if (type is MessageType.LayoutRequest or MessageType.ManifestRequest or MessageType.CircuitRequest)
+        if (type is MessageType.LayoutRequest or MessageType.ManifestRequest or MessageType.CircuitRequest or MessageType.ExperimentRequest)
             return null;
+
+        // This is read before the experiments are compared, because the training thread may declare its own at any time.
+        bool isComparable = link.Worker is not null && heartbeats.Experiments.Own is not null;
         if (heartbeats.Receiver.Admit(link) is { } otherRun)
             return otherRun;
         if (RunStamp.Of(link).Fingerprint != model.Parts.Replica.Layout.Fingerprint)
@@ -116,6 +134,8 @@ internal sealed class RequestHandler(
         // If workers find each other at run time, an unknown sender soon becomes a peer.
         if (type != MessageType.Fetch && !isPeer)
             return endpoint.Options.Discovery is null ? RefusalReason.NotAPeer : RefusalReason.Busy;
+        if (type is MessageType.Offer or MessageType.StreamRequest && !isComparable)
+            return RefusalReason.Busy;
         return null;
     }
 

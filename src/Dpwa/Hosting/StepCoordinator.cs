@@ -44,7 +44,7 @@ internal sealed class StepCoordinator(WorkerParts worker) : IDisposable
     /// <summary>Starts a step.</summary>
     public void UpdateSend(double loss)
     {
-        RecordInitialWeights(hasStepped: false);
+        RecordStart(hasStepped: false);
         Merge.ResetAfterMerge();
         worker.Watch.Begin();
         worker.Watch.Check();
@@ -60,7 +60,7 @@ internal sealed class StepCoordinator(WorkerParts worker) : IDisposable
     /// <inheritdoc cref="IMethod.EndStepAsync"/>
     public async ValueTask<UpdateResult?> UpdateWaitAsync(double loss, WaitUntil wait, TimeSpan limit)
     {
-        RecordInitialWeights(hasStepped: true);
+        RecordStart(hasStepped: true);
         if (!_isWaiting)
             worker.Loop.Trained(loss);
         _parts.Live.Loss = loss;
@@ -78,7 +78,11 @@ internal sealed class StepCoordinator(WorkerParts worker) : IDisposable
         if (!await wait(() => probe.IsCompleted, limit).ConfigureAwait(false))
             return null;
         _probe = null;
-        return (await probe.ConfigureAwait(false)).Found is { } found && worker.Entry.Experiment.RefusalBy(found) is null;
+        if ((await probe.ConfigureAwait(false)).Found is not { } found)
+            return false;
+        ExperimentCheck experiment = worker.Entry.Experiment;
+        bool conflictsWithPeers = !found.IsOrphaned && experiment.ConflictsWith(found);
+        return !conflictsWithPeers && experiment.RefusalBy(found) is null;
     }
 
     /// <summary>Copies the model of a peer that is already training; see <see cref="LateJoin.RunAsync"/>.</summary>
@@ -86,7 +90,7 @@ internal sealed class StepCoordinator(WorkerParts worker) : IDisposable
     {
         if (_survey is null)
         {
-            RecordInitialWeights(hasStepped: false);
+            RecordStart(hasStepped: false);
             Merge.ResetAfterMerge();
 
             // If the method is known, its streams connect meanwhile, so that they miss fewer messages.
@@ -99,6 +103,14 @@ internal sealed class StepCoordinator(WorkerParts worker) : IDisposable
         if (_join is null)
         {
             Survey survey = await _survey.ConfigureAwait(false);
+
+            // A worker that has to give up must not download a model first, or take over any state of the run.
+            if (worker.Rejections.Find() is not null)
+            {
+                _survey = null;
+                return default(BootstrapResult);
+            }
+
             LateJoin join = Method.BeginJoin();
             if (worker.Endpoint.Peers.Count > 0)
                 _parts.Live.PrepareDownload();
@@ -121,7 +133,7 @@ internal sealed class StepCoordinator(WorkerParts worker) : IDisposable
     /// <inheritdoc cref="MergeCoordinator.MergeAsync"/>
     public ValueTask<MergeResult?> MergeAsync(EndRequest request, WaitUntil wait, TimeSpan limit)
     {
-        RecordInitialWeights(hasStepped: true);
+        RecordStart(hasStepped: true);
         return Merge.MergeAsync(request, wait, limit);
     }
 
@@ -150,13 +162,15 @@ internal sealed class StepCoordinator(WorkerParts worker) : IDisposable
     }
 
     /// <summary>
-    /// Records the hash of the initial weights, once. If a step has already changed them, the hash from creation is used.
+    /// Declares the experiment and records the hash of the initial weights, once. If a step has already changed the weights,
+    /// the hash from creation is used.
     /// </summary>
-    private void RecordInitialWeights(bool hasStepped)
+    private void RecordStart(bool hasStepped)
     {
         if (_hasBegun)
             return;
         _hasBegun = true;
+        worker.Entry.Experiment.Declare();
         if (worker.Clock.Step > 0)
             return;
         ulong[] hashes = [];

@@ -191,6 +191,7 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
         _waitingSince = null;
         if (joined.Refusal is { } refusal)
             throw Refused(refusal);
+        ThrowIfRejected();
         _hasAskedForModel = true;
         if (!joined.HasModel && !isOptional)
             Runtime.Log.NotBootstrapped(joined.Reason!);
@@ -216,6 +217,7 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
         if (Enter(limit) is null)
             return null;
         ThrowIfRejected();
+        Parts.Rejections.Enter();
         Parts.Watch.Begin();
         return Loop.Continues();
     }
@@ -235,6 +237,7 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
         using CallGuard.Scope call = _guard.Enter();
         LeaveEndedRun();
         ThrowIfRejected();
+        Parts.Rejections.Enter();
         _waitingSince = null;
         Reporter.Sent();
         Steps.UpdateSend(loss);
@@ -379,7 +382,7 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
 
     private void ThrowIfRejected()
     {
-        if (Parts.Rejections.Take() is { } rejection)
+        if (Parts.Rejections.Find() is { } rejection)
             throw Rejected(rejection.Peer, rejection.Reason);
         if (Options.HeldRank is { Lost.IsCompleted: true })
             throw new DpwaJoinException($"Another machine has taken over {_self.Name} while this one was unreachable. Join the run again.");

@@ -35,7 +35,7 @@ internal sealed class WorkerParts
         Data = new(endpoint, Heartbeats, Clock);
         Watch = new(endpoint, Heartbeats, Data, start.Store);
         Entry = new(endpoint, transport: endpoint, Heartbeats, Clock, Data);
-        Rejections = new(endpoint, Heartbeats);
+        Rejections = new(endpoint, transport: endpoint, Heartbeats, Clock);
         Loop = new(endpoint, Heartbeats, Clock, Watch, start.Shard);
         if (endpoint.Options.HasToken)
         {

@@ -7,7 +7,6 @@ using Dpwa.Run.Replicas;
 using Dpwa.Transport;
 using Dpwa.Transport.Rpc;
 using Dpwa.Transport.SharedMemory;
-using Dpwa.Transport.Sockets;
 
 namespace Dpwa.Hosting;
 
@@ -122,7 +121,7 @@ internal sealed class WorkerRuntime
             TransportChoice.Tcp => false,
             _ => _options.Discovery is not null || HasNeighbors(),
         };
-        if (!MethodFactory.ReadsSharedMemory(_options, layout) || !isWanted)
+        if (!MethodFactory.ReadsSharedMemory(_options, layout) || !isWanted || !_network.AllowsSharedMemory)
             return null;
         if (!Memfd.IsSupported)
         {
@@ -213,7 +212,7 @@ internal sealed class WorkerRuntime
 
     /// <summary>Whether another worker runs on the same host, according to the configuration.</summary>
     private bool HasNeighbors() =>
-        OwnAddress.IsLoopback(_self.Host)
+        HostAndPort.IsLoopback(_self.Host)
         || _options.Workers.Any(worker =>
             worker.Name != _self.Name && string.Equals(worker.Host, _self.Host, StringComparison.OrdinalIgnoreCase));
 

@@ -19,9 +19,6 @@ internal sealed record JoinRequest(JoinToken Token, int? Local, IReadOnlyList<st
     /// <summary>The name of the run; null for that of the configuration.</summary>
     public string? Run { get; init; }
 
-    /// <summary>Whether the workers continue the run even if it looks like another experiment.</summary>
-    public bool ContinuesAnyway { get; init; }
-
     /// <summary>Whether this machine has created the token, so that the machines wait for each other while the user copies it.</summary>
     public bool Invites { get; init; }
 

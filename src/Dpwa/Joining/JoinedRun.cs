@@ -51,7 +51,6 @@ internal sealed class JoinedRun : IAsyncDisposable
         EarlierStarts = saved.Record.Starts;
         _settings = settings with
         {
-            Policies = request.ContinuesAnyway ? settings.Policies with { ExperimentCheck = false } : settings.Policies,
             ClusterKey = new(saved.KeyFile),
             Tls = null,
             Discovery = new() { Gossip = request.Token.Workers, Seeds = [.. local.Rendezvous.Select(address => address.Address)] },

@@ -47,7 +47,7 @@ internal sealed record LocalAddresses(WorkerAddress First, IReadOnlyList<WorkerA
     {
         var hosts = new SystemHostLookup(LookupTimeout);
         IReadOnlyList<IPAddress>?[] found = await Task.WhenAll(addresses.Select(one => hosts.ResolveAsync(one.Host, default)));
-        return addresses.Where((one, i) => !OwnAddress.IsLoopback(one.Host) && found[i]?.Any(IsOnlyHere) is true).FirstOrDefault();
+        return addresses.Where((one, i) => !HostAndPort.IsLoopback(one.Host) && found[i]?.Any(IsOnlyHere) is true).FirstOrDefault();
 
         bool IsOnlyHere(IPAddress address) => hosts.IsOwn(address) && hosts.VirtualBridgeOf(address) is null;
     }

@@ -254,7 +254,14 @@ internal sealed class Keeper(RpcEndpoint endpoint, CircuitBroker broker, KeptFil
     {
         if (latest is not { Offer.IsMerged: false })
             return;
-        if (_follower.IsIntact && _copy!.Manifest.IsOfSameTraining(latest.Stamp))
+        if (!_follower.IsIntact || !_copy!.Manifest.IsOfSameTraining(latest.Stamp))
+            return;
+
+        // The copy may come from a worker that was rejected after its first steps. It must then be replaced, not updated.
+        var differences = new ExperimentDifferences(_copy.Manifest.Run.Fingerprints, latest.Run.Fingerprints);
+        if (differences.AreIncompatible(hasToken: true, latest.Offer.Run))
+            _follower.Stop();
+        else
             _copy.Manifest = _copy.Manifest with { Run = latest.Run };
     }
 

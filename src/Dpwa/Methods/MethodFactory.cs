@@ -15,9 +15,6 @@ namespace Dpwa.Methods;
 /// </remarks>
 internal static class MethodFactory
 {
-    /// <summary>The size in bytes above which <c>auto</c> means sparse gossip. AD-PSGD needs several copies of the model.</summary>
-    private const long LargeModel = 50_000_000;
-
     /// <summary>Creates the method if the options determine it. Otherwise, proposes one to the peers, and returns null.</summary>
     public static IMethod? CreateOrPropose(MethodParts parts)
     {
@@ -29,10 +26,10 @@ internal static class MethodFactory
             return oneWay is null ? new PullMethod(parts) : new OneWayHost(parts, oneWay);
         }
 
-        if (options.Method != GossipMethods.Auto || !MayUseSparse(options))
+        if (options.Method != GossipMethods.Auto || !MethodChoice.MayUseSparse(options))
             return Create(parts, options.Method == GossipMethods.Sparse);
-        parts.Heartbeats.Identity.CountVote(
-            MethodVote.Proposed(PrefersSparse(options, parts.Replica.Layout), parts.Heartbeats.View.Self.Rank));
+        bool prefersSparse = MethodChoice.PrefersSparse(options, parts.Replica.Layout.PayloadLength);
+        parts.Heartbeats.Identity.CountVote(MethodVote.Proposed(prefersSparse, parts.Heartbeats.Rank));
         return null;
     }
 
@@ -52,14 +49,8 @@ internal static class MethodFactory
     /// <summary>Returns true if the method may read the snapshots of peers on the same machine from their memory.</summary>
     public static bool ReadsSharedMemory(DpwaOptions options, ParameterLayout layout) => options.Method switch
     {
-        GossipMethods.Auto => options.CustomMethod is null && !PrefersSparse(options, layout),
+        GossipMethods.Auto => options.CustomMethod is null && !MethodChoice.PrefersSparse(options, layout.PayloadLength),
         GossipMethods.AdPsgd or GossipMethods.Pull => true,
         _ => false,
     };
-
-    /// <summary>A token or an upload limit stands for a slow link. Measuring the link would make the method depend on timing.</summary>
-    private static bool PrefersSparse(DpwaOptions options, ParameterLayout layout) =>
-        (layout.PayloadLength > LargeModel || options.HasToken || options.MaxUpload is not null) && MayUseSparse(options);
-
-    private static bool MayUseSparse(DpwaOptions options) => !GossipMethods.OneWayConflicts(options, GossipMethods.Sparse).Any();
 }

@@ -446,15 +446,21 @@ internal static partial class LogMessages
     [LoggerMessage(
         150,
         LogLevel.Information,
-        "Swapping the model with a peer takes {Steps:0} training steps, so the workers rarely average. For such a link, start the run "
-            + "with '--method sparse', or set 'method: sparse' in dpwa.yaml.")]
-    public static partial void SwapsAreSlow(this ILogger logger, double steps);
+        "Swapping the model with a peer takes more than two training steps, so the workers rarely average. For such a link, start the "
+            + "run with '--method sparse', or set 'method: sparse' in dpwa.yaml.")]
+    public static partial void SwapsAreSlow(this ILogger logger);
+
+    [LoggerMessage(
+        234,
+        LogLevel.Information,
+        "{Reason}, so AD-PSGD would probably learn more than sparse gossip. It needs more traffic and host memory. To use it, start the "
+            + "run with '--method ad-psgd', or set 'method: ad-psgd' in dpwa.yaml.")]
+    public static partial void NetworkIsFast(this ILogger logger, string reason);
 
     [LoggerMessage(
         151,
         LogLevel.Information,
-        "Each worker has its own data set, and sparse gossip loses accuracy if those are non-IID. Shuffle the data across the workers. If "
-            + "the network is fast, you can instead set 'method: ad-psgd' in dpwa.yaml.")]
+        "Each worker has its own data set, and sparse gossip loses accuracy if those are non-IID. Shuffle the data across the workers.")]
     public static partial void SparseWithOwnData(this ILogger logger);
 
     [LoggerMessage(
@@ -667,6 +673,9 @@ internal static partial class LogMessages
         LogLevel.Warning,
         "This worker continues a run from which it differs in {Differences}. If this is a new experiment, start it as a new run.")]
     public static partial void ContinuesOtherExperiment(this ILogger logger, string differences);
+
+    [LoggerMessage(235, LogLevel.Warning, "This worker differs from {Peer} in {Differences}. The two train one model nevertheless.")]
+    public static partial void PeerHasOtherSettings(this ILogger logger, string peer, string differences);
 
     [LoggerMessage(205, LogLevel.Information, "{Text}")]
     public static partial void Rendezvous(this ILogger logger, string text);

@@ -59,6 +59,9 @@ internal interface INeighbors
     /// <summary>Returns the bytes per second that all streams together carry, if each is as fast as the median one.</summary>
     double UsualRate();
 
+    /// <summary>Returns the bytes per second of the link that the slowest stream uses; 0 if that is not known.</summary>
+    double BottleneckRate();
+
     /// <summary>Returns true if the packets that were queued until a time are under way, and not overdue; otherwise, false.</summary>
     bool IsSending(TimeSpan queuedAt);
 }

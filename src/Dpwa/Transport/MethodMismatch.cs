@@ -19,9 +19,11 @@ internal readonly record struct MethodMismatch(string Name) : IMessage
     public static Failure Explain(ICall call, string own)
     {
         WireReader fields = call.Message.Fields;
-        string theirs = UntrustedText.Printable(fields.Text());
-        return new(FailureKind.OtherMethod, $"{call.PeerName} uses the method {theirs}, but this worker uses {own}");
+        return Explain(call.PeerName, UntrustedText.Printable(fields.Text()), own);
     }
+
+    public static Failure Explain(string peer, string theirs, string own) =>
+        new(FailureKind.OtherMethod, $"{peer} uses the method {theirs}, but this worker uses {own}");
 
     public void Write(ref WireWriter writer) => writer.Text(Name);
 }

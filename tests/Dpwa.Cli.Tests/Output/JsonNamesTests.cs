@@ -20,6 +20,7 @@ public sealed class JsonNamesTests : CommandTest
         var options = new DpwaOptions
         {
             Workers = [.. Enumerable.Range(0, 3).Select(i => new WorkerAddress($"w{i + 1}", "127.0.0.1", port + i))],
+            Method = "ad-psgd",
             Transport = TransportChoice.Tcp,
             Timeout = TimeSpan.FromMinutes(1),
             Bootstrap = BootstrapSource.None,

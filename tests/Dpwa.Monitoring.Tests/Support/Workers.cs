@@ -23,6 +23,7 @@ internal sealed class Workers : IAsyncDisposable
                         Workers = [new WorkerAddress($"w{i}", "127.0.0.1", 0)],
                         Seed = 1,
                         Bootstrap = BootstrapSource.None,
+                        Method = "ad-psgd",
                         Transport = TransportChoice.Tcp,
                         Timeout = TimeSpan.FromSeconds(20),
                     })),

@@ -20,7 +20,7 @@ public class AllocationTests
 
     [Theory]
     [InlineData("ad-psgd", TransportChoice.Tcp, false)]
-    [InlineData("auto", TransportChoice.Tcp, false)]
+    [InlineData("auto", TransportChoice.Auto, false)]
     [InlineData("ad-psgd", TransportChoice.Tcp, true)]
     [InlineData("ad-psgd", TransportChoice.SharedMemory, false)]
     [InlineData("ad-psgd", TransportChoice.SharedMemory, true)]

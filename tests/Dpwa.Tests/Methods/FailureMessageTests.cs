@@ -19,7 +19,7 @@ public class FailureMessageTests
     {
         [FailureKind.Closed] = (_ => [], "the connection", "check its log"),
         [FailureKind.Broken] = (request => Snapshot(request)[..^8], "in the middle of an exchange", "check its log and the network"),
-        [FailureKind.TimedOut] = (_ => [], "did not respond", "raise 'timeout_ms'"),
+        [FailureKind.TimedOut] = (_ => [], "did not respond", "whether the peer hangs"),
         [FailureKind.Protocol] = (
             _ => [.. Enumerable.Repeat((byte)'H', Envelope.Size)], "does not speak the Dpwa protocol", "same version of Dpwa"),
         [FailureKind.Checksum] = (request => [.. Snapshot(request)[..^8], .. new byte[8]], "corrupted in transit", "test the memory"),
@@ -99,7 +99,7 @@ public class FailureMessageTests
     [Fact]
     public void A_configuration_without_peers_is_explained()
     {
-        using var mesh = VirtualMesh.Start(1);
+        using var mesh = VirtualMesh.Start(1, GossipMethods.Options("ad-psgd"));
         Says(
             mesh.Step(0, [1]),
             UpdateOutcome.NoPeer,
@@ -148,7 +148,7 @@ public class FailureMessageTests
     public static TheoryData<object> Refusals =>
         [.. Enum.GetValues<RefusalReason>().Except([RefusalReason.None, .. InOtherTests, .. OfPolicies.Keys])];
 
-    private static RefusalReason[] InOtherTests => [RefusalReason.Unsupported, RefusalReason.OtherTerms];
+    private static RefusalReason[] InOtherTests => [RefusalReason.Unsupported, RefusalReason.OtherTerms, RefusalReason.OtherExperiment];
 
     /// <summary>The refusals that are no failures, with what they say.</summary>
     private static Dictionary<RefusalReason, string> OfPolicies => new()

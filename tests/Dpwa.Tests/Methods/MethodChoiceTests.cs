@@ -1,4 +1,7 @@
+using Dpwa.Cluster.Membership;
+using Dpwa.Methods;
 using Dpwa.Monitoring;
+using Dpwa.Run.Progress;
 using Dpwa.Tests.Shared;
 
 namespace Dpwa.Tests.Methods;
@@ -7,8 +10,78 @@ namespace Dpwa.Tests.Methods;
 public class MethodChoiceTests
 {
     [Theory]
+    [InlineData("127.0.0.1", "localhost", "", false)]
+    [InlineData("pc1", "PC1", "", false)]
+    [InlineData("pc1", "pc2", "", true)]
+    [InlineData("127.0.0.1", "pc2", "", true)]
+    [InlineData("127.0.0.1", "127.0.0.1, listen_port: 3", "", true)]
+    [InlineData("127.0.0.1", "127.0.0.1, listen_port: 2", "", false)]
+    [InlineData("127.0.0.1", "127.0.0.1", "transport: tcp", true)]
+    [InlineData("127.0.0.1", "127.0.0.1", "max_upload: 100", true)]
+    [InlineData("127.0.0.1", "127.0.0.1", "discovery: {gossip: 3}", true)]
+    [InlineData("pc1", "pc2", "discovery: {gossip: 65}", false)]
+    [InlineData("pc1", "pc2", "topology: hosts", false)]
+    [InlineData("pc1", "pc2", "transport: shared_memory", false)]
+    public void Auto_means_sparse_gossip_unless_the_settings_rule_it_out_or_name_one_machine(
+        string first, string second, string setting, bool isSparse)
+    {
+        var options = DpwaOptions.Parse(
+            $"workers: [{{name: w1, port: 1, host: {first}}}, {{name: w2, port: 2, host: {second}}}]\n{setting}");
+
+        Assert.Equal(isSparse, MethodChoice.PrefersSparse(options, modelBytes: 49_999_999));
+        Assert.Equal(MethodChoice.MayUseSparse(options), MethodChoice.PrefersSparse(options, modelBytes: 50_000_000));
+    }
+
+    [Theory]
+    [InlineData(2, 0.5, false, 1)]
+    [InlineData(4, 0.25, false, 1)]
+    [InlineData(4, 1.2, false, 0)]
+    [InlineData(4, 1.2, true, 1)]
+    [InlineData(4, 4, true, 0)]
+    public void Sparse_gossip_names_AD_PSGD_once_on_a_fast_network(int workers, double stepsPerModel, bool hasOwnData, int lines)
+    {
+        using var run = new NoisyQuadratic(workers) { Network = NoisyQuadratic.Links(stepsPerModel) with { Latency = 0.00005 } };
+        foreach (NoisyQuadratic.Worker worker in run.Workers)
+        {
+            run.Connect(worker.Index);
+            if (hasOwnData)
+                worker.Dpwa.Worker.BeginPlan(new PlanRequest(DataKind.Own, LengthUnit.Epochs, Length: 1, Samples: 1000, Batch: 1));
+        }
+
+        run.Train(150);
+
+        AssertMethod("sparse", run);
+        Assert.All(run.Workers, worker => Assert.Equal(lines, worker.Logs.Of(nameof(LogMessages.NetworkIsFast)).Length));
+    }
+
+    [Fact]
+    public void Fast_neighbors_on_the_same_machine_do_not_hide_a_slow_network()
+    {
+        using var run = new NoisyQuadratic(5) { Network = NoisyQuadratic.Links(3) with { Latency = 0.00005, WorkersPerHost = 4 } };
+        run.Train(150);
+
+        Assert.Empty(run.Workers.SelectMany(worker => worker.Logs.Of(nameof(LogMessages.NetworkIsFast))));
+    }
+
+    [Theory]
+    [InlineData(Topology.Random, 1)]
+    [InlineData(Topology.Hosts, 0)]
+    public void If_no_swap_ends_in_time_the_only_advice_is_sparse_gossip_where_that_can_run(Topology topology, int lines)
+    {
+        var options = new DpwaOptions { Method = "ad-psgd", Topology = topology };
+        using var run = new NoisyQuadratic(2) { Options = options, Network = NoisyQuadratic.Links(400) };
+        run.Train(1200);
+
+        Assert.All(run.Workers, worker => Assert.Equal(lines, worker.Logs.Of(nameof(LogMessages.SwapsAreSlow)).Length));
+        Assert.NotEmpty(run.Warnings);
+        Assert.DoesNotContain("'timeout_ms'", string.Concat(run.Workers.SelectMany(worker => worker.Logs.Lines)));
+    }
+
+    [Theory]
     [InlineData(0.05, 0.001, 0)]
     [InlineData(0.05, 0.15, 0)]
+    [InlineData(1.5, 0.001, 0)]
+    [InlineData(2.5, 0.001, 1)]
     [InlineData(16, 0.001, 1)]
     public void The_link_never_changes_the_method_but_a_slow_one_is_named(double stepsPerModel, double latency, int lines)
     {

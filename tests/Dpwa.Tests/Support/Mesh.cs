@@ -6,10 +6,9 @@ internal sealed class Mesh : IAsyncDisposable
 {
     private Mesh(DpwaConnection[] workers) => Workers = workers;
 
-    /// <summary>The default options. Nothing times out, however busy the machine is, and <c>auto</c> stays with AD-PSGD.</summary>
-    public static DpwaOptions Options { get; } = new(
-        )
-    { Seed = 1, Transport = TransportChoice.Tcp, TimeProvider = new FrozenTimeProvider() };
+    /// <summary>The default options. Nothing times out, however busy the machine is.</summary>
+    public static DpwaOptions Options { get; } =
+        new() { Method = GossipMethods.AdPsgd, Seed = 1, Transport = TransportChoice.Tcp, TimeProvider = new FrozenTimeProvider() };
 
     public DpwaConnection[] Workers { get; }
 

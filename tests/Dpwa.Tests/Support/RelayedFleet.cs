@@ -43,6 +43,9 @@ internal sealed class RelayedFleet : IDisposable
 
     public RecordingLogs Logs { get; } = new();
 
+    /// <summary>false if the workers list each other, and do not know the relay.</summary>
+    public bool HasToken { get; init; } = true;
+
     public int Length { get; set; } = 4000;
 
     public int Steps { get; set; } = 600;
@@ -59,7 +62,9 @@ internal sealed class RelayedFleet : IDisposable
             Keeper.Start(Relay, File, Interval);
     }
 
-    public PollingWorker Start(int rank)
+    public PollingWorker Start(int rank) => Start(rank, options => options);
+
+    public PollingWorker Start(int rank, Func<DpwaOptions, DpwaOptions> change)
     {
         DpwaOptions options = _options with
         {
@@ -68,7 +73,9 @@ internal sealed class RelayedFleet : IDisposable
             LoggerFactory = Logs,
             Policies = Policies,
         };
-        Workers.Add(new(Cluster, rank, Length, Steps, options)
+        if (!HasToken)
+            options = options with { Workers = [.. _options.Workers.Take(RelayIndex)], Discovery = null };
+        Workers.Add(new(Cluster, rank, Length, Steps, change(options))
         {
             Train = weights =>
             {

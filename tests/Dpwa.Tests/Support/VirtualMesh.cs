@@ -10,7 +10,7 @@ namespace Dpwa.Tests.Support;
 /// </summary>
 internal sealed class VirtualMesh : IDisposable
 {
-    /// <summary>The duration of a batch. A healthy exchange is so much shorter that <c>auto</c> stays with AD-PSGD.</summary>
+    /// <summary>The duration of a batch. A healthy exchange is much shorter.</summary>
     public static readonly TimeSpan Batch = TimeSpan.FromMilliseconds(500);
 
     private readonly List<DpwaConnection> _all = [];
@@ -43,7 +43,9 @@ internal sealed class VirtualMesh : IDisposable
         var mesh = new VirtualMesh(models.Length, options, network);
         for (int i = 0; i < models.Length; i++)
         {
-            mesh.Connect(i, options: mesh.Options with { Workers = [mesh.Options.Workers[i]] }).UpdateSend(models[i], 1);
+            // The loopback address keeps the worker on one machine with its later peers, so that auto means AD-PSGD.
+            WorkerAddress own = mesh.Options.Workers[i] with { Host = "localhost" };
+            mesh.Connect(i, options: mesh.Options with { Workers = [own] }).UpdateSend(models[i], 1);
             mesh.Workers[i].UpdateWait(models[i], 1);
             foreach (WorkerAddress peer in mesh.Options.Workers.Where((_, other) => other != i))
                 mesh.Workers[i].AddPeer(peer);

@@ -35,6 +35,9 @@ internal readonly record struct WireMessage
     public ulong Fingerprint { get; init; }
     public MethodVote Method { get; init; }
     public ulong Step { get; init; }
+    public uint Experiment { get; init; }
+    public EntryPhase Phase { get; init; }
+    public byte Rank { get; init; }
 
     // The description of a model, and the action of an acceptance.
     public byte Action { get; init; }
@@ -58,7 +61,7 @@ internal readonly record struct WireMessage
     private byte[] DefaultRest => new byte[Type switch
     {
         MessageType.Offer or MessageType.Acceptance or MessageType.Snapshot => 2,
-        MessageType.StreamRequest => 2,
+        MessageType.StreamRequest or MessageType.ExperimentRequest => 2,
         MessageType.Ping => 1,
         MessageType.AddressRequest or MessageType.CircuitRequest => 8,
         MessageType.RankRequest => 10,
@@ -97,6 +100,9 @@ internal readonly record struct WireMessage
             Fingerprint = stamp.Fixed<ulong>(),
             Method = stamp.Fixed<MethodVote>(),
             Step = stamp.Fixed<ulong>(),
+            Experiment = stamp.Fixed<uint>(),
+            Phase = stamp.Fixed<EntryPhase>(),
+            Rank = stamp.Fixed<byte>(),
             Action = envelope.Type == MessageType.Acceptance ? fields.Fixed<byte>() : default,
         };
         if (!message.HasModel)
@@ -127,8 +133,9 @@ internal readonly record struct WireMessage
     /// <summary>Returns the envelope and the content. A message without an incarnation is a tool's, and has no stamp.</summary>
     public byte[] Encode()
     {
+        byte[] entry = Experiment == 0 ? [] : [.. Bytes(Experiment), (byte)Phase, Rank];
         byte[] stamp = Incarnation == 0 ? []
-            : [.. Bytes(Run), .. Bytes(Terms), .. Bytes(Fingerprint), .. Bytes(Method), .. Bytes(Step)];
+            : [.. Bytes(Run), .. Bytes(Terms), .. Bytes(Fingerprint), .. Bytes(Method), .. Bytes(Step), .. entry];
         byte[] model = !HasModel ? [] :
         [
             Notes, Loads, .. Bytes(Lineage), .. Bytes(InitialWeights), .. Bytes(Clock), .. Bytes(Step), .. Bytes(Work), .. Bytes(Grace),
@@ -137,7 +144,7 @@ internal readonly record struct WireMessage
         byte[] content = [.. stamp, .. Type == MessageType.Acceptance ? Bytes(Action) : [], .. model, .. Rest ?? DefaultRest];
         byte[] envelope =
         [
-            .. "DPWA"u8, 26, (byte)Type, (byte)Reason, (byte)Fault, .. Bytes(HasDuplicateName),
+            .. "DPWA"u8, 27, (byte)Type, (byte)Reason, (byte)Fault, .. Bytes(HasDuplicateName),
             (byte)stamp.Length, .. Bytes((ushort)content.Length),
             .. Bytes(Cluster), .. Bytes(Sender), .. Bytes(Receiver), .. Bytes(Incarnation), .. Bytes(Request), .. Bytes(BodyLength),
         ];

@@ -13,7 +13,7 @@ public sealed class GettingStartedLearningTests
     public void Three_workers_end_with_one_model_that_is_ahead_of_one_worker_alone()
     {
         using DisposeScope all = NewDisposeScope();
-        var cluster = new VirtualCluster(new() { Workers = [new("w1", "w1", 1), new("w2", "w2", 1), new("w3", "w3", 1)] }, seed: 1);
+        var cluster = new VirtualCluster(new() { Workers = [new("w1", "pc", 1), new("w2", "pc", 2), new("w3", "pc", 3)] }, seed: 1);
         Worker[] workers = [.. Enumerable.Range(0, 3).Select(index => Worker.Start(cluster, index))];
         Tensor points = randn(60000, 200), labels = points.sum(1).gt(0).to(int64);
         for (int step = 0; step < 3000; step++)

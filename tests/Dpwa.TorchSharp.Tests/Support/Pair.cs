@@ -5,7 +5,7 @@ using static TorchSharp.torch;
 
 namespace Dpwa.TorchSharp.Tests.Support;
 
-/// <summary>Two workers with the default method, in virtual time. The first one starts the exchanges.</summary>
+/// <summary>Two workers on one machine, with the default method and in virtual time. The first one starts the exchanges.</summary>
 internal sealed class Pair : IDisposable
 {
     private readonly VirtualCluster _cluster;
@@ -14,7 +14,7 @@ internal sealed class Pair : IDisposable
     public Pair(nn.Module mine, nn.Module theirs, DpwaTorchOptions? torchOptions = null, DpwaTorchOptions? theirOptions = null)
     {
         // Tests fill models with any numbers, whenever they like.
-        var options = new DpwaOptions { Workers = [new("w1", "w1", 1), new("w2", "w2", 1)], Policies = new() { OutlierFilter = false } };
+        var options = new DpwaOptions { Workers = [new("w1", "pc", 1), new("w2", "pc", 2)], Policies = new() { OutlierFilter = false } };
         _cluster = new(options, seed: 1);
         Mine = new(mine, [], torchOptions, set => _cluster.Connect(0, set, options with { LoggerFactory = _logs }));
         Theirs = new(theirs, [], theirOptions ?? torchOptions, set => _cluster.Connect(1, set, options with { FetchProbability = 0 }));

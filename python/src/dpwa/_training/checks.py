@@ -9,12 +9,14 @@ from typing import Any, Callable
 
 import torch
 
-from .._native.abi import Fingerprint, Hashes
+from .._native.abi import FROZEN_WEIGHTS, Fingerprint, Hashes
 from ..adapters._changes import Hook
 from ..adapters.pytorch import DpwaPyTorchAdapter
 from ..data import DataHashes, Feed
 from ..data._hashes import Fields, fields_of, stable_hash
 from . import fingerprints
+from .recipe import Recipe
+from .resumption import saved_changed_frozen
 
 # The frozen tensors are read before the first step and after this one. Those that have changed by
 # then are meant to.
@@ -49,15 +51,18 @@ class ConsistencyChecks:
         self._hashes = Hashes()
         self._frozen_at_start: Fields = {}
         self._fingerprints: list[Fingerprint] = []
+        self._changed_frozen: set[str] = set()
         self._is_active = False
         self.batches = FirstBatches(models, lambda digest: self._publish(first_batches=digest))
 
-    def describe_experiment(self, optimizers: Sequence[torch.optim.Optimizer]) -> None:
+    def describe_experiment(self, recipe: Recipe) -> None:
         """Samples the experiment as it is now. Call it before the worker enters the run."""
         engine = self._engine
+        self._changed_frozen.update(saved_changed_frozen(recipe.optimizers[-1]))
         self._set_fingerprints(
             [
-                *fingerprints.of_optimizers(optimizers),
+                *fingerprints.of_optimizers(recipe.optimizers, is_resumed=recipe.steps_done > 0),
+                *fingerprints.of_options(recipe, self._feed),
                 fingerprints.of_lora(engine.net),
                 *fingerprints.of_weights(engine.unaveraged(), engine.exchanged.values()),
                 fingerprints.of_batch(self._feed),
@@ -84,6 +89,15 @@ class ConsistencyChecks:
         if self._hashes.content_parts and self._data.has_stream_differed():
             self._publish(content_parts=0, content=0)
 
+    def changed_frozen(self) -> list[str]:
+        """Returns the names of the sampled frozen matrices that the script has changed so far.
+
+        A checkpoint has their later values, so a worker that resumes must not compare them.
+        """
+        if any(one.kind == FROZEN_WEIGHTS for one in self._fingerprints):
+            self._note_changes(self._read_frozen())
+        return sorted(self._changed_frozen)
+
     def end(self) -> None:
         self._is_active = False
         self.batches.remove()
@@ -91,14 +105,18 @@ class ConsistencyChecks:
     def _publish_frozen(self) -> None:
         """Publishes a hash of the tensors that are not averaged, and have stayed constant."""
         now = self._read_frozen()
-        changed_names = set()
-        for path, _ in now.items() - self._frozen_at_start.items():
-            name, _, _shape = path[0].partition(" (")
-            changed_names.add(name.encode())
-        self._set_fingerprints([one for one in self._fingerprints if one.name not in changed_names])
+        self._note_changes(now)
+        self._set_fingerprints(self._fingerprints)
 
         frozen = stable_hash([self._frozen_at_start], [now])
         self._publish(frozen_parts=frozen.parts, frozen=frozen.values)
+
+    def _note_changes(self, now: Fields) -> None:
+        sampled = {one.name.decode() for one in self._fingerprints if one.kind == FROZEN_WEIGHTS}
+        for path, _ in now.items() - self._frozen_at_start.items():
+            name, _, _shape = path[0].partition(" (")
+            if name in sampled:
+                self._changed_frozen.add(name)
 
     def _read_frozen(self) -> Fields:
         # The shards of islands and the caches of a model may differ in size between workers. With
@@ -107,8 +125,10 @@ class ConsistencyChecks:
         return fields_of({f"{name} {tuple(one.shape)}": one for name, one in tensors.items()})
 
     def _set_fingerprints(self, samples: list[Fingerprint]) -> None:
-        self._fingerprints = samples
-        self._engine.set_fingerprints(samples)
+        self._fingerprints = [
+            one for one in samples if one.name.decode() not in self._changed_frozen
+        ]
+        self._engine.set_fingerprints(self._fingerprints)
 
     def _publish(self, **hashes: int) -> None:
         """Sets fields of ``dpwa_hashes``, and keeps the others."""

@@ -127,10 +127,16 @@ class TrainingCore:
             raise
         self.engine = self.worker.core
 
-        self.resumption = Resumption(
-            self.worker, recipe, feed, self.position, self.schedules, self.world_size
-        )
         self._checks = ConsistencyChecks(self.worker, feed, recipe.models if self.has_peers else [])
+        self.resumption = Resumption(
+            self.worker,
+            recipe,
+            feed,
+            self.position,
+            self.schedules,
+            self.world_size,
+            self._checks.changed_frozen,
+        )
         self.boundaries = StepBoundaries(optimizers, feed, self._end_step)
         self.rates = StepRates(optimizers, recipe.may_scale, self._before_step, self._after_step)
         self._scaling_mode = recipe.scaling_mode(feed)
@@ -206,7 +212,7 @@ class TrainingCore:
         """
         if self.has_entered:
             return True
-        self._checks.describe_experiment(self.recipe.optimizers)
+        self._checks.describe_experiment(self.recipe)
         if self.engine.find_run():
             self._declare_plan(will_train=True)
             self._take_run_weights()
@@ -219,7 +225,7 @@ class TrainingCore:
         """
         self._declare_plan(will_train)
         if self.has_peers and not self.has_entered:
-            self._checks.describe_experiment(self.recipe.optimizers)
+            self._checks.describe_experiment(self.recipe)
             self._take_run_weights()
 
     def _declare_plan(self, will_train: bool) -> None:

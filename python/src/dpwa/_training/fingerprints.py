@@ -1,7 +1,8 @@
-"""Samples of what defines an experiment: its optimizer, its frozen weights and its batch.
+"""Samples of what defines an experiment: its optimizer, frozen weights, batch and Dpwa's options.
 
-A worker that joins a run takes its model. If the user has meanwhile changed the script, that would
-silently continue the old experiment, so the engine first compares these samples with the run's.
+A machine with an old copy of the script would silently spoil the model, and a changed script would
+continue the old experiment. So the engine compares these samples with those of every peer, and of
+the run that the worker continues.
 """
 
 from __future__ import annotations
@@ -14,7 +15,7 @@ import torch
 from .._native import abi
 from ..data import Feed
 from ..data._hashes import ELEMENTS, summary_of_tensor
-from .recipe import as_list
+from .recipe import Recipe, as_list
 from .resumption import KEY
 
 # The number of frozen matrices that are sampled.
@@ -29,20 +30,34 @@ SETTINGS = {
 }
 
 
-def of_optimizers(optimizers: Sequence[torch.optim.Optimizer]) -> Iterator[abi.Fingerprint]:
+def of_optimizers(
+    optimizers: Sequence[torch.optim.Optimizer], is_resumed: bool
+) -> Iterator[abi.Fingerprint]:
     """Yields the initial settings of the optimizers.
 
     A checkpoint restores the parameter groups as the schedules have left them, so they are sampled
     only in a fresh optimizer. The defaults never change.
     """
     groups = [group for one in optimizers for group in one.param_groups]
-    is_fresh = not any(one.state or one.param_groups[0].get(KEY) for one in optimizers)
+    has_trained = any(one.state or one.param_groups[0].get(KEY) for one in optimizers)
     for key, (kind, name) in SETTINGS.items():
         defaults = [getattr(one, "defaults", {}).get(key) for one in optimizers]
-        yield _create(kind, name, _distinct_numbers(defaults))
-        if is_fresh:
-            by_group = [group.get(f"initial_{key}", group.get(key)) for group in groups]
+        by_group = [group.get(f"initial_{key}", group.get(key)) for group in groups]
+        # Trainers give each group its own weight decay. The default is then the library's and not
+        # the user's, and it differs between PyTorch's AdamW and the 8-bit ones, for example.
+        if key != "weight_decay" or set(by_group) == set(defaults):
+            yield _create(kind, name, _distinct_numbers(defaults))
+        if not (has_trained or is_resumed):
             yield _create(kind, f"{name} by group", _distinct_numbers(by_group))
+
+
+def of_options(recipe: Recipe, feed: Feed) -> Iterator[abi.Fingerprint]:
+    """Yields those of Dpwa's options that change the training. The engine adds ``lr_factor``."""
+    scales = recipe.scaling_mode(feed) != abi.MANUAL_SCALING
+    yield _create(abi.SETTING, "scale_lr", [scales])
+    yield _create(abi.SETTING, "ddp_ranks", as_list(feed.given_ddp_ranks))
+    if feed.divides_accumulation is not None:
+        yield _create(abi.SETTING, "divide_accumulation", [feed.divides_accumulation])
 
 
 def of_weights(

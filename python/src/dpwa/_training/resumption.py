@@ -6,7 +6,7 @@ import contextlib
 import json
 import logging
 import weakref
-from typing import Any, TypedDict
+from typing import Any, Callable, TypedDict
 
 import torch
 
@@ -43,6 +43,7 @@ class SavedRun(TypedDict):
     stream: StreamState | None
     is_finished: bool
     split: int  #: the parts into which the workers divide the gradient accumulation
+    changed_frozen: list[str]  #: the frozen matrices that the script has changed, such as a teacher
 
 
 class Resumption:
@@ -66,6 +67,7 @@ class Resumption:
         position: Position,
         schedules: Schedules,
         world_size: int,
+        find_changed_frozen: Callable[[], list[str]],
     ) -> None:
         self.clock = 0.0
         self.neighbors: list[tuple[Checkpoint, Checkpoint]] | None = None
@@ -76,6 +78,7 @@ class Resumption:
         self._position = position
         self._schedules = schedules
         self._world_size = world_size
+        self._find_changed_frozen = find_changed_frozen
 
         self._has_resumed = False
         self._plan_data: int | None = None
@@ -119,6 +122,7 @@ class Resumption:
             stream=self._feed.stream_state(),
             is_finished=self._is_finished,
             split=self._feed.split,
+            changed_frozen=self._find_changed_frozen(),
         )
         return json.dumps(saved)
 
@@ -311,6 +315,12 @@ class Resumption:
                 compare(self._worker, loaded, other)
         elif state:
             compare_neighbors(self._worker, state)
+
+
+def saved_changed_frozen(optimizer: torch.optim.Optimizer) -> list[str]:
+    """Returns the frozen matrices that no longer had their initial values in the checkpoint."""
+    saved = _parse(optimizer.param_groups[0].get(KEY))
+    return saved.get("changed_frozen", []) if saved else []
 
 
 def saved_split(optimizer: torch.optim.Optimizer) -> int:

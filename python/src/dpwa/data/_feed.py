@@ -48,6 +48,10 @@ class Feed:
         accumulation: The number of batches in one step of this worker, after the ``split``.
         workers_per_step: The steps of any workers that count as one global step, or 0 for the
             world size. Set it before the plan is created.
+        given_ddp_ranks: The option ``ddp_ranks``, which all workers must share. Unlike
+            ``workers_per_step``, it does not depend on the island or the accumulation.
+        divides_accumulation: Whether the options let Dpwa divide the accumulation, or ``None`` if
+            they make no difference. All workers must agree on this too.
         share: The sampler through which the engine can choose the samples, if there is one.
         stream: The order of that share if it reads a stream; otherwise, ``None``.
         parts: A feed for each of the ``parts`` if there is no share. These feeds only serve to
@@ -84,6 +88,8 @@ class Feed:
         self.is_own = is_own
         self.is_on_policy = is_on_policy
         self.workers_per_step = 0.0
+        self.given_ddp_ranks: int | None = None
+        self.divides_accumulation: bool | None = None
 
         self.share = share_of(loader) if is_read_fully else None
         self.stream: StreamOrder | None = None

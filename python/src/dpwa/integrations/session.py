@@ -63,6 +63,7 @@ class Session:
         given = {name: value for name, value in options.items() if value is not None}
         options = with_environment(**given)
         self.ddp_ranks: int | None = options.pop("ddp_ranks", None)
+        self._given_ddp_ranks = self.ddp_ranks or 1
         self._divide_data: bool | None = options.pop("divide_data", None)
         self._divide_accumulation: bool | None = options.pop("divide_accumulation", None)
         self._training_options = options
@@ -77,6 +78,7 @@ class Session:
         self.is_leaving = False
         self.vanished_checkpoint: str | None = None
         self._prepared_for: object = None
+        self._has_divided: bool | None = None
 
     @property
     def training(self) -> Training:
@@ -135,10 +137,12 @@ class Session:
                 accumulation,
                 self.info.world_size / workers_per_step(self.ddp_ranks or current_island().size),
             )
+        obstacle = obstacle or why_loader_keeps(loader)
+        has_choice = split > 1 and not obstacle
+        self._has_divided = False if has_choice else None
         if split == 1 or self._divide_accumulation is False:
             return 1
 
-        obstacle = obstacle or why_loader_keeps(loader)
         if obstacle:
             tell(
                 logging.INFO,
@@ -173,6 +177,7 @@ class Session:
             split,
             self._switch(False),
         )
+        self._has_divided = True
         return split
 
     def _switch(self, divides: bool) -> str:
@@ -191,6 +196,8 @@ class Session:
     ) -> Training:
         """Creates the training. The user's options override the integration's ``defaults``."""
         options = defaults | self._training_options
+        feed.given_ddp_ranks = self._given_ddp_ranks
+        feed.divides_accumulation = self._has_divided
         self.last_training = Training(
             model, optimizers, steps, ddp_ranks=self.ddp_ranks, _feed=feed, **options
         )

@@ -11,6 +11,7 @@ internal sealed class HeartbeatReceiver(
     RpcEndpoint endpoint,
     SharedRecord shared,
     RunIdentity identity,
+    PeerExperiments experiments,
     PeerLiveness liveness,
     RecordHistory history,
     HeartbeatPacing pacing,
@@ -57,7 +58,10 @@ internal sealed class HeartbeatReceiver(
     {
         Envelope message = link.Message.Envelope;
         var theirs = RunStamp.Of(link);
-        RefusalReason? refusal = identity.Meet(theirs, record.Knows(message.Sender, message.Incarnation));
+
+        // A sender that is not a peer can only read the model.
+        RefusalReason? ofExperiment = link.Worker is null ? null : experiments.RefusalOf(message.Sender, theirs);
+        RefusalReason? refusal = identity.Meet(theirs, record.Knows(message.Sender, message.Incarnation), ofExperiment);
         if (refusal is null && liveness.IsTracking && record.HasRestarted(message.Sender, message.Incarnation))
             MarkRestarted(message.Sender);
 
@@ -65,7 +69,7 @@ internal sealed class HeartbeatReceiver(
         bool isOneRunBehind = theirs.Run.Value != 0 && theirs.Run.NextNumber == identity.Id.Number;
         if (isOneRunBehind && message.Type != MessageType.Goodbye)
             record.MarkComing(message.Sender);
-        if (refusal is RefusalReason.OtherModel or RefusalReason.OtherTerms)
+        if (refusal is RefusalReason.OtherModel or RefusalReason.OtherTerms or RefusalReason.OtherExperiment)
             Exclude(message.Sender);
         return refusal;
     }

@@ -15,7 +15,6 @@ internal sealed class Heartbeats
     private readonly RpcEndpoint _endpoint;
     private readonly SharedRecord _record;
     private readonly HeartbeatPacing _pacing = new();
-    private readonly int _rank;
     private readonly string _host;
     private bool _isClosed;
 
@@ -28,17 +27,18 @@ internal sealed class Heartbeats
     public Heartbeats(RpcEndpoint endpoint, int rank, byte number, bool isReturning, string host, Func<string, bool> isStarting)
     {
         _endpoint = endpoint;
-        _rank = rank;
+        Rank = rank;
         _host = string.Concat(host.Where(char.IsAscii).Take(RecordFormat.MaxHost));
         _record = new(NewRecord());
 
         // A fresh worker draws a random run ID. A restarted one instead joins whichever run it finds, even one that has
         // ended.
         Identity = new(endpoint, number, isReturning ? RunStanding.Returning : RunStanding.Drawn);
+        Experiments = new PeerExperiments(endpoint, Identity);
         History = new(endpoint, _record, Identity);
         Liveness = new(endpoint, _record, isStarting);
         Sender = new(endpoint, _record, Liveness, History, _pacing);
-        Receiver = new(endpoint, _record, Identity, Liveness, History, _pacing, Sender) { HeardOfSaves = AcknowledgeSaves };
+        Receiver = new(endpoint, _record, Identity, Experiments, Liveness, History, _pacing, Sender) { HeardOfSaves = AcknowledgeSaves };
     }
 
     /// <summary>Occurs on any thread when the record has changed.</summary>
@@ -48,8 +48,14 @@ internal sealed class Heartbeats
         remove => _record.Changed -= value;
     }
 
+    /// <summary>This worker's rank.</summary>
+    public int Rank { get; }
+
     /// <summary>Decides whether a peer belongs to this run.</summary>
     public RunIdentity Identity { get; }
+
+    /// <summary>Decides whether a peer's settings fit this worker's.</summary>
+    public PeerExperiments Experiments { get; }
 
     /// <summary>Carries the run's age and counts across checkpoints.</summary>
     public RecordHistory History { get; }
@@ -199,7 +205,7 @@ internal sealed class Heartbeats
     private RunRecord NewRecord()
     {
         DpwaOptions options = _endpoint.Options;
-        var self = new WorkerEntry(_endpoint.Name, _rank) { Incarnation = _endpoint.Incarnation, Ranks = options.Ranks, Host = _host };
+        var self = new WorkerEntry(_endpoint.Name, Rank) { Incarnation = _endpoint.Incarnation, Ranks = options.Ranks, Host = _host };
         return new(self, () => _endpoint.Upload.Bytes, options.Policies.StallDetection)
         {
             OutageTicks = (long)Math.Ceiling(options.OutageTimeout / Interval),

@@ -106,8 +106,9 @@ internal sealed class RunIdentity
     /// <summary>Agrees on the ID with a peer of the same run.</summary>
     /// <param name="theirs">The peer's stamp.</param>
     /// <param name="isKnown">Whether the peer's process is in this worker's record.</param>
+    /// <param name="ofExperiment">The reason to reject the peer's experiment, if any.</param>
     /// <returns>The reason to reject the peer; null if it belongs to this run.</returns>
-    public RefusalReason? Meet(in RunStamp theirs, bool isKnown)
+    public RefusalReason? Meet(in RunStamp theirs, bool isKnown, RefusalReason? ofExperiment)
     {
         lock (_lock)
         {
@@ -115,6 +116,8 @@ internal sealed class RunIdentity
                 return RefusalReason.OtherRun;
             if (Stamp.ConflictWith(theirs) is { } conflict)
                 return conflict;
+            if (ofExperiment is not null)
+                return ofExperiment;
             _id = agreed;
             return null;
         }

@@ -193,7 +193,7 @@ internal sealed class RunRecord(WorkerEntry self, Func<long>? bytesSent = null, 
             _detector.Heard(peer);
     }
 
-    /// <summary>Stops waiting for a peer that trains another model or has other terms.</summary>
+    /// <summary>Stops waiting for a peer that trains another model or experiment, or has other terms.</summary>
     public void Exclude(ulong peer) => _detector.Forget(peer);
 
     /// <summary>Returns true if the record has an entry for this incarnation of a peer; otherwise, false.</summary>

@@ -3,6 +3,19 @@ using Dpwa.Transport.Wire;
 
 namespace Dpwa.Cluster.Membership;
 
+/// <summary>How long a worker has been in its run, which decides who gives up in a conflict. The values are part of the protocol.</summary>
+internal enum EntryPhase : byte
+{
+    /// <summary>The worker has not begun to train. A peer can reject it, but it rejects nobody.</summary>
+    Entering,
+
+    /// <summary>The worker trains, and an earlier one can still reject it.</summary>
+    FirstMinute,
+
+    /// <summary>The worker has trained for a minute, or has finished. It never gives up.</summary>
+    Established,
+}
+
 /// <summary>The stamp on every message of a worker, by which peers recognize workers of other runs. A tool or a relay sends none.</summary>
 /// <param name="Run">The run that the worker belongs to.</param>
 /// <param name="Terms">The terms of its plan.</param>
@@ -11,17 +24,35 @@ namespace Dpwa.Cluster.Membership;
 /// <param name="Step">The number of steps that it has started, from which peers estimate its speed.</param>
 internal readonly record struct RunStamp(RunId Run, RunTerms Terms, ulong Fingerprint, MethodVote Method, ulong Step = 0)
 {
+    /// <summary>The <see cref="Membership.Experiment.Hash"/> of the worker; 0 until it begins to enter the run.</summary>
+    public uint Experiment { get; init; }
+
+    public EntryPhase Phase { get; init; }
+
+    public int Rank { get; init; }
+
     /// <summary>Returns the stamp of the last message of a call; <c>default</c> if it has no valid one.</summary>
     public static RunStamp Of(ICall call)
     {
         WireReader reader = call.Message.Stamp;
         RunStamp stamp = Read(ref reader);
+        if (!reader.Rest.IsEmpty)
+        {
+            stamp = stamp with
+            {
+                Experiment = reader.Fixed<uint>(),
+                Phase = (EntryPhase)reader.Number((long)EntryPhase.Established),
+                Rank = (int)reader.Number(int.MaxValue),
+            };
+        }
+
         return reader.IsComplete && stamp.Run.Standing <= RunStanding.Ended ? stamp : default;
     }
 
     public static RunStamp Read(ref WireReader reader) =>
         new(reader.Fixed<RunId>(), reader.Fixed<RunTerms>(), reader.Fixed<ulong>(), reader.Fixed<MethodVote>(), reader.Fixed<ulong>());
 
+    /// <summary>Writes the part that describes the run, which checkpoints and relays also store.</summary>
     public void Write(ref WireWriter writer)
     {
         writer.Fixed(Run);
@@ -29,6 +60,17 @@ internal readonly record struct RunStamp(RunId Run, RunTerms Terms, ulong Finger
         writer.Fixed(Fingerprint);
         writer.Fixed(Method);
         writer.Fixed(Step);
+    }
+
+    /// <summary>Writes the whole stamp of a live worker's message.</summary>
+    public void WriteForWorker(ref WireWriter writer)
+    {
+        Write(ref writer);
+        if (Experiment == 0)
+            return;
+        writer.Fixed(Experiment);
+        writer.Number((long)Phase);
+        writer.Number(Rank);
     }
 
     /// <summary>Returns why the two workers can never train together; null if their models and terms match, or are not known yet.</summary>

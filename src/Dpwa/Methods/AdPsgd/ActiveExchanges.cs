@@ -13,11 +13,16 @@ internal readonly record struct ActiveSwap(ulong Peer, bool IsOwn, TimeSpan Sinc
 
 /// <summary>Tracks the swaps that a worker is taking part in, and decides whether another one may start.</summary>
 /// <remarks>
-/// Only one runs at a time, but the oldest stops counting once it has taken longer than a step, so that one slow link does not block the
-/// others. Concurrent swaps are safe, because each only adds the difference of the two snapshots that it exchanged.
+/// Only one runs at a time, but the oldest stops counting once it is <i>overdue</i>, so that one slow peer does not block the others. A
+/// swap is overdue if it takes longer than a step, and much longer than this worker's own link needs. If that link is the slow one, a
+/// second swap would only halve the speed of both. Concurrent swaps are safe, because each only adds the difference of the two
+/// snapshots that it exchanged.
 /// </remarks>
-internal sealed class ActiveExchanges(WorkerContext context, WorkerPolicies policies)
+internal sealed class ActiveExchanges(WorkerContext context, WorkerPolicies policies, SwapTimes times)
 {
+    /// <summary>The multiple of the fastest swap beyond which the peer is to blame. Sharing a link with another swap doubles it.</summary>
+    private const double MaxSlowdown = 3;
+
     /// <summary>The duration up to which thread scheduling can explain a slow swap.</summary>
     private static readonly TimeSpan MinOverdue = TimeSpan.FromMilliseconds(50);
 
@@ -121,7 +126,7 @@ internal sealed class ActiveExchanges(WorkerContext context, WorkerPolicies poli
         if (step <= TimeSpan.Zero)
             return false;
         TimeSpan age = context.Now - _all[0].Since;
-        return age > step && age > MinOverdue;
+        return age > step && age > MinOverdue && age > MaxSlowdown * times.Fastest;
     }
 
     private int IndexOf(ulong peer, bool isOwn)

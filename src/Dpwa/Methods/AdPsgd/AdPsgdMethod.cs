@@ -42,7 +42,7 @@ internal sealed class AdPsgdMethod : IMethod
         _replica = parts.Replica;
         Swaps = new(
             parts.Context, parts.Transport, _replica, parts.Clock, parts.Policies, parts.Comparison, parts.Decisions, parts.Results,
-            parts.Entry);
+            parts.Entry, new SwapTimes(parts.Context, parts.Policies));
         Exchange = new(parts.Context, parts.Transport, Swaps, parts.Contacts, parts.ExchangeEnded);
         _hasExchanged = () => !Exchange.IsUnderWay;
         _beginExchange = Exchange.Begin;

@@ -2,7 +2,6 @@ using System.Runtime.CompilerServices;
 using Dpwa.Cluster.Membership;
 using Dpwa.Execution;
 using Dpwa.Methods.Pairwise;
-using Dpwa.Monitoring;
 using Dpwa.Peers;
 using Dpwa.Run.Policies;
 using Dpwa.Run.Progress;
@@ -19,22 +18,17 @@ namespace Dpwa.Methods.AdPsgd;
 /// </summary>
 internal sealed class ModelSwap(
     WorkerContext context, ITransport transport, Replica replica, ReplicaClock clock, WorkerPolicies policies, ModelComparison comparison,
-    DecisionLog decisions, StepResults results, RunEntry entry) : IExchange
+    DecisionLog decisions, StepResults results, RunEntry entry, SwapTimes times) : IExchange
 {
-    // A swap is slow if it takes longer than both of these.
-    private const double SlowSteps = 4;
-    private const double SlowSeconds = 0.5;
-
     private static readonly Pool<Ledger> Ledgers = new(static () => new());
 
-    private readonly ActiveExchanges _active = new(context, policies);
+    private readonly ActiveExchanges _active = new(context, policies, times);
 
     // Progress published during the transfer is added in a second pass, which would round 16-bit values twice.
     private readonly bool _averagesOnArrival = replica.Layout.Tensors.All(tensor => tensor.Type.Size() > 2);
 
     private static readonly Failure AlreadyExchanging = new(FailureKind.Busy, "the previous exchange with the peer is still in progress");
-
-    private int _slowSwaps;
+    private static readonly Failure OthersFirst = new(FailureKind.Busy, "the last exchange was with this peer, and others come first");
 
     /// <summary>A test hook, called after each commit attempt with the peer's model and the snapshot that was sent.</summary>
     public Action<ModelInfo, Snapshot, CommitOutcome>? Decided { get; set; }
@@ -58,6 +52,8 @@ internal sealed class ModelSwap(
     [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
     public async ValueTask<Failure> ExchangeAsync(PeerRecord peer)
     {
+        if (times.HasJustSwappedWith(peer.Id) && comparison.Pace.Workers > 2)
+            return OthersFirst;
         if (!_active.TryAsk(peer.Id))
             return AlreadyExchanging;
         Ledger ledger = Ledgers.Rent();
@@ -123,7 +119,7 @@ internal sealed class ModelSwap(
             }
 
             // Only one side decides whether a model is stale, because the two may count different numbers of live workers.
-            ExchangeAction action = comparison.Decide(own.Version, own.Ledger, offer.Model, ledger);
+            ExchangeAction action = comparison.Decide(own.Version, own.Ledger, offer.Model, ledger, swap: times.Fastest);
             TimeSpan began = context.Now;
             call.Answer(new Acceptance(action, info, own.Ledger));
             await SwapAsync(call, new(action), own, offer, began, isOwn: false).ConfigureAwait(false);
@@ -142,9 +138,21 @@ internal sealed class ModelSwap(
         using IncomingPayload incoming = MemoryFor(plan, own, call);
 
         // If the connection breaks or times out, these calls throw, and the shared state is unchanged.
-        Failure failure = await call.Transfer.SwapAsync(own, incoming, theirs.Model.Sequence).ConfigureAwait(false);
-        bool isConfirmed = await call.Transfer.ConfirmAsync(isGood: !failure.Exists, context.Now - began).ConfigureAwait(false);
-        WarnIfSlow(context.Now - began, call);
+        Failure failure;
+        bool isConfirmed;
+        try
+        {
+            failure = await call.Transfer.SwapAsync(own, incoming, theirs.Model.Sequence).ConfigureAwait(false);
+            isConfirmed = await call.Transfer.ConfirmAsync(isGood: !failure.Exists, context.Now - began).ConfigureAwait(false);
+        }
+        catch (TransportException) when (context.Now - began > context.Deadline / 2)
+        {
+            // A transfer lasts this long only if it makes progress. On a very slow link, no swap ends in another way.
+            times.Add(call.Message.Sender, context.Now - began, roundTrip: TimeSpan.Zero);
+            throw;
+        }
+
+        times.Add(call.Message.Sender, context.Now - began, call.Record?.Estimate.RoundTrip ?? TimeSpan.Zero);
         if (isOwn)
             policies.Exchanged(context.Now - began);
         if (failure.Exists)
@@ -199,19 +207,6 @@ internal sealed class ModelSwap(
         {
             results.Add(results.Rejection(theirs, decisions.WhyNotApplied(theirs, result)));
         }
-    }
-
-    /// <summary>Warns after two slow swaps in a row. A single one may be due to a peer that has hung.</summary>
-    private void WarnIfSlow(TimeSpan duration, ICall call)
-    {
-        // The round trips do not count, because no other method would save them.
-        TimeSpan roundTrip = call.Record?.Estimate.RoundTrip ?? TimeSpan.Zero;
-        double seconds = (duration - 2 * roundTrip).TotalSeconds;
-        double step = policies.StepTime.TotalSeconds;
-        bool isSlow = step > 0 && seconds > Math.Max(SlowSeconds, SlowSteps * step);
-        _slowSwaps = isSlow ? _slowSwaps + 1 : 0;
-        if (_slowSwaps > 1)
-            context.Log.Visible.Once("slow swaps")?.SwapsAreSlow(duration / policies.StepTime);
     }
 
     /// <summary>Estimates the steps that the workers have taken during an exchange.</summary>

@@ -35,6 +35,9 @@ internal sealed class OneWayHost : IMethod
     private readonly PeerPresence _presence;
     private readonly PacketReceiver _receiver;
 
+    /// <summary>null unless the method is sparse gossip.</summary>
+    private readonly FastLinkAdvice? _advice;
+
     /// <summary>The streams of the current run; null before its first step, and after its end.</summary>
     private volatile IStreams? _streams;
 
@@ -61,6 +64,7 @@ internal sealed class OneWayHost : IMethod
         _runner = new(parts, method, sharesAnchor);
         parts.Clock.IsSparse = sharesAnchor;
         _staging = new(parts, _runner);
+        _advice = sharesAnchor ? new FastLinkAdvice(parts.Context, parts.Heartbeats, parts.Policies) : null;
 
         var start = new MissedStart(parts);
         _download = new(parts, _runner, start, sharesAnchor);
@@ -138,6 +142,8 @@ internal sealed class OneWayHost : IMethod
         bool isRestored = Share();
         _parts.Decisions.StagesAsynchronously = _parts.Live.Queue is { IsRunning: true };
         _parts.Decisions.Stepped();
+        if (_streams is { } streams)
+            _advice?.Stepped(streams.Neighbors);
         bool isAlone = _runner.Workers == 1 && _step == StepKind.Exchanging;
         _step = StepKind.None;
         UpdateResult quiet = isAlone ? StepResults.Nothing(UpdateOutcome.NoPeer, "no peer is connected") : StepResults.Nothing();

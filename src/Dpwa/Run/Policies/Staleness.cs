@@ -11,7 +11,8 @@ internal readonly record struct ModelHistory(ModelVersion Version, Ledger Ledger
 /// <summary>The properties of a cluster that determine how much lag is normal.</summary>
 /// <param name="Workers">The number of live workers.</param>
 /// <param name="Step">The duration of this worker's steps; zero if it is not known.</param>
-internal readonly record struct ClusterPace(int Workers, TimeSpan Step);
+/// <param name="Swap">The duration of a swap on this worker's link; zero if it is not known.</param>
+internal readonly record struct ClusterPace(int Workers, TimeSpan Step, TimeSpan Swap = default);
 
 /// <summary>
 /// Decides whether a model is stale. A worker with a stale model copies its peer's instead of averaging, and is excluded
@@ -58,7 +59,7 @@ internal static class Staleness
         if (options.Bootstrap == BootstrapSource.None)
             return ExchangeAction.Average;
         if (!HaveMet(own, peer))
-            return DecideForUnrelated(own, peer, options);
+            return DecideForUnrelated(own, peer, pace, options);
 
         // After a short outage, some workers receive the others' work first, so the rest seem to lag although they have trained
         // just as long. Their models must not be discarded: one may hold the only share of an update, because a worker that
@@ -189,10 +190,11 @@ internal static class Staleness
     }
 
     /// <summary>Models that have trained apart from the start do not average well, so the one with more work wins.</summary>
-    private static ExchangeAction DecideForUnrelated(in ModelHistory own, in ModelHistory peer, DpwaOptions options)
+    private static ExchangeAction DecideForUnrelated(in ModelHistory own, in ModelHistory peer, ClusterPace pace, DpwaOptions options)
     {
-        // Not every step publishes, so the clocks may be outdated.
-        if (Math.Abs(peer.Version.Clock - own.Version.Clock) < FewSteps + 2 * (options.ExchangeEvery - 1))
+        // The clocks may be outdated, because not every step publishes, and an offer may have waited behind another swap.
+        double stepsPerSwap = pace.Step > TimeSpan.Zero ? Math.Floor(pace.Swap / pace.Step) : 0;
+        if (Math.Abs(peer.Version.Clock - own.Version.Clock) < FewSteps + 2 * (options.ExchangeEvery - 1) + stepsPerSwap)
             return DecideAtStart(own.Version, peer.Version, options);
         int order = (own.Ledger.IsFull, own.Ledger.Work).CompareTo((peer.Ledger.IsFull, peer.Ledger.Work));
         return order switch

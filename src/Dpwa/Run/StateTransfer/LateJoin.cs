@@ -25,6 +25,9 @@ internal sealed class LateJoin(
     WorkerContext context, ITransport transport, Heartbeats heartbeats, ReplicaClock clock, DecisionLog decisions,
     RunEntry entry, CopyModel copy)
 {
+    /// <summary>The steps by which a run must be ahead for a worker to count as late. With fewer, they have started together.</summary>
+    public const int MinLead = 20;
+
     /// <summary>The number of failed attempts after which a peer is not asked again.</summary>
     private const int MaxFailures = 3;
 
@@ -53,7 +56,8 @@ internal sealed class LateJoin(
         // The fingerprints of a loaded checkpoint define the experiment, until those of a surveyed run replace them below.
         entry.Experiment.Accept(entry.Experiment.Restored, isLive: false);
         bool isPeerAhead = survey.Peers.Any(peer => peer.Pong.Value.Work > clock.Info.Work);
-        if (survey.Found is { } found)
+        Manifest? found = IsRivalAtCommonStart(survey.Found) ? null : survey.Found;
+        if (found is not null)
         {
             if (entry.Experiment.RefusalBy(found) is { } refusal)
                 return new JoinOutcome.Refused(refusal).ToResult();
@@ -69,7 +73,7 @@ internal sealed class LateJoin(
         {
             Saver = Saver,
             CatchesUpWith = CatchesUpWith,
-            Surveyed = survey.Found,
+            Surveyed = found,
         };
         JoinOutcome fromSaver = await AskSaverAsync(copier).ConfigureAwait(false);
         if (fromSaver is not JoinOutcome.Skipped)
@@ -91,6 +95,14 @@ internal sealed class LateJoin(
         if (outcome is not JoinOutcome.Refused)
             entry.Rollback.End(isFurthest: outcome is not JoinOutcome.Copied && !isPeerAhead);
         return outcome.ToResult();
+    }
+
+    /// <summary>Returns true if a peer has just begun another experiment. Their ranks then decide which of the two gives up.</summary>
+    private bool IsRivalAtCommonStart(Manifest? run)
+    {
+        if (run is null || run.IsOrphaned || run.Offer.IsFinal)
+            return false;
+        return run.Offer.Work < clock.Work + MinLead && entry.Experiment.ConflictsWith(run);
     }
 
     /// <summary>

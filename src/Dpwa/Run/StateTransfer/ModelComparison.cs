@@ -24,7 +24,7 @@ internal sealed class ModelComparison(WorkerContext context, Heartbeats heartbea
 
     /// <summary>Decides whether an exchange is an average or a state transfer, and in which direction.</summary>
     public ExchangeAction Decide(
-        in ModelVersion own, Ledger ownLedger, in ModelInfo theirs, Ledger theirLedger, bool allowsLag = false)
+        in ModelVersion own, Ledger ownLedger, in ModelInfo theirs, Ledger theirLedger, bool allowsLag = false, TimeSpan swap = default)
     {
         // A worker that has loaded weights keeps away from its peers on purpose.
         if (!allowsLag && own.Loads == theirs.Version.Loads && WereParted(ownLedger, theirLedger))
@@ -32,7 +32,7 @@ internal sealed class ModelComparison(WorkerContext context, Heartbeats heartbea
 
         var ownHistory = new ModelHistory(own, ownLedger, clock.Grace);
         var peerHistory = new ModelHistory(theirs.Version, theirLedger, theirs.Grace);
-        return Staleness.Decide(ownHistory, peerHistory, Pace, context.Options, allowsLag);
+        return Staleness.Decide(ownHistory, peerHistory, Pace with { Swap = swap }, context.Options, allowsLag);
     }
 
     /// <summary>Returns true if an outage has kept two models apart for so long that only one of them should go on.</summary>

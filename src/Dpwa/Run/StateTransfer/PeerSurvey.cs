@@ -60,6 +60,7 @@ internal sealed class PeerSurvey(WorkerContext context, ITransport transport, He
             peers = await PingAllAsync(secondRound, known: peers).ConfigureAwait(false);
         }
 
+        await heartbeats.Experiments.CompleteAsync().ConfigureAwait(false);
         ReleaseExtraConnections(peers, connected);
 
         Manifest? manifest = null;

@@ -31,10 +31,7 @@ internal sealed record RunDescription(
     public static RunDescription? TryRead(WireReader reader)
     {
         var stamp = RunStamp.Read(ref reader);
-        var fingerprints = new Fingerprint[reader.Number(Fingerprint.MaxCount)];
-        foreach (ref Fingerprint fingerprint in fingerprints.AsSpan())
-            fingerprint = Fingerprint.Read(ref reader);
-
+        Fingerprint[] fingerprints = Fingerprint.ReadAll(ref reader);
         var datasets = new StableHash[reader.Number(MaxDatasets)];
         foreach (ref StableHash dataset in datasets.AsSpan())
             dataset = reader.Fixed<StableHash>();
@@ -49,16 +46,13 @@ internal sealed record RunDescription(
 
     public byte[] Encode()
     {
-        int fingerprintBytes = Fingerprints.Sum(one => WireWriter.MaxBytes(one.Name) + sizeof(float) * (1 + one.Values.Length));
         int datasetBytes = 2 * sizeof(uint) * Datasets.Length;
         int textBytes = WireWriter.MaxBytes(Schedules) + WireWriter.MaxBytes(History);
-        byte[] bytes = new byte[FixedFieldBytes + fingerprintBytes + datasetBytes + textBytes];
+        byte[] bytes = new byte[FixedFieldBytes + Fingerprint.MaxBytes(Fingerprints) + datasetBytes + textBytes];
 
         var writer = new WireWriter(bytes);
         Stamp.Write(ref writer);
-        writer.Number(Fingerprints.Length);
-        foreach (Fingerprint fingerprint in Fingerprints)
-            fingerprint.Write(ref writer);
+        Fingerprint.WriteAll(ref writer, Fingerprints);
         writer.Number(Datasets.Length);
         foreach (StableHash dataset in Datasets)
             writer.Fixed(dataset);

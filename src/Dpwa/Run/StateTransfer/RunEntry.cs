@@ -33,7 +33,7 @@ internal sealed class RunEntry(WorkerContext context, ITransport transport, Hear
 
     /// <summary>Whether a live peer's description is worth a round trip. A bare loop without a token has no use for it.</summary>
     public bool NeedsDescription =>
-        context.Options.HasToken || Experiment.Published.Length > 0 || _ownParts[(int)ProgramPart.Schedules] is not "";
+        context.Options.HasToken || Experiment.KnowsProgram || _ownParts[(int)ProgramPart.Schedules] is not "";
 
     public bool HasSchedules => Volatile.Read(ref _receivedParts[(int)ProgramPart.Schedules]) is not null;
 

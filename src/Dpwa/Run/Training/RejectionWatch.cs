@@ -1,82 +1,258 @@
 using Dpwa.Cluster.Membership;
 using Dpwa.Execution;
 using Dpwa.Peers;
+using Dpwa.Run.Replicas;
+using Dpwa.Run.StateTransfer;
+using Dpwa.Transport;
 using Dpwa.Transport.Wire;
 
 namespace Dpwa.Run.Training;
 
+/// <summary>The reason why this worker must give up, and the peer that it differs from.</summary>
+internal sealed record Rejection(PeerRecord Peer, Failure Reason);
+
 /// <summary>
-/// Decides which of two workers that refuse each other must give up. Otherwise, both would train and save a model of their own. The
-/// senior worker defines the run, and only one that has just begun gives up, so a misconfigured newcomer never ends a long training.
+/// Decides which of two workers that refuse each other must give up, whether they differ in their model, plan, method or
+/// experiment. Otherwise, both would train and save a model of their own.
 /// </summary>
-internal sealed class RejectionWatch(WorkerContext context, Heartbeats heartbeats)
+/// <remarks>
+/// The later worker gives up, or the higher rank at a common start. It does so only in its first minute, and a worker that is
+/// still entering rejects nobody, so a misconfigured newcomer never ends a training. Any thread may call <see cref="Heard"/> and
+/// read <see cref="Phase"/>. The other members belong to the training thread.
+/// </remarks>
+internal sealed class RejectionWatch(WorkerContext context, ITransport transport, Heartbeats heartbeats, ReplicaClock clock)
 {
-    /// <summary>Of workers that start within this time, the first name is senior. That also covers the skew of their clocks.</summary>
-    private static readonly TimeSpan SameStart = TimeSpan.FromSeconds(10);
+    private readonly Lock _lock = new();
 
-    private long _beganAt;
+    /// <summary>The peers that this worker has heard in its first minute. A peer that has exited since still counts.</summary>
+    private readonly Dictionary<ulong, Meeting> _meetings = [];
 
-    /// <summary>The last refusal since the last step. A peer that has exited meanwhile sends no more.</summary>
-    private Refusal? _last;
+    /// <summary>The training thread's copy of the meetings, which is reused so that a step allocates nothing.</summary>
+    private readonly List<Meeting> _judged = [];
 
-    /// <summary>Restarts the time in which this worker can be rejected, because it has declared a plan.</summary>
-    public void Begin() => Volatile.Write(ref _beganAt, context.Now.Ticks);
+    /// <summary>The time at which this worker has entered the run; null until then.</summary>
+    private TimeSpan? _enteredAt;
 
-    /// <summary>Notes the stamp of a peer's message. Any thread can call it.</summary>
+    /// <summary>A peer that has gone on to a later training of the program without this worker.</summary>
+    private Meeting? _inLaterTraining;
+
+    private Rejection? _rejection;
+
+    /// <summary>Whether a peer that precedes this worker defines the run.</summary>
+    private enum Authority
+    {
+        Defines,
+
+        /// <summary>A still earlier worker agrees with this one, so it is the peer that must give up.</summary>
+        Overruled,
+
+        /// <summary>That depends on a still earlier worker, which has not entered the run yet.</summary>
+        Undecided,
+    }
+
+    public EntryPhase Phase
+    {
+        get
+        {
+            lock (_lock)
+            {
+                if (_enteredAt is not { } enteredAt)
+                    return EntryPhase.Entering;
+                bool isInFirstMinute = context.Now < enteredAt + PeerRecord.TimeToStart;
+                return isInFirstMinute && !context.HasFinished ? EntryPhase.FirstMinute : EntryPhase.Established;
+            }
+        }
+    }
+
+    /// <summary>Makes this worker a newcomer again, because it has declared a plan.</summary>
+    public void Begin()
+    {
+        _rejection = null;
+        lock (_lock)
+        {
+            _enteredAt = null;
+            _meetings.Clear();
+        }
+    }
+
+    /// <summary>Notes the stamp of a peer's message.</summary>
     public void Heard(PeerRecord peer, in RunStamp theirs)
     {
-        bool hasJustBegun = context.Now.Ticks - Volatile.Read(ref _beganAt) < PeerRecord.TimeToStart.Ticks;
-        if (hasJustBegun && Judge(peer, theirs).Exists)
-            Volatile.Write(ref _last, new(peer, theirs));
-    }
-
-    /// <summary>Returns the peer that rejects this worker, and why; null if none does. Call it between steps.</summary>
-    /// <remarks>It judges again, because this worker may have loaded a checkpoint or declared its plan since the message.</remarks>
-    public (PeerRecord Peer, Failure Reason)? Take()
-    {
-        Refusal? refusal = Interlocked.Exchange(ref _last, null);
-        if (refusal is null)
-            return null;
-        Failure reason = Judge(refusal.Peer, refusal.Stamp);
-        return reason.Exists ? (refusal.Peer, reason) : null;
-    }
-
-    /// <summary>Returns the reason why this worker must give up because of a peer; <c>default</c> if it need not.</summary>
-    private Failure Judge(PeerRecord peer, in RunStamp theirs)
-    {
-        RunStamp own = heartbeats.Stamp;
-        if (own.Run.HasOtherNumberThan(theirs.Run))
-            return IsTooLate(own.Run, peer, theirs.Run) ? TooLate(own.Run, peer, theirs.Run) : default;
-
-        // A program without a plan gets a refusal as the result of its step, and decides by itself what to do.
-        if (own.Terms.Data == DataKind.None)
-            return default;
+        if (Phase == EntryPhase.Established)
+            return;
+        RunId own = heartbeats.Id;
+        if (own.HasOtherNumberThan(theirs.Run))
+        {
+            if (!IsTooLate(own, peer, theirs.Run))
+                return;
+            lock (_lock)
+                _inLaterTraining = new Meeting(peer, peer.Incarnation, theirs, WasAhead: true);
+            return;
+        }
 
         // A peer whose run has ended may be left over from an earlier experiment.
-        if (theirs.Run.Standing == RunStanding.Ended)
-            return default;
+        if (theirs.Run.Standing == RunStanding.Ended && own.Standing != RunStanding.Returning)
+            return;
 
-        // A peer that has not begun may still change its model.
-        if (theirs is { Terms.Data: DataKind.None, Step: 0 })
-            return default;
-
-        RefusalReason? conflict = own.ConflictWith(theirs);
-        bool areCompatible = conflict is null && !own.Run.HasOtherCheckpointThan(theirs.Run);
-        if (areCompatible || !DefinesRun(peer))
-            return default;
-        if (conflict == RefusalReason.OtherModel)
-            return new Failure(FailureKind.OtherModel, $"{context.Describe(peer.Id)} runs another model");
-        return own.Explain(theirs, context.Describe(peer.Id));
+        // Without a plan, only a peer's experiment can reject this worker. A large simulation must not store a million stamps.
+        bool hasPlan = heartbeats.Stamp.Terms.Data != DataKind.None;
+        if (heartbeats.Experiments.Own is not { } experiment || (!hasPlan && theirs.Experiment == experiment.Hash))
+            return;
+        Remember(peer, theirs);
     }
 
-    /// <summary>Returns true if the peer is senior, and no senior worker accepts this one; otherwise, false.</summary>
-    private bool DefinesRun(PeerRecord peer)
+    /// <summary>Returns why this worker must give up; null if it need not. A rejection is final until <see cref="Begin"/>.</summary>
+    public Rejection? Find() => _rejection ??= JudgeAll();
+
+    /// <summary>Begins the first minute, unless it has begun. Call it before each step for which <see cref="Find"/> returns null.</summary>
+    public void Enter()
     {
-        if (!IsSenior(context.NameOf(peer.Id), peer.Incarnation))
-            return false;
-        IEnumerable<WorkerEntry> accepting = heartbeats.View.Live.Where(other => other.Heartbeat > 0 && other.Id != peer.Id);
-        return !accepting.Any(other => IsSenior(other.Name, other.Incarnation));
+        lock (_lock)
+        {
+            if (_enteredAt is not null)
+                return;
+            _enteredAt = context.Now;
+        }
+
+        // Any message tells a peer of the new phase. Without one, it could finish a short run before the next heartbeat.
+        foreach (Meeting meeting in _judged.Where(one => ConflictWith(one).Exists))
+            context.RunInBackground(() => new Ping().SendAsync(transport, meeting.Peer).AsTask());
     }
+
+    private Rejection? JudgeAll()
+    {
+        Meeting? inLaterTraining;
+        lock (_lock)
+        {
+            inLaterTraining = _inLaterTraining;
+            _inLaterTraining = null;
+            _judged.Clear();
+            _judged.AddRange(_meetings.Values);
+            if (Phase == EntryPhase.Established)
+                _meetings.Clear();
+        }
+
+        // This is judged again, because the program may have loaded a checkpoint since the message.
+        RunId own = heartbeats.Id;
+        if (inLaterTraining is { } later && own.HasOtherNumberThan(later.Stamp.Run) && IsTooLate(own, later.Peer, later.Stamp.Run))
+            return new Rejection(later.Peer, TooLate(own, later.Peer, later.Stamp.Run));
+
+        foreach (Meeting meeting in _judged)
+        {
+            if (Judge(meeting) is { } rejection)
+                return rejection;
+        }
+
+        return null;
+    }
+
+    private void Remember(PeerRecord peer, in RunStamp theirs)
+    {
+        bool isAhead = theirs.Step >= (ulong)clock.Step + LateJoin.MinLead;
+        lock (_lock)
+        {
+            // Only the lead at the first meeting counts, because the peer trains on while this worker enters.
+            bool wasAhead = _enteredAt is null && isAhead && theirs.Phase != EntryPhase.Entering;
+            if (_meetings.TryGetValue(peer.Id, out Meeting known) && known.Incarnation == peer.Incarnation)
+                wasAhead = known.WasAhead;
+            _meetings[peer.Id] = new Meeting(peer, peer.Incarnation, theirs, wasAhead);
+        }
+    }
+
+    private Rejection? Judge(in Meeting meeting)
+    {
+        if (meeting.Stamp.Phase == EntryPhase.Entering)
+            return null;
+        Failure conflict = ConflictWith(meeting);
+        if (!conflict.Exists)
+            return null;
+
+        var own = Arrival.Of(heartbeats.View.Self);
+        Arrival theirs = ArrivalOf(meeting);
+        bool isRunUnderWay = meeting.WasAhead || meeting.Stamp.Phase == EntryPhase.Established;
+        if (!isRunUnderWay && own.Precedes(theirs))
+            return null;
+
+        Authority authority = AuthorityOf(meeting, isCommonStart: !isRunUnderWay && own.IsTogetherWith(theirs));
+        if (authority == Authority.Overruled)
+        {
+            lock (_lock)
+                _meetings.Remove(meeting.Peer.Id);
+        }
+
+        return authority == Authority.Defines ? new Rejection(meeting.Peer, conflict) : null;
+    }
+
+    /// <summary>Returns why this worker and a peer cannot train together; <c>default</c> if they can.</summary>
+    private Failure ConflictWith(in Meeting meeting)
+    {
+        RunStamp own = heartbeats.Stamp;
+        if (own.Run.HasOtherNumberThan(meeting.Stamp.Run))
+            return default;
+
+        // A program without a plan gets these refusals as the result of its step, and decides by itself what to do.
+        if (own.Terms.Data != DataKind.None && AreStampsInConflict(own, meeting.Stamp))
+            return ExplainStamps(own, meeting.Stamp, context.Describe(meeting.Peer.Id));
+
+        if (heartbeats.Experiments.ConflictWith(meeting.Peer.Id, meeting.Stamp) is not { } differences)
+            return default;
+        string refusal = ExperimentCheck.Refusal(context.Describe(meeting.Peer.Id), differences, context.Options.HasToken);
+        return new Failure(FailureKind.OtherRun, refusal);
+    }
+
+    private static bool AreStampsInConflict(in RunStamp one, in RunStamp other) =>
+        one.ConflictWith(other) is not null || one.Run.HasOtherCheckpointThan(other.Run) || one.Method.Contradicts(other.Method);
+
+    private static Failure ExplainStamps(in RunStamp own, in RunStamp theirs, string peer)
+    {
+        if (own.ConflictWith(theirs) == RefusalReason.OtherModel)
+            return new Failure(FailureKind.OtherModel, $"{peer} runs another model");
+        if (own.Method.Contradicts(theirs.Method))
+            return MethodMismatch.Explain(peer, theirs.Method.Name, own.Method.Name);
+        return own.Explain(theirs, peer);
+    }
+
+    /// <summary>If w2 differs from w1 and w3, only w2 must give up. So w3 looks for a worker that precedes w2.</summary>
+    private Authority AuthorityOf(Meeting opponent, bool isCommonStart)
+    {
+        Arrival arrival = ArrivalOf(opponent);
+        Authority authority = Authority.Defines;
+        foreach (WorkerEntry third in heartbeats.View.Live.Where(one => one.Id != opponent.Peer.Id))
+        {
+            // A worker that is only expected has no time of its start yet.
+            bool precedes = third.Heartbeat > 0 ? Arrival.Of(third).Precedes(arrival) : third.Rank < arrival.Rank;
+            if (!precedes)
+                continue;
+
+            Authority answer = AuthorityAgainst(third, opponent);
+            if (answer == Authority.Overruled)
+                return answer;
+            if (answer == Authority.Undecided && isCommonStart)
+                authority = answer;
+        }
+
+        return authority;
+    }
+
+    private Authority AuthorityAgainst(WorkerEntry third, in Meeting opponent)
+    {
+        // The entry of a worker that this one has not met has come through peers that agree with both.
+        int index = _judged.FindIndex(one => one.Peer.Id == third.Id);
+        if (index < 0)
+            return third.Heartbeat > 0 && third.Steps > 0 ? Authority.Overruled : Authority.Undecided;
+
+        RunStamp stamp = _judged[index].Stamp;
+        bool isBeingCompared = heartbeats.Experiments.RefusalOf(third.Id, stamp) == RefusalReason.Busy;
+        if (stamp.Phase == EntryPhase.Entering || isBeingCompared)
+            return Authority.Undecided;
+
+        // The third worker may accept both, for example if it is written in another language and cannot compare their rates.
+        bool rejectsOpponent = AreStampsInConflict(stamp, opponent.Stamp)
+            || heartbeats.Experiments.AreInConflict(third.Id, stamp, opponent.Peer.Id, opponent.Stamp);
+        return rejectsOpponent ? Authority.Overruled : Authority.Defines;
+    }
+
+    private Arrival ArrivalOf(in Meeting meeting) => new(meeting.Incarnation, meeting.Stamp.Rank, context.NameOf(meeting.Peer.Id));
 
     /// <summary>In a program that trains several times, returns true if the peer has gone on without this worker.</summary>
     private bool IsTooLate(RunId own, PeerRecord peer, RunId theirs)
@@ -98,14 +274,9 @@ internal sealed class RejectionWatch(WorkerContext context, Heartbeats heartbeat
         + $"{own.Number}, so it lacks the results in between. To join, skip the finished trainings and resume the present one from its "
         + "checkpoint. To avoid this, run each training as a command of its own");
 
-    /// <summary>Returns true if a worker has started before this one. An incarnation is the time of the start.</summary>
-    private bool IsSenior(string name, ulong incarnation)
-    {
-        long headStart = (long)(context.Incarnation - incarnation);
-        if (Math.Abs(headStart) > SameStart.Ticks)
-            return headStart > 0;
-        return string.CompareOrdinal(name, context.Name) < 0;
-    }
-
-    private sealed record Refusal(PeerRecord Peer, RunStamp Stamp);
+    /// <param name="Peer">The peer.</param>
+    /// <param name="Incarnation">Its process.</param>
+    /// <param name="Stamp">The stamp of its last message.</param>
+    /// <param name="WasAhead">Whether its training was under way when this worker came.</param>
+    private readonly record struct Meeting(PeerRecord Peer, ulong Incarnation, RunStamp Stamp, bool WasAhead);
 }

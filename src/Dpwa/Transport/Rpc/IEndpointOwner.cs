@@ -24,6 +24,6 @@ internal interface IEndpointOwner
     {
     }
 
-    /// <summary>Explains the refusal that has just arrived on a link if the two stamps do; otherwise, returns null.</summary>
-    Failure? ExplainRefusal(Link link) => null;
+    /// <summary>Explains a refusal between the two sides of a link if their stamps do; otherwise, returns null.</summary>
+    Failure? ExplainRefusal(Link link, RefusalReason reason) => null;
 }

@@ -86,6 +86,9 @@ internal readonly record struct Moved(int Sent, int Received);
 /// <summary>A host that peers can connect to. Disposing it ends its connections and threads, within a few seconds.</summary>
 internal interface INetwork : IHost, IAsyncDisposable
 {
+    /// <summary>Whether workers may bypass this network through shared memory. A simulated one must carry every byte.</summary>
+    bool AllowsSharedMemory => true;
+
     /// <summary>Listens on a worker's address, and returns all addresses on which it does.</summary>
     /// <param name="self">The worker.</param>
     /// <param name="accepted">Serves a connection that a peer has opened.</param>

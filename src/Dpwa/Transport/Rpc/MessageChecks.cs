@@ -62,8 +62,8 @@ internal static class MessageChecks
     {
         RefusalReason.Busy => link.Busy,
         RefusalReason.NothingNewer => new(FailureKind.NothingNewer, "the peer has no newer parameters"),
-        RefusalReason.OtherRun or RefusalReason.OtherTerms or RefusalReason.OtherMethod =>
-            link.Endpoint.Owner?.ExplainRefusal(link) ?? new(FailureKind.OtherRun, $"{link.PeerName} belongs to a different run"),
+        RefusalReason.OtherRun or RefusalReason.OtherTerms or RefusalReason.OtherMethod or RefusalReason.OtherExperiment =>
+            link.Endpoint.Owner?.ExplainRefusal(link, reason) ?? new(FailureKind.OtherRun, $"{link.PeerName} belongs to a different run"),
         RefusalReason.NotReady => new(FailureKind.NotReady, $"{link.PeerName} has not shared any parameters yet"),
         RefusalReason.Isolated => new(FailureKind.Busy, "only one of the two workers has loaded weights, so they do not average yet"),
         RefusalReason.OtherModel => new(FailureKind.OtherModel, $"{link.PeerName} runs another model"),

@@ -16,11 +16,6 @@ internal static class OwnAddress
     /// </summary>
     public static string Find() => (OfName() ?? OfInterfaces() ?? IPAddress.Loopback).ToString();
 
-    /// <summary>Returns true if a host means the machine on which it is used; otherwise, false.</summary>
-    public static bool IsLoopback(string host) =>
-        string.Equals(host, "localhost", StringComparison.OrdinalIgnoreCase)
-        || (IPAddress.TryParse(host, out IPAddress? address) && IPAddress.IsLoopback(address));
-
     private static IPAddress? OfName()
     {
         try

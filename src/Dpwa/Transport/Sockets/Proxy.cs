@@ -41,7 +41,7 @@ internal sealed class Proxy(string variable, Uri url)
     public static Proxy? For(WorkerAddress target, Func<string, string?> environment)
     {
         string? variable = Find("https_proxy", "HTTPS_PROXY", "all_proxy", "ALL_PROXY");
-        if (variable is null || OwnAddress.IsLoopback(target.Host))
+        if (variable is null || HostAndPort.IsLoopback(target.Host))
             return null;
         if (Find("no_proxy", "NO_PROXY") is { } exceptions)
         {

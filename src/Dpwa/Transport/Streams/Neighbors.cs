@@ -48,21 +48,27 @@ internal sealed class Neighbors(WorkerContext context, Upload upload, StreamOwne
         lock (_lock)
         {
             Span<double> rates = stackalloc double[_all.Count];
-            int count = 0;
-            bool usesRelay = false;
-            for (int i = 0; i < _all.Count; i++)
-            {
-                if (NextHopTo(_all.GetValueAtIndex(i)) is not { } hop)
-                    continue;
-
-                // All peers behind the relay share one stream, which counts once.
-                if (hop == Relay && usesRelay)
-                    continue;
-                usesRelay |= hop == Relay;
-                rates[count++] = hop.Outbox.BytesPerSecond(context.Now);
-            }
-
+            int count = ReadRates(rates);
             return count * SendingRate.BudgetForAll(rates[..count]);
+        }
+    }
+
+    public double BottleneckRate()
+    {
+        lock (_lock)
+        {
+            Span<double> rates = stackalloc double[_all.Count];
+            int count = ReadRates(rates);
+            if (count == 0)
+                return 0;
+            rates[..count].Sort();
+
+            // A broadcast uses all streams at once, so n streams on one link are between 1 and n times as fast as the slowest of
+            // them. A faster stream does not use that link, because its peer is on this machine, for example.
+            int sharing = count;
+            while (rates[sharing - 1] > sharing * rates[0])
+                sharing--;
+            return sharing * rates[0];
         }
     }
 
@@ -265,6 +271,26 @@ internal sealed class Neighbors(WorkerContext context, Upload upload, StreamOwne
 
         // This worker's packets share a stream with those that it forwards.
         double BudgetOf(Neighbor hop) => hop.Outbox.Budget(context.Now, interval) / (1 + hop.Routes.Wanted.Length);
+    }
+
+    /// <summary>Writes the bytes per second of each stream that carries broadcasts, and returns the number of these streams.</summary>
+    private int ReadRates(Span<double> rates)
+    {
+        int count = 0;
+        bool usesRelay = false;
+        for (int i = 0; i < _all.Count; i++)
+        {
+            if (NextHopTo(_all.GetValueAtIndex(i)) is not { } hop)
+                continue;
+
+            // All peers behind the relay share one stream, which counts once.
+            if (hop == Relay && usesRelay)
+                continue;
+            usesRelay |= hop == Relay;
+            rates[count++] = hop.Outbox.BytesPerSecond(context.Now);
+        }
+
+        return count;
     }
 
     /// <summary>Returns the neighbor that carries the broadcasts for a worker: itself or the relay. Otherwise, it returns null.</summary>

@@ -85,6 +85,10 @@ internal enum MessageType : byte
     /// <summary>Requests the description of the receiver's model and run, which is the body of the response.</summary>
     ManifestRequest = 37,
     Manifest = 38,
+
+    /// <summary>Carries the fingerprints of the sender's experiment. The response has those of the receiver.</summary>
+    ExperimentRequest = 39,
+    Experiment = 40,
 }
 
 /// <summary>Extensions of <see cref="MessageType"/>.</summary>
@@ -95,7 +99,8 @@ internal static class MessageTypes
         type is MessageType.Fetch or MessageType.LayoutRequest or MessageType.Ping or MessageType.MapRequest or MessageType.Offer
             or MessageType.StreamRequest or MessageType.StatusRequest or MessageType.CallBackRequest or MessageType.AddressRequest
             or MessageType.RankRequest or MessageType.CircuitRequest or MessageType.CallsRequest or MessageType.GreetingRequest
-            or MessageType.MainStateRequest or MessageType.ProfileRequest or MessageType.BlocksRequest or MessageType.ManifestRequest;
+            or MessageType.MainStateRequest or MessageType.ProfileRequest or MessageType.BlocksRequest or MessageType.ManifestRequest
+            or MessageType.ExperimentRequest;
 
     /// <summary>Returns true if a message is neither a request nor a response.</summary>
     public static bool IsNotice(this MessageType type) =>
@@ -158,4 +163,7 @@ internal enum RefusalReason : byte
 
     /// <summary>The request belongs to a method that the receiver does not use.</summary>
     OtherMethod = 15,
+
+    /// <summary>The two workers have compared their experiments, and found them incompatible.</summary>
+    OtherExperiment = 16,
 }

@@ -1,3 +1,4 @@
+using Dpwa.Methods;
 using Dpwa.Tests.Shared;
 
 namespace Dpwa.Tests.Cluster.Launchers;
@@ -7,6 +8,8 @@ public sealed class WorkerInfoTests : IDisposable
 {
     private const string TwoWorkers =
         "workers: [{name: w1, host: 10.0.0.1, port: 1}, {name: w2, host: 10.0.0.2, port: 1}]\nexchange_every: 7\n";
+
+    private const string SlurmStep = "SLURM_NODEID=0 SLURM_LOCALID=0 SLURM_STEP_NUM_TASKS=2 SLURM_JOB_ID=2 SLURM_STEP_ID=0";
 
     private readonly TemporaryFolder _directory = new();
 
@@ -52,6 +55,18 @@ public sealed class WorkerInfoTests : IDisposable
             host,
             Find($"OMPI_COMM_WORLD_RANK=0 OMPI_COMM_WORLD_SIZE=2 OMPI_COMM_WORLD_LOCAL_SIZE={local}", TwoWorkers).Options.Workers[0].Host);
     }
+
+    [Theory]
+    [InlineData("RANK=1 WORLD_SIZE=2 LOCAL_WORLD_SIZE=2 TORCHELASTIC_RUN_ID=none", false)]
+    [InlineData("RANK=0 WORLD_SIZE=2 LOCAL_WORLD_SIZE=1 TORCHELASTIC_RUN_ID=7 MASTER_ADDR=a1 MASTER_PORT=29500", true)]
+    [InlineData("RANK=1 WORLD_SIZE=2 LOCAL_WORLD_SIZE=1 TORCHELASTIC_RUN_ID=7 MASTER_ADDR=a1 MASTER_PORT=29500", true)]
+    [InlineData("RANK=1 WORLD_SIZE=72 LOCAL_WORLD_SIZE=8 TORCHELASTIC_RUN_ID=7 MASTER_ADDR=a1 MASTER_PORT=29500", false)]
+    [InlineData("OMPI_COMM_WORLD_RANK=0 OMPI_COMM_WORLD_SIZE=2 OMPI_COMM_WORLD_LOCAL_SIZE=2", false)]
+    [InlineData("OMPI_COMM_WORLD_RANK=0 OMPI_COMM_WORLD_SIZE=2 OMPI_COMM_WORLD_LOCAL_SIZE=1", true)]
+    [InlineData($"{SlurmStep} SLURM_STEP_NODELIST=a1 SLURM_STEP_TASKS_PER_NODE=2", false)]
+    [InlineData($"{SlurmStep} SLURM_STEP_NODELIST=a[1-2] SLURM_STEP_TASKS_PER_NODE=1(x2)", true)]
+    public void A_launcher_on_several_machines_gets_sparse_gossip(string variables, bool isSparse) =>
+        Assert.Equal(isSparse, MethodChoice.PrefersSparse(Find(variables, "method: auto").Options, modelBytes: 1000));
 
     [Fact]
     public void A_rank_selects_a_worker_of_the_file()

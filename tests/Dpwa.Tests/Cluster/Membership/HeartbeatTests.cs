@@ -146,7 +146,7 @@ public class HeartbeatTests
 
     private static LyingPeerFixture Attacked(Func<ScriptedConnection, Task> script)
     {
-        var scene = new LyingPeerFixture(new(), async peer => await peer.Header());
+        var scene = new LyingPeerFixture(GossipMethods.Options("ad-psgd"), async peer => await peer.Header());
         scene.Attack(script);
         return scene;
     }

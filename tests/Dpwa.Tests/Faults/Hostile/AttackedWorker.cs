@@ -19,6 +19,7 @@ internal sealed class AttackedWorker : IAsyncDisposable
             LoggerFactory = Logs,
             Seed = 1,
             TimeProvider = Time,
+            Method = "ad-psgd",
             Transport = TransportChoice.Tcp,
 
             // The number of steps before two workers meet depends on the machine, so it must not lead to a state transfer.

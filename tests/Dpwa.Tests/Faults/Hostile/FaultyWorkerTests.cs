@@ -48,7 +48,7 @@ public class FaultyWorkerTests
     [Fact]
     public void A_peer_cannot_ask_for_its_own_status()
     {
-        using var cluster = new AttackedCluster(new() { Discovery = new() { Gossip = 4 } });
+        using var cluster = new AttackedCluster(new() { Method = "ad-psgd", Discovery = new() { Gossip = 4 } });
         cluster.Train(5);
         WireMessage answer = default;
         cluster.Serve(async peer =>

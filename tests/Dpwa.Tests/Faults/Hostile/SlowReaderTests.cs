@@ -15,7 +15,7 @@ public class SlowReaderTests
         // More than the buffers of a connection hold.
         const int length = 4_000_000;
         float[] model = new float[length];
-        DpwaOptions options = new() { Transport = TransportChoice.Tcp, Bootstrap = BootstrapSource.None, TimeProvider = new ManualTime() };
+        DpwaOptions options = Mesh.Options with { Bootstrap = BootstrapSource.None, TimeProvider = new ManualTime() };
         await using var mesh = Mesh.Published(2, _ => model, options);
         DpwaConnection worker = mesh.Workers[0];
         List<RawClient> slow = [];

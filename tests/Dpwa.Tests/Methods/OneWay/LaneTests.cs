@@ -16,6 +16,7 @@ public class LaneTests
         List<Counting> methods = [];
         await using var mesh = Mesh.Published(3, _ => new float[Blocks * WeightBlock.MaxLength], Mesh.Options with
         {
+            Method = GossipMethods.Auto,
             Bootstrap = BootstrapSource.None,
             TimeProvider = new NoTimeoutTimeProvider(),
             Policies = new() { OutlierFilter = false },

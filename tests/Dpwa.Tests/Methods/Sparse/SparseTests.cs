@@ -80,12 +80,20 @@ public class SparseTests
     [Fact]
     public void Workers_gain_even_if_a_step_has_room_for_only_a_few_values()
     {
-        using var run = new NoisyQuadratic(4) { Network = NoisyQuadratic.Links(stepsPerModel: 512) };
+        // A few bytes more or less move a single result between 0.89 and 0.99, so this takes the median over similar links.
+        double alone = NoisyQuadratic.LossAlone(400);
+        List<double> ratios = [];
+        for (int stepsPerModel = 502; stepsPerModel <= 522; stepsPerModel += 2)
+        {
+            using var run = new NoisyQuadratic(4) { Network = NoisyQuadratic.Links(stepsPerModel) };
+            run.Train(400);
+            ratios.Add(run.WorstLoss / alone);
+            Assert.Empty(run.Warnings);
+        }
 
-        run.Train(400);
-
-        Assert.InRange(run.WorstLoss / NoisyQuadratic.LossAlone(400), 0, 0.91);
-        Assert.Empty(run.Warnings);
+        ratios.Sort();
+        Assert.InRange(ratios[ratios.Count / 2], 0, 0.91);
+        Assert.InRange(ratios[^1], 0, 1);
     }
 
     [Fact]

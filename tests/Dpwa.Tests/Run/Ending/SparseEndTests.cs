@@ -288,7 +288,7 @@ public sealed class SparseEndTests : IDisposable
 
         public void Heard(Link link) => worker.Heard(link);
 
-        public Failure? ExplainRefusal(Link link) => worker.ExplainRefusal(link);
+        public Failure? ExplainRefusal(Link link, RefusalReason reason) => worker.ExplainRefusal(link, reason);
 
         public void Notified(Link link) => worker.Notified(link);
 

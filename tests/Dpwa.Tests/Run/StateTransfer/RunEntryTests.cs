@@ -17,13 +17,14 @@ public sealed class RunEntryTests
         using RelayedFleet fleet = Begun(isLive);
 
         PollingWorker other = Enter(fleet, label: 2, rate: 0.2f);
-        Assert.Contains("in its rate (0.2 instead of 0.1). To start anew", other.Error);
+        Assert.Matches(@"in its rate \(0.2 instead of 0.1\).*To start anew", other.Error);
         Assert.Equal((0, 0), (other.StepsTaken, other.Weights.Sum()));
         fleet.Cluster.Kill(other.Rank);
 
         fleet.Policies = fleet.Policies with { ExperimentCheck = false };
         Assert.True(Enter(fleet, rate: 0.2f).FirstWeights![1] > 200);
-        Assert.Single(fleet.Logs.Of(nameof(LogMessages.ContinuesOtherExperiment)));
+        Assert.Equal(isLive ? 0 : 1, fleet.Logs.Of(nameof(LogMessages.ContinuesOtherExperiment)).Length);
+        Assert.Equal(isLive ? 2 : 0, fleet.Logs.Of(nameof(LogMessages.PeerHasOtherSettings)).Length);
         Assert.Null(fleet.Workers[0].Error);
         Assert.Empty(fleet.Logs.Of(nameof(LogMessages.DividesOtherData)));
     }

@@ -147,8 +147,13 @@ public sealed class ClusterKeyTests : IDisposable
                 .Message,
             StringComparison.Ordinal);
 
-    private static DpwaOptions Options(string name) =>
-        new() { Workers = [new WorkerAddress(name, "127.0.0.1", 0)], Timeout = TimeSpan.FromSeconds(20), Transport = TransportChoice.Tcp };
+    private static DpwaOptions Options(string name) => new()
+    {
+        Workers = [new WorkerAddress(name, "127.0.0.1", 0)],
+        Timeout = TimeSpan.FromSeconds(20),
+        Method = "ad-psgd",
+        Transport = TransportChoice.Tcp,
+    };
 
     private static string Wrong(ClusterKeySource source)
     {

@@ -22,6 +22,7 @@ internal sealed class TlsWorker : IAsyncDisposable
             Seed = 1,
             TimeProvider = Time,
             Bootstrap = BootstrapSource.None,
+            Method = "ad-psgd",
             Transport = TransportChoice.Tcp,
             LoggerFactory = Logs,
         };

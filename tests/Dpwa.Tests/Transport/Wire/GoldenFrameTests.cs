@@ -52,11 +52,12 @@ public class GoldenFrameTests
     [Fact]
     public void The_values_of_the_enumerations_are_those_of_the_protocol()
     {
-        Assert.Equal(Enumerable.Range(1, 38), Enum.GetValues<MessageType>().Select(v => (int)v));
+        Assert.Equal(Enumerable.Range(1, 40), Enum.GetValues<MessageType>().Select(v => (int)v));
         Assert.Equal([0, 1, 2, 3, 4], Enum.GetValues<FrameKind>().Select(v => (int)v));
         Assert.Equal(Enumerable.Range(0, 6), Enum.GetValues<RunStage>().Select(v => (int)v));
         Assert.Equal([0, 1, 2, 3, 4], Enum.GetValues<RunStanding>().Select(v => (int)v));
         Assert.Equal([0, 1, 2, 3, 4], Enum.GetValues<DataKind>().Select(v => (int)v));
+        Assert.Equal([0, 1, 2], Enum.GetValues<EntryPhase>().Select(v => (int)v));
         Assert.Equal([0, 1, 2], Enum.GetValues<FailureCause>().Select(v => (int)v));
         Assert.Equal([0, 1, 2, 3, 4, 5, 6], Enum.GetValues<RankAction>().Select(v => (int)v));
         Assert.Equal([0, 1, 2, 3, 4, 5], Enum.GetValues<RankVerdict>().Select(v => (int)v));
@@ -107,7 +108,15 @@ public class GoldenFrameTests
     {
         public ValueTask AnswerAsync(Link link) => throw new NotSupportedException();
 
-        public void WriteStamp(ref WireWriter writer) =>
-            new RunStamp(sender.Run, sender.Terms, sender.Fingerprint, sender.Method, sender.Step).Write(ref writer);
+        public void WriteStamp(ref WireWriter writer)
+        {
+            var stamp = new RunStamp(sender.Run, sender.Terms, sender.Fingerprint, sender.Method, sender.Step)
+            {
+                Experiment = sender.Experiment,
+                Phase = sender.Phase,
+                Rank = sender.Rank,
+            };
+            stamp.WriteForWorker(ref writer);
+        }
     }
 }

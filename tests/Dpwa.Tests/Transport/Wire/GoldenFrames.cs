@@ -123,6 +123,8 @@ internal static class GoldenFrames
         new("main-state", Answering, new RawMessage(MessageType.MainState)),
         new("manifest-request", Asking, new RawMessage(MessageType.ManifestRequest)),
         new("manifest", Answering, new RawMessage(MessageType.Manifest), Body: Described.Encode()),
+        OfExperiment("experiment-request", MessageType.ExperimentRequest, Asking, factor: 2),
+        OfExperiment("experiment", MessageType.Experiment, Answering with { Phase = EntryPhase.FirstMinute, Rank = 1 }, factor: 3),
     ];
 
     private static WireMessage Published => Answering with { Sequence = 4, AgeMicroseconds = 1500 };
@@ -134,6 +136,13 @@ internal static class GoldenFrames
     private static Manifest Described => new(
         new(Run: 1, Work: 8), Sequence: 0, "", Layout,
         new(new(Asking.Run, Terms, Layout.Fingerprint, new(255)), new([], null, null), [new(FingerprintKind.Batch, "batch", [8])], "{}"));
+
+    private static GoldenFrame OfExperiment(string name, MessageType type, WireMessage sender, float factor)
+    {
+        var experiment = new Experiment([Fingerprint.OfSetting("lr_factor", factor)], isEnforced: true);
+        byte[] fields = [1, 1, 2, 9, .. "lr_factor"u8, 1, .. Bytes(factor)];
+        return new GoldenFrame(name, sender with { Experiment = experiment.Hash }, new RawMessage(type, experiment.Encoded), fields);
+    }
 
     private static GoldenFrame Notice(string name, MessageType type, WireMessage sender) =>
         new(name, sender, new RawMessage(type, RecordFormat.Encode(RecordOf(name))), RecordFormat.Encode(RecordOf(name)));

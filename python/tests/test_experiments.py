@@ -1,0 +1,165 @@
+"""Workers that start together are compared: a wrong setting is refused, other hardware is not."""
+
+import contextlib
+import os
+
+import markers
+import torch
+from teams import TIMEOUT, needs
+from test_replacement import Replacing
+from torch import nn
+from torch.utils.data import DataLoader
+
+import dpwa
+
+pytestmark = markers.versions
+
+DATA = [{"number": number} for number in range(256)]
+
+
+class Net(nn.Module):
+    """A frozen base with a trained head, as one machine loads it."""
+
+    def __init__(self, me, machine):
+        super().__init__()
+        torch.manual_seed(machine.get("seed", 1))
+        self.base = nn.Linear(64, 64).requires_grad_(False).to(machine.get("dtype", torch.float32))
+        self.head = nn.Linear(64, 1)
+        self.head.lora_alpha = {"default": machine.get("lora_alpha", 16)}
+        if levels := machine.get("levels"):
+            self.base.weight.copy_((self.base.weight * 8 * levels).round() / 8 / levels)
+        self.me = me
+        self.has_begun = False
+
+    def begin(self):
+        """Lets w2 enter the run when w1 has, and keeps w1 from taking a step until then."""
+        if not self.has_begun:
+            self.has_begun = True
+            self.me.event.set()
+            self.me.barrier.wait(TIMEOUT)
+
+    def forward(self, number, labels=None):
+        self.begin()
+        inputs = (number[:, None] * torch.arange(64.0)).sin().to(self.base.weight.dtype)
+        return {"loss": (self.head(self.base(inputs).float()) - 1).square().mean()}
+
+
+def train(me, machine):
+    """Returns whether each worker has trained, or the reason for a refusal."""
+    from transformers import Trainer, TrainingArguments
+
+    from dpwa.transformers import prepare_trainer
+
+    os.environ.update(machine.get("environment", {}))
+    net = Net(me, machine)
+    groups = [
+        {"params": [net.head.weight], "weight_decay": machine.get("decay", 0.1)},
+        {"params": [net.head.bias], "weight_decay": 0.0},
+    ]
+    optimizer = torch.optim.AdamW(groups, **{"lr": 0.01, **machine.get("optimizer", {})})
+    arguments = TrainingArguments(
+        "out",
+        use_cpu=True,
+        disable_tqdm=True,
+        save_strategy="no",
+        num_train_epochs=1,
+        per_device_train_batch_size=machine.get("batch", 4),
+        gradient_accumulation_steps=machine.get("accumulation", 2),
+    )
+    trainer = Trainer(net, arguments, train_dataset=DATA, optimizers=(optimizer, None))
+    prepare_trainer(trainer, **machine.get("options", {}))
+    if me.rank == 1:
+        me.event.wait(TIMEOUT)
+    try:
+        trainer.train()
+    except dpwa.ConfigurationError as error:
+        net.begin()
+        return str(error)
+    return [worker.steps > 0 for worker in trainer.dpwa.finish().summary.workers]
+
+
+def update_teacher(me):
+    """w1 changes a frozen matrix in its tenth step and saves. w2 resumes from that beside it."""
+    net = Net(me, {})
+    net.has_begun = True
+    optimizer = torch.optim.SGD(net.head.parameters(), 0.01)
+    if me.rank == 1:
+        me.event.wait(TIMEOUT)
+        for part, state in zip((net, optimizer), torch.load("saved.pt")):
+            part.load_state_dict(state)
+    loader = dpwa.join(net, optimizer, DataLoader(DATA, 4), epochs=1)
+    with contextlib.closing(loader.training):
+        for _, batch in zip(range(10), loader):
+            net(**batch)["loss"].backward()
+            optimizer.step()
+        if me.rank == 0:
+            net.base.weight.mul_(2)
+            torch.save([net.state_dict(), optimizer.state_dict()], "saved.pt")
+            me.event.set()
+            me.barrier.wait(TIMEOUT)
+        return loader.training.steps_taken
+
+
+@needs("transformers", "accelerate")
+class CommonStart(Replacing):
+    def start(self, second, has_token):
+        """Trains the usual program as w1 and a changed one as w2."""
+        self.setUp()
+        team = self.relay(self.folder, keeps=False) if has_token else self.team(2)
+        return team.run(train, {}, second)
+
+    def assert_refused(self, second, difference, has_token=False):
+        first, error = self.start(second, has_token)
+        self.assertRegex(error, f"cannot join.*{difference}.*--continue-anyway.*experiment_check")
+        self.assertEqual([True, False], first)
+
+    def assert_accepted(self, second):
+        self.assertEqual([[True, True]] * 2, self.start(second, has_token=True))
+
+    def test_another_rate_is_refused_without_a_token(self):
+        self.assert_refused({"optimizer": {"lr": 0.1}}, r"learning rate \(0.1 instead of 0.01\)")
+
+    @markers.slow
+    def test_the_error_names_each_setting_with_both_values(self):
+        for second, difference in [
+            ({"lora_alpha": 32}, r"lora_alpha \(32 instead of 16\)"),
+            ({"decay": 0.2}, r"weight decay by group \(0.2 instead of 0.1\)"),
+            ({"environment": {"DPWA_RUN_LR_FACTOR": "4"}}, r"lr_factor \(4 instead of none\)"),
+            ({"environment": {"DPWA_SCALE_LR": "0"}}, r"scale_lr \(0 instead of 1\)"),
+            ({"options": {"ddp_ranks": 2}}, r"ddp_ranks \(2 instead of 1\)"),
+            ({"options": {"divide_accumulation": False}}, r"divide_accumulation \(0 instead of 1"),
+        ]:
+            with self.subTest(difference):
+                self.assert_refused(second, difference)
+
+    @markers.slow
+    def test_another_base_model_is_refused_only_with_a_token(self):
+        self.assert_refused({"seed": 2}, r"frozen weights \(base.weight\)", has_token=True)
+        self.assertEqual([[True, True]] * 2, self.start({"seed": 2}, has_token=False))
+
+    def test_a_larger_gpu_with_bfloat16_and_a_fused_optimizer_is_accepted(self):
+        self.assert_accepted(
+            {"batch": 8, "accumulation": 1, "dtype": torch.bfloat16, "optimizer": {"fused": True}}
+        )
+
+    @markers.slow
+    def test_no_healthy_mix_of_gpus_dtypes_or_library_versions_is_refused(self):
+        explicit = {"scale_lr": True, "ddp_ranks": 1, "divide_accumulation": True}
+        for name, second in {
+            "a smaller GPU": {"batch": 1, "accumulation": 8},
+            "a rate that follows the batch": {"batch": 8, "optimizer": {"lr": 0.02}},
+            "float16": {"dtype": torch.float16, "optimizer": {"eps": 1e-6}},
+            "8 bits": {"levels": 127},
+            "4 bits": {"levels": 7},
+            "a library with another unused default": {"optimizer": {"weight_decay": 0}},
+            "a library that keeps its rate in a tensor": {"optimizer": {"lr": torch.tensor(0.01)}},
+            "Dpwa's defaults, spelled out": {"options": explicit},
+        }.items():
+            with self.subTest(name):
+                self.assert_accepted(second)
+
+    def test_a_frozen_matrix_that_the_program_has_changed_does_not_prevent_a_resume(self):
+        team = self.relay(self.folder, keeps=False)
+        team.start(0, update_teacher)
+        team.start(1, update_teacher)
+        self.assertEqual(10, team.result(1))
