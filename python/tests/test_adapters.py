@@ -194,13 +194,11 @@ class Averaging(unittest.TestCase):
         self.exchange("transport: shared_memory\n")
 
     def test_workers_exchange_over_tcp(self):
-        self.exchange("method: ad-psgd\ntransport: tcp\n")
+        self.exchange("transport: tcp\n")
 
     def test_workers_exchange_with_encryption(self):
         os.environ["DPWA_TEST_KEY"] = os.urandom(32).hex()
-        self.exchange(
-            "method: ad-psgd\ntransport: tcp\ncluster_key: {environment: DPWA_TEST_KEY}\n"
-        )
+        self.exchange("transport: tcp\ncluster_key: {environment: DPWA_TEST_KEY}\n")
 
     def test_workers_exchange_float64_tensors(self):
         self.exchange("", dtype=torch.float64)

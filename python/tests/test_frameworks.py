@@ -161,6 +161,7 @@ class Loop(FrameworkCases, unittest.TestCase):
         runs = []
         for node, home in enumerate(homes):
             home.mkdir()
+            (home / "dpwa.yaml").write_text("final_model: all\n")
             for name in ("progress0", "progress1"):  # only the test's own means to begin together
                 (home / name).symlink_to(self.folder / name)
             torchrun = [
@@ -189,6 +190,7 @@ class Loop(FrameworkCases, unittest.TestCase):
         first, second = (
             json.loads((home / f"report{node}.json").read_text()) for node, home in enumerate(homes)
         )
+        self.assertIn("method sparse", output)
         self.assertEqual(first["model"], second["model"], output)
 
     @markers.slow

@@ -44,6 +44,17 @@ public sealed class RunTests : CommandTest
     }
 
     [Fact]
+    public async Task Continue_anyway_needs_no_token()
+    {
+        TestLimits.NeedsLinux();
+        WriteConfig(2);
+
+        Command dpwa = await RunAsync("--continue-anyway", "--", "cat", "{config}");
+
+        Assert.False(DpwaOptions.Parse(string.Join('\n', Of(dpwa, "w2"))).Policies.ExperimentCheck);
+    }
+
+    [Fact]
     public async Task A_run_with_a_method_does_not_claim_to_use_only_the_default_settings()
     {
         TestLimits.NeedsLinux();

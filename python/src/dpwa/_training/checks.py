@@ -13,7 +13,7 @@ from .._native.abi import FROZEN_WEIGHTS, Fingerprint, Hashes
 from ..adapters._changes import Hook
 from ..adapters.pytorch import DpwaPyTorchAdapter
 from ..data import DataHashes, Feed
-from ..data._hashes import Fields, fields_of, stable_hash
+from ..data._hashes import Fields, fields_of, stable_hash, summary_of_tensor
 from . import fingerprints
 from .recipe import Recipe
 from .resumption import saved_changed_frozen
@@ -51,6 +51,8 @@ class ConsistencyChecks:
         self._hashes = Hashes()
         self._frozen_at_start: Fields = {}
         self._fingerprints: list[Fingerprint] = []
+        #: The frozen matrices that have a fingerprint, with their summaries at the start.
+        self._sampled: dict[str, tuple[torch.Tensor, object]] = {}
         self._changed_frozen: set[str] = set()
         self._is_active = False
         self.batches = FirstBatches(models, lambda digest: self._publish(first_batches=digest))
@@ -77,6 +79,12 @@ class ConsistencyChecks:
         order = self._data.order()
         content = self._data.content()
         self._frozen_at_start = self._read_frozen()
+        names = {one.name.decode() for one in self._fingerprints if one.kind == FROZEN_WEIGHTS}
+        self._sampled = {
+            name: (matrix, summary_of_tensor(matrix))
+            for name, matrix in self._engine.unaveraged().items()
+            if name in names
+        }
         self._is_active = True
         self._publish(order=order, content_parts=content.parts, content=content.values)
 
@@ -94,8 +102,9 @@ class ConsistencyChecks:
 
         A checkpoint has their later values, so a worker that resumes must not compare them.
         """
-        if any(one.kind == FROZEN_WEIGHTS for one in self._fingerprints):
-            self._note_changes(self._read_frozen())
+        for name, (matrix, at_start) in self._sampled.items():
+            if summary_of_tensor(matrix) != at_start:
+                self._changed_frozen.add(name)
         return sorted(self._changed_frozen)
 
     def end(self) -> None:
@@ -104,19 +113,10 @@ class ConsistencyChecks:
 
     def _publish_frozen(self) -> None:
         """Publishes a hash of the tensors that are not averaged, and have stayed constant."""
-        now = self._read_frozen()
-        self._note_changes(now)
         self._set_fingerprints(self._fingerprints)
 
-        frozen = stable_hash([self._frozen_at_start], [now])
+        frozen = stable_hash([self._frozen_at_start], [self._read_frozen()])
         self._publish(frozen_parts=frozen.parts, frozen=frozen.values)
-
-    def _note_changes(self, now: Fields) -> None:
-        sampled = {one.name.decode() for one in self._fingerprints if one.kind == FROZEN_WEIGHTS}
-        for path, _ in now.items() - self._frozen_at_start.items():
-            name, _, _shape = path[0].partition(" (")
-            if name in sampled:
-                self._changed_frozen.add(name)
 
     def _read_frozen(self) -> Fields:
         # The shards of islands and the caches of a model may differ in size between workers. With
@@ -125,9 +125,8 @@ class ConsistencyChecks:
         return fields_of({f"{name} {tuple(one.shape)}": one for name, one in tensors.items()})
 
     def _set_fingerprints(self, samples: list[Fingerprint]) -> None:
-        self._fingerprints = [
-            one for one in samples if one.name.decode() not in self._changed_frozen
-        ]
+        changed = self.changed_frozen()
+        self._fingerprints = [one for one in samples if one.name.decode() not in changed]
         self._engine.set_fingerprints(self._fingerprints)
 
     def _publish(self, **hashes: int) -> None:

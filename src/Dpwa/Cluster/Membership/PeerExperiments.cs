@@ -27,6 +27,9 @@ internal sealed class PeerExperiments(RpcEndpoint endpoint, RunIdentity identity
     /// <summary>This worker's experiment; null until it begins to enter the run, because the program may still change it.</summary>
     public Experiment? Own { get => _own; set => _own = value; }
 
+    /// <summary>If this worker's check is off, the experiment of the first training peer whose check is on; otherwise, null.</summary>
+    public Experiment? EnforcedByPeer { get; private set; }
+
     /// <summary>Returns the reason to refuse a peer's request or heartbeat; null if the two experiments are compatible.</summary>
     public RefusalReason? RefusalOf(ulong peer, in RunStamp theirs)
     {
@@ -69,8 +72,11 @@ internal sealed class PeerExperiments(RpcEndpoint endpoint, RunIdentity identity
             return;
 
         // A restarted peer has forgotten the last comparison.
-        if (CurrentComparison(peer.Id, theirs)?.Incarnation != peer.Incarnation)
+        Comparison? known = CurrentComparison(peer.Id, theirs);
+        if (known is null || known.Incarnation != peer.Incarnation)
             BeginComparison(peer);
+        else if (!known.Own.IsEnforced && known.Theirs.IsEnforced && theirs.Phase != EntryPhase.Entering)
+            EnforcedByPeer ??= known.Theirs;
     }
 
     /// <summary>Waits for the comparisons that are in progress, so that a worker knows its conflicts before it trains.</summary>

@@ -22,9 +22,17 @@ internal sealed class ExperimentCheck(WorkerContext context, Heartbeats heartbea
 
     /// <summary>
     /// The fingerprints that later workers must match. Those of the run come first, because a program that has loaded a checkpoint no
-    /// longer has all of its initial state.
+    /// longer has all of its initial state. A worker that only takes part because its check is off does not define the run.
     /// </summary>
-    public Fingerprint[] Published => _runFingerprints is [] ? _ownFingerprints : _runFingerprints;
+    public Fingerprint[] Published
+    {
+        get
+        {
+            if (_runFingerprints is not [])
+                return _runFingerprints;
+            return heartbeats.Experiments.EnforcedByPeer?.Fingerprints ?? _ownFingerprints;
+        }
+    }
 
     /// <summary>The fingerprints in the checkpoint, which the program may load before its own are known.</summary>
     public Fingerprint[] Restored { get; set; } = [];

@@ -82,6 +82,11 @@ internal sealed class RelayResume(
                 return new JoinOutcome.Refused(refusal);
             entry.Experiment.Accept(manifest.Run.Fingerprints, isLive: false);
         }
+        else if (entry.Experiment.ConflictsWith(manifest))
+        {
+            // The model comes from a live worker, and the comparison with that one decides who gives up.
+            return new JoinOutcome.Skipped();
+        }
 
         return await ResumeAsync(relay, manifest).ConfigureAwait(false);
     }

@@ -30,8 +30,8 @@ internal sealed class RejectionWatch(WorkerContext context, ITransport transport
     /// <summary>The training thread's copy of the meetings, which is reused so that a step allocates nothing.</summary>
     private readonly List<Meeting> _judged = [];
 
-    /// <summary>The time at which this worker has entered the run; null until then.</summary>
-    private TimeSpan? _enteredAt;
+    private volatile EntryPhase _phase;
+    private TimeSpan _firstMinuteEndsAt;
 
     /// <summary>A peer that has gone on to a later training of the program without this worker.</summary>
     private Meeting? _inLaterTraining;
@@ -50,19 +50,11 @@ internal sealed class RejectionWatch(WorkerContext context, ITransport transport
         Undecided,
     }
 
-    public EntryPhase Phase
-    {
-        get
-        {
-            lock (_lock)
-            {
-                if (_enteredAt is not { } enteredAt)
-                    return EntryPhase.Entering;
-                bool isInFirstMinute = context.Now < enteredAt + PeerRecord.TimeToStart;
-                return isInFirstMinute && !context.HasFinished ? EntryPhase.FirstMinute : EntryPhase.Established;
-            }
-        }
-    }
+    /// <summary>
+    /// The phase that the peers see. The first minute ends only between two steps, because a peer that saw it end during a long step
+    /// would give up, and this worker might then do so too.
+    /// </summary>
+    public EntryPhase Phase => context.HasFinished && _phase == EntryPhase.FirstMinute ? EntryPhase.Established : _phase;
 
     /// <summary>Makes this worker a newcomer again, because it has declared a plan.</summary>
     public void Begin()
@@ -70,7 +62,7 @@ internal sealed class RejectionWatch(WorkerContext context, ITransport transport
         _rejection = null;
         lock (_lock)
         {
-            _enteredAt = null;
+            _phase = EntryPhase.Entering;
             _meetings.Clear();
         }
     }
@@ -102,24 +94,31 @@ internal sealed class RejectionWatch(WorkerContext context, ITransport transport
     }
 
     /// <summary>Returns why this worker must give up; null if it need not. A rejection is final until <see cref="Begin"/>.</summary>
-    public Rejection? Find() => _rejection ??= JudgeAll();
+    public Rejection? Find()
+    {
+        if (_rejection is not null || _phase == EntryPhase.Established)
+            return _rejection;
+        bool isLastTime = _phase == EntryPhase.FirstMinute && context.Now >= _firstMinuteEndsAt;
+        _rejection = JudgeAll(isLastTime);
+        if (isLastTime && _rejection is null)
+            _phase = EntryPhase.Established;
+        return _rejection;
+    }
 
     /// <summary>Begins the first minute, unless it has begun. Call it before each step for which <see cref="Find"/> returns null.</summary>
     public void Enter()
     {
-        lock (_lock)
-        {
-            if (_enteredAt is not null)
-                return;
-            _enteredAt = context.Now;
-        }
+        if (_phase != EntryPhase.Entering)
+            return;
+        _phase = EntryPhase.FirstMinute;
+        _firstMinuteEndsAt = context.Now + PeerRecord.TimeToStart;
 
         // Any message tells a peer of the new phase. Without one, it could finish a short run before the next heartbeat.
         foreach (Meeting meeting in _judged.Where(one => ConflictWith(one).Exists))
             context.RunInBackground(() => new Ping().SendAsync(transport, meeting.Peer).AsTask());
     }
 
-    private Rejection? JudgeAll()
+    private Rejection? JudgeAll(bool isLastTime)
     {
         Meeting? inLaterTraining;
         lock (_lock)
@@ -128,8 +127,6 @@ internal sealed class RejectionWatch(WorkerContext context, ITransport transport
             _inLaterTraining = null;
             _judged.Clear();
             _judged.AddRange(_meetings.Values);
-            if (Phase == EntryPhase.Established)
-                _meetings.Clear();
         }
 
         // This is judged again, because the program may have loaded a checkpoint since the message.
@@ -139,7 +136,7 @@ internal sealed class RejectionWatch(WorkerContext context, ITransport transport
 
         foreach (Meeting meeting in _judged)
         {
-            if (Judge(meeting) is { } rejection)
+            if (Judge(meeting, isLastTime) is { } rejection)
                 return rejection;
         }
 
@@ -152,28 +149,28 @@ internal sealed class RejectionWatch(WorkerContext context, ITransport transport
         lock (_lock)
         {
             // Only the lead at the first meeting counts, because the peer trains on while this worker enters.
-            bool wasAhead = _enteredAt is null && isAhead && theirs.Phase != EntryPhase.Entering;
+            bool wasAhead = _phase == EntryPhase.Entering && isAhead && theirs.Phase != EntryPhase.Entering;
             if (_meetings.TryGetValue(peer.Id, out Meeting known) && known.Incarnation == peer.Incarnation)
                 wasAhead = known.WasAhead;
             _meetings[peer.Id] = new Meeting(peer, peer.Incarnation, theirs, wasAhead);
         }
     }
 
-    private Rejection? Judge(in Meeting meeting)
+    private Rejection? Judge(in Meeting meeting, bool isLastTime)
     {
         if (meeting.Stamp.Phase == EntryPhase.Entering)
+            return null;
+        var own = new Arrival(context.Incarnation, heartbeats.Rank, context.Name);
+        Arrival theirs = ArrivalOf(meeting);
+        bool isRunUnderWay = meeting.WasAhead || meeting.Stamp.Phase == EntryPhase.Established;
+        if (!isRunUnderWay && own.Precedes(theirs))
             return null;
         Failure conflict = ConflictWith(meeting);
         if (!conflict.Exists)
             return null;
 
-        var own = Arrival.Of(heartbeats.View.Self);
-        Arrival theirs = ArrivalOf(meeting);
-        bool isRunUnderWay = meeting.WasAhead || meeting.Stamp.Phase == EntryPhase.Established;
-        if (!isRunUnderWay && own.Precedes(theirs))
-            return null;
-
-        Authority authority = AuthorityOf(meeting, isCommonStart: !isRunUnderWay && own.IsTogetherWith(theirs));
+        bool isCommonStart = !isRunUnderWay && own.IsTogetherWith(theirs);
+        Authority authority = AuthorityOf(meeting, mayWait: isCommonStart && !isLastTime);
         if (authority == Authority.Overruled)
         {
             lock (_lock)
@@ -213,7 +210,7 @@ internal sealed class RejectionWatch(WorkerContext context, ITransport transport
     }
 
     /// <summary>If w2 differs from w1 and w3, only w2 must give up. So w3 looks for a worker that precedes w2.</summary>
-    private Authority AuthorityOf(Meeting opponent, bool isCommonStart)
+    private Authority AuthorityOf(Meeting opponent, bool mayWait)
     {
         Arrival arrival = ArrivalOf(opponent);
         Authority authority = Authority.Defines;
@@ -227,7 +224,7 @@ internal sealed class RejectionWatch(WorkerContext context, ITransport transport
             Authority answer = AuthorityAgainst(third, opponent);
             if (answer == Authority.Overruled)
                 return answer;
-            if (answer == Authority.Undecided && isCommonStart)
+            if (answer == Authority.Undecided && mayWait)
                 authority = answer;
         }
 

@@ -71,6 +71,42 @@ public sealed class ExperimentTests
     }
 
     [Fact]
+    public void Only_one_worker_fails_if_the_first_step_takes_longer_than_a_minute()
+    {
+        using var training = new Scenario(2);
+        foreach (ScenarioWorker worker in training.Workers.Reverse())
+        {
+            training.Connect(worker);
+            worker.Dpwa.Worker.Entry.Experiment.Set([Fingerprint.OfSetting("lora_alpha", worker.Index)]);
+            worker.Dpwa.UpdateSend(1);
+            training.Cluster.Run(TimeSpan.FromSeconds(5));
+        }
+
+        training.Cluster.Run(TimeSpan.FromSeconds(70));
+        Array.ForEach(training.Workers, worker => worker.Dpwa.UpdateWait(1));
+
+        training[0].Dpwa.UpdateSend(1);
+        Assert.Throws<DpwaConfigurationException>(() => training[1].Dpwa.UpdateSend(1));
+    }
+
+    [Fact]
+    public void A_worker_that_continues_anyway_does_not_redefine_a_live_run()
+    {
+        using RelayedFleet fleet = NewFleet(3);
+        PollingWorker first = Start(fleet, 0, Right);
+        fleet.Policies = fleet.Policies with { ExperimentCheck = false };
+        Start(fleet, 1, Wrong);
+        fleet.RunUntil(() => first.StepsTaken > 30);
+        fleet.Cluster.Kill(first.Rank);
+
+        fleet.Policies = fleet.Policies with { ExperimentCheck = true };
+        PollingWorker replacement = Start(fleet, 0, Right);
+        RunToEnd(fleet);
+
+        Assert.Equal((null, true), (replacement.Error, replacement.StepsTaken > 0));
+    }
+
+    [Fact]
     public void Ranks_are_compared_as_numbers()
     {
         using RelayedFleet fleet = NewFleet(10);
