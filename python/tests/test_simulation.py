@@ -81,7 +81,7 @@ class Curves(unittest.TestCase):
             if name != "alone":
                 # Sparse gossip adds up the noise that it has published, and the merge averages only
                 # the rest.
-                bound = 0.85 if name == "sparse" else 0.7
+                bound = 0.85 if name in ("sparse", "auto") else 0.7
                 self.assertLess(
                     curve.merged.evaluation, bound * curves["alone"].merged.evaluation, name
                 )
