@@ -81,8 +81,7 @@ internal sealed class StepCoordinator(WorkerParts worker) : IDisposable
         if ((await probe.ConfigureAwait(false)).Found is not { } found)
             return false;
         ExperimentCheck experiment = worker.Entry.Experiment;
-        bool conflictsWithPeers = !found.IsOrphaned && experiment.ConflictsWith(found);
-        return !conflictsWithPeers && experiment.RefusalBy(found) is null;
+        return !experiment.ConflictsWithLivePeer(found) && experiment.RefusalBy(found) is null;
     }
 
     /// <summary>Copies the model of a peer that is already training; see <see cref="LateJoin.RunAsync"/>.</summary>

@@ -129,6 +129,11 @@ internal sealed class PeerContacts(
         {
             context.Log.PeerNotAvailable(name, failure.Kind, failure.Sentence);
         }
+        else if (failure.Kind == FailureKind.OtherRun)
+        {
+            // A heartbeat may have reported the same difference already.
+            context.Log.Visible.Once("other run", failure.Text)?.PeerIsInOtherRun(failure.Sentence);
+        }
         else
         {
             peer.HasWarning = true;

@@ -447,14 +447,14 @@ internal static partial class LogMessages
         150,
         LogLevel.Information,
         "Swapping the model with a peer takes more than two training steps, so the workers rarely average. For such a link, start the "
-            + "run with '--method sparse', or set 'method: sparse' in dpwa.yaml.")]
+            + "run with '--method sparse' on every machine, or set 'method: sparse' in dpwa.yaml.")]
     public static partial void SwapsAreSlow(this ILogger logger);
 
     [LoggerMessage(
         234,
         LogLevel.Information,
         "{Reason}, so AD-PSGD would probably learn more than sparse gossip. It needs more traffic and host memory. To use it, start the "
-            + "run with '--method ad-psgd', or set 'method: ad-psgd' in dpwa.yaml.")]
+            + "run with '--method ad-psgd' on every machine, or set 'method: ad-psgd' in dpwa.yaml.")]
     public static partial void NetworkIsFast(this ILogger logger, string reason);
 
     [LoggerMessage(

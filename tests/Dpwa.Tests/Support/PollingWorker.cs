@@ -36,6 +36,12 @@ internal sealed class PollingWorker : IParameterSet
     /// <summary>Whether the program takes no steps for now, as in an evaluation.</summary>
     public bool IsPaused { get; set; }
 
+    /// <summary>Whether the program waits before its join, as while it loads its data.</summary>
+    public bool IsLoading { get; set; }
+
+    /// <summary>Whether the program waits between its join and its loop, as in a slow start hook.</summary>
+    public bool IsPreparing { get; set; }
+
     /// <summary>Whether the program leaves its loop, and whether it must also shut down.</summary>
     public (bool Breaks, bool IsPreempted) Exit { get; set; }
 
@@ -62,7 +68,9 @@ internal sealed class PollingWorker : IParameterSet
         try
         {
             while (await PauseAsync(TimeSpan.FromTicks(1)) && Dpwa.Worker.NeedsModel
-                && (Joined = Dpwa.Worker.Join(timeout: null, TimeSpan.Zero, isOptional: true)) is null)
+                && (IsLoading || (Joined = Dpwa.Worker.Join(timeout: null, TimeSpan.Zero, isOptional: true)) is null))
+                await PauseAsync(StepTime);
+            while (IsPreparing && !_host.IsDown)
                 await PauseAsync(StepTime);
             while (await PauseAsync(TimeSpan.FromTicks(1)) && !Exit.Breaks
                 && Dpwa.Worker.Continues(TimeSpan.Zero) is not false and var continues)

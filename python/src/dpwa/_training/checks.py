@@ -48,6 +48,7 @@ class ConsistencyChecks:
         self._feed = feed
         self._data = DataHashes(feed)
         self._steps = 0
+        self._optimizers: Sequence[torch.optim.Optimizer] = ()
         self._hashes = Hashes()
         self._frozen_at_start: Fields = {}
         self._fingerprints: list[Fingerprint] = []
@@ -60,6 +61,7 @@ class ConsistencyChecks:
     def describe_experiment(self, recipe: Recipe) -> None:
         """Samples the experiment as it is now. Call it before the worker enters the run."""
         engine = self._engine
+        self._optimizers = recipe.optimizers
         self._changed_frozen.update(saved_changed_frozen(recipe.optimizers[-1]))
         self._set_fingerprints(
             [
@@ -90,6 +92,8 @@ class ConsistencyChecks:
 
     def stepped(self) -> None:
         self._steps += 1
+        if self._steps == 1:
+            fingerprints.stepped_optimizers.update(self._optimizers)
         self.batches.stepped()
         if self._steps == FROZEN_STEP:
             self._publish_frozen()

@@ -8,6 +8,7 @@ the run that the worker continues.
 from __future__ import annotations
 
 import ctypes
+import weakref
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 import torch
@@ -29,6 +30,9 @@ SETTINGS = {
     "momentum": (abi.SETTING, "momentum"),
 }
 
+# The optimizers that have stepped in a training of this process. Plain SGD has no state to show it.
+stepped_optimizers: weakref.WeakSet[torch.optim.Optimizer] = weakref.WeakSet()
+
 
 def of_optimizers(
     optimizers: Sequence[torch.optim.Optimizer], is_resumed: bool
@@ -36,16 +40,14 @@ def of_optimizers(
     """Yields the initial settings of the optimizers.
 
     A checkpoint restores the parameter groups as the schedules have left them, so they are sampled
-    only in a fresh optimizer. The defaults never change.
+    only in a fresh optimizer.
     """
     groups = [group for one in optimizers for group in one.param_groups]
-    has_trained = any(one.state or one.param_groups[0].get(KEY) for one in optimizers)
+    has_trained = any(map(_has_trained, optimizers))
     for key, (kind, name) in SETTINGS.items():
         defaults = [getattr(one, "defaults", {}).get(key) for one in optimizers]
         by_group = [group.get(f"initial_{key}", group.get(key)) for group in groups]
-        # Trainers give each group its own weight decay. The default is then the library's and not
-        # the user's, and it differs between PyTorch's AdamW and the 8-bit ones, for example.
-        if key != "weight_decay" or set(by_group) == set(defaults):
+        if _are_initial_settings(key, defaults, by_group):
             yield _create(kind, name, _distinct_numbers(defaults))
         if not (has_trained or is_resumed):
             yield _create(kind, f"{name} by group", _distinct_numbers(by_group))
@@ -103,6 +105,24 @@ def of_batch(feed: Feed) -> abi.Fingerprint:
     accumulation = feed.accumulation * feed.split
     batch_size = sum(one.batch_size() for one in feed.parts or [feed])
     return _create(abi.BATCH, "batch", [batch_size * accumulation, accumulation])
+
+
+def _has_trained(optimizer: torch.optim.Optimizer) -> bool:
+    if optimizer in stepped_optimizers or optimizer.param_groups[0].get(KEY):
+        return True
+    # Adagrad creates its state in advance, with a step count of 0.
+    return any(
+        not isinstance(state, dict) or state.get("step") != 0 for state in optimizer.state.values()
+    )
+
+
+def _are_initial_settings(key: str, defaults: list[object], by_group: list[object]) -> bool:
+    """Returns whether the optimizers' defaults are the values that the user has chosen."""
+    if any(isinstance(value, torch.Tensor) for value in defaults):
+        return False  # a scheduler changes a tensor in place
+    # Trainers give each group its own weight decay. The default is then the library's, and it
+    # differs between PyTorch's AdamW and the 8-bit ones, for example.
+    return key != "weight_decay" or all(value in defaults for value in by_group)
 
 
 def _distinct_numbers(settings: Iterable[object]) -> list[float]:

@@ -30,6 +30,9 @@ internal sealed class PeerExperiments(RpcEndpoint endpoint, RunIdentity identity
     /// <summary>If this worker's check is off, the experiment of the first training peer whose check is on; otherwise, null.</summary>
     public Experiment? EnforcedByPeer { get; private set; }
 
+    /// <summary>Whether this worker has met a peer that trains with an incompatible experiment.</summary>
+    public bool HasMetTrainingRival { get; private set; }
+
     /// <summary>Returns the reason to refuse a peer's request or heartbeat; null if the two experiments are compatible.</summary>
     public RefusalReason? RefusalOf(ulong peer, in RunStamp theirs)
     {
@@ -53,7 +56,7 @@ internal sealed class PeerExperiments(RpcEndpoint endpoint, RunIdentity identity
     {
         if (ExperimentOf(first, ofFirst) is not { } one || ExperimentOf(second, ofSecond) is not { } other)
             return false;
-        return IsConflict(new Comparison(one, other, Incarnation: 0), ofSecond);
+        return IsConflict(new Comparison(one, other), ofSecond);
     }
 
     /// <summary>Explains <see cref="RefusalReason.OtherExperiment"/>.</summary>
@@ -75,8 +78,8 @@ internal sealed class PeerExperiments(RpcEndpoint endpoint, RunIdentity identity
         Comparison? known = CurrentComparison(peer.Id, theirs);
         if (known is null || known.Incarnation != peer.Incarnation)
             BeginComparison(peer);
-        else if (!known.Own.IsEnforced && known.Theirs.IsEnforced && theirs.Phase != EntryPhase.Entering)
-            EnforcedByPeer ??= known.Theirs;
+        else
+            NoteIfTraining(known, theirs);
     }
 
     /// <summary>Waits for the comparisons that are in progress, so that a worker knows its conflicts before it trains.</summary>
@@ -164,11 +167,24 @@ internal sealed class PeerExperiments(RpcEndpoint endpoint, RunIdentity identity
     {
         WireReader fields = call.Message.Fields;
         Experiment theirs = call.Valid(Experiment.Read(ref fields), fields);
-        var comparison = new Comparison(own, theirs, call.Message.Envelope.Incarnation);
+        var comparison = new Comparison(own, theirs) { Incarnation = call.Message.Envelope.Incarnation };
         lock (_lock)
             _comparisons[call.Message.Sender] = comparison;
-        Warn(call.Message.Sender, RunStamp.Of(call), comparison);
+        var stamp = RunStamp.Of(call);
+        NoteIfTraining(comparison, stamp);
+        Warn(call.Message.Sender, stamp, comparison);
         return comparison;
+    }
+
+    /// <summary>Notes what a comparison means for the run. A peer that is still entering has no say in that.</summary>
+    private void NoteIfTraining(Comparison comparison, in RunStamp theirs)
+    {
+        if (theirs.Phase == EntryPhase.Entering)
+            return;
+        if (IsConflict(comparison, theirs))
+            HasMetTrainingRival = true;
+        if (!comparison.Own.IsEnforced && comparison.Theirs.IsEnforced)
+            EnforcedByPeer ??= comparison.Theirs;
     }
 
     private void Warn(ulong peer, in RunStamp theirs, Comparison comparison)
@@ -188,9 +204,12 @@ internal sealed class PeerExperiments(RpcEndpoint endpoint, RunIdentity identity
             log.Once("other experiment", settings)?.PeerHasOtherSettings(endpoint.NameOf(peer), settings);
     }
 
-    /// <summary>The experiments that this worker and one process of a peer have sent each other.</summary>
-    private sealed record Comparison(Experiment Own, Experiment Theirs, ulong Incarnation)
+    /// <summary>The experiments of two workers, and their differences.</summary>
+    private sealed record Comparison(Experiment Own, Experiment Theirs)
     {
+        /// <summary>The process of the peer that has sent its experiment.</summary>
+        public ulong Incarnation { get; init; }
+
         public ExperimentDifferences Differences { get; } = new(Own.Fingerprints, Theirs.Fingerprints);
     }
 }

@@ -9,6 +9,9 @@ internal enum EntryPhase : byte
     /// <summary>The worker has not begun to train. A peer can reject it, but it rejects nobody.</summary>
     Entering,
 
+    /// <summary>The worker has begun at step 0 a few seconds ago. However fast its steps are, a peer that comes now is not late.</summary>
+    CommonStart,
+
     /// <summary>The worker trains, and an earlier one can still reject it.</summary>
     FirstMinute,
 

@@ -19,6 +19,7 @@ internal sealed class SwapTimes(WorkerContext context, WorkerPolicies policies)
 
     private readonly Lock _lock = new();
     private readonly Queue<TimeSpan> _recent = new(Window);
+    private TimeSpan _fastest;
     private int _slowSwaps;
     private TimeSpan _slowPeriod;
     private ulong _lastPartner;
@@ -30,16 +31,7 @@ internal sealed class SwapTimes(WorkerContext context, WorkerPolicies policies)
         get
         {
             lock (_lock)
-            {
-                TimeSpan? fastest = null;
-                foreach (TimeSpan time in _recent)
-                {
-                    if (fastest is null || time < fastest)
-                        fastest = time;
-                }
-
-                return fastest ?? TimeSpan.Zero;
-            }
+                return _fastest;
         }
     }
 
@@ -69,6 +61,13 @@ internal sealed class SwapTimes(WorkerContext context, WorkerPolicies policies)
             if (_recent.Count == Window)
                 _recent.Dequeue();
             _recent.Enqueue(transfer);
+            _fastest = transfer;
+            foreach (TimeSpan time in _recent)
+            {
+                if (time < _fastest)
+                    _fastest = time;
+            }
+
             _lastPartner = peer;
             _lastEnd = context.Now;
 

@@ -30,6 +30,10 @@ internal sealed class ExperimentCheck(WorkerContext context, Heartbeats heartbea
         {
             if (_runFingerprints is not [])
                 return _runFingerprints;
+
+            // A peer would take the engine's few fingerprints for all that the run has, although the program's are still to come.
+            if (!KnowsProgram && heartbeats.Experiments.Own is null)
+                return [];
             return heartbeats.Experiments.EnforcedByPeer?.Fingerprints ?? _ownFingerprints;
         }
     }
@@ -70,12 +74,8 @@ internal sealed class ExperimentCheck(WorkerContext context, Heartbeats heartbea
     /// <summary>Lets the peers compare their experiments with this one. Call it before this worker exchanges weights.</summary>
     public void Declare() => heartbeats.Experiments.Own ??= ExperimentForPeers();
 
-    /// <summary>Returns true if the fingerprints of a run are incompatible with this worker's; otherwise, false.</summary>
-    public bool ConflictsWith(Manifest run)
-    {
-        ExperimentDifferences differences = DifferencesFrom(run.Run.Fingerprints);
-        return context.Options.Policies.ExperimentCheck && differences.AreIncompatible(context.Options.HasToken, heartbeats.Id.Number);
-    }
+    /// <summary>Returns true if a manifest comes from a live worker whose experiment is incompatible; otherwise, false.</summary>
+    public bool ConflictsWithLivePeer(Manifest run) => !run.IsOrphaned && ConflictsWith(run);
 
     /// <summary>Returns why this worker must not join a run; null if it may.</summary>
     public string? RefusalBy(Manifest run)
@@ -124,6 +124,12 @@ internal sealed class ExperimentCheck(WorkerContext context, Heartbeats heartbea
     ];
 
     private ExperimentDifferences DifferencesFrom(Fingerprint[] run) => new(_ownFingerprints, run);
+
+    private bool ConflictsWith(Manifest run)
+    {
+        ExperimentDifferences differences = DifferencesFrom(run.Run.Fingerprints);
+        return context.Options.Policies.ExperimentCheck && differences.AreIncompatible(context.Options.HasToken, heartbeats.Id.Number);
+    }
 
     private Experiment ExperimentForPeers()
     {

@@ -56,7 +56,7 @@ internal sealed class LateJoin(
         // The fingerprints of a loaded checkpoint define the experiment, until those of a surveyed run replace them below.
         entry.Experiment.Accept(entry.Experiment.Restored, isLive: false);
         bool isPeerAhead = survey.Peers.Any(peer => peer.Pong.Value.Work > clock.Info.Work);
-        Manifest? found = IsRivalAtCommonStart(survey.Found) ? null : survey.Found;
+        Manifest? found = IsOfRival(survey.Found) ? null : survey.Found;
         if (found is not null)
         {
             if (entry.Experiment.RefusalBy(found) is { } refusal)
@@ -97,12 +97,18 @@ internal sealed class LateJoin(
         return outcome.ToResult();
     }
 
-    /// <summary>Returns true if a peer has just begun another experiment. Their ranks then decide which of the two gives up.</summary>
-    private bool IsRivalAtCommonStart(Manifest? run)
+    /// <summary>Returns true if a manifest has the other experiment of a peer, which may well be the one that has to give up.</summary>
+    private bool IsOfRival(Manifest? run)
     {
-        if (run is null || run.IsOrphaned || run.Offer.IsFinal)
+        if (run is null || run.Offer.IsFinal || !entry.Experiment.ConflictsWithLivePeer(run))
             return false;
-        return run.Offer.Work < clock.Work + MinLead && entry.Experiment.ConflictsWith(run);
+
+        // A rival that trains would have rejected this worker already, if it had the right to.
+        if (heartbeats.Experiments.HasMetTrainingRival)
+            return true;
+
+        // A rival that is far ahead before its first step continues the run, so a worker that would begin anew yields to it.
+        return entry.Experiment.HasCheckpoint || run.Offer.Work < clock.Work + MinLead;
     }
 
     /// <summary>

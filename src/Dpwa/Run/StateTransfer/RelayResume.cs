@@ -82,7 +82,7 @@ internal sealed class RelayResume(
                 return new JoinOutcome.Refused(refusal);
             entry.Experiment.Accept(manifest.Run.Fingerprints, isLive: false);
         }
-        else if (entry.Experiment.ConflictsWith(manifest))
+        else if (entry.Experiment.ConflictsWithLivePeer(manifest))
         {
             // The model comes from a live worker, and the comparison with that one decides who gives up.
             return new JoinOutcome.Skipped();

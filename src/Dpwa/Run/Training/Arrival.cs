@@ -9,7 +9,7 @@ namespace Dpwa.Run.Training;
 internal readonly record struct Arrival(ulong Incarnation, int Rank, string Name)
 {
     /// <summary>Workers that start within this time start together. That also covers the usual skew of their clocks.</summary>
-    private static readonly TimeSpan SameStart = TimeSpan.FromSeconds(10);
+    public static readonly TimeSpan SameStart = TimeSpan.FromSeconds(10);
 
     public static Arrival Of(WorkerEntry worker) => new(worker.Incarnation, worker.Rank, worker.Name);
 

@@ -31,10 +31,11 @@ internal sealed class RejectionWatch(WorkerContext context, ITransport transport
     private readonly List<Meeting> _judged = [];
 
     private volatile EntryPhase _phase;
+    private TimeSpan _commonStartEndsAt;
     private TimeSpan _firstMinuteEndsAt;
 
     /// <summary>A peer that has gone on to a later training of the program without this worker.</summary>
-    private Meeting? _inLaterTraining;
+    private (PeerRecord Peer, RunId Run)? _inLaterTraining;
 
     private Rejection? _rejection;
 
@@ -54,7 +55,18 @@ internal sealed class RejectionWatch(WorkerContext context, ITransport transport
     /// The phase that the peers see. The first minute ends only between two steps, because a peer that saw it end during a long step
     /// would give up, and this worker might then do so too.
     /// </summary>
-    public EntryPhase Phase => context.HasFinished && _phase == EntryPhase.FirstMinute ? EntryPhase.Established : _phase;
+    public EntryPhase Phase
+    {
+        get
+        {
+            EntryPhase phase = _phase;
+            if (phase != EntryPhase.FirstMinute)
+                return phase;
+            if (context.HasFinished)
+                return EntryPhase.Established;
+            return context.Now < _commonStartEndsAt ? EntryPhase.CommonStart : phase;
+        }
+    }
 
     /// <summary>Makes this worker a newcomer again, because it has declared a plan.</summary>
     public void Begin()
@@ -78,7 +90,7 @@ internal sealed class RejectionWatch(WorkerContext context, ITransport transport
             if (!IsTooLate(own, peer, theirs.Run))
                 return;
             lock (_lock)
-                _inLaterTraining = new Meeting(peer, peer.Incarnation, theirs, WasAhead: true);
+                _inLaterTraining = (peer, theirs.Run);
             return;
         }
 
@@ -110,8 +122,9 @@ internal sealed class RejectionWatch(WorkerContext context, ITransport transport
     {
         if (_phase != EntryPhase.Entering)
             return;
-        _phase = EntryPhase.FirstMinute;
+        _commonStartEndsAt = clock.Step == 0 ? context.Now + Arrival.SameStart : context.Now;
         _firstMinuteEndsAt = context.Now + PeerRecord.TimeToStart;
+        _phase = EntryPhase.FirstMinute;
 
         // Any message tells a peer of the new phase. Without one, it could finish a short run before the next heartbeat.
         foreach (Meeting meeting in _judged.Where(one => ConflictWith(one).Exists))
@@ -120,7 +133,7 @@ internal sealed class RejectionWatch(WorkerContext context, ITransport transport
 
     private Rejection? JudgeAll(bool isLastTime)
     {
-        Meeting? inLaterTraining;
+        (PeerRecord Peer, RunId Run)? inLaterTraining;
         lock (_lock)
         {
             inLaterTraining = _inLaterTraining;
@@ -131,8 +144,8 @@ internal sealed class RejectionWatch(WorkerContext context, ITransport transport
 
         // This is judged again, because the program may have loaded a checkpoint since the message.
         RunId own = heartbeats.Id;
-        if (inLaterTraining is { } later && own.HasOtherNumberThan(later.Stamp.Run) && IsTooLate(own, later.Peer, later.Stamp.Run))
-            return new Rejection(later.Peer, TooLate(own, later.Peer, later.Stamp.Run));
+        if (inLaterTraining is { } later && own.HasOtherNumberThan(later.Run) && IsTooLate(own, later.Peer, later.Run))
+            return new Rejection(later.Peer, TooLate(own, later.Peer, later.Run));
 
         foreach (Meeting meeting in _judged)
         {
@@ -149,7 +162,7 @@ internal sealed class RejectionWatch(WorkerContext context, ITransport transport
         lock (_lock)
         {
             // Only the lead at the first meeting counts, because the peer trains on while this worker enters.
-            bool wasAhead = _phase == EntryPhase.Entering && isAhead && theirs.Phase != EntryPhase.Entering;
+            bool wasAhead = isAhead && theirs.Phase >= EntryPhase.FirstMinute;
             if (_meetings.TryGetValue(peer.Id, out Meeting known) && known.Incarnation == peer.Incarnation)
                 wasAhead = known.WasAhead;
             _meetings[peer.Id] = new Meeting(peer, peer.Incarnation, theirs, wasAhead);
@@ -162,7 +175,10 @@ internal sealed class RejectionWatch(WorkerContext context, ITransport transport
             return null;
         var own = new Arrival(context.Incarnation, heartbeats.Rank, context.Name);
         Arrival theirs = ArrivalOf(meeting);
-        bool isRunUnderWay = meeting.WasAhead || meeting.Stamp.Phase == EntryPhase.Established;
+
+        // The peer's lead counts only before the first step. After it, the peer judges too, and both must use the same order.
+        bool hasComeLate = _phase == EntryPhase.Entering && meeting.WasAhead;
+        bool isRunUnderWay = hasComeLate || meeting.Stamp.Phase == EntryPhase.Established;
         if (!isRunUnderWay && own.Precedes(theirs))
             return null;
         Failure conflict = ConflictWith(meeting);

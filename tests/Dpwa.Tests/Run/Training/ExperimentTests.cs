@@ -1,5 +1,6 @@
 using Dpwa.Cluster.Membership;
 using Dpwa.Monitoring;
+using Dpwa.Peers;
 using Dpwa.Tests.Shared;
 using Dpwa.Tests.Support;
 
@@ -49,25 +50,98 @@ public sealed class ExperimentTests
     {
         using RelayedFleet fleet = NewFleet(2, method, hasToken);
         PollingWorker first = Start(fleet, 1, Right);
-        fleet.RunUntil(() => first.StepsTaken >= 20);
+        fleet.RunUntil(() => first.StepsTaken >= 110);
         PollingWorker late = Start(fleet, 0, Wrong);
 
         AssertOnlyFailure(fleet, late);
         Assert.Equal((0, 0), (late.StepsTaken, late.Weights.Sum()));
     }
 
-    [Fact]
-    public void Of_replacements_that_start_together_the_one_that_fits_the_kept_run_continues()
+    [Theory]
+    [MemberData(nameof(MethodsWithAndWithoutToken))]
+    public void A_head_start_of_a_few_seconds_does_not_save_the_higher_rank(string method, bool hasToken)
+    {
+        using RelayedFleet fleet = NewFleet(2, method, hasToken);
+        PollingWorker other = Start(fleet, 1, Wrong);
+        fleet.RunUntil(() => other.StepsTaken >= 50);
+        Start(fleet, 0, Right);
+
+        AssertOnlyFailure(fleet, other);
+    }
+
+    [Theory]
+    [InlineData(0)]
+    [InlineData(5)]
+    public void Of_replacements_that_start_together_the_one_that_fits_the_kept_run_continues(int seconds)
     {
         using RelayedFleet fleet = NewFleet(2, "sparse", hasToken: true);
         Start(fleet, 1, Right);
         fleet.RunUntil(() => fleet.Saved.Work > 30);
         fleet.LoseAll();
 
-        PollingWorker other = Start(fleet, 0, Wrong);
         Start(fleet, 1, Right);
+        fleet.Cluster.Run(TimeSpan.FromSeconds(seconds));
+
+        AssertOnlyFailure(fleet, Start(fleet, 0, Wrong));
+    }
+
+    [Fact]
+    public void A_replacement_that_has_the_kept_model_is_not_displaced_before_its_first_step()
+    {
+        using RelayedFleet fleet = NewFleet(2, "sparse", hasToken: true);
+        Start(fleet, 1, Right);
+        fleet.RunUntil(() => fleet.Saved.Work > 30);
+        fleet.LoseAll();
+
+        PollingWorker replacement = Start(fleet, 1, Right);
+        replacement.IsPreparing = true;
+        fleet.RunUntil(() => replacement.Joined is not null);
+        PollingWorker other = Start(fleet, 0, Wrong);
+        fleet.RunUntil(() => other.HasEnded || other.StepsTaken > 0);
+        replacement.IsPreparing = false;
 
         AssertOnlyFailure(fleet, other);
+    }
+
+    [Fact]
+    public void Only_one_worker_fails_if_the_first_step_begins_during_the_comparison()
+    {
+        using RelayedFleet fleet = NewFleet(2);
+        fleet.Steps = 300;
+        var outage = TimeSpan.FromSeconds(15);
+        fleet.Partitions.Add(new(0, 0, TimeSpan.Zero, outage));
+        PollingWorker slow = Start(fleet, 0, Right);
+        slow.IsPreparing = true;
+        PollingWorker ahead = Start(fleet, 1, Wrong);
+        fleet.Cluster.Run(outage);
+
+        PeerRecord peer = slow.Dpwa.Worker.Parts.Endpoint.Peers.Record(NameHash.Of(ahead.Name))!;
+        while (peer.Incarnation == 0)
+            fleet.Cluster.RunNext();
+        Assert.True(slow.Dpwa.Worker.Continues(TimeSpan.Zero));
+        slow.IsPreparing = false;
+
+        AssertOnlyFailure(fleet, ahead);
+    }
+
+    [Fact]
+    public void A_peer_that_has_only_loaded_its_checkpoint_does_not_erase_the_fingerprints_of_the_run()
+    {
+        using var folder = new TemporaryFolder();
+        using RelayedFleet fleet = NewFleet(2);
+        PollingWorker first = Start(fleet, 0, Right);
+        fleet.RunUntil(() => first.StepsTaken > 30);
+        DpwaCheckpoint.Save(folder["checkpoint"], first.Dpwa);
+        fleet.LoseAll();
+
+        PollingWorker loading = fleet.Start(0);
+        loading.IsLoading = true;
+        DpwaCheckpoint.Load(folder["checkpoint"], loading.Dpwa);
+        PollingWorker resumed = Start(fleet, 1, Right);
+        DpwaCheckpoint.Load(folder["checkpoint"], resumed.Dpwa);
+        fleet.RunUntil(() => resumed.StepsTaken > 0);
+
+        Assert.Contains(resumed.Dpwa.Worker.Entry.Experiment.Published, one => one.Name == "rate");
     }
 
     [Fact]

@@ -57,7 +57,7 @@ public class GoldenFrameTests
         Assert.Equal(Enumerable.Range(0, 6), Enum.GetValues<RunStage>().Select(v => (int)v));
         Assert.Equal([0, 1, 2, 3, 4], Enum.GetValues<RunStanding>().Select(v => (int)v));
         Assert.Equal([0, 1, 2, 3, 4], Enum.GetValues<DataKind>().Select(v => (int)v));
-        Assert.Equal([0, 1, 2], Enum.GetValues<EntryPhase>().Select(v => (int)v));
+        Assert.Equal([0, 1, 2, 3], Enum.GetValues<EntryPhase>().Select(v => (int)v));
         Assert.Equal([0, 1, 2], Enum.GetValues<FailureCause>().Select(v => (int)v));
         Assert.Equal([0, 1, 2, 3, 4, 5, 6], Enum.GetValues<RankAction>().Select(v => (int)v));
         Assert.Equal([0, 1, 2, 3, 4, 5], Enum.GetValues<RankVerdict>().Select(v => (int)v));

@@ -124,7 +124,7 @@ internal static class GoldenFrames
         new("manifest-request", Asking, new RawMessage(MessageType.ManifestRequest)),
         new("manifest", Answering, new RawMessage(MessageType.Manifest), Body: Described.Encode()),
         OfExperiment("experiment-request", MessageType.ExperimentRequest, Asking, factor: 2),
-        OfExperiment("experiment", MessageType.Experiment, Answering with { Phase = EntryPhase.FirstMinute, Rank = 1 }, factor: 3),
+        OfExperiment("experiment", MessageType.Experiment, Answering with { Phase = EntryPhase.CommonStart, Rank = 1 }, factor: 3),
     ];
 
     private static WireMessage Published => Answering with { Sequence = 4, AgeMicroseconds = 1500 };
