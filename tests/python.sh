@@ -50,6 +50,7 @@ pytest() { timeout 1800 "$python" -m pytest -q -p no:cacheprovider -n $(($(nproc
 build
 [ "${1-}" != --build ] || exit 0
 if [ "${1-}" = --oldest ] || [ "${1-}" = --latest ]; then
+  [ "$1" = --latest ] || export DPWA_TEST_OTHER_PYTHON=$python        # for a run whose workers have different versions
   python=$(bash tests/python-environment.sh "requirements${1#-}.txt")
   DPWA_TEST_DEVICE=cpu pytest python/tests -m versions "${@:2}"
   exit

@@ -1,20 +1,31 @@
 """Workers that start together are compared: a wrong setting is refused, other hardware is not."""
 
 import contextlib
+import json
 import os
+import subprocess
+import sys
+import unittest
+from pathlib import Path
 
+import lora
 import markers
 import torch
-from teams import TIMEOUT, needs
+from teams import TIMEOUT, InFolder, needs
+from test_main_process import until
 from test_replacement import Replacing
 from torch import nn
 from torch.utils.data import DataLoader
 
 import dpwa
+from dpwa._training import fingerprints
 
 pytestmark = markers.versions
 
 DATA = [{"number": number} for number in range(256)]
+
+#: an interpreter with other versions of PyTorch, transformers and PEFT than this one
+OTHER_PYTHON = os.environ.get("DPWA_TEST_OTHER_PYTHON")
 
 
 class Net(nn.Module):
@@ -100,6 +111,37 @@ def update_teacher(me):
         return loader.training.steps_taken
 
 
+def rates_of(optimizer):
+    """Returns the learning rates that the peers would compare, by their names."""
+    return {
+        one.name.decode(): one.values[: one.count]
+        for one in fingerprints.of_optimizers([optimizer], is_resumed=False)
+        if one.name.startswith(b"learning rate")
+    }
+
+
+@needs()
+class InitialRates(InFolder):
+    def test_the_groups_of_a_fresh_adagrad_are_compared(self):
+        optimizer = torch.optim.Adagrad([{"params": nn.Linear(1, 1).parameters(), "lr": 0.5}])
+        self.assertEqual([0.5], rates_of(optimizer)["learning rate by group"])
+
+    def test_a_warmup_does_not_change_a_rate_in_a_tensor(self):
+        optimizer = torch.optim.Adam(nn.Linear(1, 1).parameters(), torch.tensor(0.5))
+        torch.optim.lr_scheduler.LinearLR(optimizer, 0.01)
+        self.assertEqual({"learning rate by group": [0.5]}, rates_of(optimizer))
+
+    def test_a_retry_with_plain_sgd_does_not_compare_the_rate_that_it_has_reached(self):
+        net = nn.Linear(1, 1)
+        optimizer = torch.optim.SGD(net.parameters(), 0.5)
+        worker = {"name": "w1", "config_file": self.configure(2)}
+        with contextlib.closing(dpwa.Training(net, optimizer, 100, **worker)):
+            optimizer.step()
+            optimizer.param_groups[0]["lr"] = 0.25
+        with contextlib.closing(dpwa.Training(net, optimizer, 100, **worker)):
+            self.assertEqual({"learning rate": [0.5]}, rates_of(optimizer))
+
+
 @needs("transformers", "accelerate")
 class CommonStart(Replacing):
     def start(self, second, has_token):
@@ -143,7 +185,7 @@ class CommonStart(Replacing):
         )
 
     @markers.slow
-    def test_no_healthy_mix_of_gpus_dtypes_or_library_versions_is_refused(self):
+    def test_no_healthy_mix_of_gpus_dtypes_or_optimizers_is_refused(self):
         explicit = {"scale_lr": True, "ddp_ranks": 1, "divide_accumulation": True}
         for name, second in {
             "a smaller GPU": {"batch": 1, "accumulation": 8},
@@ -163,3 +205,33 @@ class CommonStart(Replacing):
         team.start(0, update_teacher)
         team.start(1, update_teacher)
         self.assertEqual(10, team.result(1))
+
+
+@unittest.skipUnless(OTHER_PYTHON, "needs a second environment; run tests/python.sh --oldest")
+class MixedVersions(Replacing):
+    def start(self, name, python):
+        variables = {"DPWA_NAME": name, "DPWA_CONFIG": "dpwa.yaml"}
+        with (self.folder / f"output-{name}").open("w") as output:
+            process = subprocess.Popen(
+                [python, Path(__file__).with_name("mixed_versions.py")],
+                cwd=self.folder,
+                env=os.environ | variables,
+                stdout=output,
+                stderr=output,
+            )
+        self.addCleanup(process.kill)
+        return process
+
+    def test_workers_with_different_library_versions_train_one_model(self):
+        base, _ = lora.base_and_config()
+        base.save_pretrained(self.folder / "base")
+        self.relay(self.folder, keeps=False)
+        workers = [self.start("w1", sys.executable), self.start("w2", OTHER_PYTHON)]
+
+        # If one is refused, the other waits for it forever.
+        until(lambda: any(one.poll() for one in workers) or all(one.poll() == 0 for one in workers))
+
+        output = "".join(path.read_text() for path in self.folder.glob("output-*"))
+        results = [json.loads(path.read_text()) for path in self.folder.glob("result-*")]
+        self.assertEqual([[True, True]] * 2, results, output)
+        self.assertNotIn("differs", output)

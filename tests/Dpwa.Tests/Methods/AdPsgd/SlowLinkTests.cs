@@ -50,6 +50,27 @@ public sealed class SlowLinkTests(ITestOutputHelper output)
         Assert.InRange(loss, 0, 1.05 * withoutIt.WorstLoss);
     }
 
+    /// <summary>The reference is the loss of the earlier rule, which allowed a second swap beside any that took over a step.</summary>
+    [Theory]
+    [InlineData(0.25, 64, 0.03321)]
+    [InlineData(1, 16, 0.03098)]
+    [InlineData(1, 64, 0.03441)]
+    public void Beside_one_slow_peer_workers_learn_as_much_as_if_any_slow_swap_allowed_a_second(
+        double stepsPerModel, double ofSlowPeer, double reference)
+    {
+        List<double> losses = [];
+        for (int slow = 0; slow < 4; slow++)
+        {
+            using var run = new NoisyQuadratic(4) { Options = AdPsgd, Network = NoisyQuadratic.Links(stepsPerModel) };
+            run.Cluster.Network.SetRate(slow, NoisyQuadratic.RateOf(ofSlowPeer));
+            run.Train(500);
+            losses.AddRange(run.Workers.Where(worker => worker.Index != slow).Select(worker => worker.Loss));
+        }
+
+        output.WriteLine($"Mean loss of the fast workers: {losses.Average():0.00000}, against {reference:0.00000}.");
+        Assert.InRange(losses.Average(), 0, 1.02 * reference);
+    }
+
     private static IEnumerable<UpdateResult> Swaps(NoisyQuadratic.Worker worker) =>
         worker.Results.Where(result => result.Outcome == UpdateOutcome.Averaged);
 }
