@@ -36,7 +36,9 @@ class Net(nn.Module):
         torch.manual_seed(machine.get("seed", 1))
         self.base = nn.Linear(64, 64).requires_grad_(False).to(machine.get("dtype", torch.float32))
         self.head = nn.Linear(64, 1)
-        self.head.lora_alpha = {"default": machine.get("lora_alpha", 16)}
+        alpha = machine.get("lora_alpha", 16)
+        self.head.lora_alpha = {"default": alpha}
+        self.head.scaling = {"default": alpha / (2 if machine.get("use_rslora") else 4)}
         if levels := machine.get("levels"):
             self.base.weight.copy_((self.base.weight * 8 * levels).round() / 8 / levels)
         self.me = me
@@ -164,7 +166,8 @@ class CommonStart(Replacing):
     @markers.slow
     def test_the_error_names_each_setting_with_both_values(self):
         for second, difference in [
-            ({"lora_alpha": 32}, r"lora_alpha \(32 instead of 16\)"),
+            ({"lora_alpha": 32}, r"lora_alpha \(32 instead of 16\)\."),
+            ({"use_rslora": True}, r"lora_alpha scaling \(8 instead of 4\)"),
             ({"decay": 0.2}, r"weight decay by group \(0.2 instead of 0.1\)"),
             ({"environment": {"DPWA_RUN_LR_FACTOR": "4"}}, r"lr_factor \(4 instead of none\)"),
             ({"environment": {"DPWA_SCALE_LR": "0"}}, r"scale_lr \(0 instead of 1\)"),

@@ -390,6 +390,10 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
 
     private DpwaConfigurationException Rejected(PeerRecord peer, Failure reason)
     {
+        // Only another model needs details from the peer: the first tensor that differs.
+        if (reason.Kind != FailureKind.OtherModel)
+            return Refused(reason.Sentence);
+
         Task<Failure> details = Parts.RunForTrainer(() => Parts.Model!.Parts.Contacts.ExplainAsync(peer, reason).AsTask(), reason);
         bool hasDetails = ResultOf(_block(() => details.IsCompleted, Options.Timeout));
         if (hasDetails)

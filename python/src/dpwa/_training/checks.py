@@ -67,7 +67,7 @@ class ConsistencyChecks:
             [
                 *fingerprints.of_optimizers(recipe.optimizers, is_resumed=recipe.steps_done > 0),
                 *fingerprints.of_options(recipe, self._feed),
-                fingerprints.of_lora(engine.net),
+                *fingerprints.of_lora(engine.net),
                 *fingerprints.of_weights(engine.unaveraged(), engine.exchanged.values()),
                 fingerprints.of_batch(self._feed),
             ]

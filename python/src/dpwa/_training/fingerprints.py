@@ -90,14 +90,16 @@ def of_weights(
         yield _create(abi.FROZEN_WEIGHTS, name, values.tolist())
 
 
-def of_lora(net: torch.nn.Module) -> abi.Fingerprint:
-    """Returns the scales of PEFT's LoRA layers, which change what their weights mean."""
-    alphas = []
-    for module in net.modules():
-        by_adapter = vars(module).get("lora_alpha")
-        if isinstance(by_adapter, dict):
-            alphas.append(list(by_adapter.values()))
-    return _create(abi.SETTING, "lora_alpha", _distinct_numbers(alphas))
+def of_lora(net: torch.nn.Module) -> Iterator[abi.Fingerprint]:
+    """Yields the scales of PEFT's LoRA layers, which change what their weights mean.
+
+    A layer derives its scaling from ``lora_alpha``, but differently with ``use_rslora``.
+    """
+    layers = [vars(module) for module in net.modules() if "lora_alpha" in vars(module)]
+    for key, name in (("lora_alpha", "lora_alpha"), ("scaling", "lora_alpha scaling")):
+        by_adapter = [layer[key] for layer in layers if isinstance(layer.get(key), dict)]
+        values = [list(one.values()) for one in by_adapter]
+        yield _create(abi.SETTING, name, _distinct_numbers(values))
 
 
 def of_batch(feed: Feed) -> abi.Fingerprint:

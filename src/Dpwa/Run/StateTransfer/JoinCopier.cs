@@ -63,13 +63,18 @@ internal sealed class JoinCopier(
         clock.JoinedLate((long)source.Step);
 
         Manifest? manifest = orphan ?? await FetchLiveManifestAsync(peer).ConfigureAwait(false);
-        if (manifest is not null)
+
+        // A live source has accepted this worker. If its fingerprints conflict nevertheless, it has them from a third worker,
+        // and the comparison with that one decides who gives up.
+        if (manifest is not null && !entry.Experiment.ConflictsWithLivePeer(manifest))
         {
             if (entry.Experiment.RefusalBy(manifest) is { } refusal)
                 return new JoinOutcome.Refused(refusal);
             entry.Experiment.Accept(manifest.Run.Fingerprints, isLive: !manifest.IsOrphaned);
-            entry.Apply(manifest.Run, isLive: orphan is null);
         }
+
+        if (manifest is not null)
+            entry.Apply(manifest.Run, isLive: orphan is null);
 
         LogCopy(peer, orphan, own, source);
         var result = new BootstrapResult(

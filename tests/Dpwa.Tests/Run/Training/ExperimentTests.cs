@@ -27,6 +27,7 @@ public sealed class ExperimentTests
 
         AssertOnlyFailure(fleet, other);
         Assert.Matches(@"w1 .*rate \(0.2 instead of 0.1\).*--continue-anyway.*experiment_check", other.Error);
+        Assert.StartsWith("This worker cannot join the run: it differs", other.Error);
         Assert.Equal(hasToken, other.Error!.Contains("--run NAME", StringComparison.Ordinal));
     }
 
@@ -242,6 +243,22 @@ public sealed class ExperimentTests
         fleet.Cluster.Run(3 * PollingWorker.StepTime);
 
         AssertOnlyFailure(fleet, Start(fleet, 2, Wrong));
+    }
+
+    [Fact]
+    public void The_higher_rank_fails_although_a_worker_with_another_batch_has_taken_over_its_fingerprints()
+    {
+        using RelayedFleet fleet = NewFleet(3);
+        fleet.Steps = 300;
+        PollingWorker wrong = Start(fleet, 2, Wrong);
+        fleet.RunUntil(() => wrong.StepsTaken > 10);
+        PollingWorker excused = Start(fleet, 0, Right, batch: 16);
+        fleet.RunUntil(() => excused.StepsTaken > 70);
+        PollingWorker right = Start(fleet, 1, Right);
+        RunToEnd(fleet);
+
+        Assert.NotNull(right.Joined?.Peer);
+        Assert.Equal([wrong], fleet.Workers.Where(worker => worker.Error is not null));
     }
 
     [Theory]
