@@ -38,6 +38,9 @@ internal sealed class ExperimentCheck(WorkerContext context, Heartbeats heartbea
         }
     }
 
+    /// <summary>The fingerprints for a new checkpoint. Until this worker publishes any, it passes on those that it has loaded.</summary>
+    public Fingerprint[] ForCheckpoint => Published is [] ? Restored : Published;
+
     /// <summary>The fingerprints in the checkpoint, which the program may load before its own are known.</summary>
     public Fingerprint[] Restored { get; set; } = [];
 

@@ -48,7 +48,8 @@ internal sealed class RunEntry(WorkerContext context, ITransport transport, Hear
     /// <param name="isForCheckpoint">true to leave out what the program saves itself, and the identity of a run that cannot resume.</param>
     public RunDescription Describe(bool isForCheckpoint = false)
     {
-        var run = new RunDescription(heartbeats.Stamp, heartbeats.History.Counts(), Experiment.Published) { Origin = Rollback.Origin };
+        Fingerprint[] fingerprints = isForCheckpoint ? Experiment.ForCheckpoint : Experiment.Published;
+        var run = new RunDescription(heartbeats.Stamp, heartbeats.History.Counts(), fingerprints) { Origin = Rollback.Origin };
 
         // A training that begins from the checkpoint of a final model is a new run, which may well have other data.
         if (!isForCheckpoint || run.Stamp.Run.Standing != RunStanding.Ended)
