@@ -169,7 +169,10 @@ class CommonStart(Replacing):
             ({"lora_alpha": 32}, r"lora_alpha \(32 instead of 16\)\."),
             ({"use_rslora": True}, r"lora_alpha scaling \(8 instead of 4\)"),
             ({"decay": 0.2}, r"weight decay by group \(0.2 instead of 0.1\)"),
-            ({"environment": {"DPWA_RUN_LR_FACTOR": "4"}}, r"lr_factor \(4 instead of none\)"),
+            (
+                {"environment": {"DPWA_RUN_LR_FACTOR": "4"}},
+                r"lr_factor \(4 instead of the default\)",
+            ),
             ({"environment": {"DPWA_SCALE_LR": "0"}}, r"scale_lr \(0 instead of 1\)"),
             ({"options": {"ddp_ranks": 2}}, r"ddp_ranks \(2 instead of 1\)"),
             ({"options": {"divide_accumulation": False}}, r"divide_accumulation \(0 instead of 1"),

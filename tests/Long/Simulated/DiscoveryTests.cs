@@ -129,6 +129,7 @@ public sealed class DiscoveryTests : IDisposable
     {
         var options = new DpwaOptions
         {
+            Method = "ad-psgd",
             Discovery = new() { Gossip = workers },
             Policies = new() { OutlierFilter = false },
             Bootstrap = BootstrapSource.None,

@@ -97,5 +97,5 @@ internal sealed record Fingerprint(FingerprintKind Kind, string Name, float[] Va
     private static double Norm(IEnumerable<float> values) => Math.Sqrt(values.Sum(value => (double)value * value));
 
     private static string Format(float[] values) =>
-        values is [] ? "none" : string.Join(", ", values.Select(value => Invariant($"{value:g}")));
+        values is [] ? "the default" : string.Join(", ", values.Select(value => Invariant($"{value:g}")));
 }

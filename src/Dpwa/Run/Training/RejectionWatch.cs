@@ -210,7 +210,8 @@ internal sealed class RejectionWatch(WorkerContext context, ITransport transport
         if (heartbeats.Experiments.ConflictWith(meeting.Peer.Id, meeting.Stamp) is not { } differences)
             return default;
         string refusal = ExperimentCheck.Refusal(context.Describe(meeting.Peer.Id), differences, context.Options.HasToken);
-        return new Failure(FailureKind.OtherRun, refusal);
+        string ifPeerIsWrong = $"{context.NameOf(meeting.Peer.Id)} trains on, so stop it if its setting is the wrong one";
+        return new Failure(FailureKind.OtherRun, $"{refusal}. {ifPeerIsWrong}");
     }
 
     private static bool AreStampsInConflict(in RunStamp one, in RunStamp other) =>

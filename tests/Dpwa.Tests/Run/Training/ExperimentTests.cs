@@ -210,7 +210,7 @@ public sealed class ExperimentTests
     }
 
     [Theory]
-    [InlineData("sparse", 2.0, @"lr_factor \(2 instead of none\)")]
+    [InlineData("sparse", 2.0, @"lr_factor \(2 instead of the default\)")]
     [InlineData("ad-psgd", null, "method sparse.* ad-psgd")]
     public void The_engine_compares_its_own_settings_without_an_adapter(string method, double? factor, string difference)
     {
