@@ -10,10 +10,10 @@
 //   dotnet run -c Release --project examples/Cifar10 -- --model preactresnet18 --data DIR --epochs 200
 //
 // Expected results with LeNet and default settings (a step of 128 images takes about 25 ms on one thread):
-//   alone, synthetic images            loss 1.6, 0.6, 0.3 after epochs 1, 2, 3; test accuracy 85 to 97 % from epoch 2
+//   alone, synthetic images            loss 1.6, 0.6, 0.3 after epochs 1, 2, 3; test accuracy 90 to 98 % from epoch 2
 //   four workers                       test accuracy above 90 % after 10 epochs, with a quarter of the images each
-//   alone, 10,000 images of CIFAR-10   loss 1.6 and test accuracy about 43 % after 5 epochs
-//   alone, MNIST                       loss 0.33, then 0.10; test accuracy 98 %
+//   alone, 10,000 images of CIFAR-10   loss 1.6 and test accuracy about 45 % after 5 epochs
+//   alone, MNIST                       loss 0.33, then 0.10; test accuracy 98 to 99 %
 //
 // Exit codes: 0 trained; 1 failed; 2 invalid option, configuration, data file or checkpoint, or port in use;
 // 130 stopped by Ctrl-C or SIGTERM. In that case the current batch is completed and the summary is printed.
@@ -43,6 +43,9 @@ static int Train(Settings settings, Display display)
     // [dpwa 1 of 3] Connect to the other workers. Without a configuration, this worker trains alone.
     using var joined = new DpwaTorchAdapter(net, settings.Name, cluster, new() { Optimizer = optimizer });
     ImageBatches train = settings.TrainingBatches(data, joined.Rank, device);
+
+    // Let the learning rate decay with the progress of the run. At a constant rate, the workers' models never settle.
+    joined.Follow(optim.lr_scheduler.CosineAnnealingLR(optimizer, T_max: settings.Epochs), SchedulerInterval.Epoch);
 
     // Restore everything before the first exchange, so that training resumes bit for bit: the model, the optimizer, the
     // worker's clock and round, and torch's random state.
