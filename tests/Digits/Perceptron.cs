@@ -94,6 +94,9 @@ internal sealed class Perceptron
         for (int c = 0; c < Classes; c++)
             _classes[c] =
                 TensorPrimitives.Dot<float>(_hidden, _parameters.AsSpan(ClassWeights + c * Hidden, Hidden)) + _parameters[ClassBiases + c];
+
+        // SoftMax does not subtract the maximum itself, and overflows from a logit of 89.
+        TensorPrimitives.Subtract(_classes, TensorPrimitives.Max<float>(_classes), _classes);
         TensorPrimitives.SoftMax<float>(_classes, _classes);
     }
 
