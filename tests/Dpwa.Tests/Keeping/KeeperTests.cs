@@ -103,6 +103,42 @@ public sealed class KeeperTests
             Assert.All(next[0].Result!.Summary.Workers.Take(before), share => Assert.InRange(share.MissingSteps, 10, 20));
     }
 
+    [Theory]
+    [InlineData("sparse")]
+    [InlineData("ad-psgd")]
+    public void New_workers_continue_from_a_relay_that_has_only_a_few_steps(string method)
+    {
+        using var fleet = new RelayedFleet(workers: 2, method);
+        PollingWorker[] lost = fleet.StartAll();
+        foreach (PollingWorker worker in lost)
+        {
+            Action<float[]> train = worker.Train;
+            worker.Train = weights =>
+            {
+                train(weights);
+                worker.IsPaused = worker.StepsTaken >= 7;
+            };
+        }
+
+        fleet.RunUntil(() => lost.All(worker => worker.IsPaused));
+        fleet.Cluster.Run(4 * Interval);
+        fleet.LoseAll();
+        KeptModel kept = fleet.ReadFile();
+
+        PollingWorker next = fleet.Start(0);
+        fleet.RunUntil(() => next.StepsTaken > 0);
+
+        Assert.InRange(kept.Ledger.Work, 1, 18);
+        Assert.Equal(kept.Weights, next.FirstWeights);
+        Assert.Single(fleet.Logs.Of(Resumes));
+
+        PollingWorker second = fleet.Start(1);
+        fleet.RunUntil(() => next.HasEnded && second.HasEnded);
+
+        Assert.Equal(RunOutcome.Completed, next.Result!.Summary.Outcome);
+        Assert.Equal(next.Weights, second.Weights);
+    }
+
     [Fact]
     public void The_relay_takes_the_mean_of_preempted_workers_although_it_has_heard_more_than_the_saver()
     {

@@ -93,8 +93,10 @@ internal sealed class JoinCopier(
         if (isFarAhead || orphan.Offer.IsFinal)
             return true;
 
-        // A checkpoint from just before a merge is only a few steps behind the mean, but lacks the peers' unsent updates.
-        return orphan.Offer.IsMerged && theirs.Work > own.Work;
+        // No peer would bring the relay's steps later, so only a checkpoint that is about as new spares the copy. One from just
+        // before a merge does not, because it lacks the peers' unsent updates.
+        bool keepsCheckpoint = own.Work > 0 && !orphan.Offer.IsMerged;
+        return theirs.Work > own.Work && !keepsCheckpoint;
     }
 
     /// <summary>Fetches the manifest again if it is needed, because a live run has moved on during the download.</summary>
