@@ -30,7 +30,9 @@ public sealed class TrainingRunTests : IDisposable
         const long firstWeights = 9664;
 
         // One that starts late copies the model of another, so nobody publishes more than the first weights, which all have.
-        JsonElement[] results = await DigitsRun.RunAsync(_folder.Location, "fetch_probability: 0\nexchange_every: 1000", pause: 0);
+        // Sparse gossip would keep its streams open even without exchanges, and report a failure when a peer has exited.
+        const string settings = "method: ad-psgd\nfetch_probability: 0\nexchange_every: 1000";
+        JsonElement[] results = await DigitsRun.RunAsync(_folder.Location, settings, pause: 0);
 
         Assert.All(results, result =>
         {
