@@ -18,7 +18,6 @@ from torch import nn
 from torch.utils.data import DataLoader
 
 import dpwa
-from dpwa._training import fingerprints
 
 pytestmark = markers.versions
 
@@ -115,6 +114,9 @@ def update_teacher(me):
 
 def rates_of(optimizer):
     """Returns the learning rates that the peers would compare, by their names."""
+    # Debian's older PyTorch cannot import this, and skips the tests that need it.
+    from dpwa._training import fingerprints
+
     return {
         one.name.decode(): one.values[: one.count]
         for one in fingerprints.of_optimizers([optimizer], is_resumed=False)
