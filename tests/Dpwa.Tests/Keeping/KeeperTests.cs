@@ -111,15 +111,7 @@ public sealed class KeeperTests
         using var fleet = new RelayedFleet(workers: 2, method);
         PollingWorker[] lost = fleet.StartAll();
         foreach (PollingWorker worker in lost)
-        {
-            Action<float[]> train = worker.Train;
-            worker.Train = weights =>
-            {
-                train(weights);
-                worker.IsPaused = worker.StepsTaken >= 7;
-            };
-        }
-
+            worker.Train += _ => worker.IsPaused = worker.StepsTaken >= 7;
         fleet.RunUntil(() => lost.All(worker => worker.IsPaused));
         fleet.Cluster.Run(4 * Interval);
         fleet.LoseAll();
