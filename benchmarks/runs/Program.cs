@@ -1,0 +1,43 @@
+// Compares two versions of the engine on the same simulated runs: the scenarios of tests/Dpwa.Tests/Run/RunScenario.cs.
+//
+//   runs record FILE FIRST COUNT [SCENARIO...]    runs COUNT seeds of each scenario, and adds the results that FILE lacks
+//   runs compare BEFORE AFTER                     compares two such files, seed by seed
+//
+// Record one file in a checkout of each version. The comparison exits with 1 if the second has a new failure, or repeats or
+// loses more samples. A change that is not meant to alter the behavior must also report that all weights are identical.
+using System.Globalization;
+using System.Text.Json;
+using Dpwa.Tests.Run;
+using Runs;
+
+switch (args)
+{
+    case ["record", string file, string first, string count, .. string[] scenarios]:
+        IEnumerable<int> seeds = Enumerable.Range(Number(first), Number(count));
+        Record(file, seeds, scenarios.Length > 0 ? scenarios : [.. RunScenario.All.Keys]);
+        return 0;
+    case ["compare", string before, string after]:
+        return Comparison.Print(Read(before), Read(after)) ? 0 : 1;
+    default:
+        Console.Error.WriteLine("Usage: runs record FILE FIRST COUNT [SCENARIO...] | runs compare BEFORE AFTER");
+        return 2;
+}
+
+static int Number(string text) => int.Parse(text, CultureInfo.InvariantCulture);
+
+static SeedResult[] Read(string file) => [.. File.ReadLines(file).Select(line => JsonSerializer.Deserialize<SeedResult>(line)!)];
+
+static void Record(string file, IEnumerable<int> seeds, string[] scenarios)
+{
+    HashSet<(string, int)> done = File.Exists(file) ? [.. Read(file).Select(result => (result.Scenario, result.Seed))] : [];
+    foreach (int seed in seeds)
+    {
+        foreach (string scenario in scenarios.Where(scenario => !done.Contains((scenario, seed))))
+        {
+            var result = SeedResult.Of(scenario, seed);
+            File.AppendAllLines(file, [JsonSerializer.Serialize(result)]);
+            if (result.Failure is not null)
+                Console.WriteLine(result.Failure);
+        }
+    }
+}
