@@ -1,5 +1,5 @@
 using System.Runtime.InteropServices;
-using Dpwa.Run.Replicas;
+using Dpwa.Replication;
 using Dpwa.Tensors.Averaging;
 using Dpwa.Transport.Wire;
 

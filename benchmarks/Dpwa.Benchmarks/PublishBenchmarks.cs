@@ -1,5 +1,5 @@
 using BenchmarkDotNet.Attributes;
-using Dpwa.Run.Replicas;
+using Dpwa.Replication;
 using Dpwa.Tensors;
 using Dpwa.Tensors.Averaging;
 

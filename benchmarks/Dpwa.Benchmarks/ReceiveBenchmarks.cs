@@ -1,6 +1,6 @@
 using System.IO.Hashing;
 using BenchmarkDotNet.Attributes;
-using Dpwa.Run.Replicas;
+using Dpwa.Replication;
 
 namespace Dpwa.Benchmarks;
 

@@ -3,7 +3,7 @@ using BenchmarkDotNet.Attributes;
 using Dpwa.Methods;
 using Dpwa.Methods.OneWay;
 using Dpwa.Methods.Sparse;
-using Dpwa.Run.Replicas;
+using Dpwa.Replication;
 using Dpwa.Tensors;
 using Microsoft.Extensions.Logging;
 
@@ -46,7 +46,7 @@ public class SparseBenchmarks
         _worker.UpdateSend(loss: 1);
         _blocks = _model.Layout.Blocks;
         _messages = [.. _blocks.Select(block => MessageFor(block.Count, random))];
-        (_anchor, _changes) = (_model.ToSnapshot(), new(_blocks, LaneMap.For(_method, _blocks.Length)));
+        (_anchor, _changes) = (_model.ToSnapshot(), new(_blocks, StripeMap.For(_method, _blocks.Length)));
         MethodParts parts = _worker.Worker.Parts.Model!.Parts;
         _block = new(_changes, new(isOn: true, _model.Layout.Tensors.Length), new(parts), parts.Context.Peers, random);
         _method.Reset(_blocks.Length);

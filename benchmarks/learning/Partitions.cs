@@ -1,6 +1,6 @@
 using System.IO.Hashing;
 using System.Runtime.InteropServices;
-using Dpwa.Run.Progress;
+using Dpwa.Progress;
 
 namespace Dpwa.Benchmarks.Learning;
 

@@ -1,4 +1,4 @@
-// Compares two versions of the engine on the same simulated runs: the scenarios of tests/Dpwa.Tests/Run/RunScenario.cs.
+// Compares two versions of the engine on the same simulated runs: the scenarios of tests/Dpwa.Tests/Runs/RunScenario.cs.
 //
 //   runs record FILE FIRST COUNT [SCENARIO...]    runs COUNT seeds of each scenario, and adds the results that FILE lacks
 //   runs compare BEFORE AFTER                     compares two such files, seed by seed
@@ -7,7 +7,7 @@
 // loses more samples. A change that is not meant to alter the behavior must also report that all weights are identical.
 using System.Globalization;
 using System.Text.Json;
-using Dpwa.Tests.Run;
+using Dpwa.Tests.Runs;
 using Runs;
 
 switch (args)

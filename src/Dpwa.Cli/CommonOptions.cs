@@ -1,7 +1,7 @@
 using System.CommandLine;
 using Dpwa.Cli.Run;
-using Dpwa.Cluster.Launchers;
 using Dpwa.Configuration;
+using Dpwa.Configuration.Launchers;
 
 namespace Dpwa.Cli;
 

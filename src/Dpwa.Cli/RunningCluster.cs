@@ -1,7 +1,7 @@
 using System.Net.Sockets;
 using Dpwa.Cli.Run;
-using Dpwa.Cluster.Discovery;
 using Dpwa.Configuration;
+using Dpwa.Discovery;
 
 namespace Dpwa.Cli;
 

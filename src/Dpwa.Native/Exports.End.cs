@@ -1,6 +1,6 @@
 using System.Collections.Concurrent;
 using System.Runtime.InteropServices;
-using Dpwa.Run.Ending;
+using Dpwa.FinalMerge;
 
 namespace Dpwa.Native;
 

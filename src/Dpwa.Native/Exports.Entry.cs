@@ -1,7 +1,8 @@
 using System.Runtime.InteropServices;
-using Dpwa.Cluster.Membership;
-using Dpwa.Run.Checkpoints;
-using Dpwa.Run.StateTransfer;
+using Dpwa.Checkpoints;
+using Dpwa.Join;
+using Dpwa.Membership;
+using Dpwa.StateTransfer;
 
 namespace Dpwa.Native;
 

@@ -1,8 +1,8 @@
 using System.Runtime.InteropServices;
-using Dpwa.Cluster.Membership;
+using Dpwa.Membership;
 using Dpwa.Monitoring;
-using Dpwa.Run.Progress;
-using Dpwa.Run.Training;
+using Dpwa.Progress;
+using Dpwa.Training;
 
 namespace Dpwa.Native;
 

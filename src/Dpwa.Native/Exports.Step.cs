@@ -1,5 +1,5 @@
 using System.Runtime.InteropServices;
-using Dpwa.Run.Training;
+using Dpwa.Training;
 
 namespace Dpwa.Native;
 

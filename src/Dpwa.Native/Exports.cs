@@ -1,9 +1,9 @@
 using System.Runtime.CompilerServices;
 using System.Runtime.InteropServices;
 using System.Text;
-using Dpwa.Cluster.Launchers;
-using Dpwa.Run.Checkpoints;
-using Dpwa.Run.Replicas;
+using Dpwa.Checkpoints;
+using Dpwa.Configuration.Launchers;
+using Dpwa.Replication;
 using Dpwa.Simulation;
 using Dpwa.Tensors.Selection;
 using Dpwa.Transport.Sockets;
@@ -71,7 +71,7 @@ internal static unsafe partial class Exports
     public static Status Load(long worker, byte* state) => OnModel(worker, own =>
     {
         // A worker that rolls back keeps its clock. Otherwise, it would look stale and copy the discarded model back from a peer.
-        WorkerState saved = SavedState.Read(Texts.Read(state));
+        CheckpointState saved = SavedState.Read(Texts.Read(state));
         if (!own.Worker.Runtime.HasBegun)
             own.Worker.ImportState(saved);
         return true;

@@ -1,8 +1,8 @@
 using System.Collections.Concurrent;
 using Dpwa.Hosting;
-using Dpwa.Run.Replicas;
-using Dpwa.Run.Training;
+using Dpwa.Replication;
 using Dpwa.Tensors.Selection;
+using Dpwa.Training;
 
 namespace Dpwa.Native;
 
@@ -15,7 +15,7 @@ internal sealed unsafe class NativeWorker : IDisposable
     private static long s_last;
 
     private readonly Lock _call = new();
-    private Lazy<WorkerState>? _stateBeforeCall;
+    private Lazy<CheckpointState>? _stateBeforeCall;
 
     public required DpwaConnection Connection { get; init; }
 
@@ -38,7 +38,7 @@ internal sealed unsafe class NativeWorker : IDisposable
     public bool IsInStep { get; set; }
 
     /// <summary>The state between the last two steps; null unless <c>dpwa_step</c> was the last call that may use the model.</summary>
-    public Lazy<WorkerState>? StateAfterStep { get; set; }
+    public Lazy<CheckpointState>? StateAfterStep { get; set; }
 
     /// <exception cref="ObjectDisposedException">There is no such worker.</exception>
     public static NativeWorker Of(long number) => All.TryGetValue(number, out NativeWorker? worker) ? worker : throw Closed();
@@ -115,7 +115,7 @@ internal sealed unsafe class NativeWorker : IDisposable
     /// <summary>
     /// Returns the state for a checkpoint. Python runs signal handlers inside the staging callback too, and those may save one.
     /// </summary>
-    public WorkerState ExportState() => _call.IsHeldByCurrentThread && _stateBeforeCall is { } state
+    public CheckpointState ExportState() => _call.IsHeldByCurrentThread && _stateBeforeCall is { } state
         ? state.Value
         : Use(mayUseModel: false, static own => own.CurrentState().Value);
 
@@ -129,7 +129,7 @@ internal sealed unsafe class NativeWorker : IDisposable
             GC.Collect(GC.MaxGeneration, GCCollectionMode.Aggressive, blocking: true, compacting: true);
     }
 
-    private Lazy<WorkerState> CurrentState()
+    private Lazy<CheckpointState> CurrentState()
     {
         try
         {

@@ -1,5 +1,5 @@
 using System.Text.Json.Nodes;
-using Dpwa.Cluster.Launchers;
+using Dpwa.Configuration.Launchers;
 
 namespace Dpwa.Native;
 

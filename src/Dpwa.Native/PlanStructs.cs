@@ -1,7 +1,7 @@
-using Dpwa.Cluster.Membership;
 using Dpwa.Hosting;
-using Dpwa.Run.Progress;
-using Dpwa.Run.Training;
+using Dpwa.Membership;
+using Dpwa.Progress;
+using Dpwa.Training;
 
 namespace Dpwa.Native;
 

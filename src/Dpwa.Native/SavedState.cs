@@ -1,5 +1,5 @@
 using System.Globalization;
-using Dpwa.Run.Replicas;
+using Dpwa.Replication;
 
 namespace Dpwa.Native;
 
@@ -8,10 +8,10 @@ internal static class SavedState
 {
     private const string Version = "6";
 
-    public static string Write(WorkerState state) => FormattableString.Invariant($"{Version} {state.Clock} {state.Step} {state.Run}");
+    public static string Write(CheckpointState state) => FormattableString.Invariant($"{Version} {state.Clock} {state.Step} {state.Run}");
 
     /// <exception cref="ArgumentException">The text is damaged.</exception>
-    public static WorkerState Read(string? text) =>
+    public static CheckpointState Read(string? text) =>
         text?.Split(' ') is [Version, var clockText, var stepText, [_, ..] run]
         && double.TryParse(clockText, CultureInfo.InvariantCulture, out double clock)
         && long.TryParse(stepText, CultureInfo.InvariantCulture, out long step)

@@ -1,7 +1,7 @@
-using Dpwa.Run.Training;
 using Dpwa.Simulation.Comparisons;
 using Dpwa.Simulation.Machines;
 using Dpwa.Simulation.Network;
+using Dpwa.Training;
 
 namespace Dpwa.Simulation;
 

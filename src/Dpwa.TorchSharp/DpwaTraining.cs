@@ -1,12 +1,12 @@
-using Dpwa.Cluster.Membership;
 using Dpwa.Hosting;
+using Dpwa.Join;
+using Dpwa.Membership;
 using Dpwa.Monitoring;
-using Dpwa.Run.Progress;
-using Dpwa.Run.StateTransfer;
-using Dpwa.Run.Training;
+using Dpwa.Progress;
 using Dpwa.Tensors.Selection;
 using Dpwa.TorchSharp.Binding;
 using Dpwa.TorchSharp.Loading;
+using Dpwa.Training;
 using TorchSharp;
 using TorchSharp.Modules;
 using static TorchSharp.torch;

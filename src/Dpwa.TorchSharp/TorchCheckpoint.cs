@@ -1,6 +1,6 @@
+using Dpwa.Checkpoints;
 using Dpwa.Monitoring;
-using Dpwa.Run.Checkpoints;
-using Dpwa.Run.Replicas;
+using Dpwa.Replication;
 using Dpwa.Tensors.Selection;
 using Dpwa.TorchSharp.Binding;
 using Dpwa.TorchSharp.Checkpoints;
@@ -155,7 +155,7 @@ public static class TorchCheckpoint
 
         // A worker that rolls back keeps its clock. Otherwise, it would look stale and copy the discarded model back from a
         // peer.
-        WorkerState? worker = adapter is { Connection.Worker.Runtime.HasBegun: false } ? WorkerMetadata.Read(file) : null;
+        CheckpointState? worker = adapter is { Connection.Worker.Runtime.HasBegun: false } ? WorkerMetadata.Read(file) : null;
         SavedOptimizer[] saved = [.. optimizers.Select((optimizer, index) => new SavedOptimizer(optimizer, net, index))];
         TorchTensors.CheckRandom(file);
         file.Load([.. WeightsOf(net, adapter), .. saved.SelectMany(one => one.Check(file)), TorchTensors.Random()]);

@@ -1,6 +1,6 @@
 using System.Runtime.InteropServices;
-using Dpwa.Run.Checkpoints;
-using Dpwa.Run.Replicas;
+using Dpwa.Checkpoints;
+using Dpwa.Replication;
 
 namespace Dpwa;
 
@@ -39,7 +39,7 @@ public static class DpwaCheckpoint
     public static void Save(string path, DpwaConnection connection, IReadOnlyDictionary<string, string>? notes = null)
     {
         IParameterSet set = SetOf(connection);
-        WorkerState state = connection.Worker.ExportState();
+        CheckpointState state = connection.Worker.ExportState();
         set.Load();
         CheckpointFile.Write(path, LiveTensor.Of(set), WorkerMetadata.Of(state), notes);
     }
@@ -99,7 +99,7 @@ public static class DpwaCheckpoint
     private static IReadOnlyDictionary<string, string> Load(string path, DpwaConnection connection, LiveTensor[] tensors)
     {
         using var file = new CheckpointFile(path);
-        WorkerState? state = connection.Worker.Runtime.HasBegun ? null : WorkerMetadata.Read(file);
+        CheckpointState? state = connection.Worker.Runtime.HasBegun ? null : WorkerMetadata.Read(file);
         file.Load(tensors);
         if (state is null)
             connection.WeightsLoaded();

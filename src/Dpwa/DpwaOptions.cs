@@ -1,4 +1,4 @@
-using Dpwa.Cluster.Launchers;
+using Dpwa.Configuration.Launchers;
 using Microsoft.Extensions.Logging;
 using Microsoft.Extensions.Logging.Abstractions;
 

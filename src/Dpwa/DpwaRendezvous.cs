@@ -1,10 +1,10 @@
 using System.Diagnostics.CodeAnalysis;
-using Dpwa.Cluster.Launchers;
-using Dpwa.Cluster.Rendezvous;
 using Dpwa.Configuration;
+using Dpwa.Configuration.Launchers;
 using Dpwa.Hosting;
-using Dpwa.Joining;
 using Dpwa.Monitoring;
+using Dpwa.Ranks;
+using Dpwa.Ranks.Client;
 using Dpwa.Transport.Sockets;
 
 namespace Dpwa;

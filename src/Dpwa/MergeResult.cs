@@ -1,4 +1,4 @@
-using Dpwa.Run.Ending;
+using Dpwa.FinalMerge;
 using Dpwa.Storage;
 
 namespace Dpwa;

@@ -1,4 +1,4 @@
-using Dpwa.Run.Ending;
+using Dpwa.FinalMerge;
 
 namespace Dpwa;
 

@@ -1,10 +1,10 @@
 using System.Numerics;
 using System.Numerics.Tensors;
 using System.Runtime.InteropServices;
+using Dpwa.FinalMerge;
 using Dpwa.Methods.OneWay;
 using Dpwa.Peers;
-using Dpwa.Run.Ending;
-using Dpwa.Run.Replicas;
+using Dpwa.Replication;
 using Dpwa.Tensors;
 
 namespace Dpwa;

@@ -1,5 +1,5 @@
-using Dpwa.Cluster.Launchers;
 using Dpwa.Configuration;
+using Dpwa.Configuration.Launchers;
 using Dpwa.Transport.Sockets;
 
 namespace Dpwa;

@@ -53,7 +53,7 @@ internal sealed class Mixer : IParameterSet
             if (pause > TimeSpan.Zero)
                 await Task.Delay(pause, StopSignal.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             UpdateResult result = worker.UpdateWait(1);
-            (float lowest, float highest) = Survey();
+            (float lowest, float highest) = ProbeResult();
             Say(step, result, worker, lowest, highest);
         }
     }
@@ -90,7 +90,7 @@ internal sealed class Mixer : IParameterSet
             _x[k] += Rate * (_target * Scale(k) - _x[k]);
     }
 
-    private (float Lowest, float Highest) Survey()
+    private (float Lowest, float Highest) ProbeResult()
     {
         (float lowest, float highest) = (float.PositiveInfinity, float.NegativeInfinity);
         for (int k = 0; k < _x.Length; k++)

@@ -1,6 +1,6 @@
 using System.Globalization;
 using System.Runtime.InteropServices;
-using Dpwa.Run.Checkpoints;
+using Dpwa.Checkpoints;
 
 namespace Dpwa.TestWorker;
 

@@ -86,7 +86,7 @@ public sealed class CancellationTests : IDisposable
     public async Task The_wait_for_a_rank_is_canceled()
     {
         using var source = new CancellationTokenSource();
-        string token = Cluster.Rendezvous.JoinToken.Create(2, null, Configuration.HostAndPort.TryParse(FreeAddress())!.Anyone).Encode();
+        string token = Ranks.JoinToken.Create(2, null, Configuration.HostAndPort.TryParse(FreeAddress())!.Anyone).Encode();
         Task joining = DpwaRendezvous.JoinAsync(token, configure: Logged, cancellationToken: source.Token);
         await _logs.Logged("Rendezvous");
 

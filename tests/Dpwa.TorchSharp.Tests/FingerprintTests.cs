@@ -1,5 +1,5 @@
-using Dpwa.Cluster.Membership;
 using Dpwa.Hosting;
+using Dpwa.Membership;
 using Dpwa.Simulation.Machines;
 using Dpwa.TorchSharp.Loading;
 using TorchSharp;

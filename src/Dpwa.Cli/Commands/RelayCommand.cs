@@ -4,11 +4,12 @@ using System.Net;
 using Dpwa.Cli.Join;
 using Dpwa.Cli.Output;
 using Dpwa.Cli.Watch;
-using Dpwa.Cluster.Rendezvous;
 using Dpwa.Configuration;
-using Dpwa.Joining;
-using Dpwa.Keeping;
 using Dpwa.Monitoring;
+using Dpwa.Ranks;
+using Dpwa.Ranks.Client;
+using Dpwa.Relays;
+using Dpwa.Relays.Store;
 using Dpwa.Storage;
 using Dpwa.Transport.Security;
 using Dpwa.Transport.Sockets;
@@ -71,7 +72,7 @@ internal sealed class RelayCommand : DpwaCommand
         using var quit = new Quit(readsKeys: false, ct);
         await using var host = new SocketHost(options, ClusterKey.Parse(path: null, token.Key).Mint(token.Cluster, Relay.Name));
         string? folder = arguments.GetValue(_keep);
-        var relay = new RelayHost(options, host, CreateRelay, StartKeeper);
+        var relay = new RelayHost(options, host, CreateRelay, StartModelStore);
         if (folder is not null)
         {
             // With a world size of 1, a program trains as it would without Dpwa, and has no ledger to continue from.
@@ -113,10 +114,10 @@ internal sealed class RelayCommand : DpwaCommand
             return created;
         }
 
-        void StartKeeper(Relay run)
+        void StartModelStore(Relay run)
         {
             if (folder is not null)
-                Keeper.Start(run, FileOf(run.Endpoint.Options.Run), TimeSpan.FromSeconds(arguments.GetValue(_saveInterval)));
+                ModelStore.Start(run, FileOf(run.Endpoint.Options.Run), TimeSpan.FromSeconds(arguments.GetValue(_saveInterval)));
         }
     }
 
@@ -126,12 +127,12 @@ internal sealed class RelayCommand : DpwaCommand
         bool areSaved = true;
         foreach (Relay relay in host.Relays)
         {
-            if (relay.Keeper is not { } keeper) continue;
+            if (relay.ModelStore is not { } store) continue;
             string run = relay.Endpoint.Options.Run;
 
             // The relay may be killed while it saves, and could print nothing then, so it warns beforehand.
-            if (keeper.HasUnsaved) Say("Saving the model before the relay stops. If it is killed now, only the last save remains.", run);
-            if (keeper.SaveAndStop()) continue;
+            if (store.HasUnsaved) Say("Saving the model before the relay stops. If it is killed now, only the last save remains.", run);
+            if (store.SaveAndStop()) continue;
             Say("The relay could not save its newest model. Unless a worker still has it, the work since the last save is lost.", run);
             areSaved = false;
         }

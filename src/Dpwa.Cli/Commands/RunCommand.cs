@@ -3,10 +3,10 @@ using Dpwa.Cli.Join;
 using Dpwa.Cli.Run;
 using Dpwa.Cli.Run.Machine;
 using Dpwa.Cli.Run.Workers;
-using Dpwa.Cluster.Launchers;
-using Dpwa.Cluster.Rendezvous;
 using Dpwa.Configuration;
-using Dpwa.Joining;
+using Dpwa.Configuration.Launchers;
+using Dpwa.Ranks;
+using Dpwa.Ranks.Client;
 using static Dpwa.Cli.CommonOptions;
 
 namespace Dpwa.Cli.Commands;

@@ -1,8 +1,8 @@
 using System.CommandLine;
 using Dpwa.Cli.Join;
 using Dpwa.Cli.Run;
-using Dpwa.Cluster.Rendezvous;
 using Dpwa.Configuration;
+using Dpwa.Ranks;
 using Dpwa.Transport.Security;
 using static Dpwa.Cli.CommonOptions;
 

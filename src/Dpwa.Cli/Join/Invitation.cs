@@ -1,7 +1,7 @@
 using System.Net;
 using System.Text.Json.Nodes;
-using Dpwa.Cluster.Rendezvous;
 using Dpwa.Configuration;
+using Dpwa.Ranks;
 
 namespace Dpwa.Cli.Join;
 

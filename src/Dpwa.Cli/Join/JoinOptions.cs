@@ -1,9 +1,9 @@
 using System.CommandLine;
 using System.CommandLine.Parsing;
 using System.Net;
-using Dpwa.Cluster.Rendezvous;
 using Dpwa.Configuration;
-using Dpwa.Joining;
+using Dpwa.Ranks;
+using Dpwa.Ranks.Client;
 using Dpwa.Transport.Sockets;
 using static Dpwa.Cli.CommonOptions;
 

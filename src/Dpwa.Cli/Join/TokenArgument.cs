@@ -1,7 +1,7 @@
 using System.CommandLine;
 using System.Text.RegularExpressions;
 using Dpwa.Cli.Run.Processes;
-using Dpwa.Cluster.Rendezvous;
+using Dpwa.Ranks;
 using Dpwa.Storage;
 using Dpwa.Transport.Security;
 using Microsoft.Win32.SafeHandles;

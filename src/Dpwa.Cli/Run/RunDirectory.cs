@@ -1,6 +1,6 @@
 using Dpwa.Cli.Run.Processes;
 using Dpwa.Cli.Run.Workers;
-using Dpwa.Cluster.Launchers;
+using Dpwa.Configuration.Launchers;
 using Dpwa.Storage;
 
 namespace Dpwa.Cli.Run;

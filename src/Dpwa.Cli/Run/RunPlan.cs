@@ -3,8 +3,8 @@ using Dpwa.Cli.Output;
 using Dpwa.Cli.Run.Machine;
 using Dpwa.Cli.Run.Processes;
 using Dpwa.Cli.Run.Workers;
-using Dpwa.Cluster.Launchers;
 using Dpwa.Configuration;
+using Dpwa.Configuration.Launchers;
 using Dpwa.Transport.Security;
 using Dpwa.Transport.Sockets;
 

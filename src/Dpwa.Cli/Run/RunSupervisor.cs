@@ -2,7 +2,7 @@ using Dpwa.Cli.Join;
 using Dpwa.Cli.Run.Processes;
 using Dpwa.Cli.Run.Workers;
 using Dpwa.Hosting;
-using Dpwa.Joining;
+using Dpwa.Ranks.Client;
 
 namespace Dpwa.Cli.Run;
 

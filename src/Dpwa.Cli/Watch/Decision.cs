@@ -1,5 +1,5 @@
 using Dpwa.Cli.Output;
-using Dpwa.Run.Policies;
+using Dpwa.Reconciliation;
 
 namespace Dpwa.Cli.Watch;
 

@@ -1,8 +1,8 @@
 using System.Buffers;
-using Dpwa.Cluster.Rendezvous;
 using Dpwa.Hosting;
 using Dpwa.Monitoring;
 using Dpwa.Peers;
+using Dpwa.Relays;
 using Dpwa.Simulation.Network;
 using Dpwa.Storage;
 using Microsoft.Extensions.Logging;

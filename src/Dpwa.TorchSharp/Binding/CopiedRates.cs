@@ -1,6 +1,6 @@
 using System.Globalization;
 using System.Reflection;
-using Dpwa.Run.StateTransfer;
+using Dpwa.StateTransfer;
 using static TorchSharp.torch.optim;
 using static TorchSharp.torch.optim.lr_scheduler;
 

@@ -1,6 +1,6 @@
 using System.Reflection;
-using Dpwa.Run.Progress;
-using Dpwa.Run.Training;
+using Dpwa.Progress;
+using Dpwa.Training;
 using static TorchSharp.torch.optim;
 using static TorchSharp.torch.optim.lr_scheduler;
 

@@ -1,4 +1,4 @@
-using Dpwa.Run.Progress;
+using Dpwa.Progress;
 using static TorchSharp.torch.optim;
 using static TorchSharp.torch.optim.lr_scheduler;
 

@@ -1,4 +1,4 @@
-using Dpwa.Cluster.Membership;
+using Dpwa.Membership;
 using Dpwa.Tensors.Selection;
 using Dpwa.TorchSharp.Loading;
 using TorchSharp;

@@ -1,6 +1,6 @@
 using System.Globalization;
 using System.Reflection;
-using Dpwa.Run.Checkpoints;
+using Dpwa.Checkpoints;
 using TorchSharp.Modules;
 using static TorchSharp.torch;
 

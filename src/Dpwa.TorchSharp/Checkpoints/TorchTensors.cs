@@ -1,5 +1,5 @@
 using System.Buffers.Binary;
-using Dpwa.Run.Checkpoints;
+using Dpwa.Checkpoints;
 using Dpwa.Tensors.Selection;
 using Dpwa.TorchSharp.Binding;
 using TorchSharp;

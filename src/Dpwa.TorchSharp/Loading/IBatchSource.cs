@@ -1,4 +1,4 @@
-using Dpwa.Run.Progress;
+using Dpwa.Progress;
 
 namespace Dpwa.TorchSharp.Loading;
 

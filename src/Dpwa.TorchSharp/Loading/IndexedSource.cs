@@ -1,6 +1,6 @@
-using Dpwa.Cluster.Membership;
-using Dpwa.Run.Progress;
-using Dpwa.Run.Training;
+using Dpwa.Membership;
+using Dpwa.Progress;
+using Dpwa.Training;
 using static TorchSharp.torch;
 
 namespace Dpwa.TorchSharp.Loading;

@@ -1,5 +1,5 @@
-using Dpwa.Run.Progress;
-using Dpwa.Run.Training;
+using Dpwa.Progress;
+using Dpwa.Training;
 
 namespace Dpwa.TorchSharp.Loading;
 

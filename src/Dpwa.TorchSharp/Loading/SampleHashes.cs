@@ -4,7 +4,7 @@ using System.IO.Hashing;
 using System.Reflection;
 using System.Runtime.CompilerServices;
 using System.Text;
-using Dpwa.Cluster.Membership;
+using Dpwa.Membership;
 using Dpwa.TorchSharp.Binding;
 using static TorchSharp.torch;
 

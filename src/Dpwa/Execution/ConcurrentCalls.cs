@@ -24,7 +24,7 @@ internal static class ConcurrentCalls
         long lastStart = context.Now.Ticks;
         int next = -1;
         int running = Math.Min(atOnce, items.Count);
-        for (int lanes = running; lanes > 0; lanes--)
+        for (int stripes = running; stripes > 0; stripes--)
             context.RunInBackground(CallInTurnAsync);
         while (Volatile.Read(ref running) > 0 && TimeLeft() is { Ticks: > 0 } left)
             await alarm.WaitAsync(left).ConfigureAwait(false);

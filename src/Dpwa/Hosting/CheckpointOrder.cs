@@ -1,4 +1,4 @@
-using Dpwa.Run.Checkpoints;
+using Dpwa.Checkpoints;
 
 namespace Dpwa.Hosting;
 
@@ -13,11 +13,11 @@ internal sealed class CheckpointOrder(Worker worker)
     private readonly DateTime _began = TimeProvider.System.GetUtcNow().UtcDateTime;
 
     /// <summary>The metadata with the run, and the steps of all workers in the live model.</summary>
-    public KeyValuePair<string, string> Entry => new(Key, $"{Run} {Work}");
+    public KeyValuePair<string, string> Entry => new(Key, $"{Run} {ContainedSteps}");
 
     private string Run => $"{worker.Parts.Heartbeats.Id.Value:x8}";
 
-    private long Work => worker.Parts.Clock.LiveLedger(new()).Work;
+    private long ContainedSteps => worker.Parts.History.LiveLedger(new()).ContainedSteps;
 
     /// <summary>Returns true if a peer has saved more steps of this run at a path. The final model is never behind.</summary>
     public bool IsBehind(string path)
@@ -31,7 +31,7 @@ internal sealed class CheckpointOrder(Worker worker)
             using var file = new CheckpointFile(path, verifiesData: false);
             if (file.Texts.GetValueOrDefault(Key)?.Split(' ') is not [var run, var steps] || run != Run)
                 return false;
-            return long.TryParse(steps, out long work) && work > Work;
+            return long.TryParse(steps, out long work) && work > ContainedSteps;
         }
         catch (DpwaCheckpointException)
         {

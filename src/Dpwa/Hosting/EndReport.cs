@@ -1,8 +1,8 @@
-using Dpwa.Cluster.Membership;
 using Dpwa.Execution;
+using Dpwa.FinalMerge;
+using Dpwa.Membership;
 using Dpwa.Monitoring;
-using Dpwa.Run.Ending;
-using Dpwa.Run.Progress;
+using Dpwa.Progress;
 
 namespace Dpwa.Hosting;
 
@@ -14,16 +14,16 @@ internal sealed class EndReport(WorkerParts worker, RunEnd end)
     private const double MinShareApart = 0.1;
 
     private readonly WorkerContext _context = worker.Endpoint;
-    private readonly double _clockAtFinish = worker.Clock.Version.Clock;
+    private readonly double _clockAtFinish = worker.History.Version.Clock;
 
     /// <summary>Returns the summary.</summary>
     /// <param name="record">The record, with the workers' counts.</param>
     /// <param name="endedBy">The saver, if the run has ended without this worker.</param>
-    public RunSummary Summarize(RecordView record, string? endedBy)
+    public RunSummary Summarize(MembershipSnapshot record, string? endedBy)
     {
         FinalTotals totals = end.Result?.Totals
             ?? new FinalTotals(worker.Heartbeats.History.Age, TimeSpan.Zero, worker.Loop.Progress.RecentLoss ?? double.NaN);
-        Ledger ledger = worker.Clock.LiveLedger(new());
+        Ledger ledger = worker.History.LiveLedger(new());
         RunSummary summary = Summaries.Of(record, _context.Peers.Names, ledger, end.Result, endedBy, totals.Duration) with
         {
             HasMixedData = worker.Data.HaveDiffered(record),
@@ -34,7 +34,7 @@ internal sealed class EndReport(WorkerParts worker, RunEnd end)
         };
 
         // If the final model has come from the relay, this worker has not trained it, and does not know its recipe.
-        if (worker.Clock.Final is not null)
+        if (worker.History.Final is not null)
             return summary;
         return summary with
         {
@@ -76,7 +76,7 @@ internal sealed class EndReport(WorkerParts worker, RunEnd end)
 
     private void WarnIfPeersTrainedLonger()
     {
-        double clock = worker.Clock.Version.Clock;
+        double clock = worker.History.Version.Clock;
         if (_clockAtFinish >= MinStepsApart && clock - _clockAtFinish > Math.Max(MinStepsApart, MinShareApart * clock))
             _context.Log.Visible.Once("ended apart")?.EndedApart(_clockAtFinish, clock);
     }

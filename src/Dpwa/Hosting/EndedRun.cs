@@ -1,10 +1,10 @@
-using Dpwa.Cluster.Membership;
+using Dpwa.Checkpoints;
 using Dpwa.Execution;
+using Dpwa.FinalMerge;
+using Dpwa.Membership;
 using Dpwa.Monitoring;
 using Dpwa.Peers;
-using Dpwa.Run.Checkpoints;
-using Dpwa.Run.Ending;
-using Dpwa.Run.Replicas;
+using Dpwa.Replication;
 
 namespace Dpwa.Hosting;
 
@@ -61,7 +61,7 @@ internal sealed class EndedRun
     /// <summary>Updates the summary in the <see cref="Result"/>, and offers the final model to the relay.</summary>
     public void Summarize(string? endedBy)
     {
-        RecordView record = _heartbeats.ViewWithCounts();
+        MembershipSnapshot record = _heartbeats.ViewWithCounts();
         Result.HasFinalModel = record.Self.HoldsModel;
         Result.Summary = _report.Summarize(record, endedBy);
         _model.Supply.SetResult(_end.Result, IsFinal);

@@ -1,8 +1,9 @@
-using Dpwa.Cluster.Membership;
 using Dpwa.Execution;
+using Dpwa.FinalMerge;
+using Dpwa.Membership;
 using Dpwa.Methods;
 using Dpwa.Monitoring;
-using Dpwa.Run.Ending;
+using Dpwa.Progress;
 using Dpwa.Tensors;
 
 namespace Dpwa.Hosting;
@@ -154,7 +155,7 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
     /// <summary>Ends the training and starts the merge. Returns false if this worker takes no part in that.</summary>
     private bool TryBegin(EndRequest request, LastModel last)
     {
-        bool isNonIid = _heartbeats.Stamp.Terms.Data == DataKind.Own || model.Parts.Policies.IsNonIid;
+        bool isNonIid = _heartbeats.Header.Terms.Data == DataKind.Own || model.Parts.Policies.IsNonIid;
         request = request with
         {
             WantsModel = WantsFinalModel(request, isNonIid),

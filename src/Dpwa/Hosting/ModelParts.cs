@@ -1,6 +1,6 @@
+using Dpwa.FinalMerge;
 using Dpwa.Methods;
-using Dpwa.Run.Ending;
-using Dpwa.Run.Training;
+using Dpwa.Training;
 
 namespace Dpwa.Hosting;
 
@@ -12,7 +12,7 @@ internal sealed class ModelParts(MethodParts parts)
     public MethodParts Parts => parts;
 
     /// <summary>The method, for the training thread. With <c>method: auto</c>, the first use fixes it.</summary>
-    public IMethod Method => _method ??= MethodFactory.Create(parts, parts.Heartbeats.Stamp.Method.IsSparse);
+    public IMethod Method => _method ??= MethodFactory.Create(parts, parts.Heartbeats.Header.Method.IsSparse);
 
     /// <summary>The method, for any thread; null until it is fixed.</summary>
     public IMethod? Running => _method;
@@ -29,6 +29,6 @@ internal sealed class ModelParts(MethodParts parts)
         var judge = new ProfileJudge(parts.Context, parts.Replica, parts.Comparison, parts.Decisions);
         var average = new FinalAverage(parts.Context, parts.Transport, parts.Heartbeats, parts.Replica, parts.Transfer, judge, own);
         var download = new FinalDownload(parts.Context, parts.Transport, parts.Heartbeats, parts.Transfer, parts.Comparison);
-        return new(parts.Context, parts.Heartbeats, watch, parts.Clock, Method, own, average, download, request);
+        return new(parts.Context, parts.Heartbeats, watch, parts.History, Method, own, average, download, request);
     }
 }

@@ -1,9 +1,9 @@
-using Dpwa.Cluster.Membership;
-using Dpwa.Cluster.Rendezvous;
+using Dpwa.Membership;
 using Dpwa.Methods;
 using Dpwa.Monitoring;
-using Dpwa.Run.Replicas;
-using Dpwa.Run.StateTransfer;
+using Dpwa.Relays;
+using Dpwa.Replication;
+using Dpwa.StateTransfer;
 using Dpwa.Transport;
 using Dpwa.Transport.Wire;
 
@@ -30,11 +30,11 @@ internal sealed class ModelSupply(MethodParts parts)
     {
         get
         {
-            var offer = new ModelOffer(parts.Heartbeats.Id.Number, parts.Clock.Work);
+            var offer = new ModelOffer(parts.Heartbeats.Id.Number, parts.History.ContainedSteps);
             WorkerEntry self = parts.Heartbeats.View.Self;
             if (_final is { } final && self is { Stage: RunStage.Saver or RunStage.Resigned, HoldsModel: true })
                 return OfferOfMean(offer, final, self.Rank);
-            if (parts.Replica.Newest is null || parts.Clock.Version.IsIncomplete)
+            if (parts.Replica.Newest is null || parts.History.Version.IsIncomplete)
                 return default;
             return offer;
         }
@@ -46,7 +46,7 @@ internal sealed class ModelSupply(MethodParts parts)
         ModelOffer offer = Offer;
         Snapshot? final = offer.IsMerged ? parts.Server.Returned ?? parts.Replica.Newest : null;
         RunDescription run = parts.Entry.Describe();
-        RecordMessage counts = run.Record;
+        MembershipMessage counts = run.Record;
         if (offer.IsFinal && counts.Entries is [var (first, _), ..])
         {
             counts = counts with
@@ -64,7 +64,7 @@ internal sealed class ModelSupply(MethodParts parts)
     {
         if (parts.Context.Peers.Relay is not { Keeps: true } relay)
             return;
-        byte[] record = RecordFormat.Encode(new([], null, null) { MainState = parts.Heartbeats.View.MainState });
+        byte[] record = MembershipFormat.Encode(new([], null, null) { MainState = parts.Heartbeats.View.MainState });
         parts.Context.RunInBackground(
             () => parts.Transport.GetAsync(relay.Record, new RawMessage(MessageType.MainStateRequest, record), maxBody: 0).AsTask());
     }
@@ -94,7 +94,7 @@ internal sealed class ModelSupply(MethodParts parts)
             return;
         }
 
-        parts.Clock.Stamp(spare.Memory);
+        parts.History.CopyTo(spare.Memory);
         spare.Memory.Sequence = ulong.MaxValue;
         spare.Memory.IsAnchor = false;
         parts.Server.Returned = spare.Memory.Lease();
@@ -119,7 +119,7 @@ internal sealed class ModelSupply(MethodParts parts)
     private ModelOffer OfferOfMean(ModelOffer offer, FinalModel final, int rank)
     {
         if (_isInterrupted)
-            return offer with { Work = parts.Clock.SharedLedger(new()).WorkOfInterruptedMean, Revision = 1 };
+            return offer with { ContainedSteps = parts.History.SharedLedger(new()).StepsOfInterruptedMean, Revision = 1 };
 
         // Each rank has two revisions: one for the mean, and a higher one for the weights from TakeLiveModel.
         int revision = 2 * rank;

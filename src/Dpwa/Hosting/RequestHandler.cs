@@ -1,10 +1,11 @@
-using Dpwa.Cluster.Discovery;
-using Dpwa.Cluster.Membership;
-using Dpwa.Cluster.Rendezvous;
+using Dpwa.Discovery;
+using Dpwa.Membership;
 using Dpwa.Peers;
-using Dpwa.Run.Replicas;
-using Dpwa.Run.StateTransfer;
-using Dpwa.Run.Training;
+using Dpwa.Ranks;
+using Dpwa.Relays;
+using Dpwa.Replication;
+using Dpwa.StateTransfer;
+using Dpwa.Training;
 using Dpwa.Transport;
 using Dpwa.Transport.Rpc;
 using Dpwa.Transport.Wire;
@@ -18,7 +19,8 @@ namespace Dpwa.Hosting;
 /// model. <see cref="AnswerAsync"/> relies on those checks wherever it assumes that a part is not null.
 /// </remarks>
 internal sealed class RequestHandler(
-    RpcEndpoint endpoint, Heartbeats heartbeats, ReplicaClock clock, AddressGossip? addresses, RejectionWatch rejections) : IEndpointOwner
+    RpcEndpoint endpoint, Heartbeats heartbeats, ReplicaHistory history, AddressGossip? addresses,
+    RejectionWatch rejections) : IEndpointOwner
 {
     private static readonly ulong Operator = NameHash.Of(WorkerAddress.Operator);
 
@@ -39,16 +41,16 @@ internal sealed class RequestHandler(
     public Func<StatusRequest, byte[]>? Status { get; set; }
 
     /// <inheritdoc/>
-    public void WriteStamp(ref WireWriter writer)
+    public void WriteRunHeader(ref WireWriter writer)
     {
-        RunStamp stamp = heartbeats.Stamp with
+        RunHeader header = heartbeats.Header with
         {
-            Step = (ulong)clock.Step,
+            Step = (ulong)history.Step,
             Experiment = heartbeats.Experiments.Own?.Hash ?? 0,
             Phase = rejections.Phase,
             Rank = heartbeats.Rank,
         };
-        stamp.WriteForWorker(ref writer);
+        header.WriteForWorker(ref writer);
     }
 
     /// <inheritdoc/>
@@ -56,23 +58,23 @@ internal sealed class RequestHandler(
     {
         if (link.Worker is not { } peer)
             return;
-        var stamp = RunStamp.Of(link);
-        peer.Reached(stamp.Step, endpoint.Now);
-        rejections.Heard(peer, stamp);
-        if (_model is { Running: null } && heartbeats.Stamp.TrainsLike(stamp))
-            heartbeats.Identity.CountVote(stamp.Method);
+        var header = RunHeader.Of(link);
+        peer.Reached(header.Step, endpoint.Now);
+        rejections.Heard(peer, header);
+        if (_model is { Running: null } && heartbeats.Header.TrainsLike(header))
+            heartbeats.Identity.CountVote(header.Method);
         if (link.Message.Type is not (MessageType.ExperimentRequest or MessageType.Experiment))
-            heartbeats.Experiments.Heard(peer, stamp);
+            heartbeats.Experiments.Heard(peer, header);
     }
 
     /// <inheritdoc/>
     public Failure? ExplainRefusal(Link link, RefusalReason reason)
     {
         if (reason == RefusalReason.OtherExperiment)
-            return heartbeats.Experiments.Explain(link.Peer, RunStamp.Of(link));
+            return heartbeats.Experiments.Explain(link.Peer, RunHeader.Of(link));
         if (reason == RefusalReason.OtherMethod && _model?.Running is { } method)
             return MethodMismatch.Explain(link, method.Name);
-        return heartbeats.Stamp.Explain(RunStamp.Of(link), link.PeerName);
+        return heartbeats.Header.Explain(RunHeader.Of(link), link.PeerName);
     }
 
     /// <inheritdoc/>
@@ -96,7 +98,7 @@ internal sealed class RequestHandler(
             MessageType.ManifestRequest => AnswerManifestAsync(link, model!),
             MessageType.ExperimentRequest => heartbeats.Experiments.AnswerAsync(link),
             MessageType.Ping => AnswerPingAsync(link, model),
-            MessageType.GreetingRequest => link.AnswerAsync(new Greeting(endpoint.Name, clock.Version.Clock)),
+            MessageType.GreetingRequest => link.AnswerAsync(new Greeting(endpoint.Name, history.Version.Clock)),
             MessageType.AddressRequest => addresses!.AnswerAsync(link),
             MessageType.RankRequest => _admission!.AnswerAsync(link),
             MessageType.StatusRequest => AnswerStatusAsync(link),
@@ -128,7 +130,7 @@ internal sealed class RequestHandler(
         bool isComparable = link.Worker is not null && heartbeats.Experiments.Own is not null;
         if (heartbeats.Receiver.Admit(link) is { } otherRun)
             return otherRun;
-        if (RunStamp.Of(link).Fingerprint != model.Parts.Replica.Layout.Fingerprint)
+        if (RunHeader.Of(link).Fingerprint != model.Parts.Replica.Layout.Fingerprint)
             return RefusalReason.OtherModel;
 
         // If workers find each other at run time, an unknown sender soon becomes a peer.
@@ -152,7 +154,7 @@ internal sealed class RequestHandler(
     {
         if (Ping.Read(link).EndsDownload)
             model?.Parts.Server.Pinned.Release(link.Peer);
-        return link.AnswerAsync(new Pong(clock.Info));
+        return link.AnswerAsync(new Pong(history.Info));
     }
 
     private ValueTask AnswerStatusAsync(Link link)

@@ -1,6 +1,6 @@
+using Dpwa.Checkpoints;
 using Dpwa.Monitoring;
-using Dpwa.Run.Checkpoints;
-using Dpwa.Run.Replicas;
+using Dpwa.Replication;
 using Dpwa.Storage;
 
 namespace Dpwa.Hosting;
@@ -69,11 +69,11 @@ internal sealed class RescueCheckpoint(WorkerParts worker, IParameterSet model)
         try
         {
             using var file = new CheckpointFile(File);
-            WorkerState state = WorkerMetadata.Read(file);
+            CheckpointState state = WorkerMetadata.Read(file);
             model.Load();
             file.Load([.. LiveTensor.Of(model)]);
             model.Store();
-            RunCheckpoint.Import(state, worker.Clock, worker.Entry);
+            RunCheckpoint.Import(state, worker.History, worker.Entry);
             worker.Heartbeats.History.AwaitRestored();
             worker.Endpoint.Log.Visible.ResumesAfterCutOff(Path.GetFullPath(File));
         }
@@ -89,7 +89,7 @@ internal sealed class RescueCheckpoint(WorkerParts worker, IParameterSet model)
             return "Its model was not saved.";
         try
         {
-            WorkerState state = RunCheckpoint.Capture(worker.Clock, worker.Entry).Value;
+            CheckpointState state = RunCheckpoint.Capture(worker.History, worker.Entry).Value;
             CheckpointFile.Write(path, LiveTensor.Staged(model), WorkerMetadata.Of(state), mode: DurableFile.OwnerOnly);
             return $"Its model is saved in {Path.GetFullPath(path)}.";
         }

@@ -1,9 +1,9 @@
-using Dpwa.Cluster.Membership;
+using Dpwa.FinalMerge;
+using Dpwa.Join;
 using Dpwa.Methods;
 using Dpwa.Monitoring;
-using Dpwa.Run.Ending;
-using Dpwa.Run.Progress;
-using Dpwa.Run.StateTransfer;
+using Dpwa.Progress;
+using Dpwa.StateTransfer;
 
 namespace Dpwa.Hosting;
 
@@ -13,7 +13,7 @@ namespace Dpwa.Hosting;
 /// </summary>
 /// <remarks>
 /// <see cref="Worker"/> calls this class from the training loop, one call at a time. A step is <see cref="UpdateSend"/>
-/// followed by <see cref="UpdateWaitAsync"/>. Before the first, <see cref="JoinAsync"/> runs a <i>survey</i>, which asks
+/// followed by <see cref="UpdateWaitAsync"/>. Before the first, <see cref="JoinAsync"/> runs a <i>probe</i>, which asks
 /// the peers whether a run is under way, and may then copy a model. Both run in the background, and their tasks are kept in
 /// fields so that a repeated call finds them again.
 /// </remarks>
@@ -21,8 +21,8 @@ namespace Dpwa.Hosting;
 internal sealed class StepCoordinator(WorkerParts worker) : IDisposable
 {
     private readonly MethodParts _parts = worker.Model!.Parts;
-    private Task<Survey>? _probe;
-    private Task<Survey>? _survey;
+    private Task<ProbeResult>? _probe;
+    private Task<ProbeResult>? _survey;
     private Task<BootstrapResult>? _join;
     private bool _isWaiting;
 
@@ -73,8 +73,8 @@ internal sealed class StepCoordinator(WorkerParts worker) : IDisposable
     /// <summary>Returns true if a run is under way that would admit the model and the fingerprints as they are now.</summary>
     public async ValueTask<bool?> FindRunAsync(WaitUntil wait, TimeSpan limit)
     {
-        _probe ??= StartSurvey(worker.Endpoint.Options.Timeout);
-        Task<Survey> probe = _probe;
+        _probe ??= StartProbe(worker.Endpoint.Options.Timeout);
+        Task<ProbeResult> probe = _probe;
         if (!await wait(() => probe.IsCompleted, limit).ConfigureAwait(false))
             return null;
         _probe = null;
@@ -94,14 +94,14 @@ internal sealed class StepCoordinator(WorkerParts worker) : IDisposable
 
             // If the method is known, its streams connect meanwhile, so that they miss fewer messages.
             worker.Model!.Running?.BeginJoin();
-            _survey = StartSurvey(longest);
+            _survey = StartProbe(longest);
         }
 
         if (!await wait(() => _survey.IsCompleted, limit).ConfigureAwait(false))
             return null;
         if (_join is null)
         {
-            Survey survey = await _survey.ConfigureAwait(false);
+            ProbeResult probe = await _survey.ConfigureAwait(false);
 
             // A worker that has to give up must not download a model first, or take over any state of the run.
             if (worker.Rejections.Find() is not null)
@@ -114,7 +114,7 @@ internal sealed class StepCoordinator(WorkerParts worker) : IDisposable
             if (worker.Endpoint.Peers.Count > 0)
                 _parts.Live.PrepareDownload();
             _join = worker.RunForTrainer(
-                () => join.RunAsync(survey, longest, isOptional),
+                () => join.RunAsync(probe, longest, isOptional),
                 fallback: new(null, 0, 0, 0, default, "an internal error ended the transfer"));
         }
 
@@ -154,10 +154,10 @@ internal sealed class StepCoordinator(WorkerParts worker) : IDisposable
         _parts.Replica.Dispose();
     }
 
-    private Task<Survey> StartSurvey(TimeSpan timeout)
+    private Task<ProbeResult> StartProbe(TimeSpan timeout)
     {
-        var survey = new PeerSurvey(worker.Endpoint, transport: worker.Endpoint, worker.Heartbeats, worker.Addresses);
-        return worker.RunForTrainer(() => survey.RunAsync(timeout, worker.Entry.NeedsDescription), fallback: new Survey([]));
+        var probe = new PeerProbe(worker.Endpoint, transport: worker.Endpoint, worker.Heartbeats, worker.Addresses);
+        return worker.RunForTrainer(() => probe.RunAsync(timeout, worker.Entry.NeedsDescription), fallback: new ProbeResult([]));
     }
 
     /// <summary>
@@ -170,7 +170,7 @@ internal sealed class StepCoordinator(WorkerParts worker) : IDisposable
             return;
         _hasBegun = true;
         worker.Entry.Experiment.Declare();
-        if (worker.Clock.Step > 0)
+        if (worker.History.Step > 0)
             return;
         ulong[] hashes = [];
         uint first = _hashAtCreation;
@@ -181,7 +181,7 @@ internal sealed class StepCoordinator(WorkerParts worker) : IDisposable
         }
 
         uint created = _hashAtCreation == 0 ? first : _hashAtCreation;
-        worker.Clock.Begin(new InitialWeights(created, first), isFirstWorker: worker.Start.Shard.Rank == 0);
+        worker.History.Begin(new InitialWeights(created, first), isFirstWorker: worker.Start.Shard.Rank == 0);
         _parts.Hashes.Initial = hashes;
         _parts.LastSaver = worker.Start.LastSaver;
     }

@@ -21,6 +21,6 @@ internal sealed class StepReporter(string name, WorkerRuntime runtime)
     {
         _sendsWithoutWait = 0;
         DpwaMeter.Updated(name, result);
-        runtime.StepHistory.Waited(result, loss, runtime.Parts.Clock.Step);
+        runtime.StepHistory.Waited(result, loss, runtime.Parts.History.Step);
     }
 }

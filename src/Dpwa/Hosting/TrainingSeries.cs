@@ -1,7 +1,7 @@
 using System.Collections.Concurrent;
-using Dpwa.Cluster.Membership;
 using Dpwa.Configuration;
-using Dpwa.Run.StateTransfer;
+using Dpwa.Join;
+using Dpwa.Membership;
 using Dpwa.Storage;
 
 namespace Dpwa.Hosting;

@@ -1,15 +1,15 @@
 using System.Net;
-using Dpwa.Cluster.Discovery;
-using Dpwa.Cluster.Launchers;
-using Dpwa.Cluster.Membership;
+using Dpwa.Checkpoints;
+using Dpwa.Configuration.Launchers;
+using Dpwa.Discovery;
+using Dpwa.FinalMerge;
+using Dpwa.Join;
+using Dpwa.Membership;
 using Dpwa.Monitoring;
 using Dpwa.Peers;
-using Dpwa.Run.Checkpoints;
-using Dpwa.Run.Ending;
-using Dpwa.Run.Progress;
-using Dpwa.Run.Replicas;
-using Dpwa.Run.StateTransfer;
-using Dpwa.Run.Training;
+using Dpwa.Progress;
+using Dpwa.Replication;
+using Dpwa.Training;
 using Dpwa.Transport.Rpc;
 using Microsoft.Extensions.Logging;
 
@@ -105,13 +105,13 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
     }
 
     /// <summary>Returns the clock, the step and the ledger. Save them with the model of the same moment, between two steps.</summary>
-    public WorkerState ExportState() => CaptureState().Value;
+    public CheckpointState ExportState() => CaptureState().Value;
 
     /// <inheritdoc cref="RunCheckpoint.Capture"/>
-    public Lazy<WorkerState> CaptureState()
+    public Lazy<CheckpointState> CaptureState()
     {
         using CallGuard.Scope call = _guard.Enter();
-        return RunCheckpoint.Capture(Parts.Clock, Parts.Entry);
+        return RunCheckpoint.Capture(Parts.History, Parts.Entry);
     }
 
     /// <summary>Continues from an exported state. Without peers, training goes on bit for bit as if it had not been interrupted.</summary>
@@ -119,13 +119,13 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
     /// <param name="path">Its file, if that is a <see cref="CheckpointFile"/>; see <see cref="RollbackCheck"/>.</param>
     /// <exception cref="InvalidOperationException">Training has started.</exception>
     /// <exception cref="ArgumentException">A number is out of range. Nothing was changed.</exception>
-    public void ImportState(WorkerState state, string? path = null)
+    public void ImportState(CheckpointState state, string? path = null)
     {
         if (RunCheckpoint.ProblemOf(state) is { } problem)
             throw new ArgumentException($"The worker state is invalid: {problem}.", nameof(state));
         using CallGuard.Scope call = _guard.Enter();
         Runtime.ThrowIfBegun();
-        RunCheckpoint.Import(state, Parts.Clock, Parts.Entry);
+        RunCheckpoint.Import(state, Parts.History, Parts.Entry);
         if (path is not null && Options.Discovery is { Gossip: not null })
             NeighboringCheckpoints.Compare(path, state, Entry.Rollback);
     }

@@ -1,11 +1,11 @@
-using Dpwa.Cluster.Discovery;
-using Dpwa.Cluster.Membership;
-using Dpwa.Cluster.Rendezvous;
+using Dpwa.Discovery;
+using Dpwa.Join;
+using Dpwa.Membership;
 using Dpwa.Methods;
-using Dpwa.Run.Progress;
-using Dpwa.Run.Replicas;
-using Dpwa.Run.StateTransfer;
-using Dpwa.Run.Training;
+using Dpwa.Progress;
+using Dpwa.Relays;
+using Dpwa.Replication;
+using Dpwa.Training;
 using Dpwa.Transport;
 using Dpwa.Transport.Rpc;
 using Dpwa.Transport.Streams;
@@ -26,24 +26,24 @@ internal sealed class WorkerParts
         Start = start;
         Waiter = waiter;
         bool hasRank = start.Shard.WorldSize > 1 || endpoint.IsAlone;
-        Clock = new(endpoint.Incarnation, Ledger.CounterOf(hasRank ? start.Shard.Rank : null, endpoint.Id));
+        History = new(endpoint.Incarnation, Ledger.CounterOf(hasRank ? start.Shard.Rank : null, endpoint.Id));
         Heartbeats = new(
             endpoint, start.Shard.Rank, start.RunNumber, start.IsReturning, start.Host,
             isStarting: peer => start.Launcher?.HasMark(peer, WorkerMark.Preparing) is true);
         Heartbeats.History.Backdate(start.Uptime);
         Addresses = endpoint.Options.Discovery?.Gossip is null ? null : new(endpoint, transport: endpoint);
-        Data = new(endpoint, Heartbeats, Clock);
+        Data = new(endpoint, Heartbeats, History);
         Watch = new(endpoint, Heartbeats, Data, start.Store);
-        Entry = new(endpoint, transport: endpoint, Heartbeats, Clock, Data);
-        Rejections = new(endpoint, transport: endpoint, Heartbeats, Clock);
-        Loop = new(endpoint, Heartbeats, Clock, Watch, start.Shard);
+        Entry = new(endpoint, transport: endpoint, Heartbeats, History, Data);
+        Rejections = new(endpoint, transport: endpoint, Heartbeats, History);
+        Loop = new(endpoint, Heartbeats, History, Watch, start.Shard);
         if (endpoint.Options.HasToken)
         {
             Relays = new(endpoint, Addresses!, Heartbeats, () => Model?.Supply.Offer ?? default);
             endpoint.Dialer.Relays = Relays;
         }
 
-        _handler = new(endpoint, Heartbeats, Clock, Addresses, Rejections);
+        _handler = new(endpoint, Heartbeats, History, Addresses, Rejections);
         endpoint.Owner = _handler;
         endpoint.Dialer.ThroughPeerRelay = _handler.PeerRelay.TryConnectAsync;
     }
@@ -55,7 +55,7 @@ internal sealed class WorkerParts
     /// <summary>Lets the training thread wait for the other parts.</summary>
     public IWaiter Waiter { get; }
 
-    public ReplicaClock Clock { get; }
+    public ReplicaHistory History { get; }
 
     public Heartbeats Heartbeats { get; }
 
@@ -102,12 +102,12 @@ internal sealed class WorkerParts
         Endpoint.PayloadBytes = model.Layout.PayloadLength;
         Heartbeats.Identity.Fingerprint = model.Layout.Fingerprint;
 
-        var parts = new MethodParts(Endpoint, transport: Endpoint, Heartbeats, Clock, model, memory, Start.IsRejoining)
+        var parts = new MethodParts(Endpoint, transport: Endpoint, Heartbeats, History, model, memory, Start.IsRejoining)
         {
             Entry = Entry,
             RelayHasModel = () => Relays?.Saved is { Run: > 0 } || Endpoint.Options.HeldRank is { RelayHasModel: true }
                 || Start.Launcher?.HasMark(Endpoint.Name, WorkerMark.RelayHasModel) is true,
-            PlannedWork = () => Loop.Plan.Request?.StepsOfAll(Endpoint.Peers.WorkerCount),
+            PlannedSteps = () => Loop.Plan.Request?.StepsOfAll(Endpoint.Peers.WorkerCount),
             Beta1Phase = () => Loop.Scaling.Beta1Phase,
             ExchangeEnded = Waiter.Changed,
             CreateStreams = owner => new StreamMesh(Endpoint, owner),

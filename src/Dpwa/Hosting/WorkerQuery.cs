@@ -1,6 +1,7 @@
-using Dpwa.Cluster.Membership;
-using Dpwa.Cluster.Rendezvous;
+using Dpwa.Membership;
 using Dpwa.Peers;
+using Dpwa.Ranks;
+using Dpwa.Relays;
 using Dpwa.Transport;
 using Dpwa.Transport.Rpc;
 using Dpwa.Transport.Wire;
@@ -74,11 +75,11 @@ internal sealed class WorkerQuery : IWorkerQuery
     /// details.</exception>
     public async Task<ulong> GreetAsync(CancellationToken ct = default)
     {
-        (ulong sender, Greeting greeting, RunStamp stamp) = await AskAsync(
-            Greeting.Request, static (link, _) => (link.Message.Sender, Greeting.Read(link), RunStamp.Of(link)), maxBody: 0, ct)
+        (ulong sender, Greeting greeting, RunHeader header) = await AskAsync(
+            Greeting.Request, static (link, _) => (link.Message.Sender, Greeting.Read(link), RunHeader.Of(link)), maxBody: 0, ct)
             .ConfigureAwait(false);
         if (sender == _worker.Id)
-            return stamp.Fingerprint;
+            return header.Fingerprint;
         throw new TransportException(
             new(FailureKind.WrongWorker, $"a different worker is listening at the address of {_address}: {greeting.Name}"));
     }

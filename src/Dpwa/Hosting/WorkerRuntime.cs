@@ -3,7 +3,7 @@ using Dpwa.Configuration;
 using Dpwa.Methods;
 using Dpwa.Monitoring;
 using Dpwa.Peers;
-using Dpwa.Run.Replicas;
+using Dpwa.Replication;
 using Dpwa.Transport;
 using Dpwa.Transport.Rpc;
 using Dpwa.Transport.SharedMemory;
@@ -67,7 +67,7 @@ internal sealed class WorkerRuntime
     /// <summary>The results of the steps.</summary>
     public StepHistory StepHistory { get; }
 
-    public double Clock => Parts.Clock.Version.Clock;
+    public double Clock => Parts.History.Version.Clock;
 
     public IReadOnlyList<PeerStatus> Peers
     {
@@ -89,7 +89,7 @@ internal sealed class WorkerRuntime
     }
 
     /// <summary>Whether the worker has made a step, or has taken a clock from a peer or a checkpoint.</summary>
-    public bool HasBegun => Parts.Clock.Step != 0 || Clock != 0;
+    public bool HasBegun => Parts.History.Step != 0 || Clock != 0;
 
     /// <summary>Throws if it is too late to restore a state.</summary>
     /// <exception cref="InvalidOperationException">Training has started, also if that was in an earlier run or by a peer.
@@ -98,7 +98,7 @@ internal sealed class WorkerRuntime
     {
         if (HasBegun)
             throw new InvalidOperationException(
-                $"Training has already started (step {Parts.Clock.Step}, clock {Clock:0.###}). Restore a state before the first "
+                $"Training has already started (step {Parts.History.Step}, clock {Clock:0.###}). Restore a state before the first "
                     + "UpdateSend of a new connection, and before you copy the model of a peer.");
     }
 
@@ -151,12 +151,12 @@ internal sealed class WorkerRuntime
             Now = _options.TimeProvider.GetUtcNow(),
             Phase = Phase,
             Clock = Clock,
-            Step = Parts.Clock.Step,
+            Step = Parts.History.Step,
             BytesSent = _endpoint.Upload.Bytes,
             Fingerprint = Parts.Layout?.Fingerprint ?? 0,
             Elements = Parts.Layout?.Elements ?? 0,
             SnapshotBytes = newest?.Length ?? 0,
-            PublishedStep = newest is { IsAnchor: true } ? Parts.Clock.Step : (long?)newest?.Step,
+            PublishedStep = newest is { IsAnchor: true } ? Parts.History.Step : (long?)newest?.Step,
             DuplicateNames = _endpoint.DuplicateNames(),
             Peers = Peers,
             Decisions = Parts.Model is { Running: { } method } model ? method.Describe(model.Parts.Decisions.Status()) : new(),

@@ -1,5 +1,5 @@
-using Dpwa.Run.Ending;
-using Dpwa.Run.StateTransfer;
+using Dpwa.FinalMerge;
+using Dpwa.Join;
 using Dpwa.Transport;
 
 namespace Dpwa.Methods;

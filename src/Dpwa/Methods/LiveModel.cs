@@ -1,8 +1,8 @@
 using Dpwa.Execution;
 using Dpwa.Monitoring;
-using Dpwa.Run.Policies;
-using Dpwa.Run.Replicas;
-using Dpwa.Run.StateTransfer;
+using Dpwa.Policies;
+using Dpwa.Replication;
+using Dpwa.StateTransfer;
 using Dpwa.Tensors;
 using Dpwa.Tensors.Averaging;
 using Dpwa.Tensors.Staging;

@@ -1,20 +1,20 @@
 using Dpwa.Execution;
-using Dpwa.Run.Policies;
-using Dpwa.Run.Replicas;
+using Dpwa.Policies;
+using Dpwa.Replication;
 
 namespace Dpwa.Methods;
 
 /// <summary>Counts a worker's steps, and decides which ones are local (<c>exchange_every</c>, <c>fetch_probability</c>).</summary>
-internal sealed class LocalSteps(WorkerContext context, ReplicaClock clock, WorkerPolicies policies)
+internal sealed class LocalSteps(WorkerContext context, ReplicaHistory history, WorkerPolicies policies)
 {
     /// <summary>true if the next step may exchange; false if it is local because of <c>exchange_every</c>.</summary>
-    public bool ExchangesNext => (clock.Step + 1) % context.Options.ExchangeEvery == 0;
+    public bool ExchangesNext => (history.Step + 1) % context.Options.ExchangeEvery == 0;
 
     /// <summary>Counts the start of a step. Returns true if the step exchanges; otherwise, false.</summary>
     public bool Begin()
     {
         bool isDue = ExchangesNext && !context.IsClosing;
-        clock.BeginStep();
+        history.BeginStep();
         policies.StepBegan(context.Now);
         double probability = context.Options.FetchProbability;
         if (!isDue)

@@ -1,5 +1,5 @@
-using Dpwa.Cluster.Membership;
 using Dpwa.Execution;
+using Dpwa.Membership;
 using Dpwa.Methods.AdPsgd;
 using Dpwa.Methods.OneWay;
 using Dpwa.Methods.Pull;

@@ -1,9 +1,10 @@
-using Dpwa.Cluster.Membership;
 using Dpwa.Execution;
-using Dpwa.Run.Policies;
-using Dpwa.Run.Progress;
-using Dpwa.Run.Replicas;
-using Dpwa.Run.StateTransfer;
+using Dpwa.Join;
+using Dpwa.Membership;
+using Dpwa.Policies;
+using Dpwa.Progress;
+using Dpwa.Replication;
+using Dpwa.StateTransfer;
 using Dpwa.Transport;
 
 namespace Dpwa.Methods;
@@ -12,24 +13,25 @@ namespace Dpwa.Methods;
 internal sealed class MethodParts
 {
     public MethodParts(
-        WorkerContext context, ITransport transport, Heartbeats heartbeats, ReplicaClock clock, IParameterSet model, ISlotMemory? memory,
+        WorkerContext context, ITransport transport, Heartbeats heartbeats, ReplicaHistory history, IParameterSet model,
+        ISlotMemory? memory,
         bool isRejoining)
     {
         Context = context;
         Heartbeats = heartbeats;
-        Clock = clock;
+        History = history;
         Policies = new(context.Options, model.Layout);
         Transport = transport;
-        Replica = new(new(model.Layout, memory), clock, Policies, () => context.Now);
+        Replica = new(new(model.Layout, memory), history, Policies, () => context.Now);
         Results = new(context);
-        Decisions = new(context, () => clock.Step, Policies) { IsRejoining = isRejoining };
+        Decisions = new(context, () => history.Step, Policies) { IsRejoining = isRejoining };
         Live = new(context, Replica, Policies, model);
-        Steps = new(context, clock, Policies);
-        Contacts = new(context, transport, heartbeats, model.Layout, clock, Results);
-        Comparison = new(context, heartbeats, clock, Policies);
-        Hashes = new(clock);
-        Transfer = new(context, transport, heartbeats, Replica, clock, Comparison, Hashes);
-        Server = new(context, Replica, clock, Hashes);
+        Steps = new(context, history, Policies);
+        Contacts = new(context, transport, heartbeats, model.Layout, history, Results);
+        Comparison = new(context, heartbeats, history, Policies);
+        Hashes = new(history);
+        Transfer = new(context, transport, heartbeats, Replica, history, Comparison, Hashes);
+        Server = new(context, Replica, history, Hashes);
     }
 
     public WorkerContext Context { get; }
@@ -41,7 +43,7 @@ internal sealed class MethodParts
 
     public Heartbeats Heartbeats { get; }
 
-    public ReplicaClock Clock { get; }
+    public ReplicaHistory History { get; }
 
     public WorkerPolicies Policies { get; }
 
@@ -74,7 +76,7 @@ internal sealed class MethodParts
     public Func<bool> RelayHasModel { get; init; } = static () => false;
 
     /// <summary>Returns the planned steps of all workers; null if they are not known.</summary>
-    public Func<long?> PlannedWork { get; init; } = static () => null;
+    public Func<long?> PlannedSteps { get; init; } = static () => null;
 
     /// <summary>Returns <see cref="OptimizerScale.Beta1Phase"/>.</summary>
     public Func<double>? Beta1Phase { get; init; }
@@ -87,7 +89,7 @@ internal sealed class MethodParts
 
     /// <summary>Creates a late join that copies a model with a function, or as an immutable snapshot.</summary>
     public LateJoin NewLateJoin(CopyModel? copy = null, Func<ModelInfo, bool>? catchesUpWith = null) =>
-        new(Context, Transport, Heartbeats, Clock, Decisions, Entry, copy ?? Transfer.CopyAsync)
+        new(Context, Transport, Heartbeats, History, Decisions, Entry, copy ?? Transfer.CopyAsync)
         {
             Saver = LastSaver,
             RelayHasModel = RelayHasModel,

@@ -1,9 +1,9 @@
-using Dpwa.Cluster.Membership;
 using Dpwa.Configuration;
 using Dpwa.Execution;
+using Dpwa.Membership;
 using Dpwa.Monitoring;
 using Dpwa.Peers;
-using Dpwa.Run.Replicas;
+using Dpwa.Replication;
 using Dpwa.Transport;
 using Dpwa.Transport.Wire;
 
@@ -17,7 +17,7 @@ namespace Dpwa.Methods;
 /// is not reported as failed.
 /// </remarks>
 internal sealed class PeerContacts(
-    WorkerContext context, ITransport transport, Heartbeats heartbeats, ParameterLayout layout, ReplicaClock clock, StepResults results)
+    WorkerContext context, ITransport transport, Heartbeats heartbeats, ParameterLayout layout, ReplicaHistory history, StepResults results)
     : IContactLog
 {
     private const string NoPeers =
@@ -41,7 +41,7 @@ internal sealed class PeerContacts(
     {
         try
         {
-            PeerRecord? peer = context.Peers.Draw(_rule, context.Now, exchange, clock.Step, out bool choseNone);
+            PeerRecord? peer = context.Peers.Draw(_rule, context.Now, exchange, history.Step, out bool choseNone);
             why = null;
             if (peer is null && !choseNone)
                 why = context.Peers.Count == 0 ? NoPeers : _whyNoneIsAvailable;

@@ -1,5 +1,5 @@
 using Dpwa.Execution;
-using Dpwa.Run.Progress;
+using Dpwa.Progress;
 
 namespace Dpwa.Methods;
 

@@ -1,6 +1,6 @@
 using System.Text.RegularExpressions;
+using Dpwa.Checkpoints;
 using Dpwa.Cli.Tests.Support;
-using Dpwa.Run.Checkpoints;
 
 namespace Dpwa.Cli.Tests.EndToEnd;
 

@@ -54,6 +54,6 @@ public sealed class SecretTests : TokenTest
 
         Assert.Equal(0, await shell.ExitCodeAsync());
         Assert.Equal(UnixFileMode.UserRead | UnixFileMode.UserWrite, File.GetUnixFileMode(Folder["token.txt"]));
-        Assert.Equal(2, Dpwa.Cluster.Rendezvous.JoinToken.Parse(File.ReadAllText(Folder["token.txt"])).Workers);
+        Assert.Equal(2, Dpwa.Ranks.JoinToken.Parse(File.ReadAllText(Folder["token.txt"])).Workers);
     }
 }

@@ -1,10 +1,10 @@
-using Dpwa.Joining;
+using Dpwa.Ranks.Client;
 using Dpwa.Simulation.Machines;
 
 namespace Dpwa.Cli.Tests.Join;
 
 /// <summary>The part of <c>dpwa run --join</c> that gets and keeps a rank, on a virtual clock and network.</summary>
-/// <remarks>Its keeper is never disposed, because the cancelled renewals would leave the thread of the simulation.</remarks>
+/// <remarks>Its store is never disposed, because the cancelled renewals would leave the thread of the simulation.</remarks>
 internal sealed class VirtualMachine(VirtualHost host, DpwaOptions options, WorkerAddress rendezvous)
 {
     public VirtualHost Host => host;
@@ -12,18 +12,18 @@ internal sealed class VirtualMachine(VirtualHost host, DpwaOptions options, Work
     /// <summary>The messages for the user.</summary>
     public List<string> Said { get; } = [];
 
-    public LeaseKeeper Keeper { get; private set; } = null!;
+    public LeaseKeeper ModelStore { get; private set; } = null!;
 
     /// <summary>Returns its rank when the machine would start its worker.</summary>
     /// <param name="renewalsFail">true to renew the lease in the name of another cluster, which the run rejects.</param>
     public async Task<int> JoinAsync(bool renewalsFail)
     {
         var search = new RankSearch(Contacts(options.Cluster), wait: null, Said.Add);
-        Keeper = new(Contacts(renewalsFail ? "another" : options.Cluster));
-        Keeper.Add(await search.AcquireAsync(earlier: null, wanted: null));
-        await Gathering.WaitAsync(Keeper, options.Discovery!.Gossip!.Value, wait: null, search.IsGathering, Said.Add, default);
-        Keeper.Start();
-        return Keeper.Leases[0].Rank;
+        ModelStore = new(Contacts(renewalsFail ? "another" : options.Cluster));
+        ModelStore.Add(await search.AcquireAsync(earlier: null, wanted: null));
+        await Gathering.WaitAsync(ModelStore, options.Discovery!.Gossip!.Value, wait: null, search.IsGathering, Said.Add, default);
+        ModelStore.Start();
+        return ModelStore.Leases[0].Rank;
     }
 
     private RunContacts Contacts(string cluster) =>

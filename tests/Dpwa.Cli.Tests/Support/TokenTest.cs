@@ -1,5 +1,5 @@
 using System.Net;
-using Dpwa.Cluster.Rendezvous;
+using Dpwa.Ranks;
 using Dpwa.Transport.Sockets;
 
 namespace Dpwa.Cli.Tests.Support;

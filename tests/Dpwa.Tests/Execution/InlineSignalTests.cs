@@ -21,7 +21,7 @@ public class InlineSignalTests
         handover.Resume();
 
         Assert.False(hasContinued);
-        await Assert.Single(host.Work)();
+        await Assert.Single(host.ContainedSteps)();
         await flow;
         Assert.True(hasContinued);
 
@@ -57,11 +57,11 @@ public class InlineSignalTests
 
     private sealed class Host : IHost
     {
-        public List<Func<ValueTask>> Work { get; } = [];
+        public List<Func<ValueTask>> ContainedSteps { get; } = [];
 
         public TimeProvider Time => TimeProvider.System;
 
-        public void Run(Func<ValueTask> work) => Work.Add(work);
+        public void Run(Func<ValueTask> work) => ContainedSteps.Add(work);
 
         public ValueTask<IDuplex> ConnectAsync(WorkerAddress peer) => throw new NotSupportedException();
     }

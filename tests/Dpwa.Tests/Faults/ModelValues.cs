@@ -1,6 +1,6 @@
 using System.Numerics.Tensors;
 using System.Runtime.InteropServices;
-using Dpwa.Run.Replicas;
+using Dpwa.Replication;
 using Dpwa.Tensors;
 using Dpwa.Tests.Support;
 

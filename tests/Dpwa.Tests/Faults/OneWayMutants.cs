@@ -1,9 +1,10 @@
+using Dpwa.FinalMerge;
 using Dpwa.Methods;
 using Dpwa.Methods.OneWay;
 using Dpwa.Methods.Sparse;
-using Dpwa.Run.Ending;
-using Dpwa.Run.Policies;
-using Dpwa.Run.Replicas;
+using Dpwa.Policies;
+using Dpwa.Reconciliation;
+using Dpwa.Replication;
 using Dpwa.Transport.Streams;
 using Dpwa.Transport.Wire;
 using Mono.Cecil;
@@ -52,7 +53,7 @@ internal static class OneWayMutants
         ["the last changes are not merged"] = ("sparse", module =>
             Argument(Method(module, typeof(MethodRunner), nameof(MethodRunner.Finish)), "takesChanges", 0)),
         ["the ledger never leaves its worker"] = ("sparse", module =>
-            Removes(Method(module, typeof(ReplicaClock), nameof(ReplicaClock.JoinLedgers)), "CopyFrom")),
+            Removes(Method(module, typeof(ReplicaHistory), nameof(ReplicaHistory.JoinLedgers)), "CopyFrom")),
         ["a push keeps its weight"] = ("gosgd", module =>
             EachResult(Method(module, typeof(GoSgd), "Push"), nameof(WeightBlock.SendToOne), 0)),
         ["a push goes to a peer without a stream"] = ("gosgd", module =>

@@ -1,5 +1,5 @@
 using Dpwa.Monitoring;
-using Dpwa.Run.Policies;
+using Dpwa.Policies;
 using Dpwa.Simulation.Machines;
 using Dpwa.Tests.Faults.Checkers;
 
@@ -109,7 +109,7 @@ internal sealed class RandomCluster
         return isFar || (filter.CanJudge && filter.TimesUsual(distance * distance) > OutlierFilter.ManyTimesUsual);
     }
 
-    private long Round(int worker) => _cluster[worker].Worker.Clock.Step;
+    private long Round(int worker) => _cluster[worker].Worker.History.Step;
 
     private void TrainUntil(int seconds, Func<string?> problem)
     {

@@ -1,7 +1,6 @@
-using Dpwa.Cluster.Membership;
 using Dpwa.Methods;
 using Dpwa.Monitoring;
-using Dpwa.Run.Progress;
+using Dpwa.Progress;
 using Dpwa.Tests.Shared;
 
 namespace Dpwa.Tests.Methods;

@@ -1,6 +1,6 @@
 using System.Diagnostics;
-using Dpwa.Run.Checkpoints;
-using Dpwa.Tests.Run.Checkpoints;
+using Dpwa.Checkpoints;
+using Dpwa.Tests.Checkpoints;
 
 namespace Dpwa.Tests.Storage;
 

@@ -5,9 +5,9 @@ internal sealed class FrozenTimeProvider : TimeProvider
 {
     public override long GetTimestamp() => 0;
 
-    public override ITimer CreateTimer(TimerCallback callback, object? state, TimeSpan dueTime, TimeSpan period) => new Standing();
+    public override ITimer CreateTimer(TimerCallback callback, object? state, TimeSpan dueTime, TimeSpan period) => new Precedence();
 
-    private sealed class Standing : ITimer
+    private sealed class Precedence : ITimer
     {
         public bool Change(TimeSpan dueTime, TimeSpan period) => true;
 

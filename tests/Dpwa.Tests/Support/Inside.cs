@@ -1,11 +1,11 @@
 using System.Runtime.CompilerServices;
-using Dpwa.Cluster.Membership;
 using Dpwa.Hosting;
+using Dpwa.Membership;
 using Dpwa.Methods.AdPsgd;
 using Dpwa.Methods.OneWay;
 using Dpwa.Methods.Pull;
-using Dpwa.Run.Policies;
-using Dpwa.Run.Replicas;
+using Dpwa.Policies;
+using Dpwa.Replication;
 using Dpwa.Transport;
 using Dpwa.Transport.Rpc;
 

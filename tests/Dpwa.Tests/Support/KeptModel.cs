@@ -1,8 +1,9 @@
 using System.Runtime.InteropServices;
-using Dpwa.Cluster.Rendezvous;
-using Dpwa.Keeping;
-using Dpwa.Run.Progress;
-using Dpwa.Run.Replicas;
+using Dpwa.Membership;
+using Dpwa.Progress;
+using Dpwa.Relays;
+using Dpwa.Relays.Store;
+using Dpwa.Replication;
 
 namespace Dpwa.Tests.Support;
 

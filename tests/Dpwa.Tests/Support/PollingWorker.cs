@@ -1,5 +1,5 @@
 using System.Runtime.InteropServices;
-using Dpwa.Cluster.Membership;
+using Dpwa.Progress;
 using Dpwa.Simulation.Machines;
 
 namespace Dpwa.Tests.Support;

@@ -1,5 +1,7 @@
-using Dpwa.Cluster.Rendezvous;
-using Dpwa.Keeping;
+using Dpwa.Membership;
+using Dpwa.Ranks;
+using Dpwa.Relays;
+using Dpwa.Relays.Store;
 using Dpwa.Simulation;
 using Dpwa.Simulation.Machines;
 using Dpwa.Tests.Shared;
@@ -52,14 +54,14 @@ internal sealed class RelayedFleet : IDisposable
 
     public PolicyOptions Policies { get; set; } = new() { OutlierFilter = false };
 
-    public ModelOffer Saved => Relay.Keeper!.Saved;
+    public ModelOffer Saved => Relay.ModelStore!.Saved;
 
     public void StartRelay()
     {
         var options = new DpwaOptions { Run = _options.Run, Discovery = new() { Gossip = RelayIndex }, LoggerFactory = Logs };
         Relay = Cluster.StartRelay(RelayIndex, options);
         if (_keeps)
-            Keeper.Start(Relay, File, Interval);
+            ModelStore.Start(Relay, File, Interval);
     }
 
     public PollingWorker Start(int rank) => Start(rank, options => options);

@@ -1,4 +1,4 @@
-using Dpwa.Run.Replicas;
+using Dpwa.Replication;
 
 namespace Dpwa.Tests.Support;
 

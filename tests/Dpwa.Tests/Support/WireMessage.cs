@@ -1,7 +1,7 @@
 using System.IO.Hashing;
 using System.Runtime.InteropServices;
-using Dpwa.Cluster.Membership;
-using Dpwa.Run.Progress;
+using Dpwa.Membership;
+using Dpwa.Progress;
 using Dpwa.Transport.Wire;
 
 namespace Dpwa.Tests.Support;
@@ -13,9 +13,9 @@ namespace Dpwa.Tests.Support;
 internal readonly record struct WireMessage
 {
     /// <summary>The size of an acceptance whose ledger is empty. A snapshot's is one byte less.</summary>
-    public const int ModelSize = Envelope.Size + StampSize + 1 + InfoSize + 2 + Envelope.ChecksumSize;
+    public const int ModelSize = Envelope.Size + RunHeaderSize + 1 + InfoSize + 2 + Envelope.ChecksumSize;
 
-    public const int StampSize = 49, InfoSize = 60;
+    public const int RunHeaderSize = 49, InfoSize = 60;
 
     // The envelope.
     public MessageType Type { get; init; }
@@ -29,7 +29,7 @@ internal readonly record struct WireMessage
     public ulong Request { get; init; }
     public ulong BodyLength { get; init; }
 
-    // The stamp.
+    // The run header.
     public RunId Run { get; init; }
     public RunTerms Terms { get; init; }
     public ulong Fingerprint { get; init; }
@@ -46,7 +46,7 @@ internal readonly record struct WireMessage
     public ushort Lineage { get; init; }
     public InitialWeights InitialWeights { get; init; }
     public double Clock { get; init; }
-    public float Work { get; init; }
+    public float ContainedSteps { get; init; }
     public float Grace { get; init; }
     public ulong Sequence { get; init; }
     public ulong AgeMicroseconds { get; init; }
@@ -82,8 +82,8 @@ internal readonly record struct WireMessage
     public static WireMessage Decode(ReadOnlySpan<byte> bytes)
     {
         Assert.Equal(EnvelopeFault.None, Envelope.TryRead(bytes, out Envelope envelope));
-        var stamp = new WireReader(bytes.Slice(Envelope.Size, envelope.StampLength));
-        var fields = new WireReader(bytes[Envelope.Size..][envelope.StampLength..envelope.ContentLength]);
+        var runHeader = new WireReader(bytes.Slice(Envelope.Size, envelope.RunHeaderLength));
+        var fields = new WireReader(bytes[Envelope.Size..][envelope.RunHeaderLength..envelope.ContentLength]);
         var message = new WireMessage
         {
             Type = envelope.Type,
@@ -95,14 +95,14 @@ internal readonly record struct WireMessage
             Incarnation = envelope.Incarnation,
             Request = envelope.Request,
             BodyLength = envelope.BodyLength,
-            Run = stamp.Fixed<RunId>(),
-            Terms = stamp.Fixed<RunTerms>(),
-            Fingerprint = stamp.Fixed<ulong>(),
-            Method = stamp.Fixed<MethodVote>(),
-            Step = stamp.Fixed<ulong>(),
-            Experiment = stamp.Fixed<uint>(),
-            Phase = stamp.Fixed<EntryPhase>(),
-            Rank = stamp.Fixed<byte>(),
+            Run = runHeader.Fixed<RunId>(),
+            Terms = runHeader.Fixed<RunTerms>(),
+            Fingerprint = runHeader.Fixed<ulong>(),
+            Method = runHeader.Fixed<MethodVote>(),
+            Step = runHeader.Fixed<ulong>(),
+            Experiment = runHeader.Fixed<uint>(),
+            Phase = runHeader.Fixed<EntryPhase>(),
+            Rank = runHeader.Fixed<byte>(),
             Action = envelope.Type == MessageType.Acceptance ? fields.Fixed<byte>() : default,
         };
         if (!message.HasModel)
@@ -115,7 +115,7 @@ internal readonly record struct WireMessage
             InitialWeights = fields.Fixed<InitialWeights>(),
             Clock = fields.Fixed<double>(),
             Step = fields.Fixed<ulong>(),
-            Work = fields.Fixed<float>(),
+            ContainedSteps = fields.Fixed<float>(),
             Grace = fields.Fixed<float>(),
             Sequence = fields.Fixed<ulong>(),
             AgeMicroseconds = fields.Fixed<ulong>(),
@@ -130,22 +130,23 @@ internal readonly record struct WireMessage
     public static byte[] Bytes<T>(T value)
         where T : unmanaged => MemoryMarshal.AsBytes(new ReadOnlySpan<T>(in value)).ToArray();
 
-    /// <summary>Returns the envelope and the content. A message without an incarnation is a tool's, and has no stamp.</summary>
+    /// <summary>Returns the envelope and the content. A message without an incarnation is a tool's, and has no run header.</summary>
     public byte[] Encode()
     {
         byte[] entry = Experiment == 0 ? [] : [.. Bytes(Experiment), (byte)Phase, Rank];
-        byte[] stamp = Incarnation == 0 ? []
+        byte[] runHeader = Incarnation == 0 ? []
             : [.. Bytes(Run), .. Bytes(Terms), .. Bytes(Fingerprint), .. Bytes(Method), .. Bytes(Step), .. entry];
         byte[] model = !HasModel ? [] :
         [
-            Notes, Loads, .. Bytes(Lineage), .. Bytes(InitialWeights), .. Bytes(Clock), .. Bytes(Step), .. Bytes(Work), .. Bytes(Grace),
+            Notes, Loads, .. Bytes(Lineage), .. Bytes(InitialWeights), .. Bytes(Clock), .. Bytes(Step), .. Bytes(ContainedSteps),
+            .. Bytes(Grace),
             .. Bytes(Sequence), .. Bytes(AgeMicroseconds), .. Bytes(Loss),
         ];
-        byte[] content = [.. stamp, .. Type == MessageType.Acceptance ? Bytes(Action) : [], .. model, .. Rest ?? DefaultRest];
+        byte[] content = [.. runHeader, .. Type == MessageType.Acceptance ? Bytes(Action) : [], .. model, .. Rest ?? DefaultRest];
         byte[] envelope =
         [
             .. "DPWA"u8, 27, (byte)Type, (byte)Reason, (byte)Fault, .. Bytes(HasDuplicateName),
-            (byte)stamp.Length, .. Bytes((ushort)content.Length),
+            (byte)runHeader.Length, .. Bytes((ushort)content.Length),
             .. Bytes(Cluster), .. Bytes(Sender), .. Bytes(Receiver), .. Bytes(Incarnation), .. Bytes(Request), .. Bytes(BodyLength),
         ];
         return [.. WithChecksum(envelope), .. WithChecksum(content)];

@@ -1,5 +1,5 @@
 using CsCheck;
-using Dpwa.Run.Replicas;
+using Dpwa.Replication;
 using Dpwa.Tensors;
 using Dpwa.Transport.Wire;
 

@@ -1,6 +1,6 @@
 using System.Runtime.InteropServices;
 using Dpwa.Cli.Watch;
-using Dpwa.Run.Replicas;
+using Dpwa.Replication;
 using Dpwa.Tensors;
 using Dpwa.Tests.Support;
 

@@ -1,5 +1,5 @@
 using System.Reflection;
-using Dpwa.Run.Replicas;
+using Dpwa.Replication;
 using Dpwa.Tests.Shared;
 using TorchSharp;
 using TorchSharp.Modules;
@@ -136,7 +136,7 @@ public sealed class ResumeTests : IDisposable
 
             using Tensor random = torch.random.get_rng_state();
             bits.Write(random.bytes);
-            WorkerState worker = Worker.Connection.Worker.ExportState();
+            CheckpointState worker = Worker.Connection.Worker.ExportState();
             bits.Write(BitConverter.GetBytes(worker.Clock));
             bits.Write(BitConverter.GetBytes(worker.Step));
             return bits.ToArray();

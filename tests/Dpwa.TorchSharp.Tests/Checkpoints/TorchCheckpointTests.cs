@@ -1,5 +1,5 @@
 using System.Diagnostics;
-using Dpwa.Run.Checkpoints;
+using Dpwa.Checkpoints;
 using Dpwa.Simulation.Machines;
 using Dpwa.Tests.Shared;
 using Dpwa.TorchSharp.Tests.Support;

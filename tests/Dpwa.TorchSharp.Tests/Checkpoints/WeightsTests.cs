@@ -1,4 +1,4 @@
-using Dpwa.Run.Checkpoints;
+using Dpwa.Checkpoints;
 using Dpwa.Tests.Shared;
 using Dpwa.TorchSharp.Tests.Support;
 using TorchSharp;

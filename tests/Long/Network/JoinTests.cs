@@ -1,5 +1,5 @@
 using Dpwa.Cli.Tests.Support;
-using Dpwa.Cluster.Rendezvous;
+using Dpwa.Ranks;
 using static Dpwa.Long.Tests.Network.Users;
 
 namespace Dpwa.Long.Tests.Network;

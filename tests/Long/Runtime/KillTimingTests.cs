@@ -1,4 +1,4 @@
-using Dpwa.Tests.Run.Ending;
+using Dpwa.Tests.FinalMerge;
 using Dpwa.Tests.Storage;
 
 namespace Dpwa.Long.Tests.Runtime;

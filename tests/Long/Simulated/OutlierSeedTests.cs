@@ -1,5 +1,5 @@
 using Dpwa.Monitoring;
-using Dpwa.Tests.Run.Policies;
+using Dpwa.Tests.Policies;
 using Dpwa.Tests.Support;
 
 namespace Dpwa.Long.Tests.Simulated;

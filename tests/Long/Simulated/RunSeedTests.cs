@@ -1,4 +1,4 @@
-using Dpwa.Tests.Run;
+using Dpwa.Tests.Runs;
 
 namespace Dpwa.Long.Tests.Simulated;
 

@@ -1,8 +1,8 @@
 using System.Numerics.Tensors;
 using Dpwa.Monitoring;
-using Dpwa.Run.Progress;
-using Dpwa.Run.StateTransfer;
+using Dpwa.Progress;
 using Dpwa.Simulation;
+using Dpwa.StateTransfer;
 using Dpwa.Tests.Support;
 using Dpwa.Tests.Tensors.Staging;
 using Dpwa.Transport;

@@ -1,4 +1,4 @@
-using Dpwa.Cluster.Discovery;
+using Dpwa.Discovery;
 using Dpwa.Peers;
 
 namespace Dpwa.Long.Tests.Simulated;

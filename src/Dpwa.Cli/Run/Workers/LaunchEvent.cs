@@ -1,7 +1,7 @@
 using Dpwa.Cli.Join;
 using Dpwa.Cli.Run.Machine;
 using Dpwa.Cli.Watch;
-using Dpwa.Cluster.Rendezvous;
+using Dpwa.Ranks;
 using Microsoft.Extensions.Logging;
 
 namespace Dpwa.Cli.Run.Workers;

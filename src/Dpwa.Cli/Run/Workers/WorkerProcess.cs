@@ -4,8 +4,8 @@ using System.Text;
 using Dpwa.Cli.Output;
 using Dpwa.Cli.Run.Machine;
 using Dpwa.Cli.Run.Processes;
-using Dpwa.Cluster.Rendezvous;
 using Dpwa.Hosting;
+using Dpwa.Ranks;
 
 namespace Dpwa.Cli.Run.Workers;
 

@@ -1,5 +1,5 @@
 using Dpwa.Execution;
-using Dpwa.Run.Policies;
+using Dpwa.Policies;
 using Dpwa.Transport;
 
 namespace Dpwa.Methods.AdPsgd;

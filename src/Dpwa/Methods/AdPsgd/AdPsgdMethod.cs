@@ -1,8 +1,8 @@
+using Dpwa.Join;
 using Dpwa.Methods.Pairwise;
 using Dpwa.Monitoring;
-using Dpwa.Run.Policies;
-using Dpwa.Run.Replicas;
-using Dpwa.Run.StateTransfer;
+using Dpwa.Policies;
+using Dpwa.Replication;
 using Dpwa.Tensors.Staging;
 using Dpwa.Transport;
 using Dpwa.Transport.Wire;
@@ -41,7 +41,7 @@ internal sealed class AdPsgdMethod : IMethod
         _live = parts.Live;
         _replica = parts.Replica;
         Swaps = new(
-            parts.Context, parts.Transport, _replica, parts.Clock, parts.Policies, parts.Comparison, parts.Decisions, parts.Results,
+            parts.Context, parts.Transport, _replica, parts.History, parts.Policies, parts.Comparison, parts.Decisions, parts.Results,
             parts.Entry, new SwapTimes(parts.Context, parts.Policies));
         Exchange = new(parts.Context, parts.Transport, Swaps, parts.Contacts, parts.ExchangeEnded);
         _hasExchanged = () => !Exchange.IsUnderWay;

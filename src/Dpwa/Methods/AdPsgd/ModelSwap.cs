@@ -1,12 +1,14 @@
 using System.Runtime.CompilerServices;
-using Dpwa.Cluster.Membership;
 using Dpwa.Execution;
+using Dpwa.Join;
+using Dpwa.Membership;
 using Dpwa.Methods.Pairwise;
 using Dpwa.Peers;
-using Dpwa.Run.Policies;
-using Dpwa.Run.Progress;
-using Dpwa.Run.Replicas;
-using Dpwa.Run.StateTransfer;
+using Dpwa.Policies;
+using Dpwa.Progress;
+using Dpwa.Reconciliation;
+using Dpwa.Replication;
+using Dpwa.StateTransfer;
 using Dpwa.Transport;
 using Dpwa.Transport.Wire;
 
@@ -17,8 +19,8 @@ namespace Dpwa.Methods.AdPsgd;
 /// half-way: <c>s_i ← s_i + ½(ŝ_j − ŝ_i)</c> and <c>s_j ← s_j + ½(ŝ_i − ŝ_j)</c>.
 /// </summary>
 internal sealed class ModelSwap(
-    WorkerContext context, ITransport transport, Replica replica, ReplicaClock clock, WorkerPolicies policies, ModelComparison comparison,
-    DecisionLog decisions, StepResults results, RunEntry entry, SwapTimes times) : IExchange
+    WorkerContext context, ITransport transport, Replica replica, ReplicaHistory history, WorkerPolicies policies,
+    ModelComparison comparison, DecisionLog decisions, StepResults results, RunEntry entry, SwapTimes times) : IExchange
 {
     private static readonly Pool<Ledger> Ledgers = new(static () => new());
 
@@ -73,7 +75,7 @@ internal sealed class ModelSwap(
 
             ICall call = answer.Call!;
             var accepted = Acceptance.Read(call, ledger);
-            RunStamp.RequireModel(call, replica.Layout);
+            RunHeader.RequireModel(call, replica.Layout);
             _active.Accepted(call);
             return await SwapAsync(call, new(accepted.Counterpart), own, new(accepted.Model, ledger), began, isOwn: true)
                 .ConfigureAwait(false);
@@ -160,12 +162,12 @@ internal sealed class ModelSwap(
         if (!isConfirmed)
             return new(FailureKind.Checksum, $"{call.PeerName} could not use the parameters: they were corrupted in transit");
 
-        ModelInfo before = clock.Info;
+        ModelInfo before = history.Info;
         OutlierEvidence evidence = comparison.EvidenceFor(theirs.Model, call.Message.Sender);
         CommitResult result = replica.Commit(plan, incoming, theirs.Model, theirs.Ledger, own, evidence);
         Decided?.Invoke(theirs.Model, own, result.Outcome);
         Note(call, theirs.Model, plan, result, began, isOwn);
-        decisions.Exchanged(plan, before, theirs.Model, result, DiscardedWork.Of(own.Ledger, theirs.Ledger));
+        decisions.Exchanged(plan, before, theirs.Model, result, DiscardedSteps.Of(own.Ledger, theirs.Ledger));
         if (result.IsApplied)
             Applied?.Invoke();
         return default;
@@ -189,14 +191,14 @@ internal sealed class ModelSwap(
     {
         if (result.Outcome is CommitOutcome.Rejected or CommitOutcome.AppliedToOutlier)
             policies.Disturbed();
-        call.Record?.MetInStep = clock.Step;
+        call.Record?.MetInStep = history.Step;
         call.Record?.SwapSeconds = (float)(context.Now - began).TotalSeconds;
         if (result.IsApplied)
         {
             policies.Averaged(theirs, call.Record?.Estimate.Step);
             if (plan.Action == ExchangeAction.Adopt)
             {
-                clock.Grace = WorkSince(began, call);
+                history.Grace = StepsSince(began, call);
                 entry.BeginFetch(call.Message.Sender);
             }
 
@@ -210,7 +212,7 @@ internal sealed class ModelSwap(
     }
 
     /// <summary>Estimates the steps that the workers have taken during an exchange.</summary>
-    private double WorkSince(TimeSpan began, ICall call)
+    private double StepsSince(TimeSpan began, ICall call)
     {
         TimeSpan step = call.Record?.Estimate.Step ?? policies.StepTime;
         if (step <= TimeSpan.Zero)
@@ -219,5 +221,5 @@ internal sealed class ModelSwap(
     }
 
     private ModelInfo Describe(Snapshot own, PeerRecord peer) =>
-        policies.Annotate(clock.InfoOf(own, context.Now) with { Rejects = peer.IsRejected }, clock.Step);
+        policies.Annotate(history.InfoOf(own, context.Now) with { Rejects = peer.IsRejected }, history.Step);
 }

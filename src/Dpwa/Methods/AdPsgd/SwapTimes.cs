@@ -1,6 +1,6 @@
 using Dpwa.Execution;
 using Dpwa.Monitoring;
-using Dpwa.Run.Policies;
+using Dpwa.Policies;
 
 namespace Dpwa.Methods.AdPsgd;
 

@@ -1,5 +1,5 @@
-using Dpwa.Run.Progress;
-using Dpwa.Run.Replicas;
+using Dpwa.Progress;
+using Dpwa.Replication;
 using Dpwa.Tensors.Staging;
 
 namespace Dpwa.Methods.AdPsgd;
@@ -49,8 +49,8 @@ internal sealed class SyncJob : IDeviceJob
     public ReadOnlySpan<DeviceTransfer> Begin()
     {
         if (_target is not null)
-            _parts.Clock.MergeIntoLive(_target.Ledger);
-        _parts.Clock.LiveLedger(_ledger);
+            _parts.History.MergeIntoLive(_target.Ledger);
+        _parts.History.LiveLedger(_ledger);
         _loss = _parts.Live.Loss;
         return _target is null ? _readOnly : _correctAndRead;
     }

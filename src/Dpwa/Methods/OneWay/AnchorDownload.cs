@@ -1,10 +1,11 @@
 using Dpwa.Execution;
+using Dpwa.Join;
 using Dpwa.Monitoring;
 using Dpwa.Peers;
-using Dpwa.Run.Policies;
-using Dpwa.Run.Progress;
-using Dpwa.Run.Replicas;
-using Dpwa.Run.StateTransfer;
+using Dpwa.Progress;
+using Dpwa.Reconciliation;
+using Dpwa.Replication;
+using Dpwa.StateTransfer;
 using Dpwa.Transport;
 using Dpwa.Transport.Wire;
 
@@ -36,7 +37,7 @@ internal sealed class AnchorDownload(MethodParts parts, MethodRunner runner, Mis
     private PeerRecord? _backOffPeer;
 
     private bool _hasReplaced;
-    private DiscardedWork _discarded;
+    private DiscardedSteps _discarded;
 
     public bool IsActive => _current is not null;
 
@@ -79,7 +80,7 @@ internal sealed class AnchorDownload(MethodParts parts, MethodRunner runner, Mis
         {
             if (!IsActive)
                 return null;
-            if (!HasStartOfSource(theirs) || _ledger.WorkUnknownTo(ledger) > slack)
+            if (!HasStartOfSource(theirs) || _ledger.StepsUnknownTo(ledger) > slack)
                 return default(Reception);
             Reception reception = runner.Receive(theirs.Sender, messages);
             if (reception is { IsMalformed: false, TimesUsual: 0 })
@@ -138,7 +139,7 @@ internal sealed class AnchorDownload(MethodParts parts, MethodRunner runner, Mis
     /// <summary>Runs a download during the training, and reports its outcome.</summary>
     private async Task CatchUpAsync(PeerRecord peer, DownloadRequest request)
     {
-        ModelInfo own = parts.Clock.Info;
+        ModelInfo own = parts.History.Info;
         TimeSpan began = _context.Now;
         Response<ModelInfo> copied = await RunAsync(peer, request).ConfigureAwait(false);
         if (copied.IsSuccess)
@@ -172,8 +173,9 @@ internal sealed class AnchorDownload(MethodParts parts, MethodRunner runner, Mis
     {
         if (!isShared)
             return false;
-        ModelInfo own = parts.Clock.Info;
-        if (!own.Version.InitialWeights.DifferFrom(source.Version.InitialWeights) || Math.Max(own.Work, source.Work) > Slack)
+        ModelInfo own = parts.History.Info;
+        bool haveJustStarted = Math.Max(own.ContainedSteps, source.ContainedSteps) <= Slack;
+        if (!haveJustStarted || !own.Version.InitialWeights.DifferFrom(source.Version.InitialWeights))
             return false;
 
         // The tensors that are not copied lack the source's first steps.
@@ -234,8 +236,9 @@ internal sealed class AnchorDownload(MethodParts parts, MethodRunner runner, Mis
         {
             if (!HasStartOfSource(helper))
                 return false;
-            bool isAsComplete = ledger.MissingSamples <= _ledger.MissingSamples + _ledger.Tolerance && ledger.Work > _ledger.Work - slack;
-            return isAsComplete && _ledger.WorkUnknownTo(ledger) <= slack;
+            bool isAsComplete = ledger.MissingSamples <= _ledger.MissingSamples + _ledger.Tolerance
+                && ledger.ContainedSteps > _ledger.ContainedSteps - slack;
+            return isAsComplete && _ledger.StepsUnknownTo(ledger) <= slack;
         }
     }
 
@@ -263,15 +266,15 @@ internal sealed class AnchorDownload(MethodParts parts, MethodRunner runner, Mis
 
     private bool IsAhead(Ledger copy)
     {
-        Ledger own = parts.Clock.SharedLedger(new());
-        if (copy.Work > own.Work)
+        Ledger own = parts.History.SharedLedger(new());
+        if (copy.ContainedSteps > own.ContainedSteps)
             return true;
-        return copy.WorkUnknownTo(own) > 0 && !Reunion.HasOvertaken(own, copy);
+        return copy.StepsUnknownTo(own) > 0 && !Reunion.HasOvertaken(own, copy);
     }
 
     private bool IsWorthAdopting(DownloadedModel model)
     {
-        ModelInfo own = parts.Clock.Info;
+        ModelInfo own = parts.History.Info;
         if (own.Step == 0 || IsModelLost || parts.LastSaver is not null)
             return true;
 
@@ -293,7 +296,7 @@ internal sealed class AnchorDownload(MethodParts parts, MethodRunner runner, Mis
         // The last fragments lack what the source has missed, even if this worker has received it.
         if (_ledger.Plan == model.Ledger.Plan)
             _ledger.Gaps.UnionWith(model.Ledger.Gaps);
-        _discarded = DiscardedWork.Of(parts.Clock.LiveLedger(new()), _ledger);
+        _discarded = DiscardedSteps.Of(parts.History.LiveLedger(new()), _ledger);
         Response<ModelInfo> result = parts.Transfer.Adopt(isShared ? model with { Ledger = _ledger } : model);
         if (!result.IsSuccess)
             return result;

@@ -1,7 +1,7 @@
 using Dpwa.Execution;
 using Dpwa.Peers;
-using Dpwa.Run.Progress;
-using Dpwa.Run.Replicas;
+using Dpwa.Progress;
+using Dpwa.Replication;
 using Dpwa.Tensors;
 using Dpwa.Transport.Wire;
 
@@ -35,7 +35,7 @@ internal sealed class AnchorFollower(WorkerContext context, OneWayMethod method)
     /// <summary>The ledger of the current packet.</summary>
     private readonly Ledger _packetLedger = new();
     private Target? _target;
-    private ReplicaClock? _clock;
+    private ReplicaHistory? _history;
     private long _bytesLeftToHold;
     private double _cycleEndsAt;
     private volatile bool _isIntact;
@@ -66,14 +66,14 @@ internal sealed class AnchorFollower(WorkerContext context, OneWayMethod method)
     }
 
     /// <summary>Applies all packets from now on, and counts their work in the clock of the complete copy.</summary>
-    public void Follow(ReplicaClock clock)
+    public void Follow(ReplicaHistory history)
     {
         lock (_lock)
         {
-            _clock = clock;
-            clock.IsSparse = true;
+            _history = history;
+            history.IsSparse = true;
             if (_target is not null)
-                clock.MergeIntoShared(_contents);
+                history.MergeIntoShared(_contents);
             Release(static _ => true);
 
             // The changes so far were measured against memory that had not arrived yet.
@@ -88,7 +88,7 @@ internal sealed class AnchorFollower(WorkerContext context, OneWayMethod method)
         {
             _isIntact = false;
             _target = null;
-            _clock = null;
+            _history = null;
             Release(static _ => true);
         }
     }
@@ -109,7 +109,7 @@ internal sealed class AnchorFollower(WorkerContext context, OneWayMethod method)
             if (!_isIntact)
                 return;
 
-            bool isDownloading = _clock is null;
+            bool isDownloading = _history is null;
             bool isAccepted = isDownloading ? TryHold(origin, packet) : TryApply(origin, packet);
             if (!isAccepted)
                 Stop();
@@ -134,7 +134,7 @@ internal sealed class AnchorFollower(WorkerContext context, OneWayMethod method)
         var filter = new ChangeFilter(isOn: true, anchor.Layout.Tensors.Length, largestWeight: float.MaxValue);
 
         // There are no live weights, and a block that waits for a reset drops their changes.
-        var changes = new PendingChanges(blocks, new LaneMap(Count: 1, StripeBits: 0));
+        var changes = new PendingChanges(blocks, new StripeMap(Count: 1, StripeBits: 0));
         for (int block = 0; block < blocks.Length; block++)
             changes.Reset(block);
         method.Reset(blocks.Length);
@@ -178,14 +178,14 @@ internal sealed class AnchorFollower(WorkerContext context, OneWayMethod method)
             return false;
 
         _heard.Steps[origin.Counter] = Math.Max(_heard.Steps[origin.Counter], _packetLedger.Steps[origin.Counter]);
-        if (_clock is null)
+        if (_history is null)
         {
             _contents.AddUnsentOf(_packetLedger, theirs.NewSteps);
             return true;
         }
 
-        _clock.Received(theirs, _packetLedger, workers: int.MaxValue);
-        _clock.JoinedLate((long)_clock.Version.Clock);
+        _history.Received(theirs, _packetLedger, workers: int.MaxValue);
+        _history.JoinedLate((long)_history.Version.Clock);
         if (theirs.Clock >= _cycleEndsAt)
         {
             _target.Filter.EndCycle(typical: 0);

@@ -12,7 +12,7 @@ namespace Dpwa.Methods.OneWay;
 /// A block that collects too many updates is <i>crowded</i>, and takes the dense form <c>x ← factor·x + addition</c>. So a worker keeps its
 /// progress in bounded memory, however slow it is.
 /// </remarks>
-/// <param name="spare">The memory of its lane that is not in use.</param>
+/// <param name="spare">The memory of its stripe that is not in use.</param>
 internal sealed class BlockChange(SpareMemory spare)
 {
     private readonly List<UpdateChunk> _chunks = [];
@@ -214,7 +214,7 @@ internal sealed class BlockChange(SpareMemory spare)
     }
 }
 
-/// <summary>The memory that a lane reuses, so that a warm step allocates nothing.</summary>
+/// <summary>The memory that a stripe reuses, so that a warm step allocates nothing.</summary>
 internal sealed class SpareMemory
 {
     public Stack<BlockChange> Changes { get; } = [];

@@ -140,7 +140,7 @@ internal sealed class BlockStaging
             }
 
             _live.Open(plan);
-            _runner.Lanes.ForEach(_part, action);
+            _runner.LockStripes.ForEach(_part, action);
             if (next == blocks.Length)
                 _live.Samples.RecordCorrection(_live.Samples.ReadSamples(_live.Parameters));
             _live.Close();

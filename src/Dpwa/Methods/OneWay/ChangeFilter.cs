@@ -7,7 +7,7 @@ namespace Dpwa.Methods.OneWay;
 /// Finds diverging workers among one-way messages, and in this worker's own updates. A change of a block is an outlier if it is many times
 /// the largest one that its tensor usually sees, and large relative to the block's weights.
 /// </summary>
-/// <remarks>Time is counted in <i>cycles</i>, in which this worker or its peers visit every block. All lanes share it.</remarks>
+/// <remarks>Time is counted in <i>cycles</i>, in which this worker or its peers visit every block. All stripes share it.</remarks>
 internal sealed class ChangeFilter(bool isOn, int tensors, float largestWeight = 0)
 {
     /// <summary>The source that stands for this worker. Other sources are the IDs of peers.</summary>

@@ -1,8 +1,8 @@
 using System.Net;
 using Dpwa.Execution;
 using Dpwa.Peers;
-using Dpwa.Run.Policies;
-using Dpwa.Run.Progress;
+using Dpwa.Progress;
+using Dpwa.Reconciliation;
 using Dpwa.Transport;
 
 namespace Dpwa.Methods.OneWay;
@@ -37,7 +37,7 @@ internal sealed class CopyDecision(MethodParts parts, MissedStart start, bool sh
     public double StepsPerCopy => _stepsPerCopy;
 
     /// <summary>Records that a peer's model has just replaced one that this worker had trained.</summary>
-    public void Copied() => Volatile.Write(ref _workOfLastCopy, parts.Clock.Work);
+    public void Copied() => Volatile.Write(ref _workOfLastCopy, parts.History.ContainedSteps);
 
     /// <summary>Counts a packet that has been applied. The links are measured only then, because an outage makes them look slow.</summary>
     public void Applied(INeighbors neighbors)
@@ -60,7 +60,7 @@ internal sealed class CopyDecision(MethodParts parts, MissedStart start, bool sh
         if (parts.Context.Options.MaxUpload is null && parts.Context.Peers.Find(peer.Sender)?.Host == IPAddress.Loopback.ToString())
             return false;
 
-        ModelInfo own = parts.Clock.Info;
+        ModelInfo own = parts.History.Info;
         bool isComparable = (own.Version.InitialWeights == default) == (peer.Version.InitialWeights == default);
         if (!isComparable || own.Version.InitialWeights.DifferFrom(peer.Version.InitialWeights))
             return false;
@@ -70,8 +70,8 @@ internal sealed class CopyDecision(MethodParts parts, MissedStart start, bool sh
             return false;
 
         // In a short run, the learning rate would decay before the two models agree.
-        double missed = peer.Work - own.Work;
-        if (missed > MaxMissedPlan * parts.PlannedWork())
+        double missed = peer.ContainedSteps - own.ContainedSteps;
+        if (missed > MaxMissedPlan * parts.PlannedSteps())
             return false;
         return missed <= Staleness.SlackOf(parts.Comparison.Pace, parts.Context.Options);
     }
@@ -85,7 +85,7 @@ internal sealed class CopyDecision(MethodParts parts, MissedStart start, bool sh
     {
         PeerRecord? sender = parts.Context.Peers.Record(theirs.Sender);
         int ignored = sender?.IgnoredPackets ?? 0;
-        Ledger ledger = parts.Clock.SharedLedger(Ledgers.Rent());
+        Ledger ledger = parts.History.SharedLedger(Ledgers.Rent());
         ExchangeAction action = Staleness.DecideOneWay(
             new(own.Version, ledger), new(theirs.Version, theirLedger), parts.Comparison.Pace, parts.Context.Options, ignored);
 
@@ -112,7 +112,7 @@ internal sealed class CopyDecision(MethodParts parts, MissedStart start, bool sh
     private bool IsWorthCopy(Ledger own, Ledger peer)
     {
         // The steps during a download are discarded, so they are its cost.
-        long gap = peer.WorkUnknownTo(own);
+        long gap = peer.StepsUnknownTo(own);
         if (gap < _stepsPerCopy)
             return false;
         long copied = Volatile.Read(ref _workOfLastCopy);
@@ -121,9 +121,9 @@ internal sealed class CopyDecision(MethodParts parts, MissedStart start, bool sh
 
         // A link that has failed again since the last copy will probably undo the next one too. But if the peer lacks even the work
         // in that copy, this is still the same outage, after which several groups meet in turn.
-        long apart = own.WorkUnknownTo(peer);
+        long apart = own.StepsUnknownTo(peer);
         bool hasSlept = apart < Staleness.FewSteps;
-        bool isSameOutage = apart > own.Work - copied + Staleness.FewSteps;
+        bool isSameOutage = apart > own.ContainedSteps - copied + Staleness.FewSteps;
         return hasSlept || isSameOutage;
     }
 }

@@ -1,7 +1,8 @@
-using Dpwa.Cluster.Membership;
 using Dpwa.Execution;
+using Dpwa.Membership;
 using Dpwa.Monitoring;
-using Dpwa.Run.Policies;
+using Dpwa.Policies;
+using Dpwa.Progress;
 using Dpwa.Transport;
 
 namespace Dpwa.Methods.OneWay;
@@ -22,7 +23,7 @@ internal sealed class FastLinkAdvice(WorkerContext context, Heartbeats heartbeat
             return;
 
         // Sparse gossip loses much more with non-IID data, so AD-PSGD is then the better method as long as it keeps up at all.
-        bool hasOwnData = heartbeats.Stamp.Terms.Data == DataKind.Own;
+        bool hasOwnData = heartbeats.Header.Terms.Data == DataKind.Own;
         double allowedSteps = hasOwnData ? MethodChoice.MaxStepsPerSwap : 1;
         double bytesPerSecond = Math.Min(neighbors.BottleneckRate(), context.Options.MaxUploadBytesPerSecond ?? double.MaxValue);
         bool isFast = context.PayloadBytes <= bytesPerSecond * allowedSteps * ShortestStep().TotalSeconds;

@@ -1,9 +1,9 @@
 using System.Runtime.CompilerServices;
 using System.Runtime.ExceptionServices;
+using Dpwa.FinalMerge;
 using Dpwa.Monitoring;
-using Dpwa.Run.Ending;
-using Dpwa.Run.Policies;
-using Dpwa.Run.Replicas;
+using Dpwa.Policies;
+using Dpwa.Replication;
 using Dpwa.Tensors;
 using Dpwa.Transport;
 using Dpwa.Transport.Wire;
@@ -17,7 +17,8 @@ namespace Dpwa.Methods.OneWay;
 /// <remarks>
 /// <para>
 /// The anchor is the copy of the model that the method shares. The worker's true weights are the live model with the pending changes
-/// applied. Each operation on a block keeps the two consistent, so it locks only the block's lane. Replacing the anchor locks all lanes.
+/// applied. Each operation on a block keeps the two consistent, so it locks only the block's stripe. Replacing the anchor locks all
+/// stripes.
 /// </para>
 /// <para>
 /// A run starts with <see cref="Begin"/> or <see cref="Adopt"/>. Each step calls <see cref="PlanRound"/>, <see cref="BeginRound"/>,
@@ -57,23 +58,23 @@ internal sealed class MethodRunner
     public MethodRunner(MethodParts parts, OneWayMethod method, bool sharesAnchor)
     {
         ParameterLayout layout = parts.Replica.Layout;
-        var lanes = LaneMap.For(method, layout.Blocks.Length);
+        var stripes = StripeMap.For(method, layout.Blocks.Length);
         var random = new Random(parts.Context.Peers.NextRandom(int.MaxValue));
         _parts = parts;
         _method = method;
         _sharesAnchor = sharesAnchor;
         Blocks = layout.Blocks;
-        _pending = new(Blocks, lanes);
+        _pending = new(Blocks, stripes);
         _filter = new(parts.Context.Options.Policies.OutlierFilter, layout.Tensors.Length);
         _cycles = new(parts.Replica, _filter);
         _publisher = new(parts);
         _schedule = new(Blocks, Math.Max(1, method.VisitInterval), first: random.Next(Blocks.Length));
-        Lanes = new(parts.Context, lanes, () => new(_pending, _filter, _publisher, parts.Context.Peers, new(random.Next())));
+        LockStripes = new(parts.Context, stripes, () => new(_pending, _filter, _publisher, parts.Context.Peers, new(random.Next())));
     }
 
     public Piece[] Blocks { get; }
 
-    public Lanes Lanes { get; }
+    public LockStripes LockStripes { get; }
 
     /// <summary>Whether the worker has a whole anchor. It has none before its first step, while it copies one, and after the run.</summary>
     public bool HasAnchor => _hasWholeAnchor;
@@ -123,7 +124,7 @@ internal sealed class MethodRunner
     /// <summary>Takes over the lease of an anchor that equals the live model.</summary>
     public void Begin(Snapshot anchor)
     {
-        using Lanes.Scope all = Lanes.EnterAll();
+        using LockStripes.Scope all = LockStripes.EnterAll();
         Replace(anchor, isWhole: true);
         for (int block = 0; block < Blocks.Length; block++)
             _pending.Remove(block);
@@ -132,7 +133,7 @@ internal sealed class MethodRunner
     /// <summary>Records that a range of a peer's anchor has arrived. Messages change the blocks that are complete from now on.</summary>
     public void Arrived(Snapshot anchor, ByteRange range)
     {
-        using Lanes.Scope all = Lanes.EnterAll();
+        using LockStripes.Scope all = LockStripes.EnterAll();
         if (anchor != _anchor)
         {
             ResetAll();
@@ -149,7 +150,7 @@ internal sealed class MethodRunner
     /// <summary>Records that all of a peer's anchor has arrived, so that the live model is reset to it.</summary>
     public void Adopt()
     {
-        using Lanes.Scope all = Lanes.EnterAll();
+        using LockStripes.Scope all = LockStripes.EnterAll();
         _hasWholeAnchor = _anchor is not null;
         _hasFoundNotFinite = false;
     }
@@ -157,7 +158,7 @@ internal sealed class MethodRunner
     /// <summary>Gives up the anchor, and returns its lease; null if there is none.</summary>
     public Snapshot? Release()
     {
-        using Lanes.Scope all = Lanes.EnterAll();
+        using LockStripes.Scope all = LockStripes.EnterAll();
         Snapshot? anchor = _anchor;
         _anchor = null;
         _hasWholeAnchor = false;
@@ -168,14 +169,14 @@ internal sealed class MethodRunner
     /// <summary>Marks a block for a reset to the anchor.</summary>
     public void Reset(int block)
     {
-        using (Lanes.Enter(block))
+        using (LockStripes.Enter(block))
             _pending.Reset(block);
     }
 
     /// <summary>Marks the whole model for a reset to the anchor.</summary>
     public void ResetAll()
     {
-        using Lanes.Scope all = Lanes.EnterAll();
+        using LockStripes.Scope all = LockStripes.EnterAll();
         for (int block = 0; block < Blocks.Length; block++)
             _pending.Reset(block);
         _hasFoundNotFinite = false;
@@ -184,7 +185,7 @@ internal sealed class MethodRunner
     /// <inheritdoc cref="PendingChanges.Trim"/>
     public void Trim()
     {
-        using Lanes.Scope all = Lanes.EnterAll();
+        using LockStripes.Scope all = LockStripes.EnterAll();
         _pending.Trim();
     }
 
@@ -233,7 +234,7 @@ internal sealed class MethodRunner
     /// <returns>true if the elements have changed; otherwise, false.</returns>
     public bool Update(int block, Span<byte> elements, bool visits)
     {
-        using (Lanes.Enter(block))
+        using (LockStripes.Enter(block))
         {
             bool hasChanged = Apply(block, elements);
             if (visits)
@@ -250,7 +251,7 @@ internal sealed class MethodRunner
     /// </summary>
     public void VisitCopy(int block, Span<byte> copy)
     {
-        using (Lanes.Enter(block))
+        using (LockStripes.Enter(block))
         {
             _pending[block]?.ApplyTo(copy);
             Visit(block, copy, isLive: false);
@@ -260,7 +261,7 @@ internal sealed class MethodRunner
     /// <summary>Hands the pending changes of a block to a device, unless they do not fit. Returns false in that case.</summary>
     public bool TryHandOver(int block, Func<int, BlockChange, bool> tryTake)
     {
-        using (Lanes.Enter(block))
+        using (LockStripes.Enter(block))
         {
             if (_pending[block] is not { } change)
                 return true;
@@ -276,7 +277,7 @@ internal sealed class MethodRunner
     {
         Span<byte> copy = stackalloc byte[elements.Length];
         elements.CopyTo(copy);
-        using (Lanes.Enter(block))
+        using (LockStripes.Enter(block))
         {
             _pending[block]?.ApplyTo(copy);
             return TryMeasure(block, copy, out _)?.Norms.Residual.Squared ?? 0;
@@ -294,7 +295,7 @@ internal sealed class MethodRunner
     {
         Span<byte> copy = stackalloc byte[elements.Length];
         elements.CopyTo(copy);
-        using (Lanes.Enter(index))
+        using (LockStripes.Enter(index))
         {
             if (takesChanges)
                 _pending[index]?.ApplyTo(copy);
@@ -312,7 +313,7 @@ internal sealed class MethodRunner
         long before = _publisher.BytesSent;
         for (int index = 0; index < Blocks.Length; index++)
         {
-            using (Lanes.Enter(index))
+            using (LockStripes.Enter(index))
             {
                 if (!_hasWholeAnchor)
                     return false;
@@ -342,7 +343,7 @@ internal sealed class MethodRunner
         for (; !messages.Rest.IsEmpty; count++)
         {
             ReadOnlySpan<byte> message = PacketFormat.ReadMessage(ref messages, Blocks.Length, out int index);
-            using (Lanes.Enter(index))
+            using (LockStripes.Enter(index))
             {
                 if (_anchor is null || generation != _generation)
                     return reception with { IsApplied = false };
@@ -491,7 +492,7 @@ internal sealed class MethodRunner
 
     private WeightBlock Select(int index, ulong source)
     {
-        WeightBlock block = Lanes[index];
+        WeightBlock block = LockStripes[index];
         block.Select(_anchor!, Residual, index, source);
         return block;
     }

@@ -1,5 +1,5 @@
-using Dpwa.Run.Policies;
-using Dpwa.Run.Progress;
+using Dpwa.Progress;
+using Dpwa.Reconciliation;
 using Dpwa.Transport;
 
 namespace Dpwa.Methods.OneWay;

@@ -1,9 +1,9 @@
 using Dpwa.Execution;
+using Dpwa.FinalMerge;
+using Dpwa.Join;
 using Dpwa.Monitoring;
-using Dpwa.Run.Ending;
-using Dpwa.Run.Policies;
-using Dpwa.Run.Replicas;
-using Dpwa.Run.StateTransfer;
+using Dpwa.Reconciliation;
+using Dpwa.Replication;
 using Dpwa.Transport;
 using Dpwa.Transport.Wire;
 
@@ -62,7 +62,7 @@ internal sealed class OneWayHost : IMethod
         Name = method.Name;
         _sharesAnchor = sharesAnchor;
         _runner = new(parts, method, sharesAnchor);
-        parts.Clock.IsSparse = sharesAnchor;
+        parts.History.IsSparse = sharesAnchor;
         _staging = new(parts, _runner);
         _advice = sharesAnchor ? new FastLinkAdvice(parts.Context, parts.Heartbeats, parts.Policies) : null;
 
@@ -77,7 +77,7 @@ internal sealed class OneWayHost : IMethod
         };
 
         // After a resume, the peers may take several steps to connect.
-        if (parts.Clock.Step > 1 && parts.Context.Peers.Count > 0)
+        if (parts.History.Step > 1 && parts.Context.Peers.Count > 0)
             _presence.ExpectPeers();
     }
 
@@ -267,10 +267,10 @@ internal sealed class OneWayHost : IMethod
     /// <summary>Updates the ledger, and the measures of how much of this model the peers have.</summary>
     private void CountStep()
     {
-        _parts.Clock.JoinLedgers(IsIncomplete);
+        _parts.History.JoinLedgers(IsIncomplete);
         if (_step != StepKind.None)
         {
-            _parts.Clock.DiscountOwnStep(_runner.Workers);
+            _parts.History.DiscountOwnStep(_runner.Workers);
             _hasUnsent = true;
         }
 
@@ -278,7 +278,7 @@ internal sealed class OneWayHost : IMethod
 
         // While the worker is alone, its anchor takes each step's progress at once, so no packet will ever carry it.
         if (_runner.IsAlone)
-            _parts.Clock.ForgetUnsent();
+            _parts.History.ForgetUnsent();
         if (MissedShare > MaxMissedShare)
             _parts.Context.Log.Visible.Once("missed messages")?.MissesMessages();
     }
@@ -323,8 +323,8 @@ internal sealed class OneWayHost : IMethod
         _download.Cancel();
         _presence.AnchorLoaded();
         _hasUnsent = false;
-        _parts.Clock.Load();
-        _parts.Policies.Loaded(_parts.Clock.Step);
+        _parts.History.Load();
+        _parts.Policies.Loaded(_parts.History.Step);
         _runner.Release()?.Dispose();
         TryCreateAnchor();
     }
@@ -363,8 +363,8 @@ internal sealed class OneWayHost : IMethod
     {
         if (!_download.TakeReplaced())
             return;
-        _parts.Clock.Synced(isReplaced: true);
-        if (_hasUnsent && _parts.Clock.Step > PeerPresence.MaxOutageSteps)
+        _parts.History.Synced(isReplaced: true);
+        if (_hasUnsent && _parts.History.Step > PeerPresence.MaxOutageSteps)
             _copies.Copied();
         _streams?.ResetMissedShare();
         _presence.AnchorCopied();
@@ -374,7 +374,7 @@ internal sealed class OneWayHost : IMethod
     /// <summary>Tells the peers, for the summary, that a new anchor has ended the updates that were still to be sent.</summary>
     private void LoseUnsent()
     {
-        _parts.Clock.ForgetUnsent();
+        _parts.History.ForgetUnsent();
         if (_hasUnsent)
             _parts.Heartbeats.Publish(static self => self with { Resets = self.Resets + 1 });
         _hasUnsent = false;
@@ -414,7 +414,7 @@ internal sealed class OneWayHost : IMethod
             _parts.Live.Queue?.Flush();
         if (_runner.HasFoundNotFinite && _parts.Live.Recovers)
             _runner.ResetAll();
-        _parts.Clock.JoinLedgers(IsIncomplete);
+        _parts.History.JoinLedgers(IsIncomplete);
         _runner.Residual = NewResidual(isConstrained);
 
         // The first call makes room for the residual, and the second for those of the peers.

@@ -1,4 +1,4 @@
-using Dpwa.Run.Progress;
+using Dpwa.Progress;
 using Dpwa.Transport.Wire;
 
 namespace Dpwa.Methods.OneWay;
@@ -58,7 +58,7 @@ internal static class PacketFormat
         };
         reader.Require(double.IsFinite(status.Clock) && status.Clock >= 0);
         LedgerFormat.Read(ref reader, ledger);
-        return status with { Work = ledger.Work };
+        return status with { ContainedSteps = ledger.ContainedSteps };
     }
 
     /// <summary>Writes a message, and returns the number of bytes.</summary>

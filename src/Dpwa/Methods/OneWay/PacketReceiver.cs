@@ -1,7 +1,8 @@
 using Dpwa.Execution;
 using Dpwa.Peers;
-using Dpwa.Run.Policies;
-using Dpwa.Run.Progress;
+using Dpwa.Policies;
+using Dpwa.Progress;
+using Dpwa.Reconciliation;
 using Dpwa.Transport;
 using Dpwa.Transport.Wire;
 
@@ -39,7 +40,7 @@ internal sealed class PacketReceiver(
             if (download.TryReceive(theirs, ledger, messages) is { } inCopy)
                 return !inCopy.IsMalformed;
 
-            ModelInfo own = parts.Policies.Annotate(parts.Clock.Info, parts.Clock.Step);
+            ModelInfo own = parts.Policies.Annotate(parts.History.Info, parts.History.Step);
             if (download.IsModelLost)
                 download.Begin(neighbor);
 
@@ -76,21 +77,21 @@ internal sealed class PacketReceiver(
         {
             if (NeighborsInTraining() is { } neighbors)
                 copies.Applied(neighbors);
-            parts.Clock.Received(theirs, ledger, runner.Workers);
+            parts.History.Received(theirs, ledger, runner.Workers);
             parts.Policies.Averaged(theirs, peerStep: null);
             parts.Results.Received(theirs, bytes);
-            parts.Context.Peers.Record(theirs.Sender)?.MetInStep = parts.Clock.Step;
+            parts.Context.Peers.Record(theirs.Sender)?.MetInStep = parts.History.Step;
         }
 
         // A diverging peer has all of its own updates, but its model must not count as the most complete one.
         if (reception.IsSuspect)
         {
-            parts.Clock.Peers.Remove(theirs.Sender);
+            parts.History.Peers.Remove(theirs.Sender);
             start.Distrust(theirs);
         }
         else if (reception.IsApplied)
         {
-            parts.Clock.Peers.Set(theirs.Sender, ledger, parts.Clock.Step);
+            parts.History.Peers.Set(theirs.Sender, ledger, parts.History.Step);
         }
 
         // A diverging peer has outliers only in some packets, and stays reported as rejected in between.

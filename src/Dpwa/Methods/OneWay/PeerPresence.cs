@@ -1,6 +1,6 @@
 using Dpwa.Execution;
 using Dpwa.Monitoring;
-using Dpwa.Run.Policies;
+using Dpwa.Reconciliation;
 using Dpwa.Transport;
 
 namespace Dpwa.Methods.OneWay;
@@ -35,7 +35,7 @@ internal sealed class PeerPresence(MethodParts parts, MethodRunner runner, bool 
     public bool IsAnchorPrivate { get; private set; }
 
     /// <summary>Whether so many of the recent steps had no peers that the anchor may differ from theirs.</summary>
-    public bool WasAlone => _stepsAlone >= Math.Min(Staleness.FewSteps, parts.Clock.Step / 2);
+    public bool WasAlone => _stepsAlone >= Math.Min(Staleness.FewSteps, parts.History.Step / 2);
 
     /// <summary>Lets a shared anchor wait for <see cref="MaxOutageSteps"/> from now on, if no peer is connected.</summary>
     public void ExpectPeers()
@@ -106,12 +106,12 @@ internal sealed class PeerPresence(MethodParts parts, MethodRunner runner, bool 
         WorkerContext context = parts.Context;
         if (context.Peers.Count == 0)
             return false;
-        if (parts.Clock.Step >= MaxOutageSteps || context.Now >= _openedAt + 2 * context.Options.Timeout)
+        if (parts.History.Step >= MaxOutageSteps || context.Now >= _openedAt + 2 * context.Options.Timeout)
             return false;
 
         // A peer that comes later may copy the anchor, which must then have this worker's progress.
         if (runner.Workers == 1)
-            return parts.Clock.Step < Staleness.FewSteps;
+            return parts.History.Step < Staleness.FewSteps;
 
         // A peer that is still joining has its streams, but drops all packets.
         if (_stepsSinceFirstPacket == 0)

@@ -3,11 +3,11 @@ using Dpwa.Tensors;
 
 namespace Dpwa.Methods.OneWay;
 
-/// <summary>The changes that wait for the training thread, block by block. The caller holds the lock of the block's lane.</summary>
+/// <summary>The changes that wait for the training thread, block by block. The caller holds the lock of the block's stripe.</summary>
 /// <remarks>A block can instead be marked for a <i>reset</i> to the anchor, which replaces or restores a model.</remarks>
 /// <param name="blocks">The blocks.</param>
-/// <param name="lanes">Their lanes.</param>
-internal sealed class PendingChanges(Piece[] blocks, LaneMap lanes)
+/// <param name="stripes">Their stripes.</param>
+internal sealed class PendingChanges(Piece[] blocks, StripeMap stripes)
 {
     /// <summary>The memory of the updates beyond which a block may become crowded: those of a quarter of its values.</summary>
     private const int CrowdedBytes = 16 * UpdateChunk.Bytes;
@@ -18,7 +18,7 @@ internal sealed class PendingChanges(Piece[] blocks, LaneMap lanes)
     private static readonly BlockChange ResetMark = new(new SpareMemory());
 
     private readonly BlockChange?[] _changes = new BlockChange?[blocks.Length];
-    private readonly SpareMemory[] _spare = [.. Enumerable.Range(0, lanes.Count).Select(_ => new SpareMemory())];
+    private readonly SpareMemory[] _spare = [.. Enumerable.Range(0, stripes.Count).Select(_ => new SpareMemory())];
     private readonly long _weightCount = blocks.Sum(block => (long)block.Count);
     private int _blocksNeedingHost;
     private long _updates;
@@ -70,7 +70,7 @@ internal sealed class PendingChanges(Piece[] blocks, LaneMap lanes)
         _changes[block] = ResetMark;
     }
 
-    /// <summary>Frees the spare memory, for the residual at the end of a run. The caller holds the locks of all lanes.</summary>
+    /// <summary>Frees the spare memory, for the residual at the end of a run. The caller holds the locks of all stripes.</summary>
     public void Trim()
     {
         foreach (SpareMemory spare in _spare)
@@ -92,7 +92,7 @@ internal sealed class PendingChanges(Piece[] blocks, LaneMap lanes)
         {
             Interlocked.Add(ref _updateBytes, -change.UpdateBytes);
             change.Clear();
-            _spare[lanes.Of(block)].Changes.Push(change);
+            _spare[stripes.Of(block)].Changes.Push(change);
         }
 
         _changes[block] = null;
@@ -103,7 +103,7 @@ internal sealed class PendingChanges(Piece[] blocks, LaneMap lanes)
     {
         if (!Affects(block))
         {
-            SpareMemory spare = _spare[lanes.Of(block)];
+            SpareMemory spare = _spare[stripes.Of(block)];
             BlockChange change = spare.Changes.TryPop(out BlockChange? free) ? free : new(spare);
             change.Block = blocks[block];
             _changes[block] = change;

@@ -1,11 +1,11 @@
 using Dpwa.Peers;
-using Dpwa.Run.Progress;
+using Dpwa.Progress;
 using Dpwa.Transport;
 using Dpwa.Transport.Wire;
 
 namespace Dpwa.Methods.OneWay;
 
-/// <summary>Batches a method's messages into packets, and tells it how many bytes it may send. All lanes share it.</summary>
+/// <summary>Batches a method's messages into packets, and tells it how many bytes it may send. All stripes share it.</summary>
 /// <remarks>
 /// A <i>message</i> concerns one block, and is often much smaller than the status that must go with it. So messages collect
 /// in one packet for all peers, and one for each peer that is addressed alone. A packet is sent when it is full, or when
@@ -64,7 +64,7 @@ internal sealed class Publisher(MethodParts parts)
     public double Budget => Math.Max(0, (Neighbors?.Budget(Interval) ?? 0) - _overhead);
 
     /// <summary>The time since the last round of visits, without pauses of the training.</summary>
-    private TimeSpan Interval => parts.Policies.StepTime * Math.Clamp(parts.Clock.Step - _stepOfLastRound, 1, 1000);
+    private TimeSpan Interval => parts.Policies.StepTime * Math.Clamp(parts.History.Step - _stepOfLastRound, 1, 1000);
 
     public void ToAll(int block, ReadOnlySpan<byte> message)
     {
@@ -119,7 +119,7 @@ internal sealed class Publisher(MethodParts parts)
             double seconds = Interval.TotalSeconds;
             if (seconds > 0)
                 Rate += RateSmoothing * (_bytesInRound / seconds - Rate);
-            _stepOfLastRound = parts.Clock.Step;
+            _stepOfLastRound = parts.History.Step;
             _bytesInRound = 0;
         }
     }
@@ -176,8 +176,8 @@ internal sealed class Publisher(MethodParts parts)
 
     private void Begin(Packet packet)
     {
-        ModelInfo status = parts.Policies.Annotate(parts.Clock.Info, parts.Clock.Step);
-        status = status with { NewSteps = parts.Clock.StampPacket(_ledger, hasUpdates: Workers > 1 && !IsConnecting) };
+        ModelInfo status = parts.Policies.Annotate(parts.History.Info, parts.History.Step);
+        status = status with { NewSteps = parts.History.FillPacketLedger(_ledger, hasUpdates: Workers > 1 && !IsConnecting) };
         var writer = new WireWriter(packet.Reserve(PacketFormat.MaxStatusBytes(_ledger)));
         PacketFormat.WriteStatus(ref writer, status with { Loss = parts.Live.Loss, IsFirstPacket = _sentTo != Neighbors }, _ledger);
         _sentTo = Neighbors;

@@ -1,4 +1,4 @@
-using Dpwa.Run.Replicas;
+using Dpwa.Replication;
 using Dpwa.Tensors;
 
 namespace Dpwa.Methods.OneWay;
@@ -23,7 +23,7 @@ internal sealed class VisitCycles(Replica replica, ChangeFilter filter)
     /// <summary>The root mean square of the parameters' residuals in the last cycle of visits.</summary>
     public float TypicalResidual { get; private set; }
 
-    /// <summary>Records the norms of a block that is being visited. The caller has locked its lane.</summary>
+    /// <summary>Records the norms of a block that is being visited. The caller has locked its stripe.</summary>
     public void Record(WeightBlock block) => _squared[block.Index] = (block.Norms.Residual.Squared, block.Norms.Anchor.Squared);
 
     /// <summary>Counts the visits of a round of this worker.</summary>

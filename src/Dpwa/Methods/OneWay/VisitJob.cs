@@ -97,7 +97,7 @@ internal sealed class VisitJob : IDeviceJob
             _runner.HasFoundNotFinite = true;
         _samples.RecordCorrection(_device.Buffer(_blockBuffer)[_samples.Bytes..]);
         _runner.BeginRound(_round);
-        _runner.Lanes.ForEach(_round, at => _runner.VisitCopy(_round[at], BytesInBuffer(_round[at], _offsets[at])));
+        _runner.LockStripes.ForEach(_round, at => _runner.VisitCopy(_round[at], BytesInBuffer(_round[at], _offsets[at])));
         _runner.EndRound(_round, _parts.Context.Now - began);
         Drop(isLost: false);
     }

@@ -105,7 +105,7 @@ internal sealed class VisitSchedule
     /// <summary>Returns the steps since the last visit of a block, at least 1.</summary>
     public int StepsSinceVisit(int block) => Math.Max(1, Volatile.Read(ref _steps) - _lastVisits[block].Step);
 
-    /// <summary>Returns the bytes for a block of the current round. The lanes may call it at the same time.</summary>
+    /// <summary>Returns the bytes for a block of the current round. The stripes may call it at the same time.</summary>
     public double TakeBudget(int block, bool isIdle)
     {
         bool wasIdle = _lastVisits[block].IsIdle;

@@ -2,7 +2,7 @@ using System.Diagnostics.CodeAnalysis;
 using System.Runtime.CompilerServices;
 using Dpwa.Execution;
 using Dpwa.Peers;
-using Dpwa.Run.StateTransfer;
+using Dpwa.StateTransfer;
 using Dpwa.Transport;
 
 namespace Dpwa.Methods.Pairwise;

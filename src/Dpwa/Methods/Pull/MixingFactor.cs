@@ -1,7 +1,7 @@
 using Dpwa.Execution;
 using Dpwa.Monitoring;
-using Dpwa.Run.Progress;
-using Dpwa.Run.Replicas;
+using Dpwa.Progress;
+using Dpwa.Replication;
 
 namespace Dpwa.Methods.Pull;
 
@@ -10,7 +10,7 @@ namespace Dpwa.Methods.Pull;
 /// <c>divergence_threshold</c>), or with the user's <see cref="GossipRule"/>. Reports an invalid factor and an unusable loss
 /// once.
 /// </summary>
-internal sealed class MixingFactor(WorkerContext context, ReplicaClock replicaClock)
+internal sealed class MixingFactor(WorkerContext context, ReplicaHistory replicaClock)
 {
     /// <summary>Whether losses are used, so that invalid ones matter.</summary>
     private bool UsesLoss => context.Options.Interpolation == "loss" || context.Options.DivergenceThreshold > 0;

@@ -1,11 +1,13 @@
 using System.Runtime.CompilerServices;
 using Dpwa.Execution;
+using Dpwa.Join;
 using Dpwa.Methods.Pairwise;
 using Dpwa.Peers;
-using Dpwa.Run.Policies;
-using Dpwa.Run.Progress;
-using Dpwa.Run.Replicas;
-using Dpwa.Run.StateTransfer;
+using Dpwa.Policies;
+using Dpwa.Progress;
+using Dpwa.Reconciliation;
+using Dpwa.Replication;
+using Dpwa.StateTransfer;
 
 namespace Dpwa.Methods.Pull;
 
@@ -35,7 +37,7 @@ internal sealed class PullMethod : IMethod, IExchange
     {
         _parts = parts;
         _context = parts.Context;
-        _factor = new(parts.Context, parts.Clock);
+        _factor = new(parts.Context, parts.History);
         _client = new(parts.Transport, parts.Replica);
         Exchange = new(parts.Context, parts.Transport, this, parts.Contacts, parts.ExchangeEnded);
         _hasExchanged = () => !Exchange.IsUnderWay;
@@ -123,12 +125,12 @@ internal sealed class PullMethod : IMethod, IExchange
         if (_factor.Compute(theirs, result.Age, loss, out double a) is { } unusable)
             return _parts.Results.Rejection(theirs, $"the parameters of {result.Peer} are not averaged: {unusable}");
 
-        ModelInfo own = _parts.Clock.Info;
+        ModelInfo own = _parts.History.Info;
         ExchangeAction action =
-            _parts.Comparison.Decide(own.Version, _parts.Clock.LiveLedger(_own), theirs, _client.Ledger, allowsLag: true);
+            _parts.Comparison.Decide(own.Version, _parts.History.LiveLedger(_own), theirs, _client.Ledger, allowsLag: true);
         ExchangePlan plan = action == ExchangeAction.Average ? new(ExchangeAction.Mix) { Factor = a } : new(action);
-        _parts.Clock.Pulled(plan, theirs, _client.Ledger);
-        _parts.Decisions.Met(plan.Action, own, theirs, DiscardedWork.Of(_own, _client.Ledger));
+        _parts.History.Pulled(plan, theirs, _client.Ledger);
+        _parts.Decisions.Met(plan.Action, own, theirs, DiscardedSteps.Of(_own, _client.Ledger));
         _parts.Live.Mix(model, model.Range, plan.Factor);
         return result with { Factor = plan.Factor };
     }

@@ -19,17 +19,17 @@ internal readonly ref struct EncodedMessage
 
     public ReadOnlySpan<byte> Bytes => _buffer.AsSpan(0, _length);
 
-    /// <summary>Encodes a message with the stamp of its sender, if that has one, and sets the lengths in the envelope.</summary>
+    /// <summary>Encodes a message with the run header of its sender, if that has one, and sets the lengths in the envelope.</summary>
     public static EncodedMessage Of<T>(Envelope envelope, IEndpointOwner? sender, scoped in T message)
         where T : IMessage
     {
         byte[] buffer = Buffers.Rent();
         var content = new WireWriter(buffer.AsSpan(Envelope.Size, Envelope.MaxContent));
-        sender?.WriteStamp(ref content);
-        byte stampLength = checked((byte)content.Length);
+        sender?.WriteRunHeader(ref content);
+        byte runHeaderLength = checked((byte)content.Length);
         message.Write(ref content);
 
-        envelope = envelope with { StampLength = stampLength, ContentLength = (ushort)content.Length };
+        envelope = envelope with { RunHeaderLength = runHeaderLength, ContentLength = (ushort)content.Length };
         envelope.Write(buffer);
         if (content.Length > 0)
             Envelope.WriteChecksum(buffer.AsSpan(Envelope.Size, envelope.ContentWithChecksum));

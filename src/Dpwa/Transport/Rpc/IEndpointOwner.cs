@@ -14,8 +14,10 @@ internal interface IEndpointOwner
     {
     }
 
-    /// <summary>Writes the <i>stamp</i>: up to 255 bytes about the owner that every message carries, like the metadata of gRPC.</summary>
-    void WriteStamp(ref WireWriter writer)
+    /// <summary>
+    /// Writes the <i>run header</i>: up to 255 bytes about the owner that every message carries, like the metadata of gRPC.
+    /// </summary>
+    void WriteRunHeader(ref WireWriter writer)
     {
     }
 
@@ -24,6 +26,6 @@ internal interface IEndpointOwner
     {
     }
 
-    /// <summary>Explains a refusal between the two sides of a link if their stamps do; otherwise, returns null.</summary>
+    /// <summary>Explains a refusal between the two sides of a link if their run headers do; otherwise, returns null.</summary>
     Failure? ExplainRefusal(Link link, RefusalReason reason) => null;
 }

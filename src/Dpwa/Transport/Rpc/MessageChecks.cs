@@ -26,7 +26,7 @@ internal static class MessageChecks
             throw new TransportException(IdentityFailures.Detected(from.Remote, IdentityFault.OtherSender, name));
         }
 
-        if (envelope.ContentLength > Envelope.MaxContent || envelope.StampLength > envelope.ContentLength)
+        if (envelope.ContentLength > Envelope.MaxContent || envelope.RunHeaderLength > envelope.ContentLength)
             throw Wrong($"announced a message of {envelope.ContentLength:N0} bytes, which is invalid");
         if (envelope.BodyLength > 0 && !envelope.Type.HasBody())
             throw Wrong($"sent a body of {envelope.BodyLength:N0} bytes in a message that must not have one");

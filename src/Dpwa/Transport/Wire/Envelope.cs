@@ -42,8 +42,8 @@ internal readonly record struct Envelope
     /// <summary>Whether another process uses the receiver's name at the same time.</summary>
     public bool HasDuplicateName { get => _hasDuplicateName != 0; init => _hasDuplicateName = (byte)(value ? 1 : 0); }
 
-    /// <summary>The size of the sender's stamp, with which the content starts. The fields of the message follow it.</summary>
-    public byte StampLength { get; init; }
+    /// <summary>The size of the sender's run header, with which the content starts. The fields of the message follow it.</summary>
+    public byte RunHeaderLength { get; init; }
 
     /// <summary>The size of the content. Unlike a body, it is sent without the receiver's consent, so it costs no round trip.</summary>
     public ushort ContentLength { get; init; }

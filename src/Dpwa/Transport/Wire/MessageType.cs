@@ -152,7 +152,7 @@ internal enum RefusalReason : byte
     /// <summary>One of the two workers has just loaded weights, and the other has not.</summary>
     Isolated = 11,
 
-    /// <summary>The two workers belong to different runs. The stamp of the refusal tells how.</summary>
+    /// <summary>The two workers belong to different runs. The run header of the refusal tells how.</summary>
     OtherRun = 12,
 
     /// <summary>The sender belongs to the cluster, but is not a peer of the receiver.</summary>

@@ -13,13 +13,13 @@ internal sealed class ReceivedMessage
 
     public ulong Incarnation => Envelope.Incarnation;
 
-    /// <summary>The sender's stamp, which is untrusted.</summary>
-    public WireReader Stamp => new(_content.AsSpan(0, Envelope.StampLength));
+    /// <summary>The sender's run header, which is untrusted.</summary>
+    public WireReader Header => new(_content.AsSpan(0, Envelope.RunHeaderLength));
 
     /// <summary>The fields, which are untrusted.</summary>
-    public WireReader Fields => new(_content.AsSpan(Envelope.StampLength..Envelope.ContentLength));
+    public WireReader Fields => new(_content.AsSpan(Envelope.RunHeaderLength..Envelope.ContentLength));
 
-    /// <summary>Begins the next message. Returns the memory for its stamp, fields and checksum.</summary>
+    /// <summary>Begins the next message. Returns the memory for its run header, fields and checksum.</summary>
     public Memory<byte> Begin(in Envelope envelope)
     {
         Envelope = envelope;

@@ -1,7 +1,7 @@
 using System.Buffers.Binary;
 using System.Security.Cryptography;
-using Dpwa.Run.Checkpoints;
-using Dpwa.Run.Replicas;
+using Dpwa.Checkpoints;
+using Dpwa.Replication;
 
 namespace Dpwa.Fuzz.Targets.Files;
 
@@ -106,7 +106,7 @@ internal sealed class CheckpointTarget : FuzzTarget
         // A worker that has loaded a checkpoint cannot be used for the next input.
         using DpwaConnection begun = worker;
         (_worker, _model) = (null, new(Layout));
-        WorkerState state = worker.Worker.ExportState();
+        CheckpointState state = worker.Worker.ExportState();
         Require(double.IsFinite(state.Clock) && state is { Clock: >= 0, Step: >= 0 }, "a state was loaded that is none");
 
         DpwaCheckpoint.Save(_path, worker, notes);

@@ -25,9 +25,9 @@ internal static class FrameBytes
         new TensorInfo("größe", [1], ElementType.BFloat16, TensorRole.Parameter),
     ]);
 
-    /// <summary>Returns the fields of a golden frame, without the stamp.</summary>
+    /// <summary>Returns the fields of a golden frame, without the run header.</summary>
     public static ReadOnlySpan<byte> Fields(string name) =>
-        Golden[name].AsSpan(Envelope.Size)[EnvelopeOf(Golden[name]).StampLength..EnvelopeOf(Golden[name]).ContentLength];
+        Golden[name].AsSpan(Envelope.Size)[EnvelopeOf(Golden[name]).RunHeaderLength..EnvelopeOf(Golden[name]).ContentLength];
 
     /// <summary>Returns the body of a golden frame.</summary>
     public static ReadOnlySpan<byte> Body(string name) =>

@@ -1,5 +1,5 @@
-using Dpwa.Cluster.Discovery;
 using Dpwa.Configuration;
+using Dpwa.Discovery;
 
 namespace Dpwa.Fuzz.Targets.Joining;
 

@@ -1,7 +1,7 @@
 using System.Buffers.Text;
 using System.IO.Hashing;
 using System.Text;
-using Dpwa.Cluster.Rendezvous;
+using Dpwa.Ranks;
 
 namespace Dpwa.Fuzz.Targets.Joining;
 

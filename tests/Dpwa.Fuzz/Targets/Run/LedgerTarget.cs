@@ -1,6 +1,5 @@
-using Dpwa.Cluster.Membership;
 using Dpwa.Fuzz.Targets.Frames;
-using Dpwa.Run.Progress;
+using Dpwa.Progress;
 using Dpwa.Transport.Wire;
 
 namespace Dpwa.Fuzz.Targets.Run;

@@ -1,5 +1,5 @@
 using Dpwa.Fuzz.Targets.Frames;
-using Dpwa.Run.StateTransfer;
+using Dpwa.StateTransfer;
 
 namespace Dpwa.Fuzz.Targets.Run;
 

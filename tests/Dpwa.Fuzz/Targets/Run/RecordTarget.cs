@@ -1,6 +1,6 @@
-using Dpwa.Cluster.Membership;
+using Dpwa.FinalMerge;
 using Dpwa.Fuzz.Targets.Frames;
-using Dpwa.Run.Ending;
+using Dpwa.Membership;
 using Dpwa.Transport.Wire;
 
 namespace Dpwa.Fuzz.Targets.Run;
@@ -29,9 +29,9 @@ internal sealed class RecordTarget : FuzzTarget
 
     public override bool Check(byte[] input)
     {
-        if (RecordFormat.TryDecode(input) is not { } theirs)
+        if (MembershipFormat.TryDecode(input) is not { } theirs)
             return false;
-        var record = new RunRecord(new("w2", 1) { Incarnation = 2, Stage = RunStage.Finished });
+        var record = new MembershipTable(new("w2", 1) { Incarnation = 2, Stage = RunStage.Finished });
         record.Merge(theirs);
         record.Tick();
         EndRules.Next(record.ToView(), (EndEvent)(input.Length % Enum.GetValues<EndEvent>().Length));
@@ -39,9 +39,9 @@ internal sealed class RecordTarget : FuzzTarget
         RunSummary summary = Summaries.Of(record.ToView(), ["w1", "w2"], new(), final, endedBy: null, TimeSpan.FromMinutes(1));
         ForPeople.Check(summary.ToString(), lines: true, longest: 2000 + 4 * input.Length);
 
-        byte[] own = RecordFormat.Encode(record.ToMessage());
+        byte[] own = MembershipFormat.Encode(record.ToMessage());
         Require(own.Length + byte.MaxValue <= Envelope.MaxContent, "a record is too long to be passed on");
-        Require(RecordFormat.TryDecode(own) is not null, "peers reject this worker's record");
+        Require(MembershipFormat.TryDecode(own) is not null, "peers reject this worker's record");
         return true;
     }
 }

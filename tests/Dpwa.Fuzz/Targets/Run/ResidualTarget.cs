@@ -1,5 +1,5 @@
-using Dpwa.Run.Ending;
-using Dpwa.Run.Replicas;
+using Dpwa.FinalMerge;
+using Dpwa.Replication;
 using Dpwa.Tensors;
 
 namespace Dpwa.Fuzz.Targets.Run;

@@ -1,10 +1,10 @@
-using Dpwa.Cluster.Membership;
+using Dpwa.Checkpoints;
 using Dpwa.Fuzz.Targets.Frames;
 using Dpwa.Hosting;
-using Dpwa.Run.Checkpoints;
-using Dpwa.Run.Replicas;
-using Dpwa.Run.StateTransfer;
+using Dpwa.Membership;
+using Dpwa.Replication;
 using Dpwa.Simulation.Machines;
+using Dpwa.StateTransfer;
 
 namespace Dpwa.Fuzz.Targets.Run;
 
@@ -17,7 +17,7 @@ internal sealed class RunStateTarget : FuzzTarget
     private static readonly DpwaOptions Options = new() { Workers = [new("w1", "virtual", 1), new("w2", "virtual", 2)] };
 
     private static RunDescription Described =>
-        Manifest.TryDecode(FrameBytes.Body("manifest"))!.Run with { Record = RecordFormat.TryDecode(FrameBytes.Fields("heartbeat"))! };
+        Manifest.TryDecode(FrameBytes.Body("manifest"))!.Run with { Record = MembershipFormat.TryDecode(FrameBytes.Fields("heartbeat"))! };
 
     public override string Name => "run-states";
 
@@ -29,7 +29,7 @@ internal sealed class RunStateTarget : FuzzTarget
 
     public override bool Check(byte[] input)
     {
-        var state = new WorkerState(Clock: 3, Step: 3, Convert.ToBase64String(input));
+        var state = new CheckpointState(Clock: 3, Step: 3, Convert.ToBase64String(input));
         if (RunCheckpoint.ProblemOf(state) is { } problem)
         {
             ForPeople.Check(problem);
@@ -38,10 +38,11 @@ internal sealed class RunStateTarget : FuzzTarget
 
         var cluster = new VirtualCluster(Options, FrameBytes.Layout, seed: 1);
         WorkerParts worker = cluster[0].Worker;
-        RunCheckpoint.Import(state, worker.Clock, worker.Entry);
+        RunCheckpoint.Import(state, worker.History, worker.Entry);
         cluster.UpdateSend(0, loss: 1);
         cluster.UpdateWait(0, loss: 1);
-        Require(RunCheckpoint.ProblemOf(RunCheckpoint.Capture(worker.Clock, worker.Entry).Value) is null, "the next checkpoint is damaged");
+        Require(
+            RunCheckpoint.ProblemOf(RunCheckpoint.Capture(worker.History, worker.Entry).Value) is null, "the next checkpoint is damaged");
         return true;
     }
 

@@ -1,7 +1,8 @@
 using Dpwa.Monitoring;
-using Dpwa.Run.Policies;
-using Dpwa.Run.Progress;
-using Dpwa.Run.Replicas;
+using Dpwa.Policies;
+using Dpwa.Progress;
+using Dpwa.Reconciliation;
+using Dpwa.Replication;
 using Dpwa.Simulation.Machines;
 using Dpwa.Tests.Support;
 
@@ -20,14 +21,16 @@ internal sealed class DecisionChecker(Evidence evidence)
         bool isStart = evidence.Plan.Options.Bootstrap == BootstrapSource.First
             && own.Version.InitialWeights.DifferFrom(theirs.Version.InitialWeights) && Math.Abs(own.Version.Clock - theirs.Clock) < 15;
         if (plan.Action == ExchangeAction.KeepOwn && !isStart)
-            Assert.True(own.Ledger.Work >= theirs.Work, "a worker wants to replace a model that has more work");
+            Assert.True(own.Ledger.ContainedSteps >= theirs.ContainedSteps, "a worker wants to replace a model that has more work");
         if (plan.Action != ExchangeAction.Adopt)
             return;
 
         // The model may have changed since the plan was made, but must not have gained a clear lead.
-        ReportTransfer(isStart ? 0 : own.Ledger.Work, theirs.Work);
-        long now = node.Worker.Model!.Parts.Replica.Newest!.Ledger.Work;
-        Assert.True(isStart || now <= 1.125 * theirs.Work, $"a state transfer has lowered the work of a model from {now} to {theirs.Work}");
+        ReportTransfer(isStart ? 0 : own.Ledger.ContainedSteps, theirs.ContainedSteps);
+        long now = node.Worker.Model!.Parts.Replica.Newest!.Ledger.ContainedSteps;
+        Assert.True(
+            isStart || now <= 1.125 * theirs.ContainedSteps,
+            $"a state transfer has lowered the work of a model from {now} to {theirs.ContainedSteps}");
         evidence.Count(Occurrence.TakeoverOfSlowerClock, theirs.Clock < own.Version.Clock);
     }
 

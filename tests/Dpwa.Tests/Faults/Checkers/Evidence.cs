@@ -1,5 +1,5 @@
-using Dpwa.Run.Progress;
-using Dpwa.Run.Replicas;
+using Dpwa.Progress;
+using Dpwa.Replication;
 using Dpwa.Simulation.Machines;
 
 namespace Dpwa.Tests.Faults.Checkers;

@@ -1,7 +1,8 @@
 using Dpwa.Monitoring;
-using Dpwa.Run.Policies;
-using Dpwa.Run.Progress;
-using Dpwa.Run.Replicas;
+using Dpwa.Policies;
+using Dpwa.Progress;
+using Dpwa.Reconciliation;
+using Dpwa.Replication;
 using Dpwa.Simulation.Machines;
 
 namespace Dpwa.Tests.Faults.Checkers;

@@ -1,7 +1,7 @@
+using Dpwa.FinalMerge;
 using Dpwa.Monitoring;
-using Dpwa.Run.Ending;
-using Dpwa.Run.Policies;
-using Dpwa.Run.Replicas;
+using Dpwa.Policies;
+using Dpwa.Replication;
 using Dpwa.Tensors;
 
 namespace Dpwa.Tests.Faults.Checkers;
@@ -29,7 +29,7 @@ internal sealed class MergeChecker(Evidence evidence)
         }
 
         // A worker that has missed most of the recent messages, or far more than a peer in all, may be left out as well.
-        int[] incomplete = [.. _workers.Where(worker => ClockOf(worker).Version.IsIncomplete || HasMissedMuch(worker))];
+        int[] incomplete = [.. _workers.Where(worker => HistoryOf(worker).Version.IsIncomplete || HasMissedMuch(worker))];
         Assert.True(evidence.Plan.HasFaults || incomplete.Length == 0, "without faults, a worker has missed most messages");
         for (int second = 0; second < 60 && results.Contains(null); second++)
             evidence.Cluster.Run(TimeSpan.FromSeconds(1));
@@ -158,9 +158,10 @@ internal sealed class MergeChecker(Evidence evidence)
     }
 
     private bool HasMissedMuch(int worker) =>
-        ClockOf(worker).IsSparse && _workers.Any(peer => ClockOf(peer).Work > ClockOf(worker).Work + 30 * _workers.Length);
+        HistoryOf(worker).IsSparse
+            && _workers.Any(peer => HistoryOf(peer).ContainedSteps > HistoryOf(worker).ContainedSteps + 30 * _workers.Length);
 
-    private ReplicaClock ClockOf(int worker) => evidence.Cluster[worker].Worker.Clock;
+    private ReplicaHistory HistoryOf(int worker) => evidence.Cluster[worker].Worker.History;
 
     private WorkerPolicies Policies(int worker) => evidence.Cluster[worker].Worker.Model!.Parts.Policies;
 }

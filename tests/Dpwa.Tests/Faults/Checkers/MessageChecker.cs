@@ -1,4 +1,4 @@
-using Dpwa.Run.Progress;
+using Dpwa.Progress;
 using Dpwa.Simulation.Machines;
 
 namespace Dpwa.Tests.Faults.Checkers;

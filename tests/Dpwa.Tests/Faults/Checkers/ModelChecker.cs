@@ -1,7 +1,7 @@
 using Dpwa.Methods.Pull;
-using Dpwa.Run.Policies;
-using Dpwa.Run.Progress;
-using Dpwa.Run.Replicas;
+using Dpwa.Progress;
+using Dpwa.Reconciliation;
+using Dpwa.Replication;
 using Dpwa.Simulation.Machines;
 
 namespace Dpwa.Tests.Faults.Checkers;

@@ -1,7 +1,7 @@
 using System.Runtime.CompilerServices;
 using Dpwa.Methods.OneWay;
 using Dpwa.Methods.Sparse;
-using Dpwa.Run.Progress;
+using Dpwa.Progress;
 using Dpwa.Simulation.Machines;
 
 namespace Dpwa.Tests.Faults.Checkers;
@@ -54,7 +54,7 @@ internal sealed class OneWayChecker : OneWayMethod
     private bool IsDownloading => DownloadOf(_host).IsActive;
 
     private ModelInfo Status =>
-        _node.Worker.Model!.Parts.Policies.Annotate(_node.Worker.Clock.Info, _node.Worker.Clock.Step);
+        _node.Worker.Model!.Parts.Policies.Annotate(_node.Worker.History.Info, _node.Worker.History.Step);
 
     public override void Reset(int blocks)
     {

@@ -18,7 +18,7 @@ public class FaultyWorkerTests
         cluster.Attack(0, async peer =>
         {
             // A ledger with 500 steps and no plan.
-            await Ask(peer, cluster.Request(MessageType.Offer) with { Clock = 70, Work = 500 }, ledger: [1, 0xF4, 0x03, 0, 0]);
+            await Ask(peer, cluster.Request(MessageType.Offer) with { Clock = 70, ContainedSteps = 500 }, ledger: [1, 0xF4, 0x03, 0, 0]);
             await Swap(peer, 1e6f);
         });
         cluster.KeepsAveraging();

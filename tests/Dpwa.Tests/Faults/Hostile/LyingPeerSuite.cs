@@ -92,7 +92,7 @@ public abstract class LyingPeerSuite(string method)
     [InlineData("cut", FailureKind.Protocol, "sent an invalid")]
     [InlineData("with a rest", FailureKind.Protocol, "sent an invalid")]
     [InlineData("too many counters", FailureKind.Protocol, "sent an invalid")]
-    [InlineData("a cursor beyond its lane", FailureKind.Protocol, "sent an invalid")]
+    [InlineData("a cursor beyond its stripe", FailureKind.Protocol, "sent an invalid")]
     [InlineData("a gap beyond its cursor", FailureKind.Protocol, "sent an invalid")]
     public void A_model_counts_only_with_a_valid_ledger(string fault, FailureKind kind, string text)
     {
@@ -103,7 +103,7 @@ public abstract class LyingPeerSuite(string method)
             "cut" => good[..^1],
             "with a rest" => [.. good, 0],
             "too many counters" => [33, .. new byte[34]],
-            "a cursor beyond its lane" => [.. good[..^31], 0xFF, 0x7F, .. good[^30..]],
+            "a cursor beyond its stripe" => [.. good[..^31], 0xFF, 0x7F, .. good[^30..]],
             "a gap beyond its cursor" => [.. good[..^9], 101, .. good[^8..]],
             _ => good,
         };
@@ -117,7 +117,7 @@ public abstract class LyingPeerSuite(string method)
             Assert.Equal(UpdateOutcome.Averaged, scene.Step().Outcome);
         else
             scene.Fails(UpdateOutcome.Rejected, kind, text);
-        Assert.Equal(fault == "none" ? 200 : 0, Inside.PartsOf(scene.Worker).Clock.LiveLedger(new()).Samples);
+        Assert.Equal(fault == "none" ? 200 : 0, Inside.PartsOf(scene.Worker).History.LiveLedger(new()).Samples);
     }
 
     [Fact]

@@ -1,5 +1,5 @@
 using Dpwa.Monitoring;
-using Dpwa.Run.Progress;
+using Dpwa.Progress;
 using Dpwa.Tests.Support;
 using Dpwa.Transport.Wire;
 using static Dpwa.Tests.Faults.Hostile.AttackedCluster;

@@ -1,6 +1,6 @@
 using System.Runtime.InteropServices;
 using System.Runtime.Versioning;
-using Dpwa.Run.Replicas;
+using Dpwa.Replication;
 using Dpwa.Tensors;
 using Dpwa.Transport.Rpc;
 using Dpwa.Transport.SharedMemory;

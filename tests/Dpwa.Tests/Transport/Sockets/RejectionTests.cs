@@ -2,7 +2,7 @@ using System.Net;
 using System.Net.Sockets;
 using System.Text;
 using Dpwa.Peers;
-using Dpwa.Run.StateTransfer;
+using Dpwa.StateTransfer;
 using Dpwa.Tests.Faults.Hostile;
 using Dpwa.Tests.Support;
 using Dpwa.Transport;

@@ -1,7 +1,8 @@
 using System.Text.RegularExpressions;
-using Dpwa.Cluster.Membership;
-using Dpwa.Cluster.Rendezvous;
 using Dpwa.Fuzz.Targets.Frames;
+using Dpwa.Membership;
+using Dpwa.Progress;
+using Dpwa.Ranks;
 using Dpwa.Tests.Shared;
 using Dpwa.Tests.Support;
 using Dpwa.Transport.Rpc;
@@ -30,7 +31,7 @@ public class GoldenFrameTests
 
         Assert.Equal(EnvelopeFault.None, Envelope.TryRead(byHand, out Envelope envelope));
         using var encoded = EncodedMessage.Of(
-            envelope with { StampLength = 0, ContentLength = 0 }, sender.Incarnation == 0 ? null : new Stamper(sender), message);
+            envelope with { RunHeaderLength = 0, ContentLength = 0 }, sender.Incarnation == 0 ? null : new Stamper(sender), message);
         Assert.Equal(byHand, (byte[])[.. encoded.Bytes, .. WireMessage.WithChecksum(body ?? [])]);
     }
 
@@ -39,7 +40,7 @@ public class GoldenFrameTests
     [InlineData("goodbye")]
     public void A_record_is_decoded_from_the_golden_bytes(string name)
     {
-        RecordMessage expected = GoldenFrames.RecordOf(name), read = RecordFormat.TryDecode(FrameBytes.Fields(name))!;
+        MembershipMessage expected = GoldenFrames.RecordOf(name), read = MembershipFormat.TryDecode(FrameBytes.Fields(name))!;
         Assert.Equivalent(expected.Entries, read.Entries, strict: true);
         Assert.Equal(expected.Stop, read.Stop);
         Assert.Equivalent(expected.Saved, read.Saved, strict: true);
@@ -55,7 +56,7 @@ public class GoldenFrameTests
         Assert.Equal(Enumerable.Range(1, 40), Enum.GetValues<MessageType>().Select(v => (int)v));
         Assert.Equal([0, 1, 2, 3, 4], Enum.GetValues<FrameKind>().Select(v => (int)v));
         Assert.Equal(Enumerable.Range(0, 6), Enum.GetValues<RunStage>().Select(v => (int)v));
-        Assert.Equal([0, 1, 2, 3, 4], Enum.GetValues<RunStanding>().Select(v => (int)v));
+        Assert.Equal([0, 1, 2, 3, 4], Enum.GetValues<RunPrecedence>().Select(v => (int)v));
         Assert.Equal([0, 1, 2, 3, 4], Enum.GetValues<DataKind>().Select(v => (int)v));
         Assert.Equal([0, 1, 2, 3], Enum.GetValues<EntryPhase>().Select(v => (int)v));
         Assert.Equal([0, 1, 2], Enum.GetValues<FailureCause>().Select(v => (int)v));
@@ -108,15 +109,15 @@ public class GoldenFrameTests
     {
         public ValueTask AnswerAsync(Link link) => throw new NotSupportedException();
 
-        public void WriteStamp(ref WireWriter writer)
+        public void WriteRunHeader(ref WireWriter writer)
         {
-            var stamp = new RunStamp(sender.Run, sender.Terms, sender.Fingerprint, sender.Method, sender.Step)
+            var runHeader = new RunHeader(sender.Run, sender.Terms, sender.Fingerprint, sender.Method, sender.Step)
             {
                 Experiment = sender.Experiment,
                 Phase = sender.Phase,
                 Rank = sender.Rank,
             };
-            stamp.WriteForWorker(ref writer);
+            runHeader.WriteForWorker(ref writer);
         }
     }
 }

@@ -1,15 +1,16 @@
 using System.Collections.Immutable;
-using Dpwa.Cluster.Discovery;
-using Dpwa.Cluster.Membership;
-using Dpwa.Cluster.Rendezvous;
+using Dpwa.Discovery;
+using Dpwa.FinalMerge;
 using Dpwa.Fuzz.Targets.Frames;
 using Dpwa.Hosting;
+using Dpwa.Membership;
 using Dpwa.Methods.AdPsgd;
 using Dpwa.Peers;
-using Dpwa.Run.Ending;
-using Dpwa.Run.Policies;
-using Dpwa.Run.Progress;
-using Dpwa.Run.StateTransfer;
+using Dpwa.Progress;
+using Dpwa.Ranks;
+using Dpwa.Reconciliation;
+using Dpwa.Relays;
+using Dpwa.StateTransfer;
 using Dpwa.Tests.Support;
 using Dpwa.Transport.Streams;
 using Dpwa.Transport.Wire;
@@ -19,7 +20,7 @@ namespace Dpwa.Tests.Transport.Wire;
 
 /// <summary>A message of the protocol's test vectors.</summary>
 /// <param name="Name">The name of its file.</param>
-/// <param name="Sender">Its envelope, its stamp and the description of its model.</param>
+/// <param name="Sender">Its envelope, its run header and the description of its model.</param>
 /// <param name="Message">Its fields as the library has them.</param>
 /// <param name="Rest">The same without the description of the model, encoded by hand.</param>
 /// <param name="Body">Its body.</param>
@@ -48,10 +49,10 @@ internal static class GoldenFrames
         Clock = 2.5,
         Loss = 0.75,
         Step = 3,
-        Work = 5,
+        ContainedSteps = 5,
         InitialWeights = new(0x21222325, 0x21222325),
         Fingerprint = Layout.Fingerprint,
-        Run = new(0x51525355, Number: 1, RunStanding.Shared),
+        Run = new(0x51525355, Number: 1, RunPrecedence.Shared),
     };
 
     private static readonly WireMessage Answering = Asking with
@@ -62,7 +63,7 @@ internal static class GoldenFrames
         Clock = 4,
         Loss = 0.5,
         Step = 4,
-        Work = 8,
+        ContainedSteps = 8,
     };
 
     /// <summary>Each message as the library has it, and with fields that are encoded by hand.</summary>
@@ -115,8 +116,9 @@ internal static class GoldenFrames
             [0, 2, .. Bytes(Lease), 1, 0, 0, 0, 3, 0b101]),
         new("circuit-request", Asking, new CircuitMessage(MessageType.CircuitRequest, "w3"), [2, .. "w3"u8]),
         new("circuit", Answering, new CircuitMessage(MessageType.Circuit, "w3"), [2, .. "w3"u8]),
-        new("calls-request", Asking, new CallsRequest(TimeSpan.FromMilliseconds(2500), new(Run: 1, Work: 5)), [0xC4, 0x13, 1, 5, 0, 0]),
-        new("calls", Answering, new Calls(Count: 2, EndedBy: 0, Saved: new(Run: 1, Work: 4)), [2, .. Bytes(0L), 1, 1, 4, 0, 0]),
+        new("calls-request", Asking, new CallsRequest(TimeSpan.FromMilliseconds(2500), new(Run: 1, ContainedSteps: 5)),
+            [0xC4, 0x13, 1, 5, 0, 0]),
+        new("calls", Answering, new Calls(Count: 2, EndedBy: 0, Saved: new(Run: 1, ContainedSteps: 4)), [2, .. Bytes(0L), 1, 1, 4, 0, 0]),
         new("greeting-request", Asking with { Receiver = 0, Fingerprint = 0 }, Greeting.Request),
         new("greeting", Answering, new Greeting("w2", Clock: 4), [2, .. "w2"u8, .. Bytes(4.0)]),
         new("main-state-request", Asking, new RawMessage(MessageType.MainStateRequest, Written), [0, 0, 4, .. Bytes(0.5), 3, 2, .. "{}"u8]),
@@ -131,10 +133,10 @@ internal static class GoldenFrames
 
     private static WireMessage Offered => Asking with { Sequence = 7, Terms = Terms };
 
-    private static byte[] Written => RecordFormat.Encode(new([], null, null) { MainState = new(Progress: 0.5, Revision: 3, "{}") });
+    private static byte[] Written => MembershipFormat.Encode(new([], null, null) { MainState = new(Progress: 0.5, Revision: 3, "{}") });
 
     private static Manifest Described => new(
-        new(Run: 1, Work: 8), Sequence: 0, "", Layout,
+        new(Run: 1, ContainedSteps: 8), Sequence: 0, "", Layout,
         new(new(Asking.Run, Terms, Layout.Fingerprint, new(255)), new([], null, null), [new(FingerprintKind.Batch, "batch", [8])], "{}"));
 
     private static GoldenFrame OfExperiment(string name, MessageType type, WireMessage sender, float factor)
@@ -145,13 +147,13 @@ internal static class GoldenFrames
     }
 
     private static GoldenFrame Notice(string name, MessageType type, WireMessage sender) =>
-        new(name, sender, new RawMessage(type, RecordFormat.Encode(RecordOf(name))), RecordFormat.Encode(RecordOf(name)));
+        new(name, sender, new RawMessage(type, MembershipFormat.Encode(RecordOf(name))), MembershipFormat.Encode(RecordOf(name)));
 
     private static ModelInfo InfoOf(WireMessage sender) => new()
     {
         Version = new() { Clock = sender.Clock, InitialWeights = sender.InitialWeights },
         Step = sender.Step,
-        Work = sender.Work,
+        ContainedSteps = sender.ContainedSteps,
         Sequence = sender.Sequence,
         AgeMicroseconds = sender.AgeMicroseconds,
         Loss = sender.Loss,
@@ -163,7 +165,7 @@ internal static class GoldenFrames
         byte[] plan = [2, 1, 1, .. Bytes(50_000L), .. Bytes(2.0), .. Bytes(0L), 0xA0, 0x8D, 0x06, 50, 0x90, 0x03, .. Bytes(7L), 0, 0];
         byte[] tallies = [.. Varint(50 * first), 0, 0x80, 0x32, first, .. Bytes(2.25), 0, 0, 0, 0];
 
-        // A gap of 50 samples in lane 1, no unsent samples, and request 33 to repeat the gap.
+        // A gap of 50 samples in stripe 1, no unsent samples, and request 33 to repeat the gap.
         byte[] gaps = [1, 1, 0, 50, 0, 1, 1, 0, 50, 0, 0, 33];
         return [2, first, second, 0, 1, .. plan, .. Varint(50 * first), .. Varint(50 * second), .. new byte[30], .. tallies, .. gaps];
 
@@ -180,14 +182,14 @@ internal static class GoldenFrames
         ledger.Begin(new(Terms, Total: 100_000, WorldSize: 2, Batch: 50, Chunk: 400, Seed: 7), creator: 0);
         (ledger.Cursors[0], ledger.Cursors[1]) = (50 * ledger.Steps[0], 50 * ledger.Steps[1]);
         ledger.Tallies[0] = new(ledger.Cursors[0], Tokens: 6400, LossSteps: ledger.Steps[0], LossSum: 2.25);
-        ledger.Gaps.Add(new(Lane: 1, 0, 50));
+        ledger.Gaps.Add(new(Stripe: 1, 0, 50));
         ledger.Repeats.CopyFrom(ledger.Gaps);
         ledger.RepeatRequest = 33;
         return ledger;
     }
 
     /// <summary>Returns the record in a heartbeat or a goodbye.</summary>
-    public static RecordMessage RecordOf(string name)
+    public static MembershipMessage RecordOf(string name)
     {
         WorkerEntry w1 = new("w1", 0) { Incarnation = Asking.Incarnation, Heartbeat = 200, Steps = 3, Samples = 150 };
         WorkerEntry w2 = new("w2", 1) { Ranks = 4, Incarnation = Answering.Incarnation, Heartbeat = 198, Steps = 4, Samples = 200 };

@@ -1,0 +1,78 @@
+using System.Buffers.Text;
+using Dpwa.Join;
+using Dpwa.Progress;
+using Dpwa.Replication;
+using Dpwa.StateTransfer;
+using Dpwa.Transport.Wire;
+
+namespace Dpwa.Checkpoints;
+
+/// <summary>The state of a run in a checkpoint: the model's lineage and ledger, and the <see cref="RunDescription"/>.</summary>
+/// <remarks>
+/// The program saves its checkpoints in its own format. The engine's part is therefore one Base64 text in the
+/// <see cref="CheckpointState"/>, which the program stores without interpreting it. <see cref="Capture"/> creates that
+/// state. After loading, <see cref="ProblemOf"/> validates it, and <see cref="Import"/> applies it.
+/// </remarks>
+internal static class RunCheckpoint
+{
+    /// <summary>Returns the state that belongs to the live model now. It is encoded only if a checkpoint needs it.</summary>
+    public static Lazy<CheckpointState> Capture(ReplicaHistory history, RunEntry entry)
+    {
+        RunDescription run = entry.Describe(isForCheckpoint: true);
+        var state = new CheckpointState(history.Version.Clock, history.Step);
+        ushort lineage = run.Header.Run.IsResumable ? history.Version.Lineage : default;
+        var contents = new Contents(lineage, entry.Source, history.LiveLedger(copy: new Ledger()), run);
+        return new Lazy<CheckpointState>(() => state with { Run = Encode(contents) });
+    }
+
+    /// <summary>Returns the reason why a state is invalid, or null.</summary>
+    public static string? ProblemOf(CheckpointState state)
+    {
+        if (state.Problem() is { } problem)
+            return problem;
+        if (state.Run.Length > 0 && TryDecode(state.Run) is null)
+            return "its run state is corrupted, or from another version of Dpwa";
+        return null;
+    }
+
+    /// <summary>Continues from a valid state.</summary>
+    public static void Import(CheckpointState state, ReplicaHistory history, RunEntry entry)
+    {
+        Contents? saved = TryDecode(state.Run);
+        history.Restore(state, saved?.Lineage ?? 0, saved?.Ledger);
+        entry.Experiment.HasCheckpoint = true;
+        entry.Experiment.Restored = saved?.Run.Fingerprints ?? [];
+        if (saved is not null)
+            entry.Apply(saved.Run, isLive: false);
+        entry.Rollback.Load(state.Run, saved?.Source ?? default);
+    }
+
+    /// <summary>Returns the source and the progress of a checkpoint; null if it has no valid state.</summary>
+    public static FoundCheckpoint? Describe(string name, CheckpointState? state) =>
+        TryDecode(state?.Run ?? "") is { } saved ? new FoundCheckpoint(name, saved.Source, saved.Ledger.ContainedSteps) : null;
+
+    private static string Encode(Contents contents)
+    {
+        const int roomForLineageAndSource = 16;
+        byte[] bytes = new byte[roomForLineageAndSource + LedgerFormat.MaxBytes(contents.Ledger)];
+        var writer = new WireWriter(bytes);
+        writer.Fixed(contents.Lineage);
+        writer.Fixed(contents.Source.Scope);
+        writer.Fixed(contents.Source.Training);
+        writer.Fixed(contents.Source.Rank);
+        LedgerFormat.Write(ref writer, contents.Ledger);
+        return Convert.ToBase64String([.. bytes.AsSpan(0, writer.Length), .. contents.Run.Encode()]);
+    }
+
+    private static Contents? TryDecode(string text)
+    {
+        var reader = new WireReader(Base64.IsValid(text) ? Convert.FromBase64String(text) : []);
+        ushort lineage = reader.Fixed<ushort>();
+        var source = new CheckpointSource(reader.Fixed<ulong>(), reader.Fixed<byte>(), reader.Fixed<int>());
+        var ledger = new Ledger();
+        LedgerFormat.Read(ref reader, ledger);
+        return RunDescription.TryRead(reader) is { } run ? new Contents(lineage, source, ledger, run) : null;
+    }
+
+    private sealed record Contents(ushort Lineage, CheckpointSource Source, Ledger Ledger, RunDescription Run);
+}

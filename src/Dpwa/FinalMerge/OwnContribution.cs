@@ -1,0 +1,55 @@
+using Dpwa.Replication;
+using Dpwa.Transport;
+using Dpwa.Transport.Wire;
+
+namespace Dpwa.FinalMerge;
+
+/// <summary>Serves this worker's last model to the saver. It does so until the worker leaves, in case of a successor.</summary>
+/// <param name="replica">The shared state.</param>
+/// <param name="residual">The residual; null if the method has none.</param>
+internal sealed class OwnContribution(Replica replica, Residual? residual)
+{
+    private volatile ModelProfile? _profile;
+
+    public Residual? Residual { get; set; } = residual;
+
+    /// <summary>The description of the model; null while that still changes.</summary>
+    public ModelProfile? Profile => _profile;
+
+    /// <summary>Whether the saver has judged the model, so that the final model takes it into account.</summary>
+    public bool WasJudged { get; private set; }
+
+    /// <summary>Describes the shared state, which no longer changes. For a large model, a request could not wait for this.</summary>
+    public void Describe()
+    {
+        using Snapshot? model = replica.LeaseNewest();
+        if (model is not null && model.Sequence != _profile?.Info.Sequence)
+            _profile = ModelProfile.Of(model, replica.History.InfoOf(model, model.PublishedAt), Residual is { IsPrivate: false });
+    }
+
+    /// <summary>Answers a request for the profile or for blocks.</summary>
+    public ValueTask AnswerAsync(ICall call)
+    {
+        if (_profile is not { } profile)
+            return call.RefuseAsync(RefusalReason.Busy);
+        WasJudged = true;
+        if (call.Message.Type == MessageType.ProfileRequest)
+            return call.AnswerAsync(profile);
+
+        byte[]? blocks = TryEncode(BlocksRequest.Read(call, replica.Layout.Blocks.Length));
+        if (blocks is null)
+            return call.RefuseAsync(RefusalReason.NotReady);
+        return call.AnswerAsync(new RawMessage(MessageType.Blocks), blocks);
+    }
+
+    /// <summary>Returns null if the final model has replaced the weights.</summary>
+    private byte[]? TryEncode(BlocksRequest request)
+    {
+        using Snapshot? model = replica.LeaseNewest();
+        if (request.Sequence != model?.Sequence)
+            return null;
+        if (request.IsResidual && Residual is null)
+            return null;
+        return new BlockCodec(replica.Layout).Encode(request, model, Residual);
+    }
+}

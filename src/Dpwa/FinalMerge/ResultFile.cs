@@ -1,0 +1,185 @@
+using System.Globalization;
+using System.Text;
+using Dpwa.Membership;
+using Dpwa.Storage;
+
+namespace Dpwa.FinalMerge;
+
+/// <summary>
+/// Makes sure that a file is never replaced by a model of the same run with less progress, as after a partition or a resume. A locked,
+/// hidden note beside it describes the model. A worker whose model is no better saves under another name.
+/// </summary>
+/// <remarks>
+/// The program first writes its model to the path from <see cref="TemporaryFor"/>. <see cref="Claim"/> then locks the
+/// note, compares the models, and moves the new one into place or beside the old one. The note is named
+/// <c>.NAME.dpwa</c>, and has four numbers: the ID of the run, and the nonce, the progress and the number of workers of
+/// the model.
+/// </remarks>
+/// <param name="worker">The name of this worker.</param>
+/// <param name="run">The ID of its run.</param>
+/// <param name="hasMetNobody">Whether this worker has met none of its peers, so that a file without a note may be their model.</param>
+/// <param name="needsNote">Returns true if another model of this run may follow.</param>
+/// <param name="pause">Waits a moment.</param>
+internal sealed class ResultFile(string worker, uint run, bool hasMetNobody, Func<bool> needsNote, Action pause)
+{
+    /// <summary>The number of attempts to lock the note, after which the model is saved without it.</summary>
+    private const int MaxLockAttempts = 500;
+
+    private readonly List<string> _notes = [];
+    private readonly string _unique = $"{Guid.NewGuid():N}"[..8];
+
+    /// <summary>
+    /// Returns the path to write to first. It keeps the extension, because libraries choose the format by it. An existing folder may be a
+    /// mount point, so the path is inside it.
+    /// </summary>
+    public string TemporaryFor(string path) => Directory.Exists(path)
+        ? Path.Combine(FullPath(path), $".saving-{_unique}-{worker}")
+        : Sibling(path, $".{Path.GetFileNameWithoutExtension(FullPath(path))}.{_unique}-{worker}");
+
+    /// <summary>Moves a model to a path, or beside a model there that may be better. Returns where it is.</summary>
+    /// <param name="path">The file or folder of the final model.</param>
+    /// <param name="written">The file or folder to move there under the lock.</param>
+    /// <param name="id">The model.</param>
+    public string Claim(string path, string written, FinalId id)
+    {
+        Flush(written);
+        using FileStream? note = TryLock(path);
+        if (MayHoldBetterModel(path, written, note, id))
+        {
+            string beside = PathBeside(path);
+            Move(written, beside);
+            return beside;
+        }
+
+        Move(written, path);
+        if (note is not null)
+            Write(note, id);
+        return path;
+    }
+
+    /// <summary>Removes the notes if all workers have accepted the model by now, as they usually do soon after the save.</summary>
+    public void Close()
+    {
+        if (needsNote())
+            return;
+        foreach (string note in _notes)
+            BestEffort.Delete(note);
+    }
+
+    private bool MayHoldBetterModel(string path, string written, FileStream? note, FinalId id)
+    {
+        if (Read(note) is [var savedRun, var nonce, var progress, var workers])
+        {
+            if (savedRun == run)
+            {
+                // In a tie, the file stays, unless the program saves the same final model again.
+                int comparison = (progress, workers).CompareTo((id.Progress, id.Workers));
+                return nonce == id.Nonce ? comparison > 0 : comparison >= 0;
+            }
+
+            // A worker that continues a run alone may not know its ID, but can replace its unfinished model.
+            if (progress < 1 && progress <= id.Progress)
+                return false;
+        }
+
+        return hasMetNobody && ReplacesModel(written, path);
+    }
+
+    private string PathBeside(string path) => Directory.Exists(path)
+        ? Path.Combine(path, $"model.{worker}")
+        : Sibling(path, $"{Path.GetFileNameWithoutExtension(path)}.{worker}");
+
+    private static string FullPath(string path) => Path.TrimEndingDirectorySeparator(Path.GetFullPath(path));
+
+    private static string FolderOf(string path) => Path.GetDirectoryName(FullPath(path)) ?? "";
+
+    private static string Sibling(string path, string stem) => Path.Combine(FolderOf(path), stem + Path.GetExtension(FullPath(path)));
+
+    /// <summary>Returns true if moving a file or folder would overwrite weights; otherwise, false.</summary>
+    private static bool ReplacesModel(string from, string to)
+    {
+        if (File.Exists(to))
+            return true;
+        return EntriesOf(from).Where(MayHoldWeights).Any(entry => ReplacesModel(entry, Path.Combine(to, Path.GetFileName(entry))));
+    }
+
+    /// <summary>Weights can have any name, so this excludes the model cards, configurations and tokenizers instead.</summary>
+    private static bool MayHoldWeights(string entry) =>
+        Path.GetExtension(entry) is not (".md" or ".txt" or ".json" or ".yaml" or ".jinja" or ".model" or ".py")
+        && Path.GetFileName(entry) != "training_args.bin";
+
+    private static string[] EntriesOf(string path) => Directory.Exists(path) ? Directory.GetFileSystemEntries(path) : [];
+
+    /// <summary>Flushes a file or a whole folder. Mounted buckets may not support that, so only lost data are an error.</summary>
+    private static void Flush(string path)
+    {
+        const int ioError = 5;
+        const int diskFull = 28;
+        foreach (string entry in EntriesOf(path))
+            Flush(entry);
+        if (DurableFile.Flush(path) is ioError or diskFull)
+            throw new IOException($"Cannot write {path}: the disk is full or has failed.");
+    }
+
+    /// <summary>Moves a file or folder. An existing folder keeps its other entries, such as checkpoints.</summary>
+    private static void Move(string from, string to)
+    {
+        if (!Directory.Exists(from))
+        {
+            File.Move(from, to, overwrite: true);
+        }
+        else if (!Directory.Exists(to))
+        {
+            Directory.Move(from, to);
+        }
+        else
+        {
+            foreach (string entry in EntriesOf(from))
+                Move(entry, Path.Combine(to, Path.GetFileName(entry)));
+            Directory.Delete(from);
+        }
+
+        _ = DurableFile.Flush(FolderOf(to));
+    }
+
+    /// <summary>Returns the hidden file, locked; null if there is none or it cannot be used, which must not prevent the saving.</summary>
+    private FileStream? TryLock(string path)
+    {
+        string folder = FolderOf(path);
+        string file = Path.Combine(folder, $".{Path.GetFileName(FullPath(path))}.dpwa");
+        for (int attempt = 0; attempt < MaxLockAttempts; attempt++)
+        {
+            if (!needsNote() && !File.Exists(file))
+                return null;
+            try
+            {
+                Directory.CreateDirectory(folder);
+                return new FileStream(file, FileMode.OpenOrCreate, FileAccess.ReadWrite, FileShare.None, bufferSize: 0);
+            }
+            catch (IOException) when (File.Exists(file))
+            {
+                pause();
+            }
+            catch (Exception e) when (e is IOException or UnauthorizedAccessException)
+            {
+                break;
+            }
+        }
+
+        return null;
+    }
+
+    private static double[] Read(FileStream? note)
+    {
+        using var reader = new StreamReader(note ?? Stream.Null, leaveOpen: true);
+        string[] words = reader.ReadToEnd().Split(' ');
+        return [.. words.Select(word => double.TryParse(word, CultureInfo.InvariantCulture, out double x) ? x : 0)];
+    }
+
+    private void Write(FileStream note, FinalId id)
+    {
+        _notes.Add(note.Name);
+        note.SetLength(0);
+        note.Write(Encoding.ASCII.GetBytes(FormattableString.Invariant($"{run} {id.Nonce} {id.Progress} {id.Workers}")));
+    }
+}

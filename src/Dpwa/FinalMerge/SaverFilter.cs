@@ -1,0 +1,69 @@
+using Dpwa.Execution;
+using Dpwa.Membership;
+using Dpwa.Progress;
+using Dpwa.Reconciliation;
+using Dpwa.Replication;
+
+namespace Dpwa.FinalMerge;
+
+/// <summary>Removes the savers from the record that this worker must not rely on.</summary>
+/// <remarks>
+/// A group of workers that was disconnected may announce a final model with less progress than this worker's model.
+/// A saver may also announce an outlier, or never finish its save. The <see cref="EndRules"/> get a record without
+/// such peers, and so elect another saver.
+/// </remarks>
+internal sealed class SaverFilter(
+    WorkerContext context, Heartbeats heartbeats, ReplicaHistory history, OwnContribution own, FinalDownload download)
+{
+    /// <summary>Whether a final model was announced while this worker still trained.</summary>
+    private readonly bool _isLate = heartbeats.View.All.Any(peer => peer.Announced is not null);
+
+    private ulong[] _timedOut = [];
+
+    /// <summary>Ignores a peer from now on, because this worker has waited too long for its save.</summary>
+    public void GiveUpOn(WorkerEntry saver) => _timedOut = [.. _timedOut, saver.Id];
+
+    /// <summary>Returns the record without the rejected savers and their saves.</summary>
+    /// <param name="record">The whole record.</param>
+    /// <param name="accepted">The final model that this worker has accepted or made, or null.</param>
+    public MembershipSnapshot Apply(MembershipSnapshot record, FinalModel? accepted) => record with
+    {
+        Live = Array.FindAll(record.Live, peer => Keeps(peer, accepted)),
+        Gone = Array.FindAll(record.Gone, peer => Keeps(peer, accepted)),
+        Saved = record.Saved is { } saved && IsAcceptable(saved.Model, accepted) ? saved : null,
+    };
+
+    private bool Keeps(WorkerEntry peer, FinalModel? accepted)
+    {
+        if (_timedOut.Contains(peer.Id))
+            return false;
+        return peer.Announced is null || IsAcceptable(peer.Announced.Id, accepted);
+    }
+
+    private bool IsAcceptable(FinalId id, FinalModel? accepted)
+    {
+        if (id == download.Rejected)
+            return false;
+        if (accepted is not null)
+            return id.Nonce == accepted.Id.Nonce || !accepted.Id.IsBetterThan(id);
+        if (id.IsComplete)
+            return true;
+
+        Ledger ledger = history.SharedLedger(new());
+        if (ledger.IsFull)
+            return false;
+
+        // Neither model is complete. If the saver has seen this worker's last model, it has taken that into account.
+        if (own.WasJudged && !_isLate)
+            return true;
+        return id.Progress >= ledger.Progress * (1 - AllowedLag() / Math.Max(1, ledger.ContainedSteps));
+    }
+
+    /// <summary>Returns the number of steps by which a final model may be behind this worker's.</summary>
+    private double AllowedLag()
+    {
+        if (_isLate && heartbeats.View.Stop is null)
+            return 0;
+        return Staleness.SlackOf(new(heartbeats.Liveness.LiveWorkers, default), context.Options);
+    }
+}

@@ -1,0 +1,261 @@
+using Dpwa.Execution;
+using Dpwa.Membership;
+using Dpwa.Monitoring;
+using Dpwa.Peers;
+
+namespace Dpwa.FinalMerge;
+
+/// <summary>
+/// This worker's part in saving the final model. For each save that the program asks for, the saver writes and then confirms
+/// it. The others wait for that confirmation, so the next one takes the role if the first fails, dies or exits.
+/// </summary>
+/// <remarks>
+/// Workers recognize a save by its file name and by how often they have used that name, because their folders may differ and a program
+/// may do some saves on one worker only. In a program that believes that it runs alone, the others <see cref="StandBy"/> instead.
+/// </remarks>
+/// <param name="context">This worker.</param>
+/// <param name="heartbeats">The record.</param>
+/// <param name="end">The end of the run, which has a result.</param>
+/// <param name="file">Chooses the path.</param>
+/// <param name="block">Blocks the caller until a condition holds. Returns false if it does not within a limit.</param>
+internal sealed class Saving(
+    WorkerContext context, Heartbeats heartbeats, RunEnd end, ResultFile file, Func<Func<bool>, TimeSpan, bool> block)
+{
+    /// <summary>The result of <see cref="StandBy"/> in a worker that returns to its program.</summary>
+    public const int Returns = -1;
+
+    /// <summary>The reserved key of a save by which the saver tells that its program has ended.</summary>
+    private const uint Ended = uint.MaxValue;
+
+    /// <summary>The reserved key of a save by which the saver tells that its program begins another run.</summary>
+    private const uint TrainsAgain = Ended - 1;
+
+    /// <summary>The file names of the saves so far.</summary>
+    private readonly List<string> _names = [];
+
+    /// <summary>The key by which all workers recognize the current save.</summary>
+    private uint _save;
+
+    /// <summary>The ID of the peer whose save this worker waits for, or 0.</summary>
+    private ulong _awaitedSaver;
+    private TimeSpan _awaitedSince;
+
+    /// <summary>The saves that this worker has confirmed itself.</summary>
+    private volatile SavedResult? _own;
+
+    /// <summary>The last record of this run, once the worker has shut down or has begun the next.</summary>
+    private volatile MembershipSnapshot? _last;
+
+    /// <summary>Occurs when a save is known to be done.</summary>
+    public event Action? Confirmed;
+
+    /// <summary>Whether this worker is the saver.</summary>
+    public bool Saves => Record.Self.Stage == RunStage.Saver;
+
+    /// <summary>Whether this worker must write the current save.</summary>
+    public bool IsDue => Saves && !Has(_save);
+
+    /// <summary>Whether only the saver runs the rest of the program.</summary>
+    public bool HasStandbys { get; private set; }
+
+    /// <summary>Whether the saver has confirmed a save, or has released the others.</summary>
+    public bool IsSettled => Record.Saved is not null;
+
+    /// <summary>Whether the saver begins another run, so that all workers need its weights.</summary>
+    public bool GoesOn => Has(TrainsAgain);
+
+    /// <summary>Whether peers still lack the result, the news of a save, or the weights for the next run.</summary>
+    public bool IsNeeded => end.IsNeeded || IsNeededByStandby();
+
+    /// <summary>The worker that has saved and the path, or else the worker that is to save.</summary>
+    public (string Worker, string? Path) Saver
+    {
+        get
+        {
+            SavedResult? saved = _own ?? Record.Saved;
+            if (saved is not null)
+                return (saved.Worker, saved.Path is "" ? null : saved.Path);
+            if (EndRules.SaverIn(Record) is { Stage: RunStage.Saver } saver)
+                return (saver.Name, null);
+            return (end.Announcement!.Name, null);
+        }
+    }
+
+    private MembershipSnapshot Record => _last ?? end.Record;
+
+    private bool IsOver => _last is not null || context.IsClosing;
+
+    /// <summary>Whether the peers wait for each save, so that one of them can take it over.</summary>
+    private bool CanFailOver => _last is null && !HasStandbys;
+
+    /// <summary>Begins a save.</summary>
+    public void Begin(string path)
+    {
+        string name = Path.GetFileName(Path.TrimEndingDirectorySeparator(path));
+        _names.Add(name);
+        int timesUsed = _names.Count(name.Equals);
+        _save = (uint)NameHash.Of($"{timesUsed} {name}");
+        _awaitedSaver = 0;
+
+        // While the program was busy, a peer may have given up on this saver and taken the role.
+        if (Saves && CanFailOver)
+            end.Apply(EndEvent.SaveIsDue);
+    }
+
+    /// <summary>Waits until the current save is confirmed or <see cref="IsDue"/>. Returns false after <paramref name="limit"/>.</summary>
+    public bool TryAwaitTurn(TimeSpan limit)
+    {
+        if (HasStandbys)
+            return true;
+        return TryAwait(() => Has(_save), EndRequest.TimeToEnd, limit);
+    }
+
+    /// <summary>
+    /// Waits as long as the saver runs the rest of the program. Returns <see cref="Returns"/> if this worker is the saver, replaces it,
+    /// or follows it into another run; null if <paramref name="limit"/> expires; otherwise, the exit code of this process.
+    /// </summary>
+    public int? StandBy(TimeSpan limit)
+    {
+        HasStandbys = true;
+        if (Saves)
+            return Returns;
+        heartbeats.Liveness.AwaitSilent(true);
+        context.Log.Once("stands by")?.StandsBy(Saver.Worker);
+        if (!TryAwait(IsSaverDone, timeout: TimeSpan.MaxValue, limit))
+            return null;
+        if (Saves || GoesOn)
+            return Returns;
+        if (Has(Ended))
+            return 0;
+        context.Log.Visible.SaverLostAfterSave(Saver.Worker);
+        return 1;
+    }
+
+    /// <summary>Ends the wait of the workers that stand by. A saver that shuts down without this call counts as lost.</summary>
+    public void Release(bool trainsAgain) => Publish("", trainsAgain ? TrainsAgain : Ended);
+
+    /// <inheritdoc cref="ResultFile.TemporaryFor"/>
+    public string TemporaryFor(string path) => file.TemporaryFor(path);
+
+    /// <summary>Confirms the current save, and returns where the model is.</summary>
+    /// <param name="path">The file or folder of the final model; empty if the program does not tell it.</param>
+    /// <param name="written">The file or folder to move there; null if the model has been written in place.</param>
+    public string Confirm(string path, string? written)
+    {
+        string chosen = path;
+        string shown = path;
+        if (written is not null)
+        {
+            chosen = file.Claim(path, written, end.Result!.Id);
+            shown = Path.GetFullPath(chosen);
+            if (chosen != path)
+                context.Log.Visible.SavesBeside(path, chosen);
+            else if (context.Peers.Count > 0)
+                context.Log.Visible.SavesTo(shown);
+        }
+
+        if (!Record.Self.HoldsModel)
+            context.Log.Visible.SavesOwnWeights();
+        Publish(shown, _save);
+        Confirmed?.Invoke();
+        return chosen;
+    }
+
+    /// <summary>Lets the next worker take the role, because this one has failed to write.</summary>
+    /// <remarks>A worker that stands by would repeat the whole rest of the program, so an error there is final.</remarks>
+    public void Fail()
+    {
+        if (CanFailOver)
+            end.Apply(EndEvent.SaveFailed);
+    }
+
+    /// <summary>Ends this worker's part, because it shuts down or trains on. That confirms nothing.</summary>
+    public void End()
+    {
+        _last = Record;
+        file.Close();
+    }
+
+    private bool Has(uint save) => Record.Saved?.Saves.Contains(save) is true;
+
+    /// <summary>Returns true if the saver has released its standbys, or has vanished after a save.</summary>
+    private bool IsSaverDone()
+    {
+        if (GoesOn || Has(Ended))
+            return true;
+        return IsSettled && !Record.AnyIs(RunStage.Saver);
+    }
+
+    private bool IsNeededByStandby()
+    {
+        MembershipSnapshot record = Record;
+        WorkerEntry[] standbys = Array.FindAll(record.Live, peer => peer.Stage == RunStage.Standby);
+        if (standbys.Any(peer => peer.KnownSaves < record.Saved?.Saves.Length))
+            return true;
+        return standbys.Any(peer => !peer.HoldsModel) && record.Self.HoldsModel && GoesOn;
+    }
+
+    private void Publish(string path, uint save)
+    {
+        var saved = new SavedResult(end.Result!.Id, context.Name, path, [save]);
+        _own = _own?.Join(saved) ?? saved;
+        if (_last is null)
+            heartbeats.Publish(saved);
+    }
+
+    /// <summary>Waits until a peer has done the work, or this worker has become the saver.</summary>
+    /// <param name="isDone">Returns true once a peer has done the work.</param>
+    /// <param name="timeout">The time that each saver gets before the next in line replaces it.</param>
+    /// <param name="limit">The time after which this call returns false. The next call continues the wait.</param>
+    private bool TryAwait(Func<bool> isDone, TimeSpan timeout, TimeSpan limit)
+    {
+        while (!Saves && !IsOver)
+        {
+            // A saver that shuts down sends its confirmation and its departure in one message. The record is read
+            // before the condition, so that this worker cannot see only the departure, and save again.
+            MembershipSnapshot record = Record;
+            if (isDone())
+            {
+                Confirmed?.Invoke();
+                return true;
+            }
+
+            WorkerEntry saver = EndRules.SaverIn(record);
+            StartTimeoutOf(saver);
+            RunStage stage = end.Apply(EndEvent.SaveIsDue, record);
+            if (stage == RunStage.Saver)
+            {
+                context.Log.Visible.StepsInAsSaver();
+                continue;
+            }
+
+            if (IsLate())
+            {
+                context.Log.Visible.SaverIsLate(saver.Name, timeout.TotalMinutes);
+                end.GiveUpOn(saver);
+                continue;
+            }
+
+            bool hasNews = block(() => IsOver || isDone() || IsLate() || EndRules.SaverIn(Record).Id != saver.Id, limit);
+            if (!hasNews)
+                return false;
+        }
+
+        return true;
+
+        bool IsLate() => context.Now - _awaitedSince > timeout;
+    }
+
+    /// <summary>Starts the timeout of a saver, unless it is running already.</summary>
+    private void StartTimeoutOf(WorkerEntry saver)
+    {
+        if (_awaitedSaver == saver.Id)
+            return;
+        _awaitedSaver = saver.Id;
+        _awaitedSince = context.Now;
+
+        // A successor that has kept its own weights gets more time, because it must first obtain the final model.
+        if (!saver.HoldsModel)
+            _awaitedSince += context.Deadline;
+    }
+}

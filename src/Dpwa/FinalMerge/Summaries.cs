@@ -1,0 +1,187 @@
+using Dpwa.Membership;
+using Dpwa.Progress;
+
+namespace Dpwa.FinalMerge;
+
+/// <summary>Describes the final model in the saver, and builds the <see cref="RunSummary"/> from that in every worker.</summary>
+/// <remarks>
+/// Only the saver knows whose models went into the mean. <see cref="Describe"/> turns that into a
+/// <see cref="FinalModel"/>, with a verdict and an estimate of the missing steps for each worker, and the saver
+/// announces it in its heartbeats. <see cref="Of"/> combines the announcement with a worker's own record and ledger. It
+/// also works without one, for a worker that has left early.
+/// </remarks>
+internal static class Summaries
+{
+    /// <summary>Returns the description of a mean, given its ledger and the verdicts on the workers that were asked.</summary>
+    public static FinalModel Describe(
+        FinalId id, MembershipSnapshot record, Ledger ledger, Dictionary<ulong, Contribution> verdicts, IPeerUpdates method)
+    {
+        var shares = verdicts.ToDictionary(one => one.Key, one => new FinalShare(one.Value));
+        bool hasRanks = record.All.Any(entry => entry.IsHeardOf && entry.Rank > 0) || ledger.Steps[0] > 0;
+        bool isAlone = record.All.Count() == 1;
+        foreach (WorkerEntry entry in record.All)
+        {
+            Contribution verdict = VerdictOn(entry);
+            int counter = Ledger.CounterOf(hasRanks ? entry.Rank : null, entry.Id);
+            long steps = entry.IsHeardOf ? Math.Max(ledger.Steps[counter], entry.Steps) : 0;
+
+            // A worker loses its unsent updates with each reset, and once more if its last model is not in the mean.
+            long losses = entry.Resets;
+            if (verdict != Contribution.Merged)
+                losses++;
+            long unsent = isAlone ? 0 : method.UnsentSteps * losses;
+
+            // With a plan, the steps of lost packets are repeated. Only the older updates that they carried stay missing.
+            long lost = steps - ledger.Received[counter];
+            long missing = ledger.Plan.Exists ? Math.Max(unsent, Math.Min(lost, method.UnsentSteps)) : lost + unsent;
+            shares[entry.Id] = new FinalShare(verdict, Math.Clamp(missing, 0, steps));
+        }
+
+        long missingSteps = shares.Values.Sum(share => share.MissingSteps);
+        return new FinalModel(id, SamplesIn(record, ledger), shares) { MissingShare = MissingShare(record, ledger, missingSteps) };
+
+        Contribution VerdictOn(WorkerEntry entry)
+        {
+            Contribution verdict = verdicts.GetValueOrDefault(entry.Id, Contribution.NotCollected);
+            if (verdict != Contribution.NotCollected)
+                return verdict;
+            if (WhyMissing(record, entry) is { } reason)
+                return reason;
+            return method.Residual is null ? Contribution.NotCollected : Contribution.Published;
+        }
+    }
+
+    /// <summary>Returns the summary of a run.</summary>
+    /// <param name="record">The record at the end.</param>
+    /// <param name="names">The workers whose addresses are known.</param>
+    /// <param name="ledger">The ledger of this worker's model.</param>
+    /// <param name="final">The final model; null if this worker has ended without one.</param>
+    /// <param name="endedBy">The saver, if the run has ended without this worker.</param>
+    /// <param name="duration">The age of the run.</param>
+    public static RunSummary Of(
+        MembershipSnapshot record, IEnumerable<string> names, Ledger ledger, FinalModel? final, string? endedBy, TimeSpan duration)
+    {
+        (long planned, long read) = final?.Samples ?? SamplesIn(record, ledger);
+        WorkerShare[] workers =
+        [
+            .. record.All.UnionBy(names.Select(name => new WorkerEntry(name, int.MaxValue)), entry => entry.Id)
+                .OrderBy(entry => entry.Rank)
+                .ThenBy(entry => entry.Name, StringComparer.Ordinal)
+                .Select(entry => RowOf(entry, ShareOf(record, entry, final), duration)),
+        ];
+        return new RunSummary
+        {
+            Outcome = OutcomeOf(record, ledger, final, endedBy),
+            StoppedBy = record.Stop?.Worker,
+            StopReason = record.Stop?.Reason,
+            PlannedSamples = planned,
+            SamplesRead = read,
+            MissingShare = final?.MissingShare ?? 0,
+            SamplesReadTwice = Math.Max(0, workers.Sum(worker => worker.Samples) - read),
+            Workers = workers,
+            Duration = duration,
+            SavedBy = endedBy,
+            HasLostFinalModel = record.All.Any(peer => peer.Announced is { Id.IsComplete: true }),
+            HasLostOwnData = ledger.Plan.Terms.Data == DataKind.Own && workers.Any(worker => worker.IsMissing),
+        };
+    }
+
+    private static RunOutcome OutcomeOf(MembershipSnapshot record, Ledger ledger, FinalModel? final, string? endedBy)
+    {
+        if (final is null)
+            return endedBy is null ? RunOutcome.Left : RunOutcome.AlreadyEnded;
+        if (final.Id.IsComplete)
+            return RunOutcome.Completed;
+        if (record.Stop is not null)
+            return RunOutcome.Stopped;
+        return ledger.Plan.Exists ? RunOutcome.Incomplete : RunOutcome.Finished;
+    }
+
+    private static FinalShare ShareOf(MembershipSnapshot record, WorkerEntry entry, FinalModel? final)
+    {
+        FinalShare share = final?.Shares switch
+        {
+            { } shares when shares.TryGetValue(entry.Id, out FinalShare listed) => listed,
+
+            // In a large cluster, the announcement has no room for all workers.
+            { Count: >= MembershipFormat.MaxEntries } => new FinalShare(Contribution.Merged),
+            _ => new FinalShare(WhyMissing(record, entry) ?? Contribution.NotCollected, entry.Steps),
+        };
+
+        // A saver that has come only to finish the job has no steps to miss.
+        if (share.Contribution == Contribution.Absent && entry.Announced is not null)
+            return new FinalShare(Contribution.Merged);
+        return share;
+    }
+
+    private static WorkerShare RowOf(WorkerEntry entry, FinalShare share, TimeSpan duration) =>
+        new(entry.Name, Math.Max(entry.Steps, share.MissingSteps), entry.Samples, share.Contribution)
+        {
+            MissingSteps = share.MissingSteps,
+            Ranks = entry.Ranks,
+            Host = entry.Host,
+            IdleTime = duration > entry.TrainingTime ? duration - entry.TrainingTime : TimeSpan.Zero,
+            BytesSent = entry.BytesSent,
+        };
+
+    /// <summary>Returns the reason why a worker is not there at the end; null if it is.</summary>
+    private static Contribution? WhyMissing(MembershipSnapshot record, WorkerEntry entry)
+    {
+        if (!entry.IsHeardOf)
+            return Contribution.Absent;
+        if (record.Lost.Concat(record.Silent).Contains(entry))
+            return Contribution.Silent;
+        if (record.IsGone(entry.Id))
+            return Contribution.Gone;
+        return null;
+    }
+
+    /// <summary>Estimates the <see cref="RunSummary.MissingShare"/>, from the lost updates and the lost samples.</summary>
+    private static double MissingShare(MembershipSnapshot record, Ledger ledger, long missingSteps)
+    {
+        long allSteps = ledger.KnownSteps;
+        if (!ledger.Plan.Exists)
+            allSteps = Math.Max(allSteps, record.All.Sum(entry => entry.Steps));
+        long missingSamples = Math.Max(0, ledger.MissingSamples - UnreadGaps(ledger).Length);
+
+        double shareOfSteps = (double)missingSteps / Math.Max(1, allSteps);
+        double shareOfSamples = (double)missingSamples / Math.Max(1, ledger.SamplesRead);
+        return Math.Min(1, shareOfSteps + shareOfSamples);
+    }
+
+    /// <summary>The gaps of an incomplete model are read again when the run is resumed.</summary>
+    private static RangeSet UnreadGaps(Ledger ledger) => ledger.IsFull ? new RangeSet() : ledger.Gaps;
+
+    private static (long Planned, long Read) SamplesIn(MembershipSnapshot record, Ledger ledger)
+    {
+        (long planned, long read) = ledger.Plan.Terms.Data == DataKind.Own ? OwnSamples(record, ledger) : CommonSamples(ledger);
+        return (planned, Math.Max(0, read - ledger.Tally.Skipped));
+    }
+
+    private static (long Planned, long Read) CommonSamples(Ledger ledger)
+    {
+        // A run can end before any worker has reached the end of its stream. Its length then stays unknown.
+        long planned = ledger.Total == TrainingPlan.MaxSamples ? 0 : ledger.Total;
+        return (planned, ledger.SamplesRead - UnreadGaps(ledger).Length);
+    }
+
+    /// <summary>
+    /// Counts samples for per-worker data sets. If a rank never reported its size, the mean size of the others is used.
+    /// </summary>
+    private static (long Planned, long Read) OwnSamples(MembershipSnapshot record, Ledger ledger)
+    {
+        WorkerEntry[] known = [.. record.All.Where(entry => entry.OwnSamples > 0)];
+        long meanSize = known.Sum(entry => entry.OwnSamples) / Math.Max(1, known.Length);
+        long planned = 0;
+        long read = 0;
+        for (int rank = 0; rank < ledger.Plan.WorldSize; rank++)
+        {
+            long size = Array.Find(known, entry => entry.Rank == rank)?.OwnSamples ?? meanSize;
+            double fractionRead = (double)(ledger.Cursors[rank] - UnreadGaps(ledger).LengthIn(rank)) / TrainingPlan.WholeShare;
+            planned += size;
+            read += (long)Math.Round(size * fractionRead);
+        }
+
+        return (planned, read);
+    }
+}

@@ -1,0 +1,150 @@
+using Dpwa.Execution;
+using Dpwa.Membership;
+using Dpwa.Monitoring;
+using Dpwa.StateTransfer;
+
+namespace Dpwa.Join;
+
+/// <summary>Holds the fingerprints of this worker, and compares them with those of a run whose model it would continue.</summary>
+/// <remarks>
+/// A user may change the program and start it under the name of an earlier run, whose model would then replace the new
+/// one. To notice that, each worker has <see cref="Fingerprint"/> samples of its setup, such as its learning rates and
+/// frozen weights. A join first calls <see cref="RefusalBy"/>, and then <see cref="Accept"/> if there is no refusal.
+/// From <see cref="Declare"/> on, <see cref="PeerExperiments"/> makes the same comparison with each live peer.
+/// </remarks>
+internal sealed class ExperimentCheck(WorkerContext context, Heartbeats heartbeats, DataCheck data)
+{
+    public const string StartAnew = "To start anew, choose another name with 'dpwa run --run NAME'";
+
+    private const string WithoutLauncher = "Without 'dpwa run', set 'policies: {experiment_check: false}' in dpwa.yaml";
+
+    private volatile Fingerprint[] _ownFingerprints = FingerprintsOf(context.Options);
+    private volatile Fingerprint[] _runFingerprints = [];
+
+    /// <summary>
+    /// The fingerprints that later workers must match. Those of the run come first, because a program that has loaded a checkpoint no
+    /// longer has all of its initial state. A worker that only takes part because its check is off does not define the run.
+    /// </summary>
+    public Fingerprint[] Published
+    {
+        get
+        {
+            if (_runFingerprints is not [])
+                return _runFingerprints;
+
+            // A peer would take the engine's few fingerprints for all that the run has, although the program's are still to come.
+            if (!KnowsProgram && heartbeats.Experiments.Own is null)
+                return [];
+            return heartbeats.Experiments.EnforcedByPeer?.Fingerprints ?? _ownFingerprints;
+        }
+    }
+
+    /// <summary>The fingerprints for a new checkpoint. Until this worker publishes any, it passes on those that it has loaded.</summary>
+    public Fingerprint[] ForCheckpoint => Published is [] ? Restored : Published;
+
+    /// <summary>The fingerprints in the checkpoint, which the program may load before its own are known.</summary>
+    public Fingerprint[] Restored { get; set; } = [];
+
+    /// <summary>Whether the program has loaded a checkpoint, by which its user has chosen to continue.</summary>
+    public bool HasCheckpoint { get; set; }
+
+    /// <summary>Whether an adapter has sampled the program's optimizer and model.</summary>
+    public bool KnowsProgram { get; private set; }
+
+    /// <summary>Whether a run's description can refuse this worker. With a checkpoint, only a live peer can.</summary>
+    private bool IsStrict => context.Options.Policies.ExperimentCheck && !HasCheckpoint;
+
+    /// <summary>Returns the reason for a refusal, with the ways out.</summary>
+    /// <param name="other">The peer or the run from which this worker differs.</param>
+    /// <param name="differences">The differences.</param>
+    /// <param name="hasToken">Whether the run has a token, and so a name.</param>
+    public static string Refusal(string other, ExperimentDifferences differences, bool hasToken)
+    {
+        string anew = hasToken ? $"{StartAnew}. " : "";
+        return $"it differs from {other} in {differences.Describe()}. Use the same program and settings on every machine. {anew}"
+            + $"If the difference is intended, add --continue-anyway. {WithoutLauncher}";
+    }
+
+    /// <summary>Replaces the fingerprints of the program.</summary>
+    public void Set(IEnumerable<Fingerprint> program)
+    {
+        IEnumerable<Fingerprint> all = FingerprintsOf(context.Options).Concat(program.Where(one => one.IsComparable));
+        _ownFingerprints = [.. all.Take(Fingerprint.MaxCount)];
+        KnowsProgram = true;
+        if (heartbeats.Experiments.Own is not null)
+            heartbeats.Experiments.Own = ExperimentForPeers();
+    }
+
+    /// <summary>Lets the peers compare their experiments with this one. Call it before this worker exchanges weights.</summary>
+    public void Declare() => heartbeats.Experiments.Own ??= ExperimentForPeers();
+
+    /// <summary>Returns true if a manifest comes from a live worker whose experiment is incompatible; otherwise, false.</summary>
+    public bool ConflictsWithLivePeer(Manifest run) => !run.IsOrphaned && ConflictsWith(run);
+
+    /// <summary>Returns why this worker must not join a run; null if it may.</summary>
+    public string? RefusalBy(Manifest run)
+    {
+        if (!IsStrict)
+            return null;
+        if (ConflictsWith(run))
+            return Refusal("that run", DifferencesFrom(run.Run.Fingerprints), context.Options.HasToken);
+        if (!context.Options.HasToken || !data.IsNewTo(run.Run))
+            return null;
+
+        const string difference = "it differs from that run in its data or their order";
+        const string cause = "If the experiment is the same, and only a date in a chat template or the packing has changed";
+        if (run.Offer.IsFinal)
+        {
+            return $"{difference}, and that run has ended. {StartAnew}. {cause}, add --continue-anyway to save that run's final model. "
+                + WithoutLauncher;
+        }
+
+        if (run is { IsOrphaned: true, WasStoppedByUser: true })
+        {
+            return $"{difference}, and that run was stopped with Ctrl-C or 'dpwa stop'. {StartAnew}. {cause}, add --continue-anyway. "
+                + WithoutLauncher;
+        }
+
+        // The same command can produce other data on another day or machine, and an unattended run must not die out for that.
+        return null;
+    }
+
+    /// <summary>Continues a run with these fingerprints, and warns of any differences.</summary>
+    /// <remarks>A user who chooses to continue with differences redefines the run, unless it has live workers.</remarks>
+    public void Accept(Fingerprint[] run, bool isLive)
+    {
+        string text = DifferencesFrom(run).Describe();
+        if (text is not "")
+            context.Log.Visible.Once("other experiment", text)?.ContinuesOtherExperiment(text);
+        bool redefinesRun = text is not "" && !isLive && !IsStrict;
+        _runFingerprints = redefinesRun ? [] : run;
+    }
+
+    /// <summary>Returns the fingerprints that every worker has, whatever its adapter. A larger island has a larger batch.</summary>
+    private static Fingerprint[] FingerprintsOf(DpwaOptions options) =>
+    [
+        Fingerprint.OfSetting("lr_factor", options.LearningRateFactor),
+        new Fingerprint(FingerprintKind.Batch, "ranks", [options.Ranks]),
+    ];
+
+    private ExperimentDifferences DifferencesFrom(Fingerprint[] run) => new(_ownFingerprints, run);
+
+    private bool ConflictsWith(Manifest run)
+    {
+        ExperimentDifferences differences = DifferencesFrom(run.Run.Fingerprints);
+        return context.Options.Policies.ExperimentCheck && differences.AreIncompatible(context.Options.HasToken, heartbeats.Id.Number);
+    }
+
+    private Experiment ExperimentForPeers()
+    {
+        IEnumerable<Fingerprint> fingerprints = _ownFingerprints;
+        if (Restored is not [] && DifferencesFrom(Restored).IsEmpty)
+        {
+            // The checkpoint knows the initial settings that loading it has overwritten, and which frozen tensors stay constant.
+            IEnumerable<Fingerprint> settings = fingerprints.Where(one => one.Kind != FingerprintKind.FrozenWeights);
+            fingerprints = Restored.Where(one => one.IsComparable).UnionBy(settings, one => one.Key).Take(Fingerprint.MaxCount);
+        }
+
+        return new Experiment([.. fingerprints], context.Options.Policies.ExperimentCheck);
+    }
+}

@@ -1,0 +1,27 @@
+namespace Dpwa.Membership;
+
+/// <summary>A hash of those parts of something that were equal in two local reads. <c>default</c> means that none were.</summary>
+/// <param name="Parts">A hash of the names and types of these parts.</param>
+/// <param name="Values">A hash of their values.</param>
+internal readonly record struct StableHash(uint Parts, uint Values)
+{
+    /// <summary>Returns true if another worker has hashed the same parts, and their values differ; otherwise, false.</summary>
+    public bool Contradicts(StableHash other) => Parts != 0 && Parts == other.Parts && Values != other.Values;
+}
+
+/// <summary>Hashes by which workers compare their data and the tensors that they do not average. 0 is unknown.</summary>
+/// <param name="FirstBatches">The inputs of the first steps, which should differ.</param>
+/// <param name="Order">The order of the samples that the workers divide, which should be equal.</param>
+/// <param name="Content">A few of these samples, which should be equal.</param>
+/// <param name="Frozen">The tensors that are neither trained nor averaged, which should be equal.</param>
+internal readonly record struct DataHashes(uint FirstBatches, uint Order, StableHash Content = default, StableHash Frozen = default)
+{
+    /// <summary>Returns true if another worker is known to divide other samples, or to have another order; otherwise, false.</summary>
+    public bool DividesOtherDataThan(in DataHashes other)
+    {
+        bool areOrdersKnown = Order != 0 && other.Order != 0;
+        if (areOrdersKnown && Order != other.Order)
+            return true;
+        return Content.Contradicts(other.Content);
+    }
+}

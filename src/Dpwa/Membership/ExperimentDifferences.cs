@@ -1,0 +1,69 @@
+namespace Dpwa.Membership;
+
+/// <summary>The one comparison of two experiments, whether they come from a peer, a relay or a checkpoint.</summary>
+/// <remarks>Only the fingerprints that both sides have are compared. Both sides reach the same verdict.</remarks>
+internal sealed class ExperimentDifferences
+{
+    private readonly List<(Fingerprint Own, string Text)> _all = [];
+
+    public ExperimentDifferences(Fingerprint[] own, Fingerprint[] theirs)
+    {
+        foreach (Fingerprint mine in own)
+        {
+            Fingerprint? other = Array.Find(theirs, one => one.Key == mine.Key);
+            string? text = other is null ? null : mine.DifferenceFrom(other);
+            if (text is not null && !RepeatsEarlierDifference(mine))
+                _all.Add((mine, text));
+        }
+    }
+
+    public bool IsEmpty => _all.Count == 0;
+
+    /// <summary>Returns true if two workers with these differences must not train one model; otherwise, false.</summary>
+    /// <param name="hasToken">Whether the run has a token.</param>
+    /// <param name="training">The number of the training in its program, from 1.</param>
+    public bool AreIncompatible(bool hasToken, int training)
+    {
+        if (Has(FingerprintKind.Setting))
+            return true;
+
+        // Workers may use different batch sizes, and a program may derive its learning rate from its batch size.
+        if (Has(FingerprintKind.LearningRate) && !Has(FingerprintKind.Batch))
+            return true;
+
+        // A user who lists the workers may want each to have layers of its own. In a later training, the frozen weights may be
+        // the result of an earlier one, which is not reproducible.
+        return Has(FingerprintKind.FrozenWeights) && hasToken && training == 1;
+    }
+
+    /// <summary>Returns a phrase such as "its betas (0.8 instead of 0.9)", which is empty if only the batches differ.</summary>
+    /// <param name="withFrozenWeights">false to name only the settings.</param>
+    public string Describe(bool withFrozenWeights = true)
+    {
+        IEnumerable<string> texts = _all
+            .Where(one => one.Own.Kind != FingerprintKind.Batch)
+            .Where(one => withFrozenWeights || one.Own.Kind != FingerprintKind.FrozenWeights)
+            .Select(one => one.Text);
+        return string.Join(" and in ", texts);
+    }
+
+    /// <summary>This avoids LINQ, because it runs for each message of a peer.</summary>
+    private bool Has(FingerprintKind kind)
+    {
+        foreach ((Fingerprint own, _) in _all)
+        {
+            if (own.Kind == kind)
+                return true;
+        }
+
+        return false;
+    }
+
+    /// <summary>One frozen matrix stands for all, and "betas by group" adds nothing to "betas".</summary>
+    private bool RepeatsEarlierDifference(Fingerprint next)
+    {
+        if (next.Kind != FingerprintKind.Setting)
+            return Has(next.Kind);
+        return _all.Exists(one => one.Own.Kind == next.Kind && next.Name.StartsWith(one.Own.Name, StringComparison.Ordinal));
+    }
+}

@@ -1,0 +1,51 @@
+using Dpwa.Transport.Wire;
+
+namespace Dpwa.Membership;
+
+/// <summary>Identifies a final model; <c>default</c> means none.</summary>
+/// <param name="Nonce">A number other than 0. A successor keeps it, so that the workers recognize each other's saves.</param>
+/// <param name="Progress">The part of the plan that the model contains; without a plan, its steps.</param>
+/// <param name="Workers">The number of workers in the mean.</param>
+/// <param name="IsComplete">Whether the plan is complete, so that training on would add nothing.</param>
+internal readonly record struct FinalId(uint Nonce, double Progress, int Workers, bool IsComplete)
+{
+    /// <summary>Returns true if this model may replace one that a disconnected group has saved; otherwise, false.</summary>
+    public bool IsBetterThan(in FinalId other) => (Progress, Workers).CompareTo((other.Progress, other.Workers)) > 0;
+
+    public static FinalId Read(ref WireReader reader)
+    {
+        uint nonce = (uint)reader.Number(uint.MaxValue);
+        if (nonce == 0)
+            return default;
+        var id = new FinalId(nonce, reader.Fixed<double>(), (int)reader.Number(int.MaxValue), reader.Flag());
+        return reader.Require(double.IsFinite(id.Progress) && id.Progress >= 0) ? id : default;
+    }
+
+    public void Write(ref WireWriter writer)
+    {
+        writer.Number(Nonce);
+        if (Nonce == 0)
+            return;
+        writer.Fixed(Progress);
+        writer.Number(Workers);
+        writer.Flag(IsComplete);
+    }
+}
+
+/// <summary>The description of a final model, which the saver announces in its entry of the record.</summary>
+/// <param name="Id">Its identity.</param>
+/// <param name="Samples">The samples that were planned, and those that were read.</param>
+/// <param name="Shares">What it has of each worker, by ID. In a large cluster, those that are included in full are omitted.</param>
+internal sealed record FinalModel(FinalId Id, (long Planned, long Read) Samples, Dictionary<ulong, FinalShare> Shares)
+{
+    public FinalTotals Totals { get; init; }
+
+    /// <inheritdoc cref="RunSummary.MissingShare"/>
+    public double MissingShare { get; init; }
+}
+
+/// <summary>The numbers of the summary that each worker would measure a little differently. A loss that is not known is NaN.</summary>
+internal readonly record struct FinalTotals(TimeSpan Duration, TimeSpan MergeTime, double Loss);
+
+/// <summary>See <see cref="WorkerShare.Contribution"/> and <see cref="WorkerShare.MissingSteps"/>.</summary>
+internal readonly record struct FinalShare(Contribution Contribution, long MissingSteps = 0);

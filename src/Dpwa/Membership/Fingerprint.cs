@@ -1,0 +1,101 @@
+using System.Runtime.InteropServices;
+using Dpwa.Configuration;
+using Dpwa.Transport.Wire;
+using static System.FormattableString;
+
+namespace Dpwa.Membership;
+
+/// <summary>The kind of a <see cref="Fingerprint"/>. The values are part of the protocol and of the C interface.</summary>
+internal enum FingerprintKind
+{
+    /// <summary>Consecutive elements of a frozen matrix.</summary>
+    FrozenWeights,
+
+    LearningRate,
+
+    /// <summary>Another initial setting of the optimizer, or one of Dpwa's.</summary>
+    Setting,
+
+    /// <summary>The batch size and the accumulation. They may differ, and then excuse another learning rate.</summary>
+    Batch,
+}
+
+/// <summary>A sample of something that defines an experiment. Workers compare those with the same kind and name.</summary>
+internal sealed record Fingerprint(FingerprintKind Kind, string Name, float[] Values)
+{
+    /// <summary>The maximum number of fingerprints of a run, and of values in one.</summary>
+    public const int MaxCount = 64;
+
+    /// <summary>The relative distance that rounding to 8 bits, or computing on another device, can explain.</summary>
+    private const double Tolerance = 0.05;
+
+    /// <summary>The relative difference that computing a setting in another precision can explain.</summary>
+    private const double SettingTolerance = 1e-6;
+
+    /// <summary>The length of a name up to which all fingerprints fit into one message.</summary>
+    private const int MaxNameLength = 150;
+
+    public (FingerprintKind, string) Key => (Kind, Name);
+
+    /// <summary>Whether it can tell experiments apart. Weights with few distinct values are constant or coarsely quantized.</summary>
+    public bool IsComparable => Name.Length <= MaxNameLength && Values.Length <= MaxCount && Values.All(float.IsFinite)
+        && (Kind != FingerprintKind.FrozenWeights || Values.Distinct().Count() > MaxCount / 2);
+
+    /// <summary>Returns the fingerprint of one of Dpwa's settings, whose value is null if the user has not set it.</summary>
+    public static Fingerprint OfSetting(string name, double? value) =>
+        new(FingerprintKind.Setting, name, value is null ? [] : [(float)value]);
+
+    /// <summary>Returns the maximum size of <see cref="WriteAll"/>.</summary>
+    public static int MaxBytes(Fingerprint[] all) =>
+        WireWriter.MaxNumber + all.Sum(one => WireWriter.MaxBytes(one.Name) + sizeof(float) * (1 + one.Values.Length));
+
+    /// <summary>Reads a list from untrusted bytes. The names stay as they are, so that the list keeps its hash.</summary>
+    public static Fingerprint[] ReadAll(ref WireReader reader)
+    {
+        var all = new Fingerprint[reader.Number(MaxCount)];
+        foreach (ref Fingerprint one in all.AsSpan())
+        {
+            var kind = (FingerprintKind)reader.Number((long)FingerprintKind.Batch);
+            string name = reader.RawText();
+            int count = (int)reader.Number(MaxCount);
+            one = new Fingerprint(kind, name, [.. MemoryMarshal.Cast<byte, float>(reader.Take(sizeof(float) * count))]);
+        }
+
+        return all;
+    }
+
+    public static void WriteAll(ref WireWriter writer, Fingerprint[] all)
+    {
+        writer.Number(all.Length);
+        foreach (Fingerprint one in all)
+        {
+            writer.Number((long)one.Kind);
+            writer.Text(one.Name);
+            writer.Number(one.Values.Length);
+            writer.Bytes(MemoryMarshal.AsBytes(one.Values.AsSpan()));
+        }
+    }
+
+    /// <summary>Returns a phrase that names the difference from the run's fingerprint; null if there is none.</summary>
+    public string? DifferenceFrom(Fingerprint run)
+    {
+        string name = UntrustedText.Printable(Name);
+        if (Kind == FingerprintKind.FrozenWeights)
+        {
+            double distance = Norm(Values.Zip(run.Values, (own, theirs) => own - theirs));
+            return distance <= Tolerance * Math.Max(Norm(Values), Norm(run.Values)) ? null : $"its frozen weights ({name})";
+        }
+
+        if (Values.Length == run.Values.Length && Values.Zip(run.Values).All(pair => IsClose(pair.First, pair.Second)))
+            return null;
+        return $"its {name} ({Format(Values)} instead of {Format(run.Values)})";
+    }
+
+    private static bool IsClose(float one, float other) =>
+        Math.Abs(one - other) <= SettingTolerance * Math.Max(Math.Abs(one), Math.Abs(other));
+
+    private static double Norm(IEnumerable<float> values) => Math.Sqrt(values.Sum(value => (double)value * value));
+
+    private static string Format(float[] values) =>
+        values is [] ? "the default" : string.Join(", ", values.Select(value => Invariant($"{value:g}")));
+}

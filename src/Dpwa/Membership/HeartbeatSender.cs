@@ -1,0 +1,195 @@
+using Dpwa.Execution;
+using Dpwa.Transport.Rpc;
+using Dpwa.Transport.Wire;
+
+namespace Dpwa.Membership;
+
+/// <summary>Runs the background loop that sends the record to peers.</summary>
+/// <remarks>
+/// In each tick, the record is sent to a few connected peers, which reply with theirs. An urgent change wakes the loop early,
+/// and goes to all of them. A heartbeat is not a request, so it never collides with an exchange.
+/// </remarks>
+internal sealed class HeartbeatSender
+{
+    /// <summary>The number of connections that get a heartbeat in each tick.</summary>
+    private const int Fanout = 2;
+
+    /// <summary>In a larger cluster without a plan, nothing depends on the record before the end, so it is not sent until then.</summary>
+    private const int ManyWorkers = 32;
+
+    /// <summary>The pause after a broadcast, per entry of the record, so that a burst of changes is batched.</summary>
+    private static readonly TimeSpan PausePerEntry = TimeSpan.FromMilliseconds(1);
+
+    private readonly RpcEndpoint _endpoint;
+    private readonly SharedMembership _record;
+    private readonly PeerLiveness _liveness;
+    private readonly RunHistory _history;
+    private readonly HeartbeatPacing _pacing;
+    private readonly HeartbeatTargets _targets;
+    private readonly Alarm _alarm;
+    private bool _mustRedial;
+
+    public HeartbeatSender(RpcEndpoint endpoint, SharedMembership record, PeerLiveness liveness, RunHistory history, HeartbeatPacing pacing)
+    {
+        _endpoint = endpoint;
+        _record = record;
+        _liveness = liveness;
+        _history = history;
+        _pacing = pacing;
+        _alarm = new(endpoint);
+        _targets = new(endpoint, opened: link => link.SendHeartbeat(Encode(MessageType.Heartbeat), expectsReply: true));
+    }
+
+    private TimeSpan Interval => FailureDetector.IntervalOf(_endpoint.Options);
+
+    /// <summary>Starts the loop, unless the cluster is large.</summary>
+    public void StartIfSmall()
+    {
+        if (_endpoint.Peers.WorkerCount <= ManyWorkers)
+            Start();
+    }
+
+    /// <summary>Starts the loop, unless it is already running.</summary>
+    public void Start()
+    {
+        if (_liveness.TryStartTracking())
+            _endpoint.RunInBackground(RunAsync);
+    }
+
+    /// <summary>Wakes the loop and all who wait for the record, after an urgent change or when the worker shuts down.</summary>
+    public void Wake()
+    {
+        _alarm.Ring();
+        _record.NotifyChanged();
+    }
+
+    /// <summary>Makes the loop retry unreachable peers without their backoff. Call it during an edit.</summary>
+    public void RequestRedial() => _mustRedial = true;
+
+    /// <summary>Keeps the record from filling a slow link at the end of this run. See <see cref="HeartbeatPacing"/>.</summary>
+    public void Pace(double bytesPerSecond)
+    {
+        _record.Use(_ => _pacing.BytesPerSecond = bytesPerSecond);
+        ConnectToLowestRank();
+    }
+
+    /// <summary>Sends a heartbeat that needs no reply on all connections.</summary>
+    public void SendToAll(byte[] message)
+    {
+        foreach (Link link in _targets.Open())
+            link.SendHeartbeat(message, expectsReply: false);
+    }
+
+    /// <summary>Encodes the current record under the lock, so that it belongs to the same run as the message's header.</summary>
+    public byte[] Encode(MessageType type) => _record.Use(record => Encode(type, record.ToMessage()));
+
+    private byte[] Encode(MessageType type, MembershipMessage record) =>
+        _endpoint.Encode(new RawMessage(type, MembershipFormat.Encode(record with { Age = _history.Age })), to: 0);
+
+    /// <summary>With pacing, peers forward changes late, so the likely saver needs to hear this worker's changes directly.</summary>
+    private void ConnectToLowestRank()
+    {
+        MembershipSnapshot view = _record.View;
+        WorkerEntry? lowest = view.Live.MinBy(peer => peer.Rank);
+        if (lowest is null || lowest.Rank >= view.Self.Rank)
+            return;
+        if (_targets.Open().Any(link => link.Peer == lowest.Id))
+            return;
+        if (_endpoint.Peers.Record(lowest.Id) is { IsUnreachable: false } peer)
+            _endpoint.RunInBackground(() => _endpoint.Connections.TryOpenAsync(peer).AsTask());
+    }
+
+    private async Task RunAsync()
+    {
+        TimeSpan nextTick = _endpoint.Now + Interval;
+        while (!_endpoint.IsClosing)
+        {
+            TimeSpan due = _pacing.BroadcastAt < nextTick ? _pacing.BroadcastAt.Value : nextTick;
+            await _alarm.WaitAsync(due - _endpoint.Now).ConfigureAwait(false);
+            if (_endpoint.IsClosing)
+                return;
+
+            bool isTick = _endpoint.Now >= nextTick;
+            if (isTick)
+                nextTick = _endpoint.Now + Interval;
+            Link[] links = _targets.Open();
+            WorkerEntry[] lateStarters = _liveness.FindLateStarters();
+            Beat beat = _record.Use(record => Prepare(record, links, lateStarters, isTick));
+            Send(beat, links);
+            _record.NotifyChanged();
+            if (beat.Audience == Audience.All)
+                await _endpoint.PauseAsync(beat.Entries * PausePerEntry).ConfigureAwait(false);
+        }
+    }
+
+    /// <summary>Brings the record up to date, and encodes the messages that are due.</summary>
+    private Beat Prepare(MembershipTable record, Link[] links, WorkerEntry[] lateStarters, bool isTick)
+    {
+        if (isTick)
+            _record.Edit(Tick);
+        _liveness.Update(links, lateStarters);
+        if (_mustRedial)
+            _targets.RetryAll();
+        _mustRedial = false;
+
+        MembershipMessage message = record.ToMessage();
+        Audience audience = ChooseAudience(message, links.Length, isTick);
+        bool sendsRecord = audience != Audience.Nobody && links.Length > 0;
+        bool sendsOwnEntry = _pacing.TakeOwnEntry();
+        return new(
+            audience,
+            OwnEntry: sendsOwnEntry ? Encode(MessageType.HeartbeatReply, message with { Entries = [message.Entries[0]] }) : null,
+            WholeRecord: sendsRecord ? Encode(MessageType.Heartbeat, message) : [],
+            message.Entries.Count,
+            record.Ticks,
+            record.RecentlyHeard());
+    }
+
+    private void Tick(MembershipTable record)
+    {
+        bool wasStalled = record.Self.IsStalled;
+        record.Tick();
+        if (record.Self.IsStalled != wasStalled)
+            _pacing.AddUrgentChange();
+    }
+
+    private Audience ChooseAudience(MembershipMessage record, int connections, bool isTick)
+    {
+        bool isBroadcastDue = _pacing.TakeBroadcast(record, connections, _endpoint.Now);
+        if (isBroadcastDue)
+            return Audience.All;
+        return isTick ? Audience.Few : Audience.Nobody;
+    }
+
+    private void Send(Beat beat, Link[] links)
+    {
+        int fanout = _pacing.IsLimited ? 1 : Fanout;
+        Link[] recipients = beat.Audience switch
+        {
+            Audience.All => links,
+            Audience.Few => _targets.Next(links, fanout, quietSince: _endpoint.Now - Interval / 2),
+            _ => [],
+        };
+        foreach (Link link in recipients)
+            link.SendHeartbeat(beat.WholeRecord, expectsReply: true);
+        if (beat.OwnEntry is not null)
+        {
+            foreach (Link link in links.Except(recipients))
+                link.SendHeartbeat(beat.OwnEntry, expectsReply: false);
+        }
+
+        _targets.Dial(beat.Tick, beat.RecentlyHeard, needsAny: links.Length < Fanout);
+    }
+
+    /// <summary>The connected peers that get the whole record.</summary>
+    private enum Audience
+    {
+        Nobody,
+        Few,
+        All,
+    }
+
+    /// <summary>The work of one iteration, which is prepared under the lock and done outside of it.</summary>
+    private readonly record struct Beat(
+        Audience Audience, byte[]? OwnEntry, byte[] WholeRecord, int Entries, long Tick, HashSet<ulong> RecentlyHeard);
+}

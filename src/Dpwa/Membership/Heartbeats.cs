@@ -1,0 +1,215 @@
+using Dpwa.Execution;
+using Dpwa.Progress;
+using Dpwa.Transport.Rpc;
+using Dpwa.Transport.Wire;
+
+namespace Dpwa.Membership;
+
+/// <summary>Lets a worker read the state of all workers in its run, and publish its own.</summary>
+/// <remarks>
+/// A run has no coordinator, so each worker keeps a <see cref="MembershipTable"/> and gossips it in heartbeats. Most callers only
+/// read the <see cref="View"/> and call <c>Publish</c>, which they may do on any thread. The other tasks belong to the parts
+/// that this class creates.
+/// </remarks>
+internal sealed class Heartbeats
+{
+    private readonly RpcEndpoint _endpoint;
+    private readonly SharedMembership _record;
+    private readonly HeartbeatPacing _pacing = new();
+    private readonly string _host;
+    private bool _isClosed;
+
+    /// <param name="endpoint">This worker.</param>
+    /// <param name="rank">Its rank.</param>
+    /// <param name="number">The number of the run in this process, from 1.</param>
+    /// <param name="isReturning">true if the worker has been restarted.</param>
+    /// <param name="host">The name of its machine.</param>
+    /// <param name="isStarting">Implements <see cref="PeerLiveness.IsStarting"/>.</param>
+    public Heartbeats(RpcEndpoint endpoint, int rank, byte number, bool isReturning, string host, Func<string, bool> isStarting)
+    {
+        _endpoint = endpoint;
+        Rank = rank;
+        _host = string.Concat(host.Where(char.IsAscii).Take(MembershipFormat.MaxHost));
+        _record = new(NewRecord());
+
+        // A fresh worker draws a random run ID. A restarted one instead joins whichever run it finds, even one that has
+        // ended.
+        Identity = new(endpoint, number, isReturning ? RunPrecedence.Returning : RunPrecedence.Drawn);
+        Experiments = new PeerExperiments(endpoint, Identity);
+        History = new(endpoint, _record, Identity);
+        Liveness = new(endpoint, _record, isStarting);
+        Sender = new(endpoint, _record, Liveness, History, _pacing);
+        Receiver = new(endpoint, _record, Identity, Experiments, Liveness, History, _pacing, Sender) { HeardOfSaves = AcknowledgeSaves };
+    }
+
+    /// <summary>Occurs on any thread when the record has changed.</summary>
+    public event Action? Changed
+    {
+        add => _record.Changed += value;
+        remove => _record.Changed -= value;
+    }
+
+    /// <summary>This worker's rank.</summary>
+    public int Rank { get; }
+
+    /// <summary>Decides whether a peer belongs to this run.</summary>
+    public RunIdentity Identity { get; }
+
+    /// <summary>Decides whether a peer's settings fit this worker's.</summary>
+    public PeerExperiments Experiments { get; }
+
+    /// <summary>Carries the run's age and counts across checkpoints.</summary>
+    public RunHistory History { get; }
+
+    /// <summary>Tells which workers are alive.</summary>
+    public PeerLiveness Liveness { get; }
+
+    /// <summary>Sends the record, in a background loop.</summary>
+    public HeartbeatSender Sender { get; }
+
+    /// <summary>Merges the records that peers send.</summary>
+    public HeartbeatReceiver Receiver { get; }
+
+    /// <inheritdoc cref="SharedMembership.View"/>
+    public MembershipSnapshot View => _record.View;
+
+    /// <inheritdoc cref="RunIdentity.Id"/>
+    public RunId Id => Identity.Id;
+
+    /// <inheritdoc cref="RunIdentity.Header"/>
+    public RunHeader Header => Identity.Header;
+
+    /// <summary>The time from one tick to the next.</summary>
+    public TimeSpan Interval => FailureDetector.IntervalOf(_endpoint.Options);
+
+    /// <summary>Whether the first step is published at once, so that peers need not wait for a tick to count this trainer.</summary>
+    public bool AnnouncesFirstStep { get; set; }
+
+    /// <summary>Returns the record with this worker's latest step counts, which <see cref="View"/> may lack until the next tick.</summary>
+    public MembershipSnapshot ViewWithCounts() => _record.RefreshView();
+
+    /// <summary>Waits until the record is no longer the given one, or for a tick. Shutting down ends the wait too.</summary>
+    public async Task WhenChangedAsync(MembershipSnapshot seen)
+    {
+        var alarm = new Alarm(_endpoint);
+        Changed += alarm.Ring;
+        bool mustWait = ReferenceEquals(View, seen) && !_endpoint.IsClosing;
+        await alarm.WaitAsync(mustWait ? Interval : TimeSpan.Zero).ConfigureAwait(false);
+        Changed -= alarm.Ring;
+    }
+
+    /// <summary>Publishes the terms of the program's plan, and the number of samples that only this worker has.</summary>
+    public void Declare(in RunTerms terms, long ownSamples)
+    {
+        Identity.SetTerms(terms);
+        Publish(self => self with { OwnSamples = ownSamples });
+    }
+
+    /// <summary>Counts a step of this worker. The cached view stays, so that a step allocates nothing.</summary>
+    public void CountStep(long samples, TimeSpan duration)
+    {
+        // The count and the age change under one lock, so that tracking or the next run cannot begin between them.
+        bool isFirstTrackedStep = _record.Use((owner: this, samples, duration), static (record, step) =>
+        {
+            long steps = record.CountStep(step.samples, step.duration);
+            step.owner.History.MarkStep();
+            return steps == 1 && step.owner.Liveness.IsTracking;
+        });
+        if (isFirstTrackedStep && AnnouncesFirstStep)
+            Publish(static self => self with { Heartbeat = self.Heartbeat + 1 });
+    }
+
+    /// <summary>Changes this worker's entry, and tells the peers if it differs.</summary>
+    public void Publish(Func<WorkerEntry, WorkerEntry> change) => PublishEdit(record =>
+    {
+        WorkerEntry before = record.Self;
+        WorkerEntry after = change(before);
+        if (after == before || _isClosed)
+            return false;
+
+        if (before.Stage == RunStage.Training && after.Stage != RunStage.Training)
+            Sender.RequestRedial();
+        record.Publish(after);
+        bool hasAcceptedFinalModel = after.Accepted != 0;
+        if (hasAcceptedFinalModel)
+            Identity.MarkEnded();
+        return true;
+    });
+
+    /// <summary>Asks all workers to stop training.</summary>
+    public void Publish(StopRequest stop) => PublishEdit(record => record.Merge(stop));
+
+    /// <summary>Tells the peers that the final model has been saved.</summary>
+    public void Publish(SavedResult saved) => PublishEdit(record => record.Merge(saved));
+
+    /// <summary>Publishes the next revision of the main process's state.</summary>
+    public void Publish(MainState state) =>
+        PublishEdit(record => record.Merge(state with { Revision = record.MainState?.Revision + 1 ?? 0 }));
+
+    /// <summary>Leaves a run that has ended, and begins the next one of this process.</summary>
+    public void BeginNextRun()
+    {
+        byte[]? lastHeartbeat = _record.Use(SwitchToNextRun);
+        if (lastHeartbeat is not null)
+            Sender.SendToAll(lastHeartbeat);
+    }
+
+    /// <summary>Leaves the run permanently, and returns the encoded record for the goodbye message.</summary>
+    public byte[] Close() => _record.Use(record =>
+    {
+        _isClosed = true;
+        return Leave(record);
+    });
+
+    /// <summary>Returns the last heartbeat of the run that has ended; null if the worker has shut down.</summary>
+    private byte[]? SwitchToNextRun(MembershipTable ended)
+    {
+        if (_isClosed)
+            return null;
+        byte[] lastHeartbeat = _endpoint.Encode(new RawMessage(MessageType.HeartbeatReply, Leave(ended)), to: 0);
+        Receiver.RememberRun(Id, lastHeartbeat);
+
+        Identity.BeginNextRun();
+        _record.Replace(NewRecord());
+        History.BeginRun();
+        _pacing.BytesPerSecond = 0;
+        Liveness.ExpectPeers();
+        return lastHeartbeat;
+    }
+
+    private byte[] Leave(MembershipTable current)
+    {
+        _record.Edit(record => record.Publish(record.Self with { Stage = RunStage.Left }));
+        return Liveness.IsTracking ? MembershipFormat.Encode(current.ToMessage()) : [];
+    }
+
+    private void AcknowledgeSaves() =>
+        Publish(self => self with { KnownSaves = _record.Use(record => record.Saved?.Saves.Length ?? 0) });
+
+    /// <summary>Edits the record. If the function returns true, the change is sent without waiting for a tick.</summary>
+    private void PublishEdit(Func<MembershipTable, bool> tryChange)
+    {
+        bool hasChanged = _record.TryEdit(record =>
+        {
+            if (!tryChange(record))
+                return false;
+            _pacing.AddOwnChange();
+            Liveness.ExpectNewPeers();
+            return true;
+        });
+        if (!hasChanged)
+            return;
+        Sender.Start();
+        Sender.Wake();
+    }
+
+    private MembershipTable NewRecord()
+    {
+        DpwaOptions options = _endpoint.Options;
+        var self = new WorkerEntry(_endpoint.Name, Rank) { Incarnation = _endpoint.Incarnation, Ranks = options.Ranks, Host = _host };
+        return new(self, () => _endpoint.Upload.Bytes, options.Policies.StallDetection)
+        {
+            OutageTicks = (long)Math.Ceiling(options.OutageTimeout / Interval),
+        };
+    }
+}

@@ -1,0 +1,120 @@
+using Dpwa.Progress;
+using Dpwa.Transport;
+using Dpwa.Transport.Wire;
+
+namespace Dpwa.Membership;
+
+/// <summary>How long a worker has been in its run, which decides who gives up in a conflict. The values are part of the protocol.</summary>
+internal enum EntryPhase : byte
+{
+    /// <summary>The worker has not begun to train. A peer can reject it, but it rejects nobody.</summary>
+    Entering,
+
+    /// <summary>The worker has begun at step 0 a few seconds ago. However fast its steps are, a peer that comes now is not late.</summary>
+    CommonStart,
+
+    /// <summary>The worker trains, and an earlier one can still reject it.</summary>
+    FirstMinute,
+
+    /// <summary>The worker has trained for a minute, or has finished. It never gives up.</summary>
+    Established,
+}
+
+/// <summary>
+/// The header on every message of a worker, by which peers recognize workers of other runs. A tool or a relay sends none.
+/// </summary>
+/// <param name="Run">The run that the worker belongs to.</param>
+/// <param name="Terms">The terms of its plan.</param>
+/// <param name="Fingerprint">The fingerprint of its model's layout; 0 until that is known.</param>
+/// <param name="Method">Its vote for the method of the run.</param>
+/// <param name="Step">The number of steps that it has started, from which peers estimate its speed.</param>
+internal readonly record struct RunHeader(RunId Run, RunTerms Terms, ulong Fingerprint, MethodVote Method, ulong Step = 0)
+{
+    /// <summary>The <see cref="Membership.Experiment.Hash"/> of the worker; 0 until it begins to enter the run.</summary>
+    public uint Experiment { get; init; }
+
+    public EntryPhase Phase { get; init; }
+
+    public int Rank { get; init; }
+
+    /// <summary>Returns the header of the last message of a call; <c>default</c> if it has no valid one.</summary>
+    public static RunHeader Of(ICall call)
+    {
+        WireReader reader = call.Message.Header;
+        RunHeader header = Read(ref reader);
+        if (!reader.Rest.IsEmpty)
+        {
+            header = header with
+            {
+                Experiment = reader.Fixed<uint>(),
+                Phase = (EntryPhase)reader.Number((long)EntryPhase.Established),
+                Rank = (int)reader.Number(int.MaxValue),
+            };
+        }
+
+        return reader.IsComplete && header.Run.Precedence <= RunPrecedence.Ended ? header : default;
+    }
+
+    public static RunHeader Read(ref WireReader reader) =>
+        new(reader.Fixed<RunId>(), reader.Fixed<RunTerms>(), reader.Fixed<ulong>(), reader.Fixed<MethodVote>(), reader.Fixed<ulong>());
+
+    /// <summary>Writes the part that describes the run, which checkpoints and relays also store.</summary>
+    public void Write(ref WireWriter writer)
+    {
+        writer.Fixed(Run);
+        writer.Fixed(Terms);
+        writer.Fixed(Fingerprint);
+        writer.Fixed(Method);
+        writer.Fixed(Step);
+    }
+
+    /// <summary>Writes the whole header of a live worker's message.</summary>
+    public void WriteForWorker(ref WireWriter writer)
+    {
+        Write(ref writer);
+        if (Experiment == 0)
+            return;
+        writer.Fixed(Experiment);
+        writer.Number((long)Phase);
+        writer.Number(Rank);
+    }
+
+    /// <summary>Returns why the two workers can never train together; null if their models and terms match, or are not known yet.</summary>
+    public RefusalReason? ConflictWith(in RunHeader theirs)
+    {
+        bool areModelsKnown = Fingerprint != 0 && theirs.Fingerprint != 0;
+        if (areModelsKnown && Fingerprint != theirs.Fingerprint)
+            return RefusalReason.OtherModel;
+        if (Terms.ConflictWith(theirs.Terms))
+            return RefusalReason.OtherTerms;
+        return null;
+    }
+
+    /// <summary>Returns true if the peer is known to have this model, in the same training of its program; otherwise, false.</summary>
+    public bool TrainsLike(in RunHeader theirs) => Fingerprint == theirs.Fingerprint && !Run.HasOtherNumberThan(theirs.Run);
+
+    /// <summary>Explains why a peer is not in this worker's run. Between the runs of a sweep, that is normal for a while.</summary>
+    public Failure Explain(in RunHeader theirs, string peer)
+    {
+        if (Run.HasOtherNumberThan(theirs.Run))
+        {
+            if (Run.Precedes(theirs.Run))
+                return new(FailureKind.Leaving, $"{peer} has finished this run and is training the next model in its program");
+            return new(FailureKind.NotReady, $"{peer} is still training an earlier model in its program");
+        }
+
+        if (theirs.Run.Precedence == RunPrecedence.Ended || Run.Precedence == RunPrecedence.Ended)
+            return new(FailureKind.NotReady, $"{peer} and this worker belong to different runs, one of which has ended");
+        if (Terms.ConflictWith(theirs.Terms))
+            return new(FailureKind.OtherRun, $"{peer} {Terms.DifferenceOf(theirs.Terms)}. Use the same settings in every worker");
+        return new(FailureKind.OtherRun, $"{peer} has resumed a different run. Load checkpoints from the same run in every worker");
+    }
+
+    /// <summary>Ends a call whose response comes from a peer with another model, before its parameters are read.</summary>
+    /// <exception cref="TransportException">The fingerprints differ, and the connection has been aborted.</exception>
+    public static void RequireModel(ICall call, ParameterLayout layout)
+    {
+        if (Of(call).Fingerprint != layout.Fingerprint)
+            throw call.Abort(new(FailureKind.OtherModel, $"{call.PeerName} runs another model"));
+    }
+}

@@ -1,0 +1,77 @@
+namespace Dpwa.Membership;
+
+/// <summary>Shares the <see cref="MembershipTable"/> between the training thread, the heartbeat loop and the connections.</summary>
+/// <remarks>
+/// The training thread reads the record in every step, but the record changes much less often. Readers therefore get an
+/// immutable <see cref="View"/>, which is cached until the next edit. The parts of <see cref="Heartbeats"/> reach the record
+/// itself through callbacks. These run under the lock, may be nested, and never overlap with the change to the next run.
+/// </remarks>
+internal sealed class SharedMembership(MembershipTable first)
+{
+    private readonly Lock _lock = new();
+    private MembershipTable _current = first;
+    private MembershipSnapshot? _view;
+    private bool _awaitsSilent;
+
+    /// <summary>Occurs when <see cref="NotifyChanged"/> is called.</summary>
+    public event Action? Changed;
+
+    /// <summary>An immutable copy of the record. It stays the same object until the record is edited or the view is refreshed.</summary>
+    public MembershipSnapshot View
+    {
+        get
+        {
+            lock (_lock)
+                return _view ?? RefreshView();
+        }
+    }
+
+    /// <summary>Builds a new <see cref="View"/>, and returns it.</summary>
+    public MembershipSnapshot RefreshView()
+    {
+        lock (_lock)
+        {
+            _view = _current.ToView(_awaitsSilent);
+            return _view;
+        }
+    }
+
+    /// <summary>Calls a function under the lock, and keeps the view. A change appears in that only after the next edit.</summary>
+    public T Use<T>(Func<MembershipTable, T> function) => Use(function, static (record, call) => call(record));
+
+    /// <summary>Like the other overload, but passes an argument, so that frequent callers allocate no closure.</summary>
+    public T Use<TArgument, T>(TArgument argument, Func<MembershipTable, TArgument, T> function)
+    {
+        lock (_lock)
+            return function(_current, argument);
+    }
+
+    /// <summary>Calls a function under the lock. If it returns true, it has changed the record, and the view is discarded.</summary>
+    /// <returns>The result of the function.</returns>
+    public bool TryEdit(Func<MembershipTable, bool> tryChange)
+    {
+        lock (_lock)
+        {
+            bool hasChanged = tryChange(_current);
+            if (hasChanged)
+                _view = null;
+            return hasChanged;
+        }
+    }
+
+    /// <summary>Changes the record under the lock, and discards the view.</summary>
+    public void Edit(Action<MembershipTable> change) => TryEdit(record =>
+    {
+        change(record);
+        return true;
+    });
+
+    /// <summary>Replaces the record with that of the next run.</summary>
+    public void Replace(MembershipTable next) => Edit(_ => _current = next);
+
+    /// <summary>Sets whether the view counts silent peers as live, so that an outage does not split the run.</summary>
+    public void AwaitSilent(bool awaits) => Edit(_ => _awaitsSilent = awaits);
+
+    /// <summary>Wakes those who wait for a change. Do not call it from a callback.</summary>
+    public void NotifyChanged() => Changed?.Invoke();
+}

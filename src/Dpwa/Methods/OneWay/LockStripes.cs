@@ -1,0 +1,95 @@
+using Dpwa.Execution;
+
+namespace Dpwa.Methods.OneWay;
+
+/// <summary>Assigns blocks to <see cref="LockStripes"/>.</summary>
+/// <param name="Count">The number of stripes, a power of two.</param>
+/// <param name="StripeBits">The logarithm of the number of consecutive blocks in a stripe.</param>
+internal readonly record struct StripeMap(int Count, int StripeBits)
+{
+    /// <summary>The stripes of a thread-safe method. With more stripes than threads, a message rarely waits for a visit.</summary>
+    private const int ParallelStripes = 16;
+
+    /// <summary>The number of blocks from which a model is large.</summary>
+    private const int BlocksOfLargeModel = 1024;
+
+    /// <summary>A large model has stripes of eight blocks, so that each thread reads it in long runs.</summary>
+    private const int StripeBitsOfLargeModel = 3;
+
+    public static StripeMap For(OneWayMethod method, int blocks) => new(
+        Count: method.IsThreadSafe ? ParallelStripes : 1,
+        StripeBits: blocks < BlocksOfLargeModel ? 0 : StripeBitsOfLargeModel);
+
+    /// <summary>Returns the stripe of a block.</summary>
+    public int Of(int block) => (block >> StripeBits) & (Count - 1);
+}
+
+/// <summary>
+/// Divides the blocks into independent <i>stripes</i>, which threads work on at the same time. Each stripe has every N-th stripe of
+/// blocks, its own lock and its own <see cref="WeightBlock"/>.
+/// </summary>
+/// <remarks>N does not depend on the machine, so a simulation, which has only one thread, is the same everywhere.</remarks>
+internal sealed class LockStripes
+{
+    /// <summary>Fewer blocks take less time than waking other threads.</summary>
+    private const int MinParallelBlocks = 128;
+
+    private readonly WorkerContext _context;
+    private readonly StripeMap _map;
+    private readonly (Lock Lock, WeightBlock Block)[] _stripes;
+    private readonly Action<int> _runStripe;
+    private (List<int> Blocks, Action<int> Action) _work;
+
+    public LockStripes(WorkerContext context, StripeMap map, Func<WeightBlock> create)
+    {
+        _map = map;
+        _context = context;
+        _stripes = [.. Enumerable.Range(0, map.Count).Select(_ => (new Lock(), create()))];
+        _runStripe = RunStripe;
+    }
+
+    /// <summary>Returns the <see cref="WeightBlock"/> of a block's stripe, which the caller has locked.</summary>
+    public WeightBlock this[int block] => _stripes[_map.Of(block)].Block;
+
+    /// <summary>Locks the stripe of a block.</summary>
+    public Lock.Scope Enter(int block) => _stripes[_map.Of(block)].Lock.EnterScope();
+
+    /// <summary>Calls an action with each position in a list of blocks, on several threads. One thread at a time may call this.</summary>
+    public void ForEach(List<int> blocks, Action<int> action)
+    {
+        _work = (blocks, action);
+        bool isWorthThreads = blocks.Count >= MinParallelBlocks && _stripes.Length > 1 && _context.Options.Policies.ParallelVisits;
+        if (isWorthThreads && _context.TryRunInParallel(_stripes.Length, _runStripe))
+            return;
+        for (int i = 0; i < blocks.Count; i++)
+            action(i);
+    }
+
+    /// <summary>Locks all stripes, for a change of the whole state.</summary>
+    public Scope EnterAll()
+    {
+        foreach ((Lock one, _) in _stripes)
+            one.Enter();
+        return new(this);
+    }
+
+    private void RunStripe(int stripe)
+    {
+        (List<int> blocks, Action<int> action) = _work;
+        for (int i = 0; i < blocks.Count; i++)
+        {
+            if (_map.Of(blocks[i]) == stripe)
+                action(i);
+        }
+    }
+
+    /// <summary>The time for which all stripes are locked.</summary>
+    internal readonly ref struct Scope(LockStripes stripes)
+    {
+        public void Dispose()
+        {
+            foreach ((Lock one, _) in stripes._stripes)
+                one.Exit();
+        }
+    }
+}

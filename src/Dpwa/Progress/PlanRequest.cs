@@ -1,0 +1,84 @@
+namespace Dpwa.Progress;
+
+/// <summary>
+/// The training loop that a worker's program requests. The worker creates a plan from it, unless its model already has one.
+/// </summary>
+/// <param name="Data">How the workers get their data.</param>
+/// <param name="Unit">The unit of <paramref name="Length"/>.</param>
+/// <param name="Length">The number of epochs, or of steps per worker.</param>
+/// <param name="Samples">The size of the data set that this worker sees; 0 if it is not known.</param>
+/// <param name="Batch">The number of samples in one step of this worker, including gradient accumulation.</param>
+internal sealed record PlanRequest(DataKind Data, LengthUnit Unit, double Length, long Samples, int Batch)
+{
+    /// <summary>Checks the arguments of a loop, and returns its request. A stream needs no number of samples.</summary>
+    public static PlanRequest Of(DataKind data, long samples, int batchSize, int? epochs, long? steps, long seed)
+    {
+        ArgumentOutOfRangeException.ThrowIfLessThan(samples, data == DataKind.Stream ? 0 : 1);
+        ArgumentOutOfRangeException.ThrowIfGreaterThan(samples, TrainingPlan.MaxSamples);
+        ArgumentOutOfRangeException.ThrowIfLessThan(batchSize, 1);
+        if (epochs.HasValue == steps.HasValue)
+            throw new ArgumentException("Pass either epochs or steps, but not both.", nameof(epochs));
+
+        if (epochs is { } epochCount)
+        {
+            ArgumentOutOfRangeException.ThrowIfNegative((long)epochCount, nameof(epochs));
+            return new PlanRequest(data, LengthUnit.Epochs, epochCount, samples, batchSize) { Seed = seed };
+        }
+
+        ArgumentOutOfRangeException.ThrowIfNegative(steps!.Value, nameof(steps));
+
+        // Workers with their own data can take over each other's steps, but not each other's epochs.
+        if (data == DataKind.Own)
+            data = DataKind.Counted;
+        return new PlanRequest(data, LengthUnit.Steps, steps.Value, samples, batchSize) { Seed = seed };
+    }
+
+    /// <summary>The seed of the sample order. The seed of the worker that creates the plan applies to all.</summary>
+    public long Seed { get; init; }
+
+    /// <summary>The number of steps for which batches are drawn ahead, as by a loader that prefetches.</summary>
+    public int Prefetch { get; init; }
+
+    /// <summary>The steps of any workers that count as one step of the program; null for the world size of the plan.</summary>
+    public double? WorkersPerStep { get; init; }
+
+    /// <summary>For the output: the batches in a step of this worker, and in one of the recipe; 0 if they are not known.</summary>
+    public (int Own, int Recipe) Accumulation { get; init; }
+
+    /// <summary>The program's steps in a checkpoint that has no ledger.</summary>
+    public double StepsDone { get; init; }
+
+    /// <summary>The number of shards into which a stream can be split without reading it.</summary>
+    public int Shards { get; init; }
+
+    /// <summary>
+    /// 0 if the counts are samples. Otherwise, they are whole batches, and this is the size of the data set, or -1 if it is not known.
+    /// </summary>
+    public long BatchedItems { get; init; }
+
+    /// <summary>The part of the request on which all workers of a run must agree.</summary>
+    public RunTerms Terms => Data switch
+    {
+        DataKind.Divided => new RunTerms(Data, Unit, Samples, Length, BatchedItems),
+        DataKind.Stream => new RunTerms(Data, Unit, Samples, Length, 0),
+        _ => new RunTerms(Data, Unit, Samples: 0, Length, 0),
+    };
+
+    /// <summary>The number of samples in all epochs of the data set.</summary>
+    public long SamplesOfAllEpochs => (long)Math.Min(
+        Math.Ceiling(Length * Samples), Data == DataKind.Own ? TrainingPlan.WholeShare : TrainingPlan.MaxSamples);
+
+    /// <summary>Returns the steps of all workers if they have this one's batch size; null if each has its own data.</summary>
+    public long? StepsOfAll(int worldSize) =>
+        Data == DataKind.Own ? null : TotalOf(new(Terms, Total: 0, worldSize, Batch, Chunk: Batch, Seed)) / Batch;
+
+    /// <summary>Returns the <see cref="TrainingPlan.Total"/> of this request, at the world size and batch size of a plan.</summary>
+    public long TotalOf(in TrainingPlan plan) => (long)Math.Min(TrainingPlan.MaxSamples, (Data, Unit) switch
+    {
+        (DataKind.Own, _) => plan.WorldSize * TrainingPlan.WholeShare,
+        (_, LengthUnit.Steps) => Math.Ceiling(Math.Ceiling(Length) * (WorkersPerStep ?? plan.WorldSize)) * plan.Batch,
+        (DataKind.Stream, _) when Samples == 0 && Length > 0 => TrainingPlan.MaxSamples,
+        (DataKind.Divided or DataKind.Stream, _) => SamplesOfAllEpochs,
+        _ => SamplesOfAllEpochs * (WorkersPerStep ?? plan.WorldSize),
+    });
+}

@@ -1,0 +1,110 @@
+using Dpwa.Configuration;
+using Dpwa.Execution;
+using Dpwa.Membership;
+using Dpwa.Relays;
+using Dpwa.Transport;
+using Dpwa.Transport.Wire;
+
+namespace Dpwa.Ranks;
+
+/// <summary>Answers the requests for ranks, in a worker, a rank server or a relay.</summary>
+/// <remarks>
+/// A machine that joins with a token asks for a rank, and then keeps renewing its lease on it. <see cref="RankLeases"/> makes
+/// the decisions. This class adds a lock, because each request arrives on the thread of its connection, and adds what its
+/// owner knows: which workers run, whether a model is kept, and whether another run occupies the relay.
+/// </remarks>
+/// <param name="context">This side.</param>
+/// <param name="isNew">true if the run has just been created.</param>
+internal sealed class Admission(WorkerContext context, bool isNew = false)
+{
+    /// <summary>The time without a renewal after which a lease expires.</summary>
+    public static readonly TimeSpan LeaseTime = TimeSpan.FromSeconds(6);
+
+    /// <summary>The time between two renewals.</summary>
+    public static readonly TimeSpan RenewEvery = TimeSpan.FromSeconds(1);
+
+    private readonly Lock _lock = new();
+    private readonly RankLeases _leases = new(context.Peers.WorkerCount, LeaseTime, isNew);
+
+    /// <inheritdoc cref="RankAnswer.IsGathering"/>
+    public bool IsGathering { get; init; }
+
+    /// <summary>Returns the names of the workers that are known to run, whoever has admitted them.</summary>
+    public Func<IEnumerable<string>> Running { get; set; } = static () => [];
+
+    /// <summary>Returns <see cref="Calls.Saved"/>.</summary>
+    public Func<ModelOffer?> Saved { get; set; } = static () => null;
+
+    /// <summary>Returns the name of another run that is live on the same relay, or null.</summary>
+    public Func<string?> Occupant { get; set; } = static () => null;
+
+    /// <inheritdoc cref="RankLeases.IsLive"/>
+    public bool IsLive
+    {
+        get
+        {
+            lock (_lock)
+                return _leases.IsLive(context.Now);
+        }
+    }
+
+    /// <inheritdoc cref="RankLeases.End"/>
+    public RankRequest? End
+    {
+        get
+        {
+            lock (_lock)
+                return _leases.End;
+        }
+
+        set
+        {
+            lock (_lock)
+                _leases.End = value;
+        }
+    }
+
+    /// <summary>Occurs on any thread before a machine's report that the run has ended is answered.</summary>
+    public event Action<RankRequest>? Ended;
+
+    /// <summary>Occurs on any thread before a machine's report that its user has stopped it is answered.</summary>
+    public event Action? Interrupted;
+
+    public ValueTask AnswerAsync(ICall call)
+    {
+        if (RankRequest.TryRead(call, context.Peers.WorkerCount) is not { } request)
+            return call.RefuseAsync(RefusalReason.Unsupported);
+
+        if (FindOccupant(request) is { } other)
+            return call.AnswerAsync(new RankAnswer(RankVerdict.Occupied) { Occupant = other });
+        HashSet<int?> running = [.. Running().Select(name => WorkerNames.IndexOf(name, context.Peers.WorkerCount))];
+        RankAnswer answer;
+        bool hadEnded;
+        lock (_lock)
+        {
+            hadEnded = _leases.End is not null;
+            answer = _leases.Answer(request, context.Now, context.Time.GetUtcNow(), rank => running.Contains(rank));
+        }
+
+        bool reportsEnd = request.Action is RankAction.Complete or RankAction.Stop;
+        if (reportsEnd && !hadEnded)
+            Ended?.Invoke(request);
+        if (request.Action == RankAction.Interrupt)
+            Interrupted?.Invoke();
+        bool hasModel = Saved() is { Run: > 0 };
+        answer = answer with { HasStarted = answer.HasStarted || hasModel || running.Count > 0, IsGathering = IsGathering };
+        return call.AnswerAsync(answer with { HasModel = hasModel });
+    }
+
+    /// <summary>A relay serves one run at a time. Returns the name of the run that keeps this one from starting, or null.</summary>
+    private string? FindOccupant(in RankRequest request)
+    {
+        // Another run may have started while this one was cut off from the relay. That must not end this run, so only probes
+        // and requests for new leases are refused.
+        if (request.Action > RankAction.Acquire)
+            return null;
+        if (End is not null || IsLive)
+            return null;
+        return Occupant();
+    }
+}

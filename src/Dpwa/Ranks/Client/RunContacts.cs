@@ -1,0 +1,86 @@
+using Dpwa.Hosting;
+using Dpwa.Transport;
+
+namespace Dpwa.Ranks.Client;
+
+/// <summary>The answer from an address, or the reason why there is none.</summary>
+internal sealed record RankReply(WorkerAddress From, RankAnswer? Answer, Failure Failure = default);
+
+/// <summary>The addresses at which a run assigns its ranks.</summary>
+/// <remarks>
+/// <see cref="RankSearch"/> and <see cref="LeaseKeeper"/> send their requests through this class. Some addresses are often
+/// down, so a transport failure becomes a <see cref="RankReply"/> without an answer instead of an exception.
+/// </remarks>
+/// <param name="me">The identity of this machine, with the run's options.</param>
+/// <param name="rendezvous">The addresses of the token.</param>
+/// <param name="known">Returns the last known addresses of the other workers, which outlive those of the token.</param>
+internal sealed class RunContacts(Operator me, IReadOnlyList<WorkerAddress> rendezvous, Func<IEnumerable<WorkerAddress>> known)
+{
+    /// <summary>The number of workers that are asked in addition to the addresses of the token.</summary>
+    private const int MaxKnown = 16;
+
+    public TimeProvider Time => me.Options.TimeProvider;
+
+    public IReadOnlyList<WorkerAddress> Rendezvous => rendezvous;
+
+    /// <summary>The addresses of the token, followed by some of the workers.</summary>
+    public IEnumerable<WorkerAddress> All => rendezvous.Union(known().Take(MaxKnown).Select(worker => worker with { Name = "" }));
+
+    public static async Task<RankReply> AskAsync(WorkerQuery query, WorkerAddress address, RankRequest request, CancellationToken ct)
+    {
+        try
+        {
+            return new(address, await query.AskAsync(request, ct));
+        }
+        catch (TransportException e)
+        {
+            return new(address, null, e.Failure);
+        }
+    }
+
+    /// <summary>Returns a query that keeps its connection.</summary>
+    public WorkerQuery Open(WorkerAddress address) => me.Query(address);
+
+    /// <summary>Sends a request to several addresses at once, and returns their replies in the same order.</summary>
+    public Task<RankReply[]> AskAsync(IEnumerable<WorkerAddress> addresses, RankRequest request) =>
+        Task.WhenAll(addresses.Select(async address =>
+        {
+            using WorkerQuery query = Open(address);
+            return await AskAsync(query, address, request, CancellationToken.None);
+        }));
+
+    /// <summary>Finds out which addresses answer.</summary>
+    /// <exception cref="DpwaJoinException">One of them reports that the run has ended.</exception>
+    public async Task<RankReply[]> ProbeAsync(IEnumerable<WorkerAddress> addresses)
+    {
+        RankReply[] replies = await AskAsync(addresses, new(RankAction.Probe));
+        if (replies.FirstOrDefault(reply => reply.Answer?.Verdict is RankVerdict.Completed or RankVerdict.Stopped) is { } ended)
+            throw new DpwaJoinException(DescribeEnd(ended, me.Options.Run), hasRunEnded: true);
+        return replies;
+    }
+
+    /// <summary>Returns the description of a failed attempt to reach the run, with its remedies.</summary>
+    public static string Explain(RankReply reply) => reply.Failure switch
+    {
+        { IsAway: true } or { Kind: FailureKind.NotReady } => $"""
+            {reply.Failure.Text}.
+            - Check that 'dpwa relay' or a worker runs there. If that machine has failed, get a new token with 'dpwa token' on another one.
+            - Check that its firewall allows port {reply.From.Port}.
+            - If this machine reaches {reply.From.Host} at another address, pass --via. If it is this machine, pass --address {reply.From}.
+            """,
+        { Identity: IdentityFault.OtherAuthority or IdentityFault.Encrypted } =>
+            $"the token does not belong to the run at {reply.From}. Use the token of the relay or the worker that runs there.",
+        { Kind: FailureKind.OtherCluster } => $"{reply.From} has no run of this name. Check --run, or the option 'run'.",
+        _ => $"{reply.Failure.Sentence}.",
+    };
+
+    private static string DescribeEnd(RankReply reply, string name)
+    {
+        const string chooseName = "choose a new name with --run or the option 'run'";
+        string run = name is "" ? "The run of this token" : $"The run '{name}'";
+        if (reply.Answer!.Verdict == RankVerdict.Completed)
+            return $"{run} is already complete, as {reply.From} reports. To train again, {chooseName}.";
+        return $"{run} was stopped before it was complete, as {reply.From} reports. If that was not early stopping, continue it: "
+            + $"{chooseName}, and let the program resume from its last checkpoint.";
+    }
+}

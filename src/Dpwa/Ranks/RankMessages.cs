@@ -1,0 +1,146 @@
+using Dpwa.Configuration;
+using Dpwa.Transport;
+using Dpwa.Transport.Wire;
+
+namespace Dpwa.Ranks;
+
+/// <summary>The operation of a rank request. The values are part of the protocol.</summary>
+internal enum RankAction : byte
+{
+    /// <summary>Only asks for the state of the run.</summary>
+    Probe,
+
+    /// <summary>Asks for a new lease.</summary>
+    Acquire,
+
+    /// <summary>Renews a lease, before the machine has started its workers.</summary>
+    Wait,
+
+    /// <summary>Renews a lease, after it has started them.</summary>
+    Run,
+
+    /// <summary>Reports that the user has stopped the machine's workers. The run can be continued.</summary>
+    Interrupt,
+
+    /// <summary>Reports that the machine's workers have ended with the final model.</summary>
+    Complete,
+
+    /// <summary>Reports the same for a run that was stopped before its plan was complete.</summary>
+    Stop,
+}
+
+/// <summary>The answer to a <see cref="RankRequest"/>. The values are part of the protocol.</summary>
+internal enum RankVerdict : byte
+{
+    Granted,
+
+    /// <summary>Other machines hold the rank, or all ranks.</summary>
+    Taken,
+
+    /// <summary>A rank may be free, but its holder still has time to renew its lease.</summary>
+    NotYet,
+
+    /// <summary>The run is complete.</summary>
+    Completed,
+
+    /// <summary>The run was stopped before it was complete.</summary>
+    Stopped,
+
+    /// <summary>The relay serves another run, whose machines hold leases.</summary>
+    Occupied,
+}
+
+/// <summary>A request for the lease of a rank.</summary>
+/// <param name="Action">The operation.</param>
+/// <param name="Rank">The rank; null for any.</param>
+/// <param name="Lease">The lease to renew. To acquire one, a random 32-bit number that stays the same in retries.</param>
+/// <param name="Run">The name of the run, from which a relay learns it.</param>
+internal readonly record struct RankRequest(RankAction Action, int? Rank = null, ulong Lease = 0, string Run = "") : IMessage
+{
+    public MessageType Type => MessageType.RankRequest;
+
+    /// <summary>Reads the request of a call. Returns null if it is invalid for this number of workers.</summary>
+    public static RankRequest? TryRead(ICall call, int workers)
+    {
+        WireReader fields = call.Message.Fields;
+        var action = (RankAction)fields.Number((long)RankAction.Stop);
+
+        // The wire has no negative numbers, so it carries the rank plus one, and 0 for any rank.
+        int rank = (int)fields.Number(workers) - 1;
+        var request = new RankRequest(action, rank < 0 ? null : rank, fields.Fixed<ulong>(), fields.Text());
+        fields.Require(TextRules.Run(request.Run) is null);
+        fields.Require(request.Rank is not null || action <= RankAction.Acquire);
+        return fields.IsComplete ? request : null;
+    }
+
+    public void Write(ref WireWriter writer)
+    {
+        writer.Number((long)Action);
+        writer.Number(Rank + 1 ?? 0);
+        writer.Fixed(Lease);
+        writer.Text(Run);
+    }
+}
+
+/// <summary>The answer to a <see cref="RankRequest"/>.</summary>
+/// <param name="Verdict">The decision.</param>
+/// <param name="Rank">The rank that was granted.</param>
+/// <param name="Lease">Its lease.</param>
+internal sealed record RankAnswer(RankVerdict Verdict, int Rank = 0, ulong Lease = 0) : IMessage
+{
+    public MessageType Type => MessageType.Rank;
+
+    /// <summary>Whether each rank is held by a machine.</summary>
+    public bool[] Held { get; init; } = [];
+
+    /// <summary>Whether a machine has started its workers.</summary>
+    public bool HasStarted { get; init; }
+
+    /// <summary>Whether the machines should wait for each other, because a user is still passing the token around.</summary>
+    public bool IsGathering { get; init; }
+
+    /// <summary>Whether the sender is a relay that keeps a model, so that a worker must not start from scratch.</summary>
+    public bool HasModel { get; init; }
+
+    /// <summary>With <see cref="RankVerdict.Occupied"/>, the name of the other run.</summary>
+    public string Occupant { get; init; } = "";
+
+    /// <summary>Whether a relay has sent the answer. It comes from the envelope.</summary>
+    public bool IsFromRelay { get; init; }
+
+    /// <summary>Reads untrusted fields. Returns null if they are invalid.</summary>
+    public static RankAnswer? TryRead(WireReader reader)
+    {
+        var verdict = (RankVerdict)reader.Number((long)RankVerdict.Occupied);
+        var answer = new RankAnswer(verdict, (int)reader.Number(WorkerNames.MaxWorkers - 1), reader.Fixed<ulong>())
+        {
+            HasStarted = reader.Flag(),
+            IsGathering = reader.Flag(),
+            HasModel = reader.Flag(),
+            Occupant = reader.Text(),
+            Held = new bool[reader.Number(WorkerNames.MaxWorkers)],
+        };
+        ReadOnlySpan<byte> bits = reader.Take((answer.Held.Length + 7) / 8);
+        if (!reader.IsComplete)
+            return null;
+        for (int rank = 0; rank < answer.Held.Length; rank++)
+            answer.Held[rank] = (bits[rank / 8] & (1 << (rank % 8))) != 0;
+        return answer;
+    }
+
+    public void Write(ref WireWriter writer)
+    {
+        writer.Number((long)Verdict);
+        writer.Number(Rank);
+        writer.Fixed(Lease);
+        writer.Flag(HasStarted);
+        writer.Flag(IsGathering);
+        writer.Flag(HasModel);
+        writer.Text(Occupant);
+        writer.Number(Held.Length);
+
+        // Each rank takes one bit, starting with the least significant.
+        foreach (bool[] eight in Held.Chunk(8))
+            writer.Fixed((byte)eight.Select((isHeld, bit) => isHeld ? 1 << bit : 0).Sum());
+    }
+}

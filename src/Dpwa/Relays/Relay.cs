@@ -1,0 +1,60 @@
+using Dpwa.Discovery;
+using Dpwa.Peers;
+using Dpwa.Ranks;
+using Dpwa.Transport.Rpc;
+using Dpwa.Transport.Wire;
+
+namespace Dpwa.Relays;
+
+/// <summary>
+/// A rank server that stays for the whole run, and connects workers that cannot reach each other, as TURN does (RFC 6062).
+/// </summary>
+/// <remarks>
+/// It copies bytes without reading them, so heartbeats, exchanges, streams and transfers need no code for it, and a restart loses
+/// only connections. Only broadcasts take a shorter way, through the <see cref="BroadcastForwarder"/>.
+/// </remarks>
+internal sealed class Relay : RankServer, IEndpointOwner
+{
+    /// <summary>The name in the certificate of every relay.</summary>
+    public new const string Name = "relay";
+
+    /// <summary>The sender in the messages of every relay.</summary>
+    public static readonly ulong Id = NameHash.Of(Name);
+
+    private readonly AddressGossip _addresses;
+    private readonly BroadcastForwarder _forwarder;
+
+    /// <summary>Creates a relay. The caller then lets the endpoint accept connections.</summary>
+    public Relay(DpwaOptions options, IHost host)
+        : base(Name, options with { MaxConnections = Math.Max(options.MaxConnections, 4 * options.Discovery!.Gossip!.Value) }, host)
+    {
+        _addresses = new(Endpoint, transport: Endpoint);
+        _forwarder = new(Endpoint, (stream, broadcast) => ModelStore?.Hear(stream, broadcast));
+        CircuitBroker = new(Endpoint, Admission);
+        Admission.Running = () => CircuitBroker.Connected;
+        Admission.Saved = () => ModelStore?.Saved;
+    }
+
+    public CircuitBroker CircuitBroker { get; }
+
+    /// <summary>Keeps the model; null if the relay only forwards.</summary>
+    public IModelStore? ModelStore { get; set; }
+
+    public long BytesForwarded => Endpoint.Upload.PayloadBytes + _forwarder.BytesForwarded;
+
+    /// <inheritdoc/>
+    public void WriteRunHeader(ref WireWriter writer) => ModelStore?.WriteRunHeader(ref writer);
+
+    /// <inheritdoc/>
+    public override ValueTask AnswerAsync(Link link) => link.Message.Type switch
+    {
+        MessageType.AddressRequest when link.Record is not null => _addresses.AnswerAsync(link),
+        MessageType.CallsRequest when link.Record is not null => CircuitBroker.AnnounceCallsAsync(link),
+        MessageType.CircuitRequest when CircuitMessage.Read(link).Peer is not "" and var callee =>
+            CircuitBroker.CallAsync(link, NameHash.Of(callee)),
+        MessageType.CircuitRequest when link.Record is not null => CircuitBroker.AcceptAsync(link),
+        MessageType.StreamRequest when CircuitBroker.TimeoutOf(link.Peer) is { } timeout => _forwarder.AnswerAsync(link, timeout),
+        var type when ModelStore is not null && !type.IsForAnyone() => ModelStore.AnswerAsync(link),
+        _ => base.AnswerAsync(link),
+    };
+}

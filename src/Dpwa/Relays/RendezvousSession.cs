@@ -1,0 +1,180 @@
+using Dpwa.Discovery;
+using Dpwa.Membership;
+using Dpwa.Monitoring;
+using Dpwa.Peers;
+using Dpwa.Ranks;
+using Dpwa.Transport;
+using Dpwa.Transport.Rpc;
+
+namespace Dpwa.Relays;
+
+/// <summary>
+/// Keeps a worker in touch with one rendezvous address, in the background.
+/// </summary>
+/// <remarks>
+/// A relay or any worker may answer there, now or later, and another one after a restart. From a worker, the session only learns
+/// addresses. At a relay, it also keeps a request pending, through which it hears of peers that want a circuit to this worker.
+/// </remarks>
+internal sealed class RendezvousSession(RpcEndpoint endpoint, AddressGossip addresses, Heartbeats heartbeats, WorkerAddress address)
+{
+    private readonly Lock _lock = new();
+    private ModelOffer? _saved;
+    private TimeSpan? _relaysSince;
+    private bool _wasTried;
+    private bool _hasLostRelay;
+
+    /// <summary>The worker that has answered last; 0 if none has.</summary>
+    private ulong _worker;
+
+    public RendezvousClient Client { get; } = new(endpoint, address);
+
+    /// <summary>Returns the model that this worker can give out.</summary>
+    public required Func<ModelOffer> Offer { get; init; }
+
+    /// <summary>Called after each answer of a relay.</summary>
+    public required Action Answered { get; init; }
+
+    /// <inheritdoc cref="Calls.Saved"/>
+    public ModelOffer? Saved
+    {
+        get
+        {
+            lock (_lock)
+                return _saved;
+        }
+    }
+
+    /// <summary>The time since which a relay has answered here without a break; null if none does.</summary>
+    public TimeSpan? RelaysSince
+    {
+        get
+        {
+            lock (_lock)
+                return _relaysSince;
+        }
+
+        private set
+        {
+            lock (_lock)
+                _relaysSince = value;
+        }
+    }
+
+    /// <inheritdoc cref="IRelays.HasMetWorker"/>
+    public bool HasMetWorker { get; private set; }
+
+    /// <inheritdoc cref="IRelays.EndedBy"/>
+    public string? EndedBy { get; private set; }
+
+    /// <summary>Runs until the worker shuts down, or finds that the address is its own.</summary>
+    public async Task RunAsync()
+    {
+        // Connecting blocks, so even the first attempt must follow a pause, which resumes on a thread of its own.
+        TimeSpan pause = TimeSpan.Zero;
+        while (_worker != endpoint.Id)
+        {
+            await endpoint.PauseAsync(pause).ConfigureAwait(false);
+            if (endpoint.IsClosing)
+                return;
+            if (!IsInTouchWithWorker())
+                ReportFirstAttempt(await VisitAsync().ConfigureAwait(false));
+            pause = heartbeats.Interval;
+        }
+    }
+
+    private bool IsInTouchWithWorker() =>
+        endpoint.IsConnected(_worker) || heartbeats.View.Live.Any(peer => peer.Id == _worker && peer.Heartbeat > 0);
+
+    /// <summary>Finds out who answers at the address. If that is a relay, returns only when it is lost.</summary>
+    private async ValueTask<Failure> VisitAsync()
+    {
+        string name;
+        try
+        {
+            name = await Client.GreetAsync().ConfigureAwait(false);
+        }
+        catch (TransportException e)
+        {
+            return e.Failure;
+        }
+
+        if (name == Relay.Name)
+            return await StayWithRelayAsync().ConfigureAwait(false);
+        _worker = NameHash.Of(name);
+        HasMetWorker |= name != RankServer.Name;
+        if (endpoint.Peers.Record(_worker) is not { } peer)
+            return default;
+        endpoint.Peers.Confirm(address with { Name = name });
+        return await addresses.SwapAsync(endpoint, peer).ConfigureAwait(false);
+    }
+
+    /// <summary>Asks the relay for calls, accepts them, and exchanges addresses in between.</summary>
+    private async ValueTask<Failure> StayWithRelayAsync()
+    {
+        // The relay holds each request for a while, so these need a connection of their own.
+        RpcEndpoint client = endpoint.NewClient(endpoint.Options.Timeout, [Client.AsRelay], endpoint.Incarnation);
+        PeerRecord relay = client.Peers.Record(Relay.Id)!;
+        Failure failure = default;
+        for (bool isFirst = true; !failure.Exists && !endpoint.IsClosing; isFirst = false)
+        {
+            var request = new CallsRequest(endpoint.Options.Timeout, Offer());
+            (failure, Calls calls) = await client.GetAsync(relay, request, static (link, _) => Calls.Read(link)).ConfigureAwait(false);
+            if (failure.Exists)
+                break;
+            RecordRelayAnswer(calls);
+            for (uint call = 0; call < Math.Min(calls.Count, endpoint.Options.MaxConnections); call++)
+                endpoint.Host.Run(AcceptAsync);
+            if (calls.Count == 0 || isFirst)
+                failure = await addresses.SwapAsync(client, relay).ConfigureAwait(false);
+            ReportFirstAttempt(failure);
+        }
+
+        client.Connections.Drop(Relay.Id);
+        if (RelaysSince is not null && !endpoint.IsClosing)
+        {
+            _hasLostRelay = true;
+            endpoint.Log.Visible.Sometimes("relay lost", address.Address)?.RelayLost(failure.Text!);
+        }
+
+        RelaysSince = null;
+        return failure;
+    }
+
+    private void RecordRelayAnswer(in Calls calls)
+    {
+        lock (_lock)
+            _saved = calls.Saved;
+        EndedBy = endpoint.Peers.Find(calls.EndedBy)?.Name ?? EndedBy;
+        RelaysSince ??= endpoint.Now;
+        Answered();
+        if (_hasLostRelay)
+            endpoint.Log.Visible.Sometimes("relay is back", address.Address)?.RelayIsBack(address.Address);
+        _hasLostRelay = false;
+    }
+
+    private void ReportFirstAttempt(in Failure failure)
+    {
+        if (!_wasTried)
+            addresses.RendezvousWasTried(failure);
+        _wasTried = true;
+    }
+
+    /// <summary>
+    /// Opens a circuit to a peer that has called through the relay, and serves it as an incoming connection.
+    /// </summary>
+    private async ValueTask AcceptAsync()
+    {
+        IDuplex duplex;
+        try
+        {
+            duplex = await Client.OpenCircuitAsync().ConfigureAwait(false);
+        }
+        catch (TransportException)
+        {
+            // The caller reports the failure, and calls again.
+            return;
+        }
+
+        await endpoint.Connections.AcceptedAsync(duplex).ConfigureAwait(false);
+    }
+}

@@ -1,0 +1,117 @@
+using Dpwa.Checkpoints;
+using Dpwa.Execution;
+using Dpwa.Membership;
+using Dpwa.Progress;
+using Dpwa.Reconciliation;
+using Dpwa.Replication;
+using Dpwa.StateTransfer;
+using static System.FormattableString;
+
+namespace Dpwa.Relays.Store;
+
+/// <summary>The only copy of a model in a process that does not train. It is overwritten in place.</summary>
+/// <remarks>
+/// It is built from the same parts as a worker's model, so peers download it in the same way. To replace it, call
+/// <see cref="TryWithdraw"/> until no reader is left, write into <see cref="Memory"/>, and call <see cref="Publish"/>.
+/// Between these calls, <see cref="IsComplete"/> is false.
+/// </remarks>
+internal sealed class ModelCopy
+{
+    /// <summary>The memory that must be available, as a multiple of the model's size.</summary>
+    private const double MemoryFactor = 1.25;
+
+    /// <exception cref="DpwaCheckpointException">The machine has too little memory.</exception>
+    public ModelCopy(WorkerContext context, Manifest manifest)
+    {
+        RequireMemory(MemoryFactor * manifest.Layout.PayloadLength);
+        Manifest = manifest;
+        History = new(context.Incarnation, counter: 0);
+        Replica = new(new(manifest.Layout), History, new(context.Options, manifest.Layout), () => context.Now);
+        Server = new(context, Replica, History, new(History));
+        using IncomingPayload memory = Replica.TryRent()!;
+        Memory = memory.Memory;
+    }
+
+    public Manifest Manifest { get; set; }
+
+    public ReplicaHistory History { get; }
+
+    public Replica Replica { get; }
+
+    public SnapshotServer Server { get; }
+
+    public Snapshot Memory { get; }
+
+    public bool IsComplete => Replica.Newest is not null;
+
+    public Ledger Ledger => History.SharedLedger(new());
+
+    public ModelOffer Offer
+    {
+        get
+        {
+            if (!IsComplete)
+                return default;
+            bool isInterrupted = Manifest.Offer is { IsMerged: true, IsFinal: false };
+            return Manifest.Offer with { ContainedSteps = isInterrupted ? Ledger.StepsOfInterruptedMean : History.ContainedSteps };
+        }
+    }
+
+    /// <summary>A phrase such as "the model at 42 % of the run (1,234 steps)".</summary>
+    public string Description
+    {
+        get
+        {
+            Ledger ledger = Ledger;
+            string phrase = Manifest.Offer.IsFinal ? "the final model" : "the model";
+            if (Manifest.Offer.Run > 1)
+                phrase += $" of training {Manifest.Offer.Run}";
+            if (ledger is { Plan.Exists: true, IsFull: false })
+                phrase += Invariant($" at {Math.Floor(100 * ledger.Coverage)} % of the run");
+            return phrase + Invariant($" ({ledger.ContainedSteps:N0} steps)");
+        }
+    }
+
+    /// <summary>Stops giving the model out. Returns false if a reader is still receiving a fragment of it.</summary>
+    public bool TryWithdraw()
+    {
+        Replica.AwaitAnchor();
+        Server.Pinned.Release(static _ => true);
+        return !Memory.IsLeased;
+    }
+
+    /// <summary>Gives out the model that has been written into the memory.</summary>
+    public void Publish(Manifest manifest, in ModelInfo info, Ledger ledger)
+    {
+        Manifest = manifest;
+        History.JoinedLate((long)info.Clock);
+        Replica.AwaitAnchor();
+        Replica.Commit(new(ExchangeAction.Adopt), Memory.Incoming, info, ledger, own: null, evidence: default);
+    }
+
+    /// <summary>Writes a file with only the model's own tensors, and the progress of the run as metadata.</summary>
+    /// <exception cref="DpwaCheckpointException">The file cannot be written. An earlier one is unchanged.</exception>
+    public void Export(string path)
+    {
+        var texts = new Dictionary<string, string>
+        {
+            ["format"] = "pt",
+            ["dpwa.final"] = Manifest.Offer.IsFinal ? "true" : "false",
+            ["dpwa.training"] = $"{Manifest.Offer.Run}",
+            ["dpwa.steps"] = $"{Ledger.ContainedSteps}",
+            ["dpwa.progress"] = Ledger.Plan.Exists ? Invariant($"{Ledger.Coverage}") : "unknown",
+        };
+        CheckpointFile.Write(path, LiveTensor.Of(Memory), texts, hasDigest: false);
+    }
+
+    /// <summary>Fails early if a model does not fit. Otherwise, the kernel would kill the relay, and with it the forwarding.</summary>
+    private static void RequireMemory(double needed)
+    {
+        double available = GC.GetGCMemoryInfo().TotalAvailableMemoryBytes;
+        if (needed + GC.GetTotalMemory(forceFullCollection: false) <= available)
+            return;
+        long usedAfterCollection = GC.GetTotalMemory(forceFullCollection: true);
+        if (needed + usedAfterCollection > available)
+            throw new DpwaCheckpointException(Invariant($"The model needs {needed / 1e9:0.0} GB of memory, more than is available."));
+    }
+}

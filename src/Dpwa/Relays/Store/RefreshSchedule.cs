@@ -1,0 +1,57 @@
+using Dpwa.Membership;
+
+namespace Dpwa.Relays.Store;
+
+/// <summary>Decides when the <see cref="ModelStore"/> downloads the model of a running training again.</summary>
+/// <remarks>
+/// A download takes upload bandwidth from a worker, so a pause follows each one. While the broadcasts of sparse gossip keep the
+/// copy up to date, the pause is much longer. This class has no locks, clocks or I/O.
+/// </remarks>
+/// <param name="minPause">The least time between two downloads.</param>
+internal sealed class RefreshSchedule(TimeSpan minPause)
+{
+    /// <summary>The pause after a download, in its durations, so that downloads take at most a fifth of one worker's upload.</summary>
+    private const int PauseAfterDownload = 4;
+
+    /// <summary>The pauses after which even an intact copy is refreshed. Moving averages and pruning are never broadcast.</summary>
+    private const int PausesWhileFollowing = 30;
+
+    /// <summary>The steps by which a worker may be ahead of an intact copy, because their packets are under way.</summary>
+    private const int MaxLag = 128;
+
+    private ModelOffer _lastSeen;
+    private TimeSpan _changedAt;
+    private TimeSpan _downloadedAt;
+
+    /// <summary>The pause after the last download.</summary>
+    public TimeSpan Pause { get; private set; }
+
+    public void Downloaded(TimeSpan began, TimeSpan ended)
+    {
+        _downloadedAt = ended;
+        Pause = TimeSpan.FromTicks(Math.Max(minPause.Ticks, PauseAfterDownload * (ended - began).Ticks));
+    }
+
+    /// <summary>Notes the progress of the copy. Call it in each tick.</summary>
+    public void Observe(in ModelOffer held, TimeSpan now)
+    {
+        if (held == _lastSeen)
+            return;
+        _lastSeen = held;
+        _changedAt = now;
+    }
+
+    /// <summary>Returns true if the copy has recently advanced, and is only a few steps behind a worker's model.</summary>
+    /// <remarks>
+    /// If a worker reaches its peers but not the relay, none of its broadcasts arrive. They then leave no gap in the sequence
+    /// numbers, so only the progress shows that the copy is falling behind.
+    /// </remarks>
+    public bool KeepsUp(in ModelOffer held, in ModelOffer offered, TimeSpan now) =>
+        now < _changedAt + Pause && offered.ContainedSteps <= held.ContainedSteps + MaxLag;
+
+    /// <summary>Returns true if a copy that broadcasts do not keep up to date may be replaced.</summary>
+    public bool IsDue(TimeSpan now) => now >= _downloadedAt + Pause;
+
+    /// <summary>Returns true if even a copy that broadcasts keep up to date should be replaced.</summary>
+    public bool IsDueWhileFollowing(TimeSpan now) => now >= _downloadedAt + PausesWhileFollowing * Pause;
+}

@@ -1,0 +1,53 @@
+using Dpwa.Execution;
+using Dpwa.Membership;
+using Dpwa.Monitoring;
+using Dpwa.Progress;
+using Dpwa.Reconciliation;
+using static System.FormattableString;
+
+namespace Dpwa.Training;
+
+/// <summary>Tells which peer is cut off, and what that has cost when it is back. Only the training thread calls it.</summary>
+internal sealed class OutageWatch(WorkerContext context, Heartbeats heartbeats)
+{
+    /// <summary>The last entries of the peers that are silent; null for one that has not been reported.</summary>
+    private readonly Dictionary<ulong, WorkerEntry?> _away = [];
+
+    /// <summary>Reports what has changed since the last record.</summary>
+    public void Check(MembershipSnapshot record)
+    {
+        bool hearsAnybody = false;
+        foreach (WorkerEntry peer in record.Live)
+        {
+            hearsAnybody |= peer.Heartbeat > 0 && !heartbeats.Liveness.MayBeInOutage(peer.Id);
+            _away.Remove(peer.Id, out WorkerEntry? before);
+            if (before?.Incarnation == peer.Incarnation)
+                context.Log.Visible.Sometimes("returned", peer.Name)?.PeerReturned(peer.Name, CostOf(peer.Steps - before.Steps));
+        }
+
+        // A worker that hears nobody is probably the one that is cut off, so it blames no peer. With only two
+        // workers, neither can tell which side has failed, and each names the other.
+        bool namesPeers = hearsAnybody || record.Live.Length + record.Gone.Length == 1;
+        foreach (WorkerEntry peer in record.Silent)
+        {
+            if (!namesPeers)
+            {
+                _away.TryAdd(peer.Id, null);
+                continue;
+            }
+
+            bool isNew = _away.TryAdd(peer.Id, peer);
+            if (isNew)
+                context.Log.Visible.Sometimes("cut off", peer.Name)?.PeerIsCutOff(peer.Name);
+        }
+    }
+
+    /// <summary>The side with less work gives that up, so the steps that the peer has taken meanwhile are an upper bound.</summary>
+    private string CostOf(long steps)
+    {
+        if (steps < Staleness.FewSteps)
+            return "It has hardly trained meanwhile.";
+        string fate = DiscardedSteps.FateIn(hasPlan: heartbeats.Header.Terms.Data != DataKind.None);
+        return Invariant($"Up to {steps:N0} steps that were taken apart are {fate}.");
+    }
+}

@@ -1,0 +1,156 @@
+using Dpwa.Execution;
+using Dpwa.Join;
+using Dpwa.Membership;
+using Dpwa.Monitoring;
+using Dpwa.Peers;
+using Dpwa.Storage;
+
+namespace Dpwa.Training;
+
+/// <summary>Tells a worker that trains whether its run has ended, and warns before it trains on alone.</summary>
+/// <remarks>
+/// A worker that finds no peers cannot see whether they have failed, or have finished the run while it was away. Only
+/// a relay or the <see cref="EndMarkers"/> can tell. The training thread calls <see cref="Check"/> in each step.
+/// </remarks>
+/// <param name="context">This worker.</param>
+/// <param name="heartbeats">The record.</param>
+/// <param name="data">Compares the hashes in the record.</param>
+/// <param name="store">The store for the markers of runs that have ended, or null.</param>
+internal sealed class RunWatch(WorkerContext context, Heartbeats heartbeats, DataCheck data, StateStore? store)
+{
+    private readonly OutageWatch _outages = new(context, heartbeats);
+    private readonly EndMarkers _markers = new(store);
+    private MembershipSnapshot? _checked;
+    private bool _hasBegun;
+    private bool _isAlone;
+
+    /// <summary>The time at which to warn if no peer has appeared since the start; null if no warning is pending.</summary>
+    private TimeSpan? _warnsAt;
+
+    public MainRole Role { get; } = new(context, heartbeats);
+
+    /// <summary>The worker that has saved the model of a run that ended while this one was away; null if there is none.</summary>
+    public string? EndedBy { get => field ?? EndedByAtRelay; private set; }
+
+    /// <summary>Whether the run was stopped, or has its final model. A worker that leaves or finishes early does not end it.</summary>
+    public bool IsEnding
+    {
+        get
+        {
+            MembershipSnapshot record = heartbeats.View;
+            if (record.Self is not { Accepted: 0, Stage: not RunStage.Left })
+                return false;
+            return record.Stop is not null || HasCompleteModel(record) || EndedBy is not null;
+        }
+    }
+
+    private string? EndedByAtRelay
+    {
+        get
+        {
+            if (heartbeats.Liveness.EndedByAtRelay is not { } saver)
+                return null;
+
+            // A relay learns only that a program has ended, which says nothing about a later run of this process.
+            if (heartbeats.Id.Number != 1 || heartbeats.View.HasLivePeer)
+                return null;
+            return saver;
+        }
+    }
+
+    /// <summary>
+    /// Checks once whether a restarted worker's run has already ended. Call it after the worker has tried to reach its
+    /// peers.
+    /// </summary>
+    public void Begin()
+    {
+        if (_hasBegun)
+            return;
+        _hasBegun = true;
+        RunId id = heartbeats.Id;
+        string? saver = _markers.Take(context.Name, id.Precedence == RunPrecedence.Returning ? null : id.Value);
+        bool hasPeers = context.Peers.Count > 0 || context.Options.Discovery is not null;
+        bool isResuming = id.Precedence is RunPrecedence.Returning or RunPrecedence.Restored;
+        if (!hasPeers || !isResuming || context.Peers.HasMetAny)
+            return;
+        if (saver is null && EndedBy is null)
+        {
+            // When all workers resume together, the first one is always alone for a moment. That is no reason for a warning.
+            context.Log.Visible.NoPeerYet();
+            _isAlone = true;
+
+            // A relay would know if the run had ended.
+            _warnsAt = context.Peers.Relay is null ? context.Now + PeerRecord.TimeToStart : null;
+        }
+
+        FoundNobody(saver);
+    }
+
+    /// <summary>Reports what has changed in the record since the last step.</summary>
+    public void Check()
+    {
+        data.Publish();
+        MembershipSnapshot record = heartbeats.View;
+        Role.Update(record);
+        if (ReferenceEquals(record, _checked))
+            return;
+        if (record.Stop is { } stop && _checked?.Stop is null && stop.Worker != context.Name)
+            context.Log.Visible.RunWasStopped(stop.Worker, stop.Reason);
+        _outages.Check(record);
+        _checked = record;
+        data.Compare(record);
+        CheckWhetherAlone(record);
+    }
+
+    /// <summary>Forgets the end of the last run.</summary>
+    public void BeginNextRun()
+    {
+        EndedBy = null;
+        _markers.BeginNextRun();
+        _isAlone = false;
+        _warnsAt = null;
+    }
+
+    /// <inheritdoc cref="EndMarkers.Write"/>
+    public void MarkEnded(IEnumerable<string> absent, string saver) => _markers.Write(absent, heartbeats.Id.Value, saver);
+
+    private void CheckWhetherAlone(MembershipSnapshot record)
+    {
+        if (_isAlone && record.HasLivePeer)
+        {
+            _isAlone = false;
+            _warnsAt = null;
+            context.Log.Visible.Sometimes("not alone")?.NoLongerAlone();
+        }
+
+        if (record.Live.Length > 0 || IsEnding)
+            return;
+
+        // Ignore peers that shut down cleanly: they have been logged, and would have announced any final model.
+        bool hasLostPeers = Array.Exists(record.Gone, static peer => peer is { Heartbeat: > 0, Stage: not RunStage.Left });
+        if (hasLostPeers || _isAlone)
+            FoundNobody(_markers.Take(context.Name, heartbeats.Id.Value));
+    }
+
+    private static bool HasCompleteModel(MembershipSnapshot record) =>
+        record.Saved is { Model.IsComplete: true }
+        || Array.Exists(record.Live, static peer => peer.Announced is { Id.IsComplete: true });
+
+    /// <summary>Tells the user why this worker is alone: its run has ended if a saver is known, or else it trains on.</summary>
+    private void FoundNobody(string? saver)
+    {
+        saver ??= EndedBy;
+        if (saver is not null)
+        {
+            context.Log.Visible.RunHasEnded(saver);
+        }
+        else if (!_isAlone || context.Now >= _warnsAt)
+        {
+            _warnsAt = null;
+            context.Log.Visible.Sometimes("alone")?.TrainsOnAlone();
+        }
+
+        EndedBy = saver;
+        _isAlone = true;
+    }
+}

@@ -1,0 +1,124 @@
+using Dpwa.Execution;
+using Dpwa.Membership;
+using Dpwa.Progress;
+using Dpwa.Replication;
+
+namespace Dpwa.Training;
+
+/// <summary>The engine's side of the program's training loop. It decides when the loop ends, and keeps its parts in step.</summary>
+/// <remarks>
+/// The training thread calls <see cref="Begin"/>, then <see cref="Continues"/>, <see cref="Scale"/> and
+/// <see cref="Trained"/> for each step, and finally <see cref="End"/>. A program that counts its steps by itself has no
+/// plan, and never calls <see cref="Begin"/>.
+/// </remarks>
+internal sealed class TrainingLoop
+{
+    /// <summary>The number of batches without a step at which the loop throws. No gradient accumulation uses this many.</summary>
+    private const int MaxWithoutStep = 10_000;
+
+    private readonly WorkerContext _context;
+    private readonly Heartbeats _heartbeats;
+    private readonly ReplicaHistory _history;
+    private readonly RunWatch _watch;
+    private readonly DataShard _shard;
+    private int _batchesWithoutStep;
+
+    public TrainingLoop(WorkerContext context, Heartbeats heartbeats, ReplicaHistory history, RunWatch watch, DataShard shard)
+    {
+        _context = context;
+        _heartbeats = heartbeats;
+        _history = history;
+        _watch = watch;
+        _shard = shard;
+        Plan = new LoopPlan(context, history, shard);
+        Batches = new BatchQueue(context, history, Plan);
+        Progress = new ProgressTracker(context, heartbeats, history, Plan, shard);
+        Scaling = new RecipeScaling(context, heartbeats, shard);
+    }
+
+    public LoopPlan Plan { get; }
+
+    public BatchQueue Batches { get; }
+
+    public ProgressTracker Progress { get; }
+
+    public RecipeScaling Scaling { get; private set; }
+
+    public PlanText Text => new(_context, Plan, Scaling);
+
+    /// <summary>The end of the last step, or the start of the first; null outside the training.</summary>
+    public TimeSpan? StepBeganAt { get; set; }
+
+    /// <summary>Declares the program's plan. From now on, peers with other terms are refused.</summary>
+    public void Begin(PlanRequest request)
+    {
+        request = Plan.Begin(request);
+        int rank = Plan.HasNoRank ? SampleSelector.NoRank : _shard.Rank;
+        Batches.Begin(new SampleSelector(request, rank, _context.Id));
+        Progress.Begin();
+        Scaling = new RecipeScaling(_context, _heartbeats, _shard);
+        _batchesWithoutStep = 0;
+        _heartbeats.Declare(request.Terms, request.Data == DataKind.Own ? request.SamplesOfAllEpochs : 0);
+
+        // Workers may estimate the length slightly differently, so a peer's plan keeps its length. But a plan that the
+        // model has at this point comes from a checkpoint, and the user may have added a few steps since.
+        RunTerms saved = _history.LiveLedger(copy: new Ledger()).Plan.Terms;
+        if (saved.Match(request.Terms) && saved.Length != request.Length)
+            Plan.ReadLedger(keepsLength: false);
+    }
+
+    /// <summary>Returns true if the loop takes another step: samples are left, and the run has not ended.</summary>
+    /// <exception cref="InvalidOperationException">The loop makes no steps, so it would never end.</exception>
+    public bool Continues()
+    {
+        _watch.Check();
+        Progress.Refresh();
+        bool isOutOfSamples = Progress.IsComplete && Batches.Held == 0;
+        if (isOutOfSamples || _watch.IsEnding)
+            return false;
+
+        _batchesWithoutStep++;
+        if (_batchesWithoutStep >= MaxWithoutStep)
+        {
+            throw new InvalidOperationException(
+                $"The loop has yielded {MaxWithoutStep:N0} batches without a step, so it would never end. "
+                + "Call UpdateSend and UpdateWait (in Python: step) for each optimizer step.");
+        }
+
+        return true;
+    }
+
+    /// <summary>Returns the scale of the optimizer's settings for the next step.</summary>
+    public OptimizerScale Scale(OptimizerKind kind, ScalingMode mode)
+    {
+        if (Progress.Fraction is not { } progress || !Plan.Ledger.Plan.Exists)
+            return Scaling.Next(kind, mode, Progress.AssumedFraction, _heartbeats.Liveness.Trainers, split: null);
+        if (Progress.AwaitsLength)
+            progress = Progress.AssumedFraction;
+        return Scaling.Next(kind, mode, progress, _heartbeats.Liveness.Trainers, Plan.Split);
+    }
+
+    /// <summary>Enters a step into the ledger, before the model is shared.</summary>
+    public void Trained(double loss)
+    {
+        RecordedStep step = Batches.RecordStep(loss);
+        Progress.Stepped(step);
+        _heartbeats.CountStep(step.Samples, (_context.Now - StepBeganAt) ?? TimeSpan.Zero);
+        StepBeganAt = _context.Now;
+        _batchesWithoutStep = 0;
+    }
+
+    /// <summary>Ends the loop, and completes the workers' counts for the summary if the ledger has one for each rank.</summary>
+    public void End()
+    {
+        StepBeganAt = null;
+        bool hasCounterPerRank = !Plan.HasNoRank && _shard.WorldSize <= Ledger.Counters;
+        bool isLaterRunOfProgram = _heartbeats.Id.Number > 1;
+        if (isLaterRunOfProgram || !hasCounterPerRank)
+            return;
+
+        Ledger ledger = _history.SharedLedger(copy: new Ledger());
+        for (int rank = 0; rank < Ledger.Counters; rank++)
+            _heartbeats.History.Recount(rank, ledger.Steps[rank], ledger.Plan.Exists ? ledger.Tallies[rank].Samples : 0);
+    }
+}

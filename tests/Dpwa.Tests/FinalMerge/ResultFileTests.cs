@@ -1,0 +1,34 @@
+using Dpwa.FinalMerge;
+using Dpwa.Membership;
+using Dpwa.Tests.Runs;
+using Dpwa.Tests.Shared;
+
+namespace Dpwa.Tests.FinalMerge;
+
+/// <summary>A worker that has met nobody finds the model of two workers of run 1 at its path.</summary>
+public class ResultFileTests
+{
+    [Theory]
+    [InlineData(0.5, 1, 1.0, 1, true)]
+    [InlineData(0.5, 2, 1.0, 1, true)]
+    [InlineData(0.5, 1, 0.4, 3, false)]
+    [InlineData(1.0, 1, 1.0, 1, false)]
+    [InlineData(1.0, 1, 1.0, 2, false)]
+    [InlineData(1.0, 1, 1.0, 3, true)]
+    [InlineData(1.0, 2, 1.0, 3, false)]
+    public void Only_a_better_model_replaces_the_file(double saved, uint run, double progress, int workers, bool replaces)
+    {
+        using var folder = new TemporaryFolder();
+        Save("w1", run: 1, new(Nonce: 1, saved, Workers: 2, saved == 1));
+
+        Assert.Equal(folder[replaces ? "model.pt" : "model.w2.pt"], Save("w2", run, new(Nonce: 3, progress, workers, progress == 1)));
+        Assert.Equal(replaces ? "w2" : "w1", File.ReadAllText(folder["model.pt"]));
+
+        string Save(string worker, uint run, FinalId id)
+        {
+            var file = new ResultFile(worker, run, hasMetNobody: true, needsNote: () => true, pause: () => { });
+            File.WriteAllText(file.TemporaryFor(folder["model.pt"]), worker);
+            return file.Claim(folder["model.pt"], file.TemporaryFor(folder["model.pt"]), id);
+        }
+    }
+}

@@ -1,0 +1,40 @@
+namespace Dpwa.Tests.Runs;
+
+/// <summary>Tests a few seeds of each <see cref="RunScenario"/>; <c>bash tests/runs.sh</c> runs thousands.</summary>
+public class RunScenarioTests
+{
+    public static TheoryData<string> Quick => [.. RunScenario.All.Where(scenario => scenario.Value.Cost <= 10).Select(named => named.Key)];
+
+    [Theory]
+    [InlineData("NAT", 16)]             // The hub has its streams, but is still joining.
+    [InlineData("NAT, equal", 13)]      // The first worker hears its peers before they hear it.
+    public void The_first_updates_reach_a_peer_that_starts_a_little_later(string scenario, int seed)
+    {
+        string? failure = RunSweep.FirstFailure(scenario, seed, seeds: 1);
+        Assert.True(failure is null, failure);
+    }
+
+    [Theory]
+    [InlineData("unequal", 910027)]
+    [InlineData("broken connections", 910027)]
+    [InlineData("slow join", 910001)]
+    [InlineData("partition", 910092)]
+    public void Seeds_that_have_failed_before_pass_with_each_method(string scenario, int seed)
+    {
+        foreach (string method in (string[])["sparse", "ad-psgd"])
+        {
+            using var run = new SimulatedRun(RunScenario.All[scenario] with { Methods = [method] }, seed);
+            run.Run();
+            string? failure = RunChecker.Check(run).FirstOrDefault();
+            Assert.True(failure is null, $"{method}: {failure}");
+        }
+    }
+
+    [Theory]
+    [MemberData(nameof(Quick))]
+    public void Every_sample_is_read_and_one_model_is_saved(string scenario)
+    {
+        string? failure = RunSweep.FirstFailure(scenario, first: 1, seeds: 2);
+        Assert.True(failure is null, failure);
+    }
+}
